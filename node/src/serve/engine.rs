@@ -84,6 +84,8 @@ struct Place {
     before: u64,
     /// The size of the latest snapshot, and of the deltas after it.
     sizes: (usize, usize),
+    /// True if the latest snapshot must be replaced.
+    must_save: bool,
     /// The last message that this node has asked to remove, with all before it.
     purged: u64,
     /// The time of the last use.
@@ -300,7 +302,13 @@ impl Server {
         // takes one message.
         let is_idle =
             self.place(shard).is_some_and(|place| place.cursor == place.before && place.sizes.1 > 0);
-        is_idle || matches!(self.missing(shard), Missing::Snapshot)
+        let must_save = self.place(shard).is_some_and(|place| std::mem::take(&mut place.must_save));
+        must_save || is_idle || matches!(self.missing(shard), Missing::Snapshot)
+    }
+
+    /// Makes this node replace the latest snapshot, which is incomplete.
+    fn must_save(&mut self, shard: usize) {
+        self.place(shard).into_iter().for_each(|place| place.must_save = true);
     }
 
     /// Returns true if the messages up to this one are still to be removed, and records that they

@@ -68,8 +68,9 @@ impl From<Failure> for Error {
 }
 
 /// Waits for an operation of the engine, which may hang.
-async fn within<T>(operation: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-    timeout(PATIENCE, operation).await.unwrap_or_else(|_| Err(Error::Other("timeout".into())))
+async fn within<T>(name: &str, operation: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    let ended = timeout(PATIENCE, operation).await;
+    ended.unwrap_or_else(|_| Err(Error::Other(format!("timeout: {name}"))))
 }
 
 /// Waits until the node closes the shard.
@@ -108,7 +109,7 @@ impl<E: Engine> Keeper<E> {
                 Some(Request::Announce(bytes)) => {
                     let engine = self.engine.clone();
                     // Announcements have no guarantee.
-                    tasks.spawn(async move { _ = within(engine.announce(bytes)).await });
+                    tasks.spawn(async move { _ = within("announce", engine.announce(bytes)).await });
                 }
             }
         }
@@ -128,23 +129,33 @@ impl<E: Engine> Keeper<E> {
             }
         }
         loop {
-            match self.session(shard, &mut news, begun).await {
+            let problem = match self.session(shard, &mut news, begun).await {
                 Ok(End::Closed) => return,
-                Ok(End::Over) | Err(Error::Gone) => pause = PAUSES[0],
-                Err(Error::Other(problem)) => {
-                    let took = begun.elapsed().as_millis() as u64;
-                    let told = self.store.run(move |server| server.do_without_engine(shard, problem, took));
-                    if told.await.is_err() {
-                        return;
-                    }
-                    // The pause is random, so that the shards do not all try at the same moment.
-                    tokio::select! {
-                        () = closed(&mut news) => return,
-                        () = sleep(pause.mul_f64(0.5 + fastrand::f64())) => {}
-                    }
-                    pause = (pause * 2).min(PAUSES[1]);
+                Ok(End::Over) => {
+                    pause = PAUSES[0];
+                    continue;
+                }
+                // Another node has written a newer snapshot, and removed this one. The next session
+                // finds it.
+                Err(Error::Gone) if pause < PAUSES[1] => None,
+                Err(Error::Gone) => Some(format!(
+                    "a part of the snapshot of shard {shard} is missing: start a node that has had the shard"
+                )),
+                Err(Error::Other(problem)) => Some(problem),
+            };
+            if let Some(problem) = problem {
+                let took = begun.elapsed().as_millis() as u64;
+                let told = self.store.run(move |server| server.do_without_engine(shard, problem, took));
+                if told.await.is_err() {
+                    return;
                 }
             }
+            // The pause is random, so that the shards do not all try at the same moment.
+            tokio::select! {
+                () = closed(&mut news) => return,
+                () = sleep(pause.mul_f64(0.5 + fastrand::f64())) => {}
+            }
+            pause = (pause * 2).min(PAUSES[1]);
         }
     }
 
@@ -157,20 +168,28 @@ impl<E: Engine> Keeper<E> {
     ) -> Result<End, Error> {
         // A restart counts from here on: everything below is read after this.
         let mut restart = self.restart.subscribe();
-        let stream = within(self.engine.stream()).await?;
-        let (pointer, last) = self.pointer(&stream, shard).await?;
+        let stream = within("find the stream", self.engine.stream()).await?;
+        let (pointer, last, end) = newest(&stream, shard).await?;
         let first = pointer.as_ref().map_or(0, |pointer| pointer.covers) + 1;
-        let mut tail = within(stream.follow(shard, first)).await?;
+        let mut tail = within("read a shard", stream.follow(shard, first)).await?;
         self.store.run(move |server| server.begin_reading(shard)).await?;
         let mut latest = (pointer, last);
         if let Some(pointer) = &latest.0 {
             // The deltas between the snapshot and the pointer are still to be read.
-            self.take_in_snapshot(&stream, shard, pointer, 0).await?;
+            let was_known = self.take_in_snapshot(&stream, shard, pointer, 0).await?;
+            // Somebody may have deleted a part. Reading one each time finds that, and costs little.
+            if was_known
+                && let Some(part) = fastrand::choice(&pointer.parts)
+                && within("read a snapshot", stream.part(*part)).await == Err(Error::Gone)
+            {
+                self.store.run(move |server| server.must_save(shard)).await?;
+            }
         }
-        let mut is_over = tail.is_empty();
-        while !is_over {
-            let messages = within(tail.next()).await?;
-            is_over = messages.last().is_some_and(|message| message.is_last);
+        // The last message may be removed meanwhile, but only by a later one.
+        let mut cursor = 0;
+        while cursor < end {
+            let messages = within("receive a shard", tail.next()).await?;
+            cursor = messages.last().map_or(cursor, |message| message.sequence);
             if let Some(pointer) = self.take_in(&stream, shard, messages).await? {
                 latest = pointer;
             }
@@ -182,7 +201,7 @@ impl<E: Engine> Keeper<E> {
             // The latest snapshot is on the disks of the servers, so it needs nothing before it.
             let covers = pointer.covers;
             if self.store.run(move |server| server.must_purge(shard, covers)).await? {
-                within(stream.purge(shard, covers)).await?;
+                within("remove old messages", stream.purge(shard, covers)).await?;
             }
         }
         let receive = async {
@@ -198,14 +217,6 @@ impl<E: Engine> Keeper<E> {
             // Sessions that have begun together end at different times.
             () = sleep(self.session.mul_f64(0.5 + fastrand::f64())) => Ok(End::Over),
         }
-    }
-
-    /// Returns the pointer to the latest snapshot, and its sequence number.
-    async fn pointer(&self, stream: &E::Stream, shard: usize) -> Result<(Option<Pointer>, u64), Error> {
-        let Some((sequence, payload)) = within(stream.last(shard, Subject::Pointer)).await? else {
-            return Ok((None, 0));
-        };
-        Ok((Some(decoded(&payload, sequence)?), sequence))
     }
 
     /// Takes in messages in their order. Returns the last pointer among them.
@@ -241,23 +252,23 @@ impl<E: Engine> Keeper<E> {
         taken.map_err(Error::Other)
     }
 
-    /// Reads a snapshot if it has events that this node lacks. `cursor` is the number of the last
-    /// message up to which everything was read.
+    /// Reads a snapshot if it has events that this node lacks, and returns false then. `cursor` is
+    /// the number of the last message up to which everything was read.
     async fn take_in_snapshot(
         &self,
         stream: &E::Stream,
         shard: usize,
         pointer: &Pointer,
         cursor: u64,
-    ) -> Result<(), Error> {
+    ) -> Result<bool, Error> {
         let (version, size) = (pointer.version.clone(), pointer.parts.len() * super::stream::MOST_BYTES);
         let found = move |server: &mut super::Server| server.found_snapshot(shard, &version, cursor, size);
         if self.store.run(found.clone()).await? {
-            return Ok(());
+            return Ok(true);
         }
         let mut bytes = Vec::with_capacity(size + pointer.rest.len());
         for part in &pointer.parts {
-            bytes.extend(within(stream.part(*part)).await?);
+            bytes.extend(within("read a snapshot", stream.part(*part)).await?);
         }
         bytes.extend(&pointer.rest);
         // Decoding takes some milliseconds, and clients are not kept waiting for it.
@@ -266,7 +277,7 @@ impl<E: Engine> Keeper<E> {
         })?;
         self.store.run(move |server| server.join_snapshot(shard, state)).await?.map_err(Error::Other)?;
         self.store.run(found).await?;
-        Ok(())
+        Ok(false)
     }
 
     /// Publishes the events that the stream lacks, whenever there are any. All events since the last
@@ -287,7 +298,7 @@ impl<E: Engine> Keeper<E> {
                     }
                 }
                 Missing::Events(bytes, events) => {
-                    within(stream.publish(shard, Subject::Delta, bytes)).await?;
+                    within("publish writes", stream.publish(shard, Subject::Delta, bytes)).await?;
                     self.store.run(move |server| server.published(shard, &events)).await?;
                 }
                 // A session begins with reading everything, and only then may it write a snapshot.
@@ -313,18 +324,18 @@ impl<E: Engine> Keeper<E> {
         let (parts, rest) = Pointer::split(state);
         let size = parts.iter().map(Vec::len).sum::<usize>() + rest.len();
         for part in parts {
-            pointer.parts.push(within(stream.publish(shard, Subject::Part, part)).await?);
+            pointer.parts.push(within("write a snapshot", stream.publish(shard, Subject::Part, part)).await?);
         }
         pointer.rest = rest;
         let obsolete = pointer.obsolete(clock(), self.sync);
         // If another node has written a snapshot in the meantime, that one stays. The parts of this one
         // are removed with the deltas around them.
-        if !within(stream.replace_pointer(shard, last, pointer.encode())).await? {
+        if !within("write a snapshot", stream.replace_pointer(shard, last, pointer.encode())).await? {
             return Ok(());
         }
         self.store.run(move |server| server.found_snapshot(shard, &version, cursor, size)).await?;
         match obsolete {
-            Some(obsolete) => within(stream.purge(shard, obsolete)).await,
+            Some(obsolete) => within("remove old messages", stream.purge(shard, obsolete)).await,
             None => Ok(()),
         }
     }
@@ -335,7 +346,8 @@ impl<E: Engine> Keeper<E> {
         let mut before: Option<(String, u64)> = None;
         loop {
             sleep(LOOK).await;
-            let identity = within(async { self.engine.stream().await?.identity().await }).await;
+            let identity =
+                within("look at the stream", async { self.engine.stream().await?.identity().await }).await;
             let problem = identity.as_ref().err().map(ToString::to_string);
             if let Ok((name, last)) = identity {
                 if before.is_some_and(|before| before.0 != name || before.1 > last) {
@@ -365,16 +377,10 @@ impl<E: Engine> Keeper<E> {
 
     /// Finds the last message of a shard, for the question of a client.
     async fn find_last(self, shard: usize, number: u64) {
-        let last = within(async {
-            let stream = self.engine.stream().await?;
-            // A snapshot may have replaced all deltas.
-            let [delta, pointer] =
-                [Subject::Delta, Subject::Pointer].map(|subject| stream.last(shard, subject));
-            let (delta, pointer) = tokio::try_join!(delta, pointer)?;
-            Ok([delta, pointer].into_iter().flatten().map(|(sequence, _)| sequence).max().unwrap_or_default())
-        });
+        let last =
+            within("find the latest write", async { newest(&self.engine.stream().await?, shard).await });
         // Without an answer, the question ends by its timeout.
-        if let Ok(last) = last.await {
+        if let Ok((.., last)) = last.await {
             _ = self.store.run(move |server| server.found_last(number, shard, last)).await;
         }
     }
@@ -400,6 +406,17 @@ impl<E: Engine> Keeper<E> {
             () = listen => {}
         }
     }
+}
+
+/// Returns the pointer to the latest snapshot of a shard with its sequence number, and the number of
+/// the last message of all.
+async fn newest(stream: &impl Stream, shard: usize) -> Result<(Option<Pointer>, u64, u64), Error> {
+    let [delta, pointer] = [Subject::Delta, Subject::Pointer].map(|subject| stream.last(shard, subject));
+    let (delta, pointer) =
+        within("find the latest writes", async { tokio::try_join!(delta, pointer) }).await?;
+    let end = delta.map_or(0, |(sequence, _)| sequence);
+    let Some((sequence, payload)) = pointer else { return Ok((None, 0, end)) };
+    Ok((Some(decoded(&payload, sequence)?), sequence, end.max(sequence)))
 }
 
 fn decoded(payload: &[u8], sequence: u64) -> Result<Pointer, Error> {

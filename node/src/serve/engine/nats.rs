@@ -177,8 +177,7 @@ impl Stream for Log {
             ..OrderedConfig::default()
         };
         let consumer = self.stream.create_consumer(config).await.map_err(failed)?;
-        let is_empty = consumer.cached_info().num_pending == 0;
-        Ok(Messages { is_empty, messages: consumer.messages().await.map_err(failed)? })
+        Ok(Messages(consumer.messages().await.map_err(failed)?))
     }
 
     async fn publish(&self, shard: usize, kind: Subject, payload: Vec<u8>) -> Result<u64, Error> {
@@ -219,28 +218,21 @@ impl Stream for Log {
 }
 
 /// The messages of a shard.
-pub(in crate::serve) struct Messages {
-    is_empty: bool,
-    messages: Ordered,
-}
+pub(in crate::serve) struct Messages(Ordered);
 
 impl Tail for Messages {
-    fn is_empty(&self) -> bool {
-        self.is_empty
-    }
-
     async fn next(&mut self) -> Result<Vec<Message>, Error> {
         let mut all = Vec::new();
-        let mut next = self.messages.next().await;
+        let mut next = self.0.next().await;
         // The messages that have arrived meanwhile are taken in together.
         while let Some(message) = next {
             let message = message.map_err(failed)?;
             let info = message.info().map_err(failed)?;
             let subject =
                 if message.subject.ends_with(".pointer") { Subject::Pointer } else { Subject::Delta };
-            let (sequence, is_last) = (info.stream_sequence, info.pending == 0);
-            all.push(Message { sequence, subject, payload: message.payload.to_vec(), is_last });
-            next = if all.len() < MOST { self.messages.next().now_or_never().flatten() } else { None };
+            let sequence = info.stream_sequence;
+            all.push(Message { sequence, subject, payload: message.payload.to_vec() });
+            next = if all.len() < MOST { self.0.next().now_or_never().flatten() } else { None };
         }
         if all.is_empty() { Err(failed("the consumer has ended")) } else { Ok(all) }
     }

@@ -237,16 +237,8 @@ impl Stream for Log {
 
     async fn follow(&self, shard: usize, from: u64) -> Result<Reader, Error> {
         drop(self.begin(Some((Operation::Follow, shard))).await?);
-        let mut reader = Reader {
-            engine: self.engine.clone(),
-            news: self.engine.news.subscribe(),
-            shard,
-            from,
-            is_empty: false,
-        };
-        reader.is_empty = reader.take().is_empty();
-        reader.from = from;
-        Ok(reader)
+        let (engine, news) = (self.engine.clone(), self.engine.news.subscribe());
+        Ok(Reader { engine, news, shard, from })
     }
 
     async fn publish(&self, shard: usize, subject: Subject, payload: Vec<u8>) -> Result<u64, Error> {
@@ -290,7 +282,6 @@ pub(super) struct Reader {
     shard: usize,
     /// The sequence number from which on messages are still to be read.
     from: u64,
-    is_empty: bool,
 }
 
 impl Reader {
@@ -301,16 +292,14 @@ impl Reader {
         }
         let all = state.log.messages.range(self.from..);
         let ours = all.filter(|(_, message)| message.0 == self.shard && message.1 != Subject::Part);
-        let mut messages: Vec<Message> = ours
+        let messages: Vec<Message> = ours
             .map(|(sequence, (_, subject, payload))| Message {
                 sequence: *sequence,
                 subject: *subject,
                 payload: payload.clone(),
-                is_last: false,
             })
             .collect();
-        if let Some(last) = messages.last_mut() {
-            last.is_last = true;
+        if let Some(last) = messages.last() {
             self.from = last.sequence + 1;
         }
         messages
@@ -318,10 +307,6 @@ impl Reader {
 }
 
 impl Tail for Reader {
-    fn is_empty(&self) -> bool {
-        self.is_empty
-    }
-
     /// Like an ordered consumer of JetStream, it notices neither a new stream nor missing messages.
     async fn next(&mut self) -> Result<Vec<Message>, Error> {
         loop {

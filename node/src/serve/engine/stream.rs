@@ -109,9 +109,6 @@ pub(in crate::serve) enum Subject {
 
 /// The messages of a shard, in order. Those that were removed are skipped without notice.
 pub(in crate::serve) trait Tail: Send {
-    /// Returns true if there was no message at the start.
-    fn is_empty(&self) -> bool;
-
     /// Waits for the next messages.
     fn next(&mut self) -> impl Future<Output = Result<Vec<Message>, Error>> + Send;
 }
@@ -121,8 +118,6 @@ pub(in crate::serve) struct Message {
     pub(super) sequence: u64,
     pub(super) subject: Subject,
     pub(super) payload: Vec<u8>,
-    /// True if the stream had no later message of the shard when it sent this one.
-    pub(super) is_last: bool,
 }
 
 /// The content of a pointer: where the latest snapshot of a shard is.

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::keeper::Keeper;
 use super::simulated::{Operation, Simulated};
-use super::stream::Subject;
+use super::stream::{Pointer, Subject};
 use super::{Engine, Server};
 use crate::serve::agreement::Level;
 use crate::serve::disk::{Disk, Durability};
@@ -84,8 +84,12 @@ impl Node {
     /// Waits until the counter has a value.
     async fn expect(&self, expected: i64) {
         let begun = Instant::now();
-        while self.count().await != expected {
-            assert!(begun.elapsed() < Duration::from_secs(10), "{} of {expected}", self.count().await);
+        loop {
+            let count = timeout(Duration::from_secs(10), self.count()).await.expect("the shard opens");
+            if count == expected {
+                return;
+            }
+            assert!(begun.elapsed() < Duration::from_secs(10), "{count} of {expected}");
             sleep(Duration::from_millis(5)).await;
         }
     }
@@ -108,9 +112,9 @@ impl Node {
     }
 
     /// Writes so much that a snapshot follows.
-    async fn fill(&self) {
-        let pointers = |server: &mut Server| server.place(shard()).unwrap().sizes.0;
-        let before = self.run(pointers).await;
+    async fn fill(&self, engine: &Simulated) {
+        let pointer = || engine.pointer(shard()).map(|(sequence, _)| sequence);
+        let before = pointer();
         for _ in 0..3 {
             self.run(|server| {
                 let text: Vec<u8> = (0..super::LEAST_TAIL / 2).map(|_| fastrand::u8(..)).collect();
@@ -119,7 +123,11 @@ impl Node {
             .await;
             self.publish().await;
         }
-        self.wait(move |server| pointers(server) != before).await;
+        let begun = Instant::now();
+        while pointer() == before {
+            assert!(begun.elapsed() < Duration::from_secs(10), "{:?}", begun.elapsed());
+            sleep(Duration::from_millis(5)).await;
+        }
     }
 
     /// Lets the node close its shards, and waits until it has closed this one.
@@ -172,7 +180,7 @@ async fn nodes_that_share_an_engine_agree() {
     lima.add(2).await;
     oslo.expect(3).await;
     lima.expect(3).await;
-    oslo.fill().await;
+    oslo.fill(&engine).await;
     let kyiv = Node::start(&engine);
     kyiv.expect(3).await;
 }
@@ -243,7 +251,7 @@ async fn a_shard_is_complete_although_a_snapshot_was_written_while_it_was_opened
     oslo.add(1).await;
     oslo.publish().await;
     let before = engine.copy();
-    oslo.fill().await;
+    oslo.fill(&engine).await;
     engine.forget(Subject::Delta);
     let after = engine.copy();
     drop(oslo);
@@ -259,10 +267,10 @@ async fn an_older_pointer_leads_to_the_latest_state() {
     let engine = Simulated::new();
     let oslo = Node::start(&engine);
     oslo.add(1).await;
-    oslo.fill().await;
+    oslo.fill(&engine).await;
     let older = engine.pointer(shard()).unwrap();
     oslo.add(2).await;
-    oslo.fill().await;
+    oslo.fill(&engine).await;
     engine.forget(Subject::Delta);
     drop(oslo);
     engine.read_stale(shard(), older);
@@ -281,7 +289,7 @@ async fn a_node_that_was_behind_reads_the_snapshot() {
     lima.expect(1).await;
     lima_engine.set_silent(true);
     oslo.add(2).await;
-    oslo.fill().await;
+    oslo.fill(&engine).await;
     engine.forget(Subject::Delta);
     lima_engine.set_silent(false);
     lima.expect(3).await;
@@ -302,7 +310,9 @@ async fn a_snapshot_covers_only_what_was_read_in_this_stream() {
     lima.add(100).await;
     lima.publish().await;
     drop(lima);
-    oslo.fill().await;
+    oslo.fill(&engine).await;
+    let (sequence, payload) = engine.pointer(shard()).unwrap();
+    assert!(Pointer::decode(&payload, u64::MAX).unwrap().covers < sequence);
     drop(oslo);
     Node::start(&engine).expect(150).await;
 }
@@ -319,12 +329,12 @@ async fn a_snapshot_does_not_replace_one_that_it_does_not_cover() {
     other.restore(engine.copy());
     let lima = Node::start(&other);
     lima.add(10).await;
-    lima.fill().await;
+    lima.fill(&other).await;
     drop(lima);
     other.forget(Subject::Delta);
     let (changing, after) = (engine.clone(), other.copy());
     engine.interrupt(Operation::ReplacePointer, shard(), move || changing.restore(after));
-    oslo.fill().await;
+    oslo.fill(&engine).await;
     drop(oslo);
     Node::start(&engine).expect(11).await;
 }
@@ -348,8 +358,28 @@ async fn an_idle_shard_takes_one_message() {
     let careful = Node::start(&engine);
     careful.expect(20).await;
     careful.add(1).await;
-    careful.fill().await;
-    assert!(engine.count(Subject::Delta) > 0, "the servers may still lose the snapshot");
+    careful.fill(&engine).await;
+    let before = engine.copy().messages;
+    careful.fill(&engine).await;
+    let (after, is_delta) = (engine.copy().messages, |message: &Subject| *message == Subject::Delta);
+    let deltas = before.iter().filter(|(_, message)| is_delta(&message.1));
+    assert!(deltas.clone().count() > 0);
+    assert!(
+        deltas.clone().all(|(sequence, _)| after.contains_key(sequence)),
+        "the servers may lose the snapshots"
+    );
+}
+
+/// Rule 10, for snapshots.
+#[tokio::test]
+async fn a_snapshot_with_missing_parts_is_replaced() {
+    let engine = Simulated::new();
+    let oslo = Node::start(&engine);
+    oslo.add(1).await;
+    oslo.fill(&engine).await;
+    assert!(engine.count(Subject::Part) > 0);
+    engine.forget(Subject::Part);
+    Node::start(&engine).expect(1).await;
 }
 
 /// Rule 12: each id stays in all versions forever.

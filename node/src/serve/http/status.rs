@@ -108,6 +108,15 @@ pub(super) async fn metrics(State(node): State<Node>) -> Result<Response, Proble
         add("memory_bytes", "gauge", "The resident memory of the process.", resident().into());
         add("disk_failed", "gauge", "1 while nothing can be stored.", server.problem.is_some().into());
         add("peers", "gauge", "The nodes that are connected.", server.peers.len() as u128);
+        if let Some(engine) = &server.engine {
+            let (count, millis) = engine.opened;
+            let help = "1 while NATS does not answer.";
+            add("engine_failed", "gauge", help, engine.problem.is_some().into());
+            add("open_shards", "gauge", "The shards in memory.", engine.open_shards() as u128);
+            add("shard_opens_total", "counter", "The shards that were opened.", count.into());
+            let help = "The time that requests have waited for shards.";
+            add("shard_opens_milliseconds_total", "counter", help, millis.into());
+        }
         let help = "The events that a connected node has not confirmed.";
         _ = writeln!(text, "# HELP rejoin_peer_lacks_events {help}\n# TYPE rejoin_peer_lacks_events gauge");
         // A metric with a label has one line for each of its values.
