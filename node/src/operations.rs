@@ -18,6 +18,7 @@ use self::backup::Backup;
 use self::forget::Forget;
 use self::history::Past;
 use self::status::Status;
+use crate::serve::sharding::Sharding;
 
 /// A command with its arguments.
 #[derive(Clone, Debug, PartialEq)]
@@ -28,7 +29,7 @@ pub(crate) enum Operation {
     Log(Past),
     Blame(Past),
     Backup(Backup),
-    Restore { file: PathBuf, data: PathBuf },
+    Restore { file: PathBuf, data: PathBuf, shards: Option<Sharding> },
 }
 
 /// Reads the arguments of a command. Returns `None` for `--help`.
@@ -68,7 +69,7 @@ impl Operation {
             Operation::Log(past) => history::log(&past),
             Operation::Blame(past) => history::blame(&past),
             Operation::Backup(backup) => backup::run(&backup),
-            Operation::Restore { file, data } => restore::run(&file, &data),
+            Operation::Restore { file, data, shards } => restore::run(&file, &data, shards),
         }
     }
 }
@@ -98,7 +99,7 @@ mod tests {
     #[test]
     fn arguments_are_read() {
         assert_eq!(parsed("check", "here"), Ok(Ok(Operation::Check { data: "here".into() })));
-        let restore = Operation::Restore { file: "a".into(), data: "b".into() };
+        let restore = Operation::Restore { file: "a".into(), data: "b".into(), shards: None };
         assert_eq!(parsed("restore", "a b"), Ok(Ok(restore)));
         for (command, help) in [
             ("status", status::HELP),

@@ -34,6 +34,7 @@ mod peers;
 mod ranks;
 mod redis;
 mod server;
+pub(crate) mod sharding;
 mod shards;
 mod slowlog;
 mod store;
@@ -149,10 +150,10 @@ fn open(options: &Serve, port: u16, password: Option<String>) -> Result<Opened, 
     }
     // Nodes that are linked send each other all shards.
     let is_lazy = has_engine && others.is_empty();
-    let (disk, mut keys) = Disk::open(&data, durability, options.keep_history, is_lazy)?;
+    let (disk, mut keys) = Disk::open(&data, options.shards, durability, options.keep_history, is_lazy)?;
     let (engine, requests) = if has_engine {
         let (sender, requests) = mpsc::unbounded_channel();
-        (Some(Engine::new(sender, disk.shards(), !is_lazy)), Some(requests))
+        (Some(Engine::new(sender, disk.shards().collect(), !is_lazy)), Some(requests))
     } else {
         (None, None)
     };

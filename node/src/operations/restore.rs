@@ -1,20 +1,20 @@
 //! `rejoin restore`: creates a data directory from a backup.
 
 use std::fs::{self, File};
-use std::io::BufReader;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use lexopt::Parser;
+use lexopt::{Arg, Parser, ValueExt};
 
-use super::{Operation, paths};
+use super::Operation;
 use crate::serve::backup;
+use crate::serve::sharding::Sharding;
 use crate::stage::line;
 
 pub(super) const HELP: &str = "\
 Restores a backup into a new directory, for the first node of a new store.
 
-Usage: rejoin restore FILE DIR
+Usage: rejoin restore FILE DIR [--shards NUMBER]
 
 If all nodes are lost: restore the backup for one node, and start it. Start the others with empty
 directories. They get everything from the first one.
@@ -26,22 +26,35 @@ If values were lost by mistake: a restored node that connects to the others does
 or older values back, because the others know that these were replaced. So start it alone, without
 the addresses of other nodes. Read the old values there, and write them to the store again.
 
+If the store needs more shards: restore the backup with --shards, a multiple of the old number. The
+result is a new store, which the old nodes cannot join.
+
 Exit status: 0 if everything was restored, else 2.
 ";
 
-pub(super) fn parse(parser: Parser) -> Result<Option<Operation>, lexopt::Error> {
-    let paths = paths(parser, "expected a backup and a new directory, as in `rejoin restore FILE DIR`")?;
-    Ok(paths.map(|[file, data]| Operation::Restore { file, data }))
+pub(super) fn parse(mut parser: Parser) -> Result<Option<Operation>, lexopt::Error> {
+    let (mut paths, mut shards) = (Vec::new(), None);
+    while let Some(arg) = parser.next()? {
+        match arg {
+            Arg::Short('h') | Arg::Long("help") => return Ok(None),
+            Arg::Long("shards") => shards = Some(parser.value()?.parse()?),
+            Arg::Value(path) if paths.len() < 2 => paths.push(PathBuf::from(path)),
+            other => return Err(other.unexpected()),
+        }
+    }
+    let missing = "expected a backup and a new directory, as in `rejoin restore FILE DIR`";
+    let [file, data] = paths.try_into().map_err(|_| missing)?;
+    Ok(Some(Operation::Restore { file, data, shards }))
 }
 
-pub(super) fn run(file: &Path, data: &Path) -> Result<ExitCode, String> {
+pub(super) fn run(file: &Path, data: &Path, shards: Option<Sharding>) -> Result<ExitCode, String> {
     let named = |error: String| format!("{}: {error}", file.display());
     let input = File::open(file).map_err(|error| named(error.to_string()))?;
     // A restored backup must not be mixed with the data of another node.
     if fs::read_dir(data).is_ok_and(|mut files| files.next().is_some()) {
         return Err(format!("{} is not empty: use a new directory", data.display()));
     }
-    let keys = backup::restore(BufReader::new(input), data).map_err(named)?;
+    let keys = backup::restore(input, data, shards).map_err(named)?;
     let data = data.display();
     line(&format!("{data}: {keys} keys. Start the node with `rejoin serve --data {data}`"));
     Ok(ExitCode::SUCCESS)

@@ -1,14 +1,14 @@
 //! Backups: the state of every shard, without the identity under which the node writes.
 //!
 //! ```text
-//! rejoin backup 1\n
+//! rejoin backup 1\n, or with another number than 16: rejoin backup 1 of 64 shards\n
 //! for each shard   the length of its state (8 bytes), the digest of the state (16 bytes), and the state
 //! ```
 //!
 //! If two nodes wrote under one identity, one dot would name two events, and the nodes would differ
 //! forever. So a restored directory begins with new ids.
 
-use std::io::{self, Read, Write};
+use std::io::{self, BufRead, BufReader, Read, Seek, Write};
 use std::path::Path;
 
 use axum::body::Body;
@@ -18,11 +18,11 @@ use futures_util::stream;
 use rejoin::{Causal, Codec};
 
 use super::disk::{Disk, Durability};
-use super::shards::SHARDS;
+use super::sharding::Sharding;
 use super::store::Store;
-use super::value::Blob;
+use super::value::{Blob, Keys};
 
-const HEAD: &[u8] = b"rejoin backup 1\n";
+const HEAD: &str = "rejoin backup 1";
 
 /// Answers a request for a backup. Each shard is encoded in a turn of its own, so other clients
 /// wait for one shard at most.
@@ -30,14 +30,14 @@ pub(super) fn send(store: Store) -> Response {
     let parts = stream::unfold(0, move |shard| {
         let store = store.clone();
         async move {
-            if shard == SHARDS {
+            if shard == store.sharding.count() {
                 return None;
             }
             let state = match store.opened(shard).await {
                 Ok(()) => store.run(move |server| server.keys.all[shard].state().encode()).await,
                 Err(failure) => Err(failure),
             };
-            let part = state.map(|state| part(shard, &state));
+            let part = state.map(|state| part(store.sharding, shard, &state));
             // An error cuts the answer off, and `parts` notices that the end is missing.
             Some((part.map_err(|failure| io::Error::other(failure.to_string())), shard + 1))
         }
@@ -46,23 +46,30 @@ pub(super) fn send(store: Store) -> Response {
 }
 
 /// Returns the part of a backup that contains a shard.
-fn part(shard: usize, state: &[u8]) -> Vec<u8> {
-    let head = if shard == 0 { HEAD } else { &[] };
-    [head, &(state.len() as u64).to_le_bytes(), &digest(state).to_le_bytes(), state].concat()
+fn part(sharding: Sharding, shard: usize, state: &[u8]) -> Vec<u8> {
+    let head = match shard {
+        0 if sharding == Sharding::default() => format!("{HEAD}\n"),
+        0 => format!("{HEAD} of {sharding} shards\n"),
+        _ => String::new(),
+    };
+    [head.as_bytes(), &(state.len() as u64).to_le_bytes(), &digest(state).to_le_bytes(), state].concat()
 }
 
 fn digest(state: &[u8]) -> u128 {
     Blob::from(state).digest()
 }
 
-/// Reads a backup. Returns the encoded state of each shard.
-fn parts(mut input: impl Read) -> Result<impl Iterator<Item = Result<Vec<u8>, String>>, String> {
-    let mut head = [0; HEAD.len()];
-    let read = input.read_exact(&mut head);
-    if read.is_err() || head != *HEAD {
-        return Err("this is not a backup of a node, or it is one of a newer version".into());
-    }
-    Ok((0..SHARDS).map(move |_| {
+/// Reads a backup. Returns the number of shards, and the encoded state of each.
+fn parts(input: impl Read) -> Result<(Sharding, impl Iterator<Item = Result<Vec<u8>, String>>), String> {
+    let (mut input, mut head) = (BufReader::new(input), String::new());
+    // The file may be anything, and have no line break.
+    _ = input.by_ref().take(64).read_line(&mut head);
+    let sharding = head.strip_prefix(HEAD).and_then(|rest| match rest {
+        "\n" => Some(Sharding::default()),
+        _ => rest.strip_prefix(" of ")?.strip_suffix(" shards\n")?.parse().ok(),
+    });
+    let sharding = sharding.ok_or("this is not a backup of a node, or it is one of a newer version")?;
+    let states = sharding.all().map(move |shard| {
         let cut = |_| "the backup is incomplete: its end is missing".to_owned();
         let (mut len, mut expected, mut state) = ([0; 8], [0; 16], Vec::new());
         input.read_exact(&mut len).map_err(cut)?;
@@ -73,18 +80,22 @@ fn parts(mut input: impl Read) -> Result<impl Iterator<Item = Result<Vec<u8>, St
         if state.len() as u64 != len {
             return Err("the backup is incomplete: its end is missing".into());
         }
-        if digest(&state).to_le_bytes() != expected {
+        // No digest covers the number of shards. If that is too small, parts are left over.
+        let has_rest = shard + 1 == sharding.count() && !input.fill_buf().map_err(cut)?.is_empty();
+        if has_rest || digest(&state).to_le_bytes() != expected {
             return Err("the backup is damaged: take another one".into());
         }
         Ok(state)
-    }))
+    });
+    Ok((sharding, states))
 }
 
 /// Copies a backup, and checks the length and the digest of each part.
 pub(crate) fn copy(input: impl Read, output: &mut impl Write) -> Result<(), String> {
     let failed = |error: io::Error| error.to_string();
-    for (shard, state) in parts(input)?.enumerate() {
-        output.write_all(&part(shard, &state?)).map_err(failed)?;
+    let (sharding, states) = parts(input)?;
+    for (shard, state) in states.enumerate() {
+        output.write_all(&part(sharding, shard, &state?)).map_err(failed)?;
     }
     Ok(())
 }
@@ -92,45 +103,82 @@ pub(crate) fn copy(input: impl Read, output: &mut impl Write) -> Result<(), Stri
 /// Writes a backup from the data directory of a stopped node.
 pub(crate) fn write(data: &Path, output: &mut impl Write) -> Result<(), String> {
     // Opening the directory locks it, so a node cannot write to it meanwhile.
-    let (disk, keys) = Disk::open(data, Durability::Always, None, false)?;
-    for (shard, keys) in keys.all.iter().enumerate() {
-        output.write_all(&part(shard, &keys.state().encode())).map_err(|error| error.to_string())?;
+    let (mut disk, keys) = Disk::open(data, None, Durability::Always, None, true)?;
+    for shard in keys.sharding.all() {
+        let state = disk.recover(shard).map_err(|error| error.to_string())?.state().encode();
+        output.write_all(&part(keys.sharding, shard, &state)).map_err(|error| error.to_string())?;
     }
     disk.close().map_err(|error| error.to_string())
 }
 
-/// Restores a backup into an empty directory. Returns the number of keys.
-pub(crate) fn restore(input: impl Read, data: &Path) -> Result<usize, String> {
+/// Restores a backup into an empty directory, with one shard in memory at a time. Returns the number
+/// of keys.
+pub(crate) fn restore(
+    mut input: impl Read + Seek,
+    data: &Path,
+    wanted: Option<Sharding>,
+) -> Result<usize, String> {
+    let decoded = |state: Result<Vec<u8>, String>| {
+        Causal::<Keys>::decode(&state?).map_err(|error| format!("the backup cannot be read: {error}"))
+    };
     // A damaged backup must leave the directory as it is, so all of it is read first.
-    let mut states = Vec::new();
-    for state in parts(input)? {
-        let state = Causal::decode(&state?);
-        states.push(state.map_err(|error| format!("the backup cannot be read: {error}"))?);
+    parts(&mut input)?.1.try_for_each(|state| decoded(state).map(drop))?;
+    input.rewind().map_err(|error| error.to_string())?;
+    let (found, states) = parts(input)?;
+    let sharding = wanted.unwrap_or(found);
+    // Each new shard then has keys of one old shard only.
+    if !sharding.count().is_multiple_of(found.count()) {
+        return Err(format!("it has {found} shards, and --shards must be a multiple of that"));
     }
-    let (mut disk, mut keys) = Disk::open(data, Durability::Always, None, false)?;
-    for (shard, state) in states.into_iter().enumerate() {
-        keys.all[shard].join(state);
-        keys.unstored |= 1 << shard;
+    let (mut disk, mut count) = (Disk::open(data, Some(sharding), Durability::Always, None, true)?.0, 0);
+    for (old, state) in states.enumerate() {
+        let state = decoded(state)?;
+        for shard in sharding.all().skip(old).step_by(found.count()) {
+            let mut replica = disk.recover(shard).map_err(|error| error.to_string())?;
+            replica.join_ref(&state);
+            let others = state.iter().filter(|(key, _)| sharding.of(key) != shard);
+            replica.edit(|keys| others.for_each(|(key, _)| _ = keys.remove(key)));
+            count += replica.len();
+            disk.release(shard, replica).map_err(|error| error.to_string())?;
+        }
     }
-    disk.store(&mut keys).map_err(|error| error.to_string())?;
     disk.close().map_err(|error| error.to_string())?;
-    Ok(keys.len())
+    Ok(count)
 }
 
 #[cfg(test)]
 mod tests {
-    use rejoin::Replica;
-
     use super::*;
     use crate::serve::shards::Shards;
     use crate::serve::value::{NEVER, Text, set};
 
     fn backup() -> Vec<u8> {
-        let mut shards = Shards::new((0..=SHARDS).map(|_| Replica::new()).collect());
+        let mut shards = Shards::new(Sharding::default());
         for n in 0..100_u32 {
             shards.write(&n.to_le_bytes(), |entry| set(entry, Text::new(&b"x"[..], NEVER)));
         }
-        shards.all.iter().enumerate().flat_map(|(shard, keys)| part(shard, &keys.state().encode())).collect()
+        shards
+            .all
+            .iter()
+            .enumerate()
+            .flat_map(|(shard, keys)| part(shards.sharding, shard, &keys.state().encode()))
+            .collect()
+    }
+
+    #[test]
+    fn a_backup_is_restored_into_more_shards() {
+        let data = std::env::temp_dir().join(format!("rejoin-more-shards-{}", std::process::id()));
+        let restored = |shards: &str| restore(io::Cursor::new(backup()), &data, shards.parse().ok());
+        assert!(restored("24").unwrap_err().contains("multiple") && !data.exists());
+        assert_eq!(restored("48"), Ok(100));
+        let mut again = Vec::new();
+        write(&data, &mut again).unwrap();
+        assert_eq!(parts(&again[..]).unwrap().1.flatten().count(), 48);
+        let open = |sharding| Disk::open(&data, sharding, Durability::Always, None, false);
+        assert!(open(Some(Sharding::default())).is_err_and(|error| error.contains("has 48 shards")));
+        let (_, keys) = open(None).unwrap();
+        assert!(keys.len() == 100 && (0..100_u32).all(|n| keys.has(&n.to_le_bytes())));
+        std::fs::remove_dir_all(data).unwrap();
     }
 
     #[test]

@@ -122,14 +122,13 @@ impl Server {
 
 #[cfg(test)]
 mod tests {
-    use rejoin::Replica;
-
     use super::*;
     use crate::serve::server::Node;
-    use crate::serve::shards::{CLUSTER, Shards};
+    use crate::serve::sharding::Sharding;
+    use crate::serve::shards::Shards;
 
     fn server() -> Server {
-        Server::new(Shards::new((0..=CLUSTER).map(|_| Replica::new()).collect()), Node::default())
+        Server::new(Shards::new(Sharding::default()), Node::default())
     }
 
     fn meet(servers: &mut [Server; 2]) {

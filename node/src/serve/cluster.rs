@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use rejoin::{OrSet, Rare};
 
 use super::server::Server;
-use super::shards::CLUSTER;
+use super::sharding::CLUSTER;
 use super::value::{Blob, Entry};
 
 const NODES: &[u8] = b"nodes";
@@ -66,7 +66,7 @@ impl Server {
         name: &[u8],
         write: impl FnOnce(&mut rejoin::store::Handle<'_, Entry>) -> R,
     ) -> R {
-        self.keys.unstored |= 1 << CLUSTER;
+        self.keys.changed(CLUSTER);
         self.keys.cluster.edit_at(self.keys.now, |keys| keys.entry(name.into()).edit(write)).value
     }
 }

@@ -1,5 +1,6 @@
 //! The stored form of the keys: a [`Folder`] with one root for each shard.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -7,7 +8,8 @@ use rejoin::Replica;
 use rejoin::folder::{Folder, FolderError, Keep};
 use rejoin::sync::Mark;
 
-use super::shards::{CLUSTER, Shards};
+use super::sharding::{CLUSTER, Roots, Sharding};
+use super::shards::Shards;
 use super::value::Keys;
 
 /// The moment at which a write is confirmed.
@@ -31,23 +33,23 @@ pub(super) struct Disk {
     folder: Option<Folder>,
     durability: Durability,
     /// For each shard, the last record that was appended and is not known to be on the disk.
-    marks: [Option<Mark>; CLUSTER + 1],
+    marks: BTreeMap<usize, Mark>,
     /// The time of the next wait for the disk, if anything was appended.
     sync_at: Option<Instant>,
 }
 
 impl Disk {
     /// Opens the data of a node. If `is_lazy` is true, the shards stay on the disk until they are
-    /// [recovered](Self::recover).
+    /// [recovered](Self::recover). Fails if the data has another number of shards than `sharding`.
     pub(super) fn open(
         data: &Path,
+        sharding: Option<Sharding>,
         durability: Durability,
         history: Option<u32>,
         is_lazy: bool,
     ) -> Result<(Self, Shards), String> {
         if durability == Durability::None {
-            let all = (0..=CLUSTER).map(|_| Replica::new()).collect();
-            return Ok((Disk::new(None, durability), Shards::new(all)));
+            return Ok((Disk::new(None, durability), Shards::new(sharding.unwrap_or_default())));
         }
         let clear = |error| match error {
             FolderError::Locked => {
@@ -62,25 +64,36 @@ impl Disk {
             }
             error => format!("{}: {error}", data.display()),
         };
+        let found = Sharding::read(data)?;
+        let sharding = sharding.or(found).unwrap_or_default();
+        match found {
+            None => sharding.write(data).map_err(|error| clear(error.into()))?,
+            Some(found) if found == sharding => {}
+            Some(found) => {
+                let advice = "leave the option out, or see `rejoin restore --help` to change the number";
+                return Err(format!("--shards {sharding}: {} has {found} shards: {advice}", data.display()));
+            }
+        }
         let mut folder = Folder::open(data).map_err(clear)?;
         if let Some(days) = history {
             folder.keep_history(if days == 0 { Keep::Nothing } else { Keep::Days(days) }).map_err(clear)?;
         }
-        Disk::over(folder, durability, is_lazy).map_err(clear)
+        Disk::over(folder, sharding, durability, is_lazy).map_err(clear)
     }
 
     /// Recovers the data in a folder.
     fn over(
         mut folder: Folder,
+        sharding: Sharding,
         durability: Durability,
         is_lazy: bool,
     ) -> Result<(Self, Shards), FolderError> {
-        let all = (0..=CLUSTER).map(|root| {
-            if is_lazy && root != CLUSTER { Ok(Replica::new()) } else { folder.recover::<Keys>(&name(root)) }
-        });
-        let mut keys = Shards::new(all.collect::<Result<_, _>>()?);
+        let mut keys = Shards::new(sharding);
         if is_lazy {
-            keys.recovered = 1 << CLUSTER;
+            keys.loaded = Roots::from_iter([CLUSTER]);
+        }
+        for root in keys.loaded.members().to_vec() {
+            *keys.replica(root) = folder.recover(&name(root))?;
         }
         // The folder appends the events since the last record, which it takes from the log of the
         // replica.
@@ -88,10 +101,9 @@ impl Disk {
         Ok((Disk::new(Some(folder), durability), keys))
     }
 
-    /// Returns the shards that the disk has: a bit for each.
-    pub(super) fn shards(&self) -> u32 {
-        let roots: Vec<&str> = self.folder.iter().flat_map(Folder::roots).collect();
-        (0..CLUSTER).filter(|shard| roots.contains(&&*name(*shard))).fold(0, |all, shard| all | 1 << shard)
+    /// Returns the shards that the disk has.
+    pub(super) fn shards(&self) -> impl Iterator<Item = usize> {
+        self.folder.iter().flat_map(Folder::roots).filter_map(|name| name.strip_prefix("keys-")?.parse().ok())
     }
 
     /// Returns a shard as it was last stored, or an empty one.
@@ -101,42 +113,38 @@ impl Disk {
 
     /// Stores a shard that leaves the memory.
     pub(super) fn release(&mut self, shard: usize, replica: Replica<Keys>) -> Result<(), FolderError> {
-        self.marks[shard] = None;
+        self.marks.remove(&shard);
         self.folder.as_mut().map_or(Ok(()), |folder| folder.release(&name(shard), replica))
     }
 
     fn new(folder: Option<Folder>, durability: Durability) -> Self {
-        Disk { folder, durability, marks: [None; CLUSTER + 1], sync_at: None }
+        Disk { folder, durability, marks: BTreeMap::new(), sync_at: None }
     }
 
     /// Stores the writes since the last call. After a failure, the next call tries again.
     pub(super) fn store(&mut self, keys: &mut Shards) -> Result<(), FolderError> {
-        let Some(folder) = &mut self.folder else {
-            keys.unstored = 0;
-            return Ok(());
-        };
-        while keys.unstored != 0 {
-            let root = keys.unstored.trailing_zeros() as usize;
-            let mark = folder.append(&name(root), keys.replica(root));
-            self.marks[root] = Some(mark.inspect_err(|_| self.sync_at = Some(Instant::now() + PAUSE))?);
-            // This clears the lowest bit, the one of `root`.
-            keys.unstored &= keys.unstored - 1;
-            self.sync_at.get_or_insert_with(|| Instant::now() + SOON);
+        while let Some(&root) = keys.unstored.members().last() {
+            if let Some(folder) = &mut self.folder {
+                let mark = folder.append(&name(root), keys.replica(root));
+                self.marks.insert(root, mark.inspect_err(|_| self.sync_at = Some(Instant::now() + PAUSE))?);
+                self.sync_at.get_or_insert_with(|| Instant::now() + SOON);
+            }
+            keys.unstored.remove(root);
         }
         let is_due =
             self.sync_at.is_some_and(|at| self.durability == Durability::Always || at <= Instant::now());
-        if is_due {
+        if is_due && let Some(folder) = &mut self.folder {
             if let Err(error) = folder.sync() {
                 // After a failed sync, the system may have dropped any of the written pages. So all
                 // shards are stored again.
-                keys.unstored = keys.recovered;
+                keys.loaded.members().iter().for_each(|root| keys.unstored.insert(*root));
                 self.sync_at = Some(Instant::now() + PAUSE);
                 return Err(error);
             }
             self.sync_at = None;
-            for (root, mark) in self.marks.iter_mut().enumerate() {
+            while let Some((root, mark)) = self.marks.pop_first() {
                 // From now on, links may send these events.
-                mark.take().into_iter().for_each(|mark| keys.replica(root).stored(mark));
+                keys.replica(root).stored(mark);
             }
         }
         Ok(())
@@ -159,15 +167,14 @@ pub(super) fn name(root: usize) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use rejoin::folder::SimulatedDisk;
 
     use super::*;
     use crate::serve::value::{NEVER, Text, set};
 
     fn open(disk: &SimulatedDisk) -> (Disk, Shards) {
-        Disk::over(Folder::open_simulated(disk).unwrap(), Durability::Always, false).unwrap()
+        Disk::over(Folder::open_simulated(disk).unwrap(), Sharding::default(), Durability::Always, false)
+            .unwrap()
     }
 
     /// The numbers grow, so a reader can tell an older text from a newer one.
@@ -185,7 +192,7 @@ mod tests {
         let mut disk = SimulatedDisk::default();
         let (mut store, mut keys) = open(&disk);
         // Another node, which receives only stored events.
-        let mut told: Vec<Replica<Keys>> = (0..=CLUSTER).map(|_| Replica::new()).collect();
+        let mut told: Vec<Replica<Keys>> = keys.sharding.all().map(|_| Replica::new()).collect();
         let (mut confirmed, mut last, mut failures) = (BTreeMap::new(), 0, 0);
         for crash in 0..crashes {
             let mut written = confirmed.clone();
@@ -216,7 +223,10 @@ mod tests {
                 assert!((*least..=written[key]).contains(&found), "crash {crash}: {found} of {least}");
                 *least = found;
             }
-            assert!((0..=CLUSTER).all(|root| keys.replica(root).has(told[root].version())), "crash {crash}");
+            assert!(
+                keys.sharding.all().all(|root| keys.replica(root).has(told[root].version())),
+                "crash {crash}"
+            );
         }
         // If one event had two values, equal versions would have different data.
         store.store(&mut keys).unwrap();

@@ -39,7 +39,7 @@ pub(super) use self::{keeper::Keeper, nats::connect};
 use super::agreement::Question;
 use super::links;
 use super::server::Server;
-use super::shards::{CLUSTER, SHARDS};
+use super::sharding::{CLUSTER, Roots};
 use super::value::{Blob, Keys};
 
 /// The size of the deltas after a snapshot from which on a new one is written, in bytes. If the
@@ -63,7 +63,7 @@ pub(crate) struct Engine {
     /// The number of shards that were opened, and the milliseconds that it took.
     pub(crate) opened: (u64, u64),
     /// The shards that the disk has: a bit for each.
-    local: u32,
+    local: Roots,
     /// True if shards are closed when memory runs short.
     can_close: bool,
 }
@@ -132,7 +132,7 @@ enum Missing {
 impl Engine {
     /// Creates the record of a node that has some of its shards on the disk, each of them a bit. If
     /// `has_all` is true, all shards are in memory, and stay there.
-    pub(super) fn new(requests: mpsc::UnboundedSender<Request>, local: u32, has_all: bool) -> Self {
+    pub(super) fn new(requests: mpsc::UnboundedSender<Request>, local: Roots, has_all: bool) -> Self {
         let place = |shard| Place { is_open: has_all || shard == CLUSTER, ..Place::default() };
         Engine {
             places: (0..=CLUSTER).map(place).collect(),
@@ -141,15 +141,15 @@ impl Engine {
             problem: None,
             opened: (0, 0),
             // Every node needs the list of nodes.
-            local: if has_all { u32::MAX } else { local | 1 << CLUSTER },
+            local,
             can_close: !has_all,
         }
     }
 
     /// Notifies the tasks of the shards that have changed, each of them a bit.
-    pub(super) fn notify(&self, changed: u32) {
+    pub(super) fn notify(&self, changed: &Roots) {
         for (shard, place) in self.places.iter().enumerate() {
-            if changed >> shard & 1 == 1 {
+            if changed.contains(shard) {
                 place.news.iter().for_each(|news| _ = news.send_replace(()));
             }
         }
@@ -157,7 +157,7 @@ impl Engine {
 
     /// Returns the number of shards that clients can use.
     pub(crate) fn open_shards(&self) -> usize {
-        self.places[..SHARDS].iter().filter(|place| place.is_open).count()
+        self.places[..CLUSTER].iter().filter(|place| place.is_open).count()
     }
 
     fn begin_to_open(&mut self, shard: usize) {
@@ -188,7 +188,7 @@ impl Server {
     /// Begins to open a shard if the disk has it.
     fn visit(&mut self, shard: usize) {
         if let Some(engine) = &mut self.engine
-            && engine.local >> shard & 1 == 1
+            && (engine.local.contains(shard) || self.keys.loaded.contains(shard))
         {
             engine.begin_to_open(shard);
         }
@@ -197,8 +197,8 @@ impl Server {
     /// Puts a replica that the disk has returned in its place.
     pub(super) fn recovered(&mut self, shard: usize, replica: Replica<Keys>) {
         self.keys.put(shard, replica);
-        self.keys.recovered |= 1 << shard;
-        self.engine.iter_mut().for_each(|engine| engine.local |= 1 << shard);
+        self.keys.loaded.insert(shard);
+        self.engine.iter_mut().for_each(|engine| engine.local.insert(shard));
     }
 
     /// Returns true if clients can use a shard now.
@@ -231,7 +231,7 @@ impl Server {
     /// Takes in deltas from the stream, with the sequence number of the last one.
     fn take_in(&mut self, shard: usize, deltas: &[Vec<u8>], cursor: u64) -> Result<(), String> {
         // The shard may have been closed while the message was on its way.
-        if !self.keys.is_recovered(shard) {
+        if !self.keys.loaded.contains(shard) {
             return Ok(());
         }
         let before = self.keys.replica(shard).version().clone();
@@ -272,7 +272,7 @@ impl Server {
 
     /// Joins a snapshot from the stream.
     fn join_snapshot(&mut self, shard: usize, state: Causal<Keys>) -> Result<(), String> {
-        if !self.keys.is_recovered(shard) {
+        if !self.keys.loaded.contains(shard) {
             return Ok(());
         }
         let before = self.keys.replica(shard).version().clone();
@@ -284,7 +284,7 @@ impl Server {
     }
 
     fn changed_by_others(&mut self, shard: usize, before: &Version) {
-        self.keys.unstored |= 1 << shard;
+        self.keys.changed(shard);
         if shard != CLUSTER {
             self.merged(shard, before);
         }
@@ -360,7 +360,7 @@ impl Server {
     /// Returns the events of a shard that the stream lacks.
     fn missing(&mut self, shard: usize) -> Missing {
         let Some(engine) = &self.engine else { return Missing::Nothing };
-        let (place, is_recovered) = (&engine.places[shard], self.keys.is_recovered(shard));
+        let (place, is_recovered) = (&engine.places[shard], self.keys.loaded.contains(shard));
         let replica = self.keys.replica(shard);
         if !is_recovered || place.held.covers(replica.version()) {
             return Missing::Nothing;
@@ -446,10 +446,10 @@ impl Server {
             place.is_open
                 && place.used + REST <= self.keys.now
                 && place.held.covers(self.keys.all[*shard].version())
-                && !self.awaited.keys().any(|key| super::shards::Shards::of(key) == *shard)
+                && !self.awaited.keys().any(|key| self.keys.of(key) == *shard)
                 && !self.agreements.need(*shard)
         };
-        (0..SHARDS).filter(can_close).min_by_key(|shard| engine.places[*shard].used)
+        (0..CLUSTER).filter(can_close).min_by_key(|shard| engine.places[*shard].used)
     }
 
     /// Closes a shard, and returns its replica. The task of the shard ends.
@@ -457,7 +457,7 @@ impl Server {
         if let Some(place) = self.place(shard) {
             *place = Place::default();
         }
-        self.keys.recovered &= !(1 << shard);
+        self.keys.loaded.remove(shard);
         self.keys.put(shard, Replica::new())
     }
 

@@ -9,7 +9,7 @@ use rejoin::sync::History;
 use rejoin::{Dot, LwwRegister, Newtype, Rare, ReplicaId, Store};
 
 use super::disk::name;
-use super::shards::{SHARDS, Shards};
+use super::sharding::Sharding;
 use super::value::{Added, Entry, Field, Keys, More, NEVER};
 
 /// The most characters of a value that are shown.
@@ -34,8 +34,8 @@ impl Written {
 pub(crate) fn log(data: &Path, key: Option<&str>) -> Result<Vec<String>, String> {
     let mut all = Vec::new();
     // A key is in one shard, so the other histories need not be read.
-    let shards = key.map_or(0..SHARDS, |key| Shards::of(key.as_bytes())..Shards::of(key.as_bytes()) + 1);
-    for shard in shards {
+    let sharding = Sharding::read(data)?.unwrap_or_default();
+    for shard in sharding.all().filter(|shard| key.is_none_or(|key| sharding.of(key.as_bytes()) == *shard)) {
         let history = read(data, shard)?;
         history.replay(|change, diff, keys| {
             // The first change holds the values with which the history begins. They are shown only
@@ -65,7 +65,7 @@ pub(crate) fn log(data: &Path, key: Option<&str>) -> Result<Vec<String>, String>
 /// Returns a line for each part of a key's value: when it was written, and by which node. `None` if
 /// there is no such key.
 pub(crate) fn blame(data: &Path, key: &str) -> Result<Option<Vec<String>>, String> {
-    let history = read(data, Shards::of(key.as_bytes()))?;
+    let history = read(data, Sharding::read(data)?.unwrap_or_default().of(key.as_bytes()))?;
     let keys = history.state();
     let Some(value) = entry(keys, key) else { return Ok(None) };
     let mut all = Vec::new();

@@ -54,7 +54,7 @@ use super::demo::Demo;
 use super::options::Address;
 use super::peers::{PATH, PROTOCOL, Peers};
 use super::server::Server;
-use super::shards::SHARDS;
+use super::sharding::Sharding;
 use super::store::Store;
 
 type Answer = Result<Response, Problem>;
@@ -71,6 +71,7 @@ pub(super) struct Inner {
     /// The other nodes in the options.
     others: Vec<Address>,
     password: Option<String>,
+    sharding: Sharding,
     room: Room,
     /// The number of answers for each first digit of the status.
     answers: [AtomicU64; 5],
@@ -98,9 +99,10 @@ impl Node {
         password: Option<String>,
         demo: Option<Arc<Demo>>,
     ) -> Self {
+        let sharding = peers.store.sharding;
         let (name, peers) = (peers.name.clone(), RwLock::new(peers));
         let (room, answers) = (Room::default(), Default::default());
-        Node(Arc::new(Inner { peers, name, others, password, room, answers, demo }))
+        Node(Arc::new(Inner { peers, name, others, password, sharding, room, answers, demo }))
     }
 
     pub(super) fn peers(&self) -> Peers {
@@ -111,6 +113,11 @@ impl Node {
 
     pub(super) fn store(&self) -> Store {
         self.peers().store
+    }
+
+    /// Returns the shard of a key.
+    fn shard_of(&self, key: &[u8]) -> usize {
+        self.sharding.of(key)
     }
 
     pub(super) fn demo(&self) -> Option<&Demo> {
@@ -124,11 +131,11 @@ impl Node {
 
     /// Runs `work` on the data. Before that, it waits until this node has everything that the
     /// client has seen, and until as many nodes have answered as the client asks for. The returned
-    /// token includes what the client has seen now in the given shards, each of them a bit.
+    /// token includes what the client has seen now in the given shards.
     async fn run<R: Send + 'static>(
         &self,
         asked: &Asked,
-        shards: u32,
+        shards: &[usize],
         work: impl FnOnce(&mut Server) -> R + Send + 'static,
     ) -> Result<(R, Seen), Problem> {
         self.agree(asked, shards, false).await?;
@@ -142,18 +149,17 @@ impl Node {
 
     /// Waits until enough nodes have reported their versions of some shards, or have confirmed that
     /// the write is on their disks.
-    async fn agree(&self, asked: &Asked, shards: u32, is_written: bool) -> Result<(), Problem> {
+    async fn agree(&self, asked: &Asked, shards: &[usize], is_written: bool) -> Result<(), Problem> {
         // The default asks no other node, so it also works on a node that is alone.
         if asked.level == Level::One {
             return Ok(());
         }
         let millis = u64::try_from(asked.patience.as_millis()).unwrap_or(u64::MAX);
-        let shards = (0..SHARDS).filter(|shard| shards >> shard & 1 == 1).collect();
         let level = asked.level;
         if let Err(problem) = self.store().run(move |server| server.offers(level)).await? {
             return Err(Problem::bad("wrong_parameter", problem, "ask with `?consistency=quorum`"));
         }
-        let outcome = self.store().agree(shards, asked.level, is_written, millis).await?;
+        let outcome = self.store().agree(shards.to_vec(), asked.level, is_written, millis).await?;
         if outcome.is_enough {
             return Ok(());
         }
@@ -171,26 +177,27 @@ impl Node {
     async fn run_here<R: Send + 'static>(
         &self,
         asked: &Asked,
-        shards: u32,
+        shards: &[usize],
         work: impl FnOnce(&mut Server) -> R + Send + 'static,
     ) -> Result<((R, bool), Seen), Problem> {
         let until = Instant::now() + asked.patience;
         let (mut work, mut seen) = (work, asked.seen.clone());
         loop {
+            let shards = shards.to_vec();
             let attempt = move |server: &mut Server| {
                 // The closure comes back with its receiver, and is tried again after the next
                 // write. The receiver is created in the same turn as the check, so no write is
                 // missed.
-                let is_open = server.is_open((0..SHARDS).filter(|shard| shards >> shard & 1 == 1));
+                let is_open = server.is_open(shards.iter().copied());
                 if !is_open || !seen.is_met(server) {
                     let why_closed = (!is_open).then(|| server.why_closed());
                     return Err((work, seen, server.news.subscribe(), why_closed));
                 }
-                let before = status::events(server);
+                let before = server.keys.writes;
                 let value = work(server);
                 // The token must include the events that `work` has just added.
-                seen.touch(server, shards);
-                Ok(((value, status::events(server) != before), seen))
+                seen.touch(server, &shards);
+                Ok(((value, server.keys.writes != before), seen))
             };
             let (mut news, why_closed) = match self.store().run(attempt).await? {
                 Ok(done) => return Ok(done),

@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 use super::agreement::Question;
 use super::bounded::Wish;
 use super::server::{Message, Peer, Server};
-use super::shards::{CLUSTER, SHARDS};
+use super::sharding::CLUSTER;
 use super::value::{Blob, Keys};
 
 /// The most frames that wait to be written to a connection. Links produce the next ones only when
@@ -129,8 +129,9 @@ impl Links {
             (hash ^ u128::from(byte)).wrapping_mul(0x0100_0000_0000_0000_0000_013b)
         });
         let name = PeerName::from_u128(name);
-        let links = (0..=CLUSTER).map(|_| Link::random(config.clone()).vouched_for(name)).collect();
-        let reports = vec![Report::default(); SHARDS];
+        let shards = server.keys.all.len();
+        let links = (0..=shards).map(|_| Link::random(config.clone()).vouched_for(name)).collect();
+        let reports = vec![Report::default(); shards];
         // A waiting request may need the answer of this very node.
         let urgent = server.agreements.open().map(|question| question.frame(QUESTION)).collect();
         self.next += 1;
@@ -161,7 +162,7 @@ impl Links {
             let Ok((number, shard, version)) = <(u64, u16, Version)>::decode(frame) else { return };
             // The number comes from another program, and is used as an index below.
             let shard = usize::from(shard);
-            if shard >= SHARDS {
+            if shard >= server.keys.all.len() {
                 return;
             }
             if *first == ANSWER {
@@ -176,6 +177,8 @@ impl Links {
             self.all.remove(&connection);
             return;
         };
+        // The link of the cluster follows those of the shards.
+        let root = if root < server.keys.all.len() { root } else { CLUSTER };
         let before = server.keys.watch(root);
         let replica = server.keys.replica(root);
         let handled = link.handle_frame(replica, now, frame);
@@ -223,7 +226,7 @@ impl Links {
             // A turn begins where the last one has ended, so that a busy shard does not hold up the
             // others.
             let first = *next;
-            for root in (first..=CLUSTER).chain(0..first) {
+            for root in (first..links.len()).chain(0..first) {
                 let (link, begun) = (&mut links[root], Instant::now());
                 while let Ok(place) = connection.frames.try_reserve()
                     && let Some(mut frame) = link.poll_frame(server.keys.replica(root), now)
@@ -232,7 +235,7 @@ impl Links {
                     place.send(frame);
                 }
                 if begun.elapsed() > LONG {
-                    (*next, self.is_late) = ((root + 1) % (CLUSTER + 1), true);
+                    (*next, self.is_late) = ((root + 1) % links.len(), true);
                     break;
                 }
             }
@@ -283,7 +286,7 @@ impl Links {
         if !server.nodes().iter().all(is_connected) {
             return;
         }
-        for shard in (first..SHARDS).chain(0..first) {
+        for shard in (first..server.keys.all.len()).chain(0..first) {
             let replica = &mut server.keys.all[shard];
             let mut stable = replica.version().clone();
             for open in self.all.values_mut() {
@@ -301,10 +304,10 @@ impl Links {
             let news = stable.difference(replica.state().horizon()).dot_count();
             if news >= replica.len().max(FEW) as u128 {
                 replica.settle(&stable);
-                server.keys.unstored |= 1 << shard;
+                server.keys.changed(shard);
                 // A hash with a million fields takes tens of milliseconds. The pause limits
                 // settling to a fiftieth of the time.
-                self.next_settled = ((shard + 1) % SHARDS, begun + begun.elapsed() * 50);
+                self.next_settled = ((shard + 1) % server.keys.all.len(), begun + begun.elapsed() * 50);
                 return;
             }
         }

@@ -10,6 +10,7 @@ use serde::Deserialize;
 
 use super::config;
 use super::disk::Durability;
+use super::sharding::Sharding;
 
 pub(crate) const HELP: &str = "\
 Runs a node of a key-value store. Each node takes writes, even while it is cut off from the others.
@@ -39,6 +40,8 @@ Options:
                           0 deletes it [default: as in the last run; none at first]
       --memory BYTES      Refuse writes when the process takes more memory, such as 4G
                           [default: no limit]
+      --shards NUMBER     The number of shards of a new store. All nodes need the same
+                          [default: 16; with --nats, that of the store there, or 64]
       --nats URL[,URL...] Keep the data in NATS JetStream as well, and in memory only what is in
                           use: --memory then closes shards before it refuses writes. All nodes
                           with the same servers have the same data
@@ -82,6 +85,7 @@ pub(crate) struct Serve {
     /// The limit for memory, in bytes.
     #[serde(deserialize_with = "config::memory")]
     pub(crate) memory: Option<u64>,
+    pub(crate) shards: Option<Sharding>,
     /// The servers of NATS, separated by commas.
     pub(crate) nats: Option<String>,
     pub(crate) secret: Option<PathBuf>,
@@ -103,6 +107,7 @@ impl Default for Serve {
             durability: Durability::Always,
             keep_history: None,
             memory: None,
+            shards: None,
             nats: None,
             secret: None,
             password: None,
@@ -225,6 +230,7 @@ fn replace(
             Arg::Long("tls-cert") => serve.tls_cert = Some(parser.value()?.into()),
             Arg::Long("tls-key") => serve.tls_key = Some(parser.value()?.into()),
             Arg::Long("tls-ca") => serve.tls_ca = Some(parser.value()?.into()),
+            Arg::Long("shards") => serve.shards = Some(value(&mut parser, "shards")?),
             Arg::Long("nats") => serve.nats = Some(parser.value()?.string()?),
             Arg::Long("memory") => {
                 let text = parser.value()?.string()?;

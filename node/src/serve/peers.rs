@@ -30,7 +30,6 @@ use tokio::time::{sleep, timeout};
 use super::http::NEEDS_TLS;
 use super::links::{Connection, MOST_FRAMES};
 use super::options::Address;
-use super::shards::SHARDS;
 use super::store::Store;
 use super::tls::{Stream, Tls};
 
@@ -187,7 +186,8 @@ impl Peers {
             let channel = self.agree(&mut reader, &mut writer, is_incoming).await?;
             let (mut input, mut output) = (Half::new(reader, channel.clone()), Half::new(writer, channel));
             // Both sides send first and read afterwards, so neither waits for the other.
-            let hello = [&[VERSION, SHARDS as u8], self.name.to_string().as_bytes()].concat();
+            let hello =
+                [&[VERSION, self.store.sharding.count() as u8], self.name.to_string().as_bytes()].concat();
             output.write(&hello).await.map_err(|_| "the connection has ended")?;
             let theirs = input.read().await.map_err(|_| ENDED)?;
             Ok::<_, String>((input, output, theirs))
@@ -197,8 +197,13 @@ impl Peers {
         let [version, shards, theirs @ ..] = &hello[..] else {
             return Err("the other side speaks another protocol".into());
         };
-        if (*version, usize::from(*shards)) != (VERSION, SHARDS) {
+        if *version != VERSION {
             return Err("it runs another version of rejoin: upgrade all nodes".into());
+        }
+        let ours = self.store.sharding;
+        if usize::from(*shards) != ours.count() {
+            let advice = "start the newer node with an empty directory, and with the --shards of the other";
+            return Err(format!("it has {shards} shards, and this node has {ours}: {advice}"));
         }
         let theirs: Address = String::from_utf8_lossy(theirs).parse()?;
         *name = theirs.to_string();

@@ -2,7 +2,7 @@
 //! time.
 //!
 //! ```text
-//! keys -> hash -> all[0] .. all[15]     one replica for each shard
+//! keys -> hash -> all[0], all[1], ..    one replica for each shard
 //!                 cluster               the list of nodes, and the bounded counters
 //! ```
 //!
@@ -19,14 +19,8 @@ use rejoin::{Dot, Keyed, LwwRegister, Newtype, OrSet, Rare, Replica, Version};
 
 use super::changes::Changes;
 use super::ranks::Ranks;
+use super::sharding::{CLUSTER, Roots, Sharding};
 use super::value::{Blob, Entry, Field, Keys, More, NEVER, Place, View, clear, clock, expire, view};
-
-/// The number of shards. It is part of the stored form, and all nodes have the same.
-pub(crate) const SHARDS: usize = 16;
-
-/// The index of the replica with the list of nodes and the bounded counters. It follows the indices
-/// of the shards.
-pub(crate) const CLUSTER: usize = SHARDS;
 
 /// The size of the log of recent writes, in bytes. In memory they take about four times as much. A
 /// node that has missed more than the log holds is brought up to date by a comparison of all facts.
@@ -48,13 +42,16 @@ const MOST_REMOVED: usize = 4_000;
 const MOST_RANKS: usize = 4_096;
 
 pub(crate) struct Shards {
+    pub(crate) sharding: Sharding,
     pub(crate) all: Vec<Replica<Keys>>,
     /// The list of nodes and the bounded counters, in the same form.
     pub(crate) cluster: Replica<Keys>,
-    /// The shards with writes that are not stored yet: a bit for each, and one for the cluster.
-    pub(crate) unstored: u32,
-    /// The replicas that are in memory: a bit for each. With an engine, others are on the disk only.
-    pub(crate) recovered: u32,
+    /// The replicas with writes that are not stored yet.
+    pub(crate) unstored: Roots,
+    /// The number of times that a replica was written to. A request has written if it has grown.
+    pub(crate) writes: u64,
+    /// The replicas that are in memory. With an engine, the others are empty here.
+    pub(crate) loaded: Roots,
     /// The time of this turn, in milliseconds since the Unix epoch.
     pub(crate) now: u64,
     ranks: HashMap<Blob, Ranks>,
@@ -65,8 +62,8 @@ pub(crate) struct Shards {
     /// The removal of all keys, until it is complete.
     flush: Option<Flush>,
     /// The shards that have events of an earlier run, and whose version no other node has reported
-    /// yet: a bit for each.
-    unheard: u32,
+    /// yet.
+    unheard: Roots,
     /// True while clients listen for events of new keys, so that these are collected.
     pub(crate) tells_new: bool,
     pub(crate) new: Vec<Blob>,
@@ -84,20 +81,21 @@ struct Flush {
 }
 
 impl Shards {
-    /// Creates the shards from their replicas. The last one is the replica with everything else.
-    pub(crate) fn new(mut all: Vec<Replica<Keys>>) -> Self {
-        let cluster = all.pop().unwrap_or_else(Replica::new);
+    /// Creates empty shards.
+    pub(crate) fn new(sharding: Sharding) -> Self {
         Shards {
-            all,
-            cluster,
-            unstored: 0,
-            recovered: (2 << CLUSTER) - 1,
+            sharding,
+            all: sharding.all().map(|_| Replica::new()).collect(),
+            cluster: Replica::new(),
+            unstored: Roots::default(),
+            writes: 0,
+            loaded: sharding.all().chain([CLUSTER]).collect(),
             now: clock(),
             ranks: HashMap::new(),
             logs: None,
             hidden: BTreeSet::new(),
             flush: None,
-            unheard: 0,
+            unheard: Roots::default(),
             tells_new: false,
             new: Vec::new(),
             changes: Changes::default(),
@@ -110,13 +108,14 @@ impl Shards {
     /// events that are missing since. A write to a marked shard therefore begins with a new id.
     pub(crate) fn expect_nodes(&mut self) {
         let has_written = |shard: &Replica<Keys>| shard.version().last(shard.id()) > 0;
-        let shards = (0..).zip(&self.all).filter(|(_, shard)| has_written(shard));
-        self.unheard = shards.fold(0, |shards, (shard, _)| shards | 1 << shard);
+        let may_have_written =
+            |shard: &usize| !self.loaded.contains(*shard) || has_written(&self.all[*shard]);
+        self.unheard = self.sharding.all().filter(may_have_written).collect();
     }
 
     /// Records that another node has reported its version of a shard.
     pub(crate) fn heard_of(&mut self, shard: usize) {
-        self.unheard &= !(1 << shard);
+        self.unheard.remove(shard);
     }
 
     /// Returns a shard, or the replica with everything else.
@@ -124,12 +123,18 @@ impl Shards {
         self.all.get_mut(root).unwrap_or(&mut self.cluster)
     }
 
+    /// Records that a replica has changes to store.
+    pub(crate) fn changed(&mut self, root: usize) {
+        debug_assert!(self.loaded.contains(root), "shard {root} is closed");
+        self.unstored.insert(root);
+        self.writes += 1;
+    }
+
     /// Returns a shard, to write to it.
     fn writer_of(&mut self, shard: usize) -> &mut Replica<Keys> {
-        self.unstored |= 1 << shard;
+        self.changed(shard);
         // If the disk was reset, the next dots under the old id name other events already.
-        if self.unheard >> shard & 1 == 1 {
-            self.heard_of(shard);
+        if self.unheard.remove(shard) {
             self.all[shard].renew_at_next_write();
         }
         &mut self.all[shard]
@@ -145,17 +150,13 @@ impl Shards {
         }
     }
 
-    pub(crate) fn is_recovered(&self, root: usize) -> bool {
-        self.recovered >> root & 1 == 1
-    }
-
     /// Replaces the replica of a shard, and returns the previous one.
     pub(crate) fn put(&mut self, root: usize, mut replica: Replica<Keys>) -> Replica<Keys> {
         if let Some(budget) = &self.logs {
             replica.share_log(budget);
         }
         // They belong to keys of the previous replica.
-        self.ranks.retain(|key, _| Shards::of(key) != root);
+        self.ranks.retain(|key, _| self.sharding.of(key) != root);
         std::mem::replace(self.replica(root), replica)
     }
 
@@ -164,23 +165,14 @@ impl Shards {
         !self.hidden.is_empty() || self.flush.is_some()
     }
 
-    /// Returns the shard of a key. Keys with the same part in braces are in the same shard, as in
-    /// Redis Cluster.
-    pub(crate) fn of(key: &[u8]) -> usize {
-        let tag = key.iter().position(|byte| *byte == b'{').and_then(|start| {
-            let tag = &key[start + 1..];
-            tag.iter().position(|byte| *byte == b'}').filter(|len| *len > 0).map(|len| &tag[..len])
-        });
-        // FNV-1a, and a multiplication that spreads the last byte.
-        let hash = tag.unwrap_or(key).iter().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
-            (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
-        });
-        ((hash ^ hash >> 32).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as usize % SHARDS
+    /// Returns the shard of a key.
+    pub(crate) fn of(&self, key: &[u8]) -> usize {
+        self.sharding.of(key)
     }
 
     /// Returns the entry of a key, unless it has expired.
     pub(crate) fn get(&self, key: &[u8]) -> Option<&Entry> {
-        let shard = &self.all[Shards::of(key)];
+        let shard = &self.all[self.of(key)];
         // Short keys are compared faster than slices.
         let entry = Blob::short(key).map_or_else(|| shard.get(key), |key| shard.get(&key));
         entry.and_then(Rare::get).filter(|entry| self.shows(key, entry))
@@ -196,7 +188,7 @@ impl Shards {
     /// Returns true if a removal of all keys is under way that has not reached this one, and
     /// nothing was written to the key since it began.
     fn is_flushed(&self, key: &[u8]) -> bool {
-        self.flush.as_ref().is_some_and(|flush| flush.before[Shards::of(key)].covers(&self.token(key)))
+        self.flush.as_ref().is_some_and(|flush| flush.before[self.of(key)].covers(&self.token(key)))
     }
 
     /// Returns a part of a key's value; `None` if there is no such key. Fails if the value has
@@ -236,7 +228,7 @@ impl Shards {
 
     /// Writes to a key. If it has expired, the write finds it empty.
     pub(crate) fn write<R>(&mut self, key: &[u8], write: impl FnOnce(&mut Handle<'_, Entry>) -> R) -> R {
-        let (shard, now) = (Shards::of(key), self.now);
+        let (shard, now) = (self.of(key), self.now);
         if !self.ranks.is_empty() {
             // They are derived from the value, and computed again when they are needed.
             self.ranks.remove(key);
@@ -291,7 +283,7 @@ impl Shards {
         if self.hidden.contains(key) {
             self.remove(key);
         }
-        let shard = Shards::of(key);
+        let shard = self.of(key);
         self.ranks.remove(key);
         self.changes.add(key);
         let now = self.now;
@@ -304,7 +296,7 @@ impl Shards {
 
     /// Removes a key. Returns true if a reader saw it.
     pub(crate) fn remove(&mut self, key: &[u8]) -> bool {
-        let shard = Shards::of(key);
+        let shard = self.of(key);
         let Some(entry) = self.all[shard].get(key).and_then(Rare::get) else { return false };
         let was_live = self.shows(key, entry);
         self.hidden.remove(key);
@@ -333,7 +325,7 @@ impl Shards {
         if !self.hidden.contains(key) {
             return true;
         }
-        let (shard, now) = (Shards::of(key), self.now);
+        let (shard, now) = (self.of(key), self.now);
         let entry = self.all[shard].get(key).and_then(Rare::get);
         // Another node may have replaced the collection by a text in between.
         let Some((entry, more)) = entry.and_then(|entry| Some((entry, entry.more.get()?))) else {
@@ -369,7 +361,7 @@ impl Shards {
         self.ranks.clear();
         self.changes.add_all();
         let now = self.now;
-        (0..SHARDS).for_each(|shard| drop(self.writer_of(shard).edit_at(now, |keys| keys.clear())));
+        self.sharding.all().for_each(|shard| drop(self.writer_of(shard).edit_at(now, |keys| keys.clear())));
     }
 
     /// Hides all keys, so that they can be removed a part at a time. Returns false if there are
@@ -406,7 +398,7 @@ impl Shards {
             Some(last) => (shard, Some(last.clone())),
             None => (shard + 1, None),
         };
-        self.flush = (next.0 < SHARDS).then_some(Flush { before, next });
+        self.flush = (next.0 < self.all.len()).then_some(Flush { before, next });
         self.flush.is_none()
     }
 
@@ -434,7 +426,7 @@ impl Shards {
         }
         let next = match seen.filter(|_| keys.next().is_some()) {
             Some(last) => Some((shard, Some(last.clone()))),
-            None => Some((shard + 1, None)).filter(|(shard, _)| *shard < SHARDS),
+            None => Some((shard + 1, None)).filter(|(shard, _)| *shard < self.all.len()),
         };
         (found, next)
     }
@@ -489,13 +481,13 @@ impl Shards {
     /// Returns a token of a key's value. It changes with each write to the key, also on other
     /// nodes.
     pub(crate) fn token(&self, key: &[u8]) -> Version {
-        self.all[Shards::of(key)].token(|keys| keys.get(key))
+        self.all[self.of(key)].token(|keys| keys.get(key))
     }
 
     /// Returns the version of a shard before events of another node are applied, and marks the
     /// shard as unstored.
     pub(crate) fn watch(&mut self, shard: usize) -> Version {
-        self.unstored |= 1 << shard;
+        self.changed(shard);
         self.replica(shard).version().clone()
     }
 
@@ -522,7 +514,7 @@ impl Shards {
         // At ten ticks a second, every key is visited within some seconds, however many there are.
         let most = 2_000.max(self.len() / 50);
         let (mut expired, mut count) = (Vec::new(), 0);
-        for _ in 0..SHARDS {
+        for _ in self.sharding.all() {
             let (shard, last) = self.purged.clone();
             let (mut seen, mut is_done) = (None, true);
             for (key, entry) in after(&self.all[shard], last.as_ref()) {
@@ -537,7 +529,7 @@ impl Shards {
                 }
             }
             self.purged =
-                if is_done { ((shard + 1) % SHARDS, None) } else { (shard, seen.cloned().or(last)) };
+                if is_done { ((shard + 1) % self.all.len(), None) } else { (shard, seen.cloned().or(last)) };
             if !is_done {
                 break;
             }
@@ -607,16 +599,7 @@ mod tests {
     use crate::serve::value::{Text, set};
 
     fn shards() -> Shards {
-        Shards::new((0..=CLUSTER).map(|_| Replica::new()).collect())
-    }
-
-    #[test]
-    fn keys_with_a_common_tag_are_in_one_shard() {
-        assert_eq!(Shards::of(b"a{user}"), Shards::of(b"{user}b"));
-        assert_ne!(Shards::of(b"{}a"), Shards::of(b"{}b"), "an empty tag is none");
-        let all: std::collections::BTreeSet<usize> =
-            (0..500_u32).map(|n| Shards::of(&n.to_le_bytes())).collect();
-        assert_eq!(all.len(), SHARDS);
+        Shards::new(Sharding::default())
     }
 
     #[test]
@@ -641,7 +624,7 @@ mod tests {
     #[test]
     fn expired_keys_are_removed_by_the_node_that_has_set_the_time() {
         let (mut oslo, mut lima) = (shards(), shards());
-        let at = Shards::of(b"seat");
+        let at = oslo.of(b"seat");
         (oslo.now, lima.now) = (500, 500);
         oslo.write(b"seat", |entry| set(entry, Text::new(&b"taken"[..], 1_000)));
         lima.all[at].join_ref(oslo.all[at].state());
@@ -664,7 +647,7 @@ mod tests {
     #[test]
     fn a_write_beside_a_removal_expires_too() {
         let (mut oslo, mut lima) = (shards(), shards());
-        let at = Shards::of(b"rate");
+        let at = oslo.of(b"rate");
         (oslo.now, lima.now) = (500, 500);
         let add = |shards: &mut Shards| {
             shards.update(b"rate", |entry| {

@@ -25,6 +25,7 @@ use super::engine::Engine;
 use super::links::{Connection, Links};
 use super::redis::Connections;
 use super::server::{Node, Server, resident};
+use super::sharding::Sharding;
 use super::shards::Shards;
 use super::tls::Tls;
 use super::value::clock;
@@ -45,6 +46,7 @@ const FIRST_CLIENT: usize = 2;
 pub(super) struct Store {
     messages: mpsc::Sender<Message>,
     waker: Arc<Waker>,
+    pub(super) sharding: Sharding,
 }
 
 /// A closure that runs on the data. It returns the answer, which is sent once the writes of the
@@ -120,11 +122,9 @@ impl Store {
     ) -> Result<R, Failure> {
         let (answer, result) = oneshot::channel();
         let work: Work = Box::new(move |server| {
-            // Every write sets a bit of `unstored`. The bits are cleared once per turn, after all
-            // messages.
-            let before = server.keys.unstored;
+            let before = server.keys.writes;
             let value = work(server);
-            let has_written = server.keys.unstored != before;
+            let has_written = server.keys.writes != before;
             Box::new(move |stored| {
                 // A failing disk does not prevent reads.
                 let stored = stored.or_else(|error| if has_written { Err(error) } else { Ok(()) });
@@ -228,6 +228,7 @@ pub(super) fn start(
     let (messages, inbox) = mpsc::channel(MOST_AT_ONCE);
     let (end, ended) = oneshot::channel();
     let links = Links::new(node.name.clone());
+    let sharding = keys.sharding;
     let turns = Turns {
         poll,
         server: Server { engine, ..Server::new(keys, node) },
@@ -246,7 +247,7 @@ pub(super) fn start(
         _ = end.send(());
     });
     thread.map_err(|error| format!("no thread: {error}"))?;
-    Ok((Store { messages, waker: Arc::new(waker) }, ended))
+    Ok((Store { messages, waker: Arc::new(waker), sharding }, ended))
 }
 
 struct Turns {
@@ -289,8 +290,8 @@ impl Turns {
                 clients.end_waits(&mut self.server);
                 clients.serve_waiting(&mut self.server);
             }
-            // Storing clears the bits.
-            let changed = self.server.keys.unstored;
+            let has_changed = !self.server.keys.unstored.members().is_empty();
+            self.server.engine.iter().for_each(|engine| engine.notify(&self.server.keys.unstored));
             let stored = self.disk.store(&mut self.server.keys).map_err(|error| error.to_string());
             self.set_problem(stored.as_ref().err());
             if let Some(clients) = &mut self.clients {
@@ -301,8 +302,7 @@ impl Turns {
                 );
             }
             self.answers.drain(..).for_each(|answer| answer(stored.clone()));
-            if changed != 0 {
-                self.server.engine.iter().for_each(|engine| engine.notify(changed));
+            if has_changed {
                 // One notification stands for all writes of the turn.
                 self.server.news.send_replace(());
             }
@@ -364,7 +364,7 @@ impl Turns {
                 Message::StoredWork(work) => self.later.push(work(&mut self.server)),
                 Message::Recover { shard, answer } => {
                     // A shard that is in memory is newer than its copy on the disk.
-                    let is_recovered = self.server.keys.is_recovered(shard);
+                    let is_recovered = self.server.keys.loaded.contains(shard);
                     let recovered = if is_recovered { Ok(()) } else { self.recover(shard) };
                     _ = answer.send(recovered);
                 }

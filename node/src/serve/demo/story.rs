@@ -8,7 +8,6 @@ use tokio::time::sleep;
 
 use super::Demo;
 use crate::serve::redis;
-use crate::serve::shards::SHARDS;
 use crate::stage::line;
 
 /// The keys in the story, and the width of their columns.
@@ -121,7 +120,7 @@ impl Demo {
                     let shard = |at: usize| server.keys.all[at].state().clone();
                     // The states are compared, since equal versions alone would not show a wrong
                     // merge.
-                    (0..SHARDS).map(shard).collect::<Vec<_>>()
+                    server.keys.sharding.all().map(shard).collect::<Vec<_>>()
                 };
                 all.extend(member.node.store().run(look).await);
             }

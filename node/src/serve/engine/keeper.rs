@@ -21,7 +21,7 @@ use tokio::time::{sleep, timeout};
 
 use super::stream::{Engine, Error, Message, Pointer, Stream, Subject, Tail};
 use super::{Missing, Request};
-use crate::serve::shards::CLUSTER;
+use crate::serve::sharding::CLUSTER;
 use crate::serve::store::{Failure, Store};
 use crate::serve::value::{Keys, clock};
 
@@ -367,11 +367,12 @@ impl<E: Engine> Keeper<E> {
     async fn visit(self) {
         for count in 0.. {
             // The cluster comes first, which every node needs.
-            let shard = CLUSTER - count % (CLUSTER + 1);
+            let shards = self.store.sharding.count();
+            let shard = (count % (shards + 1)).checked_sub(1).unwrap_or(CLUSTER);
             if self.store.run(move |server| server.visit(shard)).await.is_err() {
                 return;
             }
-            sleep(VISITS[usize::from(count > CLUSTER)]).await;
+            sleep(VISITS[usize::from(count > shards)]).await;
         }
     }
 

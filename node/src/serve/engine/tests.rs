@@ -18,7 +18,7 @@ use crate::serve::agreement::Level;
 use crate::serve::disk::{Disk, Durability};
 use crate::serve::options::Serve;
 use crate::serve::server::Node as Settings;
-use crate::serve::shards::Shards;
+use crate::serve::sharding::Sharding;
 use crate::serve::store::{self, Store};
 use crate::serve::tls::Tls;
 use crate::serve::value::{NEVER, Text, set};
@@ -45,10 +45,10 @@ impl Node {
     }
 
     fn start_with(engine: &Simulated, data: PathBuf, session: Duration, sync: u64) -> Self {
-        let (disk, mut keys) = Disk::open(&data, Durability::Always, None, true).unwrap();
+        let (disk, mut keys) = Disk::open(&data, None, Durability::Always, None, true).unwrap();
         keys.expect_nodes();
         let (sender, requests) = mpsc::unbounded_channel();
-        let shards = Engine::new(sender, disk.shards(), false);
+        let shards = Engine::new(sender, disk.shards().collect(), false);
         let tls = Arc::new(Tls::new(&Serve::default()).unwrap());
         let (store, stopped) =
             store::start(disk, keys, Settings::default(), Some(shards), None, tls).unwrap();
@@ -158,7 +158,7 @@ fn directory() -> PathBuf {
 }
 
 fn shard() -> usize {
-    Shards::of(KEY)
+    Sharding::default().of(KEY)
 }
 
 fn add(server: &mut Server, n: i64) {

@@ -19,11 +19,8 @@ use super::values::{Value, json_of, json_of_text, text_of};
 use super::{Answer, Node, Problem, json};
 use crate::serve::redis::{may_run, quoted};
 use crate::serve::server::Server;
-use crate::serve::shards::Shards;
 use crate::serve::value::{Blob, Entry, Keys, NEVER, Text, View, set};
 
-/// All shards, as bits.
-const ALL: u32 = u32::MAX;
 /// The most keys in one answer.
 const LONGEST_PAGE: usize = 1_000;
 /// The size of the values, in bytes, after which the rest of an answer is read in another turn.
@@ -46,7 +43,7 @@ pub(super) async fn write(State(node): State<Node>, asked: Asked, headers: Heade
     let (message, text) = (quoted(format!("Key {key} updated").as_bytes()), text_of(&value, NEVER));
     // Writing an equal value creates no event. So programs can forward each write to all nodes
     // without an end.
-    let shard = 1 << Shards::of(key.as_bytes());
+    let shard = node.shard_of(key.as_bytes());
     let work = move |server: &mut Server| {
         may_run(server, b"set")?;
         let old = server.keys.get(key.as_bytes()).map(Entry::view);
@@ -58,7 +55,7 @@ pub(super) async fn write(State(node): State<Node>, asked: Asked, headers: Heade
         }
         Ok::<(), std::borrow::Cow<'static, str>>(())
     };
-    let (written, seen) = node.run(&asked, shard, work).await?;
+    let (written, seen) = node.run(&asked, &[shard], work).await?;
     written.map_err(|problem| Problem::of_command(&problem))?;
     Ok((seen, json(StatusCode::OK, format!("{{\"status\":\"success\",\"message\":{message}}}")))
         .into_response())
@@ -82,7 +79,7 @@ pub(super) async fn all(State(node): State<Node>, asked: Asked) -> Answer {
             }
             pairs
         };
-        let (pairs, seen) = node.run(&asked, ALL, work).await?;
+        let (pairs, seen) = node.run(&asked, &Vec::from_iter(node.sharding.all()), work).await?;
         let Some((last, _)) = pairs.last() else {
             all.push_str("}\n");
             let body = answer(&node.room, all.into_bytes())?;
@@ -141,7 +138,7 @@ pub(super) async fn list(State(node): State<Node>, asked: Asked) -> Answer {
         let next = page.get(most).map(|_| format!(", \"next\": {}", quoted(page[most - 1].0)));
         format!("{{\"keys\": [{}]{}}}", keys.join(", "), next.unwrap_or_default())
     };
-    let (list, seen) = node.run(&asked, ALL, work).await?;
+    let (list, seen) = node.run(&asked, &Vec::from_iter(node.sharding.all()), work).await?;
     Ok((seen, json(StatusCode::OK, list)).into_response())
 }
 
@@ -175,12 +172,12 @@ pub(super) async fn read(State(node): State<Node>, asked: Asked, headers: Header
     // A header with several types, as browsers send it, is not a wish for one of them.
     let accepts = |kind: &str| headers.get(ACCEPT).is_some_and(|accept| accept.as_bytes() == kind.as_bytes());
     let (wants_bytes, wants_json) = (accepts(BYTES), accepts("application/json"));
-    let shard = 1 << Shards::of(&key);
+    let shard = node.shard_of(&key);
     let work = move |server: &mut Server| {
         let view = server.keys.get(&key)?.view();
         Some((Value::of(view)?, tag(&server.keys.token(&key))))
     };
-    let (found, seen) = node.run(&asked, shard, work).await?;
+    let (found, seen) = node.run(&asked, &[shard], work).await?;
     let Some((value, tag)) = found else {
         return Ok((seen, Problem::no_such_key()).into_response());
     };
@@ -212,13 +209,13 @@ pub(super) async fn change(
     let has_body = [Method::PUT, Method::POST].contains(&method);
     let content = if has_body { Some(content(&node.room, &headers, body).await?) } else { None };
     let request = Request::new(method.as_str(), asked.path(), &asked.params, asked.over.clone(), content)?;
-    let (shard, is_value) = (request.shard(), asked.path().starts_with("/v1/keys/"));
+    let (shard, is_value) = (node.shard_of(request.key()), asked.path().starts_with("/v1/keys/"));
     let name = asked.names::<1>()?;
     let work = move |server: &mut Server| {
         let mut outcomes = carry_out(server, &[request])?;
         Ok((outcomes.pop().flatten(), is_value.then(|| tag(&server.keys.token(&name[0])))))
     };
-    let (outcome, seen): (Result<_, Problem>, _) = node.run(&asked, shard, work).await?;
+    let (outcome, seen): (Result<_, Problem>, _) = node.run(&asked, &[shard], work).await?;
     let (outcome, tag) = outcome?;
     let tag = tag.map(|tag| [(ETAG, tag)]);
     Ok(match outcome {
@@ -261,8 +258,10 @@ pub(super) async fn batch(State(node): State<Node>, asked: Asked, headers: Heade
         request.map_err(|problem| problem.in_place(&format!("request {}", at + 1)))
     };
     let requests: Vec<Request> = items.into_iter().enumerate().map(request).collect::<Result<_, _>>()?;
-    let shards = requests.iter().fold(0, |shards, request| shards | request.shard());
-    let (outcomes, seen) = node.run(&asked, shards, move |server| carry_out(server, &requests)).await?;
+    let mut shards: Vec<usize> = requests.iter().map(|request| node.shard_of(request.key())).collect();
+    shards.sort_unstable();
+    shards.dedup();
+    let (outcomes, seen) = node.run(&asked, &shards, move |server| carry_out(server, &requests)).await?;
     let outcomes = outcomes?.into_iter().map(|outcome| outcome.unwrap_or_else(|| "null".into()));
     let outcomes: Vec<String> = outcomes.collect();
     Ok((seen, json(StatusCode::OK, format!("[{}]", outcomes.join(", ")))).into_response())
@@ -271,9 +270,9 @@ pub(super) async fn batch(State(node): State<Node>, asked: Asked, headers: Heade
 /// Returns the concurrent values of a key, the latest first.
 pub(super) async fn siblings(State(node): State<Node>, asked: Asked) -> Answer {
     let [key] = asked.names()?;
-    let shard = 1 << Shards::of(&key);
+    let shard = node.shard_of(&key);
     let work = move |server: &mut Server| siblings_of(server, &key, usize::MAX);
-    let (siblings, seen) = node.run(&asked, shard, work).await?;
+    let (siblings, seen) = node.run(&asked, &[shard], work).await?;
     Ok((seen, json(StatusCode::OK, siblings)).into_response())
 }
 
@@ -283,7 +282,7 @@ fn is_shown(text: &[u8], most: usize) -> bool {
 }
 
 pub(super) fn siblings_of(server: &Server, key: &[u8], most: usize) -> String {
-    let shard = &server.keys.all[Shards::of(key)];
+    let shard = &server.keys.all[server.keys.of(key)];
     let writes = shard.facts(|keys| Some(keys.get(key)?.get()?.text.inner()));
     let mut writes: Vec<_> = writes.map(|(dot, (time, text))| (*time, dot.replica(), text)).collect();
     // This is the order in which `LwwRegister` decides, so the first text is the one that clients

@@ -21,7 +21,6 @@ use super::body::Content;
 use super::values::text_of;
 use crate::serve::redis;
 use crate::serve::server::Server;
-use crate::serve::shards::Shards;
 use crate::serve::value::decimal::{float, integer};
 use crate::serve::value::{Kind, Text, clear, clock, set};
 
@@ -302,9 +301,8 @@ impl Request {
         }
     }
 
-    /// Returns the shard of the key, as a bit.
-    pub(super) fn shard(&self) -> u32 {
-        1 << Shards::of(&self.key)
+    pub(super) fn key(&self) -> &[u8] {
+        &self.key
     }
 
     fn run(&self, server: &mut Server) -> Outcome {

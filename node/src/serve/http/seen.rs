@@ -5,6 +5,9 @@
 //! Rejoin-Token: base64url(shard, number of writers, (writer, its last event)..., shard, ...)
 //! ```
 //!
+//! A node may lack events before the last one, if an engine has lost messages. The last event is
+//! then preceded by a 0 and the number of missing events.
+//!
 //! The shards that were used last come first. A token has at most 1,024 characters, and drops the
 //! shards that were not used for longest. Three nodes and 16 shards take 430.
 
@@ -16,7 +19,7 @@ use rejoin::{ReplicaId, Version};
 
 use super::Problem;
 use crate::serve::server::Server;
-use crate::serve::shards::SHARDS;
+use crate::serve::sharding::CLUSTER;
 
 pub(super) const TOKEN: HeaderName = HeaderName::from_static("rejoin-token");
 /// The largest token in bytes: 1,024 characters.
@@ -24,7 +27,16 @@ const MOST: usize = 768;
 
 /// The last event of each writer, for the shards that a client has used, the latest shard first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Seen(Vec<(usize, Vec<(u32, u64)>)>);
+pub(super) struct Seen(Vec<(usize, Vec<Writer>)>);
+
+/// The events of one writer that a client has seen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Writer {
+    id: u32,
+    last: u64,
+    /// The number of events before the last one that were missing.
+    missing: u64,
+}
 
 impl Seen {
     pub(super) fn read(headers: &HeaderMap) -> Result<Self, Problem> {
@@ -43,18 +55,21 @@ impl Seen {
 
     fn decode(mut bytes: &[u8]) -> Option<Self> {
         let mut all = Vec::new();
-        while let [shard, count, rest @ ..] = bytes {
-            bytes = rest;
+        while !bytes.is_empty() {
+            let shard = usize::try_from(number(&mut bytes)?).ok().filter(|shard| *shard < CLUSTER)?;
             let mut writers = Vec::new();
-            for _ in 0..*count {
+            for _ in 0..number(&mut bytes)? {
                 let (id, rest) = bytes.split_first_chunk()?;
                 bytes = rest;
-                writers.push((u32::from_be_bytes(*id), number(&mut bytes)?));
+                let (missing, last) = match number(&mut bytes)? {
+                    0 => (number(&mut bytes)?, number(&mut bytes)?),
+                    last => (0, last),
+                };
+                writers.push(Writer { id: u32::from_be_bytes(*id), last, missing });
             }
-            // The token comes from a client, and the shard is used as an index later.
-            all.push((Some(usize::from(*shard)).filter(|shard| *shard < SHARDS)?, writers));
+            all.push((shard, writers));
         }
-        bytes.is_empty().then_some(Seen(all))
+        Some(Seen(all))
     }
 
     fn encode(&self) -> Vec<u8> {
@@ -63,15 +78,16 @@ impl Seen {
             // The number of writers takes one byte. The greatest events come first: see
             // `last_events`.
             let len = writers.len().min(64);
-            let mut bytes = vec![*shard as u8, len as u8];
-            for (id, last) in &writers[..len] {
+            let mut bytes = Vec::new();
+            put_number(&mut bytes, *shard as u64);
+            put_number(&mut bytes, len as u64);
+            for Writer { id, last, missing } in &writers[..len] {
                 bytes.extend(id.to_be_bytes());
-                let mut last = *last;
-                while last > 0x7f {
-                    bytes.push(last as u8 | 0x80);
-                    last >>= 7;
+                if *missing > 0 {
+                    put_number(&mut bytes, 0);
+                    put_number(&mut bytes, *missing);
                 }
-                bytes.push(last as u8);
+                put_number(&mut bytes, *last);
             }
             if all.len() + bytes.len() > MOST {
                 break;
@@ -81,31 +97,52 @@ impl Seen {
         all
     }
 
-    /// Returns true if this node has everything that the client has seen. Nodes send the events of
-    /// a writer in order, so a node with a writer's last event has the earlier ones, too.
+    /// Returns true if this node has everything that the client has seen.
     pub(super) fn is_met(&self, server: &Server) -> bool {
-        // The client may have used other shards before, which need not be open for this request.
-        self.0.iter().filter(|(shard, _)| server.has_open(*shard)).all(|(shard, writers)| {
-            let here = last_events(server.keys.all[*shard].version());
-            writers.iter().all(|writer| here.iter().any(|(id, last)| *id == writer.0 && *last >= writer.1))
+        self.0.iter().all(|(shard, writers)| {
+            // The token may be that of a store with more shards.
+            let Some(replica) = server.keys.all.get(*shard) else { return false };
+            // The client may have used other shards before, which need not be open for this request.
+            !server.has_open(*shard) || writers.iter().all(|writer| writer.is_in(replica.version()))
         })
     }
 
     /// Replaces the entries of some shards by their present versions. These cover what the client
     /// had seen there before.
-    pub(super) fn touch(&mut self, server: &Server, shards: u32) {
-        for shard in (0..SHARDS).filter(|shard| shards >> shard & 1 == 1) {
+    pub(super) fn touch(&mut self, server: &Server, shards: &[usize]) {
+        for &shard in shards {
             self.0.retain(|(other, _)| *other != shard);
             self.0.insert(0, (shard, last_events(server.keys.all[shard].version())));
+            // No token has room for more.
+            self.0.truncate(MOST / 2);
         }
     }
 }
 
+impl Writer {
+    /// Returns true if a version has the last event, and lacks no more of the earlier ones.
+    fn is_in(self, version: &Version) -> bool {
+        let mut ids = version.replicas().filter(|id| short(*id) == self.id);
+        ids.any(|id| version.last(id) >= self.last && missing(version, id, self.last) <= self.missing)
+    }
+}
+
+/// Returns the number of events of a writer up to `last` that a version lacks.
+fn missing(version: &Version, writer: ReplicaId, last: u64) -> u64 {
+    let intervals = version.intervals().filter(|(id, first, _)| *id == writer && *first <= last);
+    last - intervals.map(|(_, first, end)| end.min(last) - first + 1).sum::<u64>()
+}
+
 /// Returns the last event of each writer, the greatest first. If there are very many writers, those
 /// in use are kept.
-fn last_events(version: &Version) -> Vec<(u32, u64)> {
-    let mut all: Vec<_> = version.replicas().map(|id| (short(id), version.last(id))).collect();
-    all.sort_unstable_by_key(|(id, last)| (std::cmp::Reverse(*last), *id));
+fn last_events(version: &Version) -> Vec<Writer> {
+    let writer = |id| Writer {
+        id: short(id),
+        last: version.last(id),
+        missing: missing(version, id, version.last(id)),
+    };
+    let mut all: Vec<_> = version.replicas().map(writer).collect();
+    all.sort_unstable_by_key(|writer| (std::cmp::Reverse(writer.last), writer.id));
     all
 }
 
@@ -114,6 +151,14 @@ fn last_events(version: &Version) -> Vec<(u32, u64)> {
 fn short(id: ReplicaId) -> u32 {
     let bits = id.as_u128();
     (bits ^ bits >> 32 ^ bits >> 64 ^ bits >> 96) as u32
+}
+
+fn put_number(bytes: &mut Vec<u8>, mut number: u64) {
+    while number > 0x7f {
+        bytes.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    bytes.push(number as u8);
 }
 
 fn number(bytes: &mut &[u8]) -> Option<u64> {
@@ -148,21 +193,35 @@ mod tests {
 
     #[test]
     fn a_token_comes_back_and_is_short() {
-        let writers = |count: u32| (0..count).map(|id| (id << 20, (u64::from(id) << 18) + 200_000)).collect();
-        let three = Seen((0..SHARDS).map(|shard| (shard, writers(3))).collect());
+        let writer = |id: u32| Writer { id: id << 20, last: (u64::from(id) << 18) + 200_000, missing: 0 };
+        let writers = |count| (0..count).map(writer).collect();
+        let three = Seen((0..16).map(|shard| (shard, writers(3))).collect());
         assert_eq!(Seen::decode(&three.encode()), Some(three.clone()));
         assert!(three.encode().len() * 4 / 3 <= 500, "{}", three.encode().len());
 
-        let many = Seen((0..SHARDS).map(|shard| (shard, writers(40))).collect());
+        let many = Seen((0..16).map(|shard| (shard, writers(40))).collect());
         let bytes = many.encode();
         let kept = Seen::decode(&bytes).unwrap();
         assert!(bytes.len() <= MOST && !kept.0.is_empty() && many.0.starts_with(&kept.0));
     }
 
     #[test]
+    fn a_gap_before_the_last_event_is_noticed() {
+        let mut writer = rejoin::Replica::<rejoin::Counter>::new();
+        (0..3).for_each(|_| drop(writer.edit(|counter| counter.add(1))));
+        let (whole, mut with_gap) = (writer.version(), Version::new());
+        whole.dots().step_by(2).for_each(|dot| _ = with_gap.insert(dot));
+        assert!(!last_events(whole)[0].is_in(&with_gap));
+        let seen = last_events(&with_gap);
+        assert!(seen[0].is_in(&with_gap) && seen[0].is_in(whole));
+        let seen = Seen(vec![(9_999, seen)]);
+        assert_eq!(Seen::decode(&seen.encode()), Some(seen));
+    }
+
+    #[test]
     fn forged_tokens_are_refused() {
         for bytes in [
-            &[16, 0][..],
+            &[0x80, 0x80, 1, 0][..],
             &[0],
             &[0, 1, 2],
             &[0, 1, 0, 0, 0, 0, 0x80],

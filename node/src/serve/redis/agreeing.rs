@@ -15,7 +15,7 @@ use super::client::{Client, Session, Step};
 use super::commands::{self, Call, keys_of, shard_of_cursor};
 use crate::serve::agreement::{Asker, Level, Outcome};
 use crate::serve::server::Server;
-use crate::serve::shards::{SHARDS, Shards};
+use crate::serve::sharding::Sharding;
 
 /// Postpones a request until other nodes have reported their versions of its shards. Returns false
 /// if it can be carried out now.
@@ -28,7 +28,7 @@ pub(super) fn must_hear(server: &mut Server, session: &mut Session, args: &[&[u8
     if session.transaction.is_some() && !args[0].eq_ignore_ascii_case(b"exec") {
         return false;
     }
-    let shards = shards_of(session, args);
+    let shards = shards_of(server.keys.sharding, session, args);
     if shards.is_empty() || session.level == Level::One && server.is_open(shards.iter().copied()) {
         return false;
     }
@@ -38,28 +38,28 @@ pub(super) fn must_hear(server: &mut Server, session: &mut Session, args: &[&[u8
     true
 }
 
-fn shards_of(session: &Session, args: &[&[u8]]) -> Vec<usize> {
-    let mut shards = shards_of_request(args);
+fn shards_of(sharding: Sharding, session: &Session, args: &[&[u8]]) -> Vec<usize> {
+    let mut shards = shards_of_request(sharding, args);
     if args[0].eq_ignore_ascii_case(b"exec") {
         // `EXEC` compares them with what the client has seen.
-        shards.extend(session.watched.iter().map(|(key, _)| Shards::of(key)));
+        shards.extend(session.watched.iter().map(|(key, _)| sharding.of(key)));
     }
     for request in session.transaction.iter().flat_map(|transaction| &transaction.requests) {
         let args: SmallVec<[&[u8]; 8]> = request.iter().map(Vec::as_slice).collect();
-        shards.extend(shards_of_request(&args));
+        shards.extend(shards_of_request(sharding, &args));
     }
     shards.sort_unstable();
     shards.dedup();
     shards
 }
 
-fn shards_of_request(args: &[&[u8]]) -> Vec<usize> {
+fn shards_of_request(sharding: Sharding, args: &[&[u8]]) -> Vec<usize> {
     match (&*args[0].to_ascii_lowercase(), &args[1..]) {
-        (b"keys" | b"dbsize" | b"randomkey" | b"flushall" | b"flushdb", _) => (0..SHARDS).collect(),
-        (b"scan", [cursor, ..]) => vec![shard_of_cursor(cursor)],
+        (b"keys" | b"dbsize" | b"randomkey" | b"flushall" | b"flushdb", _) => sharding.all().collect(),
+        (b"scan", [cursor, ..]) => vec![shard_of_cursor(sharding, cursor)],
         // The script of a lock, with its only key.
-        (b"evalsha", [_, _, key, ..]) => vec![Shards::of(key)],
-        _ => keys_of(args).into_iter().map(Shards::of).collect(),
+        (b"evalsha", [_, _, key, ..]) => vec![sharding.of(key)],
+        _ => keys_of(args).into_iter().map(|key| sharding.of(key)).collect(),
     }
 }
 
@@ -99,7 +99,7 @@ impl Connections {
             }
             Step::Hear(request) => {
                 let args: SmallVec<[&[u8]; 8]> = request.iter().map(Vec::as_slice).collect();
-                let (before, shards) = (reply.bytes.len(), shards_of(session, &args));
+                let (before, shards) = (reply.bytes.len(), shards_of(server.keys.sharding, session, &args));
                 // The wait for other nodes does not count for `SLOWLOG`.
                 server.slow.begin();
                 // Only the writes of this request need a confirmation.

@@ -2,13 +2,14 @@
 //! page begins.
 //!
 //! ```text
-//! cursor of SCAN = (number of the last key) * SHARDS + shard      0 at the beginning and at the end
+//! cursor of SCAN = (number of the last key) * shards + shard      0 at the beginning and at the end
 //! ```
 
 use rejoin::{Keyed, Newtype};
 
 use super::{Call, Command, NONE, ONE, Outcome, SYNTAX, matches, positive, read};
-use crate::serve::shards::{Position, SHARDS, after};
+use crate::serve::sharding::Sharding;
+use crate::serve::shards::{Position, after};
 use crate::serve::value::decimal::text_of;
 use crate::serve::value::{Blob, Kind};
 
@@ -96,15 +97,16 @@ fn cursor(call: &Call<'_>, at: usize) -> Outcome<u64> {
 }
 
 /// Returns the shard in which a scan continues.
-pub(in crate::serve::redis) fn shard_of_cursor(cursor: &[u8]) -> usize {
+pub(in crate::serve::redis) fn shard_of_cursor(sharding: Sharding, cursor: &[u8]) -> usize {
     let cursor = str::from_utf8(cursor).ok().and_then(|cursor| cursor.parse::<u64>().ok());
-    (cursor.unwrap_or_default() % SHARDS as u64) as usize
+    (cursor.unwrap_or_default() % sharding.count() as u64) as usize
 }
 
 fn scan(call: &mut Call<'_>) -> Outcome {
     let (cursor, page) = (cursor(call, 1)?, Page::read(call, 2)?);
-    let last = call.server.cursors.find(cursor / SHARDS as u64).cloned();
-    let mut next: Option<Position> = Some(((cursor % SHARDS as u64) as usize, last));
+    let shards = call.server.keys.all.len() as u64;
+    let last = call.server.cursors.find(cursor / shards).cloned();
+    let mut next: Option<Position> = Some(((cursor % shards) as usize, last));
     let (mut found, mut seen) = (Vec::new(), 0);
     // A shard that is still to be opened begins the next page. The first one is open.
     while let Some(place) = next.take_if(|(shard, _)| seen < page.most && call.server.is_open([*shard])) {
@@ -121,7 +123,7 @@ fn scan(call: &mut Call<'_>) -> Outcome {
     }
     // At the beginning of a shard there is no last key, and 0 stands for its number.
     let cursor = next.map_or(0, |(shard, last)| {
-        last.map_or(0, |last| call.server.cursors.keep(last)) * SHARDS as u64 + shard as u64
+        last.map_or(0, |last| call.server.cursors.keep(last)) * shards + shard as u64
     });
     call.reply.list(2);
     call.reply.bulk(cursor.to_string().as_bytes());
