@@ -94,9 +94,10 @@ use crate::sync::{Mark, Record, Replicated};
 ///
 /// # Size
 ///
-/// The log is at most as large as the snapshots, or 4 MiB. Beyond that, each replica's next call of
-/// [`append`](Self::append) writes a snapshot, which takes as long as encoding the state. So
-/// everything is written about twice. The records of idle replicas are copied into a later log.
+/// The log is at most as large as the snapshots of the replicas in memory, or 4 MiB. Beyond that,
+/// each replica's next call of [`append`](Self::append) writes a snapshot, which takes as long as
+/// encoding the state. So everything is written about twice. The records of idle replicas are
+/// copied into a later log.
 pub struct Folder {
     disk: Box<dyn Disk>,
     durability: Durability,
@@ -110,7 +111,8 @@ pub struct Folder {
     roots: BTreeMap<String, Root>,
     /// The number of bytes in the log that idle replicas have there.
     carried: u64,
-    /// The size of all snapshots.
+    /// The size of the snapshots of the recovered replicas. The others do not count, because the next
+    /// start reads the log into memory, and a folder may be far larger than that.
     snapshots: u64,
     /// The size below which the log calls for no snapshots.
     least: u64,
@@ -373,9 +375,28 @@ impl Folder {
     /// # Errors
     ///
     /// As [`append`](Self::append). The replica is gone then, and can be recovered as it was last
-    /// stored once the folder is opened again.
+    /// stored once the folder is opened again. To keep it, call [`compact`](Self::compact) first.
     pub fn release<D: Replicated>(&mut self, name: &str, mut replica: Replica<D>) -> Result<(), FolderError> {
-        let mark = self.append(name, &mut replica)?;
+        self.compact(name, &mut replica)?;
+        if let Some(root) = self.roots.get_mut(name) {
+            (root.mark, root.number) = (None, None);
+            self.snapshots -= root.snapshot.as_ref().map_or(0, |(.., len)| *len);
+        }
+        Ok(())
+    }
+
+    /// Stores a replica as a snapshot, unless the last one has everything. This takes as long as
+    /// encoding the state.
+    ///
+    /// # Errors
+    ///
+    /// As [`append`](Self::append).
+    pub fn compact<D: Replicated>(
+        &mut self,
+        name: &str,
+        replica: &mut Replica<D>,
+    ) -> Result<(), FolderError> {
+        let mut mark = self.append(name, replica)?;
         if self.past.is_some() && self.is_dirty && self.durability == Durability::Always {
             // A snapshot does not replace the records before it in the history.
             self.sync_now()?;
@@ -383,15 +404,10 @@ impl Folder {
         // The next `recover` reads the snapshot, and not the records that were written since the
         // start.
         if self.logs.values().any(|log| log.roots.contains(name)) {
-            let saved = self.save(name, &replica.record_after(mark));
-            self.has_failed |= saved.is_err();
-            saved?;
+            mark = self.write(name, &replica.record_after(mark))?;
         }
         // Forks wait until the state that they began with is stored.
         replica.stored(mark);
-        if let Some(root) = self.roots.get_mut(name) {
-            (root.mark, root.number) = (None, None);
-        }
         Ok(())
     }
 

@@ -150,12 +150,12 @@ impl Folder {
         root.has_lost = false;
         // The new snapshot is on the disk before anything that it replaces is removed.
         let before = root.snapshot.replace((file.clone(), log, bytes.len() as u64));
-        self.snapshots += bytes.len() as u64;
-        if let Some((before, _, len)) = before {
-            self.snapshots -= len;
-            if before != file {
-                self.retire(&before)?;
-            }
+        if root.mark.is_some() {
+            self.snapshots += bytes.len() as u64;
+            self.snapshots -= before.as_ref().map_or(0, |(.., len)| *len);
+        }
+        if let Some((before, ..)) = before.filter(|(before, ..)| *before != file) {
+            self.retire(&before)?;
         }
         for log in self.logs.values_mut() {
             log.roots.remove(name);

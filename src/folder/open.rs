@@ -90,7 +90,7 @@ impl Folder {
             let is_older = past.is_some_and(|past| since < past.since);
             root.must_save = root.has_lost || has_many || is_older;
         }
-        let snapshots = roots.values().filter_map(|root| root.snapshot.as_ref()).map(|(.., len)| len).sum();
+
         let writer = Writer::new(Kind::Log, 0, &mut Vec::new());
         let mut folder = Folder {
             disk,
@@ -103,7 +103,7 @@ impl Folder {
             grown: if has_many { u64::MAX >> 1 } else { grown },
             roots,
             carried: 0,
-            snapshots,
+            snapshots: 0,
             least: SMALL,
             is_dirty: false,
             has_failed: false,
@@ -232,6 +232,7 @@ impl Folder {
         }
         root.found = Vec::new();
         root.mark = replica.stored_mark();
+        self.snapshots += len;
         Ok(replica)
     }
 }

@@ -76,7 +76,7 @@ pub const ROWS: &[Row] = &[
         });
     }),
     row(
-        "Folder::open open_with open_slot recover recover_with_ids append sync store release remove renew_ids roots \
+        "Folder::open open_with open_slot recover recover_with_ids append sync store compact release remove renew_ids roots \
          on_progress check close keep_history history read_history fmt",
         "n writes",
         |order| {
