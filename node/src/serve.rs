@@ -10,6 +10,7 @@
 //!   server     the data, and the state that clients share
 //!   cluster    the list of all nodes
 //!   links      what is sent to other nodes, and received from them
+//!   sharding   the number of shards, and the shard of each key
 //!   disk       the stored form
 //! engine     shards in NATS JetStream, which are in memory only while clients use them
 //! history    the writes that a data directory has recorded, for `rejoin log` and `rejoin blame`
@@ -47,14 +48,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tokio::net::TcpListener;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
-use self::disk::{Disk, Durability};
-use self::engine::Engine;
+use self::disk::Disk;
+use self::engine::Places;
 use self::options::{Address, Serve};
 use self::peers::Peers;
 use self::server::Node;
+use self::sharding::Sharding;
 use self::store::Store;
 use self::tls::Tls;
 use crate::stage::line;
@@ -92,18 +94,10 @@ impl Running {
         // Port 0 asks the system for a free port, so the real one is known only now.
         let port = listener.local_addr().map_or(options.port, |address| address.port());
         let password = options.password.as_deref().map(own_password).transpose()?;
-        let Opened { peers, others, data, stopped, requests } = open(options, port, password.clone())?;
+        let Opened { peers, others, data, stopped } = open(options, port, password.clone())?;
         let (store, name, tls) = (peers.store.clone(), peers.name.clone(), peers.tls.clone());
         let mut tasks = JoinSet::new();
         tasks.spawn(tls.clone().follow());
-        #[cfg(feature = "nats")]
-        if let (Some(servers), Some(requests)) = (&options.nats, requests) {
-            let servers: Vec<String> = servers.split(',').map(Into::into).collect();
-            let nats = engine::connect(&servers).await?;
-            tasks.spawn(engine::Keeper::new(nats, store.clone()).run(requests));
-        }
-        #[cfg(not(feature = "nats"))]
-        drop(requests);
         for peer in &others {
             tasks.spawn(peers.clone().keep_connected(peer.clone()));
         }
@@ -130,8 +124,6 @@ struct Opened {
     data: PathBuf,
     /// Receives a message when the thread has ended.
     stopped: oneshot::Receiver<()>,
-    /// The requests for shards in an engine, if there is one.
-    requests: Option<mpsc::UnboundedReceiver<engine::Request>>,
 }
 
 fn open(options: &Serve, port: u16, password: Option<String>) -> Result<Opened, String> {
@@ -144,20 +136,25 @@ fn open(options: &Serve, port: u16, password: Option<String>) -> Result<Opened, 
     let data = options.data.clone().unwrap_or_else(|| PathBuf::from("rejoin-data").join(port.to_string()));
     // The same list of all nodes can then be given to each of them.
     let others: Vec<Address> = options.peers.iter().filter(|peer| **peer != name).cloned().collect();
-    let has_engine = options.nats.is_some();
-    if has_engine {
-        check_engine(durability)?;
-    }
     // Nodes that are linked send each other all shards.
-    let is_lazy = has_engine && others.is_empty();
-    let (disk, mut keys) = Disk::open(&data, options.shards, durability, options.keep_history, is_lazy)?;
-    let (engine, requests) = if has_engine {
-        let (sender, requests) = mpsc::unbounded_channel();
-        (Some(Engine::new(sender, disk.shards().collect(), !is_lazy)), Some(requests))
-    } else {
-        (None, None)
-    };
-    if !others.is_empty() || has_engine {
+    let is_lazy = options.nats.is_some() && options.peers.is_empty();
+    let sharding = options.shards.or(Sharding::read(&data)?);
+    let thread = options
+        .nats
+        .as_ref()
+        .map(|servers| engine::Thread::connect(servers, options, sharding))
+        .transpose()?;
+    let sharding = thread.as_ref().map(|thread| thread.sharding).or(sharding);
+    if let Some(sharding) = sharding.filter(|sharding| !is_lazy && sharding.count() > Sharding::MOST_LINKED) {
+        let most = Sharding::MOST_LINKED;
+        return Err(format!(
+            "{sharding} shards: more than {most} need --nats, and no addresses of other nodes"
+        ));
+    }
+    let (disk, mut keys) = Disk::open(&data, sharding, durability, options.keep_history, is_lazy)?;
+    let (engine, start) =
+        thread.map(|thread| (Places::new(thread.orders, &mut keys, disk.shards()), thread.start)).unzip();
+    if !others.is_empty() || engine.is_some() {
         // Other nodes may have events that this disk has lost. A node without others would only
         // take new ids at each start.
         keys.expect_nodes();
@@ -166,20 +163,11 @@ fn open(options: &Serve, port: u16, password: Option<String>) -> Result<Opened, 
     let node = Node { name: name.to_string(), port, redis, password, peers, memory, begun: value::clock() };
     let redis = redis.map(|port| (bind, port).into());
     let (store, stopped) = store::start(disk, keys, node, engine, redis, tls.clone())?;
+    if let Some(start) = start {
+        _ = start.send(store.clone());
+    }
     let peers = Peers { store, name, secret, tls, complaints: Arc::default(), sent: Arc::default() };
-    Ok(Opened { peers, others, data, stopped, requests })
-}
-
-/// Checks whether this node can have its shards in an engine.
-fn check_engine(durability: Durability) -> Result<(), String> {
-    if !cfg!(feature = "nats") {
-        return Err("--nats: this program was built without it: build it with `--features nats`".into());
-    }
-    // A write is confirmed once the disk has it, and a shard that leaves the memory stays there.
-    if durability == Durability::None {
-        return Err("--nats needs a disk: leave `--durability none` out".into());
-    }
-    Ok(())
+    Ok(Opened { peers, others, data, stopped })
 }
 
 /// Reads the password from the file that `--password` names.

@@ -82,6 +82,14 @@ pub(crate) struct Outcome {
     pub(crate) problem: Option<String>,
 }
 
+impl Outcome {
+    /// Returns the message for a write that too few have confirmed.
+    pub(crate) fn unconfirmed(&self) -> String {
+        let but = if self.problem.is_some() { "but" } else { "but only" };
+        format!("the write is stored here and will spread, {but} {self}")
+    }
+}
+
 impl std::fmt::Display for Outcome {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         if let Some(problem) = &self.problem {
@@ -119,14 +127,16 @@ pub(crate) struct Question {
 }
 
 impl Agreements {
+    fn end(&mut self, asker: Asker, outcome: Outcome) {
+        match asker {
+            Asker::Client(slot, id) => self.ended.push((slot, id, outcome)),
+            Asker::Task(answer) => drop(answer.send(outcome)),
+        }
+    }
+
     /// Returns the questions that have not ended.
     pub(crate) fn open(&self) -> impl Iterator<Item = Question> {
         self.open.iter().flat_map(|(number, agreement)| agreement.questions(*number))
-    }
-
-    /// Returns true if a request waits that concerns a shard.
-    pub(crate) fn need(&self, shard: usize) -> bool {
-        self.open.values().any(|agreement| agreement.shards.contains_key(&shard))
     }
 }
 
@@ -147,25 +157,25 @@ impl Server {
         let number = self.agreements.next;
         self.agreements.next += 1;
         let agreement = Agreement { shards, wanted, answers: BTreeMap::new(), until, asker };
-        self.is_open(agreement.shards.keys().copied());
         if wanted > 0 {
             self.agreements.new.extend(agreement.questions(number));
         }
         self.agreements.open.insert(number, agreement);
+        self.ask_engine();
     }
 
     /// Returns the number of other nodes that a level needs.
     pub(crate) fn others(&self, level: Level) -> usize {
         match level {
             // The engine answers for a majority of its servers.
-            Level::Quorum if self.relies_on_engine() => 1,
+            Level::Quorum if self.engine.is_some() => 1,
             _ => level.others(self.nodes().len() + 1),
         }
     }
 
     /// Fails if this node cannot offer a level.
     pub(crate) fn offers(&self, level: Level) -> Result<(), &'static str> {
-        if level == Level::All && self.relies_on_engine() {
+        if level == Level::All && self.engine.is_some() {
             return Err(
                 "the level `all` needs links between all nodes, and these nodes share an engine: use `quorum`",
             );
@@ -182,6 +192,17 @@ impl Server {
         }
     }
 
+    /// Ends a question that cannot be answered.
+    pub(crate) fn abandon(&mut self, number: u64, problem: String) {
+        if let Some(agreement) = self.agreements.open.remove(&number) {
+            let (answered, missing) = Default::default();
+            self.agreements.end(
+                agreement.asker,
+                Outcome { is_enough: false, answered, missing, problem: Some(problem) },
+            );
+        }
+    }
+
     /// Ends the questions that have enough answers, or whose time is over. An answer counts once
     /// this node covers the version in it. Returns the next timeout.
     pub(crate) fn end_agreements(&mut self) -> Option<u64> {
@@ -190,7 +211,6 @@ impl Server {
             return None;
         }
         let (keys, now) = (&self.keys, self.keys.now);
-        let is_open = |agreement: &Agreement| agreement.shards.keys().all(|shard| self.has_open(*shard));
         let count = |agreement: &Agreement| -> BTreeSet<String> {
             let is_here = |(shard, version): (&usize, &Version)| keys.all[*shard].version().covers(version);
             let each = agreement.answers.iter().filter(|(_, versions)| {
@@ -202,27 +222,18 @@ impl Server {
         };
         let mut over = Vec::new();
         for (number, agreement) in &self.agreements.open {
-            let (answered, is_open) = (count(agreement), is_open(agreement));
-            if is_open && answered.len() >= agreement.wanted || agreement.until <= now {
-                over.push((*number, answered, is_open));
+            let answered = count(agreement);
+            if answered.len() >= agreement.wanted || agreement.until <= now {
+                over.push((*number, answered));
             }
         }
-        for (number, answered, is_open) in over {
+        for (number, answered) in over {
             let Some(agreement) = self.agreements.open.remove(&number) else { continue };
             let missing = self.nodes().difference(&answered).cloned().collect();
-            let is_enough = is_open && answered.len() >= agreement.wanted;
-            let problem = match () {
-                () if !is_open => Some(self.why_closed().into()),
-                () if self.relies_on_engine() && !is_enough => {
-                    Some("the engine has not answered in time".into())
-                }
-                () => None,
-            };
-            let outcome = Outcome { is_enough, answered, missing, problem };
-            match agreement.asker {
-                Asker::Client(slot, id) => self.agreements.ended.push((slot, id, outcome)),
-                Asker::Task(answer) => drop(answer.send(outcome)),
-            }
+            let is_enough = answered.len() >= agreement.wanted;
+            let problem =
+                (self.engine.is_some() && !is_enough).then(|| "the engine has not answered in time".into());
+            self.agreements.end(agreement.asker, Outcome { is_enough, answered, missing, problem });
         }
         self.agreements.open.values().map(|agreement| agreement.until).min()
     }

@@ -33,13 +33,16 @@ pub(super) fn send(store: Store) -> Response {
             if shard == store.sharding.count() {
                 return None;
             }
-            let state = match store.opened(shard).await {
-                Ok(()) => store.run(move |server| server.keys.all[shard].state().encode()).await,
-                Err(failure) => Err(failure),
+            let state = match store.open_quietly(shard).await {
+                Ok(_hold) => store
+                    .run(move |server| server.keys.all[shard].state().encode())
+                    .await
+                    .map_err(String::from),
+                Err(problem) => Err(problem),
             };
             let part = state.map(|state| part(store.sharding, shard, &state));
             // An error cuts the answer off, and `parts` notices that the end is missing.
-            Some((part.map_err(|failure| io::Error::other(failure.to_string())), shard + 1))
+            Some((part.map_err(io::Error::other), shard + 1))
         }
     });
     ([(CONTENT_TYPE, "application/octet-stream")], Body::from_stream(parts)).into_response()

@@ -111,9 +111,17 @@ impl Disk {
         self.folder.as_mut().map_or_else(|| Ok(Replica::new()), |folder| folder.recover(&name(shard)))
     }
 
-    /// Stores a shard that leaves the memory.
-    pub(super) fn release(&mut self, shard: usize, replica: Replica<Keys>) -> Result<(), FolderError> {
+    /// Writes a snapshot of a shard, after which [`release`](Self::release) has nothing to write.
+    pub(super) fn compact(&mut self, shard: usize, replica: &mut Replica<Keys>) -> Result<(), FolderError> {
+        if let Some(folder) = &mut self.folder {
+            folder.compact(&name(shard), replica)?;
+        }
         self.marks.remove(&shard);
+        Ok(())
+    }
+
+    /// Drops a shard, so that it can be recovered again.
+    pub(super) fn release(&mut self, shard: usize, replica: Replica<Keys>) -> Result<(), FolderError> {
         self.folder.as_mut().map_or(Ok(()), |folder| folder.release(&name(shard), replica))
     }
 

@@ -41,7 +41,7 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, on};
 use hyper_util::rt::TokioIo;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Duration, Instant, timeout, timeout_at};
 
 pub(super) use self::accept::{MOST_CONNECTIONS, NEEDS_TLS, serve};
 use self::asked::Asked;
@@ -51,11 +51,15 @@ use self::seen::Seen;
 
 use super::agreement::Level;
 use super::demo::Demo;
+use super::engine::Hold;
 use super::options::Address;
 use super::peers::{PATH, PROTOCOL, Peers};
 use super::server::Server;
 use super::sharding::Sharding;
 use super::store::Store;
+
+/// The shortest wait for shards. Even open ones take a turn of the thread with the data.
+const LEAST_OPENING: Duration = Duration::from_secs(1);
 
 type Answer = Result<Response, Problem>;
 
@@ -138,6 +142,7 @@ impl Node {
         shards: &[usize],
         work: impl FnOnce(&mut Server) -> R + Send + 'static,
     ) -> Result<(R, Seen), Problem> {
+        let _hold = self.open(asked, shards).await?;
         self.agree(asked, shards, false).await?;
         let ((value, has_written), seen) = self.run_here(asked, shards, work).await?;
         // A read needs no confirmation by other nodes.
@@ -145,6 +150,22 @@ impl Node {
             self.agree(asked, shards, true).await?;
         }
         Ok((value, seen))
+    }
+
+    /// Opens shards. The wait has a limit of its own, unless the client names one.
+    async fn open(&self, asked: &Asked, shards: &[usize]) -> Result<Hold, Problem> {
+        let patience = asked.params.timeout_ms.map_or(Duration::MAX, |_| asked.patience.max(LEAST_OPENING));
+        let hold = timeout(patience, self.store().open(shards)).await;
+        hold.unwrap_or_else(|_| Err("the shard is still being opened".into())).map_err(|problem| {
+            let message = format!("nothing was done: {problem}");
+            Problem::new(StatusCode::SERVICE_UNAVAILABLE, "closed", message, "try again, or ask another node")
+        })
+    }
+
+    /// Returns all shards, in groups that can be open at the same time.
+    fn groups(&self) -> Vec<Vec<usize>> {
+        let shards = self.sharding.all();
+        if self.store().is_lazy { shards.map(|shard| vec![shard]).collect() } else { vec![shards.collect()] }
     }
 
     /// Waits until enough nodes have reported their versions of some shards, or have confirmed that
@@ -164,11 +185,13 @@ impl Node {
             return Ok(());
         }
         let (message, help) = if is_written {
-            ("the write is stored here and will spread, but only", "it need not be sent again")
+            (outcome.unconfirmed(), "it need not be sent again")
         } else {
-            ("nothing was done:", "start the missing nodes, or ask with `?consistency=one`")
+            (
+                format!("nothing was done: {outcome}"),
+                "start the missing nodes, or ask with `?consistency=one`",
+            )
         };
-        let message = format!("{message} {outcome}");
         Err(Problem::new(StatusCode::GATEWAY_TIMEOUT, "no_quorum", message, help))
     }
 
@@ -188,10 +211,8 @@ impl Node {
                 // The closure comes back with its receiver, and is tried again after the next
                 // write. The receiver is created in the same turn as the check, so no write is
                 // missed.
-                let is_open = server.is_open(shards.iter().copied());
-                if !is_open || !seen.is_met(server) {
-                    let why_closed = (!is_open).then(|| server.why_closed());
-                    return Err((work, seen, server.news.subscribe(), why_closed));
+                if !seen.is_met(server) {
+                    return Err((work, seen, server.news.subscribe()));
                 }
                 let before = server.keys.writes;
                 let value = work(server);
@@ -199,19 +220,15 @@ impl Node {
                 seen.touch(server, &shards);
                 Ok(((value, server.keys.writes != before), seen))
             };
-            let (mut news, why_closed) = match self.store().run(attempt).await? {
+            let mut news = match self.store().run(attempt).await? {
                 Ok(done) => return Ok(done),
                 Err(later) => {
                     (work, seen) = (later.0, later.1);
-                    (later.2, later.3)
+                    later.2
                 }
             };
             // Any write wakes this task. The token is then checked again.
             if timeout_at(until, news.changed()).await.is_err() {
-                if let Some(problem) = why_closed {
-                    let help = "try again, or wait longer with `?timeout_ms=`";
-                    return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "closed", problem, help));
-                }
                 return Err(Problem::new(
                     StatusCode::SERVICE_UNAVAILABLE,
                     "behind",
@@ -356,6 +373,12 @@ async fn link(State(node): State<Node>, mut request: Request) -> Response {
         let message = "this address is for other nodes";
         let help = "GET /openapi.json lists the others";
         return Problem::new(StatusCode::UPGRADE_REQUIRED, "only_nodes", message, help).into_response();
+    }
+    if node.store().is_lazy {
+        let message = "this node has only some shards in memory, so it cannot be linked";
+        let help =
+            "give the other node --nats instead of this address, or give this node the addresses of others";
+        return Problem::new(StatusCode::CONFLICT, "no_links", message, help).into_response();
     }
     let upgrade = hyper::upgrade::on(&mut request);
     // The connection is free for frames only after this answer was sent.

@@ -279,7 +279,7 @@ impl Links {
             return;
         }
         // Any number of nodes may write to the shards of an engine, and no list has all of them.
-        if server.engine.is_some() {
+        if server.store_has_engine() {
             return;
         }
         let is_connected = |name: &String| self.all.values().any(|open| open.connection.name == *name);
@@ -336,11 +336,9 @@ fn wish_frame(wish: &Wish) -> Vec<u8> {
     [&[WISH], &wish.encode()[..]].concat()
 }
 
-/// Takes out the published messages and the requests for rights, as they are sent.
-pub(super) fn announcements(server: &mut Server) -> Vec<Vec<u8>> {
-    let wishes = server.wishes.drain(..).map(|wish| wish_frame(&wish));
-    let messages = server.published.drain(..).filter_map(|message| message_frame(&message));
-    wishes.chain(messages).collect()
+/// Returns the published messages and the requests for rights of this turn, as they are sent.
+pub(super) fn announcements(server: &Server) -> impl Iterator<Item = Vec<u8>> {
+    server.wishes.iter().map(wish_frame).chain(server.published.iter().filter_map(message_frame))
 }
 
 impl Server {

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
+use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::str::FromStr;
 
@@ -42,9 +43,12 @@ Options:
                           [default: no limit]
       --shards NUMBER     The number of shards of a new store. All nodes need the same
                           [default: 16; with --nats, that of the store there, or 64]
-      --nats URL[,URL...] Keep the data in NATS JetStream as well, and in memory only what is in
-                          use: --memory then closes shards before it refuses writes. All nodes
-                          with the same servers have the same data
+      --nats URL[,URL]    Keep the data in NATS JetStream as well. Without a NODE, only the shards
+                          in use are in memory, and --memory closes the others
+      --nats-domain NAME  The domain of JetStream, if the servers are leaf nodes
+      --nats-audit SECONDS
+                          How often to check that NATS still has everything [default: 60]
+      --nats-sync SECONDS The time within which NATS writes to its disks [default: 120]
       --bind ADDRESS      The address to listen on [default: 127.0.0.1]. Any other one needs
                           --secret and --password
       --advertise URL     The address at which other nodes reach this one
@@ -88,6 +92,10 @@ pub(crate) struct Serve {
     pub(crate) shards: Option<Sharding>,
     /// The servers of NATS, separated by commas.
     pub(crate) nats: Option<String>,
+    pub(crate) nats_domain: Option<String>,
+    /// The times between audits and until the servers have synced, in seconds.
+    pub(crate) nats_audit: NonZeroU32,
+    pub(crate) nats_sync: u32,
     pub(crate) secret: Option<PathBuf>,
     pub(crate) password: Option<PathBuf>,
     pub(crate) tls_cert: Option<PathBuf>,
@@ -109,6 +117,9 @@ impl Default for Serve {
             memory: None,
             shards: None,
             nats: None,
+            nats_domain: None,
+            nats_audit: const { NonZeroU32::new(60).unwrap() },
+            nats_sync: 120,
             secret: None,
             password: None,
             tls_cert: None,
@@ -232,6 +243,9 @@ fn replace(
             Arg::Long("tls-ca") => serve.tls_ca = Some(parser.value()?.into()),
             Arg::Long("shards") => serve.shards = Some(value(&mut parser, "shards")?),
             Arg::Long("nats") => serve.nats = Some(parser.value()?.string()?),
+            Arg::Long("nats-domain") => serve.nats_domain = Some(parser.value()?.string()?),
+            Arg::Long("nats-audit") => serve.nats_audit = value(&mut parser, "nats-audit")?,
+            Arg::Long("nats-sync") => serve.nats_sync = value(&mut parser, "nats-sync")?,
             Arg::Long("memory") => {
                 let text = parser.value()?.string()?;
                 serve.memory = Some(bytes(&text).map_err(|error| format!("--memory {text}: {error}"))?);
@@ -268,6 +282,10 @@ fn checked(serve: Serve) -> Result<Serve, lexopt::Error> {
     }
     if serve.keep_history.is_some() && serve.durability == Durability::None {
         return Err("--keep-history: with --durability none, nothing is stored".into());
+    }
+    // The disks of the nodes repair the engine, and have the shards that leave the memory.
+    if serve.nats.is_some() && serve.durability == Durability::None {
+        return Err("--nats needs a disk: leave `--durability none` out".into());
     }
     if serve.tls_cert.is_some() != serve.tls_key.is_some() {
         return Err("--tls-cert and --tls-key: these options are needed together".into());
@@ -339,6 +357,9 @@ mod tests {
             ("--keep-history tea", "--keep-history tea"),
             ("--keep-history 3 --durability none", "nothing is stored"),
             ("--durability never", "always, relaxed or none"),
+            ("--nats here --durability none", "needs a disk"),
+            ("--nats-audit 0", "--nats-audit 0"),
+            ("--shards 0", "from 1 to"),
             ("--loud", "--loud"),
         ] {
             let message = parsed(args).unwrap_err();

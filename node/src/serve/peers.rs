@@ -146,6 +146,11 @@ impl Peers {
             if is_welcome.is_none() && line.contains(NEEDS_TLS) {
                 return Err(io::Error::other("it speaks TLS: write its address as https://"));
             }
+            if is_welcome.is_none() && line.contains(" 409 ") {
+                return Err(io::Error::other(
+                    "it has --nats and no addresses of nodes, so it takes no links",
+                ));
+            }
             let is_first = *is_welcome.get_or_insert_with(|| line.contains(" 101 "));
             if line == "\r\n" && is_first {
                 return Ok(stream);

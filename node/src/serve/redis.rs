@@ -17,6 +17,7 @@ mod removing;
 mod reply;
 mod stream;
 mod waiting;
+mod walk;
 
 use std::io::{self, ErrorKind, Write};
 use std::net::SocketAddr;
@@ -28,7 +29,7 @@ use mio::net::TcpListener;
 use mio::{Interest, Registry, Token};
 
 use self::agreeing::must_hear;
-use self::client::{Client, Clients, Session, Silence};
+use self::client::{Client, Clients, Session};
 use self::commands::Call;
 pub(super) use self::inside::{may_run, quoted, run};
 use self::reader::Reader;
@@ -248,18 +249,7 @@ impl Connections {
             }
             let before = reply.bytes.len();
             commands::run(&mut Call { server, others: &mut self.clients, session, reply, args: &args });
-            session.silence = match session.silence {
-                Silence::Off => Silence::Off,
-                // This request was `CLIENT REPLY SKIP` itself, which silences the next one.
-                Silence::Next => Silence::This,
-                silence => {
-                    // Published messages and confirmations of subscriptions are sent nevertheless.
-                    if !session.command.ends_with("subscribe") {
-                        reply.bytes.truncate(before);
-                    }
-                    if silence == Silence::On { Silence::On } else { Silence::Off }
-                }
-            };
+            session.silence(reply, before);
         }
         // This moves the rest of the input, so it is done once for all requests of the turn.
         reader.forget();

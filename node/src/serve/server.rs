@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use super::agreement::Agreements;
 use super::bounded::Wish;
-use super::engine::Engine;
+use super::engine::Places;
 use super::shards::Shards;
 use super::slowlog::SlowLog;
 use super::value::{Blob, Kind};
@@ -18,8 +18,8 @@ use super::value::{Blob, Kind};
 pub(crate) struct Server {
     pub(crate) keys: Shards,
     pub(crate) node: Node,
-    /// The engine that has the shards; `None` if nodes hold them alone.
-    pub(crate) engine: Option<Engine>,
+    /// The state of the shards in an engine, if there is one.
+    pub(crate) engine: Option<Places>,
     pub(crate) stats: Stats,
     /// The settings that clients can read and change.
     pub(crate) settings: BTreeMap<&'static str, String>,
@@ -195,7 +195,7 @@ impl Server {
     pub(crate) fn limit_memory(&mut self, limit: Option<u64>) {
         self.node.memory = limit;
         // The new limit applies at once, and not after the next measurement.
-        self.is_full = limit.is_some_and(|limit| resident() > limit);
+        self.is_full = limit.is_some_and(|limit| resident() > limit.saturating_add(self.reserve()));
     }
 
     /// Publishes an event of a key, if its class is enabled.

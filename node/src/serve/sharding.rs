@@ -25,6 +25,7 @@ impl Sharding {
     /// frame names its shard in one byte.
     pub(crate) const MOST_LINKED: usize = 128;
     /// The number for a new store in an engine. With a million keys, each shard has 16,000.
+    #[cfg(feature = "nats")]
     pub(crate) const IN_ENGINE: Self = Sharding(64);
 
     pub(crate) fn count(self) -> usize {

@@ -11,7 +11,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};
 use std::convert::Infallible;
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 
 use rejoin::store::Handle;
 use rejoin::sync::LogBudget;
@@ -146,18 +146,25 @@ impl Shards {
         if self.logs.is_none() {
             // The shards share the budget, so a busy one can use what the others leave.
             let budget = self.logs.insert(LogBudget::new(LOG));
-            self.all.iter_mut().for_each(|shard| shard.share_log(budget));
+            for root in self.loaded.members() {
+                self.all.get_mut(*root).unwrap_or(&mut self.cluster).share_log(budget);
+            }
         }
     }
 
-    /// Replaces the replica of a shard, and returns the previous one.
-    pub(crate) fn put(&mut self, root: usize, mut replica: Replica<Keys>) -> Replica<Keys> {
-        if let Some(budget) = &self.logs {
-            replica.share_log(budget);
-        }
-        // They belong to keys of the previous replica.
-        self.ranks.retain(|key, _| self.sharding.of(key) != root);
-        std::mem::replace(self.replica(root), replica)
+    /// Puts a shard into memory.
+    pub(crate) fn load(&mut self, shard: usize, mut replica: Replica<Keys>) {
+        self.logs.iter().for_each(|budget| replica.share_log(budget));
+        self.all[shard] = replica;
+        self.loaded.insert(shard);
+    }
+
+    /// Takes a shard out of memory, once it is stored.
+    pub(crate) fn unload(&mut self, shard: usize) -> Replica<Keys> {
+        self.ranks.retain(|key, _| self.sharding.of(key) != shard);
+        self.loaded.remove(shard);
+        self.unstored.remove(shard);
+        std::mem::replace(&mut self.all[shard], Replica::new())
     }
 
     /// Returns true while keys are removed a part at a time.
@@ -172,6 +179,7 @@ impl Shards {
 
     /// Returns the entry of a key, unless it has expired.
     pub(crate) fn get(&self, key: &[u8]) -> Option<&Entry> {
+        debug_assert!(self.loaded.contains(self.of(key)), "the shard is closed");
         let shard = &self.all[self.of(key)];
         // Short keys are compared faster than slices.
         let entry = Blob::short(key).map_or_else(|| shard.get(key), |key| shard.get(&key));
@@ -354,14 +362,14 @@ impl Shards {
         false
     }
 
-    /// Removes all keys.
-    pub(crate) fn clear(&mut self) {
+    /// Removes all keys of some shards.
+    pub(crate) fn clear(&mut self, shards: Range<usize>) {
         // This removes everything that an unfinished flush would remove.
-        self.flush = None;
+        self.flush.take_if(|_| shards.len() == self.all.len());
         self.ranks.clear();
         self.changes.add_all();
         let now = self.now;
-        self.sharding.all().for_each(|shard| drop(self.writer_of(shard).edit_at(now, |keys| keys.clear())));
+        shards.for_each(|shard| drop(self.writer_of(shard).edit_at(now, |keys| keys.clear())));
     }
 
     /// Hides all keys, so that they can be removed a part at a time. Returns false if there are
@@ -403,8 +411,8 @@ impl Shards {
     }
 
     /// Returns the keys that have not expired, shard by shard, and in order within each.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&Blob, &Entry)> {
-        let entries = self.all.iter().flat_map(|shard| shard.iter());
+    pub(crate) fn iter(&self, shards: Range<usize>) -> impl Iterator<Item = (&Blob, &Entry)> {
+        let entries = self.all[shards].iter().flat_map(|shard| shard.iter());
         let entries = entries.filter_map(|(key, entry)| Some((key, entry.get()?)));
         entries.filter(|(key, entry)| self.shows(key, entry))
     }
@@ -447,7 +455,7 @@ impl Shards {
             }
         }
         // Nearly all keys have expired. The first one that has not is as good as any.
-        self.iter().next().map(|(key, _)| key)
+        self.iter(self.sharding.all()).next().map(|(key, _)| key)
     }
 
     /// Returns the ranks of a sorted set. They are cached until the set changes.

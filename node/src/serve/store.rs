@@ -21,10 +21,10 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::agreement::{Asker, Level, Outcome};
 use super::disk::Disk;
-use super::engine::Engine;
+use super::engine::{Hold, Opener, Places};
 use super::links::{Connection, Links};
 use super::redis::Connections;
-use super::server::{Node, Server, resident};
+use super::server::{Node, Server};
 use super::sharding::Sharding;
 use super::shards::Shards;
 use super::tls::Tls;
@@ -47,6 +47,8 @@ pub(super) struct Store {
     messages: mpsc::Sender<Message>,
     waker: Arc<Waker>,
     pub(super) sharding: Sharding,
+    /// True if shards must be [opened](Self::open) before they are used.
+    pub(super) is_lazy: bool,
 }
 
 /// A closure that runs on the data. It returns the answer, which is sent once the writes of the
@@ -58,11 +60,6 @@ enum Message {
     Work(Work),
     /// Work whose answer waits until everything that it has seen is on the disk.
     StoredWork(Work),
-    /// Read a shard from the disk.
-    Recover {
-        shard: usize,
-        answer: oneshot::Sender<Result<(), String>>,
-    },
     Connected {
         connection: Connection,
         number: oneshot::Sender<Option<u64>>,
@@ -94,6 +91,12 @@ impl std::fmt::Display for Failure {
             Failure::Disk(error) => write!(f, "not stored yet: {error}"),
             Failure::Stopped => f.write_str("the node is stopping"),
         }
+    }
+}
+
+impl From<Failure> for String {
+    fn from(failure: Failure) -> Self {
+        failure.to_string()
     }
 }
 
@@ -135,23 +138,40 @@ impl Store {
         result.await.unwrap_or(Err(Failure::Stopped))
     }
 
-    /// Reads a shard from the disk into the memory.
-    pub(super) async fn recover(&self, shard: usize) -> Result<(), Failure> {
-        let (answer, result) = oneshot::channel();
-        self.send(Message::Recover { shard, answer }).await;
-        result.await.unwrap_or(Err("the node is stopping".into())).map_err(Failure::Disk)
+    /// Runs `work` on the data, without waiting for it.
+    pub(super) async fn tell<R>(&self, work: impl FnOnce(&mut Server) -> R + Send + 'static) {
+        let work: Work = Box::new(|server| {
+            work(server);
+            Box::new(drop)
+        });
+        self.send(Message::Work(work)).await;
     }
 
-    /// Waits until a shard is open.
-    pub(super) async fn opened(&self, shard: usize) -> Result<(), Failure> {
-        loop {
-            let is_open = move |server: &mut Server| (server.is_open([shard]), server.news.subscribe());
-            let (is_open, mut news) = self.run(is_open).await?;
-            if is_open {
-                return Ok(());
-            }
-            news.changed().await.map_err(|_| Failure::Stopped)?;
+    /// Opens shards for a client.
+    pub(super) async fn open(&self, shards: &[usize]) -> Result<Hold, String> {
+        self.open_after(shards, Server::touch).await
+    }
+
+    /// Opens a shard without counting that as a use, so that it does not displace those of clients.
+    pub(super) async fn open_quietly(&self, shard: usize) -> Result<Hold, String> {
+        self.open_after(&[shard], |_, _| 0).await
+    }
+
+    async fn open_after(
+        &self,
+        shards: &[usize],
+        touch: fn(&mut Server, &[usize]) -> usize,
+    ) -> Result<Hold, String> {
+        if !self.is_lazy || shards.is_empty() {
+            return Ok(Hold::default());
         }
+        let ((opener, hold), shards) = (oneshot::channel(), shards.to_vec());
+        self.tell(move |server| {
+            touch(server, &shards);
+            server.open(shards, Opener::Task(opener));
+        })
+        .await;
+        hold.await.map_err(|_| Failure::Stopped)?
     }
 
     /// Asks the other nodes which events they have of some shards, or whether this node's events
@@ -214,7 +234,7 @@ pub(super) fn start(
     disk: Disk,
     keys: Shards,
     node: Node,
-    engine: Option<Engine>,
+    engine: Option<Places>,
     redis: Option<SocketAddr>,
     tls: Arc<Tls>,
 ) -> Result<(Store, oneshot::Receiver<()>), String> {
@@ -228,7 +248,7 @@ pub(super) fn start(
     let (messages, inbox) = mpsc::channel(MOST_AT_ONCE);
     let (end, ended) = oneshot::channel();
     let links = Links::new(node.name.clone());
-    let sharding = keys.sharding;
+    let (sharding, is_lazy) = (keys.sharding, engine.as_ref().is_some_and(|places| !places.holds_all));
     let turns = Turns {
         poll,
         server: Server { engine, ..Server::new(keys, node) },
@@ -247,7 +267,7 @@ pub(super) fn start(
         _ = end.send(());
     });
     thread.map_err(|error| format!("no thread: {error}"))?;
-    Ok((Store { messages, waker: Arc::new(waker), sharding }, ended))
+    Ok((Store { messages, waker: Arc::new(waker), sharding, is_lazy }, ended))
 }
 
 struct Turns {
@@ -283,6 +303,7 @@ impl Turns {
             }
             // Work that earlier turns have begun comes after the new requests, and its writes are
             // stored with theirs.
+            self.server.open_shards(&mut self.disk, false);
             self.server.end_agreements();
             if let Some(clients) = &mut self.clients {
                 clients.go_on_after_answers(&mut self.server);
@@ -291,7 +312,7 @@ impl Turns {
                 clients.serve_waiting(&mut self.server);
             }
             let has_changed = !self.server.keys.unstored.members().is_empty();
-            self.server.engine.iter().for_each(|engine| engine.notify(&self.server.keys.unstored));
+            self.server.engine.iter_mut().for_each(|places| places.wake(&mut self.server.keys));
             let stored = self.disk.store(&mut self.server.keys).map_err(|error| error.to_string());
             self.set_problem(stored.as_ref().err());
             if let Some(clients) = &mut self.clients {
@@ -312,7 +333,7 @@ impl Turns {
                 self.links.answer(&self.server);
                 self.later.drain(..).for_each(|answer| answer(Ok(())));
             }
-            self.server.tell_engine();
+            self.server.announce();
             self.links.send(&mut self.server);
         }
         self.disk.close().map_err(|error| error.to_string())
@@ -335,7 +356,8 @@ impl Turns {
         if has_work || !self.inbox.is_empty() {
             return Duration::ZERO;
         }
-        let at = self.disk.timeout().map_or(self.tick_at, |at| at.min(self.tick_at));
+        let times = [self.disk.timeout(), self.server.engine.as_ref().and_then(Places::timeout)];
+        let at = times.into_iter().flatten().fold(self.tick_at, Instant::min);
         let timeout = at.saturating_duration_since(Instant::now());
         self.links.timeout().map_or(timeout, |millis| timeout.min(Duration::from_millis(millis)))
     }
@@ -362,12 +384,6 @@ impl Turns {
             match message {
                 Message::Work(work) => self.answers.push(work(&mut self.server)),
                 Message::StoredWork(work) => self.later.push(work(&mut self.server)),
-                Message::Recover { shard, answer } => {
-                    // A shard that is in memory is newer than its copy on the disk.
-                    let is_recovered = self.server.keys.loaded.contains(shard);
-                    let recovered = if is_recovered { Ok(()) } else { self.recover(shard) };
-                    _ = answer.send(recovered);
-                }
                 Message::Connected { connection, number } => {
                     // A node without peers keeps no log of recent writes. Its links need one from
                     // now on.
@@ -384,32 +400,11 @@ impl Turns {
         }
     }
 
-    fn recover(&mut self, shard: usize) -> Result<(), String> {
-        let replica = self.disk.recover(shard).map_err(|error| error.to_string())?;
-        self.server.recovered(shard, replica);
-        Ok(())
-    }
-
-    /// Closes a shard that no client uses, if memory runs short.
-    fn make_room(&mut self) {
-        // Beyond the limit itself, writes are refused.
-        let is_short = self.server.node.memory.is_some_and(|limit| resident() > limit / 5 * 4);
-        // Releasing a shard writes it, which cannot succeed while the disk fails.
-        if is_short
-            && self.disk.timeout().is_none()
-            && let Some(shard) = self.server.idle_shard()
-        {
-            let replica = self.server.close(shard);
-            if let Err(error) = self.disk.release(shard, replica) {
-                eprintln!("rejoin: shard {shard} could not be written: {error}");
-            }
-        }
-    }
-
     /// Does the periodic work, which need not be done in every turn.
     fn tick(&mut self) {
         self.tick_at = Instant::now() + TICK;
-        self.make_room();
+        self.server.open_shards(&mut self.disk, true);
+        self.server.record_engine();
         self.server.purge();
         self.server.limit_memory(self.server.node.memory);
         self.server.peers = self.links.peers(&self.server);

@@ -1,426 +1,416 @@
-//! The tasks that keep open shards in step with the stream, one for each shard.
+//! A keeper keeps one open shard in step with its stream.
 //!
 //! ```text
-//! session    read the pointer -> join the snapshot, if it has news -> take in the deltas after it -> open the shard
-//!            -> write a snapshot, if the deltas are many
-//!            -> take in what others publish, and publish what the stream lacks, for a minute
+//!    +-> audit     read the pointer, the snapshot if it has news, the tail, and the pointer again
+//!    |             publish what the stream lacks: as a delta, or as a snapshot if one is due
+//!    |   follow    take in the deltas of others, and publish those of this node,
+//!    +------------ for a minute, or until a snapshot is due, or something looks wrong
 //! ```
 //!
-//! Then the next session begins and reads everything again. A stream may lose messages without any
-//! sign: when servers restart from older disks, or when somebody deletes some. Each session therefore
-//! learns anew what the stream has, and publishes the rest.
+//! A stream may lose messages without any sign: when servers restart from older disks, or when
+//! somebody deletes some. So an audit trusts nothing that was known before it. Opening a shard,
+//! repairing a stream and recovering from any error are all the same audit.
 
-use std::future::Future;
-use std::time::{Duration, Instant};
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::future::pending;
+use std::pin::pin;
+use std::time::Duration;
 
+use futures_util::{FutureExt, StreamExt};
 use rejoin::codec::Codec;
-use rejoin::{Causal, Version};
-use tokio::sync::{mpsc, watch};
-use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use rejoin::{Causal, Delta, Replica, Version};
+use tokio::sync::watch;
+use tokio::time::sleep;
 
-use super::stream::{Engine, Error, Message, Pointer, Stream, Subject, Tail};
-use super::{Missing, Request};
-use crate::serve::sharding::CLUSTER;
-use crate::serve::store::{Failure, Store};
-use crate::serve::value::{Keys, clock};
+use super::breaker::{Breaker, FIRST_PAUSE, Session, jittered};
+use super::stream::{Heard, MOST_BYTES, MOST_INLINE, Pointer, Result, Stream, Subject};
+use crate::serve::value::Keys;
 
-/// The length of a session.
-const SESSION: Duration = Duration::from_secs(60);
-/// The time after which the servers of an engine have written a message to their disks, in
-/// milliseconds. JetStream acknowledges messages before that.
-const SYNC: u64 = 120_000;
-/// The time between two looks at the stream as a whole.
-const LOOK: Duration = Duration::from_secs(1);
-/// The time between two visits: after the start, and later.
-const VISITS: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(10)];
-/// The most announcements that wait for the thread with the data.
-const MOST_ANNOUNCEMENTS: usize = 64;
-/// The time after which an operation of the engine has failed.
-const PATIENCE: Duration = Duration::from_secs(2);
-/// The first pause after a failed session, and the longest one.
-const PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(5)];
+/// A snapshot is due once the tail costs more than the snapshot, and more than this, in bytes.
+pub(super) const LEAST_TAIL: u64 = 256 << 10;
+/// The cost of reading one more message, in bytes.
+const MESSAGE: u64 = 1 << 10;
+/// The most messages that are taken in together.
+const MOST_HEARD: usize = 128;
+/// The time within which all servers know of a new subscription.
+const SUBSCRIBING: Duration = Duration::from_millis(500);
+const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 
-/// Keeps the open shards of a node in step with an engine.
-#[derive(Clone)]
-pub(in crate::serve) struct Keeper<E> {
-    engine: E,
-    store: Store,
-    /// [`SESSION`] and [`SYNC`]. Tests have shorter times.
-    session: Duration,
-    sync: u64,
-    /// Ends all sessions, so that they begin again.
-    restart: watch::Sender<()>,
-}
-
-/// How a session has ended.
-enum End {
-    /// The node has closed the shard.
-    Closed,
-    /// Another session must follow.
-    Over,
-}
-
-impl From<Failure> for Error {
-    fn from(failure: Failure) -> Self {
-        Error::Other(failure.to_string())
-    }
-}
-
-/// Waits for an operation of the engine, which may hang.
-async fn within<T>(name: &str, operation: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-    let ended = timeout(PATIENCE, operation).await;
-    ended.unwrap_or_else(|_| Err(Error::Other(format!("timeout: {name}"))))
-}
-
-/// Waits until the node closes the shard.
-async fn closed(news: &mut watch::Receiver<()>) {
-    while news.changed().await.is_ok() {}
-}
-
-impl<E: Engine> Keeper<E> {
-    pub(in crate::serve) fn new(engine: E, store: Store) -> Self {
-        Keeper { engine, store, session: SESSION, sync: SYNC, restart: watch::Sender::new(()) }
-    }
-
-    #[cfg(test)]
-    pub(super) fn with_times(self, session: Duration, sync: u64) -> Self {
-        Keeper { session, sync, ..self }
-    }
-
-    /// Carries out the requests of the node until it stops.
-    pub(in crate::serve) async fn run(self, mut requests: mpsc::UnboundedReceiver<Request>) {
-        let mut tasks = JoinSet::new();
-        tasks.spawn(self.clone().look());
-        tasks.spawn(self.clone().listen());
-        tasks.spawn(self.clone().visit());
-        loop {
-            let request = tokio::select! {
-                request = requests.recv() => request,
-                // Ended tasks would otherwise stay in memory.
-                Some(_) = tasks.join_next() => continue,
-            };
-            match request {
-                None => return,
-                Some(Request::Open { shard, news }) => _ = tasks.spawn(self.clone().keep(shard, news)),
-                Some(Request::Last { shard, number }) => {
-                    _ = tasks.spawn(self.clone().find_last(shard, number))
-                }
-                Some(Request::Announce(bytes)) => {
-                    let engine = self.engine.clone();
-                    // Announcements have no guarantee.
-                    tasks.spawn(async move { _ = within("announce", engine.announce(bytes)).await });
-                }
-            }
-        }
-    }
-
-    /// Keeps a shard in step with the stream until the node closes it.
-    async fn keep(self, shard: usize, mut news: watch::Receiver<()>) {
-        let (begun, mut pause) = (Instant::now(), PAUSES[0]);
-        match self.store.recover(shard).await {
-            // While the engine does not answer, a copy on the disk opens at once.
-            Ok(()) => _ = self.store.run(move |server| server.try_without_engine(shard)).await,
-            Err(error) => {
-                eprintln!("rejoin: shard {shard} cannot be opened: {error}");
-                // The next request tries again.
-                _ = self.store.run(move |server| server.close(shard)).await;
-                return;
-            }
-        }
-        loop {
-            let problem = match self.session(shard, &mut news, begun).await {
-                Ok(End::Closed) => return,
-                Ok(End::Over) => {
-                    pause = PAUSES[0];
-                    continue;
-                }
-                // Another node has written a newer snapshot, and removed this one. The next session
-                // finds it.
-                Err(Error::Gone) if pause < PAUSES[1] => None,
-                Err(Error::Gone) => Some(format!(
-                    "a part of the snapshot of shard {shard} is missing: start a node that has had the shard"
-                )),
-                Err(Error::Other(problem)) => Some(problem),
-            };
-            if let Some(problem) = problem {
-                let took = begun.elapsed().as_millis() as u64;
-                let told = self.store.run(move |server| server.do_without_engine(shard, problem, took));
-                if told.await.is_err() {
-                    return;
-                }
-            }
-            // The pause is random, so that the shards do not all try at the same moment.
-            tokio::select! {
-                () = closed(&mut news) => return,
-                () = sleep(pause.mul_f64(0.5 + fastrand::f64())) => {}
-            }
-            pause = (pause * 2).min(PAUSES[1]);
-        }
-    }
-
-    /// Reads everything that the stream has of a shard, and then follows it.
-    async fn session(
+/// The copy of a shard on a node.
+pub(super) trait Local {
+    /// Lets a closure add events of other nodes.
+    async fn merge<R: Send + 'static>(
         &self,
-        shard: usize,
-        news: &mut watch::Receiver<()>,
-        begun: Instant,
-    ) -> Result<End, Error> {
-        // A restart counts from here on: everything below is read after this.
-        let mut restart = self.restart.subscribe();
-        let stream = within("find the stream", self.engine.stream()).await?;
-        let (pointer, last, end) = newest(&stream, shard).await?;
-        let first = pointer.as_ref().map_or(0, |pointer| pointer.covers) + 1;
-        let mut tail = within("read a shard", stream.follow(shard, first)).await?;
-        self.store.run(move |server| server.begin_reading(shard)).await?;
-        let mut latest = (pointer, last);
-        if let Some(pointer) = &latest.0 {
-            // The deltas between the snapshot and the pointer are still to be read.
-            let was_known = self.take_in_snapshot(&stream, shard, pointer, 0).await?;
-            // Somebody may have deleted a part. Reading one each time finds that, and costs little.
-            if was_known
-                && let Some(part) = fastrand::choice(&pointer.parts)
-                && within("read a snapshot", stream.part(*part)).await == Err(Error::Gone)
-            {
-                self.store.run(move |server| server.must_save(shard)).await?;
+        merge: impl FnOnce(&mut Replica<Keys>) -> R + Send + 'static,
+    ) -> Result<R>;
+
+    /// Returns the result of a closure once everything that it has seen is on the disk (rule 1).
+    /// Otherwise the node could forget a published event in a crash, and use its dot again.
+    async fn stored<R: Send + 'static>(
+        &self,
+        read: impl FnOnce(&mut Replica<Keys>) -> R + Send + 'static,
+    ) -> Result<R>;
+
+    async fn report(&self, report: Report);
+}
+
+/// A message from a keeper to its node.
+#[derive(Debug)]
+pub(super) enum Report {
+    /// The copy has everything that the stream had when the node asked the question with this number.
+    Read(u64),
+    /// The stream has these events.
+    Held(Version),
+    /// A message could not be read or applied, and was skipped.
+    Skipped,
+    /// The stream cannot be used, until the next `Held`.
+    Failed(String),
+}
+
+/// Keeps a shard in step with its stream, until the sender of `wake` is dropped. The node sends the
+/// number of its latest question there, and the same number again after writes.
+pub(super) async fn keep<S: Stream>(
+    shard: usize,
+    local: &impl Local,
+    breaker: &Breaker<S>,
+    mut wake: watch::Receiver<u64>,
+) {
+    let (mut states, mut closed) = (breaker.state.subscribe(), wake.clone());
+    loop {
+        let state = states.borrow_and_update().clone();
+        let work = async {
+            match state {
+                Some(Ok(session)) => keep_in(&session, shard, local, breaker, &mut wake).await,
+                Some(Err(problem)) => local.report(Report::Failed(problem)).await,
+                None => {}
             }
-        }
-        // The last message may be removed meanwhile, but only by a later one.
-        let mut cursor = 0;
-        while cursor < end {
-            let messages = within("receive a shard", tail.next()).await?;
-            cursor = messages.last().map_or(cursor, |message| message.sequence);
-            if let Some(pointer) = self.take_in(&stream, shard, messages).await? {
-                latest = pointer;
-            }
-        }
-        let took = begun.elapsed().as_millis() as u64;
-        if self.store.run(move |server| server.caught_up(shard, took)).await? {
-            self.save(&stream, shard, latest).await?;
-        } else if let Some(pointer) = latest.0.filter(|pointer| pointer.time + self.sync <= clock()) {
-            // The latest snapshot is on the disks of the servers, so it needs nothing before it.
-            let covers = pointer.covers;
-            if self.store.run(move |server| server.must_purge(shard, covers)).await? {
-                within("remove old messages", stream.purge(shard, covers)).await?;
-            }
-        }
-        let receive = async {
-            loop {
-                let messages = tail.next().await?;
-                self.take_in(&stream, shard, messages).await?;
-            }
+            pending().await
         };
         tokio::select! {
-            error = receive => error,
-            end = self.publish(&stream, shard, news) => end,
-            _ = restart.changed() => Ok(End::Over),
-            // Sessions that have begun together end at different times.
-            () = sleep(self.session.mul_f64(0.5 + fastrand::f64())) => Ok(End::Over),
+            biased;
+            _ = closed.wait_for(|_| false) => return,
+            _ = states.changed() => {}
+            () = work => {}
         }
     }
+}
 
-    /// Takes in messages in their order. Returns the last pointer among them.
-    async fn take_in(
-        &self,
-        stream: &E::Stream,
-        shard: usize,
-        messages: Vec<Message>,
-    ) -> Result<Option<(Option<Pointer>, u64)>, Error> {
-        let (mut deltas, mut cursor, mut latest) = (Vec::new(), 0, None);
-        for Message { sequence, subject, payload, .. } in messages {
-            if subject == Subject::Delta {
-                deltas.push(payload);
-                cursor = sequence;
-                continue;
+/// Audits and follows a shard in turns, for as long as a session lasts.
+async fn keep_in<S: Stream>(
+    session: &Session<S>,
+    shard: usize,
+    local: &impl Local,
+    breaker: &Breaker<S>,
+    wake: &mut watch::Receiver<u64>,
+) {
+    let (mut pause, mut is_idle) = (FIRST_PAUSE, false);
+    loop {
+        // Rule 6: no sequence number outlives a round, since the stream may count anew.
+        let mut keeper = Keeper::new(session, shard, local);
+        let round = async {
+            // The subscription comes first, so that no message falls between the two.
+            let heard = session.stream.subscribe(shard).await?;
+            keeper.audit(wake, is_idle).await?;
+            pause = FIRST_PAUSE;
+            keeper.follow(heard, wake, breaker.times.audit).await
+        };
+        let outcome = round.await;
+        is_idle = outcome == Ok(true);
+        if let Err(problem) = outcome {
+            breaker.doubt.notify_one();
+            // A single failure is usual when a server stops, and clients need not notice it.
+            if pause > FIRST_PAUSE {
+                local.report(Report::Failed(problem)).await;
             }
-            // The deltas before a pointer count for the snapshot before it.
-            self.take_in_deltas(shard, std::mem::take(&mut deltas), cursor).await?;
-            let pointer = decoded(&payload, sequence)?;
-            // Deltas that this node has not read may have been removed since. The snapshot has them.
-            self.take_in_snapshot(stream, shard, &pointer, sequence).await?;
-            latest = Some((Some(pointer), sequence));
+            sleep(jittered(pause)).await;
+            pause = (pause * 2).min(LONGEST_PAUSE);
         }
-        self.take_in_deltas(shard, deltas, cursor).await?;
-        Ok(latest)
+    }
+}
+
+/// Audits a closed shard without reading its snapshot. Returns true if the stream has a version.
+pub(super) async fn is_held<S: Stream>(
+    session: &Session<S>,
+    shard: usize,
+    version: &Version,
+) -> Result<bool> {
+    let message = session.stream.pointer(shard).await?;
+    let Some(mut pointer) = message.as_ref().map_or(Some(Pointer::default()), Pointer::decode) else {
+        return Ok(false);
+    };
+    if !has_parts(&session.stream, shard, &pointer).await? {
+        return Ok(false);
+    }
+    session.purge(shard, &mut pointer).await?;
+    let mut missing = version.difference(&pointer.version);
+    if !missing.is_empty() {
+        let messages = session.stream.deltas(shard, pointer.covers).await?;
+        let deltas = messages.iter().flat_map(|message| Delta::<Keys>::decode(&message.payload));
+        deltas.for_each(|delta| missing.subtract(delta.events()));
+    }
+    Ok(missing.is_empty())
+}
+
+async fn has_parts(stream: &impl Stream, shard: usize, pointer: &Pointer) -> Result<bool> {
+    let parts = pointer.parts() as usize;
+    Ok(parts == 0 || stream.count_parts(shard, pointer.snapshot).await? == parts)
+}
+
+/// The knowledge about a shard in the stream, since the last audit began.
+struct Keeper<'a, S, L> {
+    session: &'a Session<S>,
+    shard: usize,
+    local: &'a L,
+    /// The events that the stream has.
+    held: Version,
+    /// The sequence number up to which the copy has everything.
+    cursor: u64,
+    /// The sequence number of the latest pointer, or 0.
+    latest: u64,
+    /// The latest pointer; `None` if its snapshot cannot be read.
+    pointer: Option<Pointer>,
+    /// The cost of reading the deltas after the snapshot, in bytes.
+    tail: u64,
+    /// The sequence numbers of own deltas, until the subscription has returned them.
+    own: BTreeSet<u64>,
+    /// The number of the last question that was answered.
+    answered: u64,
+}
+
+impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
+    fn new(session: &'a Session<S>, shard: usize, local: &'a L) -> Self {
+        let (held, pointer, own) = (Version::new(), Some(Pointer::default()), BTreeSet::new());
+        Keeper { session, shard, local, held, cursor: 0, latest: 0, pointer, tail: 0, own, answered: 0 }
     }
 
-    async fn take_in_deltas(&self, shard: usize, deltas: Vec<Vec<u8>>, cursor: u64) -> Result<(), Error> {
+    /// Reads everything that the stream has, and publishes what it lacks (rule 10).
+    async fn audit(&mut self, wake: &mut watch::Receiver<u64>, is_idle: bool) -> Result {
+        let question = *wake.borrow_and_update();
+        self.read_pointer().await?;
+        self.answer(question).await?;
+        if let Some(pointer) = &mut self.pointer {
+            self.session.purge(self.shard, pointer).await?;
+        }
+        // Rule 9: an idle shard needs no tail. A small one then takes a single message.
+        if self.is_snapshot_due(1.0) || is_idle && self.tail > 0 || !self.publish().await? {
+            self.save().await?;
+        }
+        Ok(())
+    }
+
+    /// Exchanges deltas until another audit is needed. Returns true if there were none.
+    async fn follow(
+        &mut self,
+        heard: impl futures_util::Stream<Item = Heard>,
+        wake: &mut watch::Receiver<u64>,
+        audit: Duration,
+    ) -> Result<bool> {
+        let mut heard = pin!(heard.ready_chunks(MOST_HEARD));
+        let (mut audit, mut subscribed) = (pin!(sleep(jittered(audit))), pin!(sleep(SUBSCRIBING).fuse()));
+        // All nodes see the same tail. With the same limit, all would write a snapshot at once.
+        let (cursor, patience) = (self.cursor, 1.0 + fastrand::f64());
+        // If another node's snapshot has won against that of the audit, events are left to publish.
+        wake.mark_changed();
+        loop {
+            self.local.report(Report::Held(self.held.clone())).await;
+            let mut is_woken = false;
+            // The order is fixed so that simulations repeat. A wake is handled after any branch, so
+            // neither direction can hold up the other.
+            tokio::select! {
+                biased;
+                () = &mut audit => return Ok(self.cursor == cursor),
+                () = &mut subscribed => self.catch_up().await?,
+                heard = heard.next() => self.hear(heard.ok_or("the connection has ended")?).await?,
+                Ok(()) = wake.changed() => is_woken = true,
+            }
+            if is_woken || wake.has_changed().unwrap_or(false) {
+                let question = *wake.borrow_and_update();
+                if question > self.answered {
+                    self.answer(question).await?;
+                }
+                if !self.publish().await? {
+                    return Ok(false);
+                }
+            }
+            if self.is_snapshot_due(patience) {
+                return Ok(false);
+            }
+        }
+    }
+
+    fn is_snapshot_due(&self, patience: f64) -> bool {
+        self.pointer
+            .as_ref()
+            .is_none_or(|pointer| self.tail as f64 > pointer.size.max(LEAST_TAIL) as f64 * patience)
+    }
+
+    async fn answer(&mut self, question: u64) -> Result {
+        self.catch_up().await?;
+        self.answered = question;
+        self.local.report(Report::Read(question)).await;
+        Ok(())
+    }
+
+    /// Reads everything after the cursor.
+    async fn catch_up(&mut self) -> Result {
+        let messages = self.session.stream.deltas(self.shard, self.cursor).await?;
+        self.take_in(messages.into_iter().map(|message| (message.sequence, message.payload))).await?;
+        // That pointer was there before the deltas were read, so none before it is left.
+        self.cursor = self.cursor.max(self.latest);
+        // Rule 3: deltas may have been purged before they were read. A newer snapshot has them.
+        self.read_pointer().await
+    }
+
+    /// Takes in messages from the subscription.
+    async fn hear(&mut self, heard: Vec<Heard>) -> Result {
+        let (mut deltas, mut cursor, mut is_behind) = (Vec::new(), self.cursor, false);
+        for heard in heard {
+            match heard {
+                Heard::Delta { sequence, .. } if sequence <= cursor => {}
+                // Messages were dropped on their way, perhaps because this node was slow.
+                Heard::Delta { previous, .. } if previous > cursor => is_behind = true,
+                Heard::Delta { sequence, payload, .. } => {
+                    cursor = sequence;
+                    deltas.push((sequence, payload));
+                }
+                // Rule 5: a snapshot may have events that no delta has.
+                Heard::Pointer { sequence } => is_behind |= sequence > self.latest,
+            }
+            // Later deltas may depend on what is missing.
+            if is_behind {
+                break;
+            }
+        }
+        self.take_in(deltas).await?;
+        if is_behind { self.catch_up().await } else { Ok(()) }
+    }
+
+    /// Applies the next deltas, each with its sequence number.
+    async fn take_in(&mut self, messages: impl IntoIterator<Item = (u64, Vec<u8>)>) -> Result {
+        let mut deltas = Vec::new();
+        for (sequence, payload) in messages {
+            self.cursor = sequence;
+            self.tail += MESSAGE + payload.len() as u64;
+            if !self.own.remove(&sequence) {
+                deltas.push(Delta::<Keys>::decode(&payload).ok());
+            }
+        }
         if deltas.is_empty() {
             return Ok(());
         }
-        let taken = self.store.run(move |server| server.take_in(shard, &deltas, cursor)).await?;
-        taken.map_err(Error::Other)
+        let applied = self.local.merge(move |replica| {
+            let mut apply = |delta: Delta<Keys>| {
+                let events = delta.events().clone();
+                replica.try_apply(delta).ok().map(|_| events)
+            };
+            deltas.into_iter().map(|delta| delta.and_then(&mut apply)).collect::<Vec<_>>()
+        });
+        for events in applied.await? {
+            match events {
+                Some(events) => _ = self.held.union(&events),
+                // One bad message must not stop a shard. If it had events, the audit of their writer
+                // finds them missing from the next snapshot, and publishes them again.
+                None => self.local.report(Report::Skipped).await,
+            }
+        }
+        Ok(())
     }
 
-    /// Reads a snapshot if it has events that this node lacks, and returns false then. `cursor` is
-    /// the number of the last message up to which everything was read.
-    async fn take_in_snapshot(
-        &self,
-        stream: &E::Stream,
-        shard: usize,
-        pointer: &Pointer,
-        cursor: u64,
-    ) -> Result<bool, Error> {
-        let (version, size) = (pointer.version.clone(), pointer.parts.len() * super::stream::MOST_BYTES);
-        let found = move |server: &mut super::Server| server.found_snapshot(shard, &version, cursor, size);
-        if self.store.run(found.clone()).await? {
+    /// Reads the latest pointer, and its snapshot if that has news.
+    async fn read_pointer(&mut self) -> Result {
+        // A snapshot may be purged while it is read. It is damaged only if no newer one follows.
+        while let Some(message) = self.session.stream.pointer(self.shard).await?
+            && message.sequence != self.latest
+        {
+            (self.latest, self.pointer, self.tail) = (message.sequence, None, 0);
+            if let Some(pointer) = Pointer::decode(&message)
+                && self.read_snapshot(&pointer).await?
+            {
+                self.held.union(&pointer.version);
+                self.cursor = self.cursor.max(pointer.covers);
+                self.pointer = Some(pointer);
+                return Ok(());
+            }
+        }
+        // A node with a copy replaces the snapshot. Any other would claim that the keys do not exist.
+        if self.pointer.is_none() && self.local.merge(|replica| replica.version().is_empty()).await? {
+            return Err(format!(
+                "the snapshot of shard {} is damaged: start a node that has a copy",
+                self.shard
+            ));
+        }
+        Ok(())
+    }
+
+    /// Joins a snapshot, unless the copy has all of its events. Returns false if it is damaged.
+    async fn read_snapshot(&self, pointer: &Pointer) -> Result<bool> {
+        let (stream, version) = (&self.session.stream, pointer.version.clone());
+        if self.local.merge(move |replica| replica.has(&version)).await? {
+            return has_parts(stream, self.shard, pointer).await;
+        }
+        let mut bytes = pointer.inline.clone();
+        for number in 0..pointer.parts() {
+            let Some(part) = stream.part(self.shard, pointer.snapshot, number).await? else {
+                return Ok(false);
+            };
+            bytes.extend(part);
+        }
+        // Decoding takes some milliseconds, so it is not left to the thread with the data.
+        match Causal::<Keys>::decode(&bytes) {
+            Ok(state) if *state.version() == pointer.version => {
+                self.local.merge(|replica| replica.try_join(Cow::Owned(state)).is_ok()).await
+            }
+            _ => Ok(false),
+        }
+    }
+
+    /// Publishes all events that the stream lacks as one delta (rule 1), also those of other nodes
+    /// (rule 2). Returns false if that takes a snapshot: they are too many, or not in the log.
+    async fn publish(&mut self) -> Result<bool> {
+        let held = self.held.clone();
+        let Some(delta) = self.local.stored(move |replica| replica.since(&held)).await? else {
+            return Ok(false);
+        };
+        if delta.events().is_empty() {
             return Ok(true);
         }
-        let mut bytes = Vec::with_capacity(size + pointer.rest.len());
-        for part in &pointer.parts {
-            bytes.extend(within("read a snapshot", stream.part(*part)).await?);
+        let payload = delta.encode();
+        if payload.len() > MOST_BYTES {
+            return Ok(false);
         }
-        bytes.extend(&pointer.rest);
-        // Decoding takes some milliseconds, and clients are not kept waiting for it.
-        let state = Causal::<Keys>::decode(&bytes).map_err(|error| {
-            Error::Other(format!("the snapshot of shard {shard} cannot be read ({error}): upgrade all nodes"))
-        })?;
-        self.store.run(move |server| server.join_snapshot(shard, state)).await?.map_err(Error::Other)?;
-        self.store.run(found).await?;
-        Ok(false)
+        let sequence = self.session.stream.append(self.shard, Subject::Delta, payload).await?;
+        if sequence <= self.cursor {
+            return Err("the stream has gone back to an earlier state".into());
+        }
+        self.own.insert(sequence);
+        self.held.union(delta.events());
+        Ok(true)
     }
 
-    /// Publishes the events that the stream lacks, whenever there are any. All events since the last
-    /// message form the next one.
-    async fn publish(
-        &self,
-        stream: &E::Stream,
-        shard: usize,
-        news: &mut watch::Receiver<()>,
-    ) -> Result<End, Error> {
-        loop {
-            // Only events on the disk are published. Otherwise the node could forget one in a crash,
-            // and give its name to another.
-            match self.store.run_stored(move |server| server.missing(shard)).await? {
-                Missing::Nothing => {
-                    if news.changed().await.is_err() {
-                        return Ok(End::Closed);
-                    }
-                }
-                Missing::Events(bytes, events) => {
-                    within("publish writes", stream.publish(shard, Subject::Delta, bytes)).await?;
-                    self.store.run(move |server| server.published(shard, &events)).await?;
-                }
-                // A session begins with reading everything, and only then may it write a snapshot.
-                Missing::Snapshot => return Ok(End::Over),
-            }
+    /// Writes a snapshot. Only an audit may do so (rule 6).
+    async fn save(&mut self) -> Result {
+        let (stream, shard, snapshot) = (&self.session.stream, self.shard, fastrand::u64(..));
+        let (state, version) =
+            self.local.stored(|replica| (replica.state().encode(), replica.version().clone())).await?;
+        let earlier = self.pointer.as_ref().map(|pointer| pointer.earlier.clone()).unwrap_or_default();
+        let (inline, parts) = state.split_at(if state.len() <= MOST_INLINE { state.len() } else { 0 });
+        for (number, part) in (0..).zip(parts.chunks(MOST_BYTES)) {
+            stream.append(shard, Subject::Part { snapshot, number }, part.to_vec()).await?;
         }
+        let size = state.len() as u64;
+        let pointer =
+            Pointer { covers: self.cursor, version, snapshot, size, inline: inline.into(), earlier };
+        // Rule 7: a snapshot that another node has written meanwhile may have other events.
+        if !stream.replace_pointer(shard, self.latest, pointer.encode()).await? && !parts.is_empty() {
+            stream.remove_parts(shard, snapshot).await?;
+        }
+        let before = self.latest;
+        self.read_pointer().await?;
+        // Without an error and its pause, this node would write snapshots as fast as it can.
+        if self.latest == before || self.pointer.is_none() {
+            return Err(format!("the stream does not keep the snapshot of shard {shard}"));
+        }
+        Ok(())
     }
-
-    /// Writes a snapshot. This node has read the whole stream right before.
-    async fn save(
-        &self,
-        stream: &E::Stream,
-        shard: usize,
-        (before, last): (Option<Pointer>, u64),
-    ) -> Result<(), Error> {
-        let read = self.store.run_stored(move |server| {
-            let cursor = server.place(shard).map_or(0, |place| place.cursor);
-            let state = server.keys.replica(shard).state();
-            (state.encode(), state.version().clone(), cursor)
-        });
-        let (state, version, cursor): (Vec<u8>, Version, u64) = read.await?;
-        let mut pointer = Pointer::new(cursor, version.clone(), clock(), before.as_ref());
-        let (parts, rest) = Pointer::split(state);
-        let size = parts.iter().map(Vec::len).sum::<usize>() + rest.len();
-        for part in parts {
-            pointer.parts.push(within("write a snapshot", stream.publish(shard, Subject::Part, part)).await?);
-        }
-        pointer.rest = rest;
-        let obsolete = pointer.obsolete(clock(), self.sync);
-        // If another node has written a snapshot in the meantime, that one stays. The parts of this one
-        // are removed with the deltas around them.
-        if !within("write a snapshot", stream.replace_pointer(shard, last, pointer.encode())).await? {
-            return Ok(());
-        }
-        self.store.run(move |server| server.found_snapshot(shard, &version, cursor, size)).await?;
-        match obsolete {
-            Some(obsolete) => within("remove old messages", stream.purge(shard, obsolete)).await,
-            None => Ok(()),
-        }
-    }
-
-    /// Restarts all sessions when the stream is another one, or has gone back to an earlier state. A
-    /// session would wait for messages that have other numbers now.
-    async fn look(self) {
-        let mut before: Option<(String, u64)> = None;
-        loop {
-            sleep(LOOK).await;
-            let identity =
-                within("look at the stream", async { self.engine.stream().await?.identity().await }).await;
-            let problem = identity.as_ref().err().map(ToString::to_string);
-            if let Ok((name, last)) = identity {
-                if before.is_some_and(|before| before.0 != name || before.1 > last) {
-                    self.restart.send_replace(());
-                }
-                before = Some((name, last));
-            }
-            if self.store.run(move |server| server.heard_from_engine(problem)).await.is_err() {
-                return;
-            }
-        }
-    }
-
-    /// Opens the shards that this node has on its disk one after another, again and again. Each then
-    /// gives the stream the events that it lacks: the node may have stopped before they were
-    /// published, and the stream may have lost them since.
-    async fn visit(self) {
-        for count in 0.. {
-            // The cluster comes first, which every node needs.
-            let shards = self.store.sharding.count();
-            let shard = (count % (shards + 1)).checked_sub(1).unwrap_or(CLUSTER);
-            if self.store.run(move |server| server.visit(shard)).await.is_err() {
-                return;
-            }
-            sleep(VISITS[usize::from(count > shards)]).await;
-        }
-    }
-
-    /// Finds the last message of a shard, for the question of a client.
-    async fn find_last(self, shard: usize, number: u64) {
-        let last =
-            within("find the latest write", async { newest(&self.engine.stream().await?, shard).await });
-        // Without an answer, the question ends by its timeout.
-        if let Ok((.., last)) = last.await {
-            _ = self.store.run(move |server| server.found_last(number, shard, last)).await;
-        }
-    }
-
-    /// Takes in what other nodes announce.
-    async fn listen(self) {
-        let (sender, mut announcements) = mpsc::channel::<Vec<u8>>(MOST_ANNOUNCEMENTS);
-        let receive = async {
-            while let Some(bytes) = announcements.recv().await {
-                if self.store.run(move |server| server.hear(&bytes)).await.is_err() {
-                    return;
-                }
-            }
-        };
-        let listen = async {
-            loop {
-                self.engine.listen(sender.clone()).await;
-                sleep(PAUSES[1]).await;
-            }
-        };
-        tokio::select! {
-            () = receive => {}
-            () = listen => {}
-        }
-    }
-}
-
-/// Returns the pointer to the latest snapshot of a shard with its sequence number, and the number of
-/// the last message of all.
-async fn newest(stream: &impl Stream, shard: usize) -> Result<(Option<Pointer>, u64, u64), Error> {
-    let [delta, pointer] = [Subject::Delta, Subject::Pointer].map(|subject| stream.last(shard, subject));
-    let (delta, pointer) =
-        within("find the latest writes", async { tokio::try_join!(delta, pointer) }).await?;
-    let end = delta.map_or(0, |(sequence, _)| sequence);
-    let Some((sequence, payload)) = pointer else { return Ok((None, 0, end)) };
-    Ok((Some(decoded(&payload, sequence)?), sequence, end.max(sequence)))
-}
-
-fn decoded(payload: &[u8], sequence: u64) -> Result<Pointer, Error> {
-    Pointer::decode(payload, sequence)
-        .map_err(|error| Error::Other(format!("a pointer cannot be read ({error}): upgrade all nodes")))
 }

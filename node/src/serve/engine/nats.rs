@@ -1,239 +1,410 @@
 //! Shards in NATS JetStream.
 //!
 //! ```text
-//! stream     rejoin-1766450000123     its name has the time when it was created
-//! subjects   rejoin.shards.7.delta    rejoin.shards.7.pointer    rejoin.shards.7.part.of
-//!            rejoin.news              announcements, which are not stored
+//! rejoin-1766450000123-0                 stream 0, with the time of its creation
+//!   rejoin.shards.0.7.delta                the subjects of shard 7 in it
+//!   rejoin.shards.0.7.pointer
+//!   rejoin.shards.0.7.part.9f3a.0
+//! rejoin.stored.0.7.delta, .pointer      the server repeats each message here once it is stored
+//! rejoin.news                            announcements, which are not stored
 //! ```
 //!
-//! JetStream refuses a second stream with the same subjects, so there is one at any time, whatever
-//! nodes create at the same moment.
+//! JetStream refuses a second stream with the same subjects, so nodes that start at the same moment
+//! end up with one.
 
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use async_nats::jetstream::consumer::DeliverPolicy;
-use async_nats::jetstream::consumer::pull::{Ordered, OrderedConfig};
+use async_nats::connection::State;
+use async_nats::jetstream::consumer::{AckPolicy, DeliverPolicy, pull};
 use async_nats::jetstream::context::{
     CreateStreamErrorKind, GetStreamByNameErrorKind, PublishError, PublishErrorKind,
 };
-use async_nats::jetstream::message::PublishMessage;
+use async_nats::jetstream::message::{PublishMessage, StreamMessage};
 use async_nats::jetstream::stream::{
-    self, Config, DiscardPolicy, LastRawMessageErrorKind, RawMessageErrorKind,
+    self, Config, DiscardPolicy, RawMessageError, RawMessageErrorKind, Republish,
 };
 use async_nats::jetstream::{self, Context, ErrorCode};
-use async_nats::{Client, ConnectOptions};
-use futures_util::{FutureExt, StreamExt};
-use tokio::sync::mpsc;
+use async_nats::{Client, ConnectOptions, Event, ServerAddr, header};
+use futures_util::StreamExt;
+use futures_util::stream::{LocalBoxStream, iter};
+use percent_encoding::percent_decode_str;
+use tokio::time::{Instant, timeout};
 
-use super::stream::{Engine, Error, Message, Stream, Subject, Tail};
+use super::stream::{Engine, Heard, Info, Message, Result, Stream, Subject};
+use crate::serve::options::Serve;
+use crate::serve::sharding::{CLUSTER, Sharding};
 use crate::serve::value::clock;
 
-/// The subjects of all shards.
-const SHARDS: &str = "rejoin.shards.>";
 const NEWS: &str = "rejoin.news";
-/// The beginning of the name of each stream.
-const NAME: &str = "rejoin-";
-/// The time after which a request to JetStream has failed.
+/// The time after which a request has failed.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// The most messages that a task takes in at once.
-const MOST: usize = 256;
-
-fn failed(error: impl std::fmt::Display) -> Error {
-    Error::Other(error.to_string())
-}
-
-fn subject(shard: usize, subject: Subject) -> String {
-    let last = match subject {
-        Subject::Delta => "delta",
-        Subject::Pointer => "pointer",
-        // The subject has one word more than the others, so that `*` does not match it.
-        Subject::Part => "part.of",
-    };
-    format!("rejoin.shards.{shard}.{last}")
-}
+/// The most messages that wait in a subscription. Later ones are dropped.
+const MOST_WAITING: usize = 2_048;
+/// The number of deltas that are read one by one. A consumer costs the servers more than that.
+const FEW: usize = 3;
 
 /// A connection with NATS.
-#[derive(Clone, Debug)]
-pub(in crate::serve) struct Nats {
+pub(super) struct Nats {
     client: Client,
     context: Context,
+    events: Events,
+    pub(super) sharding: Sharding,
 }
 
-/// Connects to NATS. If no server answers, the connection is made later.
-pub(in crate::serve) async fn connect(servers: &[String]) -> Result<Nats, String> {
-    // A node knows its own announcements.
-    let options = ConnectOptions::new().name("rejoin").no_echo().retry_on_initial_connect();
-    let client = options.request_timeout(Some(PATIENCE)).connect(servers).await;
-    let client = client.map_err(|error| format!("--nats {}: {error}", servers.join(",")))?;
-    let mut context = jetstream::new(client.clone());
-    context.set_timeout(PATIENCE);
-    Ok(Nats { client, context })
+/// The number of times that the connection may have lost messages, and its last error.
+#[derive(Clone, Default)]
+struct Events(Arc<Mutex<(u64, String)>>);
+
+impl Events {
+    fn lock(&self) -> MutexGuard<'_, (u64, String)> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Nats {
+    /// Connects to one of the servers. If none answers, the connection is made later.
+    pub(super) async fn connect(servers: &str, options: &Serve) -> Result<Self> {
+        // The error leaves the address out, which may contain a password.
+        let servers: Vec<ServerAddr> = (servers.split(',').map(|server| server.trim().parse().ok()))
+            .map(|server| server.filter(|server: &ServerAddr| server.clone().into_inner().has_host()))
+            .collect::<Option<_>>()
+            .ok_or("--nats: expected addresses such as nats://one:4222,nats://two:4222")?;
+        let events = Events::default();
+        let record = events.clone();
+        let mut connect = ConnectOptions::new()
+            .name("rejoin")
+            // A node knows its own announcements.
+            .no_echo()
+            // The addresses that servers have among themselves may be out of reach from here.
+            .ignore_discovered_servers()
+            .retry_on_initial_connect()
+            .reconnect_delay_callback(|attempts| Duration::from_millis(20 * attempts.min(10) as u64))
+            // A server that hangs is left for another one after three of these.
+            .ping_interval(PATIENCE)
+            .connection_timeout(PATIENCE)
+            .subscription_capacity(MOST_WAITING)
+            .event_callback(move |event| {
+                match event {
+                    Event::Connected | Event::SlowConsumer(_) => record.lock().0 += 1,
+                    event => record.lock().1 = format!(": {event}"),
+                }
+                async {}
+            });
+        let decoded = |text| percent_decode_str(text).decode_utf8_lossy().into_owned();
+        connect = match (servers[0].username().map(decoded), servers[0].password().map(decoded)) {
+            (Some(user), Some(password)) => connect.user_and_password(user, password),
+            (Some(token), None) => connect.token(token),
+            _ => connect,
+        };
+        if let Some(authority) = &options.tls_ca {
+            connect = connect.add_root_certificates(authority.clone());
+        }
+        let client = connect.connect(&servers).await.map_err(|error| format!("--nats: {error}"))?;
+        let mut context = match &options.nats_domain {
+            Some(domain) => jetstream::with_domain(client.clone(), domain),
+            None => jetstream::new(client.clone()),
+        };
+        context.set_timeout(PATIENCE);
+        Ok(Nats { client, context, events, sharding: Sharding::IN_ENGINE })
+    }
+
+    /// Returns the number of shards of the store in the engine, if there is one.
+    pub(super) async fn stored_sharding(&self) -> Option<Sharding> {
+        sharding_of(&self.find(0).await.ok()??)
+    }
+
+    async fn find(&self, number: usize) -> Result<Option<stream::Stream>> {
+        match timely(self.context.stream_by_subject(format!("rejoin.shards.{number}.>"))).await? {
+            Ok(name) => Ok(Some(timely(self.context.get_stream(name)).await?.map_err(text)?)),
+            Err(error) if error.kind() == GetStreamByNameErrorKind::NotFound => Ok(None),
+            Err(error) => Err(text(error)),
+        }
+    }
+
+    async fn create(&self, number: usize) -> Result {
+        let config = Config {
+            // Rule 11: under the name of a deleted stream, JetStream 2.9 may never elect a leader.
+            name: format!("rejoin-{}-{number}", clock()),
+            description: Some(format!("{} shards", self.sharding)),
+            subjects: vec![format!("rejoin.shards.{number}.>")],
+            // Parts have longer subjects, and are left out.
+            republish: Some(Republish {
+                source: format!("rejoin.shards.{number}.*.*"),
+                destination: format!("rejoin.stored.{number}.$1.$2"),
+                headers_only: false,
+            }),
+            num_replicas: 3,
+            // A full disk must not remove what no snapshot covers.
+            discard: DiscardPolicy::New,
+            allow_direct: true,
+            ..Config::default()
+        };
+        let is_alone = |kind| matches!(kind, CreateStreamErrorKind::JetStream(error) if error.error_code() == ErrorCode::STREAM_REPLICAS_NOT_SUPPORTED);
+        let mut created = timely(self.context.create_stream(config.clone())).await?;
+        if created.as_ref().is_err_and(|error| is_alone(error.kind())) {
+            created = timely(self.context.create_stream(Config { num_replicas: 1, ..config })).await?;
+        }
+        created.map(drop).map_err(text)
+    }
+
+    async fn find_or_create(&self, number: usize) -> Result<stream::Stream> {
+        if let Some(stream) = self.find(number).await? {
+            return Ok(stream);
+        }
+        // This fails if another node is faster.
+        let created = self.create(number).await;
+        self.find(number).await?.ok_or_else(|| created.err().unwrap_or_else(|| "the stream is gone".into()))
+    }
 }
 
 impl Engine for Nats {
     type Stream = Log;
 
-    async fn stream(&self) -> Result<Log, Error> {
-        loop {
-            match self.context.stream_by_subject(SHARDS).await {
-                Ok(name) => {
-                    let stream = self.context.get_stream_no_info(&name).await.map_err(failed)?;
-                    return Ok(Log { context: self.context.clone(), stream, name });
-                }
-                Err(error) if error.kind() == GetStreamByNameErrorKind::NotFound => self.create().await?,
-                Err(error) => return Err(failed(error)),
+    async fn stream(&self, number: usize) -> Result<Log> {
+        let stream =
+            self.find_or_create(number).await.map_err(|problem| match self.client.connection_state() {
+                State::Connected => format!("JetStream does not answer: {problem}"),
+                _ => format!("no connection with NATS{}", self.events.lock().1),
+            })?;
+        // Keys would be looked for in the wrong shards.
+        match sharding_of(&stream) {
+            Some(theirs) if theirs == self.sharding => {}
+            Some(theirs) => {
+                let advice = format!("start it with an empty directory and --shards {theirs}");
+                return Err(format!(
+                    "the store has {theirs} shards, and this node has {}: {advice}",
+                    self.sharding
+                ));
             }
+            None => {
+                return Err(format!(
+                    "the stream {} belongs to another program",
+                    stream.cached_info().config.name
+                ));
+            }
+        }
+        Ok(Log {
+            client: self.client.clone(),
+            context: self.context.clone(),
+            events: self.events.clone(),
+            stream,
+            number,
+        })
+    }
+
+    async fn announce(&self, bytes: Vec<u8>) {
+        // The client would keep them, and send them long after their time.
+        if self.client.connection_state() == State::Connected {
+            _ = timely(self.client.publish(NEWS, bytes.into())).await;
         }
     }
 
-    async fn announce(&self, bytes: Vec<u8>) -> Result<(), Error> {
-        self.client.publish(NEWS, bytes.into()).await.map_err(failed)
-    }
-
-    async fn listen(&self, announcements: mpsc::Sender<Vec<u8>>) -> Error {
-        let mut subscriber = match self.client.subscribe(NEWS).await {
-            Ok(subscriber) => subscriber,
-            Err(error) => return failed(error),
-        };
-        while let Some(message) = subscriber.next().await {
-            if announcements.send(message.payload.into()).await.is_err() {
-                break;
-            }
-        }
-        failed("the connection has ended")
+    async fn announcements(&self) -> LocalBoxStream<'static, Vec<u8>> {
+        iter(self.client.subscribe(NEWS).await).flatten().map(|message| message.payload.into()).boxed_local()
     }
 }
 
-impl Nats {
-    async fn create(&self) -> Result<(), Error> {
-        let mut config = Config {
-            name: format!("{NAME}{}", clock()),
-            subjects: vec![SHARDS.into()],
-            num_replicas: 3,
-            // A full disk must not remove what no snapshot covers.
-            discard: DiscardPolicy::New,
-            allow_rollup: true,
-            allow_direct: true,
-            ..Config::default()
-        };
-        loop {
-            let Err(error) = self.context.create_stream(config.clone()).await else { return Ok(()) };
-            match error.kind() {
-                // A single server has no others for copies.
-                CreateStreamErrorKind::JetStream(error)
-                    if error.error_code() == ErrorCode::STREAM_REPLICAS_NOT_SUPPORTED =>
-                {
-                    config.num_replicas = 1;
-                }
-                // Another node has created a stream in the meantime.
-                CreateStreamErrorKind::JetStream(error)
-                    if error.error_code() == ErrorCode::STREAM_SUBJECT_OVERLAP =>
-                {
-                    return Ok(());
-                }
-                _ => return Err(failed(error)),
-            }
-        }
-    }
-}
-
-/// The stream with the shards.
-#[derive(Clone, Debug)]
-pub(in crate::serve) struct Log {
+/// A stream of JetStream.
+pub(super) struct Log {
+    client: Client,
     context: Context,
-    stream: stream::Stream<()>,
-    name: String,
+    events: Events,
+    stream: stream::Stream,
+    number: usize,
 }
 
 impl Log {
-    /// Appends a message, unless the engine has another stream now, or the subject another last
-    /// message than expected.
-    async fn append(&self, subject: String, message: PublishMessage) -> Result<u64, PublishError> {
-        let message = message.expected_stream(&self.name);
+    /// Returns the beginning of the subjects of a shard.
+    fn prefix(&self, kind: &str, shard: usize) -> String {
+        let name = if shard == CLUSTER { "cluster".into() } else { shard.to_string() };
+        format!("rejoin.{kind}.{}.{name}", self.number)
+    }
+
+    fn subject(&self, shard: usize, subject: Subject) -> String {
+        match subject {
+            Subject::Delta => self.prefix("shards", shard) + ".delta",
+            Subject::Pointer => self.prefix("shards", shard) + ".pointer",
+            Subject::Part { snapshot, number } => {
+                self.parts(shard, snapshot).replace('*', &number.to_string())
+            }
+        }
+    }
+
+    fn parts(&self, shard: usize, snapshot: u64) -> String {
+        format!("{}.part.{snapshot:x}.*", self.prefix("shards", shard))
+    }
+
+    /// Asks the leader for the last message of a subject.
+    async fn last(&self, subject: &str) -> Result<Option<Message>> {
+        found(timely(self.stream.get_last_raw_message_by_subject(subject)).await?)
+    }
+
+    async fn publish(
+        &self,
+        subject: String,
+        message: PublishMessage,
+    ) -> std::result::Result<u64, PublishError> {
+        // A newer stream has the same subjects, and lacks the events that this node has left out.
+        let message = message.expected_stream(&self.stream.cached_info().config.name);
         Ok(self.context.send_publish(subject, message).await?.await?.sequence)
+    }
+
+    /// Reads the messages of a subject that follow `all`, up to a sequence number, with a consumer.
+    /// It stops at the first problem: the consumer may be on a server that is behind, or gone.
+    async fn consume(
+        &self,
+        subject: &str,
+        all: &mut Vec<Message>,
+        last: u64,
+        patience: Duration,
+    ) -> Option<()> {
+        let config = pull::Config {
+            filter_subject: subject.into(),
+            deliver_policy: DeliverPolicy::ByStartSequence { start_sequence: all.last()?.sequence + 1 },
+            ack_policy: AckPolicy::None,
+            // The server then removes it.
+            inactive_threshold: PATIENCE,
+            num_replicas: 1,
+            memory_storage: true,
+            ..pull::Config::default()
+        };
+        let consumer = timeout(patience, self.stream.create_consumer(config)).await.ok()?.ok()?;
+        let mut count = 0;
+        loop {
+            let batch = consumer.batch().max_messages(MOST_WAITING / 2).expires(PATIENCE);
+            let mut batch = timeout(patience, batch.messages()).await.ok()?.ok()?;
+            for _ in 0..MOST_WAITING / 2 {
+                let message = timeout(patience, batch.next()).await.ok()??.ok()?;
+                count += 1;
+                // A gap in the numbers of the consumer is a message that was lost on its way.
+                let info = message.info().ok().filter(|info| info.consumer_sequence == count)?;
+                let (sequence, time) = (info.stream_sequence, millis(info.published.unix_timestamp_nanos()));
+                all.push(Message { sequence, time, payload: message.payload.to_vec() });
+                if sequence >= last {
+                    return Some(());
+                }
+            }
+        }
     }
 }
 
 impl Stream for Log {
-    type Tail = Messages;
-
-    async fn identity(&self) -> Result<(String, u64), Error> {
-        let info = self.stream.get_info().await.map_err(failed)?;
-        Ok((self.name.clone(), info.state.last_sequence))
+    async fn info(&self) -> Result<Info> {
+        let info = timely(self.stream.get_info()).await?.map_err(text)?;
+        // Without a leader, another server may answer.
+        let leader =
+            info.cluster.map(|cluster| cluster.leader.ok_or("the stream has no leader")).transpose()?;
+        let term = format!("{} {} {leader:?}", self.events.lock().0, info.created);
+        Ok(Info {
+            term,
+            last: info.state.last_sequence,
+            time: millis(info.state.last_timestamp.unix_timestamp_nanos()),
+        })
     }
 
-    async fn last(&self, shard: usize, kind: Subject) -> Result<Option<(u64, Vec<u8>)>, Error> {
-        match self.stream.get_last_raw_message_by_subject(&subject(shard, kind)).await {
-            Ok(message) => Ok(Some((message.sequence, message.payload.into()))),
-            Err(error) if error.kind() == LastRawMessageErrorKind::NoMessageFound => Ok(None),
-            Err(error) => Err(failed(error)),
-        }
-    }
-
-    async fn follow(&self, shard: usize, from: u64) -> Result<Messages, Error> {
-        let config = OrderedConfig {
-            filter_subject: format!("rejoin.shards.{shard}.*"),
-            deliver_policy: DeliverPolicy::ByStartSequence { start_sequence: from },
-            ..OrderedConfig::default()
+    async fn subscribe(&self, shard: usize) -> Result<LocalBoxStream<'static, Heard>> {
+        let messages =
+            timely(self.client.subscribe(self.prefix("stored", shard) + ".*")).await?.map_err(text)?;
+        let heard = async |message: async_nats::Message| {
+            let number = |name| message.headers.as_ref()?.get(name)?.as_str().parse().ok();
+            let (previous, sequence) = (number(header::NATS_LAST_SEQUENCE)?, number(header::NATS_SEQUENCE)?);
+            match message.subject.rsplit('.').next()? {
+                "delta" => Some(Heard::Delta { previous, sequence, payload: message.payload.into() }),
+                "pointer" => Some(Heard::Pointer { sequence }),
+                _ => None,
+            }
         };
-        let consumer = self.stream.create_consumer(config).await.map_err(failed)?;
-        Ok(Messages(consumer.messages().await.map_err(failed)?))
+        Ok(messages.filter_map(heard).boxed_local())
     }
 
-    async fn publish(&self, shard: usize, kind: Subject, payload: Vec<u8>) -> Result<u64, Error> {
+    async fn pointer(&self, shard: usize) -> Result<Option<Message>> {
+        self.last(&self.subject(shard, Subject::Pointer)).await
+    }
+
+    async fn deltas(&self, shard: usize, mut after: u64) -> Result<Vec<Message>> {
+        let (subject, mut all, begun) = (self.subject(shard, Subject::Delta), Vec::new(), Instant::now());
+        let last = self.last(&subject).await?.map_or(0, |message| message.sequence);
+        while after < last {
+            let next = timely(self.stream.get_first_raw_message_by_subject(&subject, after + 1)).await?;
+            let Some(next) = found(next)?.filter(|next| next.sequence > after) else { break };
+            let has_more = next.sequence < last;
+            all.push(next);
+            // The leader answers for whatever the consumer leaves out.
+            if all.len() == FEW && has_more {
+                self.consume(&subject, &mut all, last, begun.elapsed() + PATIENCE / 8).await;
+            }
+            after = all.last().map_or(last, |message| message.sequence);
+        }
+        Ok(all)
+    }
+
+    async fn append(&self, shard: usize, subject: Subject, payload: Vec<u8>) -> Result<u64> {
         let message = PublishMessage::build().payload(payload.into());
-        self.append(subject(shard, kind), message).await.map_err(failed)
+        timely(self.publish(self.subject(shard, subject), message)).await?.map_err(text)
     }
 
-    async fn replace_pointer(&self, shard: usize, last: u64, payload: Vec<u8>) -> Result<bool, Error> {
+    async fn replace_pointer(&self, shard: usize, last: u64, payload: Vec<u8>) -> Result<bool> {
         let message = PublishMessage::build().payload(payload.into()).expected_last_subject_sequence(last);
-        // This header removes the earlier messages of the subject.
-        let replaced =
-            self.append(subject(shard, Subject::Pointer), message.header("Nats-Rollup", "sub")).await;
-        match replaced {
+        match timely(self.publish(self.subject(shard, Subject::Pointer), message)).await? {
             Ok(_) => Ok(true),
             Err(error) if error.kind() == PublishErrorKind::WrongLastSequence => Ok(false),
-            Err(error) => Err(failed(error)),
+            Err(error) => Err(text(error)),
         }
     }
 
-    async fn part(&self, sequence: u64) -> Result<Vec<u8>, Error> {
-        // Any server may answer this, and the payload comes as it is.
-        if let Ok(message) = self.stream.direct_get(sequence).await {
-            return Ok(message.payload.into());
-        }
-        // That server may be behind the leader.
-        match self.stream.get_raw_message(sequence).await {
-            Ok(message) => Ok(message.payload.into()),
-            Err(error) if error.kind() == RawMessageErrorKind::NoMessageFound => Err(Error::Gone),
-            Err(error) => Err(failed(error)),
+    async fn part(&self, shard: usize, snapshot: u64, number: u32) -> Result<Option<Vec<u8>>> {
+        let subject = self.subject(shard, Subject::Part { snapshot, number });
+        // A part never changes, so any server may answer, and does so without base64. Only the
+        // leader knows that a part is missing.
+        match timely(self.stream.direct_get_last_for_subject(&subject)).await {
+            Ok(Ok(message)) => Ok(Some(message.payload.into())),
+            _ => Ok(self.last(&subject).await?.map(|message| message.payload)),
         }
     }
 
-    async fn purge(&self, shard: usize, last: u64) -> Result<(), Error> {
-        // The given message itself stays.
-        let purge = self.stream.purge().filter(format!("rejoin.shards.{shard}.>")).sequence(last + 1);
-        purge.await.map(drop).map_err(failed)
+    async fn count_parts(&self, shard: usize, snapshot: u64) -> Result<usize> {
+        let subjects =
+            timely(self.stream.info_with_subjects(self.parts(shard, snapshot))).await?.map_err(text)?;
+        timely(futures_util::TryStreamExt::try_fold(subjects, 0, async |count, _| Ok(count + 1)))
+            .await?
+            .map_err(text)
+    }
+
+    async fn remove_parts(&self, shard: usize, snapshot: u64) -> Result {
+        timely(self.stream.purge().filter(self.parts(shard, snapshot))).await?.map(drop).map_err(text)
+    }
+
+    async fn purge(&self, shard: usize, last: u64) -> Result {
+        // JetStream takes the first message that stays.
+        let purge = self.stream.purge().filter(self.prefix("shards", shard) + ".>").sequence(last + 1);
+        timely(purge).await?.map(drop).map_err(text)
     }
 }
 
-/// The messages of a shard.
-pub(in crate::serve) struct Messages(Ordered);
+/// Waits for a request. The timeout of the client does not include the wait for room in its queue.
+async fn timely<F: IntoFuture>(request: F) -> Result<F::Output> {
+    timeout(PATIENCE, request).await.map_err(|_| format!("no answer within {} s", PATIENCE.as_secs()))
+}
 
-impl Tail for Messages {
-    async fn next(&mut self) -> Result<Vec<Message>, Error> {
-        let mut all = Vec::new();
-        let mut next = self.0.next().await;
-        // The messages that have arrived meanwhile are taken in together.
-        while let Some(message) = next {
-            let message = message.map_err(failed)?;
-            let info = message.info().map_err(failed)?;
-            let subject =
-                if message.subject.ends_with(".pointer") { Subject::Pointer } else { Subject::Delta };
-            let sequence = info.stream_sequence;
-            all.push(Message { sequence, subject, payload: message.payload.to_vec() });
-            next = if all.len() < MOST { self.0.next().now_or_never().flatten() } else { None };
+fn text(error: impl std::fmt::Display) -> String {
+    format!("{error}")
+}
+
+fn millis(nanos: i128) -> u64 {
+    (nanos / 1_000_000).try_into().unwrap_or(0)
+}
+
+fn found(answer: std::result::Result<StreamMessage, RawMessageError>) -> Result<Option<Message>> {
+    match answer {
+        Ok(StreamMessage { sequence, time, payload, .. }) => {
+            Ok(Some(Message { sequence, time: millis(time.unix_timestamp_nanos()), payload: payload.into() }))
         }
-        if all.is_empty() { Err(failed("the consumer has ended")) } else { Ok(all) }
+        Err(error) if error.kind() == RawMessageErrorKind::NoMessageFound => Ok(None),
+        Err(error) => Err(text(error)),
     }
+}
+
+fn sharding_of(stream: &stream::Stream) -> Option<Sharding> {
+    stream.cached_info().config.description.as_ref()?.strip_suffix(" shards")?.parse().ok()
 }

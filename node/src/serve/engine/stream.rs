@@ -2,226 +2,164 @@
 //!
 //! ```text
 //! subjects of a shard    delta      the events that a node has published together
-//!                        pointer    the latest snapshot: its last part, and the sequence numbers of the others
-//!                        part       the other parts, if the snapshot is large
+//!                        pointer    describes a snapshot, and contains it if it is small
+//!                        part       the parts of a large snapshot
 //!
 //! sequence number        1       2       3      4      5         6       7
 //!                        delta   delta   part   part   pointer   delta   delta
-//!                        <------------>  <----------------->
-//!                        covers = 2      the snapshot
+//!                        <----------->   <------------------->   <----------->
+//!                        covers = 2      the snapshot            the tail
 //! ```
+//!
+//! All subjects of a shard are in one stream, so that they go back together when servers lose their
+//! latest writes.
 
-use std::fmt;
-use std::future::Future;
-
+use futures_util::stream::LocalBoxStream;
 use rejoin::Version;
-use rejoin::codec::{Codec, DecodeError};
-use tokio::sync::mpsc;
+use rejoin::codec::Codec;
+
+use crate::serve::sharding::CLUSTER;
+use crate::serve::value::Blob;
 
 /// The largest message, in bytes. JetStream accepts a megabyte by default, with headers.
 pub(super) const MOST_BYTES: usize = 512 << 10;
-/// The largest part of a snapshot that a pointer contains. All nodes that have the shard open
-/// receive each pointer.
-const MOST_INLINE: usize = 64 << 10;
-/// The reason why an operation has failed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::serve) enum Error {
-    /// The message was removed, because a newer snapshot covers it.
-    Gone,
-    Other(String),
+/// The largest snapshot that a pointer contains. Each audit and each quorum reads the pointer.
+pub(super) const MOST_INLINE: usize = 16 << 10;
+/// The most shards in one stream. A stream has one leader, and must fit on the disk of one server.
+pub(super) const SHARDS_IN_STREAM: usize = 256;
+
+/// The result of an operation. An error is a text for people: all are handled alike.
+pub(super) type Result<T = ()> = std::result::Result<T, String>;
+
+/// Returns the number of the stream that has a shard.
+pub(super) fn stream_of(shard: usize) -> usize {
+    if shard == CLUSTER { 0 } else { shard / SHARDS_IN_STREAM }
 }
 
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Error::Gone => f.write_str("a message was removed"),
-            Error::Other(text) => f.write_str(text),
-        }
-    }
-}
-
-/// A connection with an engine.
-pub(in crate::serve) trait Engine: Clone + Send + Sync + 'static {
+/// A connection with an engine. No operation waits forever: it fails after a timeout.
+pub(super) trait Engine: 'static {
     type Stream: Stream;
 
-    /// Returns the stream, and creates it if there is none. A stream that was deleted gets another
-    /// name: under the old one, JetStream 2.9 may not find a leader again.
-    fn stream(&self) -> impl Future<Output = Result<Self::Stream, Error>> + Send;
+    /// Returns a stream by its number, and creates it if there is none.
+    async fn stream(&self, number: usize) -> Result<Self::Stream>;
 
     /// Sends bytes to the other nodes, without any guarantee.
-    fn announce(&self, bytes: Vec<u8>) -> impl Future<Output = Result<(), Error>> + Send;
+    async fn announce(&self, bytes: Vec<u8>);
 
-    /// Passes on what other nodes announce, until that fails.
-    fn listen(&self, announcements: mpsc::Sender<Vec<u8>>) -> impl Future<Output = Error> + Send;
+    /// Returns the announcements of other nodes.
+    async fn announcements(&self) -> LocalBoxStream<'static, Vec<u8>>;
 }
 
-/// The log with the messages of all shards.
-pub(in crate::serve) trait Stream: Clone + Send + Sync + 'static {
-    type Tail: Tail;
+/// A log with the messages of some shards. Once it is deleted, its operations fail.
+pub(super) trait Stream: 'static {
+    async fn info(&self) -> Result<Info>;
 
-    /// Returns the name of the stream and its last sequence number. Both show whether it is still
-    /// the same one.
-    fn identity(&self) -> impl Future<Output = Result<(String, u64), Error>> + Send;
+    /// Returns the deltas and pointers of a shard as they are stored. Any of them may be lost.
+    async fn subscribe(&self, shard: usize) -> Result<LocalBoxStream<'static, Heard>>;
 
-    /// Returns the last message of a subject, with its sequence number, from the leader. Other
-    /// servers may have an older one.
-    fn last(
-        &self,
-        shard: usize,
-        subject: Subject,
-    ) -> impl Future<Output = Result<Option<(u64, Vec<u8>)>, Error>> + Send;
+    /// Returns the latest pointer of a shard, as the leader has it (rule 4).
+    async fn pointer(&self, shard: usize) -> Result<Option<Message>>;
 
-    /// Returns the deltas and pointers of a shard from a sequence number on.
-    fn follow(&self, shard: usize, from: u64) -> impl Future<Output = Result<Self::Tail, Error>> + Send;
+    /// Returns the deltas of a shard after a sequence number, up to the last one that the leader
+    /// has. Deltas that were removed are skipped without notice.
+    async fn deltas(&self, shard: usize, after: u64) -> Result<Vec<Message>>;
 
     /// Appends a message, and returns its sequence number once a majority of the servers has it.
-    /// Fails if the engine has another stream now.
-    fn publish(
-        &self,
-        shard: usize,
-        subject: Subject,
-        payload: Vec<u8>,
-    ) -> impl Future<Output = Result<u64, Error>> + Send;
+    async fn append(&self, shard: usize, subject: Subject, payload: Vec<u8>) -> Result<u64>;
 
-    /// Replaces the pointer of a shard if it still has the given sequence number; 0 stands for no
-    /// pointer. Returns false if it has not.
-    fn replace_pointer(
-        &self,
-        shard: usize,
-        last: u64,
-        payload: Vec<u8>,
-    ) -> impl Future<Output = Result<bool, Error>> + Send;
+    /// Appends a pointer if the latest one has the sequence number `last`, which is 0 for none.
+    /// Returns false if it has another one.
+    async fn replace_pointer(&self, shard: usize, last: u64, payload: Vec<u8>) -> Result<bool>;
 
-    /// Returns the part of a snapshot with the given sequence number.
-    fn part(&self, sequence: u64) -> impl Future<Output = Result<Vec<u8>, Error>> + Send;
+    async fn part(&self, shard: usize, snapshot: u64, number: u32) -> Result<Option<Vec<u8>>>;
+
+    async fn count_parts(&self, shard: usize, snapshot: u64) -> Result<usize>;
+
+    async fn remove_parts(&self, shard: usize, snapshot: u64) -> Result;
 
     /// Removes all messages of a shard up to a sequence number.
-    fn purge(&self, shard: usize, last: u64) -> impl Future<Output = Result<(), Error>> + Send;
+    async fn purge(&self, shard: usize, last: u64) -> Result;
 }
 
-/// The kinds of messages of a shard.
+/// The state of a stream.
+#[derive(Clone, Debug)]
+pub(super) struct Info {
+    /// A text that changes whenever messages may have been lost: with the connection, the leader,
+    /// and the time of the stream's creation.
+    pub(super) term: String,
+    /// The sequence number of the last message, and its time.
+    pub(super) last: u64,
+    pub(super) time: u64,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::serve) enum Subject {
+pub(super) enum Subject {
     Delta,
     Pointer,
-    Part,
-}
-
-/// The messages of a shard, in order. Those that were removed are skipped without notice.
-pub(in crate::serve) trait Tail: Send {
-    /// Waits for the next messages.
-    fn next(&mut self) -> impl Future<Output = Result<Vec<Message>, Error>> + Send;
+    Part { snapshot: u64, number: u32 },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::serve) struct Message {
+pub(super) struct Message {
     pub(super) sequence: u64,
-    pub(super) subject: Subject,
+    /// The time by the clock of the engine, in milliseconds since the Unix epoch.
+    pub(super) time: u64,
     pub(super) payload: Vec<u8>,
 }
 
-/// The content of a pointer: where the latest snapshot of a shard is.
+/// A message that a subscriber receives.
+#[derive(Clone, Debug)]
+pub(super) enum Heard {
+    /// A delta, with the sequence number of the shard's delta before it.
+    Delta {
+        previous: u64,
+        sequence: u64,
+        payload: Vec<u8>,
+    },
+    Pointer {
+        sequence: u64,
+    },
+}
+
+/// The description of a snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::serve) struct Pointer {
-    /// The sequence number of the last delta that the snapshot includes.
+pub(super) struct Pointer {
+    /// The sequence number up to which the snapshot replaces all messages of the shard.
     pub(super) covers: u64,
     pub(super) version: Version,
-    /// The sequence numbers of the parts, without the last one.
-    pub(super) parts: Vec<u64>,
-    /// The last part.
-    pub(super) rest: Vec<u8>,
-    /// The time of the snapshot, in milliseconds since the Unix epoch.
-    pub(super) time: u64,
-    /// The times of earlier snapshots, and the sequence numbers that they cover. The servers may
-    /// not have written the later ones to their disks yet.
+    /// A random number that names the parts.
+    pub(super) snapshot: u64,
+    /// The size of the snapshot, in bytes.
+    pub(super) size: u64,
+    /// The snapshot, if it has no parts.
+    pub(super) inline: Vec<u8>,
+    /// The times of earlier pointers, each with the sequence number that it covers. Their messages
+    /// are still to be purged.
     pub(super) earlier: Vec<(u64, u64)>,
 }
 
 impl Pointer {
-    /// Creates the pointer to a snapshot that follows `before`.
-    pub(super) fn new(covers: u64, version: Version, now: u64, before: Option<&Pointer>) -> Self {
-        let mut earlier = before.map(|before| before.earlier.clone()).unwrap_or_default();
-        earlier.extend(before.map(|before| (before.time, before.covers)));
-        Pointer { covers, version, time: now, earlier, ..Pointer::default() }
-    }
-
-    /// Returns the sequence number up to which the messages of the shard are of no use any more: a
-    /// snapshot covers them that is older than `sync`, so the disks of the servers have it. Forgets
-    /// the snapshots before that one.
-    pub(super) fn obsolete(&mut self, now: u64, sync: u64) -> Option<u64> {
-        let synced = self.earlier.partition_point(|(time, _)| time + sync <= now);
-        self.earlier.drain(..synced.saturating_sub(1));
-        self.earlier.first().filter(|_| synced > 0).map(|(_, covers)| *covers)
-    }
-
-    /// Splits an encoded state into the parts that are sent before the pointer, and the rest.
-    pub(super) fn split(mut state: Vec<u8>) -> (Vec<Vec<u8>>, Vec<u8>) {
-        let mut parts = Vec::new();
-        while state.len() > MOST_INLINE {
-            let rest = state.split_off(state.len().min(MOST_BYTES));
-            parts.push(std::mem::replace(&mut state, rest));
-        }
-        (parts, state)
+    /// Returns the number of parts.
+    pub(super) fn parts(&self) -> u32 {
+        if self.inline.is_empty() { self.size.div_ceil(MOST_BYTES as u64) as u32 } else { 0 }
     }
 
     pub(super) fn encode(self) -> Vec<u8> {
-        let Pointer { covers, version, parts, rest, time, earlier } = self;
-        (covers, version, parts, super::Blob::from(rest), time, earlier).encode()
+        (self.covers, self.version, self.snapshot, self.size, Blob::from(self.inline), self.earlier).encode()
     }
 
-    /// Decodes the pointer in the message with the given sequence number.
-    pub(super) fn decode(payload: &[u8], sequence: u64) -> Result<Self, DecodeError> {
-        let (covers, version, parts, rest, time, earlier) =
-            <(u64, Version, Vec<u64>, super::Blob, u64, Vec<(u64, u64)>)>::decode(payload)?;
-        // A stream that was restored from an older copy counts again from there. A later number than
-        // the pointer's own is from before, and the whole tail must be read.
-        let covers = if covers < sequence { covers } else { 0 };
-        Ok(Pointer { covers, version, parts, rest: rest.to_vec(), time, earlier })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_pointer_is_decoded_as_it_was_encoded() {
-        let pointer = Pointer {
-            covers: 7,
-            version: Version::new(),
-            parts: vec![8, 9],
-            rest: b"state".to_vec(),
-            time: 5,
-            earlier: vec![(1, 2), (3, 4)],
-        };
-        assert_eq!(Pointer::decode(&pointer.clone().encode(), 10), Ok(pointer.clone()));
-        assert_eq!(Pointer::decode(&pointer.clone().encode(), 7).unwrap().covers, 0, "the stream was reset");
-        assert!(Pointer::decode(&pointer.encode()[1..], 10).is_err());
-    }
-
-    #[test]
-    fn a_state_is_split_into_parts_that_the_engine_accepts() {
-        for len in [0, 1, MOST_INLINE, MOST_INLINE + 1, MOST_BYTES + 1, 3 * MOST_BYTES] {
-            let state: Vec<u8> = (0..len).map(|at| at as u8).collect();
-            let (parts, rest) = Pointer::split(state.clone());
-            assert!(rest.len() <= MOST_INLINE && parts.iter().all(|part| part.len() <= MOST_BYTES));
-            assert_eq!([parts.concat(), rest].concat(), state);
-        }
-    }
-
-    #[test]
-    fn only_what_a_stored_snapshot_covers_is_obsolete() {
-        let next = |before: &Pointer, covers, now| {
-            let mut pointer = Pointer::new(covers, Version::new(), now, Some(before));
-            let obsolete = pointer.obsolete(now, 100);
-            (pointer, obsolete)
-        };
-        let first = Pointer::new(10, Version::new(), 0, None);
-        let (second, obsolete) = next(&first, 20, 99);
-        assert_eq!(obsolete, None, "the servers may still forget the first one");
-        let (third, obsolete) = next(&second, 30, 100);
-        assert_eq!(obsolete, Some(10));
-        let (fourth, obsolete) = next(&third, 40, 300);
-        assert_eq!((obsolete, fourth.earlier.len()), (Some(30), 1));
+    /// Decodes a pointer, and adds it to its own list of earlier ones: only the message has its time.
+    pub(super) fn decode(message: &Message) -> Option<Self> {
+        let (covers, version, snapshot, size, inline, earlier): (_, _, _, _, Blob, _) =
+            Codec::decode(&message.payload).ok()?;
+        let mut pointer = Pointer { covers, version, snapshot, size, inline: inline.to_vec(), earlier };
+        pointer.earlier.push((message.time, covers));
+        // The stream may have gone back while the pointer was on its way. Its numbers would then
+        // hide deltas that its writer has never read.
+        pointer
+            .earlier
+            .iter()
+            .all(|(_, last)| *last <= covers && covers < message.sequence)
+            .then_some(pointer)
     }
 }

@@ -25,6 +25,8 @@ use crate::serve::value::{Blob, Entry, Keys, NEVER, Text, View, set};
 const LONGEST_PAGE: usize = 1_000;
 /// The size of the values, in bytes, after which the rest of an answer is read in another turn.
 const LARGEST_PAGE: usize = 1 << 20;
+/// The most bytes of keys and values that `GET /replicate` collects.
+const LARGEST_WHOLE: usize = 256 << 20;
 /// The largest value that is listed with its key, in bytes.
 const LONGEST_LISTED: usize = 1 << 16;
 /// The most requests in a batch.
@@ -63,42 +65,61 @@ pub(super) async fn write(State(node): State<Node>, asked: Asked, headers: Heade
 
 /// Returns all keys with their values, as an object. It is read in pages, and other clients are
 /// served between two of them.
-pub(super) async fn all(State(node): State<Node>, asked: Asked) -> Answer {
-    let (mut after, mut all) = (None, String::from("{"));
-    loop {
-        let work = move |server: &mut Server| {
-            let (mut pairs, mut size) = (Vec::new(), 0);
-            for (key, entry) in page(server, b"", after.as_ref(), LONGEST_PAGE) {
-                let Some(value) = Value::of(entry.view()) else { continue };
-                size += value.len();
-                pairs.push((key.clone(), value));
-                // The thread with the data serves other clients before the next page.
-                if size > LARGEST_PAGE {
-                    break;
-                }
+pub(super) async fn all(State(node): State<Node>, mut asked: Asked) -> Answer {
+    let (mut pairs, mut size) = (Vec::new(), 0);
+    for shards in node.groups() {
+        let (_hold, mut after) = (node.open(&asked, &shards).await?, None);
+        loop {
+            let (group, page) = (shards.clone(), pairs.len());
+            let (values, seen) =
+                node.run(&asked, &shards, move |server| values(server, &group, after.as_ref())).await?;
+            asked.seen = seen;
+            size += values.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
+            // The store may be far larger than the memory.
+            if size > LARGEST_WHOLE {
+                return Err(Problem::bad(
+                    "too_many",
+                    "the store is too large for one answer",
+                    "read it in pages: GET /v1/keys",
+                ));
             }
-            pairs
-        };
-        let (pairs, seen) = node.run(&asked, &Vec::from_iter(node.sharding.all()), work).await?;
-        let Some((last, _)) = pairs.last() else {
-            all.push_str("}\n");
-            let body = answer(&node.room, all.into_bytes())?;
-            return Ok((seen, [(CONTENT_TYPE, "application/json")], body.0, body.1).into_response());
-        };
-        after = Some(last.clone());
-        for (key, value) in pairs {
-            let comma = if all.len() > 1 { ", " } else { "" };
-            // JSON cannot hold a file that is not UTF-8.
-            let is_text = !matches!(&value, Value::Text { bytes, .. } if std::str::from_utf8(bytes).is_err());
-            let value = if is_text { value.json() } else { "null".into() };
-            _ = write!(all, "{comma}{}: {value}", quoted(&key));
+            pairs.extend(values);
+            let Some((last, _)) = pairs[page..].last() else { break };
+            after = Some(last.clone());
         }
     }
+    pairs.sort_by(|(one, _), (other, _)| one.cmp(other));
+    let mut all = String::from("{");
+    for (key, value) in pairs {
+        let comma = if all.len() > 1 { ", " } else { "" };
+        // JSON cannot hold a file that is not UTF-8.
+        let is_text = !matches!(&value, Value::Text { bytes, .. } if std::str::from_utf8(bytes).is_err());
+        let value = if is_text { value.json() } else { "null".into() };
+        _ = write!(all, "{comma}{}: {value}", quoted(&key));
+    }
+    all.push_str("}\n");
+    let body = answer(&node.room, all.into_bytes())?;
+    Ok((asked.seen, [(CONTENT_TYPE, "application/json")], body.0, body.1).into_response())
+}
+
+/// Returns the next keys of some shards with their values, as many as one turn may read.
+fn values(server: &Server, shards: &[usize], after: Option<&Blob>) -> Vec<(Blob, Value)> {
+    let (mut pairs, mut size) = (Vec::new(), 0);
+    for (key, entry) in page(server, shards, b"", after, LONGEST_PAGE) {
+        let Some(value) = Value::of(entry.view()) else { continue };
+        size += value.len();
+        pairs.push((key.clone(), value));
+        if size > LARGEST_PAGE {
+            break;
+        }
+    }
+    pairs
 }
 
 /// Returns at most `most` keys after `after`, in order.
 pub(super) fn page<'a>(
     server: &'a Server,
+    shards: &[usize],
     prefix: &[u8],
     after: Option<&Blob>,
     most: usize,
@@ -114,7 +135,7 @@ pub(super) fn page<'a>(
         keys.filter(|(key, entry)| server.keys.shows(key, entry)).peekable()
     };
     // Each shard is sorted, so the next key is the least of their first ones.
-    let mut shards: Vec<_> = server.keys.all.iter().map(of_shard).collect();
+    let mut shards: Vec<_> = shards.iter().map(|shard| of_shard(&server.keys.all[*shard])).collect();
     let next = || {
         let next = shards.iter_mut().filter_map(|shard| Some((shard.peek()?.0, shard)));
         next.min_by_key(|(key, _)| *key)?.1.next()
@@ -123,23 +144,29 @@ pub(super) fn page<'a>(
 }
 
 /// Lists keys with their types and short values.
-pub(super) async fn list(State(node): State<Node>, asked: Asked) -> Answer {
-    let Params { prefix, after, limit, .. } = asked.params.clone();
-    let most = limit.unwrap_or(100).clamp(1, LONGEST_PAGE);
-    let work = move |server: &mut Server| {
-        let after = after.map(|after| Blob::from(after.as_bytes()));
-        // One more key shows whether there is another page.
-        let page = page(server, prefix.as_bytes(), after.as_ref(), most + 1);
-        let keys = page.iter().take(most);
-        let one = |(key, entry): &(&Blob, &Entry)| {
-            format!("{{{}}}", described(key, Some(entry), server.keys.now, LONGEST_LISTED))
+pub(super) async fn list(State(node): State<Node>, mut asked: Asked) -> Answer {
+    let most = asked.params.limit.unwrap_or(100).clamp(1, LONGEST_PAGE);
+    let mut found: Vec<(Blob, String)> = Vec::new();
+    for shards in node.groups() {
+        let (Params { prefix, after, .. }, group) = (asked.params.clone(), shards.clone());
+        let work = move |server: &mut Server| {
+            let after = after.map(|after| Blob::from(after.as_bytes()));
+            let one = |(key, entry): (&Blob, &Entry)| {
+                (key.clone(), format!("{{{}}}", described(key, Some(entry), server.keys.now, LONGEST_LISTED)))
+            };
+            // One more key shows whether there is another page.
+            page(server, &group, prefix.as_bytes(), after.as_ref(), most + 1).into_iter().map(one).collect()
         };
-        let keys: Vec<String> = keys.map(one).collect();
-        let next = page.get(most).map(|_| format!(", \"next\": {}", quoted(page[most - 1].0)));
-        format!("{{\"keys\": [{}]{}}}", keys.join(", "), next.unwrap_or_default())
-    };
-    let (list, seen) = node.run(&asked, &Vec::from_iter(node.sharding.all()), work).await?;
-    Ok((seen, json(StatusCode::OK, list)).into_response())
+        let (more, seen): (Vec<_>, _) = node.run(&asked, &shards, work).await?;
+        asked.seen = seen;
+        found.extend(more);
+        found.sort();
+        found.truncate(most + 1);
+    }
+    let keys: Vec<&str> = found.iter().take(most).map(|(_, text)| &**text).collect();
+    let next = found.get(most).map(|_| format!(", \"next\": {}", quoted(&found[most - 1].0)));
+    let list = format!("{{\"keys\": [{}]{}}}", keys.join(", "), next.unwrap_or_default());
+    Ok((asked.seen, json(StatusCode::OK, list)).into_response())
 }
 
 /// Returns a key as the members of a JSON object: its type, its value (or the size of a long one),

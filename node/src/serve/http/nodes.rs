@@ -49,7 +49,9 @@ async fn look(node: &Node, asked: &Asked) -> Result<String, Problem> {
     let most = params.limit.unwrap_or(20).clamp(1, 100);
     let work = move |server: &mut Server| {
         let after = params.after.map(|after| Blob::from(after.as_bytes()));
-        let page = page(server, params.prefix.as_bytes(), after.as_ref(), most + 1);
+        // With an engine, the page shows the shards that clients use, and opens no others.
+        let open: Vec<usize> = server.keys.sharding.all().filter(|shard| server.has_open(*shard)).collect();
+        let page = page(server, &open, params.prefix.as_bytes(), after.as_ref(), most + 1);
         let key = |(key, entry): &(&Blob, &Entry)| {
             let key_and_value = described(key, Some(entry), server.keys.now, LONGEST);
             format!("{{{key_and_value}, \"siblings\": {}}}", siblings_of(server, key, LONGEST))

@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use rejoin::{Codec, Replica};
 
 use super::{Answer, Node, Problem, json};
+use crate::serve::engine::{OPENING_BOUNDS, Places};
 use crate::serve::redis::quoted;
 use crate::serve::server::{Server, resident};
 use crate::serve::value::Keys;
@@ -26,7 +27,7 @@ pub(super) async fn status(State(node): State<Node>) -> Answer {
         let peers: Vec<String> = server.nodes().iter().map(peer).collect();
         format!(
             "{{\"node\": {}, \"port\": {}, \"redis\": {}, \"version\": \"{}\", \"uptime\": {}, \"memory\": {}, \"keys\": {}, \
-             \"events\": {}, \"unsettled\": {}, \"state\": \"{:032x}\", \"problem\": {}, \"peers\": [{}]}}",
+             \"events\": {}, \"unsettled\": {}, \"state\": \"{:032x}\", \"problem\": {}, \"engine\": {}, \"peers\": [{}]}}",
             quoted(server.node.name.as_bytes()),
             server.node.port,
             server.node.redis.map_or_else(|| "null".into(), |port| port.to_string()),
@@ -38,10 +39,34 @@ pub(super) async fn status(State(node): State<Node>) -> Answer {
             unsettled(server),
             state(server),
             server.problem.as_ref().map_or_else(|| "null".into(), |problem| quoted(problem.as_bytes())),
+            engine(server),
             peers.join(", ")
         )
     };
     Ok(json(StatusCode::OK, node.store().run(work).await?))
+}
+
+/// Returns the state of the shards in an engine, as JSON.
+fn engine(server: &Server) -> String {
+    let Some(places) = &server.engine else { return "null".into() };
+    format!(
+        "{{\"problem\": {}, \"shards\": {}, \"open\": {}, \"unpublished\": {}, \"holds_all\": {}}}",
+        places.problem().map_or_else(|| "null".into(), |problem| quoted(problem.as_bytes())),
+        server.keys.sharding,
+        places.open_shards(),
+        places.unpublished(&server.keys),
+        places.holds_all
+    )
+}
+
+/// Appends the histogram of the times that shards have taken to open.
+fn opening_times(text: &mut String, places: &Places) {
+    let (name, (counts, sum)) = ("rejoin_shard_open_seconds", places.counts.opened);
+    _ = writeln!(text, "# HELP {name} The time that a shard takes to open.\n# TYPE {name} histogram");
+    for (bound, count) in OPENING_BOUNDS.iter().zip(counts) {
+        _ = writeln!(text, "{name}_bucket{{le=\"{}\"}} {count}", bound.to_string().replace("inf", "+Inf"));
+    }
+    _ = writeln!(text, "{name}_sum {sum}\n{name}_count {}", counts[counts.len() - 1]);
 }
 
 /// Returns a digest of the versions of all shards. Nodes with equal digests have the same data.
@@ -108,14 +133,19 @@ pub(super) async fn metrics(State(node): State<Node>) -> Result<Response, Proble
         add("memory_bytes", "gauge", "The resident memory of the process.", resident().into());
         add("disk_failed", "gauge", "1 while nothing can be stored.", server.problem.is_some().into());
         add("peers", "gauge", "The nodes that are connected.", server.peers.len() as u128);
-        if let Some(engine) = &server.engine {
-            let (count, millis) = engine.opened;
-            let help = "1 while NATS does not answer.";
-            add("engine_failed", "gauge", help, engine.problem.is_some().into());
-            add("open_shards", "gauge", "The shards in memory.", engine.open_shards() as u128);
-            add("shard_opens_total", "counter", "The shards that were opened.", count.into());
-            let help = "The time that requests have waited for shards.";
-            add("shard_opens_milliseconds_total", "counter", help, millis.into());
+        if let Some(places) = &server.engine {
+            add("engine_failed", "gauge", "1 while NATS cannot be used.", places.problem().is_some().into());
+            add(
+                "unpublished_events",
+                "gauge",
+                "The writes that NATS lacks.",
+                places.unpublished(&server.keys),
+            );
+            add("skipped_messages_total", "counter", "Unreadable messages.", places.counts.skipped.into());
+            add("open_shards", "gauge", "The shards in memory.", places.open_shards() as u128);
+            add("shard_waits", "gauge", "The requests that wait for shards.", places.waiting() as u128);
+            add("shard_closes_total", "counter", "The shards that were closed.", places.counts.closed.into());
+            opening_times(&mut text, places);
         }
         let help = "The events that a connected node has not confirmed.";
         _ = writeln!(text, "# HELP rejoin_peer_lacks_events {help}\n# TYPE rejoin_peer_lacks_events gauge");

@@ -41,6 +41,12 @@ pub(super) async fn watch(State(node): State<Node>, asked: Asked, headers: Heade
         // An id that cannot be read counts as one of another run, so the client receives a `reset`.
         (run.parse().unwrap_or_default(), number.parse().unwrap_or_default())
     });
+    // Changes on other nodes are found by comparison with the copy that this node has of a shard.
+    for shard in node.sharding.all().filter(|_| node.store().is_lazy) {
+        if !node.store().run(move |server| server.was_open(shard)).await? {
+            node.open(&asked, &[shard]).await?;
+        }
+    }
     let prefix = asked.params.prefix.clone().into_bytes();
     let watcher = Watcher { node, known, prefix, news: None, events: VecDeque::new() };
     Ok(events(stream::unfold(watcher, |watcher| watcher.next())))
@@ -56,8 +62,10 @@ pub(super) fn events(
 
 impl Watcher {
     async fn next(mut self) -> Option<(Result<Event, Infallible>, Self)> {
+        let mut closed = None;
         while self.events.is_empty() {
-            if let Some(news) = &mut self.news {
+            let _hold = self.node.store().open(closed.as_slice()).await.ok()?;
+            if let Some(news) = self.news.as_mut().filter(|_| closed.is_none()) {
                 // The sender is dropped when the node stops, and the stream ends.
                 news.changed().await.ok()?;
             }
@@ -67,11 +75,12 @@ impl Watcher {
                 // The receiver is created in the same turn as the first look, so no change is
                 // missed between them.
                 let news = is_new.then(|| server.news.subscribe());
-                (look(server, known, &prefix), news)
+                let (events, known) = look(server, known, &prefix);
+                (events, known, next_closed(server, known.1), news)
             };
-            let ((events, known), news) = self.node.store().run(look).await.ok()?;
+            let (events, known, shard, news) = self.node.store().run(look).await.ok()?;
             self.news = news.or(self.news);
-            (self.events, self.known) = (events, Some(known));
+            (self.events, self.known, closed) = (events, Some(known), shard);
         }
         let event = self.events.pop_front()?;
         Some((Ok(event), self))
@@ -94,7 +103,10 @@ fn look(server: &mut Server, known: Option<(u64, u64)>, prefix: &[u8]) -> (VecDe
     let Some(changes) = server.keys.changes.since(number, now) else {
         return ([missed().id(at(last))].into(), (run, last));
     };
-    let changes: Vec<_> = changes.take(MOST).map(|(number, key)| (number, key.clone())).collect();
+    let mut changes: Vec<_> = changes.take(MOST).map(|(number, key)| (number, key.clone())).collect();
+    let open = changes.iter().take_while(|(_, key)| server.has_open(server.keys.of(key))).count();
+    let has_more = changes.len() == MOST || open < changes.len();
+    changes.truncate(open);
     let last = changes.last().map_or(number, |(number, _)| *number);
     let ours = changes.iter().filter(|(_, key)| key.starts_with(prefix));
     let event = |(number, key): &(u64, _)| {
@@ -105,10 +117,16 @@ fn look(server: &mut Server, known: Option<(u64, u64)>, prefix: &[u8]) -> (VecDe
     };
     let events: VecDeque<Event> = ours.map(event).collect();
     // There may be more changes. This notification makes the next look follow at once.
-    if changes.len() == MOST {
+    if has_more {
         server.news.send_replace(());
     }
     (events, (run, last))
+}
+
+/// Returns the shard of the next change, if it was closed before the client could read the value.
+fn next_closed(server: &mut Server, number: u64) -> Option<usize> {
+    let (_, key) = server.keys.changes.since(number, server.keys.now)?.next()?;
+    Some(server.keys.sharding.of(key)).filter(|shard| !server.has_open(*shard))
 }
 
 /// Returns the event for a client whose last change is no longer recorded, or belongs to another

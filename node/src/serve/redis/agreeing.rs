@@ -1,27 +1,37 @@
-//! Requests in which other nodes take part: `WAIT`, and the requests of clients that have chosen
-//! the level `quorum` or `all`.
+//! Requests that wait: for their shards to be opened, or for other nodes, with `WAIT` and the levels
+//! `quorum` and `all`. A request takes the steps that it needs:
 //!
 //! ```text
-//! request -> Hear: other nodes report their versions -> it is carried out -> Confirm: they have the write -> answer
+//! Open: its shards are in memory -> Hear: other nodes have reported their versions -> it is carried out
+//!   ^                                                                                   |
+//!   +-- the next part of a walk, or the answer <- Confirm: they have the write <--------+
 //! ```
 
 use std::collections::BTreeMap;
 
 use rejoin::Version;
-use smallvec::SmallVec;
+use smallvec::{SmallVec, smallvec};
 
 use super::Connections;
 use super::client::{Client, Session, Step};
 use super::commands::{self, Call, keys_of, shard_of_cursor};
+use super::reply::LONGEST;
+use super::walk::Walk;
 use crate::serve::agreement::{Asker, Level, Outcome};
+use crate::serve::engine::{Hold, Opener};
 use crate::serve::server::Server;
 use crate::serve::sharding::Sharding;
 
-/// Postpones a request until other nodes have reported their versions of its shards. Returns false
-/// if it can be carried out now.
+/// The most closed shards that a request opens together, if it could take them one by one.
+const MOST_TOGETHER: usize = 4;
+
+type ShardList = SmallVec<[usize; 4]>;
+
+/// Postpones a request until its shards are open, and other nodes have reported their versions of
+/// them. Returns false if it can be carried out now.
 pub(super) fn must_hear(server: &mut Server, session: &mut Session, args: &[&[u8]]) -> bool {
-    // Without an engine, all shards are always open.
-    if session.level == Level::One && server.engine.is_none() {
+    // A client without the password gets an error, and must not make the node open anything.
+    if session.level == Level::One && !server.is_lazy() || !session.is_known {
         return false;
     }
     // The requests of a transaction are only queued, and `EXEC` waits for all of them.
@@ -29,38 +39,77 @@ pub(super) fn must_hear(server: &mut Server, session: &mut Session, args: &[&[u8
         return false;
     }
     let shards = shards_of(server.keys.sharding, session, args);
-    if shards.is_empty() || session.level == Level::One && server.is_open(shards.iter().copied()) {
+    let closed = server.touch(&shards);
+    if shards.is_empty() || session.level == Level::One && closed == 0 {
         return false;
     }
-    let request = args.iter().map(|argument| argument.to_vec()).collect();
-    let shards = shards.into_iter().map(|shard| (shard, Version::new())).collect();
-    ask(server, session, shards, Step::Hear(request));
+    if closed > MOST_TOGETHER && server.node.memory.is_some() {
+        session.walk = Walk::new(server.keys.sharding, args).map(Box::new);
+    }
+    if !open_next_part(server, session) {
+        let request = args.iter().map(|argument| argument.to_vec()).collect();
+        if closed > 0 {
+            open(server, session, shards.to_vec(), request);
+        } else {
+            session.hold = server.hold(&shards);
+            hear(server, session, request);
+        }
+    }
     true
 }
 
-fn shards_of(sharding: Sharding, session: &Session, args: &[&[u8]]) -> Vec<usize> {
-    let mut shards = shards_of_request(sharding, args);
-    if args[0].eq_ignore_ascii_case(b"exec") {
-        // `EXEC` compares them with what the client has seen.
-        shards.extend(session.watched.iter().map(|(key, _)| sharding.of(key)));
+fn shards_of(sharding: Sharding, session: &Session, args: &[&[u8]]) -> ShardList {
+    if let Some(shard) = session.only_shard() {
+        return smallvec![shard];
     }
-    for request in session.transaction.iter().flat_map(|transaction| &transaction.requests) {
-        let args: SmallVec<[&[u8]; 8]> = request.iter().map(Vec::as_slice).collect();
-        shards.extend(shards_of_request(sharding, &args));
+    let Some(mut shards) = shards_of_request(sharding, args) else { return sharding.all().collect() };
+    if let Some(transaction) = &session.transaction {
+        // `EXEC` compares them with what the client has seen.
+        shards.extend(session.watched.keys().map(|key| sharding.of(key)));
+        for request in &transaction.requests {
+            let Some(more) = shards_of_request(sharding, &borrowed(request)) else {
+                return sharding.all().collect();
+            };
+            shards.extend(more);
+        }
     }
     shards.sort_unstable();
     shards.dedup();
     shards
 }
 
-fn shards_of_request(sharding: Sharding, args: &[&[u8]]) -> Vec<usize> {
-    match (&*args[0].to_ascii_lowercase(), &args[1..]) {
-        (b"keys" | b"dbsize" | b"randomkey" | b"flushall" | b"flushdb", _) => sharding.all().collect(),
-        (b"scan", [cursor, ..]) => vec![shard_of_cursor(sharding, cursor)],
-        // The script of a lock, with its only key.
-        (b"evalsha", [_, _, key, ..]) => vec![sharding.of(key)],
-        _ => keys_of(args).into_iter().map(|key| sharding.of(key)).collect(),
+/// Returns the shards that a request uses; `None` if it may use any.
+pub(super) fn shards_of_request(sharding: Sharding, args: &[&[u8]]) -> Option<ShardList> {
+    match (commands::find(args[0]).map_or("", |command| command.name), &args[1..]) {
+        ("keys" | "dbsize" | "randomkey" | "flushall" | "flushdb", _) => None,
+        // The patterns after `BY` and `GET` stand for other keys.
+        ("sort" | "sort_ro", [_, options @ ..]) if options.iter().any(|word| word.contains(&b'*')) => None,
+        ("scan", [cursor, ..]) => Some(smallvec![shard_of_cursor(sharding, cursor)]),
+        // The script of a lock has one key, and so has `DEBUG OBJECT`.
+        ("evalsha", [_, _, key, ..]) | ("debug", [_, key]) => Some(smallvec![sharding.of(key)]),
+        _ => Some(keys_of(args).into_iter().map(|key| sharding.of(key)).collect()),
     }
+}
+
+fn borrowed(request: &[Vec<u8>]) -> SmallVec<[&[u8]; 8]> {
+    request.iter().map(Vec::as_slice).collect()
+}
+
+fn open(server: &mut Server, session: &mut Session, shards: Vec<usize>, request: Vec<Vec<u8>>) {
+    session.step = Some(Step::Open(request));
+    server.open(shards, Opener::Client(session.slot, session.id));
+}
+
+/// Begins the next part of a walk. Returns false if there is none.
+fn open_next_part(server: &mut Server, session: &mut Session) -> bool {
+    let part = session.walk.as_ref().and_then(|walk| Some((walk.shard()?, walk.request())));
+    part.map(|(shard, request)| open(server, session, vec![shard], request)).is_some()
+}
+
+fn hear(server: &mut Server, session: &mut Session, request: Vec<Vec<u8>>) {
+    let shards = shards_of(server.keys.sharding, session, &borrowed(&request));
+    let shards = shards.into_iter().map(|shard| (shard, Version::new())).collect();
+    ask(server, session, shards, Step::Hear(request));
 }
 
 fn ask(server: &mut Server, session: &mut Session, shards: BTreeMap<usize, Version>, step: Step) {
@@ -70,63 +119,122 @@ fn ask(server: &mut Server, session: &mut Session, shards: BTreeMap<usize, Versi
 }
 
 impl Connections {
-    /// Continues with the requests whose questions have ended, with enough answers or by a timeout.
+    /// Continues with the requests whose waits have ended, whether well or not.
     pub(in crate::serve) fn go_on_after_answers(&mut self, server: &mut Server) {
+        let opened = server.engine.as_mut().map(|places| std::mem::take(&mut places.opened));
+        for (slot, id, hold) in opened.into_iter().flatten() {
+            self.resume(slot, id, |all, client, step| all.go_on_with_shards(client, step, hold, server));
+        }
         for (slot, id, outcome) in std::mem::take(&mut server.agreements.ended) {
-            let Some(mut client) = self.clients.take(slot) else { continue };
-            // The client may have left, and its slot may have another one.
-            if client.session.id == id
-                && let Some(step) = client.session.step.take()
-            {
-                self.take_step(&mut client, step, &outcome, server);
-                self.clients.replied.push(slot);
-                self.unfinished.push(slot);
+            self.resume(slot, id, |all, client, step| all.take_step(client, step, &outcome, server));
+        }
+    }
+
+    fn resume(&mut self, slot: usize, id: u64, go_on: impl FnOnce(&mut Self, &mut Client, Step)) {
+        let Some(mut client) = self.clients.take(slot) else { return };
+        // The client may have left, and its slot may have another one.
+        if client.session.id == id
+            && let Some(step) = client.session.step.take()
+        {
+            let before = client.reply.bytes.len();
+            go_on(self, &mut client, step);
+            if client.session.step.is_none() {
+                client.session.silence(&mut client.reply, before);
             }
-            self.clients.put(client);
+            self.clients.replied.push(slot);
+            self.unfinished.push(slot);
+        }
+        self.clients.put(client);
+    }
+
+    fn go_on_with_shards(
+        &mut self,
+        client: &mut Client,
+        step: Step,
+        hold: Result<Hold, String>,
+        server: &mut Server,
+    ) {
+        let Step::Open(request) = step else { return };
+        match hold {
+            Ok(hold) => client.session.hold = hold,
+            // Redis uses this code while it reads its data. Clients try again later.
+            Err(problem) => return client.refuse("LOADING", &problem),
+        }
+        if client.session.level == Level::One {
+            self.carry_out_postponed(client, &request, server);
+        } else {
+            hear(server, &mut client.session, request);
         }
     }
 
     fn take_step(&mut self, client: &mut Client, step: Step, outcome: &Outcome, server: &mut Server) {
-        let Client { session, reply, .. } = client;
         match step {
-            Step::Hear(_) if !outcome.is_enough && session.level == Level::One => {
-                // Redis uses this code while it reads its data. Clients try again later.
-                reply.error(&format!("LOADING nothing was done: {outcome}"));
+            Step::Hear(request) if outcome.is_enough => self.carry_out_postponed(client, &request, server),
+            Step::Hear(_) => client.refuse("NOQUORUM", &outcome.to_string()),
+            Step::Confirm(answer) if outcome.is_enough => client.finish(&answer, server),
+            Step::Confirm(_) if client.session.walk.is_some() => {
+                client.refuse("NOQUORUM", &outcome.to_string())
             }
-            Step::Hear(_) if !outcome.is_enough => {
-                // The request was not carried out, so the client can repeat it.
-                reply.error(&format!("NOQUORUM nothing was done: {outcome}"));
-            }
-            Step::Hear(request) => {
-                let args: SmallVec<[&[u8]; 8]> = request.iter().map(Vec::as_slice).collect();
-                let (before, shards) = (reply.bytes.len(), shards_of(server.keys.sharding, session, &args));
-                // The wait for other nodes does not count for `SLOWLOG`.
-                server.slow.begin();
-                // Only the writes of this request need a confirmation.
-                let had_written = std::mem::take(&mut session.has_written);
-                commands::run(&mut Call { server, others: &mut self.clients, session, reply, args: &args });
-                // An error confirms nothing, so it need not wait for the other nodes.
-                if session.level != Level::One
-                    && session.has_written
-                    && reply.bytes.get(before) != Some(&b'-')
-                {
-                    // The client must not get the answer before the others have the write.
-                    let answer = reply.bytes.split_off(before);
-                    let version = |shard: usize| (shard, server.keys.all[shard].version().clone());
-                    let shards = shards.into_iter().map(version).collect();
-                    ask(server, session, shards, Step::Confirm(answer));
-                }
-                // Earlier writes of this turn still need the disk.
-                session.has_written |= had_written;
-            }
-            Step::Confirm(answer) if outcome.is_enough => reply.bytes.extend(answer),
             Step::Confirm(_) => {
-                reply
-                    .error(&format!("NOQUORUM the write is stored here and will spread, but only {outcome}"));
+                client.session.hold = Hold::default();
+                client.reply.error(&format!("NOQUORUM {}", outcome.unconfirmed()));
             }
-            Step::Wait => reply.number(outcome.answered.len()),
-            // These steps wait for a removal, and do not ask other nodes.
-            Step::Remove { .. } | Step::Flush => session.step = Some(step),
+            Step::Wait => client.reply.number(outcome.answered.len()),
+            // These steps do not ask other nodes.
+            Step::Open(_) | Step::Remove { .. } | Step::Flush => client.session.step = Some(step),
         }
+    }
+
+    fn carry_out_postponed(&mut self, client: &mut Client, request: &[Vec<u8>], server: &mut Server) {
+        let (Client { session, reply, .. }, args) = (&mut *client, borrowed(request));
+        let (before, shards) = (reply.bytes.len(), shards_of(server.keys.sharding, session, &args));
+        // The wait does not count for `SLOWLOG`.
+        server.slow.begin();
+        // Only the writes of this request need a confirmation.
+        let had_written = std::mem::take(&mut session.has_written);
+        commands::run(&mut Call { server, others: &mut self.clients, session, reply, args: &args });
+        let answer = reply.bytes.split_off(before);
+        // An error confirms nothing, so it need not wait for the other nodes.
+        let must_confirm = session.level != Level::One && session.has_written && !answer.starts_with(b"-");
+        // Earlier writes of this turn still need the disk.
+        session.has_written |= had_written;
+        if must_confirm {
+            let version = |shard: usize| (shard, server.keys.all[shard].version().clone());
+            let shards = shards.into_iter().map(version).collect();
+            ask(server, session, shards, Step::Confirm(answer));
+        } else {
+            client.finish(&answer, server);
+        }
+    }
+}
+
+impl Client {
+    /// Answers a postponed request, or continues with the next part of a walk.
+    fn finish(&mut self, answer: &[u8], server: &mut Server) {
+        let Client { session, reply, .. } = self;
+        session.hold = Hold::default();
+        // The error of a part is that of the whole request.
+        session.walk.take_if(|_| answer.starts_with(b"-"));
+        let taken = session.walk.as_mut().map_or(0, |walk| walk.take(answer));
+        reply.bytes.extend(&answer[taken..]);
+        if session.walk.take_if(|walk| walk.size > LONGEST).is_some() {
+            reply.error("ERR the answer is too long");
+        } else if !open_next_part(server, session)
+            && let Some(walk) = session.walk.take()
+        {
+            walk.answer(reply);
+        }
+    }
+
+    /// Ends a request that could not be carried out.
+    fn refuse(&mut self, code: &str, problem: &str) {
+        let session = &mut self.session;
+        session.hold = Hold::default();
+        // `EXEC` ends a transaction, whatever the outcome is.
+        if session.transaction.take().is_some() {
+            session.watched.clear();
+        }
+        let done = if session.walk.take().is_some() { "only a part may be done" } else { "nothing was done" };
+        self.reply.error(&format!("{code} {done}: {problem}"));
     }
 }

@@ -8,7 +8,9 @@ use super::commands::Command;
 use super::reader::Reader;
 use super::reply::Reply;
 use super::stream::Stream;
+use super::walk::Walk;
 use crate::serve::agreement::Level;
+use crate::serve::engine::Hold;
 use crate::serve::value::Blob;
 
 /// A connection.
@@ -73,6 +75,9 @@ pub(super) struct Session {
     pub(super) patience: u64,
     /// The request for which the client waits, for other nodes or for a slow removal.
     pub(super) step: Option<Step>,
+    /// The shards that the step needs.
+    pub(super) hold: Hold,
+    pub(super) walk: Option<Box<Walk>>,
     /// The answers that `CLIENT REPLY` suppresses.
     pub(super) silence: Silence,
     /// True if the client has written since the last time that all data was stored.
@@ -94,6 +99,8 @@ pub(super) enum Silence {
 /// removed.
 #[derive(Debug)]
 pub(super) enum Step {
+    /// Continue with the request once its shards are open.
+    Open(Vec<Vec<u8>>),
     /// Carry out the request.
     Hear(Vec<Vec<u8>>),
     /// Send this answer.
@@ -128,6 +135,8 @@ pub(super) struct Waiting {
     pub(super) until: u64,
     /// The number of the wait. Clients with lower ones are served first.
     pub(super) number: u64,
+    /// Only open shards receive the writes of other nodes.
+    pub(super) _hold: Hold,
 }
 
 impl Session {
@@ -154,6 +163,27 @@ impl Session {
         if let Some(transaction) = &mut self.transaction {
             transaction.is_spoilt = true;
         }
+    }
+
+    /// Removes the answer that begins at `before`, if `CLIENT REPLY` suppresses it.
+    pub(super) fn silence(&mut self, reply: &mut Reply, before: usize) {
+        self.silence = match self.silence {
+            Silence::Off => Silence::Off,
+            // This request was `CLIENT REPLY SKIP` itself, which silences the next one.
+            Silence::Next => Silence::This,
+            silence => {
+                // Published messages and confirmations of subscriptions are sent nevertheless.
+                if !self.command.ends_with("subscribe") {
+                    reply.bytes.truncate(before);
+                }
+                if silence == Silence::On { Silence::On } else { Silence::Off }
+            }
+        };
+    }
+
+    /// Returns the shard to which the present request is limited, as a part of a walk.
+    pub(super) fn only_shard(&self) -> Option<usize> {
+        self.walk.as_ref()?.shard()
     }
 
     /// Returns true if the next request has to wait.

@@ -11,9 +11,7 @@ use crate::serve::server::Server;
 impl Call<'_> {
     /// Starts to remove a key with many members. Returns false if the key can be removed at once.
     pub(super) fn remove_slowly(&mut self, key: &[u8]) -> bool {
-        // A transaction cannot wait, and a quorum confirms only complete requests.
-        let may_wait = !self.session.is_in_transaction && self.session.level == Level::One;
-        let begins = may_wait && self.server.keys.hide(key);
+        let begins = self.may_remove_slowly() && self.server.keys.hide(key);
         if begins {
             self.server.removals.push_back((key.into(), self.session.slot, self.session.id));
         }
@@ -22,13 +20,17 @@ impl Call<'_> {
 
     /// Starts to remove all keys. Returns false if they can be removed at once.
     pub(super) fn flush_slowly(&mut self) -> bool {
-        let may_wait = !self.session.is_in_transaction && self.session.level == Level::One;
-        let begins = may_wait && self.server.keys.hide_all();
+        let begins = self.may_remove_slowly() && self.server.keys.hide_all();
         if begins {
             self.server.flushing.push((self.session.slot, self.session.id));
             self.session.step = Some(Step::Flush);
         }
         begins
+    }
+
+    fn may_remove_slowly(&self) -> bool {
+        // A transaction and a walk cannot wait, and a quorum confirms only complete requests.
+        !self.session.is_in_transaction && self.session.walk.is_none() && self.session.level == Level::One
     }
 }
 

@@ -5,7 +5,7 @@ use std::io::Write as _;
 use crate::serve::value::decimal::text_of;
 
 /// The largest reply, in bytes. A short request can ask for a long value many times.
-const LONGEST: usize = 512 << 20;
+pub(super) const LONGEST: usize = 512 << 20;
 
 /// The bytes that are sent to a client. Commands append their answers.
 #[derive(Debug, Default)]

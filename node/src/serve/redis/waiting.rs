@@ -5,6 +5,7 @@
 //! ready      queue                                  keys to which somebody has written
 //! ```
 
+use super::agreeing::shards_of_request;
 use super::client::{Clients, Session, Waiting};
 use super::commands::{Call, find};
 use crate::serve::server::Server;
@@ -22,9 +23,10 @@ impl Server {
         for key in &keys {
             self.awaited.entry(key.clone()).or_default().insert((number, session.slot));
         }
+        let hold = self.hold(&shards_of_request(self.keys.sharding, request).unwrap_or_default());
         let request = request.iter().map(|argument| argument.to_vec()).collect();
         self.waits += 1;
-        session.waiting = Some(Waiting { request, keys, until, number });
+        session.waiting = Some(Waiting { request, keys, until, number, _hold: hold });
     }
 
     /// Ends the wait of a client. Returns the wait.

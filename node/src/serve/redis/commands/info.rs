@@ -424,7 +424,7 @@ fn wait(call: &mut Call<'_>) -> Outcome {
     }
     // Without writes, every connected node has everything.
     if shards.is_empty() {
-        call.reply.number(call.server.peers.len());
+        call.reply.number(if call.server.engine.is_some() { 1 } else { call.server.peers.len() });
         return Ok(());
     }
     call.session.step = Some(Step::Wait);

@@ -25,6 +25,11 @@ pub(super) const COMMANDS: &[Command] = &[
 ];
 
 impl Call<'_> {
+    /// Returns the shards that a command for all keys concerns.
+    fn shards(&self) -> std::ops::Range<usize> {
+        self.session.only_shard().map_or(self.server.keys.sharding.all(), |shard| shard..shard + 1)
+    }
+
     /// Removes a key. Returns true if it existed.
     pub(super) fn delete(&mut self, key: &[u8]) -> bool {
         let was_there = self.server.keys.remove(key);
@@ -70,8 +75,13 @@ fn kind(call: &mut Call<'_>) -> Outcome {
 
 fn keys(call: &mut Call<'_>) -> Outcome {
     let pattern = call.args[1];
-    let found: Vec<&Blob> =
-        call.server.keys.iter().map(|(key, _)| key).filter(|key| matches(pattern, key)).collect();
+    let found: Vec<&Blob> = call
+        .server
+        .keys
+        .iter(call.shards())
+        .map(|(key, _)| key)
+        .filter(|key| matches(pattern, key))
+        .collect();
     call.reply.list(found.len());
     found.iter().for_each(|key| call.reply.bulk(key));
     Ok(())
@@ -83,7 +93,7 @@ fn random(call: &mut Call<'_>) -> Outcome {
 }
 
 fn len(call: &mut Call<'_>) -> Outcome {
-    call.reply.number(call.server.keys.len());
+    call.reply.number(call.server.keys.all[call.shards()].iter().map(|shard| shard.len()).sum::<usize>());
     Ok(())
 }
 
@@ -152,7 +162,7 @@ fn flush(call: &mut Call<'_>) -> Outcome {
         return Err(SYNTAX.into());
     }
     if !call.flush_slowly() {
-        call.server.keys.clear();
+        call.server.keys.clear(call.shards());
         call.reply.ok();
     }
     Ok(())

@@ -109,7 +109,7 @@ fn scan(call: &mut Call<'_>) -> Outcome {
     let mut next: Option<Position> = Some(((cursor % shards) as usize, last));
     let (mut found, mut seen) = (Vec::new(), 0);
     // A shard that is still to be opened begins the next page. The first one is open.
-    while let Some(place) = next.take_if(|(shard, _)| seen < page.most && call.server.is_open([*shard])) {
+    while let Some(place) = next.take_if(|(shard, _)| seen < page.most && call.server.has_open(*shard)) {
         let (keys, more) = call.server.keys.page(place, page.most - seen);
         seen += keys.len();
         found.extend(keys.into_iter().filter(|key| page.wants(key)).cloned());
