@@ -41,7 +41,7 @@ def say(text):
 class Server:
     """A process, its port, and the CPU time and memory that it takes."""
 
-    def __init__(self, kind, name="one", port=None, durability="always", peers=(), http=None):
+    def __init__(self, kind, name="one", port=None, durability="always", peers=(), http=None, options=()):
         self.port = port or PORTS[kind]
         self.dir = os.path.join(ROOT, f"{kind}-{name}")
         os.makedirs(self.dir, exist_ok=True)
@@ -55,7 +55,7 @@ class Server:
         else:
             self.http = http or free_port()
             command = [REJOIN, "serve", str(self.http), *peers, "--redis", str(self.port)]
-            command += ["--durability", durability, "--data", self.dir]
+            command += ["--durability", durability, "--data", self.dir, *options]
         self.begun = time.monotonic()
         self.process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         while True:
@@ -81,10 +81,13 @@ class Server:
             total += sum(os.path.getsize(os.path.join(path, file)) for file in files)
         return total
 
+    def metric(self, name):
+        with urllib.request.urlopen(f"http://localhost:{self.http}/metrics") as answer:
+            return float(re.search(rf"^rejoin_{name} (\S+)", answer.read().decode(), re.M)[1])
+
     def sent(self):
         """The bytes that a node has sent to others."""
-        with urllib.request.urlopen(f"http://localhost:{self.http}/metrics") as answer:
-            return int(re.search(rb"^rejoin_peer_sent_bytes_total (\d+)", answer.read(), re.M)[1])
+        return self.metric("peer_sent_bytes_total")
 
     def stop(self, clean=True):
         self.process.send_signal(signal.SIGTERM if clean else signal.SIGKILL)
@@ -355,18 +358,18 @@ def consistency():
         server.stop()
 
 
-def picture(path, title, bars, unit):
-    """Draws groups of two bars: (name, rejoin, redis)."""
-    width, height, left, top = 720, 40 + 34 * len(bars) + 40, 190, 44
+def picture(path, title, bars, unit, legend):
+    """Draws groups of two bars: (name, first, second). The legend names both."""
+    width, height, left, top = 720, 40 + 34 * len(bars) + 40, 220, 44
     most = max(max(bar[1:3]) for bar in bars)
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" font-family="system-ui, sans-serif" font-size="12">',
         '<style>text { fill: #444 } .b { fill: #9aa4b2 } .a { fill: #2f6fde } @media (prefers-color-scheme: dark) { text { fill: #ccc } }</style>',
         f'<text x="8" y="20" font-size="14" font-weight="600">{title}</text>',
-        f'<rect class="a" x="430" y="10" width="10" height="10"/><text x="445" y="19">{"all nodes" if len(bars[0]) > 3 else "rejoin"}</text>',
-        f'<rect class="b" x="510" y="10" width="10" height="10"/><text x="525" y="19">{bars[0][3] if len(bars[0]) > 3 else "redis-server"}</text>',
+        f'<rect class="a" x="430" y="10" width="10" height="10"/><text x="445" y="19">{legend[0]}</text>',
+        f'<rect class="b" x="510" y="10" width="10" height="10"/><text x="525" y="19">{legend[1]}</text>',
     ]
-    for at, (name, a, b, *_) in enumerate(bars):
+    for at, (name, a, b) in enumerate(bars):
         y = top + 34 * at
         parts.append(f'<text x="{left - 8}" y="{y + 17}" text-anchor="end">{name}</text>')
         for shift, value, kind in ((0, a, "a"), (13, b, "b")):
@@ -379,7 +382,6 @@ def picture(path, title, bars, unit):
 
 
 def pictures():
-    os.makedirs(OUT, exist_ok=True)
     bars = [
         (f"{command}, {durability}, -P {pipeline}", row["rejoin cpu"], row["redis cpu"])
         for durability, pipeline in (("none", 1), ("none", 16), ("always", 1))
@@ -387,7 +389,7 @@ def pictures():
         if (row := rows.get(f"{durability} -P {pipeline} {command}"))
     ]
     if bars:
-        picture(os.path.join(OUT, "cpu.svg"), "CPU time of a request", bars, "µs")
+        picture(os.path.join(OUT, "cpu.svg"), "CPU time of a request", bars, "µs", ("rejoin", "redis-server"))
     if "consistency" not in rows:
         return
 
@@ -396,21 +398,26 @@ def pictures():
         return row[what][0] if row["available"] > 0 else 0
 
     bars = [
-        (f"{what}, {level}", median("healthy", level, what), median("one stopped", level, what), "one of three stopped")
+        (f"{what}, {level}", median("healthy", level, what), median("one stopped", level, what))
         for what in ("write", "read")
         for level in ("one", "quorum", "all")
     ]
-    picture(os.path.join(OUT, "consistency.svg"), "Median latency on three nodes", bars, "ms")
+    picture(os.path.join(OUT, "consistency.svg"), "Median latency on three nodes", bars, "ms", ("all nodes", "one of three stopped"))
 
 
-PARTS = [rates, memory, counter, large, replication, consistency]
-only = [part for part in PARTS if part.__name__ in sys.argv]
-try:
-    for part in only or PARTS:
-        part()
-    pictures()
-    with open(os.path.join(OUT, "figures.json"), "w") as file:
-        json.dump(rows, file, indent=1)
-finally:
-    subprocess.run(["pkill", "-f", ROOT], check=False)
-    shutil.rmtree(ROOT, ignore_errors=True)
+def main(parts, draw):
+    """Runs the parts that the arguments name, or all."""
+    try:
+        for part in [part for part in parts if part.__name__ in sys.argv] or parts:
+            part()
+        os.makedirs(OUT, exist_ok=True)
+        draw()
+        with open(os.path.join(OUT, "figures.json"), "w") as file:
+            json.dump(rows, file, indent=1)
+    finally:
+        subprocess.run(["pkill", "-KILL", "-f", ROOT], check=False)
+        shutil.rmtree(ROOT, ignore_errors=True)
+
+
+if __name__ == "__main__":
+    main([rates, memory, counter, large, replication, consistency], pictures)
