@@ -57,7 +57,7 @@ class Server:
             command = [REJOIN, "serve", str(self.http), *peers, "--redis", str(self.port)]
             command += ["--durability", durability, "--data", self.dir, *options]
         self.begun = time.monotonic()
-        self.process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        self.process = subprocess.Popen(command, stdout=subprocess.DEVNULL)
         while True:
             try:
                 Client(self.port).ask("PING")

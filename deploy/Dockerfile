@@ -2,7 +2,7 @@
 FROM rust:1-slim AS build
 WORKDIR /source
 COPY . .
-RUN cargo build --release --package rejoin-node
+RUN cargo build --release --package rejoin-node --features nats
 
 FROM debian:stable-slim
 COPY --from=build /source/target/release/rejoin /usr/local/bin/

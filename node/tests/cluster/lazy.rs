@@ -1,0 +1,164 @@
+//! Clients of nodes that have one shard in memory at a time. They must notice nothing but latency.
+//! These nodes are debug builds, which panic if a command uses a closed shard.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use serde_json::Value;
+
+use crate::common::{Data, Node, Redis, free_ports, with_redis};
+use crate::sandbox::eventually;
+
+/// One server of NATS, with a password.
+struct Engine {
+    process: Child,
+    port: u16,
+    data: Data,
+}
+
+impl Engine {
+    fn start(name: &str) -> Self {
+        let (data, [port]) = (Data::new(name), free_ports());
+        let mut command = Command::new("nats-server");
+        command.args(["-js", "-a", "127.0.0.1", "-p", &port.to_string(), "-sd", &data.at("nats")]);
+        let process = command.args(["--user", "shop", "--pass", "t@a"]).stderr(Stdio::null()).spawn().unwrap();
+        eventually(|| TcpStream::connect(("127.0.0.1", port)).map_err(|error| error.to_string()));
+        Engine { process, port, data }
+    }
+
+    fn node_with(&self, options: &str) -> (Node, Redis) {
+        let [port, redis] = free_ports();
+        let options = format!("--redis {redis} --nats nats://shop:t%40a@127.0.0.1:{} {options}", self.port);
+        let options: Vec<String> = options.split_whitespace().map(Into::into).collect();
+        (Node::start_with(&self.data, port, &[], &options), Redis::connect(redis))
+    }
+
+    fn node(&self) -> (Node, Redis) {
+        self.node_with("--memory 1 --shards 12")
+    }
+
+    /// Connects, and sends lines of the protocol. Returns the lines that arrive.
+    fn talk(&self, lines: &str) -> impl Iterator<Item = String> + use<> {
+        let hello = r#"CONNECT {"user": "shop", "pass": "t@a", "verbose": false}"#;
+        lines_after(self.port, &format!("{hello}\r\n{lines}\r\n"))
+    }
+
+    fn request(&self, verb: &str) -> Value {
+        let mut lines = self.talk(&format!("SUB answer 1\r\nPUB $JS.API.{verb} answer 0\r\n"));
+        lines.find_map(|line| serde_json::from_str(&line).ok()).unwrap()
+    }
+}
+
+impl Drop for Engine {
+    fn drop(&mut self) {
+        _ = self.process.kill();
+        _ = self.process.wait();
+    }
+}
+
+fn lines_after(port: u16, request: &str) -> impl Iterator<Item = String> + use<> {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
+    stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    stream.write_all(request.as_bytes()).unwrap();
+    BufReader::new(stream).lines().map(Result::unwrap)
+}
+
+fn metric(node: &Node, name: &str) -> u64 {
+    let metrics = node.get("/metrics");
+    metrics.lines().find_map(|line| line.strip_prefix(&format!("rejoin_{name} "))?.parse().ok()).unwrap()
+}
+
+fn publish(node: &Node) {
+    node.expect_that("/v1/status", |status| status.contains("\"unpublished\": 0"));
+}
+
+/// Each `#` stands for a random digit.
+const COMMANDS: &str = "SET t# #;INCR t#;APPEND t# #;MSET t# 1 t# 2 t# 3 t# 4 t# 5 t# 6 t# 7 t# 8 t# 9;\
+    MSET t1 1 t2 2 t3 3 t4 4 t5 5 t6 6 t7 7 t8;MGET t# t# s# t# t# t# t# t# t# t#;MSETNX t# 1 t# 2;\
+    DEL t# t# s# l# z# x# y# t#;EXISTS t# t# t# s# s# l# l# z# z#;RENAME t# t#;COPY s# s# REPLACE;\
+    SADD s# # #;SMOVE s# s# #;SUNIONSTORE s# s# s#;SINTERCARD 2 s# s#;RPUSH l# # #;LMOVE l# l# LEFT RIGHT;\
+    LMPOP 2 l# l# LEFT;SORT l# BY t* GET t* STORE l#;ZADD z# # m#;ZUNIONSTORE z# 2 z# z#;ZRANK z# m#;\
+    BITOP OR t# t# t#;LCS t# t#;OBJECT ENCODING t#;DBSIZE;DBSIZE 1;KEYS t*;\
+    WATCH t#,GET t#,MULTI,INCR t#,SADD s# #,DBSIZE,EXEC;REJOIN.CONSISTENCY quorum 20000;REJOIN.CONSISTENCY one";
+
+#[test]
+fn answers_are_those_of_a_node_that_holds_everything() {
+    let (engine, [port, redis]) = (Engine::start("answers"), free_ports());
+    let ((lazy, mut to_lazy), (plain, mut to_plain)) = (engine.node(), with_redis(&engine.data, port, redis, &[]));
+    let mut random = fastrand::Rng::with_seed(1);
+    for pattern in (0..8).flat_map(|_| COMMANDS.split([';', ','])) {
+        let command: String = pattern.chars().map(|letter| if letter == '#' { random.digit(10) } else { letter }).collect();
+        let [ours, theirs] = [&mut to_lazy, &mut to_plain].map(|client| {
+            let mut words: Vec<String> = client.ask(&command).split([' ', '[', ']']).map(Into::into).collect();
+            if command.starts_with("KEYS") {
+                words.sort();
+            }
+            words
+        });
+        assert_eq!(ours, theirs, "{command}");
+    }
+    assert!(metric(&lazy, "shard_closes_total") > 100 && metric(&lazy, "shard_open_seconds_count") > 100);
+    publish(&lazy);
+    let (new, mut to_new) = engine.node();
+    for path in ["/replicate", "/v1/keys?limit=7&after=s3"] {
+        assert_eq!([lazy.get(path), new.get(path)], [plain.get(path), plain.get(path)]);
+    }
+    assert_eq!(to_plain.ask(&format!("EXISTS {}", to_new.ask("RANDOMKEY"))), ":1");
+    assert_eq!(["FLUSHALL", "DBSIZE", "RANDOMKEY"].map(|command| to_new.ask(command)), ["+OK", ":0", "(nil)"]);
+    assert!(metric(&new, "open_shards") <= 3, "a walk opens one shard at a time");
+    lazy.expect("/replicate", "{}");
+}
+
+#[test]
+fn waiting_and_watching_clients_hear_of_writes_on_other_nodes() {
+    let engine = Engine::start("watching");
+    let ((oslo, mut waiting), (lima, mut writer)) = (engine.node(), engine.node());
+    let mut events = lines_after(oslo.port, "GET /v1/watch?prefix=city HTTP/1.0\r\nHost: localhost\r\n\r\n").take(50);
+    assert!(events.any(|line| line.contains("ready")));
+    waiting.send("BLMOVE jobs done LEFT RIGHT 0");
+    // This closes every shard that no client holds.
+    assert_eq!(oslo.all(), "{}");
+    assert_eq!(writer.ask("RPUSH jobs sweep"), ":1");
+    assert_eq!(waiting.answer(), "sweep");
+    lima.put("city", "\"Lima\"");
+    assert!(events.any(|line| line.contains("\"value\": \"Lima\"")));
+    waiting.ask("SUBSCRIBE news");
+    writer.ask("PUBLISH news tea");
+    assert_eq!(waiting.answer(), "[message news tea]");
+}
+
+#[test]
+fn a_new_node_takes_the_number_of_shards_from_the_engine() {
+    let engine = Engine::start("number");
+    let (first, _) = engine.node_with("--shards 600");
+    (0..20).for_each(|n| first.put(&n.to_string(), "1"));
+    publish(&first);
+    assert_eq!(engine.request("STREAM.NAMES")["total"], 3);
+    let (second, _) = engine.node_with("");
+    assert!((0..20).all(|n| second.get(&format!("/v1/keys/{n}")) == "1"));
+    let (_third, mut wrong) = engine.node();
+    let refusal = wrong.ask("GET 1");
+    assert!(refusal.starts_with("-LOADING") && refusal.contains("--shards 600"), "{refusal}");
+}
+
+#[test]
+fn rule_4_pointers_are_read_from_the_leader() {
+    let engine = Engine::start("leader");
+    let mut lines = engine.talk("SUB $JS.API.STREAM.MSG.GET.> 1\r\nSUB $JS.API.DIRECT.> 2\r\nPING");
+    assert!(lines.any(|line| line == "PONG"));
+    let _node = engine.node();
+    let request = lines.inspect(|line| assert!(!line.contains("DIRECT"), "{line}")).find(|line| line.contains(".pointer"));
+    assert!(request.is_some_and(|request| request.contains("last_by_subj")));
+}
+
+#[test]
+fn rule_11_a_deleted_stream_returns_under_another_name() {
+    let engine = Engine::start("name");
+    let _node = engine.node();
+    let name = || eventually(|| engine.request("STREAM.NAMES")["streams"][0].as_str().map(str::to_owned).ok_or_else(|| "no stream".into()));
+    let first = name();
+    assert_eq!(engine.request(&format!("STREAM.DELETE.{first}"))["success"], true);
+    assert_ne!(name(), first);
+}
