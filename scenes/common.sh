@@ -16,11 +16,12 @@ data=$(mktemp -d)
 trap 'kill $(jobs -p) 2>/dev/null || true; wait; rm -rf "$data"' EXIT
 
 # start PORT [PORT]...: starts a node on the first port, and connects it with the nodes on the
-# others.
+# others. It does not look for further members, so a scene can keep nodes apart.
 start() {
   local port=$1
   rm -f "$data/$port.log"
-  rejoin serve "$port" "${@/#/http://localhost:}" --redis $((port + 1000)) --data "$data/$port" >"$data/$port.log" &
+  rejoin serve "$port" "${@/#/http://localhost:}" --no-discovery \
+    --redis $((port + 1000)) --data "$data/$port" >"$data/$port.log" &
   echo $! >"$data/$port.pid"
   # The node prints its address when it is ready.
   until [ -s "$data/$port.log" ]; do

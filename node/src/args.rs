@@ -22,7 +22,9 @@ The store:
   demo      Run three nodes, with a page that shows them. Begin here
   serve     Run a node. `rejoin serve --help` has an example to try
   status    Show the nodes, and how many writes each lacks
-  forget    Remove a node that will not return from the list of nodes
+  retire    Remove a node that will not return from the members
+  admit     Make a node a member, also a retired one
+  replace   Retire a node, and admit another one
   backup    Write all data of a node into a file
   restore   Start a new store from a backup
   check     Look for damage in the data directory of a node

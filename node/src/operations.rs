@@ -1,11 +1,11 @@
-//! The commands for people that run nodes: `rejoin status`, `forget`, `check`, `log`, `blame`,
-//! `backup` and `restore`.
+//! The commands for people that run nodes: `rejoin status`, `retire`, `admit`, `replace`, `check`,
+//! `log`, `blame`, `backup` and `restore`.
 
 mod backup;
 mod check;
 mod client;
-mod forget;
 mod history;
+mod members;
 mod restore;
 mod status;
 
@@ -15,8 +15,8 @@ use std::process::ExitCode;
 use lexopt::{Arg, Parser};
 
 use self::backup::Backup;
-use self::forget::Forget;
 use self::history::Past;
+use self::members::Members;
 use self::status::Status;
 use crate::serve::sharding::Sharding;
 
@@ -24,7 +24,7 @@ use crate::serve::sharding::Sharding;
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Operation {
     Status(Status),
-    Forget(Forget),
+    Members(Members),
     Check { data: PathBuf },
     Log(Past),
     Blame(Past),
@@ -43,7 +43,9 @@ pub(crate) fn parse(
 ) -> Option<Result<Result<Operation, &'static str>, lexopt::Error>> {
     let (read, help): (Parse, _) = match command {
         "status" => (status::parse, status::HELP),
-        "forget" => (forget::parse, forget::HELP),
+        "retire" => (|parser| members::parse(parser, true, false), members::RETIRE_HELP),
+        "admit" => (|parser| members::parse(parser, false, true), members::ADMIT_HELP),
+        "replace" => (|parser| members::parse(parser, true, true), members::REPLACE_HELP),
         "check" => (check::parse, check::HELP),
         "log" => (|parser| Ok(history::parse(parser)?.map(Operation::Log)), history::LOG_HELP),
         "blame" => (
@@ -64,7 +66,7 @@ impl Operation {
     pub(crate) fn run(self) -> Result<ExitCode, String> {
         match self {
             Operation::Status(status) => status::run(&status),
-            Operation::Forget(forget) => forget::run(&forget),
+            Operation::Members(members) => members::run(&members),
             Operation::Check { data } => check::run(&data),
             Operation::Log(past) => history::log(&past),
             Operation::Blame(past) => history::blame(&past),
@@ -103,7 +105,9 @@ mod tests {
         assert_eq!(parsed("restore", "a b"), Ok(Ok(restore)));
         for (command, help) in [
             ("status", status::HELP),
-            ("forget", forget::HELP),
+            ("retire", members::RETIRE_HELP),
+            ("admit", members::ADMIT_HELP),
+            ("replace", members::REPLACE_HELP),
             ("check", check::HELP),
             ("log", history::LOG_HELP),
             ("blame", history::BLAME_HELP),
@@ -120,7 +124,8 @@ mod tests {
         for (command, args, says) in [
             ("status", "tea", "a host and a port"),
             ("status", "--wait tea", "--wait tea"),
-            ("forget", "", "expected the address"),
+            ("retire", "", "expected the address"),
+            ("replace", "a:1", "expected the address"),
             ("check", "", "expected a data directory"),
             ("check", "a b", "\"b\""),
             ("log", "", "expected a data directory"),

@@ -8,7 +8,10 @@
 //! store      the thread with the data. It also runs:
 //!   redis      the connections of Redis clients
 //!   server     the data, and the state that clients share
-//!   cluster    the list of all nodes
+//!   inbox      the messages of other threads, in a lane for each peer and class of work
+//!   cluster    the list of members, by their `identity`
+//!   liveness   the nodes that answer
+//!   breaker    when to connect to a node, and whether to wait for it
 //!   links      what is sent to other nodes, and received from them
 //!   sharding   the number of shards, and the shard of each key
 //!   disk       the stored form
@@ -20,6 +23,7 @@
 mod agreement;
 pub(crate) mod backup;
 mod bounded;
+mod breaker;
 mod changes;
 mod cluster;
 mod config;
@@ -29,7 +33,10 @@ mod disk;
 mod engine;
 pub(crate) mod history;
 mod http;
+mod identity;
+mod inbox;
 mod links;
+mod liveness;
 pub(crate) mod options;
 mod peers;
 mod ranks;
@@ -51,13 +58,15 @@ use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
-use self::disk::Disk;
+pub(crate) use self::cluster::change::{Change, Plan};
+use self::disk::{Disk, Durability};
 use self::engine::Places;
+use self::identity::Identity;
 use self::options::{Address, Serve};
 use self::peers::Peers;
 use self::server::Node;
 use self::sharding::Sharding;
-use self::store::Store;
+use self::store::{Class, Store};
 use self::tls::Tls;
 use crate::stage::line;
 
@@ -98,9 +107,8 @@ impl Running {
         let (store, name, tls) = (peers.store.clone(), peers.name.clone(), peers.tls.clone());
         let mut tasks = JoinSet::new();
         tasks.spawn(tls.clone().follow());
-        for peer in &others {
-            tasks.spawn(peers.clone().keep_connected(peer.clone()));
-        }
+        tasks.spawn(peers.clone().keep_connected(!options.no_discovery));
+        tasks.spawn(peers.clone().catch_up());
         let routes = http::routes(http::Node::new(peers, others, password, None));
         tasks.spawn(http::serve(listener, routes, tls, http::MOST_CONNECTIONS));
         Ok(Running { name, data, store, stopped, tasks })
@@ -130,7 +138,6 @@ fn open(options: &Serve, port: u16, password: Option<String>) -> Result<Opened, 
     let Serve { bind, durability, redis, memory, .. } = *options;
     let tls = Arc::new(Tls::new(options)?);
     let local = Address { is_https: tls.is_on(), ..Address::local(port) };
-    // Other nodes recognise this one by its address, so all of them must know the same one.
     let name = options.advertise.clone().unwrap_or(local);
     let secret = options.secret.as_deref().map(peers::read_secret).transpose()?;
     let data = options.data.clone().unwrap_or_else(|| PathBuf::from("rejoin-data").join(port.to_string()));
@@ -154,19 +161,25 @@ fn open(options: &Serve, port: u16, password: Option<String>) -> Result<Opened, 
     let (disk, mut keys) = Disk::open(&data, sharding, durability, options.keep_history, is_lazy)?;
     let (engine, start) =
         thread.map(|thread| (Places::new(thread.orders, &mut keys, disk.shards()), thread.start)).unzip();
-    if !others.is_empty() || engine.is_some() {
+    if !others.is_empty() || engine.is_some() || keys.has_list() {
         // Other nodes may have events that this disk has lost. A node without others would only
         // take new ids at each start.
         keys.expect_nodes();
     }
     let peers = others.iter().map(Address::to_string).collect();
-    let node = Node { name: name.to_string(), port, redis, password, peers, memory, begun: value::clock() };
+    let address = name.to_string();
+    let identity = match durability {
+        Durability::None => Identity::new(&address),
+        _ => Identity::open(&data, &address, keys.inherited_id(&address), |id| keys.is_retired(id))?,
+    };
+    let id = identity.id;
+    let node = Node { name: address, identity, port, redis, password, peers, memory, begun: value::clock() };
     let redis = redis.map(|port| (bind, port).into());
     let (store, stopped) = store::start(disk, keys, node, engine, redis, tls.clone())?;
     if let Some(start) = start {
-        _ = start.send(store.clone());
+        _ = start.send(store.of(Class::Engine));
     }
-    let peers = Peers { store, name, secret, tls, complaints: Arc::default(), sent: Arc::default() };
+    let peers = Peers { store, id, name, secret, tls, complaints: Arc::default(), sent: Arc::default() };
     Ok(Opened { peers, others, data, stopped })
 }
 

@@ -33,7 +33,8 @@ fn three_nodes_take_writes_offline_and_agree_when_connected() {
     // Two nodes that are not connected write the same key. Later the later write wins on both, and
     // the other one is still readable.
     [one, two, three].into_iter().for_each(Node::kill);
-    let [one, two] = [ports[0], ports[1]].map(|port| Node::start(&data, port, &[]));
+    let [one, two] =
+        [ports[0], ports[1]].map(|port| Node::start_with(&data, port, &[], &["--no-discovery".into()]));
     one.write("name", r#""Carol""#);
     std::thread::sleep(Duration::from_millis(5));
     two.write("name", r#""Dan""#);

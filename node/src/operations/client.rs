@@ -134,6 +134,10 @@ fn check<R: Read>(status: &str, mut answer: R) -> Result<R, String> {
             let mut body = Vec::new();
             // The other program may be anything, and its answer of any length.
             _ = answer.by_ref().take(1_000).read_to_end(&mut body);
+            let problem: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
+            if let Some(message) = problem["message"].as_str() {
+                return Err(message.into());
+            }
             Err(format!("refused with status {status}: {}", String::from_utf8_lossy(&body).trim()))
         }
     }

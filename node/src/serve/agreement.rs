@@ -15,7 +15,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use rejoin::Version;
 use tokio::sync::oneshot;
 
+use super::breaker::State;
+use super::identity::NodeId;
 use super::server::Server;
+
+/// The most requests that wait for other nodes. More of them are refused at once, so that a node that
+/// hangs does not tie up all connections of clients.
+pub(super) const MOST_WAITING: usize = 1_024;
+pub(super) const BUSY: &str = "too many requests wait for other nodes";
 
 /// The number of nodes that take part in a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -49,15 +56,23 @@ impl Level {
     }
 }
 
+/// The answers that a request needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Wanted {
+    /// The number follows the list of members, which a new node receives while the request waits.
+    Level(Level),
+    Nodes(usize),
+}
+
 /// A question to the other nodes, with their answers.
 #[derive(Debug)]
 pub(crate) struct Agreement {
     /// The shards, each with the version that the others must have on the disk before they answer.
     /// It is empty if they are asked for their versions.
     shards: BTreeMap<usize, Version>,
-    /// The number of answers that are needed.
-    wanted: usize,
-    answers: BTreeMap<String, BTreeMap<usize, Version>>,
+    wanted: Wanted,
+    /// The name of each node that has answered, and its versions.
+    answers: BTreeMap<NodeId, (String, BTreeMap<usize, Version>)>,
     /// The timeout, in milliseconds since the Unix epoch.
     until: u64,
     asker: Asker,
@@ -112,7 +127,9 @@ impl std::fmt::Display for Outcome {
 pub(crate) struct Agreements {
     open: BTreeMap<u64, Agreement>,
     next: u64,
-    /// Questions that are not sent yet.
+    /// The questions that the next turn examines. The others wait for an answer, or for a tick.
+    due: BTreeSet<u64>,
+    /// The questions of this turn, for the engine.
     pub(crate) new: Vec<Question>,
     /// The Redis clients whose questions have ended, with the outcomes.
     pub(crate) ended: Vec<(usize, u64, Outcome)>,
@@ -134,9 +151,30 @@ impl Agreements {
         }
     }
 
-    /// Returns the questions that have not ended.
-    pub(crate) fn open(&self) -> impl Iterator<Item = Question> {
-        self.open.iter().flat_map(|(number, agreement)| agreement.questions(*number))
+    /// Returns the first request from a number on that waits for other nodes: its number, and its
+    /// questions.
+    pub(super) fn first_from(&self, number: u64) -> Option<(u64, impl Iterator<Item = Question>)> {
+        let (number, agreement) = self.open.range(number..).next()?;
+        Some((*number, agreement.questions(*number)))
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.open.len()
+    }
+
+    /// Returns true if new requests must be refused. A write that was made still gets confirmed.
+    pub(crate) fn is_full(&self) -> bool {
+        self.len() >= MOST_WAITING
+    }
+
+    /// Has the next turn examine all questions, and drops those whose client has left: `WAIT` may
+    /// have no timeout.
+    pub(super) fn review(&mut self, mut has_client: impl FnMut(usize, u64) -> bool) {
+        self.open.retain(|_, agreement| match &agreement.asker {
+            Asker::Client(slot, id) => has_client(*slot, *id),
+            Asker::Task(answer) => !answer.is_closed(),
+        });
+        self.due.extend(self.open.keys());
     }
 }
 
@@ -152,16 +190,24 @@ impl Agreement {
 
 impl Server {
     /// Asks the other nodes for their versions of some shards, or, with a version that is not
-    /// empty, whether they have it on the disk. `wanted` is the number of answers that are needed.
-    pub(crate) fn ask(&mut self, shards: BTreeMap<usize, Version>, wanted: usize, until: u64, asker: Asker) {
+    /// empty, whether they have it on the disk.
+    pub(crate) fn ask(&mut self, shards: BTreeMap<usize, Version>, wanted: Wanted, until: u64, asker: Asker) {
         let number = self.agreements.next;
         self.agreements.next += 1;
         let agreement = Agreement { shards, wanted, answers: BTreeMap::new(), until, asker };
-        if wanted > 0 {
+        if self.needed(wanted) > 0 {
             self.agreements.new.extend(agreement.questions(number));
         }
         self.agreements.open.insert(number, agreement);
+        self.agreements.due.insert(number);
         self.ask_engine();
+    }
+
+    fn needed(&self, wanted: Wanted) -> usize {
+        match wanted {
+            Wanted::Level(level) => self.others(level),
+            Wanted::Nodes(nodes) => nodes,
+        }
     }
 
     /// Returns the number of other nodes that a level needs.
@@ -169,7 +215,7 @@ impl Server {
         match level {
             // The engine answers for a majority of its servers.
             Level::Quorum if self.engine.is_some() => 1,
-            _ => level.others(self.nodes().len() + 1),
+            _ => level.others(self.cluster.members.len() + 1),
         }
     }
 
@@ -183,12 +229,25 @@ impl Server {
         Ok(())
     }
 
-    /// Records the answer of another node: its version of a shard.
+    /// Records an answer that does not come from a node.
     pub(crate) fn answered(&mut self, name: &str, number: u64, shard: usize, version: Version) {
+        self.answered_by(NodeId::of(name), name, Question { number, shard, version });
+    }
+
+    /// Records the answer of another node: its version of a shard.
+    pub(super) fn answered_by(
+        &mut self,
+        id: NodeId,
+        name: &str,
+        Question { number, shard, version }: Question,
+    ) {
         // An answer may arrive after the timeout.
         if let Some(agreement) = self.agreements.open.get_mut(&number) {
-            // A node that has connected again answers again, and counts once.
-            agreement.answers.entry(name.into()).or_default().insert(shard, version);
+            // A node that has connected again answers again, perhaps from another address, and
+            // counts once.
+            let (_, versions) = agreement.answers.entry(id).or_insert_with(|| (name.into(), BTreeMap::new()));
+            versions.insert(shard, version);
+            self.agreements.due.insert(number);
         }
     }
 
@@ -203,39 +262,46 @@ impl Server {
         }
     }
 
-    /// Ends the questions that have enough answers, or whose time is over. An answer counts once
-    /// this node covers the version in it. Returns the next timeout.
-    pub(crate) fn end_agreements(&mut self) -> Option<u64> {
-        // This runs in each turn, and usually no request waits.
-        if self.agreements.open.is_empty() {
-            return None;
-        }
-        let (keys, now) = (&self.keys, self.keys.now);
-        let count = |agreement: &Agreement| -> BTreeSet<String> {
-            let is_here = |(shard, version): (&usize, &Version)| keys.all[*shard].version().covers(version);
-            let each = agreement.answers.iter().filter(|(_, versions)| {
-                // A node that has answered for some of the shards may lack the writes in the
-                // others.
-                versions.len() == agreement.shards.len() && versions.iter().all(is_here)
+    /// Returns true if all members have answered but those whose breakers are open.
+    fn is_hopeless(&self, wanted: Wanted, answered: &BTreeSet<String>) -> bool {
+        let is_done = |name: &String| answered.contains(name) || self.breaker(name) != State::Closed;
+        // `WAIT` waits as long as it was told to, as in Redis.
+        matches!(wanted, Wanted::Level(_))
+            && self.engine.is_none()
+            && self.cluster.members.values().all(is_done)
+    }
+
+    /// Ends the questions that have enough answers, that will get no more, or whose time is over. An
+    /// answer counts once this node covers the version in it.
+    pub(crate) fn end_agreements(&mut self) {
+        for number in std::mem::take(&mut self.agreements.due) {
+            let Some(agreement) = self.agreements.open.get(&number) else { continue };
+            let is_here =
+                |(shard, version): (&usize, &Version)| self.keys.all[*shard].version().covers(version);
+            // A node that has answered for some of the shards may lack the writes in the others.
+            let whole = agreement.answers.iter().filter(|(id, (_, versions))| {
+                versions.len() == agreement.shards.len() && !self.cluster.retired.contains_key(id)
             });
-            each.map(|(name, _)| name.clone()).collect()
-        };
-        let mut over = Vec::new();
-        for (number, agreement) in &self.agreements.open {
-            let answered = count(agreement);
-            if answered.len() >= agreement.wanted || agreement.until <= now {
-                over.push((*number, answered));
+            let (here, ahead): (Vec<_>, Vec<_>) =
+                whole.partition(|(_, (_, versions))| versions.iter().all(is_here));
+            // A node and its successor at the same address count once as well.
+            let answered: BTreeSet<String> = here.into_iter().map(|(_, (name, _))| name.clone()).collect();
+            let is_enough = answered.len() >= self.needed(agreement.wanted);
+            let has_failed =
+                agreement.until <= self.keys.now || self.is_hopeless(agreement.wanted, &answered);
+            if !is_enough && !has_failed {
+                // Any turn may bring the missing events.
+                if !ahead.is_empty() {
+                    self.agreements.due.insert(number);
+                }
+                continue;
             }
-        }
-        for (number, answered) in over {
             let Some(agreement) = self.agreements.open.remove(&number) else { continue };
             let missing = self.nodes().difference(&answered).cloned().collect();
-            let is_enough = answered.len() >= agreement.wanted;
             let problem =
                 (self.engine.is_some() && !is_enough).then(|| "the engine has not answered in time".into());
             self.agreements.end(agreement.asker, Outcome { is_enough, answered, missing, problem });
         }
-        self.agreements.open.values().map(|agreement| agreement.until).min()
     }
 }
 

@@ -1,63 +1,234 @@
-//! The list of all nodes. It is replicated as the keys are.
+//! The list of members. It is replicated as the keys are, so a node that has met one member knows
+//! all of them, also after a restart.
 //!
-//! A node stays in the list while it is away, until it is [forgotten](Server::forget_node). A
-//! quorum is more than half of the nodes in the list, and
-//! [`Links::settle`](super::links::Links::settle) waits for all of them.
+//! A node stays a member while it is away, until it is retired. A quorum is more than half of the
+//! members, and [`Links::settle`](super::links::Links::settle) waits for all of them.
 //!
 //! ```text
-//! nodes    the addresses of the nodes, a set
+//! members  "id address"   written by each node about itself
+//! terms    "id number"    the highest number counts: see `Term`
+//! nodes    "address"      of all members, also of those whose id is unknown. Older versions read it
+//! aliases  "address"      former addresses of members, and other names for them
 //! =key     a bounded counter: see `bounded`
 //! ```
 
-use std::collections::BTreeSet;
+pub(super) mod change;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use rejoin::{OrSet, Rare};
 
+use super::identity::NodeId;
 use super::server::Server;
 use super::sharding::CLUSTER;
-use super::value::{Blob, Entry};
+use super::shards::Shards;
+use super::value::Entry;
 
+const MEMBERS: &[u8] = b"members";
+const TERMS: &[u8] = b"terms";
 const NODES: &[u8] = b"nodes";
+const ALIASES: &[u8] = b"aliases";
+
+/// The advice for a retired node.
+pub(super) const WAY_BACK: &str = "start it with an empty data directory, or see `rejoin admit --help`";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Standing {
+    Member,
+    Retired,
+    /// Admitted again. The node is a member, and takes writes once it has caught up.
+    Returning,
+}
+
+impl Standing {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Standing::Member => "member",
+            Standing::Retired => "retired",
+            Standing::Returning => "returning",
+        }
+    }
+}
+
+/// A number that grows with each change of a node's standing. Two nodes that disagree about a
+/// standing can therefore tell which of them is right.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Term(pub(crate) u32);
+
+impl Term {
+    pub(crate) fn standing(self) -> Standing {
+        [Standing::Member, Standing::Retired, Standing::Returning][self.0 as usize % 3]
+    }
+
+    /// Returns the first term from this one on that has a standing.
+    fn next(self, standing: Standing) -> Term {
+        (self.0..=u32::MAX).map(Term).find(|term| term.standing() == standing).unwrap_or(self)
+    }
+}
+
+/// The list, as of the last call of [`Server::read_list`].
+#[derive(Debug, Default)]
+pub(crate) struct Cluster {
+    /// The other members, with their addresses.
+    pub(crate) members: BTreeMap<NodeId, String>,
+    /// The other nodes that are retired, with their last addresses.
+    pub(crate) retired: BTreeMap<NodeId, String>,
+    /// The term of this node.
+    term: Term,
+    /// The entries that this node has removed since its start.
+    removed: BTreeSet<(NodeId, String)>,
+}
+
+impl Shards {
+    /// Returns true if this data has belonged to one of several nodes.
+    pub(super) fn has_list(&self) -> bool {
+        self.lines(NODES).next().is_some()
+    }
+
+    /// Returns the id under which others know this node, if an older version has written the list.
+    pub(super) fn inherited_id(&self, address: &str) -> Option<NodeId> {
+        let id = NodeId::of(address);
+        let has_id = self.pairs(MEMBERS).any(|(other, at)| at == address && other != id);
+        (self.has_line(NODES, address) && !has_id).then_some(id)
+    }
+
+    pub(super) fn term(&self, id: NodeId) -> Term {
+        let terms = self.pairs(TERMS).filter(|(other, _)| *other == id);
+        Term(terms.filter_map(|(_, term)| term.parse().ok()).max().unwrap_or_default())
+    }
+
+    pub(super) fn is_retired(&self, id: NodeId) -> bool {
+        self.term(id).standing() == Standing::Retired
+    }
+
+    fn lines(&self, set: &[u8]) -> impl Iterator<Item = &str> {
+        let set = self.cluster.get(set).and_then(Rare::get).and_then(|entry| entry.view().set());
+        set.into_iter().flat_map(OrSet::iter).filter_map(|line| str::from_utf8(line).ok())
+    }
+
+    fn has_line(&self, set: &[u8], line: &str) -> bool {
+        self.lines(set).any(|other| other == line)
+    }
+
+    fn pairs(&self, set: &[u8]) -> impl Iterator<Item = (NodeId, &str)> {
+        let pairs = self.lines(set).filter_map(|line| line.split_once(' '));
+        pairs.filter_map(|(id, value)| Some((NodeId::parse(id)?, value)))
+    }
+}
 
 impl Server {
-    /// Returns the addresses of the other nodes: those in the options, those that are connected,
-    /// and those in the replicated list.
+    pub(crate) fn id(&self) -> NodeId {
+        self.node.identity.id
+    }
+
+    pub(crate) fn standing(&self) -> Standing {
+        self.cluster.term.standing()
+    }
+
+    /// Returns the addresses of the other members.
     pub(crate) fn nodes(&self) -> BTreeSet<String> {
-        let registered = self.registered().into_iter().flat_map(OrSet::iter);
-        let registered = registered.map(|name| String::from_utf8_lossy(name).into_owned());
-        // A new node has not received the list yet, and must not take itself for the only one: its
-        // quorum would be too small.
-        let named = self.node.peers.iter().cloned();
-        let connected = self.peers.iter().map(|peer| peer.name.clone());
-        named.chain(connected).chain(registered).filter(|name| *name != self.node.name).collect()
+        self.cluster.members.values().cloned().collect()
     }
 
-    fn registered(&self) -> Option<&OrSet<Blob>> {
-        self.keys.cluster.get(NODES).and_then(Rare::get).and_then(|entry| entry.view().set())
+    /// Returns the id of the other node that has an address. A member precedes a retired node.
+    pub(super) fn id_at(&self, address: &str) -> Option<NodeId> {
+        let mut all = self.cluster.members.iter().chain(&self.cluster.retired);
+        all.find(|(_, at)| *at == address).map(|(id, _)| *id)
     }
 
-    /// Adds this node to the list, if there are other nodes.
-    pub(crate) fn register(&mut self) {
-        let is_alone = self.peers.is_empty() && self.node.peers.is_empty();
-        let name = self.node.name.as_bytes();
-        // This runs at each tick. Another insertion of the same name would be another event.
-        if is_alone || self.registered().is_some_and(|nodes| nodes.contains(name)) {
+    /// Derives the members from the replicated list, the connections and the options.
+    pub(super) fn read_list(&mut self) {
+        // A node that holds only some shards is no member: it neither registers nor connects.
+        if self.is_lazy() {
             return;
         }
-        let name = Blob::from(name);
-        self.edit_cluster(NODES, |entry| entry.more.edit(|more| more.set.insert(name)));
+        let keys = &self.keys;
+        let connected = self.peers.iter().map(|peer| (peer.id, &*peer.name));
+        let mut all: BTreeMap<NodeId, &str> = keys.pairs(MEMBERS).chain(connected).collect();
+        all.remove(&self.id());
+        let taken = all.iter().filter(|(id, _)| !keys.is_retired(**id)).map(|(_, address)| *address);
+        let taken: BTreeSet<&str> = taken.chain(keys.lines(ALIASES)).chain([&*self.node.name]).collect();
+        // A new node has not received the list yet, and must not take itself for the only one: its
+        // quorum would be too small.
+        for address in keys.lines(NODES).chain(self.node.peers.iter().map(String::as_str)) {
+            if !taken.contains(address) {
+                all.entry(NodeId::of(address)).or_insert(address);
+            }
+        }
+        let all = all.into_iter().map(|(id, address)| (id, address.to_owned()));
+        (self.cluster.retired, self.cluster.members) = all.partition(|(id, _)| keys.is_retired(*id));
+        self.cluster.term = keys.term(self.id());
     }
 
-    /// Removes a node that will not return from the list.
-    pub(crate) fn forget_node(&mut self, name: &str) -> Result<(), String> {
-        // A running node would add itself again.
-        if self.peers.iter().any(|peer| peer.name == name) {
-            return Err(format!("ERR {name} is connected: stop it first"));
+    /// Adds this node to the list, or updates its address, if there are other nodes.
+    pub(super) fn register(&mut self) {
+        if self.cluster.members.is_empty() || self.keys.is_retired(self.id()) {
+            return;
         }
-        if !self.edit_cluster(NODES, |entry| entry.more.edit(|more| more.set.remove(name.as_bytes()))) {
-            return Err(format!("ERR there is no node {name}: see `rejoin status`"));
+        let (me, name) = (self.id(), self.node.name.clone());
+        let outdated = self.keys.pairs(MEMBERS).filter(|(id, address)| (*id == me) != (*address == name));
+        for (id, address) in outdated.map(|(id, at)| (id, at.to_owned())).collect::<Vec<_>>() {
+            // A node that has moved here replaces no other one, which may have moved as well.
+            let is_obsolete = id == me || !self.node.identity.has_moved && !self.keys.is_retired(id);
+            // An entry that returns belongs to a running node. The two would remove each other forever.
+            if is_obsolete && self.cluster.removed.insert((id, address.clone())) {
+                self.set_line(MEMBERS, &format!("{id} {address}"), false);
+                if id == me {
+                    self.release_address(&address);
+                }
+            }
+        }
+        self.set_line(MEMBERS, &format!("{me} {name}"), true);
+        self.set_line(NODES, &name, true);
+    }
+
+    /// Records that an address stands for no member of its own, although options may name it.
+    pub(super) fn release_address(&mut self, address: &str) {
+        self.set_line(NODES, address, false);
+        self.set_line(ALIASES, address, true);
+    }
+
+    /// Records the term of a node, unless a later one is known.
+    pub(super) fn learn_term(&mut self, id: NodeId, term: Term) {
+        let before = self.keys.term(id);
+        if term > before {
+            self.set_line(TERMS, &format!("{id} {}", before.0), false);
+            self.set_line(TERMS, &format!("{id} {}", term.0), true);
+            self.read_list();
+        }
+    }
+
+    pub(super) fn set_standing(&mut self, id: NodeId, standing: Standing) {
+        self.learn_term(id, self.keys.term(id).next(standing));
+    }
+
+    /// Takes in the terms that a peer has reported in the handshake: its own, and that of this node.
+    /// Fails if one of the two is retired.
+    pub(super) fn meet(&mut self, id: NodeId, [theirs, ours]: [Term; 2]) -> Result<(), String> {
+        self.learn_term(id, theirs);
+        // This comes first. Two nodes that have retired each other would otherwise both stop.
+        if self.keys.is_retired(id) {
+            return Err(format!("it was retired, and is refused: {WAY_BACK}"));
+        }
+        self.learn_term(self.id(), ours);
+        if self.keys.is_retired(self.id()) {
+            return Err(format!("this node was retired, and refuses writes: {WAY_BACK}"));
         }
         Ok(())
+    }
+
+    /// Inserts a line into a set of the list, or removes it.
+    fn set_line(&mut self, set: &[u8], line: &str, is_in: bool) {
+        // This runs at each tick. Another insertion of the same line would be another event.
+        if self.keys.has_line(set, line) == is_in {
+            return;
+        }
+        let line = line.as_bytes();
+        self.edit_cluster(set, |entry| {
+            entry.more.edit(
+                |more| if is_in { _ = more.set.insert(line.into()) } else { _ = more.set.remove(line) },
+            );
+        });
     }
 
     /// Writes to the replica that holds the list.

@@ -167,7 +167,7 @@ impl Demo {
             data: Some(self.directory.join(port.to_string())),
             ..Serve::default()
         };
-        open(&options, port, None)
+        open(&options, port, None).inspect(|opened| drop(tokio::spawn(opened.peers.clone().catch_up())))
     }
 
     /// Keeps two nodes connected while there is no fault between them.
@@ -178,8 +178,9 @@ impl Demo {
                 return;
             }
             let peers = self.members()[one].node.peers();
+            let address = Address::local(self.ports[other]);
             tokio::select! {
-                () = peers.keep_connected(Address::local(self.ports[other])) => sleep(Duration::from_millis(50)).await,
+                _ = peers.connect(&address) => sleep(Duration::from_millis(50)).await,
                 // A fault drops the connection here, and both nodes notice its end.
                 () = async { _ = broken.wait_for(|broken| broken.has((one, other))).await } => {}
             }

@@ -10,6 +10,7 @@
 //! request   changes of keys and their parts, alone and in batches
 //! watch     changes, as they happen
 //! nodes     all nodes as seen from this one, for the page
+//! members   retiring and admitting nodes
 //! status    the state of the node, and its figures
 //! problem   errors
 //! ```
@@ -20,7 +21,10 @@ mod body;
 mod bounded;
 mod guard;
 mod keys;
+mod members;
 mod nodes;
+#[cfg(test)]
+mod overload;
 mod problem;
 mod request;
 mod seen;
@@ -41,6 +45,7 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, on};
 use hyper_util::rt::TokioIo;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Duration, Instant, timeout, timeout_at};
 
 pub(super) use self::accept::{MOST_CONNECTIONS, NEEDS_TLS, serve};
@@ -49,14 +54,14 @@ use self::body::Room;
 pub(super) use self::problem::Problem;
 use self::seen::Seen;
 
-use super::agreement::Level;
+use super::agreement::{BUSY, Level, MOST_WAITING};
 use super::demo::Demo;
 use super::engine::Hold;
 use super::options::Address;
 use super::peers::{PATH, PROTOCOL, Peers};
 use super::server::Server;
 use super::sharding::Sharding;
-use super::store::Store;
+use super::store::{Class, Store};
 
 /// The shortest wait for shards. Even open ones take a turn of the thread with the data.
 const LEAST_OPENING: Duration = Duration::from_secs(1);
@@ -77,6 +82,8 @@ pub(super) struct Inner {
     password: Option<String>,
     sharding: Sharding,
     room: Room,
+    /// The places for requests that wait for other nodes.
+    waiting: Semaphore,
     /// The number of answers for each first digit of the status.
     answers: [AtomicU64; 5],
     demo: Option<Arc<Demo>>,
@@ -106,7 +113,17 @@ impl Node {
         let sharding = peers.store.sharding;
         let (name, peers) = (peers.name.clone(), RwLock::new(peers));
         let (room, answers) = (Room::default(), Default::default());
-        Node(Arc::new(Inner { peers, name, others, password, sharding, room, answers, demo }))
+        Node(Arc::new(Inner {
+            peers,
+            name,
+            others,
+            password,
+            sharding,
+            room,
+            waiting: Semaphore::new(MOST_WAITING),
+            answers,
+            demo,
+        }))
     }
 
     pub(super) fn peers(&self) -> Peers {
@@ -122,6 +139,15 @@ impl Node {
     /// Returns the shard of a key.
     fn shard_of(&self, key: &[u8]) -> usize {
         self.sharding.of(key)
+    }
+
+    fn admin(&self) -> Store {
+        self.store().of(Class::Admin)
+    }
+
+    /// Takes a place for a request that waits for other nodes.
+    fn may_wait(&self) -> Result<SemaphorePermit<'_>, Problem> {
+        self.waiting.try_acquire().map_err(|_| Problem::busy(BUSY))
     }
 
     pub(super) fn demo(&self) -> Option<&Demo> {
@@ -142,6 +168,7 @@ impl Node {
         shards: &[usize],
         work: impl FnOnce(&mut Server) -> R + Send + 'static,
     ) -> Result<(R, Seen), Problem> {
+        let _place = (asked.level != Level::One).then(|| self.may_wait()).transpose()?;
         let _hold = self.open(asked, shards).await?;
         self.agree(asked, shards, false).await?;
         let ((value, has_written), seen) = self.run_here(asked, shards, work).await?;
@@ -227,6 +254,8 @@ impl Node {
                     later.2
                 }
             };
+            // A request at another level has its place already.
+            let _place = (asked.level == Level::One).then(|| self.may_wait()).transpose()?;
             // Any write wakes this task. The token is then checked again.
             if timeout_at(until, news.changed()).await.is_err() {
                 return Err(Problem::new(
@@ -299,7 +328,7 @@ fn addresses() -> Routes {
         .on("POST /v1/batch", keys::batch)
         .on("GET /v1/watch", watch::watch)
         .on("GET /v1/status", status::status)
-        .on("POST /v1/forget", nodes::forget)
+        .on("POST /v1/members", members::change)
         .on("GET /v1/nodes/here", nodes::here)
         .on("GET /v1/nodes/watch", nodes::watch)
         .on("GET /v1/nodes/{node}/{*path}", nodes::forward)
@@ -325,10 +354,26 @@ pub(super) fn routes(node: Node) -> Router {
     router
         .fallback(async || Problem::no_such_address())
         .method_not_allowed_fallback(async || Problem::wrong_method("a method that /openapi.json lists"))
+        .layer(from_fn_with_state(node.clone(), shed))
         .layer(from_fn_with_state(node.clone(), guard::guard))
         // The last layer runs first, so refused requests are counted as well.
         .layer(from_fn_with_state(node.clone(), count))
         .with_state(node)
+}
+
+/// Refuses a request at once if the lane of its class is full.
+async fn shed(State(node): State<Node>, request: Request, next: Next) -> Answer {
+    let class = match request.uri().path() {
+        // A supervisor must not restart a node because it is busy.
+        "/health/live" => None,
+        "/health/ready" | "/metrics" | "/v1/status" | "/v1/members" => Some(Class::Admin),
+        PATH => Some(Class::Peers),
+        _ => Some(Class::Clients),
+    };
+    if class.is_some_and(|class| node.store().of(class).is_full()) {
+        return Err(Problem::busy("too many requests wait for this node"));
+    }
+    Ok(next.run(request).await)
 }
 
 async fn count(State(node): State<Node>, request: Request, next: Next) -> Response {

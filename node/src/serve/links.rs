@@ -3,6 +3,7 @@
 //!
 //! ```text
 //! frame    number of the shard (1)      a frame of its link
+//!          fb                           a packet of SWIM: see `liveness`
 //!          fc                           a request for rights to a bounded counter
 //!          fd, fe                       an answer, and a question: see `agreement`
 //!          ff                           a published message
@@ -18,6 +19,9 @@ use tokio::sync::mpsc;
 
 use super::agreement::Question;
 use super::bounded::Wish;
+use super::breaker::GRACE;
+use super::cluster::Term;
+use super::identity::NodeId;
 use super::server::{Message, Peer, Server};
 use super::sharding::CLUSTER;
 use super::value::{Blob, Keys};
@@ -33,6 +37,11 @@ const QUESTION: u8 = 0xfe;
 const ANSWER: u8 = 0xfd;
 /// The first byte of a request for rights to a bounded counter.
 const WISH: u8 = 0xfc;
+/// The first byte of a packet of SWIM.
+const SWIM: u8 = 0xfb;
+/// The most urgent frames that wait for a connection, so that a peer that does not read cannot fill
+/// the memory.
+const MOST_URGENT: usize = 1_024;
 /// The most questions of a node that wait for their answers. More of them are dropped, so that a
 /// peer cannot fill the memory.
 const MOST_QUESTIONS: usize = 10_000;
@@ -47,6 +56,10 @@ const FEW: usize = 32;
 
 /// A connection with another node.
 pub(super) struct Connection {
+    pub(super) id: NodeId,
+    /// The terms of that node and of this one, as that node knows them. `None` if it runs an older
+    /// version, which has neither terms nor SWIM.
+    pub(super) terms: Option<[Term; 2]>,
     /// The address of the node, as the node itself has reported it.
     pub(super) name: String,
     /// True if that node has opened the connection.
@@ -69,6 +82,12 @@ struct Open {
     owed: Vec<Question>,
     /// The shard with which the next turn begins.
     next: usize,
+    /// The number of the first request whose questions were not sent yet.
+    asked: u64,
+    /// True once this node has the peer's list of members.
+    has_list: bool,
+    /// The time since the last frame.
+    silence: Duration,
 }
 
 /// The versions of a shard that another node has reported.
@@ -91,12 +110,25 @@ pub(super) struct Links {
     is_late: bool,
     /// The shard that is settled next, and the earliest time for that.
     next_settled: (usize, Instant),
+    /// True if the connections or the list may have changed since the last survey.
+    has_news: bool,
+    /// The retired nodes, and the version of the list at their last change.
+    retired: (Vec<NodeId>, Version),
 }
 
 impl Links {
     pub(super) fn new(name: String) -> Self {
         let begun = Instant::now();
-        Links { all: BTreeMap::new(), name, next: 0, begun, is_late: false, next_settled: (0, begun) }
+        Links {
+            all: BTreeMap::new(),
+            name,
+            next: 0,
+            begun,
+            is_late: false,
+            next_settled: (0, begun),
+            has_news: true,
+            retired: Default::default(),
+        }
     }
 
     fn now(&self) -> u64 {
@@ -106,8 +138,17 @@ impl Links {
     /// Adds a connection. Returns its number, or `None` if the node is connected already. If both
     /// nodes have connected at the same time, both keep the connection that the node with the
     /// lesser name has opened.
-    pub(super) fn connect(&mut self, connection: Connection, server: &Server) -> Option<u64> {
+    pub(super) fn connect(
+        &mut self,
+        connection: Connection,
+        server: &mut Server,
+    ) -> Result<Option<u64>, String> {
+        server.meet(connection.id, connection.terms.unwrap_or_default())?;
         self.drop_closed();
+        let mut others = self.all.values().map(|other| &other.connection);
+        if let Some(twin) = others.find(|other| other.id == connection.id && other.name != connection.name) {
+            return Err(same_identity(&twin.name));
+        }
         let name_of_opener = |connection: &Connection| {
             if connection.is_incoming { &connection.name } else { &self.name }.clone()
         };
@@ -116,7 +157,7 @@ impl Links {
         let before = self.all.iter().find(|(_, other)| other.connection.name == connection.name);
         if let Some((number, other)) = before {
             if name_of_opener(&other.connection) <= name_of_opener(&connection) {
-                return None;
+                return Ok(None);
             }
             let number = *number;
             self.all.remove(&number);
@@ -132,12 +173,22 @@ impl Links {
         let shards = server.keys.all.len();
         let links = (0..=shards).map(|_| Link::random(config.clone()).vouched_for(name)).collect();
         let reports = vec![Report::default(); shards];
-        // A waiting request may need the answer of this very node.
-        let urgent = server.agreements.open().map(|question| question.frame(QUESTION)).collect();
         self.next += 1;
-        let open = Open { connection, links, reports, urgent, owed: Vec::new(), next: 0 };
+        let open = Open {
+            connection,
+            links,
+            reports,
+            urgent: VecDeque::new(),
+            owed: Vec::new(),
+            next: 0,
+            // A waiting request may need the answer of this very node.
+            asked: 0,
+            has_list: false,
+            silence: Duration::ZERO,
+        };
         self.all.insert(self.next, open);
-        Some(self.next)
+        self.has_news = true;
+        Ok(Some(self.next))
     }
 
     /// Removes the connections whose task has ended without a message.
@@ -146,6 +197,7 @@ impl Links {
     }
 
     pub(super) fn disconnect(&mut self, connection: u64) {
+        self.has_news = true;
         self.all.remove(&connection);
     }
 
@@ -154,10 +206,15 @@ impl Links {
     pub(super) fn handle(&mut self, connection: u64, frame: &[u8], server: &mut Server) {
         let now = self.now();
         let Some(open) = self.all.get_mut(&connection) else { return };
+        open.silence = Duration::ZERO;
         if server.hear(frame) {
             return;
         }
         let Some((first, frame)) = frame.split_first() else { return };
+        if *first == SWIM {
+            server.liveness.handle_packet(frame);
+            return;
+        }
         if *first == QUESTION || *first == ANSWER {
             let Ok((number, shard, version)) = <(u64, u16, Version)>::decode(frame) else { return };
             // The number comes from another program, and is used as an index below.
@@ -166,7 +223,11 @@ impl Links {
                 return;
             }
             if *first == ANSWER {
-                server.answered(&open.connection.name, number, shard, version);
+                server.answered_by(
+                    open.connection.id,
+                    &open.connection.name,
+                    Question { number, shard, version },
+                );
             } else if open.owed.len() < MOST_QUESTIONS {
                 open.owed.push(Question { number, shard, version });
             }
@@ -179,6 +240,7 @@ impl Links {
         };
         // The link of the cluster follows those of the shards.
         let root = if root < server.keys.all.len() { root } else { CLUSTER };
+        self.has_news |= root == CLUSTER;
         let before = server.keys.watch(root);
         let replica = server.keys.replica(root);
         let handled = link.handle_frame(replica, now, frame);
@@ -205,17 +267,27 @@ impl Links {
         let now = self.now();
         let messages: Vec<_> =
             server.published.drain(..).filter_map(|message| message_frame(&message)).collect();
-        let questions = std::mem::take(&mut server.agreements.new);
+        server.agreements.new.clear();
         let wishes = std::mem::take(&mut server.wishes);
         self.is_late = false;
-        for Open { connection, links, urgent, next, .. } in self.all.values_mut() {
+        for Open { connection, links, urgent, next, asked, has_list, .. } in self.all.values_mut() {
             for message in &messages {
                 // Published messages have no guarantee. Without room the message is lost, as it is
                 // for a slow client.
                 _ = connection.frames.try_send(message.clone());
             }
-            urgent.extend(questions.iter().map(|question| question.frame(QUESTION)));
-            urgent.extend(wishes.iter().map(wish_frame));
+            // Questions are taken only when there is room, so none pile up for a node that hangs.
+            // Without the list, a new node would take itself and this peer for a quorum.
+            while *has_list
+                && server.engine.is_none()
+                && urgent.len() < MOST_FRAMES
+                && let Some((number, questions)) = server.agreements.first_from(*asked)
+            {
+                urgent.extend(questions.map(|question| question.frame(QUESTION)));
+                *asked = number + 1;
+            }
+            // A request for rights is repeated when the client tries again.
+            urgent.extend(wishes.iter().map(wish_frame).take(MOST_URGENT.saturating_sub(urgent.len())));
             while !urgent.is_empty()
                 && let Ok(place) = connection.frames.try_reserve()
             {
@@ -248,12 +320,12 @@ impl Links {
         for Open { urgent, owed, .. } in self.all.values_mut() {
             owed.retain(|question| {
                 let version = server.keys.all[question.shard].version();
-                let is_here = version.covers(&question.version);
-                if is_here {
+                let is_due = urgent.len() < MOST_URGENT && version.covers(&question.version);
+                if is_due {
                     let answer = Question { version: version.clone(), ..*question };
                     urgent.push_back(answer.frame(ANSWER));
                 }
-                !is_here
+                !is_due
             });
         }
     }
@@ -282,8 +354,12 @@ impl Links {
         if server.store_has_engine() {
             return;
         }
-        let is_connected = |name: &String| self.all.values().any(|open| open.connection.name == *name);
-        if !server.nodes().iter().all(is_connected) {
+        // A peer that has not heard of a retirement may still take in events of the retired node.
+        let is_informed =
+            |open: &Open| open.has_list && open.links[server.keys.all.len()].heard().covers(&self.retired.1);
+        let is_ready =
+            |id: &NodeId| self.all.values().any(|open| open.connection.id == *id && is_informed(open));
+        if !server.cluster.members.keys().all(is_ready) {
             return;
         }
         for shard in (first..server.keys.all.len()).chain(0..first) {
@@ -313,15 +389,75 @@ impl Links {
         }
     }
 
+    /// Advances the time of SWIM and of the breakers.
+    pub(super) fn pass(&mut self, time: Duration, server: &mut Server) {
+        self.all.values_mut().for_each(|open| open.silence += time);
+        // An older version would close the connection at the first packet.
+        let mut open: Vec<&mut Open> =
+            self.all.values_mut().filter(|open| open.connection.terms.is_some()).collect();
+        for id in server.liveness.pass(time, open.iter().map(|open| open.connection.id)) {
+            if let Some(breaker) = server.cluster.members.get(&id).and_then(|at| server.breakers.get_mut(at))
+            {
+                breaker.hurry();
+            }
+        }
+        while let Some((to, packet)) = server.liveness.poll_packet() {
+            if let Some(open) =
+                open.iter_mut().find(|open| open.connection.id == to && open.urgent.len() < MOST_URGENT)
+            {
+                open.urgent.push_back([&[SWIM], &packet[..]].concat());
+            }
+        }
+        self.has_news = true;
+        self.survey(server);
+        server.pass_breakers(time);
+    }
+
+    /// Updates the peers, the members and the breakers of the server, if they may have changed.
+    pub(super) fn survey(&mut self, server: &mut Server) {
+        if !std::mem::take(&mut self.has_news) {
+            return;
+        }
+        let (keys, is_retired) = (&server.keys, server.keys.is_retired(server.id()));
+        // The next handshake tells the reason.
+        self.all.retain(|_, open| !is_retired && !keys.is_retired(open.connection.id));
+        for open in self.all.values_mut().filter(|open| !open.has_list) {
+            let link = &open.links[keys.all.len()];
+            let has_reported = !link.heard().is_empty() || link.is_quiet(&keys.cluster);
+            open.has_list = has_reported && keys.cluster.version().covers(link.heard());
+        }
+        server.peers = self.peers(server);
+        server.read_list();
+        server.register();
+        server.pass_breakers(Duration::ZERO);
+        let retired = server.cluster.retired.keys();
+        if retired.clone().ne(&self.retired.0) {
+            self.retired = (retired.copied().collect(), server.keys.cluster.version().clone());
+        }
+    }
+
     /// Returns the connected nodes, and the number of events that each lacks.
-    pub(super) fn peers(&self, server: &Server) -> Vec<Peer> {
+    fn peers(&self, server: &Server) -> Vec<Peer> {
         let lacks = |links: &Vec<Link<Keys>>| {
             let each = links.iter().zip(&server.keys.all);
             each.map(|(link, shard)| shard.version().difference(link.heard()).dot_count()).sum()
         };
-        let all = self.all.values();
-        all.map(|open| Peer { name: open.connection.name.clone(), lacks: lacks(&open.links) }).collect()
+        let peer = |Open { connection, links, silence, .. }: &Open| {
+            // The verdict of SWIM may come from a node that is cut off, so a recent frame overrules it.
+            let answers =
+                *silence < GRACE || connection.terms.is_none() || server.liveness.answers(connection.id);
+            Peer { id: connection.id, name: connection.name.clone(), lacks: lacks(links), answers }
+        };
+        self.all.values().map(peer).collect()
     }
+}
+
+/// Returns the error for a node that has the identity of another one.
+pub(super) fn same_identity(other: &str) -> String {
+    format!(
+        "it has the identity of {other}. If both are running, a disk was cloned: start the clone with an \
+         empty data directory"
+    )
 }
 
 /// Returns a published message as it is sent, unless it is too large.
@@ -369,3 +505,6 @@ impl Question {
         [&[first], &(self.number, shard, self.version.clone()).encode()[..]].concat()
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -19,6 +19,9 @@ Connected nodes have the same data.
 
 Usage: rejoin serve [PORT] [NODE]... [OPTIONS]    [default port: 5000]
 
+NODE is the address of another node. One is enough: this node learns the others from it, and
+remembers them.
+
 Try it, in three terminals:
   rejoin serve 5000 http://localhost:5001 http://localhost:5002
   rejoin serve 5001 http://localhost:5000 http://localhost:5002
@@ -53,6 +56,8 @@ Options:
                           --secret and --password
       --advertise URL     The address at which other nodes reach this one
                           [default: http://localhost:PORT]
+      --no-discovery      Connect only to the nodes in the options. The other members still count,
+                          and may connect to this node
       --secret FILE       A file with a secret that all nodes share. It encrypts the connections
                           between them
       --password FILE     A file with the password for clients: `AUTH password`, or
@@ -79,6 +84,8 @@ pub(crate) struct Serve {
     /// The other nodes.
     pub(crate) peers: Vec<Address>,
     pub(crate) advertise: Option<Address>,
+    /// True if this node connects only to `peers`.
+    pub(crate) no_discovery: bool,
     /// The port for the Redis protocol.
     pub(crate) redis: Option<u16>,
     pub(crate) data: Option<PathBuf>,
@@ -110,6 +117,7 @@ impl Default for Serve {
             bind: Ipv4Addr::LOCALHOST.into(),
             peers: Vec::new(),
             advertise: None,
+            no_discovery: false,
             redis: None,
             data: None,
             durability: Durability::Always,
@@ -172,7 +180,7 @@ impl FromStr for Address {
         // The host becomes a part of requests to other nodes, so it must not contain a line break,
         // for instance.
         let is_sound = |byte: u8| byte.is_ascii_alphanumeric() || b"-._:[]".contains(&byte);
-        if host.is_empty() || !host.bytes().all(is_sound) {
+        if host.is_empty() || host.len() > 255 || !host.bytes().all(is_sound) {
             return Err(format!("{url}: {host:?} is not a host, as in http://localhost:5001"));
         }
         let port = port
@@ -236,6 +244,7 @@ fn replace(
             Arg::Long("data") => serve.data = Some(parser.value()?.into()),
             Arg::Long("bind") => serve.bind = value(&mut parser, "bind")?,
             Arg::Long("advertise") => serve.advertise = Some(value(&mut parser, "advertise")?),
+            Arg::Long("no-discovery") => serve.no_discovery = true,
             Arg::Long("secret") => serve.secret = Some(parser.value()?.into()),
             Arg::Long("password") => serve.password = Some(parser.value()?.into()),
             Arg::Long("tls-cert") => serve.tls_cert = Some(parser.value()?.into()),

@@ -7,12 +7,17 @@
 //!                                      <-       101 Switching Protocols
 //! handshake of Noise                  <->       handshake of Noise             only with a secret
 //! version, shards, own address        <->       version, shards, own address
+//! own id                              <->       own id
+//! own term, term of the other         <->       own term, term of the other    see `cluster`
 //! frames: length (4), content         <->       frames: length (4), content
 //! ```
 //!
 //! With a secret, both sides prove that they know it, and everything is encrypted (Noise,
 //! `NNpsk0`). Without one, only nodes on the same machine can connect. If the address of a node
 //! begins with `https://`, all of this happens inside TLS.
+//!
+//! Older versions send neither id nor terms. A node announces them by a slash after its address,
+//! which these versions ignore.
 
 use std::collections::HashMap;
 use std::io::{self, ErrorKind};
@@ -22,15 +27,21 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use blake2::{Blake2s256, Digest};
+use rejoin::Codec;
 use snow::{Builder, StatelessTransportState};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use super::agreement::Level;
+use super::cluster::{Standing, Term};
 use super::http::NEEDS_TLS;
-use super::links::{Connection, MOST_FRAMES};
+use super::identity::NodeId;
+use super::links::{Connection, MOST_FRAMES, same_identity};
 use super::options::Address;
-use super::store::Store;
+use super::server::Server;
+use super::store::{Class, Store, TICK};
 use super::tls::{Stream, Tls};
 
 /// The path, and the name of the protocol.
@@ -55,13 +66,14 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const SILENCE: Duration = Duration::from_secs(15);
 /// The time during which the same error is printed only once.
 const QUIET: Duration = Duration::from_secs(600);
-/// The first pause before the next attempt to connect, and the longest one.
-const PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(10)];
+/// The most errors that are printed during that time.
+const MOST_COMPLAINTS: usize = 1_000;
 
 /// Connects to other nodes, and accepts their connections.
 #[derive(Clone)]
 pub(super) struct Peers {
     pub(super) store: Store,
+    pub(super) id: NodeId,
     /// The address of this node.
     pub(super) name: Address,
     pub(super) secret: Option<[u8; 32]>,
@@ -89,40 +101,65 @@ pub(super) fn read_secret(path: &Path) -> Result<[u8; 32], String> {
 }
 
 impl Peers {
-    /// Connects to a node whenever there is no connection with it. The pauses grow after failures.
-    pub(super) async fn keep_connected(self, peer: Address) {
-        // The name that the node has reported. Until then, the address in the options.
-        let (mut name, mut pause) = (peer.to_string(), PAUSES[0]);
-        loop {
-            let wanted = name.clone();
-            // The node may have connected to this one in the meantime.
-            let is_connected =
-                self.store.run(move |server| server.peers.iter().any(|peer| peer.name == wanted)).await;
-            match is_connected {
-                Err(_) => return,
-                Ok(true) => pause = PAUSES[0],
-                Ok(false) => {
-                    match timeout(PATIENCE, self.call(&peer)).await {
-                        Ok(Ok(stream)) => match self.talk(stream, false, &mut name).await {
-                            Ok(()) => pause = PAUSES[0],
-                            Err(error) => self.complain(format!("node {peer}: {error}")),
-                        },
-                        // The node does not run. That is usual while a cluster starts, so nothing
-                        // is printed.
-                        Ok(Err(error))
-                            if matches!(
-                                error.kind(),
-                                ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset
-                            ) => {}
-                        Ok(Err(error)) => self.complain(format!("node {peer}: {error}")),
-                        Err(_) => self.complain(format!("node {peer}: no answer")),
-                    }
-                    pause = (pause * 2).min(PAUSES[1]);
-                }
+    /// Connects to the other nodes whenever their breakers allow it. Without `discovers`, these are
+    /// only the nodes in the options.
+    pub(super) async fn keep_connected(self, discovers: bool) {
+        let (store, mut attempts) = (self.store.of(Class::Peers), JoinSet::new());
+        while let Ok(due) = store.run(move |server| server.poll_attempts(discovers)).await {
+            for address in due {
+                attempts.spawn(self.clone().attempt(address));
             }
-            // The pause is random, so that nodes that were started together do not connect at the
-            // same moment each time.
-            sleep(pause.mul_f64(0.5 + fastrand::f64())).await;
+            while attempts.try_join_next().is_some() {}
+            sleep(TICK).await;
+        }
+    }
+
+    /// Lets this node take writes after it was admitted again, once it has everything that a quorum
+    /// has. An earlier deletion could name some of the increments that were combined in its absence.
+    pub(super) async fn catch_up(self) {
+        let store = self.store.of(Class::Peers);
+        let is_returning = |server: &mut Server| server.standing() == Standing::Returning;
+        while let Ok(is_behind) = store.run(is_returning).await {
+            if is_behind
+                && let Ok(outcome) =
+                    store.agree(store.sharding.all().collect(), Level::Quorum, false, 60_000).await
+                && outcome.is_enough
+            {
+                // The node may have been retired again in the meantime.
+                let finish = move |server: &mut Server| {
+                    is_returning(server).then(|| server.set_standing(server.id(), Standing::Member))
+                };
+                store.tell(finish).await;
+            }
+            sleep(TICK * 5).await;
+        }
+    }
+
+    /// Connects to a node, and tells its breaker when that has failed or ended.
+    async fn attempt(self, address: String) {
+        let result = async { self.connect(&address.parse()?).await }.await;
+        let end = move |server: &mut Server| {
+            server.breakers.get_mut(&address)?.handle_end();
+            // An engine also brings the members of other regions, which may be out of reach forever.
+            let is_expected = server.engine.is_some() && !server.node.peers.contains(&address);
+            result.err().filter(|_| !is_expected).map(|error| format!("node {address}: {error}"))
+        };
+        if let Ok(Some(text)) = self.store.of(Class::Peers).run(end).await {
+            self.complain(text);
+        }
+    }
+
+    /// Connects to a node, and transfers frames until the connection ends.
+    pub(super) async fn connect(&self, peer: &Address) -> Result<(), String> {
+        match timeout(PATIENCE, self.call(peer)).await.map_err(|_| "no answer")? {
+            Ok(stream) => self.talk(stream, false, &mut peer.to_string()).await,
+            // The node does not run. That is usual while a cluster starts, so nothing is printed.
+            Err(error)
+                if matches!(error.kind(), ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset) =>
+            {
+                Ok(())
+            }
+            Err(error) => Err(error.to_string()),
         }
     }
 
@@ -173,6 +210,9 @@ impl Peers {
     fn complain(&self, text: String) {
         let mut complaints = self.complaints.lock().unwrap_or_else(PoisonError::into_inner);
         complaints.retain(|_, at| at.elapsed() < QUIET);
+        if complaints.len() >= MOST_COMPLAINTS {
+            return;
+        }
         complaints.entry(text).or_insert_with_key(|text| {
             eprintln!("rejoin: {text}");
             Instant::now()
@@ -192,7 +232,8 @@ impl Peers {
             let (mut input, mut output) = (Half::new(reader, channel.clone()), Half::new(writer, channel));
             // Both sides send first and read afterwards, so neither waits for the other.
             let hello =
-                [&[VERSION, self.store.sharding.count() as u8], self.name.to_string().as_bytes()].concat();
+                [&[VERSION, self.store.sharding.count() as u8], self.name.to_string().as_bytes(), b"/"]
+                    .concat();
             output.write(&hello).await.map_err(|_| "the connection has ended")?;
             let theirs = input.read().await.map_err(|_| ENDED)?;
             Ok::<_, String>((input, output, theirs))
@@ -210,19 +251,38 @@ impl Peers {
             let advice = "start the newer node with an empty directory, and with the --shards of the other";
             return Err(format!("it has {shards} shards, and this node has {ours}: {advice}"));
         }
-        let theirs: Address = String::from_utf8_lossy(theirs).parse()?;
-        *name = theirs.to_string();
-        if theirs == self.name {
-            return Err(
-                "this node has connected to itself: give each node the addresses of the others".into()
-            );
+        let address: Address = String::from_utf8_lossy(theirs).parse()?;
+        let called = std::mem::replace(name, address.to_string());
+        let (store, known) = (self.store.of(Class::Peers), name.clone());
+        let (id, terms) = if theirs.ends_with(b"/") {
+            let introduced = timeout(PATIENCE, self.introduce(&mut input, &mut output)).await;
+            // The node has passed the handshake, so it is stopping or hangs.
+            let Ok(Some((id, terms))) = introduced else { return Ok(()) };
+            (id, Some(terms))
+        } else {
+            let find = move |server: &mut Server| server.id_at(&known).unwrap_or_else(|| NodeId::of(&known));
+            let Ok(id) = store.run(find).await else { return Ok(()) };
+            (id, None)
+        };
+        match (id == self.id, address == self.name) {
+            (true, false) => return Err(same_identity("this node")),
+            (false, true) => {
+                return Err("it has the address of this node: give each its own --advertise".into());
+            }
+            _ => {}
         }
         let (frames, mut waiting) = mpsc::channel::<Vec<u8>>(MOST_FRAMES);
-        let connection = Connection { name: name.clone(), is_incoming, frames };
-        let Some(connection) = self.store.connected(connection).await else { return Ok(()) };
+        let connection = Connection { id, terms, name: name.clone(), is_incoming, frames };
+        // The options may name this node itself, by another address.
+        let connected = if id == self.id { None } else { store.connected(connection).await? };
+        // This comes after the connection, so that the node counts at every moment.
+        if !is_incoming && called != *name {
+            _ = store.run(move |server| server.found_alias(&called, id)).await;
+        }
+        let Some((connection, store)) = connected else { return Ok(()) };
         let read = async {
             while let Ok(Ok(frame)) = timeout(SILENCE, input.read()).await {
-                self.store.frame(connection, frame).await;
+                store.frame(connection, frame).await;
             }
         };
         // The store closes a connection by dropping the sender, which ends this loop.
@@ -233,7 +293,7 @@ impl Peers {
                 self.sent.fetch_add(len as u64, Relaxed);
                 // One message for a batch of frames is enough to wake the store.
                 if waiting.is_empty() {
-                    self.store.written().await;
+                    store.written().await;
                 }
             }
         };
@@ -241,8 +301,22 @@ impl Peers {
             () = read => {}
             () = write => {}
         }
-        self.store.closed(connection).await;
+        store.closed(connection).await;
         Ok(())
+    }
+
+    /// Exchanges ids and terms. Returns the peer's id, and the terms that it has sent.
+    async fn introduce(
+        &self,
+        input: &mut Half<impl AsyncRead + Unpin>,
+        output: &mut Half<impl AsyncWrite + Unpin>,
+    ) -> Option<(NodeId, [Term; 2])> {
+        output.write(&self.id.0.encode()).await.ok()?;
+        let id = NodeId(u64::decode(&input.read().await.ok()?).ok()?);
+        let terms = move |server: &mut Server| (server.keys.term(server.id()).0, server.keys.term(id).0);
+        output.write(&self.store.of(Class::Peers).run(terms).await.ok()?.encode()).await.ok()?;
+        let (theirs, ours) = <(u32, u32)>::decode(&input.read().await.ok()?).ok()?;
+        Some((id, [Term(theirs), Term(ours)]))
     }
 
     /// Carries out the handshake of Noise, if there is a secret. Returns the keys of the

@@ -29,7 +29,7 @@ use mio::net::TcpListener;
 use mio::{Interest, Registry, Token};
 
 use self::agreeing::must_hear;
-use self::client::{Client, Clients, Session};
+use self::client::{Client, Clients, Session, Step};
 use self::commands::Call;
 pub(super) use self::inside::{may_run, quoted, run};
 use self::reader::Reader;
@@ -176,7 +176,9 @@ impl Connections {
         }
         client.session.times[1] = server.keys.now;
         client.has_request = self.carry_out(&mut client, server);
-        let is_done = !client.has_input && !client.has_request || client.session.waiting.is_some();
+        // These waits may have no timeout, and end with the connection.
+        let is_blocked = client.session.waiting.is_some() || matches!(client.session.step, Some(Step::Wait));
+        let is_done = !client.has_input && !client.has_request || is_blocked;
         // A client that has closed its side still gets the answers to what it sent before.
         client.session.is_over |= client.has_left && is_done;
         // A client with a full reply or an open step continues when that ends. In `unfinished`, it
@@ -244,8 +246,8 @@ impl Connections {
             if args.is_empty() {
                 continue;
             }
-            if must_hear(server, session, &args) {
-                break;
+            if must_hear(server, session, reply, &args) {
+                continue;
             }
             let before = reply.bytes.len();
             commands::run(&mut Call { server, others: &mut self.clients, session, reply, args: &args });

@@ -9,7 +9,11 @@ use tokio::sync::watch;
 
 use super::agreement::Agreements;
 use super::bounded::Wish;
+use super::breaker::Breaker;
+use super::cluster::{Cluster, Standing, WAY_BACK};
 use super::engine::Places;
+use super::identity::{Identity, NodeId};
+use super::liveness::Liveness;
 use super::shards::Shards;
 use super::slowlog::SlowLog;
 use super::value::{Blob, Kind};
@@ -40,6 +44,10 @@ pub(crate) struct Server {
     pub(crate) ready: Vec<Blob>,
     /// The other nodes that are connected, as of the last turn.
     pub(crate) peers: Vec<Peer>,
+    pub(crate) cluster: Cluster,
+    pub(crate) liveness: Liveness,
+    /// The breakers, by the addresses of other nodes.
+    pub(crate) breakers: BTreeMap<String, Breaker>,
     pub(crate) agreements: Agreements,
     /// The large keys that are being removed, each with the slot and the id of the client that
     /// removes it.
@@ -65,6 +73,7 @@ pub(crate) struct Server {
 pub(crate) struct Node {
     /// The address under which the other nodes know this one.
     pub(crate) name: String,
+    pub(crate) identity: Identity,
     pub(crate) port: u16,
     pub(crate) redis: Option<u16>,
     pub(crate) password: Option<String>,
@@ -79,9 +88,12 @@ pub(crate) struct Node {
 /// Another node.
 #[derive(Clone, Debug)]
 pub(crate) struct Peer {
+    pub(crate) id: NodeId,
     pub(crate) name: String,
     /// The number of events here that the node has not confirmed.
     pub(crate) lacks: u128,
+    /// False while the node hangs, or the network drops its packets.
+    pub(crate) answers: bool,
 }
 
 /// Returns the memory that the process takes, in bytes; 0 on systems other than Linux.
@@ -155,6 +167,7 @@ impl Server {
     pub(crate) fn new(keys: Shards, node: Node) -> Self {
         Server {
             keys,
+            liveness: Liveness::new(node.identity.id),
             node,
             engine: None,
             stats: Stats::default(),
@@ -168,6 +181,8 @@ impl Server {
             waits: 0,
             ready: Vec::new(),
             peers: Vec::new(),
+            cluster: Cluster::default(),
+            breakers: BTreeMap::new(),
             agreements: Agreements::default(),
             removals: VecDeque::new(),
             flushing: Vec::new(),
@@ -180,10 +195,14 @@ impl Server {
         }
     }
 
-    /// Fails while the disk fails.
+    /// Fails while the disk fails, and from a retirement until this node has caught up again.
     pub(crate) fn may_write(&self) -> Result<(), Cow<'static, str>> {
         match &self.problem {
-            None => Ok(()),
+            None => match self.standing() {
+                Standing::Member => Ok(()),
+                Standing::Retired => Err(format!("READONLY this node was retired: {WAY_BACK}").into()),
+                Standing::Returning => Err("READONLY this node was retired, and is catching up".into()),
+            },
             Some(problem) => {
                 // Redis uses this code when it cannot store its data.
                 Err(format!("MISCONF writes are refused while the disk fails: {problem}").into())
@@ -232,6 +251,10 @@ impl Server {
     /// Removes keys that have expired.
     pub(crate) fn purge(&mut self) {
         self.keys.changes.rest(self.keys.now, self.news.receiver_count() > 0);
+        // A removal is a write. Expired keys are hidden in any case.
+        if self.standing() != Standing::Member {
+            return;
+        }
         for key in self.keys.purge() {
             self.stats.expired += 1;
             // Other nodes only receive a removal, so there the event is `del`.

@@ -19,9 +19,10 @@ use mio::{Events, Poll, Token, Waker};
 use rejoin::Version;
 use tokio::sync::{mpsc, oneshot};
 
-use super::agreement::{Asker, Level, Outcome};
+use super::agreement::{Asker, Level, Outcome, Wanted};
 use super::disk::Disk;
 use super::engine::{Hold, Opener, Places};
+use super::inbox::Inbox;
 use super::links::{Connection, Links};
 use super::redis::Connections;
 use super::server::{Node, Server};
@@ -32,19 +33,34 @@ use super::value::clock;
 
 /// The most messages that one turn takes in before it waits for the disk.
 const MOST_AT_ONCE: usize = 1_024;
+/// The most messages that wait in the lane of a peer, or in that of the administration.
+const NARROW: usize = 256;
 /// The time after which a turn leaves the remaining messages to the next one.
 const TURN: Duration = Duration::from_millis(20);
 /// The time between two ticks, which remove expired keys and settle counters.
-const TICK: Duration = Duration::from_millis(100);
+pub(super) const TICK: Duration = Duration::from_millis(100);
 
 const WAKE: Token = Token(0);
 const LISTENER: Token = Token(1);
 const FIRST_CLIENT: usize = 2;
 
+/// A class of work. Each has a lane in the inbox, as each connected node has.
+#[derive(Clone, Copy)]
+pub(super) enum Class {
+    Clients,
+    Engine,
+    /// The handshakes with other nodes.
+    Peers,
+    /// The status, health checks, and changes of the members.
+    Admin,
+}
+
 /// A handle to the thread. It sends messages, and wakes the thread.
 #[derive(Clone)]
 pub(super) struct Store {
+    /// The lane of this handle, and those of all classes.
     messages: mpsc::Sender<Message>,
+    classes: Arc<[mpsc::Sender<Message>; 4]>,
     waker: Arc<Waker>,
     pub(super) sharding: Sharding,
     /// True if shards must be [opened](Self::open) before they are used.
@@ -56,13 +72,17 @@ pub(super) struct Store {
 type Work = Box<dyn FnOnce(&mut Server) -> Answer + Send>;
 type Answer = Box<dyn FnOnce(Result<(), String>) + Send>;
 
+/// The number of a new connection and its lane, `None` if the node is connected already, or the
+/// reason why it is refused.
+type Connected<Lane> = Result<Option<(u64, Lane)>, String>;
+
 enum Message {
     Work(Work),
     /// Work whose answer waits until everything that it has seen is on the disk.
     StoredWork(Work),
     Connected {
         connection: Connection,
-        number: oneshot::Sender<Option<u64>>,
+        answer: oneshot::Sender<Connected<mpsc::Sender<Message>>>,
     },
     Frame {
         connection: u64,
@@ -101,6 +121,16 @@ impl From<Failure> for String {
 }
 
 impl Store {
+    /// Returns a handle for a class of work. The first handle is that of the clients.
+    pub(super) fn of(&self, class: Class) -> Store {
+        Store { messages: self.classes[class as usize].clone(), ..self.clone() }
+    }
+
+    /// Returns true if another message would have to wait for room in the lane.
+    pub(super) fn is_full(&self) -> bool {
+        self.messages.capacity() == 0
+    }
+
     /// Runs `work` on the data, and returns its result. If it writes, that is on the disk then.
     pub(super) async fn run<R: Send + 'static>(
         &self,
@@ -189,18 +219,19 @@ impl Store {
                 (shard, if is_written { server.keys.all[shard].version().clone() } else { Version::new() })
             };
             let shards = shards.into_iter().map(version).collect();
-            let (wanted, until) = (server.others(level), server.keys.now.saturating_add(millis));
+            let (wanted, until) = (Wanted::Level(level), server.keys.now.saturating_add(millis));
             server.ask(shards, wanted, until, Asker::Task(answer));
         })
         .await?;
         outcome.await.map_err(|_| Failure::Stopped)
     }
 
-    /// Adds a connection. Returns its number, or `None` if this node is connected already.
-    pub(super) async fn connected(&self, connection: Connection) -> Option<u64> {
-        let (number, answer) = oneshot::channel();
-        self.send(Message::Connected { connection, number }).await;
-        answer.await.ok().flatten()
+    /// Adds a connection.
+    pub(super) async fn connected(&self, connection: Connection) -> Connected<Store> {
+        let (answer, result) = oneshot::channel();
+        self.send(Message::Connected { connection, answer }).await;
+        let connected = result.await.unwrap_or(Ok(None))?;
+        Ok(connected.map(|(number, messages)| (number, Store { messages, ..self.clone() })))
     }
 
     pub(super) async fn frame(&self, connection: u64, frame: Vec<u8>) {
@@ -245,7 +276,9 @@ pub(super) fn start(
         clients.map_err(|error| super::in_use(address.port(), &error))
     });
     // While the thread is busy, senders wait, so that their messages do not fill the memory.
-    let (messages, inbox) = mpsc::channel(MOST_AT_ONCE);
+    let mut inbox = Inbox::new();
+    let classes = Arc::new([MOST_AT_ONCE, MOST_AT_ONCE, NARROW, NARROW].map(|room| inbox.lane(room)));
+    let messages = classes[Class::Clients as usize].clone();
     let (end, ended) = oneshot::channel();
     let links = Links::new(node.name.clone());
     let (sharding, is_lazy) = (keys.sharding, engine.as_ref().is_some_and(|places| !places.holds_all));
@@ -267,7 +300,7 @@ pub(super) fn start(
         _ = end.send(());
     });
     thread.map_err(|error| format!("no thread: {error}"))?;
-    Ok((Store { messages, waker: Arc::new(waker), sharding, is_lazy }, ended))
+    Ok((Store { messages, classes, waker: Arc::new(waker), sharding, is_lazy }, ended))
 }
 
 struct Turns {
@@ -276,7 +309,7 @@ struct Turns {
     disk: Disk,
     links: Links,
     clients: Option<Connections>,
-    inbox: mpsc::Receiver<Message>,
+    inbox: Inbox<Message>,
     /// The answers to the requests of this turn.
     answers: Vec<Answer>,
     /// The answers that wait until everything is on the disk.
@@ -288,6 +321,8 @@ struct Turns {
 impl Turns {
     fn run(mut self) -> Result<(), String> {
         let mut events = Events::with_capacity(1_024);
+        // The first request needs the size of a quorum, and the standing of this node.
+        self.server.read_list();
         while !self.server.is_over {
             match self.poll.poll(&mut events, Some(self.timeout())) {
                 // A signal may interrupt the wait. Then this turn finds nothing to do.
@@ -298,6 +333,7 @@ impl Turns {
             // commands of a transaction.
             self.server.keys.now = clock();
             self.take_in(&events);
+            self.links.survey(&mut self.server);
             if Instant::now() >= self.tick_at {
                 self.tick();
             }
@@ -380,15 +416,16 @@ impl Turns {
             if begun.elapsed() > TURN {
                 break;
             }
-            let Ok(message) = self.inbox.try_recv() else { break };
+            let Some(message) = self.inbox.take() else { break };
             match message {
                 Message::Work(work) => self.answers.push(work(&mut self.server)),
                 Message::StoredWork(work) => self.later.push(work(&mut self.server)),
-                Message::Connected { connection, number } => {
+                Message::Connected { connection, answer } => {
                     // A node without peers keeps no log of recent writes. Its links need one from
                     // now on.
                     self.server.keys.keep_logs();
-                    _ = number.send(self.links.connect(connection, &self.server))
+                    let number = self.links.connect(connection, &mut self.server);
+                    _ = answer.send(number.map(|number| Some((number?, self.inbox.lane(NARROW)))));
                 }
                 Message::Frame { connection, frame } => {
                     self.links.handle(connection, &frame, &mut self.server)
@@ -407,8 +444,8 @@ impl Turns {
         self.server.record_engine();
         self.server.purge();
         self.server.limit_memory(self.server.node.memory);
-        self.server.peers = self.links.peers(&self.server);
-        self.server.register();
+        self.links.pass(TICK, &mut self.server);
+        self.server.agreements.review(|slot, id| self.clients.as_mut().is_some_and(|all| all.has(slot, id)));
         self.links.settle(&mut self.server);
         if let Some(clients) = &mut self.clients {
             // Accepting fails while too many files are open. The clients that wait then cause no

@@ -201,8 +201,10 @@ impl<S: Read + Write> Redis<S> {
     }
 }
 
-/// Starts a node that also speaks the Redis protocol, and connects a client.
+/// Starts a node that also speaks the Redis protocol, and connects a client. The node connects only
+/// to `others`, so that a restart without them makes a partition.
 pub fn with_redis(data: &Data, port: u16, redis: u16, others: &[u16]) -> (Node, Redis) {
-    let node = Node::start_with(data, port, others, &["--redis".into(), redis.to_string()]);
+    let node =
+        Node::start_with(data, port, others, &["--redis".into(), redis.to_string(), "--no-discovery".into()]);
     (node, Redis::connect(redis))
 }

@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use super::common::{Data, Node, free_ports, url};
-use super::nodes::{Redis, run, with_redis};
+use super::nodes::{Redis, rejoin, run, with_redis};
 
 /// Returns the number of writes that some node may lack, according to this node.
 fn unsettled(node: &Node) -> u64 {
@@ -48,20 +48,23 @@ fn increments_are_combined_once_all_nodes_have_them() {
 }
 
 #[test]
-fn a_node_that_will_not_return_can_be_forgotten() {
-    let (data, ports, redis) = (Data::new("forgotten"), free_ports::<2>(), free_ports::<2>());
+fn a_node_that_will_not_return_can_be_retired() {
+    let (data, ports, redis) = (Data::new("settled"), free_ports::<2>(), free_ports::<2>());
     let (node, mut client) = with_redis(&data, ports[0], redis[0], &[]);
     let other = with_redis(&data, ports[1], redis[1], &ports[..1]);
     let name = url(ports[1]);
     node.expect_that("/v1/status", |status| status.contains("\"lacks\": 0"));
-    assert!(client.ask(&format!("REJOIN.FORGET {name}")).contains("stop it first"));
+    // The answer of the other node follows its entry in the list.
+    node.expect_that("/v1/keys/none?consistency=all", |answer| answer.contains("not_found"));
+    let retire = ["retire", &name, &url(ports[0]), "--yes"];
+    assert!(rejoin(&retire).1.contains("stop it first"));
 
     drop(other);
     client.ask(&vec!["INCR visits"; 500].join("; "));
     expect(&node, "the node is away", |count| count >= 500);
-    assert_eq!(run(&["forget", &name, &url(ports[0])]), format!("{name} is forgotten.\n"));
-    expect(&node, "the node is forgotten", |count| count < 200);
-    assert!(client.ask(&format!("REJOIN.FORGET {name}")).contains("no node"));
+    run(&retire);
+    expect(&node, "the node is retired", |count| count < 200);
+    assert!(run(&retire).contains("retired already"));
     assert_eq!(client.ask("GET visits"), "500");
 }
 

@@ -5,6 +5,7 @@ mod apart;
 mod common;
 mod counters;
 mod history;
+mod members;
 mod nodes;
 mod random;
 

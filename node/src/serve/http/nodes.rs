@@ -22,7 +22,6 @@ use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use super::asked::{Asked, hex, unhex};
-use super::body::json as json_body;
 use super::keys::{described, page, siblings_of};
 use super::seen::TOKEN;
 use super::watch::events;
@@ -62,8 +61,11 @@ async fn look(node: &Node, asked: &Asked) -> Result<String, Problem> {
             shards.map(|shard| format!("[\"{}\", \"{}\"]", shard.id(), hex(&shard.version().encode())));
         let peers = server.peers.iter().map(|peer| quoted(short(&peer.name).as_bytes()));
         format!(
-            "{{\"node\": {}, \"redis\": {}, \"count\": {}, \"peers\": [{}], \"shards\": [{}], \"keys\": [{}], \"has_more\": {}}}",
+            "{{\"node\": {}, \"id\": \"{}\", \"standing\": \"{}\", \"redis\": {}, \"count\": {}, \
+             \"peers\": [{}], \"shards\": [{}], \"keys\": [{}], \"has_more\": {}}}",
             quoted(name.as_bytes()),
+            server.id(),
+            server.standing().name(),
             server.node.redis.map_or_else(|| "null".into(), |port| port.to_string()),
             server.keys.len(),
             peers.collect::<Vec<_>>().join(", "),
@@ -73,14 +75,6 @@ async fn look(node: &Node, asked: &Asked) -> Result<String, Problem> {
         )
     };
     Ok(node.store().run(work).await?)
-}
-
-/// Removes a node that will not return from the list of nodes.
-pub(super) async fn forget(State(node): State<Node>, headers: HeaderMap, body: Body) -> Answer {
-    let name: String = json_body(&headers, body).await?;
-    let forgotten = node.store().run(move |server| server.forget_node(&name)).await?;
-    forgotten.map_err(|problem| Problem::of_command(&problem))?;
-    Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 /// An open page that shows all nodes.
@@ -165,16 +159,7 @@ impl Viewer {
             return serde_json::from_str(&look(&self.node, &self.asked).await.ok()?).ok();
         }
         // All nodes must list the same part of their keys.
-        let query = self.asked.query();
-        let request = hyper::Request::get(format!("/v1/nodes/here{query}"));
-        let answer = timeout(PATIENCE, async {
-            let answer =
-                ask(&self.node, address, &self.headers, request.body(Body::empty()).ok()?).await.ok()?;
-            let bytes = axum::body::to_bytes(Body::new(answer.into_body()), 64 << 20).await.ok()?;
-            serde_json::from_slice::<Value>(&bytes).ok()
-        });
-        // A stopped node of a demo answers with an error, which has no shards.
-        answer.await.ok().flatten().filter(|answer| answer["shards"].is_array())
+        look_at(&self.node, address, &self.headers, &self.asked.query()).await
     }
 
     /// Returns the keys of all nodes, each with the value that every node reads.
@@ -205,7 +190,24 @@ impl Viewer {
     }
 }
 
-fn version(hex: &Value) -> Option<Version> {
+/// Returns the answer of another node to [`here`].
+pub(super) async fn look_at(
+    node: &Node,
+    address: &Address,
+    headers: &HeaderMap,
+    query: &str,
+) -> Option<Value> {
+    let request = hyper::Request::get(format!("/v1/nodes/here{query}"));
+    let answer = timeout(PATIENCE, async {
+        let answer = ask(node, address, headers, request.body(Body::empty()).ok()?).await.ok()?;
+        let bytes = axum::body::to_bytes(Body::new(answer.into_body()), 64 << 20).await.ok()?;
+        serde_json::from_slice::<Value>(&bytes).ok()
+    });
+    // A stopped node of a demo answers with an error, which has no shards.
+    answer.await.ok().flatten().filter(|answer| answer["shards"].is_array())
+}
+
+pub(super) fn version(hex: &Value) -> Option<Version> {
     Version::decode(&unhex(hex.as_str()?.as_bytes())?).ok()
 }
 

@@ -97,6 +97,12 @@ impl Problem {
                 text.to_owned(),
                 "nothing was written: see to the disk and the memory of the node, or ask another node",
             ),
+            "READONLY" => Problem::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "retired",
+                text.to_owned(),
+                "nothing was written: ask another node",
+            ),
             // The other errors depend on the present value, so the same request may succeed later.
             _ => Problem::new(
                 StatusCode::CONFLICT,

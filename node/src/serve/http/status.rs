@@ -11,23 +11,16 @@ use rejoin::{Codec, Replica};
 
 use super::{Answer, Node, Problem, json};
 use crate::serve::engine::{OPENING_BOUNDS, Places};
+use crate::serve::identity::NodeId;
 use crate::serve::redis::quoted;
 use crate::serve::server::{Server, resident};
 use crate::serve::value::Keys;
 
 pub(super) async fn status(State(node): State<Node>) -> Answer {
     let work = |server: &mut Server| {
-        let lacks = |name: &String| {
-            let peer = server.peers.iter().find(|peer| peer.name == *name);
-            // Without a connection, the number is unknown.
-            peer.map_or_else(|| "null".into(), |peer| peer.lacks.to_string())
-        };
-        let peer =
-            |name: &String| format!("{{\"node\": {}, \"lacks\": {}}}", quoted(name.as_bytes()), lacks(name));
-        let peers: Vec<String> = server.nodes().iter().map(peer).collect();
         format!(
             "{{\"node\": {}, \"port\": {}, \"redis\": {}, \"version\": \"{}\", \"uptime\": {}, \"memory\": {}, \"keys\": {}, \
-             \"events\": {}, \"unsettled\": {}, \"state\": \"{:032x}\", \"problem\": {}, \"engine\": {}, \"peers\": [{}]}}",
+             \"events\": {}, \"unsettled\": {}, \"state\": \"{:032x}\", \"problem\": {}, \"engine\": {}, {}}}",
             quoted(server.node.name.as_bytes()),
             server.node.port,
             server.node.redis.map_or_else(|| "null".into(), |port| port.to_string()),
@@ -40,10 +33,32 @@ pub(super) async fn status(State(node): State<Node>) -> Answer {
             state(server),
             server.problem.as_ref().map_or_else(|| "null".into(), |problem| quoted(problem.as_bytes())),
             engine(server),
-            peers.join(", ")
+            members(server)
         )
     };
-    Ok(json(StatusCode::OK, node.store().run(work).await?))
+    Ok(json(StatusCode::OK, node.admin().run(work).await?))
+}
+
+/// Returns the fields of the status that describe the members.
+fn members(server: &Server) -> String {
+    let named =
+        |id: &NodeId, name: &String| format!("\"node\": {}, \"id\": \"{id}\"", quoted(name.as_bytes()));
+    let peers = server.cluster.members.iter().map(|(id, name)| {
+        let peer = server.peers.iter().find(|peer| peer.id == *id);
+        // Without a connection, the number is unknown.
+        let lacks = peer.map_or_else(|| "null".into(), |peer| peer.lacks.to_string());
+        let answers = peer.map_or_else(|| server.liveness.answers(*id), |peer| peer.answers);
+        let (named, breaker) = (named(id, name), server.breaker(name).name());
+        format!("{{{named}, \"answers\": {answers}, \"breaker\": \"{breaker}\", \"lacks\": {lacks}}}")
+    });
+    let retired = server.cluster.retired.iter().map(|(id, name)| format!("{{{}}}", named(id, name)));
+    format!(
+        "\"id\": \"{}\", \"standing\": \"{}\", \"former\": [{}], \"peers\": [{}]",
+        server.id(),
+        server.standing().name(),
+        retired.collect::<Vec<_>>().join(", "),
+        peers.collect::<Vec<_>>().join(", ")
+    )
 }
 
 /// Returns the state of the shards in an engine, as JSON.
@@ -99,7 +114,7 @@ pub(super) async fn live() -> &'static str {
 /// and answers reads.
 pub(super) async fn ready(State(node): State<Node>) -> Result<&'static str, Problem> {
     // This also fails if the thread with the data has ended.
-    let can_write = node.store().run(|server| server.may_write()).await?;
+    let can_write = node.admin().run(|server| server.may_write()).await?;
     can_write.map_err(|problem| Problem::of_command(&problem))?;
     Ok("ok\n")
 }
@@ -132,6 +147,10 @@ pub(super) async fn metrics(State(node): State<Node>) -> Result<Response, Proble
         add("misses_total", "counter", "The reads that have found none.", stats.misses.into());
         add("memory_bytes", "gauge", "The resident memory of the process.", resident().into());
         add("disk_failed", "gauge", "1 while nothing can be stored.", server.problem.is_some().into());
+        let members = server.cluster.members.len() + 1;
+        add("members", "gauge", "The nodes that count for a quorum.", members as u128);
+        let help = "The requests that wait for other nodes.";
+        add("waiting_requests", "gauge", help, server.agreements.len() as u128);
         add("peers", "gauge", "The nodes that are connected.", server.peers.len() as u128);
         if let Some(places) = &server.engine {
             add("engine_failed", "gauge", "1 while NATS cannot be used.", places.problem().is_some().into());
@@ -158,9 +177,15 @@ pub(super) async fn metrics(State(node): State<Node>) -> Result<Response, Proble
                 peer.lacks
             );
         }
+        let help = "The breaker of a member: 0 closed, 1 half-open, 2 open.";
+        _ = writeln!(text, "# HELP rejoin_peer_breaker {help}\n# TYPE rejoin_peer_breaker gauge");
+        for name in server.nodes() {
+            let breaker = server.breaker(&name) as u8;
+            _ = writeln!(text, "rejoin_peer_breaker{{node={}}} {breaker}", quoted(name.as_bytes()));
+        }
         text
     };
-    let mut text = node.store().run(work).await?;
+    let mut text = node.admin().run(work).await?;
     // The tasks of the connections count this, outside of the thread with the data.
     let sent = node.peers().sent.load(Relaxed);
     _ = write!(

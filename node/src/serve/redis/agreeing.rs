@@ -15,9 +15,9 @@ use smallvec::{SmallVec, smallvec};
 use super::Connections;
 use super::client::{Client, Session, Step};
 use super::commands::{self, Call, keys_of, shard_of_cursor};
-use super::reply::LONGEST;
+use super::reply::{LONGEST, Reply};
 use super::walk::Walk;
-use crate::serve::agreement::{Asker, Level, Outcome};
+use crate::serve::agreement::{Asker, BUSY, Level, Outcome, Wanted};
 use crate::serve::engine::{Hold, Opener};
 use crate::serve::server::Server;
 use crate::serve::sharding::Sharding;
@@ -28,8 +28,13 @@ const MOST_TOGETHER: usize = 4;
 type ShardList = SmallVec<[usize; 4]>;
 
 /// Postpones a request until its shards are open, and other nodes have reported their versions of
-/// them. Returns false if it can be carried out now.
-pub(super) fn must_hear(server: &mut Server, session: &mut Session, args: &[&[u8]]) -> bool {
+/// them. Refuses it if too many are waiting. Returns false if it can be carried out now.
+pub(super) fn must_hear(
+    server: &mut Server,
+    session: &mut Session,
+    reply: &mut Reply,
+    args: &[&[u8]],
+) -> bool {
     // A client without the password gets an error, and must not make the node open anything.
     if session.level == Level::One && !server.is_lazy() || !session.is_known {
         return false;
@@ -42,6 +47,14 @@ pub(super) fn must_hear(server: &mut Server, session: &mut Session, args: &[&[u8
     let closed = server.touch(&shards);
     if shards.is_empty() || session.level == Level::One && closed == 0 {
         return false;
+    }
+    if session.level != Level::One && server.agreements.is_full() {
+        // Clients take any answer to `EXEC` for the end of the transaction.
+        if session.transaction.take().is_some() {
+            session.watched.clear();
+        }
+        reply.error(&format!("BUSY nothing was done: {BUSY}"));
+        return true;
     }
     if closed > MOST_TOGETHER && server.node.memory.is_some() {
         session.walk = Walk::new(server.keys.sharding, args).map(Box::new);
@@ -113,12 +126,17 @@ fn hear(server: &mut Server, session: &mut Session, request: Vec<Vec<u8>>) {
 }
 
 fn ask(server: &mut Server, session: &mut Session, shards: BTreeMap<usize, Version>, step: Step) {
-    let (wanted, until) = (server.others(session.level), server.keys.now + session.patience);
+    let (wanted, until) = (Wanted::Level(session.level), server.keys.now + session.patience);
     session.step = Some(step);
     server.ask(shards, wanted, until, Asker::Client(session.slot, session.id));
 }
 
 impl Connections {
+    /// Returns true if a client is still connected.
+    pub(in crate::serve) fn has(&mut self, slot: usize, id: u64) -> bool {
+        self.clients.get_mut(slot, id).is_some()
+    }
+
     /// Continues with the requests whose waits have ended, whether well or not.
     pub(in crate::serve) fn go_on_after_answers(&mut self, server: &mut Server) {
         let opened = server.engine.as_mut().map(|places| std::mem::take(&mut places.opened));

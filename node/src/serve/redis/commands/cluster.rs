@@ -1,11 +1,9 @@
 //! Commands about all nodes. Redis does not have them.
 
-use super::{Call, Command, Kind, NOT_INTEGER, Outcome, no_subcommand, other, whole};
+use super::{Call, Command, Kind, NOT_INTEGER, Outcome, no_subcommand, whole};
 
-pub(super) const COMMANDS: &[Command] = &[
-    Command { name: "rejoin.bounded", arity: -3, kind: Kind::Write, keys: (2, 2, 1), run: bounded },
-    other("rejoin.forget", 2, forget),
-];
+pub(super) const COMMANDS: &[Command] =
+    &[Command { name: "rejoin.bounded", arity: -3, kind: Kind::Write, keys: (2, 2, 1), run: bounded }];
 
 /// Reads or changes a counter that never falls below zero.
 fn bounded(call: &mut Call<'_>) -> Outcome {
@@ -23,11 +21,5 @@ fn bounded(call: &mut Call<'_>) -> Outcome {
     call.reply.list(2);
     call.reply.number(stock.count);
     call.reply.number(stock.here);
-    Ok(())
-}
-
-fn forget(call: &mut Call<'_>) -> Outcome {
-    call.server.forget_node(&String::from_utf8_lossy(call.args[1]))?;
-    call.reply.ok();
     Ok(())
 }

@@ -10,7 +10,7 @@ use super::{
     COMMANDS as ALL_COMMANDS, Call, Command, Kind, NONE, Outcome, SYNTAX, find, keys_of, matches,
     no_subcommand, other, positive, read, whole,
 };
-use crate::serve::agreement::{Asker, Level};
+use crate::serve::agreement::{Asker, BUSY, Level, Wanted};
 use crate::serve::options::bytes;
 use crate::serve::redis::client::Step;
 use crate::serve::server::Server;
@@ -427,8 +427,11 @@ fn wait(call: &mut Call<'_>) -> Outcome {
         call.reply.number(if call.server.engine.is_some() { 1 } else { call.server.peers.len() });
         return Ok(());
     }
+    if call.server.agreements.is_full() {
+        return Err(format!("BUSY {BUSY}").into());
+    }
     call.session.step = Some(Step::Wait);
-    call.server.ask(shards, wanted, until, Asker::Client(call.session.slot, call.session.id));
+    call.server.ask(shards, Wanted::Nodes(wanted), until, Asker::Client(call.session.slot, call.session.id));
     Ok(())
 }
 

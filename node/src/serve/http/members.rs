@@ -1,0 +1,40 @@
+//! Changes of the list of members: see [`change`](crate::serve::cluster::change).
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode, header::CONTENT_LENGTH};
+
+use super::nodes::{look_at, version};
+use super::{Answer, Node, Problem, body, json};
+use crate::serve::cluster::change::{Applicant, Change};
+use crate::serve::identity::NodeId;
+use crate::serve::server::Server;
+
+pub(super) async fn change(State(node): State<Node>, mut headers: HeaderMap, body: Body) -> Answer {
+    let change: Change = body::json(&headers, body).await?;
+    // The headers are passed on for the password, in a request without a body.
+    headers.remove(CONTENT_LENGTH);
+    let applicant = applicant(&node, &change, &headers).await;
+    let plan = node.admin().run(move |server| server.change(&change, applicant.as_ref())).await?;
+    let plan =
+        plan.map_err(|why| Problem::new(StatusCode::CONFLICT, "refused", why, "nothing was changed"))?;
+    Ok(json(StatusCode::OK, serde_json::json!(plan).to_string()))
+}
+
+/// Asks the retired node that is to be admitted for its state.
+async fn applicant(node: &Node, change: &Change, headers: &HeaderMap) -> Option<Applicant> {
+    let name = change.admit.clone()?;
+    let find =
+        move |server: &mut Server| server.find_node(&name).ok().filter(|(id, _)| server.keys.is_retired(*id));
+    let (_, address) = node.admin().run(find).await.ok()??;
+    let state = look_at(node, &address.parse().ok()?, headers, "?limit=1").await?;
+    Some(Applicant {
+        id: NodeId::parse(state["id"].as_str()?)?,
+        is_retired: state["standing"] == "retired",
+        versions: state["shards"]
+            .as_array()?
+            .iter()
+            .map(|shard| version(&shard[1]))
+            .collect::<Option<_>>()?,
+    })
+}

@@ -1,0 +1,119 @@
+//! The identity of a node. It is in the data directory, and stays when the address changes.
+//!
+//! | a node starts with                             | its id   | among the members            |
+//! |------------------------------------------------|----------|------------------------------|
+//! | its directory, at any address                  | stays    | its address is updated       |
+//! | a copy of a directory, at the same address     | stays    | nothing changes              |
+//! | a copy of a directory, at another address      | is new   | it replaces the member that  |
+//! | an empty directory, a backup, or no disk       | is new   | had this address, if any     |
+//!
+//! Events are not written under this id: each shard has a replica id, which changes more often.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
+use std::path::Path;
+use std::time::UNIX_EPOCH;
+
+use rejoin::{Codec, ReplicaId};
+use serde::{Deserialize, Serialize};
+
+const FILE: &str = "identity";
+
+/// The id of a node. It is written as 16 hexadecimal digits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct NodeId(pub(crate) u64);
+
+impl NodeId {
+    fn random() -> Self {
+        // `ReplicaId` has the randomness of the system, which differs between cloned machines.
+        NodeId(ReplicaId::random().digest() as u64)
+    }
+
+    /// Returns the id that stands for a node of which only the address is known.
+    pub(crate) fn of(address: &str) -> Self {
+        NodeId(address.to_owned().digest() as u64)
+    }
+
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        u64::from_str_radix(text, 16).ok().filter(|_| text.len() == 16).map(NodeId)
+    }
+}
+
+impl std::fmt::Display for NodeId {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Identity {
+    pub(crate) id: NodeId,
+    /// True if the node has had another address.
+    pub(crate) has_moved: bool,
+    /// The address at the last start.
+    address: String,
+    /// The place of the directory on the disk. A copy has another one.
+    place: String,
+}
+
+impl Identity {
+    /// Returns a new identity, which is not stored.
+    pub(super) fn new(address: &str) -> Self {
+        Identity { id: NodeId::random(), address: address.into(), ..Identity::default() }
+    }
+
+    /// Reads the identity in an open data directory, or creates it. `inherited` is the id under
+    /// which other nodes know a directory that has no identity yet.
+    pub(super) fn open(
+        data: &Path,
+        address: &str,
+        inherited: Option<NodeId>,
+        is_retired: impl Fn(NodeId) -> bool,
+    ) -> Result<Self, String> {
+        let path = data.join(FILE);
+        let failed = |error: io::Error| format!("{}: {error}", path.display());
+        let stored: Option<Identity> = match fs::read(&path) {
+            Ok(bytes) => Some(serde_json::from_slice(&bytes).map_err(|_| {
+                format!("{} is damaged: delete it, and this node gets a new identity", path.display())
+            })?),
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            Err(error) => return Err(failed(error)),
+        };
+        let place = place(data).map_err(failed)?;
+        let (id, has_moved) = match &stored {
+            None => (inherited.unwrap_or_else(NodeId::random), false),
+            Some(stored) if stored.address == address => (stored.id, stored.has_moved),
+            // The data of a retired node must not return under another id.
+            Some(stored) if stored.place == place || is_retired(stored.id) => (stored.id, true),
+            // The original may still be running.
+            Some(_) => (NodeId::random(), false),
+        };
+        let identity = Identity { id, has_moved, address: address.into(), place };
+        if stored.as_ref() != Some(&identity) {
+            identity.store(data).map_err(failed)?;
+        }
+        Ok(identity)
+    }
+
+    /// Replaces the file. A crash leaves the old one or the new one.
+    fn store(&self, data: &Path) -> io::Result<()> {
+        let temporary = data.join(FILE).with_extension("new");
+        let mut file = File::create(&temporary)?;
+        file.write_all(&serde_json::to_vec(self)?)?;
+        file.sync_all()?;
+        fs::rename(temporary, data.join(FILE))?;
+        // Other systems cannot open a directory, and need not.
+        if cfg!(unix) { File::open(data)?.sync_all() } else { Ok(()) }
+    }
+}
+
+fn place(data: &Path) -> io::Result<String> {
+    let about = fs::metadata(data)?;
+    #[cfg(unix)]
+    let inode = std::os::unix::fs::MetadataExt::ino(&about);
+    #[cfg(not(unix))]
+    let inode = 0;
+    // Some file systems do not record the time.
+    let created = about.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+    Ok(format!("{inode} {}", created.unwrap_or_default().as_nanos()))
+}

@@ -1,0 +1,161 @@
+//! Nodes without sockets and clocks: each turn is a tick, and passes the frames on by hand.
+
+use tokio::sync::oneshot;
+
+use super::*;
+use crate::serve::agreement::{Asker, Level, Outcome, Wanted};
+use crate::serve::breaker::State;
+use crate::serve::cluster::Standing;
+use crate::serve::identity::Identity;
+use crate::serve::server::Node;
+use crate::serve::sharding::Sharding;
+use crate::serve::shards::Shards;
+use crate::serve::store::TICK;
+
+struct Side {
+    server: Server,
+    links: Links,
+}
+
+/// One end of a connection: its number, and the frames that it has sent.
+type End = (u64, mpsc::Receiver<Vec<u8>>);
+
+impl Side {
+    fn new(name: &str, peers: &[&str]) -> Self {
+        let peers = peers.iter().map(ToString::to_string).collect();
+        let node = Node { name: name.into(), identity: Identity::new(name), peers, ..Node::default() };
+        let mut server = Server::new(Shards::new(Sharding::default()), node);
+        server.read_list();
+        server.register();
+        Side { server, links: Links::new(name.into()) }
+    }
+
+    fn connect(&mut self, other: &Side) -> End {
+        let (frames, sent) = mpsc::channel(MOST_FRAMES);
+        let (id, name) = (other.server.id(), other.server.node.name.clone());
+        let connection = Connection { id, terms: Some(Default::default()), name, is_incoming: true, frames };
+        (self.links.connect(connection, &mut self.server).unwrap().unwrap(), sent)
+    }
+
+    fn turn(&mut self) {
+        self.links.pass(TICK, &mut self.server);
+        self.server.agreements.review(|_, _| true);
+        self.server.end_agreements();
+        self.links.answer(&self.server);
+        self.links.send(&mut self.server);
+    }
+
+    /// Asks without a timeout.
+    fn ask(&mut self, wanted: Wanted) -> oneshot::Receiver<Outcome> {
+        let (answer, outcome) = oneshot::channel();
+        self.server.ask([(0, Version::new())].into(), wanted, u64::MAX, Asker::Task(answer));
+        outcome
+    }
+}
+
+const QUORUM: Wanted = Wanted::Level(Level::Quorum);
+
+/// Connects two nodes.
+fn ends(sides: &mut [Side; 2]) -> [End; 2] {
+    let [a, b] = sides;
+    [a.connect(b), b.connect(a)]
+}
+
+fn exchange(sides: &mut [Side; 2], ends: &mut [End; 2]) {
+    for from in (0..2).cycle().take(100) {
+        sides[from].turn();
+        while let Ok(frame) = ends[from].1.try_recv() {
+            let Side { server, links } = &mut sides[1 - from];
+            links.handle(ends[1 - from].0, &frame, server);
+        }
+    }
+}
+
+fn pair() -> ([Side; 2], [End; 2]) {
+    let mut sides = [Side::new("a", &["b"]), Side::new("b", &[])];
+    let mut ends = ends(&mut sides);
+    exchange(&mut sides, &mut ends);
+    (sides, ends)
+}
+
+#[test]
+fn a_quorum_waits_for_a_peer_that_hangs_only_until_its_breaker_opens() {
+    let (mut sides, mut ends) = pair();
+    let a = &mut sides[0];
+    // `WAIT` ignores the breaker.
+    let (mut with, mut without) = (a.ask(QUORUM), a.ask(Wanted::Nodes(1)));
+    (0..10).for_each(|_| a.turn());
+    assert!(with.try_recv().is_err());
+    (0..60).for_each(|_| a.turn());
+    assert_eq!(a.server.breaker("b"), State::Open);
+    assert!(!with.try_recv().unwrap().is_enough);
+    assert!(without.try_recv().is_err());
+
+    exchange(&mut sides, &mut ends);
+    assert_eq!(sides[0].server.breaker("b"), State::Closed);
+    assert!(without.try_recv().unwrap().is_enough);
+}
+
+#[test]
+fn a_peer_that_asks_and_does_not_read_takes_bounded_memory() {
+    let ([mut a, _], ends) = pair();
+    for _ in 0..30 {
+        let _waiting: Vec<_> = (0..500).map(|_| a.ask(Wanted::Nodes(1))).collect();
+        for number in 0..500 {
+            let question = Question { number, shard: 0, version: Version::new() };
+            a.links.handle(ends[0].0, &question.frame(QUESTION), &mut a.server);
+            a.server.wishes.push((b"tea"[..].into(), 1, a.server.keys.cluster.id()));
+        }
+        a.turn();
+    }
+    // Without the limits, 45,000 frames would wait.
+    let open = &a.links.all[&ends[0].0];
+    assert_eq!((open.urgent.len(), open.owed.len()), (MOST_URGENT, MOST_QUESTIONS));
+}
+
+#[test]
+fn a_new_node_with_one_address_needs_a_quorum_of_all_members() {
+    let mut sides = [Side::new("new", &["b"]), Side::new("b", &[])];
+    for name in ["c", "d"] {
+        sides[1].server.keys.cluster.join_ref(Side::new(name, &["b"]).server.keys.cluster.state());
+    }
+    let (mut outcome, mut ends) = (sides[0].ask(QUORUM), ends(&mut sides));
+    exchange(&mut sides, &mut ends);
+    let outcome = outcome.try_recv().unwrap();
+    assert!(!outcome.is_enough);
+    assert_eq!(outcome.to_string(), "2 of 4 nodes have answered; missing: c, d");
+}
+
+#[test]
+fn a_node_counts_once_if_its_address_or_its_id_changes() {
+    for (second, is_enough) in [((1, "moved"), false), ((2, "b"), false), ((2, "c"), true)] {
+        let mut a = Side::new("a", &["b", "c", "d"]);
+        let mut outcome = a.ask(QUORUM);
+        for (id, name) in [(1, "b"), second] {
+            a.server.answered_by(NodeId(id), name, Question { number: 0, shard: 0, version: Version::new() });
+        }
+        a.turn();
+        assert_eq!(outcome.try_recv().is_ok(), is_enough, "{second:?}");
+    }
+}
+
+#[test]
+fn requests_without_news_are_examined_only_at_ticks() {
+    let mut a = Side::new("a", &["b"]);
+    let mut outcome = a.ask(QUORUM);
+    a.server.end_agreements();
+    a.server.keys.now = u64::MAX;
+    a.server.end_agreements();
+    assert!(outcome.try_recv().is_err());
+    a.turn();
+    assert!(outcome.try_recv().is_ok());
+}
+
+#[test]
+fn a_late_report_of_a_retirement_does_not_undo_an_admission() {
+    let mut server = Side::new("a", &["b"]).server;
+    let mut meet = |term| (server.meet(NodeId(1), [Term(0), Term(term)]).is_ok(), server.standing());
+    assert_eq!([meet(1), meet(0)], [(false, Standing::Retired); 2]);
+    assert_eq!([meet(2), meet(1)], [(true, Standing::Returning); 2]);
+    assert!(server.may_write().is_err(), "the node has not caught up");
+}

@@ -1,0 +1,194 @@
+//! Nodes that find each other, move, are retired, and return.
+
+use std::fs;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{Ipv4Addr, TcpStream};
+use std::path::Path;
+
+use serde_json::Value;
+
+use super::common::{Data, Node, Redis, free_ports, url, with_redis};
+use super::nodes::{rejoin, run};
+
+fn parsed(json: &str) -> Value {
+    serde_json::from_str(json).unwrap()
+}
+
+fn id(node: &Node) -> String {
+    parsed(&node.get("/v1/status"))["id"].as_str().unwrap().into()
+}
+
+/// Waits until each node has exactly the others as members, is connected to them, and has stored
+/// their lists.
+fn united(nodes: &[&Node]) {
+    let all: Vec<_> = nodes.iter().map(|node| (id(node), url(node.port))).collect();
+    let is_known = |peer: &Value| all.iter().any(|(id, url)| peer["id"] == *id && peer["node"] == *url);
+    for node in nodes {
+        node.expect_that("/v1/status", |status| {
+            let peers = parsed(status)["peers"].as_array().unwrap().clone();
+            peers.len() == all.len() - 1 && peers.iter().all(|peer| is_known(peer) && peer["lacks"] == 0)
+        });
+        node.expect_that("/v1/keys/none?consistency=all", |answer| answer.contains("not_found"));
+    }
+}
+
+#[test]
+fn one_address_is_enough_and_a_restart_needs_none() {
+    let (data, [a, b, c]) = (Data::new("discovery"), free_ports());
+    let nodes = [Node::start(&data, a, &[]), Node::start(&data, b, &[a]), Node::start(&data, c, &[b])];
+    united(&nodes.each_ref());
+    let ids = nodes.each_ref().map(id);
+    drop(nodes);
+    let nodes = [a, b, c].map(|port| Node::start(&data, port, &[]));
+    united(&nodes.each_ref());
+    let status = parsed(&run(&["status", &url(a), "--json", "--wait", "30"]));
+    let found = status["nodes"].as_array().unwrap();
+    assert!(ids.iter().all(|id| found.iter().any(|node| node["id"] == *id)), "{status}");
+}
+
+#[test]
+fn a_node_that_moves_keeps_its_identity_and_a_copy_gets_its_own() {
+    let (data, [a, b, moved, copy]) = (Data::new("moves"), free_ports());
+    let (one, two) = (Node::start(&data, a, &[b]), Node::start_in(&data.at("two"), b, &[a], &[]));
+    united(&[&one, &two]);
+    let before = id(&two);
+    drop(two);
+    fs::create_dir(data.at("copy")).unwrap();
+    for file in fs::read_dir(data.at("two")).unwrap().map(Result::unwrap) {
+        fs::copy(file.path(), Path::new(&data.at("copy")).join(file.file_name())).unwrap();
+    }
+    let two = Node::start_in(&data.at("two"), moved, &[], &[]);
+    assert_eq!(id(&two), before);
+    // The old address is still in the options of the first node, and does not count.
+    united(&[&one, &two]);
+    united(&[&one, &two, &Node::start_in(&data.at("copy"), copy, &[], &[])]);
+}
+
+#[test]
+fn a_node_without_its_data_replaces_the_member_at_its_address() {
+    let (data, [a, b]) = (Data::new("successor"), free_ports());
+    let one = Node::start(&data, a, &[b]);
+    for (directory, durability) in [("first", "always"), ("second", "always"), ("", "none"), ("", "none")] {
+        let options = ["--durability".into(), durability.into()];
+        united(&[&one, &Node::start_in(&data.at(directory), b, &[], &options)]);
+    }
+}
+
+#[test]
+fn a_node_with_two_addresses_counts_once() {
+    let (data, [a, b, closed]) = (Data::new("alias"), free_ports());
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_rejoin"));
+    command.args(["serve", &b.to_string(), "--durability", "none", "--advertise", &url(closed)]);
+    let _two = Node { port: b, process: command.stdout(std::process::Stdio::null()).spawn().unwrap() };
+    let one = Node::start(&data, a, &[b]);
+    one.expect_that("/v1/keys/none?consistency=all", |answer| answer.contains("not_found"));
+    assert!(one.get("/metrics").contains("rejoin_members 2\n"));
+}
+
+/// Starts two nodes, and retires the second one.
+fn retired(data: &Data, [a, b]: [u16; 2]) -> Node {
+    let (one, two) = (Node::start(data, a, &[b]), Node::start(data, b, &[a]));
+    two.put("deleted", "1");
+    united(&[&one, &two]);
+    one.expect("/v1/keys/deleted", "1");
+    let id = id(&two);
+    drop(two);
+    one.expect_that("/v1/status", |status| status.contains(r#""lacks": null"#));
+    let (status, printed) = rejoin(&["retire", &id, &url(a)]);
+    assert!(status == 1 && printed.contains("--yes"), "{printed}");
+    assert!(one.get("/metrics").contains("rejoin_members 2\n"));
+    assert_eq!(parsed(&run(&["retire", &id, &url(a), "--yes", "--json"]))["members"], 1);
+    assert_eq!(one.ask("DELETE", "/v1/keys/deleted?consistency=all", "", "").0, 204);
+    one
+}
+
+#[test]
+fn a_retired_node_is_refused_until_it_is_admitted() {
+    let (data, [a, b]) = (Data::new("retired"), free_ports());
+    let one = retired(&data, [a, b]);
+    let admit = || rejoin(&["admit", &url(b), &url(a), "--yes"]);
+    assert!(admit().1.contains("start it"));
+    Node::start(&data, b, &[a]).expect_that("/health/ready", |answer| answer.contains("retired"));
+
+    // The node remembers it without the other one.
+    drop(one);
+    let two = Node::start(&data, b, &[a]);
+    let (status, _, answer) = two.ask("PUT", "/v1/keys/name", "", "1");
+    assert!(status == 503 && answer.contains("retired") && answer.contains("rejoin admit"), "{answer}");
+    assert_eq!(two.all(), r#"{"deleted": 1}"#);
+
+    let one = Node::start(&data, a, &[]);
+    assert_eq!(admit().0, 0);
+    two.expect("/health/ready", "ok");
+    assert_eq!(two.all(), "{}");
+    united(&[&one, &two]);
+}
+
+#[test]
+fn a_retired_node_with_unknown_writes_returns_only_without_its_data() {
+    let (data, [a, b]) = (Data::new("unknown"), free_ports());
+    drop(retired(&data, [a, b]));
+    let two = Node::start(&data, b, &[a]);
+    two.put("late", "1");
+    let one = Node::start(&data, a, &[]);
+    two.expect_that("/health/ready", |answer| answer.contains("retired"));
+    let (status, printed) = rejoin(&["admit", &url(b), &url(a), "--yes"]);
+    assert!(status == 2 && printed.contains("writes that the members lack"), "{printed}");
+    drop(two);
+    united(&[&one, &Node::start_in(&data.at("empty"), b, &[a], &[])]);
+    assert_eq!(one.all(), "{}");
+}
+
+#[test]
+fn a_lost_node_is_replaced_by_one_that_knows_no_address() {
+    let (data, [a, lost, new]) = (Data::new("replace"), free_ports());
+    let (one, two) = (Node::start(&data, a, &[lost]), Node::start(&data, new, &[]));
+    // The open breaker ends this request long before its timeout.
+    assert_eq!(one.ask("GET", "/v1/keys/a?consistency=quorum&timeout_ms=60000", "", "").0, 504);
+    assert!(rejoin(&["status", &url(a)]).1.contains("open)"));
+    assert_eq!(rejoin(&["replace", &url(lost), "nobody", &url(a), "--yes"]).0, 2);
+    assert!(one.get("/metrics").contains(&format!("rejoin_peer_breaker{{node=\"{}\"}}", url(lost))));
+    run(&["replace", &url(lost), &url(new), &url(a), "--yes"]);
+    united(&[&one, &two]);
+}
+
+#[test]
+fn a_client_that_leaves_frees_its_place_among_the_waiting() {
+    let (data, [port, redis]) = (Data::new("leaves"), free_ports());
+    let (node, mut client) = with_redis(&data, port, redis, &[]);
+    client.ask("SET a 1");
+    let mut waiting = Redis::connect(redis);
+    waiting.send("WAIT 1 0");
+    node.expect_that("/metrics", |metrics| metrics.contains("rejoin_waiting_requests 1\n"));
+    drop(waiting);
+    node.expect_that("/metrics", |metrics| metrics.contains("rejoin_waiting_requests 0\n"));
+}
+
+/// The old node sends no id, and closes the connection at a frame that it does not know.
+#[test]
+fn a_node_of_the_previous_version_receives_only_frames_that_it_knows() {
+    let (data, [port, old]) = (Data::new("previous"), free_ports());
+    let node = Node::start(&data, port, &[]);
+    let mut stream = BufReader::new(TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap());
+    let head =
+        "GET /v1/link HTTP/1.1\r\nHost: localhost\r\nConnection: upgrade\r\nUpgrade: rejoin-link\r\n\r\n";
+    stream.get_mut().write_all(head.as_bytes()).unwrap();
+    (&mut stream).lines().find(|line| line.as_ref().unwrap().is_empty());
+    let hello = [&[2, 16], url(old).as_bytes()].concat();
+    stream
+        .get_mut()
+        .write_all(&[&u32::try_from(hello.len()).unwrap().to_le_bytes(), &hello[..]].concat())
+        .unwrap();
+    node.expect_that("/v1/status", |status| status.contains(&url(old)));
+    // SWIM would send its first packet within a second.
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    drop(node);
+    let (mut len, mut frames) = ([0; 4], Vec::new());
+    while stream.read_exact(&mut len).is_ok() {
+        let mut frame = vec![0; u32::from_le_bytes(len) as usize];
+        stream.read_exact(&mut frame).unwrap();
+        frames.push(frame);
+    }
+    assert_eq!(frames[0], [&[2, 16], url(port).as_bytes(), b"/"].concat());
+    assert!(frames.len() > 17 && frames.iter().all(|frame| frame[0] <= 16));
+}
