@@ -15,28 +15,29 @@ export PATH=$PATH:/usr/sbin
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 # The release from which nodes are upgraded.
 release=0fba042
+work=$(mktemp -d)
+trap 'rm -r "$work"' EXIT
 
 packages=(nats-server libfaketime iproute2 strace)
 dpkg -s "${packages[@]}" >/dev/null 2>&1 || { apt-get update -qq && apt-get install -qq -y "${packages[@]}"; }
 
-previous=$target/cluster/$release
-export REJOIN_PREVIOUS=$previous/target/debug/rejoin
+export REJOIN_PREVIOUS=$target/debug/rejoin-$release
 if [ ! -x "$REJOIN_PREVIOUS" ]; then
-  mkdir -p "$previous"
-  git archive "$release" | tar -x -C "$previous"
-  # In a shared directory, cargo would take the crates of one version for those of the other.
-  (cd "$previous" && CARGO_INCREMENTAL=0 cargo build --quiet --package rejoin-node --target-dir target)
+  git archive --prefix previous/ "$release" | tar -x -C "$work"
+  # Both versions share their dependencies. With the same version number, cargo would also take the
+  # crates of one for those of the other.
+  sed -i "s/^version = \"[^\"]*/&-$release/" "$work"/previous/{,node/}Cargo.toml
+  sed -i "s/^name = \"rejoin\"/name = \"rejoin-$release\"/" "$work/previous/node/Cargo.toml"
+  cargo build --quiet --manifest-path "$work/previous/node/Cargo.toml" --target-dir "$target"
 fi
 [ -n "${REJOIN:-}" ] || cargo build --quiet --release --package rejoin-node --features nats
 tests=$(cargo test --quiet --package rejoin-node --all-features --test cluster --no-run \
   --message-format json-render-diagnostics | sed -n 's/.*"executable":"\([^"]*\/cluster-[^"]*\)".*/\1/p')
 
 # Both programs are started again and again, so a build must not replace them meanwhile.
-copies=$(mktemp -d)
-trap 'rm -r "$copies"' EXIT
-cp "$tests" "$copies/tests"
-cp "${REJOIN:-$target/release/rejoin}" "$copies/rejoin"
-export REJOIN=$copies/rejoin
+cp "$tests" "$work/tests"
+cp "${REJOIN:-$target/release/rejoin}" "$work/rejoin"
+export REJOIN=$work/rejoin
 
 if [ "${1:-}" = campaign ]; then
   export REJOIN_RUNS=${REJOIN_RUNS:-1000} REJOIN_SECONDS=${REJOIN_SECONDS:-60} REJOIN_JOBS=${REJOIN_JOBS:-30}
@@ -44,4 +45,4 @@ if [ "${1:-}" = campaign ]; then
   set -- chaos
 fi
 # The tests mostly wait, so there are more threads than cores.
-"$copies/tests" --nocapture --test-threads 6 "$@"
+"$work/tests" --nocapture --test-threads 4 "$@"

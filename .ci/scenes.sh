@@ -7,7 +7,7 @@ cd "$(dirname "$0")/.."
 if ! command -v redis-cli >/dev/null || ! command -v curl >/dev/null; then
   apt-get update -qq && apt-get install -qq -y redis-tools curl
 fi
-cargo build --quiet --release --package rejoin-node
+cargo build --quiet --release --package rejoin-node --features nats
 for scene in scenes/*.sh; do
   [ "$scene" = scenes/common.sh ] && continue
   begun=$SECONDS

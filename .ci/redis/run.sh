@@ -40,7 +40,7 @@ tests=$(echo "$work"/redis-*/)
 
 rejoin=${REJOIN:-}
 if [ -z "$rejoin" ]; then
-  (cd "$root" && cargo build --quiet --release --package rejoin-node)
+  (cd "$root" && cargo build --quiet --release --package rejoin-node --features nats)
   rejoin=$root/target/release/rejoin
 fi
 start() {

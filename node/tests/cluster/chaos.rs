@@ -1,17 +1,19 @@
 //! Runs with random layouts and faults. A seed fixes these choices, but not the timing.
 
 use std::collections::BTreeMap;
+use std::process::Command;
 use std::sync::{Mutex, mpsc};
 use std::thread;
 use std::time::Duration;
 
 use fastrand::Rng;
 
-use crate::cluster::{Cluster, Layout, program};
+use crate::client::Client;
+use crate::cluster::{Cluster, Layout, program, url};
 use crate::fault::Fault;
 use crate::history::{Action, Request, TAGS};
 use crate::nats::Stream;
-use crate::sandbox::{enter, figures, inside, now, report, shell, variable};
+use crate::sandbox::{enter, eventually, figures, inside, now, report, shell, variable};
 
 #[test]
 fn seeds() {
@@ -23,7 +25,7 @@ fn seeds() {
     let (mut all, mut failed) = (BTreeMap::<String, Vec<u64>>::new(), Vec::new());
     thread::scope(|scope| {
         let (sender, outcomes) = mpsc::channel();
-        for job in 0..variable("REJOIN_JOBS", 12).min(runs) {
+        for job in 0..variable("REJOIN_JOBS", 6).min(runs) {
             let sender = sender.clone();
             scope.spawn(move || {
                 // The start is the busiest part of a run.
@@ -80,10 +82,13 @@ fn run(seed: u64) {
     let end = now() + Duration::from_secs(variable("REJOIN_SECONDS", 30));
     if layout.is_old {
         upgrade(&mut cluster);
+    } else if layout.servers == 0 {
+        retire(&mut cluster, rng);
     }
     while now() < end {
         match rng.u8(..8) {
             0 => restore(&mut cluster, rng),
+            1 if layout.servers == 0 => retire(&mut cluster, rng),
             _ => round(&mut cluster, rng),
         }
         // Faults would otherwise follow each other so closely that little is acknowledged.
@@ -210,6 +215,52 @@ fn restore(cluster: &mut Cluster, rng: &mut Rng) {
     cluster.load.shared().disks[node] += 1;
     cluster.resume();
     cluster.hosts[node].start();
+    heal(cluster, name, false);
+}
+
+/// Retires a node, and starts it again after the others have gone on without it.
+fn retire(cluster: &mut Cluster, rng: &mut Rng) {
+    let mut members: Vec<_> = cluster.layout.nodes().collect();
+    rng.shuffle(&mut members);
+    let (node, has_strayed) = (members.pop().unwrap(), rng.bool());
+    let name = if has_strayed { "retired node emptied" } else { "retired node admitted" };
+    let change = |verb: &str| {
+        let args = [verb, &url(node), &url(members[0]), "--yes", "--password", "/run/password"];
+        let output = Command::new(program()).args(args).output().unwrap();
+        output.status.success().then_some(()).ok_or(format!("{verb}: {output:?}"))
+    };
+    report(&format!("fault: {name}"), 1);
+    cluster.converge();
+    cluster.hosts[node].stop("KILL");
+    eventually(|| change("retire"));
+    cluster.load.start(&members);
+    cluster.load.advance(60);
+
+    let printed = cluster.hosts[node].output().len();
+    let apart = Fault::Partition(vec![node], members.clone());
+    apart.inject(cluster);
+    cluster.hosts[node].start();
+    if has_strayed {
+        // The checker is not told, so it reports a loss if this ever reaches a member.
+        eventually(|| Client::new(node).redis(&["FLUSHALL"]).map_err(|error| error.to_string()));
+    }
+    apart.mend(cluster);
+    let says_retired =
+        |text: &str| text.contains("retired").then_some(()).ok_or(format!("not retired: {text}"));
+    eventually(|| says_retired(&cluster.hosts[node].output()[printed..]));
+    eventually(|| says_retired(&Client::new(node).put("key", "refused").unwrap_err()));
+
+    if has_strayed {
+        change("admit").unwrap_err();
+        cluster.hosts[node].stop("TERM");
+        shell(&format!("rm -r {}", cluster.hosts[node].data()));
+        cluster.load.shared().disks[node] += 1;
+        cluster.hosts[node].start();
+    } else {
+        eventually(|| change("admit"));
+    }
+    cluster.load.stop();
+    cluster.resume();
     heal(cluster, name, false);
 }
 

@@ -62,8 +62,11 @@ impl Layout {
             ),
             "--secret /run/password --password /run/password".into(),
         ];
-        if node < self.linked {
+        if self.is_old {
             args.extend((0..self.linked).map(url));
+        } else if node < self.linked {
+            // The node discovers the others.
+            args.push(url((node + 1) % self.linked));
         }
         if self.servers > 0 {
             args.push("--shards 16 --nats-audit 10 --nats-sync 2 --nats".into());
