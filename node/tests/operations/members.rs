@@ -140,6 +140,27 @@ fn a_retired_node_with_unknown_writes_returns_only_without_its_data() {
 }
 
 #[test]
+fn the_running_one_of_several_retired_nodes_at_an_address_is_admitted() {
+    let (data, [a, b]) = (Data::new("namesakes"), free_ports());
+    let one = Node::start(&data, a, &[]);
+    let start = |directory| Node::start_in(&data.at(directory), b, &[a], &[]);
+    let retired = ["first", "second"].map(|directory| {
+        let two = start(directory);
+        united(&[&one, &two]);
+        let id = id(&two);
+        drop(two);
+        one.expect_that("/v1/status", |status| parsed(status)["peers"][0]["lacks"].is_null());
+        run(&["retire", &url(b), &url(a), "--yes"]);
+        (id, directory)
+    });
+    // A search by address alone finds the lesser id.
+    let two = start(retired.iter().max().unwrap().1);
+    two.expect_that("/health/ready", |answer| answer.contains("retired"));
+    run(&["admit", &url(b), &url(a), "--yes"]);
+    two.expect("/health/ready", "ok");
+}
+
+#[test]
 fn a_lost_node_is_replaced_by_one_that_knows_no_address() {
     let (data, [a, lost, new]) = (Data::new("replace"), free_ports());
     let (one, two) = (Node::start(&data, a, &[lost]), Node::start(&data, new, &[]));

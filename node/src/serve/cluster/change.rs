@@ -61,6 +61,13 @@ impl Server {
         self.may_write().map_err(|problem| format!("ask another node: {problem}"))?;
         let find = |name: &Option<String>| name.as_deref().map(|name| self.find_node(name)).transpose();
         let (mut old, mut new, mut effects) = (find(&change.retire)?, find(&change.admit)?, Vec::new());
+        // Several nodes may have been retired at one address. It names the one that runs there.
+        if let (Some((id, _)), Some(applicant)) = (&mut new, applicant)
+            && self.keys.is_retired(applicant.id)
+            && change.admit.as_deref().and_then(NodeId::parse).is_none()
+        {
+            *id = applicant.id;
+        }
         if old.is_some() && old == new {
             effects.push("A new node at the address of a member replaces that member by itself.".into());
             old = None;
