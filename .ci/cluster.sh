@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Nodes and NATS servers as real processes, with faults of every kind: see docs/chaos.md. Needs root.
 #
-#   .ci/cluster.sh            all tests, with 12 random runs of 30 seconds
+#   .ci/cluster.sh            all tests, with 12 random runs of 30 seconds, 6 at a time
 #   .ci/cluster.sh NAME...    the tests with such a name: chaos, engine, regions, stream_deleted
-#   .ci/cluster.sh campaign   1,000 random runs of 60 seconds, 30 at a time
+#   .ci/cluster.sh campaign   1,000 random runs of 60 seconds, 24 at a time
 #
 # REJOIN_RUNS, REJOIN_SECONDS and REJOIN_JOBS replace these numbers. REJOIN_SEED is the first seed,
 # REJOIN_RATE the requests per second of a run (20; 10 in a campaign), and REJOIN a program to test
@@ -40,7 +40,7 @@ cp "${REJOIN:-$target/release/rejoin}" "$work/rejoin"
 export REJOIN=$work/rejoin
 
 if [ "${1:-}" = campaign ]; then
-  export REJOIN_RUNS=${REJOIN_RUNS:-1000} REJOIN_SECONDS=${REJOIN_SECONDS:-60} REJOIN_JOBS=${REJOIN_JOBS:-30}
+  export REJOIN_RUNS=${REJOIN_RUNS:-1000} REJOIN_SECONDS=${REJOIN_SECONDS:-60} REJOIN_JOBS=${REJOIN_JOBS:-24}
   export REJOIN_RATE=${REJOIN_RATE:-10}
   set -- chaos
 fi

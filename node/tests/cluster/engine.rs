@@ -147,6 +147,11 @@ fn absent_for_an_hour(layout: Layout) -> Cluster {
     cluster.load.advance(30);
     let stream = Stream::find(layout.servers().start);
     layout.nodes().for_each(|node| Fault::Clock(node, 3_600).inject(&mut cluster));
+    // The loader only warns if it cannot preload the library that fakes clocks.
+    eventually(|| {
+        let uptime = Client::new(0).get("/v1/status")?["uptime"].as_u64().unwrap();
+        (uptime >= 3_600).then_some(()).ok_or("the clock has not jumped".into())
+    });
     eventually(|| {
         (0..TAGS).for_each(|tag| pad(1, tag));
         thread::sleep(Duration::from_secs(1));

@@ -101,8 +101,8 @@ impl Fault {
     }
 
     fn each_direction(&self, change: fn(usize, usize)) {
-        let (Fault::Partition(these, those) | Fault::OneWay(these, those)) = self else { return };
-        for (from, to) in these.iter().flat_map(|from| those.iter().map(|to| (*from, *to))) {
+        let (Fault::Partition(senders, receivers) | Fault::OneWay(senders, receivers)) = self else { return };
+        for (from, to) in senders.iter().flat_map(|from| receivers.iter().map(|to| (*from, *to))) {
             change(from, to);
             if matches!(self, Fault::Partition(..)) {
                 change(to, from);
