@@ -254,12 +254,16 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
 
     /// Reads everything after the cursor.
     async fn catch_up(&mut self) -> Result {
-        let messages = self.session.stream.deltas(self.shard, self.cursor).await?;
+        let mut messages = self.session.stream.deltas(self.shard, self.cursor).await?;
+        let before = self.latest;
+        // Rule 3: deltas may have been purged before they were read. A newer snapshot has them. It
+        // is joined first, or clients would see writes without those that they depend on.
+        self.read_pointer().await?;
+        messages.retain(|message| message.sequence > self.cursor);
         self.take_in(messages.into_iter().map(|message| (message.sequence, message.payload))).await?;
-        // That pointer was there before the deltas were read, so none before it is left.
-        self.cursor = self.cursor.max(self.latest);
-        // Rule 3: deltas may have been purged before they were read. A newer snapshot has them.
-        self.read_pointer().await
+        // The earlier pointer was there before the deltas were read, so none before it is left.
+        self.cursor = self.cursor.max(before);
+        Ok(())
     }
 
     /// Takes in messages from the subscription.
