@@ -139,7 +139,7 @@ pub(super) async fn is_held<S: Stream>(
     let Some(mut pointer) = message.as_ref().map_or(Some(Pointer::default()), Pointer::decode) else {
         return Ok(false);
     };
-    if !has_parts(&session.stream, shard, &pointer).await? {
+    if message.is_some() && !is_intact(&session.stream, shard, &pointer).await? {
         return Ok(false);
     }
     session.purge(shard, &mut pointer).await?;
@@ -152,9 +152,13 @@ pub(super) async fn is_held<S: Stream>(
     Ok(missing.is_empty())
 }
 
-async fn has_parts(stream: &impl Stream, shard: usize, pointer: &Pointer) -> Result<bool> {
-    let parts = pointer.parts() as usize;
-    Ok(parts == 0 || stream.count_parts(shard, pointer.snapshot).await? == parts)
+/// Checks a snapshot as far as that is possible without reading parts. Only nodes that do not need
+/// the snapshot can replace it, so they must notice damage.
+async fn is_intact(stream: &impl Stream, shard: usize, pointer: &Pointer) -> Result<bool> {
+    Ok(match pointer.parts() as usize {
+        0 => Causal::<Keys>::decode(&pointer.inline).is_ok_and(|state| *state.version() == pointer.version),
+        parts => stream.count_parts(shard, pointer.snapshot).await? == parts,
+    })
 }
 
 /// The knowledge about a shard in the stream, since the last audit began.
@@ -351,7 +355,7 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
     async fn read_snapshot(&self, pointer: &Pointer) -> Result<bool> {
         let (stream, version) = (&self.session.stream, pointer.version.clone());
         if self.local.merge(move |replica| replica.has(&version)).await? {
-            return has_parts(stream, self.shard, pointer).await;
+            return is_intact(stream, self.shard, pointer).await;
         }
         let mut bytes = pointer.inline.clone();
         for number in 0..pointer.parts() {
