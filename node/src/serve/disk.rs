@@ -82,7 +82,7 @@ impl Disk {
     }
 
     /// Recovers the data in a folder.
-    fn over(
+    pub(super) fn over(
         mut folder: Folder,
         sharding: Sharding,
         durability: Durability,

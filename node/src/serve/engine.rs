@@ -30,8 +30,11 @@ mod keeper;
 mod nats;
 mod opening;
 mod places;
+pub(crate) mod simulated;
 mod stream;
 mod tasks;
+#[cfg(test)]
+mod tests;
 
 pub(super) use self::opening::{Hold, Opener};
 pub(super) use self::places::{OPENING_BOUNDS, Places};

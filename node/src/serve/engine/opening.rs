@@ -23,7 +23,7 @@ use crate::serve::shards::Shards;
 
 /// The most shards that are being opened at a time: while memory is short, and otherwise. This
 /// bulkhead leaves time and memory to the clients of open shards.
-const MOST_OPENING: [usize; 2] = [1, 4];
+pub(super) const MOST_OPENING: [usize; 2] = [1, 4];
 /// The longest time for which a request waits for its turn.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// The memory beyond the limit that shards may take while none can be closed, in bytes.

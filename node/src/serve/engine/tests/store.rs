@@ -1,0 +1,169 @@
+//! The rules that need the threads of a real node. These tests run in real time, so they wait for
+//! conditions, and never rely on speed.
+
+use std::num::NonZeroU32;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rejoin::Version;
+use rejoin::folder::{Folder, SimulatedDisk};
+use tokio::time::{Instant, sleep};
+
+use crate::serve::disk::{Disk, Durability};
+use crate::serve::engine::opening::MOST_OPENING;
+use crate::serve::engine::places::Phase;
+use crate::serve::engine::simulated::{Connection, DELAY, Operation, Servers};
+use crate::serve::engine::{Places, Thread};
+use crate::serve::options::Serve;
+use crate::serve::server::{self, Server};
+use crate::serve::sharding::{CLUSTER, Sharding};
+use crate::serve::shards::Shards;
+use crate::serve::store::{self, Store};
+use crate::serve::tls::Tls;
+use crate::serve::value::{NEVER, Text, set};
+
+/// A node without sockets, with an engine of its own.
+struct Node {
+    servers: Servers,
+    connection: Connection,
+    disk: SimulatedDisk,
+    store: Store,
+}
+
+impl Node {
+    fn start(is_lazy: bool, stalled: Option<Operation>) -> Self {
+        let (servers, disk) = (Servers::new(), SimulatedDisk::default());
+        let (connection, options) =
+            (servers.connect(), Serve { nats_audit: NonZeroU32::MIN, ..Serve::default() });
+        connection.line().stalled = stalled;
+        let engine = connection.clone();
+        let thread = Thread::spawn(&options, async move || Ok((engine, Sharding::default()))).unwrap();
+        let (folder, mut keys) = recover(&disk, is_lazy);
+        let places = Places::new(thread.orders, &mut keys, folder.shards());
+        keys.expect_nodes();
+        let tls = Arc::new(Tls::new(&options).unwrap());
+        let (store, _) =
+            store::start(folder, keys, server::Node::default(), Some(places), None, tls).unwrap();
+        _ = thread.start.send(store.clone());
+        Node { servers, connection, disk, store }
+    }
+
+    async fn run<R: Send + 'static>(&self, work: impl FnOnce(&mut Server) -> R + Send + 'static) -> R {
+        self.store.run(work).await.unwrap()
+    }
+
+    /// Writes to shard 0, and returns its version.
+    async fn write(&self) -> Version {
+        let _hold = self.store.open(&[0]).await.unwrap();
+        let key = (0..u32::MAX).map(u32::to_be_bytes).find(|key| self.store.sharding.of(key) == 0).unwrap();
+        let written = self.run(move |server| {
+            server.keys.write(&key, |entry| set(entry, Text::new(&b"x"[..], NEVER)));
+            server.keys.all[0].version().clone()
+        });
+        written.await
+    }
+
+    async fn published(&self, version: &Version) {
+        until(async || self.servers.version(0).covers(version)).await;
+    }
+
+    async fn phase(&self) -> Option<Phase> {
+        self.run(|server| Some(server.engine.as_mut()?.loaded(0)?.phase)).await
+    }
+
+    /// Lets another shard displace shard 0.
+    async fn close(&self) {
+        let _hold = self.store.open(&[1]).await.unwrap();
+        self.run(|server| server.node.memory = Some(1)).await;
+        until(async || self.phase().await.is_none()).await;
+        self.run(|server| server.node.memory = None).await;
+    }
+}
+
+/// Opens a disk. With relaxed durability, there is a time in which a write is only in memory.
+fn recover(disk: &SimulatedDisk, is_lazy: bool) -> (Disk, Shards) {
+    Disk::over(Folder::open_simulated(disk).unwrap(), Sharding::default(), Durability::Relaxed, is_lazy)
+        .unwrap()
+}
+
+async fn until(is_done: impl AsyncFn() -> bool) {
+    let begun = Instant::now();
+    while !is_done().await {
+        assert!(begun.elapsed() < Duration::from_secs(30), "the condition does not come true");
+        sleep(DELAY).await;
+    }
+}
+
+#[tokio::test]
+async fn rule_1_a_published_write_survives_a_crash() {
+    // On a busy machine, the disk may be first by chance.
+    for _ in 0..5 {
+        let node = Node::start(true, None);
+        // The first write to a shard may be stored at once, as a snapshot.
+        node.published(&node.write().await).await;
+        let version = node.write().await;
+        node.published(&version).await;
+        assert!(recover(&node.disk.crash(|_| 0), false).1.all[0].has(&version));
+        node.store.stop().await;
+    }
+}
+
+#[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "memory is only measured on Linux")]
+async fn rule_2_a_closed_shard_is_published_again_from_the_disk() {
+    let node = Node::start(true, None);
+    let version = node.write().await;
+    node.close().await;
+    node.servers.state().remove(0, |_, _| true);
+    node.published(&version).await;
+    node.store.stop().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "memory is only measured on Linux")]
+async fn rule_12_a_shard_keeps_its_id_while_it_is_closed() {
+    let node = Node::start(true, None);
+    let before = node.write().await;
+    node.close().await;
+    let after = node.write().await;
+    assert!(after != before && after.replicas().eq(before.replicas()), "{before:?}, {after:?}");
+    node.store.stop().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "memory is only measured on Linux")]
+async fn rule_13_a_shard_is_closed_only_when_the_stream_has_its_writes() {
+    let node = Node::start(true, Some(Operation::Append));
+    let version = node.write().await;
+    tokio::join!(node.close(), async {
+        until(async || node.phase().await != Some(Phase::Open)).await;
+        assert_eq!(node.phase().await, Some(Phase::Closing));
+        node.connection.line().stalled = None;
+    });
+    assert!(node.servers.version(0).covers(&version));
+    node.store.stop().await;
+}
+
+#[tokio::test]
+async fn the_bulkhead_lets_few_shards_wait_for_a_slow_engine() {
+    let all: Vec<usize> = Sharding::default().all().collect();
+    // A node that holds all shards does not pass the bulkhead.
+    for (is_lazy, expected) in [(true, 1 + MOST_OPENING[1]), (false, all.len())] {
+        let node = Node::start(is_lazy, None);
+        node.write().await;
+        node.connection.line().stalled = Some(Operation::Deltas);
+        let read = || node.servers.state().subscribers.range(..CLUSTER).count();
+        let (opened, ()) = tokio::join!(node.store.open(&all), async {
+            until(async || read() >= expected).await;
+            // The open shard does not wait for the others. Each of its turns could load one more.
+            for _ in &all {
+                node.write().await;
+                sleep(DELAY).await;
+            }
+            assert_eq!(read(), expected);
+            node.connection.line().stalled = None;
+        });
+        opened.unwrap();
+        node.store.stop().await;
+    }
+}
