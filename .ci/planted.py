@@ -3,6 +3,7 @@
 
     .ci/planted.py            # all mistakes, an hour
     .ci/planted.py sync       # the mistakes in replication
+    .ci/planted.py engine     # the mistakes in the rules for shards in an engine
     .ci/planted.py NAME ...   # some mistakes
     .ci/planted.py --check    # only checks that each can still be planted, a second
 
@@ -289,9 +290,91 @@ SYNC = [
     ("a write is sent before it is durable", "sim/world.rs", "        self.save(at);\n        self.pump(at);\n        true\n", "        self.pump(at);\n        true\n"),
 ]
 
+ENGINE = [
+    ("rule 1: a write is published before it is stored", "tasks.rs", "self.store.run_stored(", "self.store.run("),
+    (
+        "rule 1: unacknowledged events count as published",
+        "keeper.rs",
+        "self.session.stream.append(self.shard, Subject::Delta, payload).await?",
+        "self.session.stream.append(self.shard, Subject::Delta, payload).await.unwrap_or(u64::MAX)",
+    ),
+    ("rule 2: closed shards are not audited", "tasks.rs", "is_held(session, shard, &version).await?", "true"),
+    (
+        "rule 2: only writers publish lost events",
+        "keeper.rs",
+        "replica.since(&held)",
+        "replica.since(if replica.version().last(replica.id()) == 0 { replica.version() } else { &held })",
+    ),
+    (
+        "rule 3: the pointer is not read after the tail",
+        "keeper.rs",
+        "self.read_pointer().await?;\n        messages",
+        "messages",
+    ),
+    ("rule 4: the version in a pointer is ignored", "keeper.rs", "replica.has(&version)", "false"),
+    ("rule 4: a pointer may cover later messages", "stream.rs", "covers < message.sequence", "true"),
+    ("rule 5: followers ignore pointers", "keeper.rs", "sequence > self.latest", "false"),
+    (
+        "rule 5: deltas are applied before their snapshot",
+        "keeper.rs",
+        "self.session.stream.deltas(self.shard, self.cursor).await?",
+        "{ let all = self.session.stream.deltas(self.shard, self.cursor).await?; self.take_in(all.iter().map(|it| (it.sequence, it.payload.clone()))).await?; all }",
+    ),
+    (
+        "rule 6: a snapshot is written without an audit",
+        "keeper.rs",
+        "if !self.publish().await? {",
+        "if !self.publish().await? && self.save().await.is_err() {",
+    ),
+    (
+        "rule 7: the last pointer wins",
+        "keeper.rs",
+        "stream.replace_pointer(shard, self.latest, pointer.encode()).await?",
+        "stream.append(shard, Subject::Pointer, pointer.encode()).await.is_ok()",
+    ),
+    ("rule 7: the parts of a refused snapshot stay", "keeper.rs", "!parts.is_empty()", "false"),
+    ("rule 8: a purge does not wait for the disks", "breaker.rs", "*time <= synced", "true"),
+    ("rule 9: an idle shard keeps its tail", "keeper.rs", "is_idle && self.tail > 0", "false"),
+    ("rule 10: there is no audit without a sign", "keeper.rs", "jittered(audit)", "jittered(audit * 1_000)"),
+    ("rule 10: a new term is ignored", "breaker.rs", "info.term == before.term", "true"),
+    ("rule 10: a lower last sequence number is ignored", "breaker.rs", "info.last >= before.last", "true"),
+    ("rule 10: an acknowledgement at the cursor is ignored", "keeper.rs", "sequence <= self.cursor", "false"),
+    (
+        "rule 11: a node stays with a deleted stream",
+        "breaker.rs",
+        "session.stream.info().await",
+        "session.stream.info().await.or_else(|_| Ok::<_, String>(before.clone()))",
+    ),
+    (
+        "rule 12: a shard takes a new id at each opening",
+        "opening.rs",
+        "self.keys.load(shard, replica)",
+        "{ self.keys.load(shard, replica); self.keys.all[shard].renew_at_next_write() }",
+    ),
+    ("rule 13: a shard is closed with unpublished writes", "opening.rs", "!self.is_clean(shard, loaded)", "false"),
+    (
+        "the breaker never opens",
+        "breaker.rs",
+        "self.state.send_replace(Some(Err(problem)))",
+        "Some(Err::<Rc<Session<S>>, _>(problem))",
+    ),
+    ("all shards are opened at once", "opening.rs", "opening >= MOST_OPENING[usize::from(!is_short)]", "false"),
+]
 
-def tests(is_sync):
-    if not is_sync:
+
+def mistakes():
+    """Returns each mistake with its group, and with the path of its file in the repository."""
+    for name, file, there, planted in MISTAKES + SYNC:
+        yield "sync" if file.startswith(("sync/", "sim/")) else None, name, f"src/{file}", there, planted
+    for name, file, there, planted in ENGINE:
+        yield "engine", name, f"node/src/serve/engine/{file}", there, planted
+
+
+def tests(group):
+    if group == "engine":
+        # Each rule has a test of its own, so the random ones are left out.
+        return tests_of(["-p", "rejoin-node", "--bin", "rejoin", "--", "engine::tests", "--skip", "random"])
+    if group != "sync":
         steps = [["--lib"], ["--test", "laws"], ["--test", "it"]]
         return next(filter(None, map(tests_of, steps)), [])
     # The quick tests come first. One failure is enough, since other tests may never end with the mistake.
@@ -329,8 +412,8 @@ def tests_of(step, most=None):
 
 def unclear():
     """Returns the mistakes that cannot be planted, because the source has changed."""
-    for name, file, there, _ in MISTAKES + SYNC:
-        path = ROOT / "src" / file
+    for _, name, file, there, _ in mistakes():
+        path = ROOT / file
         if not path.exists() or path.read_text().count(there) != 1:
             yield f"{file} has changed, and where to plant “{name}” is not clear"
 
@@ -344,14 +427,13 @@ def main():
     ignore = shutil.ignore_patterns("target", ".git")
     shutil.copytree(ROOT, COPY, dirs_exist_ok=True, ignore=ignore)
     unnoticed = 0
-    for name, file, there, planted in MISTAKES + SYNC:
-        is_sync = file.startswith(("sync/", "sim/"))
-        if sys.argv[1:] and name not in sys.argv[1:] and not (is_sync and "sync" in sys.argv[1:]):
+    for group, name, file, there, planted in mistakes():
+        if sys.argv[1:] and name not in sys.argv[1:] and group not in sys.argv[1:]:
             continue
-        path = COPY / "src" / file
+        path = COPY / file
         source = path.read_text()
         path.write_text(source.replace(there, planted))
-        failed = tests(is_sync)
+        failed = tests(group)
         path.write_text(source)
         unnoticed += not failed
         print(f"{'caught' if failed else 'MISSED'}  {name}: {len(failed)} tests", flush=True)
