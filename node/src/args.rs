@@ -54,11 +54,12 @@ Stories:
   gossip      One rumour among many nodes that pick random peers, compared with the theory
   strong      A single master, compared with replicas that are written anywhere
   faults      Random faults of every kind, for many seeds
+  cluster     Shards in an engine: a partition, a lost zone, and nodes that join
   all         All stories, one after the other
 
 Options:
       --seed N     The seed of all random numbers [default: 1]
-      --nodes N    The number of nodes, 3 to 1000: for nodes, social, gossip, faults
+      --nodes N    The number of nodes, 3 to 1000: for nodes, social, gossip, faults, cluster
       --fanout K   The number of peers that a node picks in a round, 1 to 8: for gossip [default: 1]
       --seeds N    The number of seeds, from --seed on: for faults [default: 60]
       --json       Print only one line of JSON per story
@@ -77,7 +78,7 @@ Exit status: 0 on success, 1 if a condition did not hold, 2 if the command was w
 ";
 
 pub(crate) const PLOTS_HELP: &str = "\
-Measures, and writes pictures (SVG) into a directory. It takes about a minute.
+Measures, and writes pictures (SVG) into a directory. It takes about two minutes.
 
 Usage: rejoin plots [DIR]    [default: docs/simulator]
 

@@ -24,7 +24,9 @@ type Draw = fn() -> String;
 pub(crate) fn write_all(dir: &Path) -> io::Result<Vec<Summary>> {
     let mut summaries = Vec::new();
     for story in Story::All.stories() {
-        let told = story.tell(&mut Stage::silent(), &Setup::default());
+        // The documentation shows the largest cluster.
+        let nodes = (story == Story::Cluster).then_some(1_000);
+        let told = story.tell(&mut Stage::silent(), &Setup { nodes, ..Setup::default() });
         line(&told.summary.to_json());
         summaries.push(told.summary);
         plot::save(dir, &told.plots)?;

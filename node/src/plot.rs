@@ -90,6 +90,10 @@ impl Series {
     pub(crate) fn theory(name: &str, colour: usize, points: Vec<(f64, f64)>) -> Self {
         Series::new(Mark::Dashed, name, colour, points)
     }
+
+    pub(crate) fn in_colour(self, colour: usize) -> Self {
+        Series { colour, ..self }
+    }
 }
 
 /// A line chart. Both axes begin at 0.

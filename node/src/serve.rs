@@ -53,6 +53,7 @@ use tokio::task::JoinSet;
 
 use self::disk::Disk;
 use self::engine::Places;
+pub(crate) use self::engine::simulated;
 use self::options::{Address, Serve};
 use self::peers::Peers;
 use self::server::Node;

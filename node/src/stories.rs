@@ -2,6 +2,7 @@
 //! own claims.
 
 mod bookshop;
+mod cluster;
 mod faults;
 mod gossip;
 mod nodes;
@@ -25,11 +26,12 @@ pub(crate) enum Story {
     Gossip,
     Strong,
     Faults,
+    Cluster,
     All,
 }
 
 impl Story {
-    const NAMES: [(&'static str, Story); 8] = [
+    const NAMES: [(&'static str, Story); 9] = [
         ("nodes", Story::Nodes),
         ("bookshop", Story::Bookshop),
         ("warehouse", Story::Warehouse),
@@ -37,6 +39,7 @@ impl Story {
         ("gossip", Story::Gossip),
         ("strong", Story::Strong),
         ("faults", Story::Faults),
+        ("cluster", Story::Cluster),
         ("all", Story::All),
     ];
 
@@ -55,7 +58,10 @@ impl Story {
     }
 
     pub(crate) fn has_any_number_of_nodes(self) -> bool {
-        matches!(self, Story::Nodes | Story::Social | Story::Gossip | Story::Faults | Story::All)
+        matches!(
+            self,
+            Story::Nodes | Story::Social | Story::Gossip | Story::Faults | Story::Cluster | Story::All
+        )
     }
 
     pub(crate) fn tell(self, stage: &mut Stage, setup: &Setup) -> Told {
@@ -68,6 +74,7 @@ impl Story {
             Story::Gossip => gossip::tell(stage, setup),
             Story::Strong => strong::tell(stage, setup),
             Story::Faults => faults::tell(stage, setup),
+            Story::Cluster => cluster::tell(stage, setup),
         }
     }
 }

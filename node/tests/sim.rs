@@ -17,7 +17,10 @@ fn each_story_ends_well_in_one_line_of_json() {
     let lines: Vec<serde_json::Value> =
         text(&out.stdout).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let stories: Vec<&str> = lines.iter().map(|line| line["story"].as_str().unwrap()).collect();
-    assert_eq!(stories, ["nodes", "bookshop", "warehouse", "social", "gossip", "strong", "faults"]);
+    assert_eq!(
+        stories,
+        ["nodes", "bookshop", "warehouse", "social", "gossip", "strong", "faults", "cluster"]
+    );
     for line in &lines {
         assert_eq!(line["converged"], true, "{line}");
         assert_eq!(line["violations"].as_array().map(Vec::len), Some(0), "{line}");
@@ -32,7 +35,8 @@ fn each_story_ends_well_in_one_line_of_json() {
 
 #[test]
 fn the_same_seed_tells_the_same_story() {
-    for story in ["nodes", "bookshop", "social", "gossip --nodes 40", "strong", "faults --seeds 3"] {
+    for story in ["nodes", "bookshop", "social", "gossip --nodes 40", "strong", "faults --seeds 3", "cluster"]
+    {
         let told = || text(&rejoin(&format!("sim {story} --seed 5")).stdout);
         assert_eq!(told(), told());
     }
