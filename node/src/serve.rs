@@ -61,6 +61,7 @@ use tokio::task::JoinSet;
 pub(crate) use self::cluster::change::{Change, Plan};
 use self::disk::{Disk, Durability};
 use self::engine::Places;
+pub(crate) use self::engine::simulated;
 use self::identity::Identity;
 use self::options::{Address, Serve};
 use self::peers::Peers;
