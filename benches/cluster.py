@@ -102,12 +102,12 @@ def opening():
     count = 1_024_000 // SCALE // 1_000 * 1_000
     say(f"\nThe first GET of a key in a shard of {count // 64:,} keys, on a new node")
     with Cluster() as cluster:
-        writer = cluster.node("--nats-audit", "20")
+        writer = cluster.node("--nats-audit", "10")
         fill(writer, count)
         with stopped(writer.process):
             report("open a shard that is being written", first_reads(cluster.node(), count))
         # The second audit finds the shards idle, and writes their snapshots.
-        time.sleep(42)
+        time.sleep(22)
         report("open an idle shard", first_reads(cluster.node(), count))
         times = []
         for n in range(0, 10_000, 1_000):
@@ -143,9 +143,8 @@ def lag():
         sent, heard, count = {}, {}, 30_000 // SCALE
 
         def listen():
-            while len(heard) < count:
-                name = reader.answer()[2]
-                heard.setdefault(name, time.monotonic())
+            while len(heard) < count and (message := reader.answer()):
+                heard.setdefault(message[2], time.monotonic())
 
         listener = threading.Thread(target=listen, daemon=True)
         listener.start()
@@ -154,9 +153,10 @@ def lag():
             time.sleep(max(0, begun + n / 1_000 - time.monotonic()))
             sent[b"%d" % n] = time.monotonic()
             writer.send("SET", n, value(n))
-        listener.join(10)
-        assert len(heard) == count, f"{len(heard)} of {count} notifications"
-        report("lag between two nodes", [heard[name] - sent[name] for name in sent])
+        listener.join(2)
+        # A write that arrives in a snapshot causes no notification, and counts as the slowest.
+        report("lag between two nodes", [heard.get(name, time.monotonic()) - sent[name] for name in sent])
+        say(f"  {count - len(heard)} writes had no notification")
 
 
 def healing():

@@ -233,7 +233,7 @@ fn a_token_keeps_a_client_from_reading_an_older_state_on_another_node() {
     let (status, head, body) = two.ask("GET", "/v1/keys/name?timeout_ms=20000", &with_token, "");
     assert_eq!((status, &*body), (200, r#""Ada""#));
     assert!(header(&head, "rejoin-token").unwrap().len() <= 1_024);
-    for token in ["tea", "EAA", &"A".repeat(2_000)] {
+    for token in ["tea", "gIABAA", &"A".repeat(2_000)] {
         assert_eq!(two.ask("GET", "/replicate", &format!("Rejoin-Token: {token}\r\n"), "").0, 400);
     }
 }

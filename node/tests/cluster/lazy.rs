@@ -23,7 +23,8 @@ impl Engine {
         let (data, [port]) = (Data::new(name), free_ports());
         let mut command = Command::new("nats-server");
         command.args(["-js", "-a", "127.0.0.1", "-p", &port.to_string(), "-sd", &data.at("nats")]);
-        let process = command.args(["--user", "shop", "--pass", "t@a"]).stderr(Stdio::null()).spawn().unwrap();
+        let process =
+            command.args(["--user", "shop", "--pass", "t@a"]).stderr(Stdio::null()).spawn().unwrap();
         eventually(|| TcpStream::connect(("127.0.0.1", port)).map_err(|error| error.to_string()));
         Engine { process, port, data }
     }
@@ -86,12 +87,15 @@ const COMMANDS: &str = "SET t# #;INCR t#;APPEND t# #;MSET t# 1 t# 2 t# 3 t# 4 t#
 #[test]
 fn answers_are_those_of_a_node_that_holds_everything() {
     let (engine, [port, redis]) = (Engine::start("answers"), free_ports());
-    let ((lazy, mut to_lazy), (plain, mut to_plain)) = (engine.node(), with_redis(&engine.data, port, redis, &[]));
+    let ((lazy, mut to_lazy), (plain, mut to_plain)) =
+        (engine.node(), with_redis(&engine.data, port, redis, &[]));
     let mut random = fastrand::Rng::with_seed(1);
     for pattern in (0..8).flat_map(|_| COMMANDS.split([';', ','])) {
-        let command: String = pattern.chars().map(|letter| if letter == '#' { random.digit(10) } else { letter }).collect();
+        let command: String =
+            pattern.chars().map(|letter| if letter == '#' { random.digit(10) } else { letter }).collect();
         let [ours, theirs] = [&mut to_lazy, &mut to_plain].map(|client| {
-            let mut words: Vec<String> = client.ask(&command).split([' ', '[', ']']).map(Into::into).collect();
+            let mut words: Vec<String> =
+                client.ask(&command).split([' ', '[', ']']).map(Into::into).collect();
             if command.starts_with("KEYS") {
                 words.sort();
             }
@@ -106,7 +110,10 @@ fn answers_are_those_of_a_node_that_holds_everything() {
         assert_eq!([lazy.get(path), new.get(path)], [plain.get(path), plain.get(path)]);
     }
     assert_eq!(to_plain.ask(&format!("EXISTS {}", to_new.ask("RANDOMKEY"))), ":1");
-    assert_eq!(["FLUSHALL", "DBSIZE", "RANDOMKEY"].map(|command| to_new.ask(command)), ["+OK", ":0", "(nil)"]);
+    assert_eq!(
+        ["FLUSHALL", "DBSIZE", "RANDOMKEY"].map(|command| to_new.ask(command)),
+        ["+OK", ":0", "(nil)"]
+    );
     assert!(metric(&new, "open_shards") <= 3, "a walk opens one shard at a time");
     lazy.expect("/replicate", "{}");
 }
@@ -115,7 +122,8 @@ fn answers_are_those_of_a_node_that_holds_everything() {
 fn waiting_and_watching_clients_hear_of_writes_on_other_nodes() {
     let engine = Engine::start("watching");
     let ((oslo, mut waiting), (lima, mut writer)) = (engine.node(), engine.node());
-    let mut events = lines_after(oslo.port, "GET /v1/watch?prefix=city HTTP/1.0\r\nHost: localhost\r\n\r\n").take(50);
+    let mut events =
+        lines_after(oslo.port, "GET /v1/watch?prefix=city HTTP/1.0\r\nHost: localhost\r\n\r\n").take(50);
     assert!(events.any(|line| line.contains("ready")));
     waiting.send("BLMOVE jobs done LEFT RIGHT 0");
     // This closes every shard that no client holds.
@@ -149,7 +157,9 @@ fn rule_4_pointers_are_read_from_the_leader() {
     let mut lines = engine.talk("SUB $JS.API.STREAM.MSG.GET.> 1\r\nSUB $JS.API.DIRECT.> 2\r\nPING");
     assert!(lines.any(|line| line == "PONG"));
     let _node = engine.node();
-    let request = lines.inspect(|line| assert!(!line.contains("DIRECT"), "{line}")).find(|line| line.contains(".pointer"));
+    let request = lines
+        .inspect(|line| assert!(!line.contains("DIRECT"), "{line}"))
+        .find(|line| line.contains(".pointer"));
     assert!(request.is_some_and(|request| request.contains("last_by_subj")));
 }
 
@@ -157,7 +167,14 @@ fn rule_4_pointers_are_read_from_the_leader() {
 fn rule_11_a_deleted_stream_returns_under_another_name() {
     let engine = Engine::start("name");
     let _node = engine.node();
-    let name = || eventually(|| engine.request("STREAM.NAMES")["streams"][0].as_str().map(str::to_owned).ok_or_else(|| "no stream".into()));
+    let name = || {
+        eventually(|| {
+            engine.request("STREAM.NAMES")["streams"][0]
+                .as_str()
+                .map(str::to_owned)
+                .ok_or_else(|| "no stream".into())
+        })
+    };
     let first = name();
     assert_eq!(engine.request(&format!("STREAM.DELETE.{first}"))["success"], true);
     assert_ne!(name(), first);

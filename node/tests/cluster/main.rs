@@ -3,6 +3,7 @@
 //!
 //! ```text
 //! chaos, engine, regions   the tests
+//! lazy                     tests without faults, of nodes with one shard in memory
 //! fault                    faults, and how each is mended
 //! cluster                  nodes and servers, and the checks that they have healed
 //! load, client, nats       requests to nodes and servers
@@ -13,10 +14,13 @@
 mod chaos;
 mod client;
 mod cluster;
+#[path = "../common/mod.rs"]
+mod common;
 mod engine;
 mod fault;
 mod history;
 mod host;
+mod lazy;
 mod load;
 mod nats;
 mod regions;

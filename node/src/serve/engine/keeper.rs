@@ -33,6 +33,8 @@ pub(super) const LEAST_TAIL: u64 = 256 << 10;
 const MESSAGE: u64 = 1 << 10;
 /// The most messages that are taken in together.
 const MOST_HEARD: usize = 128;
+/// The most parts of a snapshot that are requested together.
+const MOST_PARTS: usize = 4;
 /// The time within which all servers know of a new subscription.
 const SUBSCRIBING: Duration = Duration::from_millis(500);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
@@ -358,10 +360,10 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
             return is_intact(stream, self.shard, pointer).await;
         }
         let mut bytes = pointer.inline.clone();
-        for number in 0..pointer.parts() {
-            let Some(part) = stream.part(self.shard, pointer.snapshot, number).await? else {
-                return Ok(false);
-            };
+        let parts = (0..pointer.parts()).map(|number| stream.part(self.shard, pointer.snapshot, number));
+        let mut parts = futures_util::stream::iter(parts).buffered(MOST_PARTS);
+        while let Some(part) = parts.next().await {
+            let Some(part) = part? else { return Ok(false) };
             bytes.extend(part);
         }
         // Decoding takes some milliseconds, so it is not left to the thread with the data.
@@ -377,9 +379,12 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
     /// (rule 2). Returns false if that takes a snapshot: they are too many, or not in the log.
     async fn publish(&mut self) -> Result<bool> {
         let held = self.held.clone();
-        let Some(delta) = self.local.stored(move |replica| replica.since(&held)).await? else {
-            return Ok(false);
-        };
+        let delta = self.local.stored(move |replica| replica.since(&held)).await?;
+        self.append(delta).await
+    }
+
+    async fn append(&mut self, delta: Option<Delta<Keys>>) -> Result<bool> {
+        let Some(delta) = delta else { return Ok(false) };
         if delta.events().is_empty() {
             return Ok(true);
         }
@@ -399,8 +404,13 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
     /// Writes a snapshot. Only an audit may do so (rule 6).
     async fn save(&mut self) -> Result {
         let (stream, shard, snapshot) = (&self.session.stream, self.shard, fastrand::u64(..));
-        let (state, version) =
-            self.local.stored(|replica| (replica.state().encode(), replica.version().clone())).await?;
+        let known = self.held.clone();
+        let read = self.local.stored(move |replica| {
+            (replica.state().encode(), replica.version().clone(), replica.since(&known))
+        });
+        let (state, version, delta) = read.await?;
+        // With a single event that no delta has, all followers would have to read the snapshot.
+        self.append(delta).await?;
         let earlier = self.pointer.as_ref().map(|pointer| pointer.earlier.clone()).unwrap_or_default();
         let (inline, parts) = state.split_at(if state.len() <= MOST_INLINE { state.len() } else { 0 });
         for (number, part) in (0..).zip(parts.chunks(MOST_BYTES)) {

@@ -18,9 +18,10 @@ use crate::serve::sharding::CLUSTER;
 use crate::serve::shards::Shards;
 use crate::serve::value::{Blob, Keys, NEVER, Text, set};
 
-/// In each window, so many writes are published at once, and the others together at its end. The
-/// engine's cost is per message, so a busy node sends few large ones.
-const WINDOW: (usize, Duration) = (40, Duration::from_millis(25));
+/// A node with more than [`BUSY`] writes in this time publishes them together at its end. The
+/// engine's cost is per message, and a busy node would leave it no time for others.
+const WINDOW: Duration = Duration::from_millis(100);
+const BUSY: u64 = 300;
 /// The bounds of the histogram of the times that shards take to open, in seconds.
 pub(crate) const OPENING_BOUNDS: [f64; 8] = [0.005, 0.01, 0.02, 0.05, 0.1, 0.5, 2.0, f64::INFINITY];
 /// The name of the engine among the nodes that have answered a question.
@@ -45,8 +46,9 @@ pub(crate) struct Places {
     orders: Orders,
     /// The shards whose keepers are woken at the end of the window.
     lingering: BTreeSet<usize>,
-    /// The number of keepers that were woken in this window, and its end.
-    window: (usize, Instant),
+    /// The number of writes in the previous window and in this one.
+    writes: [u64; 2],
+    window_end: Instant,
 }
 
 /// The channels to the thread of the engine.
@@ -102,6 +104,8 @@ pub(super) struct Loaded {
     pub(super) owed: Vec<(u64, Owed)>,
     /// Wakes the keeper, which ends when this is dropped.
     wake: watch::Sender<u64>,
+    /// True if the events that the opening has brought are still to be stored.
+    is_unstored: bool,
     /// The last event that this node has written.
     written: (ReplicaId, u64),
 }
@@ -151,7 +155,8 @@ impl Places {
             problems: BTreeMap::new(),
             orders,
             lingering: BTreeSet::new(),
-            window: (0, Instant::now()),
+            writes: [0; 2],
+            window_end: Instant::now(),
         };
         on_disk.for_each(|shard| places.place(shard).copy = DiskCopy::Unchecked);
         for root in keys.loaded.members().to_vec() {
@@ -195,29 +200,28 @@ impl Places {
     /// stored.
     pub(crate) fn wake(&mut self, keys: &mut Shards) {
         let now = Instant::now();
-        if now >= self.window.1 {
-            let mut woken = 0;
+        if now >= self.window_end {
             while let Some(root) = self.lingering.pop_first() {
                 if let Some(loaded) =
                     self.loaded(root).filter(|loaded| !loaded.is_held(keys.replica(root).version()))
                 {
                     loaded.wake.send_modify(|_| {});
-                    woken += 1;
                 }
             }
-            self.window = (woken, now + WINDOW.1);
+            (self.writes, self.window_end) = ([self.writes[1], 0], now + WINDOW);
         }
         for at in 0..keys.unstored.members().len() {
-            let (root, has_room) = (keys.unstored.members()[at], self.window.0 < WINDOW.0);
+            let (root, is_busy) = (keys.unstored.members()[at], self.writes[0].max(self.writes[1]) > BUSY);
             let Some(loaded) = self.loaded(root) else { continue };
             let written = last_written(keys.replica(root));
+            let before = std::mem::replace(&mut loaded.written, written);
             // Events that a link has brought can wait: usually their writer publishes them.
-            if std::mem::replace(&mut loaded.written, written) != written && has_room {
+            if before != written && !is_busy {
                 loaded.wake.send_modify(|_| {});
-                self.window.0 += 1;
             } else {
                 self.lingering.insert(root);
             }
+            self.writes[1] += written.1.saturating_sub(before.1);
         }
     }
 
@@ -227,14 +231,23 @@ impl Places {
             // Another thread may drop a hold, and does not say so.
             return Some(Instant::now() + Duration::from_millis(1));
         }
-        (!self.lingering.is_empty()).then_some(self.window.1)
+        (!self.lingering.is_empty()).then_some(self.window_end)
     }
 
     /// Starts the keeper of a replica that is in memory now.
     pub(super) fn keep(&mut self, root: usize, replica: &Replica<Keys>, phase: Phase) {
         let (wake, woken) = watch::channel(0);
         let (at_first, written) = (replica.version().clone(), last_written(replica));
-        let loaded = Loaded { phase, at_first, held: None, problem: None, owed: Vec::new(), wake, written };
+        let loaded = Loaded {
+            phase,
+            at_first,
+            held: None,
+            problem: None,
+            owed: Vec::new(),
+            wake,
+            is_unstored: false,
+            written,
+        };
         self.place(root).loaded = Some(Box::new(loaded));
         // This fails only while the node stops.
         _ = self.orders.keep.send((root, woken));
@@ -357,7 +370,11 @@ impl Server {
         let before = self.keys.replica(root).version().clone();
         let result = merge(self.keys.replica(root));
         if *self.keys.replica(root).version() != before {
-            self.keys.changed(root);
+            // A shard that is being opened is stored once, after the waiting clients have their answers.
+            match self.engine.as_mut().and_then(|places| places.loaded(root)) {
+                Some(Loaded { phase: Phase::Opening { .. }, is_unstored, .. }) => *is_unstored = true,
+                _ => self.keys.changed(root),
+            }
             // At the first opening, the events are old ones, of which clients need no notification.
             if root != CLUSTER && self.was_open(root) {
                 self.merged(root, &before);
@@ -376,6 +393,9 @@ impl Server {
             (_, report) => matches!(report, Report::Failed(_)),
         });
         let ended: Vec<u64> = ended.map(|(number, _)| number).collect();
+        if !matches!(report, Report::Read(_)) && std::mem::take(&mut loaded.is_unstored) {
+            self.keys.changed(root);
+        }
         match report {
             Report::Read(_) => {
                 // The stream had the events that an older copy of the disk lacks.
