@@ -132,8 +132,12 @@ impl Server {
 
     /// Returns the id of the other node that has an address. A member precedes a retired node.
     pub(super) fn id_at(&self, address: &str) -> Option<NodeId> {
-        let mut all = self.cluster.members.iter().chain(&self.cluster.retired);
-        all.find(|(_, at)| *at == address).map(|(id, _)| *id)
+        let all = self.cluster.members.iter().chain(&self.cluster.retired);
+        // A node may have moved to the address of a lost member, which is then the one to retire.
+        let rank = |id: &NodeId| {
+            (self.cluster.retired.contains_key(id), self.peers.iter().any(|peer| peer.id == *id))
+        };
+        all.filter(|(_, at)| *at == address).map(|(id, _)| *id).min_by_key(rank)
     }
 
     /// Derives the members from the replicated list, the connections and the options.
@@ -171,7 +175,13 @@ impl Server {
             // A node that has moved here replaces no other one, which may have moved as well.
             let is_obsolete = id == me || !self.node.identity.has_moved && !self.keys.is_retired(id);
             // An entry that returns belongs to a running node. The two would remove each other forever.
-            if is_obsolete && self.cluster.removed.insert((id, address.clone())) {
+            if !is_obsolete || !self.cluster.removed.insert((id, address.clone())) {
+                continue;
+            }
+            if id != me && !id.is_diskless() && !self.store_has_engine() {
+                // Counters will be settled without the replaced node, so its disk must not return unchecked.
+                self.set_standing(id, Standing::Retired);
+            } else {
                 self.set_line(MEMBERS, &format!("{id} {address}"), false);
                 if id == me {
                     self.release_address(&address);

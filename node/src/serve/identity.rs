@@ -26,7 +26,12 @@ pub(crate) struct NodeId(pub(crate) u64);
 impl NodeId {
     fn random() -> Self {
         // `ReplicaId` has the randomness of the system, which differs between cloned machines.
-        NodeId(ReplicaId::random().digest() as u64)
+        NodeId(ReplicaId::random().digest() as u64 | 1 << 48)
+    }
+
+    /// Returns true if the node has no disk, so that it cannot return with old data.
+    pub(crate) fn is_diskless(self) -> bool {
+        self.0 >> 48 == 0
     }
 
     /// Returns the id that stands for a node of which only the address is known.
@@ -48,6 +53,8 @@ impl std::fmt::Display for NodeId {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Identity {
     pub(crate) id: NodeId,
+    /// The node whose directory was copied for this one.
+    pub(crate) original: Option<NodeId>,
     /// True if the node has had another address.
     pub(crate) has_moved: bool,
     /// The address at the last start.
@@ -57,9 +64,9 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// Returns a new identity, which is not stored.
+    /// Returns a new identity for a node without a disk.
     pub(super) fn new(address: &str) -> Self {
-        Identity { id: NodeId::random(), address: address.into(), ..Identity::default() }
+        Identity { id: NodeId(NodeId::random().0 >> 16), address: address.into(), ..Identity::default() }
     }
 
     /// Reads the identity in an open data directory, or creates it. `inherited` is the id under
@@ -74,7 +81,7 @@ impl Identity {
         let failed = |error: io::Error| format!("{}: {error}", path.display());
         let stored: Option<Identity> = match fs::read(&path) {
             Ok(bytes) => Some(serde_json::from_slice(&bytes).map_err(|_| {
-                format!("{} is damaged: delete it, and this node gets a new identity", path.display())
+                format!("{} is damaged: delete it, unless this node was retired", path.display())
             })?),
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             Err(error) => return Err(failed(error)),
@@ -88,7 +95,10 @@ impl Identity {
             // The original may still be running.
             Some(_) => (NodeId::random(), false),
         };
-        let identity = Identity { id, has_moved, address: address.into(), place };
+        let original = stored
+            .as_ref()
+            .and_then(|stored| if stored.id == id { stored.original } else { Some(stored.id) });
+        let identity = Identity { id, original, has_moved, address: address.into(), place };
         if stored.as_ref() != Some(&identity) {
             identity.store(data).map_err(failed)?;
         }

@@ -114,6 +114,8 @@ pub(super) struct Links {
     has_news: bool,
     /// The retired nodes, and the version of the list at their last change.
     retired: (Vec<NodeId>, Version),
+    /// True if peers may have reported their versions before they knew of a retirement.
+    has_old_reports: bool,
 }
 
 impl Links {
@@ -128,6 +130,7 @@ impl Links {
             next_settled: (0, begun),
             has_news: true,
             retired: Default::default(),
+            has_old_reports: false,
         }
     }
 
@@ -379,6 +382,13 @@ impl Links {
             // events as keys.
             let news = stable.difference(replica.state().horizon()).dot_count();
             if news >= replica.len().max(FEW) as u128 {
+                // A peer may have received a deletion from the retired node after its report. New
+                // connections begin with new reports.
+                if std::mem::take(&mut self.has_old_reports) {
+                    self.all.clear();
+                    self.has_news = true;
+                    return;
+                }
                 replica.settle(&stable);
                 server.keys.changed(shard);
                 // A hash with a million fields takes tens of milliseconds. The pause limits
@@ -432,6 +442,7 @@ impl Links {
         server.pass_breakers(Duration::ZERO);
         let retired = server.cluster.retired.keys();
         if retired.clone().ne(&self.retired.0) {
+            self.has_old_reports = true;
             self.retired = (retired.copied().collect(), server.keys.cluster.version().clone());
         }
     }

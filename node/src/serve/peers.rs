@@ -255,7 +255,7 @@ impl Peers {
         let called = std::mem::replace(name, address.to_string());
         let (store, known) = (self.store.of(Class::Peers), name.clone());
         let (id, terms) = if theirs.ends_with(b"/") {
-            let introduced = timeout(PATIENCE, self.introduce(&mut input, &mut output)).await;
+            let introduced = timeout(PATIENCE, self.introduce(known, &mut input, &mut output)).await;
             // The node has passed the handshake, so it is stopping or hangs.
             let Ok(Some((id, terms))) = introduced else { return Ok(()) };
             (id, Some(terms))
@@ -308,13 +308,20 @@ impl Peers {
     /// Exchanges ids and terms. Returns the peer's id, and the terms that it has sent.
     async fn introduce(
         &self,
+        address: String,
         input: &mut Half<impl AsyncRead + Unpin>,
         output: &mut Half<impl AsyncWrite + Unpin>,
     ) -> Option<(NodeId, [Term; 2])> {
-        output.write(&self.id.0.encode()).await.ok()?;
-        let id = NodeId(u64::decode(&input.read().await.ok()?).ok()?);
-        let terms = move |server: &mut Server| (server.keys.term(server.id()).0, server.keys.term(id).0);
-        output.write(&self.store.of(Class::Peers).run(terms).await.ok()?.encode()).await.ok()?;
+        let store = self.store.of(Class::Peers);
+        let original = store.run(|server| server.node.identity.original.map(|id| id.0)).await.ok()?;
+        output.write(&(self.id.0, original).encode()).await.ok()?;
+        let (id, original) = <(u64, Option<u64>)>::decode(&input.read().await.ok()?).ok()?;
+        let id = NodeId(id);
+        let terms = move |server: &mut Server| {
+            original.into_iter().for_each(|original| server.check_copy(id, NodeId(original), &address));
+            (server.keys.term(server.id()).0, server.keys.term(id).0)
+        };
+        output.write(&store.run(terms).await.ok()?.encode()).await.ok()?;
         let (theirs, ours) = <(u32, u32)>::decode(&input.read().await.ok()?).ok()?;
         Some((id, [Term(theirs), Term(ours)]))
     }

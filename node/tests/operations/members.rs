@@ -32,6 +32,13 @@ fn united(nodes: &[&Node]) {
     }
 }
 
+fn copy_directory(data: &Data, name: &str) {
+    fs::create_dir(data.at("copy")).unwrap();
+    for file in fs::read_dir(data.at(name)).unwrap().map(Result::unwrap) {
+        fs::copy(file.path(), Path::new(&data.at("copy")).join(file.file_name())).unwrap();
+    }
+}
+
 #[test]
 fn one_address_is_enough_and_a_restart_needs_none() {
     let (data, [a, b, c]) = (Data::new("discovery"), free_ports());
@@ -53,10 +60,7 @@ fn a_node_that_moves_keeps_its_identity_and_a_copy_gets_its_own() {
     united(&[&one, &two]);
     let before = id(&two);
     drop(two);
-    fs::create_dir(data.at("copy")).unwrap();
-    for file in fs::read_dir(data.at("two")).unwrap().map(Result::unwrap) {
-        fs::copy(file.path(), Path::new(&data.at("copy")).join(file.file_name())).unwrap();
-    }
+    copy_directory(&data, "two");
     let two = Node::start_in(&data.at("two"), moved, &[], &[]);
     assert_eq!(id(&two), before);
     // The old address is still in the options of the first node, and does not count.
@@ -72,6 +76,9 @@ fn a_node_without_its_data_replaces_the_member_at_its_address() {
         let options = ["--durability".into(), durability.into()];
         united(&[&one, &Node::start_in(&data.at(directory), b, &[], &options)]);
     }
+    // Counters may have been settled without the first disk.
+    Node::start_in(&data.at("first"), b, &[a], &[])
+        .expect_that("/health/ready", |answer| answer.contains("retired"));
 }
 
 #[test]
@@ -122,6 +129,21 @@ fn a_retired_node_is_refused_until_it_is_admitted() {
     two.expect("/health/ready", "ok");
     assert_eq!(two.all(), "{}");
     united(&[&one, &two]);
+}
+
+#[test]
+fn the_data_of_a_retired_node_is_checked_at_any_address() {
+    let (data, [a, b, moved, copy]) = (Data::new("elsewhere"), free_ports());
+    let one = retired(&data, [a, b]);
+    copy_directory(&data, &b.to_string());
+    let [two, three] = [("copy".into(), copy), (b.to_string(), moved)].map(|(directory, port)| {
+        let node = Node::start_in(&data.at(&directory), port, &[a], &[]);
+        node.expect_that("/health/ready", |answer| answer.contains("retired"));
+        run(&["admit", &url(port), &url(a), "--yes"]);
+        node.expect("/health/ready", "ok");
+        node
+    });
+    united(&[&one, &two, &three]);
 }
 
 #[test]

@@ -31,7 +31,7 @@ pub(crate) struct Plan {
     pub(crate) effects: Vec<String>,
 }
 
-/// The state of the node that answers at the address of a retired one.
+/// The state of the node that answers at the address that is to be admitted.
 pub(crate) struct Applicant {
     pub(crate) id: NodeId,
     /// True if the node knows that it is retired. Its versions do not change then.
@@ -63,7 +63,7 @@ impl Server {
         let (mut old, mut new, mut effects) = (find(&change.retire)?, find(&change.admit)?, Vec::new());
         // Several nodes may have been retired at one address. It names the one that runs there.
         if let (Some((id, _)), Some(applicant)) = (&mut new, applicant)
-            && self.keys.is_retired(applicant.id)
+            && (self.keys.is_retired(applicant.id) || self.keys.is_retired(*id))
             && change.admit.as_deref().and_then(NodeId::parse).is_none()
         {
             *id = applicant.id;
@@ -160,6 +160,13 @@ impl Server {
         }
         effects.push(format!("Admitting {address} ({id}) again: it takes writes once it has caught up."));
         Ok(true)
+    }
+
+    /// Retires a new node that has a copy of a retired node's data, so that `admit` checks it.
+    pub(in crate::serve) fn check_copy(&mut self, id: NodeId, original: NodeId, address: &str) {
+        if self.keys.is_retired(original) && !self.keys.pairs(MEMBERS).any(|(other, _)| other == id) {
+            self.retire(id, address);
+        }
     }
 
     fn retire(&mut self, id: NodeId, address: &str) {

@@ -21,11 +21,10 @@ pub(super) async fn change(State(node): State<Node>, mut headers: HeaderMap, bod
     Ok(json(StatusCode::OK, serde_json::json!(plan).to_string()))
 }
 
-/// Asks the retired node that is to be admitted for its state.
+/// Asks the node that is to be admitted for its state. It may be a retired one at a new address.
 async fn applicant(node: &Node, change: &Change, headers: &HeaderMap) -> Option<Applicant> {
     let name = change.admit.clone()?;
-    let find =
-        move |server: &mut Server| server.find_node(&name).ok().filter(|(id, _)| server.keys.is_retired(*id));
+    let find = move |server: &mut Server| server.find_node(&name).ok();
     let (_, address) = node.admin().run(find).await.ok()??;
     let state = look_at(node, &address.parse().ok()?, headers, "?limit=1").await?;
     Some(Applicant {
