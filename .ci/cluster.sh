@@ -22,7 +22,10 @@ packages=(nats-server libfaketime iproute2 strace)
 dpkg -s "${packages[@]}" >/dev/null 2>&1 || { apt-get update -qq && apt-get install -qq -y "${packages[@]}"; }
 
 export REJOIN_PREVIOUS=$target/debug/rejoin-$release
-if [ ! -x "$REJOIN_PREVIOUS" ]; then
+if ! git cat-file -e "$release" 2>/dev/null; then
+  echo "UPGRADES ARE NOT TESTED: this copy of the repository lacks the commit $release" >&2
+  REJOIN_PREVIOUS=$work/rejoin
+elif [ ! -x "$REJOIN_PREVIOUS" ]; then
   git archive --prefix previous/ "$release" | tar -x -C "$work"
   # Both versions share their dependencies. With the same version number, cargo would also take the
   # crates of one for those of the other.

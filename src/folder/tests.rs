@@ -185,6 +185,20 @@ fn the_log_is_at_most_as_large_as_the_snapshots() {
 }
 
 #[test]
+fn a_replica_is_still_stored_after_a_compaction_that_may_fail() {
+    for step in 0..8 {
+        let (mut shop, mut dice) = (Shop::new(1, 1 << 20), Dice(step.into()));
+        (0..20).for_each(|_| shop.write(&mut dice));
+        shop.disk.fail_in(step);
+        _ = shop.folder.compact("books", &mut shop.books);
+        (0..20).for_each(|_| shop.write(&mut dice));
+        assert!((0..4).any(|_| shop.store().is_ok()));
+        shop.crash(1 << 20, |_| 0);
+        shop.check();
+    }
+}
+
+#[test]
 fn a_damaged_log_loses_only_its_end_and_is_kept() {
     let (mut shop, mut dice) = (Shop::new(1, 1 << 20), Dice(1));
     for _ in 0..50 {

@@ -255,7 +255,9 @@ impl Server {
         if self.standing() != Standing::Member {
             return;
         }
-        for key in self.keys.purge() {
+        // Another node may have extended an expiry while the shard was closed here.
+        for key in self.keys.purge(|shard| self.engine.as_ref().is_none_or(|places| places.is_current(shard)))
+        {
             self.stats.expired += 1;
             // Other nodes only receive a removal, so there the event is `del`.
             self.notify(b'x', "expired", &key);
@@ -272,8 +274,12 @@ impl Server {
         if !is_of_interest {
             return;
         }
-        // After a long absence, any key may have changed. Clients then wait for the next write.
-        for key in self.keys.touched(shard, before).unwrap_or_default() {
+        let Some(touched) = self.keys.touched(shard, before) else {
+            // The events came as a state, so any key may have changed.
+            self.ready.extend(self.awaited.keys().filter(|key| self.keys.of(key) == shard).cloned());
+            return;
+        };
+        for key in touched {
             // The delta shows which keys have changed, but not by which command. So the event is
             // that of the usual command for the type.
             let (class, event) = match self.keys.get(&key).and_then(|entry| entry.view().kind()) {

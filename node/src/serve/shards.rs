@@ -517,15 +517,17 @@ impl Shards {
     }
 
     /// Removes the expired keys among the next ones, and returns them. Each node removes the keys
-    /// whose expiry it has set.
-    pub(crate) fn purge(&mut self) -> Vec<Blob> {
+    /// whose expiry it has set, in the shards that are up to date.
+    pub(crate) fn purge(&mut self, is_current: impl Fn(usize) -> bool) -> Vec<Blob> {
         // At ten ticks a second, every key is visited within some seconds, however many there are.
         let most = 2_000.max(self.len() / 50);
         let (mut expired, mut count) = (Vec::new(), 0);
         for _ in self.sharding.all() {
             let (shard, last) = self.purged.clone();
             let (mut seen, mut is_done) = (None, true);
-            for (key, entry) in after(&self.all[shard], last.as_ref()) {
+            for (key, entry) in
+                is_current(shard).then(|| after(&self.all[shard], last.as_ref())).into_iter().flatten()
+            {
                 if count == most {
                     is_done = false;
                     break;
@@ -639,7 +641,7 @@ mod tests {
         assert!(lima.has(b"seat"));
         let purge = |shards: &mut Shards, now| {
             shards.now = now;
-            shards.purge().len()
+            shards.purge(|_| true).len()
         };
         assert_eq!(
             (purge(&mut lima, 1_000), lima.has(b"seat"), lima.len()),
@@ -647,6 +649,8 @@ mod tests {
             "the other node does it"
         );
         assert_eq!((purge(&mut lima, 3_600_000), lima.len()), (0, 1), "its clock may be an hour ahead");
+        oslo.now = 1_000;
+        assert!(oslo.purge(|_| false).is_empty(), "a stale copy may lack a later expiry");
         assert_eq!((purge(&mut oslo, 1_000), oslo.len()), (1, 0));
         assert_eq!((purge(&mut lima, 1_000 + GRACE), lima.len()), (1, 0));
     }
@@ -668,7 +672,7 @@ mod tests {
         lima.now = 999;
         add(&mut lima);
         oslo.now = 1_000;
-        assert_eq!(oslo.purge().len(), 1);
+        assert_eq!(oslo.purge(|_| true).len(), 1);
         oslo.all[at].join_ref(lima.all[at].state());
         assert!(!oslo.has(b"rate"), "it has expired");
     }

@@ -81,7 +81,7 @@ const COMMANDS: &str = "SET t# #;INCR t#;APPEND t# #;MSET t# 1 t# 2 t# 3 t# 4 t#
     DEL t# t# s# l# z# x# y# t#;EXISTS t# t# t# s# s# l# l# z# z#;RENAME t# t#;COPY s# s# REPLACE;\
     SADD s# # #;SMOVE s# s# #;SUNIONSTORE s# s# s#;SINTERCARD 2 s# s#;RPUSH l# # #;LMOVE l# l# LEFT RIGHT;\
     LMPOP 2 l# l# LEFT;SORT l# BY t* GET t* STORE l#;ZADD z# # m#;ZUNIONSTORE z# 2 z# z#;ZRANK z# m#;\
-    BITOP OR t# t# t#;LCS t# t#;OBJECT ENCODING t#;DBSIZE;DBSIZE 1;KEYS t*;\
+    SORT l# STORE store ALPHA;BITOP OR t# t# t#;LCS t# t#;OBJECT ENCODING t#;DBSIZE;DBSIZE 1;KEYS t*;\
     WATCH t#,GET t#,MULTI,INCR t#,SADD s# #,DBSIZE,EXEC;REJOIN.CONSISTENCY quorum 20000;REJOIN.CONSISTENCY one";
 
 #[test]
@@ -130,6 +130,10 @@ fn waiting_and_watching_clients_hear_of_writes_on_other_nodes() {
     assert_eq!(oslo.all(), "{}");
     assert_eq!(writer.ask("RPUSH jobs sweep"), ":1");
     assert_eq!(waiting.answer(), "sweep");
+    waiting.send("BLPOP jobs 0");
+    // This is too large for a delta, and arrives in a snapshot.
+    writer.ask(&format!("RPUSH jobs cook {}", crate::load::filling(1 << 20)));
+    assert_eq!(waiting.answer(), "[jobs cook]");
     lima.put("city", "\"Lima\"");
     assert!(events.any(|line| line.contains("\"value\": \"Lima\"")));
     waiting.ask("SUBSCRIBE news");

@@ -170,6 +170,10 @@ struct Keeper<'a, S, L> {
     local: &'a L,
     /// The events that the stream has.
     held: Version,
+    /// The events that the copy had when the audit began.
+    known: Version,
+    /// True if this node has published a delta.
+    is_writer: bool,
     /// The sequence number up to which the copy has everything.
     cursor: u64,
     /// The sequence number of the latest pointer, or 0.
@@ -187,12 +191,26 @@ struct Keeper<'a, S, L> {
 impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
     fn new(session: &'a Session<S>, shard: usize, local: &'a L) -> Self {
         let (held, pointer, own) = (Version::new(), Some(Pointer::default()), BTreeSet::new());
-        Keeper { session, shard, local, held, cursor: 0, latest: 0, pointer, tail: 0, own, answered: 0 }
+        Keeper {
+            session,
+            shard,
+            local,
+            held,
+            known: Version::new(),
+            is_writer: false,
+            cursor: 0,
+            latest: 0,
+            pointer,
+            tail: 0,
+            own,
+            answered: 0,
+        }
     }
 
     /// Reads everything that the stream has, and publishes what it lacks (rule 10).
     async fn audit(&mut self, wake: &mut watch::Receiver<u64>, is_idle: bool) -> Result {
         let question = *wake.borrow_and_update();
+        self.known = self.local.merge(|replica| replica.version().clone()).await?;
         self.read_pointer().await?;
         self.answer(question).await?;
         if let Some(pointer) = &mut self.pointer {
@@ -239,7 +257,8 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
                     return Ok(false);
                 }
             }
-            if self.is_snapshot_due(patience) {
+            // Readers leave it to the writers, since the audit before it reads the whole tail.
+            if self.is_writer && self.is_snapshot_due(patience) || self.pointer.is_none() {
                 return Ok(false);
             }
         }
@@ -303,7 +322,11 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
             self.cursor = sequence;
             self.tail += MESSAGE + payload.len() as u64;
             if !self.own.remove(&sequence) {
-                deltas.push(Delta::<Keys>::decode(&payload).ok());
+                match Delta::<Keys>::decode(&payload).ok() {
+                    // An audit finds little else, and need not burden the thread with the data.
+                    Some(delta) if self.known.covers(delta.events()) => _ = self.held.union(delta.events()),
+                    delta => deltas.push(delta),
+                }
             }
         }
         if deltas.is_empty() {
@@ -397,6 +420,7 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
             return Err("the stream has gone back to an earlier state".into());
         }
         self.own.insert(sequence);
+        self.is_writer = true;
         self.held.union(delta.events());
         Ok(true)
     }
@@ -404,9 +428,9 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
     /// Writes a snapshot. Only an audit may do so (rule 6).
     async fn save(&mut self) -> Result {
         let (stream, shard, snapshot) = (&self.session.stream, self.shard, fastrand::u64(..));
-        let known = self.held.clone();
+        let published = self.held.clone();
         let read = self.local.stored(move |replica| {
-            (replica.state().encode(), replica.version().clone(), replica.since(&known))
+            (replica.state().encode(), replica.version().clone(), replica.since(&published))
         });
         let (state, version, delta) = read.await?;
         // With a single event that no delta has, all followers would have to read the snapshot.

@@ -98,7 +98,14 @@ impl Server {
             return;
         };
         let limit = self.node.memory.filter(|_| !places.holds_all);
-        let mut memory = Memory { places, keys: &mut self.keys, disk, limit, is_blocked: false };
+        let mut memory = Memory {
+            places,
+            keys: &mut self.keys,
+            disk,
+            problem: self.problem.as_ref(),
+            limit,
+            is_blocked: false,
+        };
         for mut wait in std::mem::take(&mut memory.places.waits) {
             match (memory.serve(&mut wait).transpose(), wait.opener) {
                 (Some(hold), Opener::Client(slot, id)) => memory.places.opened.push((slot, id, hold)),
@@ -140,6 +147,8 @@ struct Memory<'a> {
     places: &'a mut Places,
     keys: &'a mut Shards,
     disk: &'a mut Disk,
+    /// The error of the disk. No shard can be closed while it fails.
+    problem: Option<&'a String>,
     limit: Option<u64>,
     /// True once no further shard may be loaded in this turn.
     is_blocked: bool,
@@ -236,7 +245,7 @@ impl Memory<'_> {
             let is_free =
                 Arc::strong_count(&self.places.all[*shard].holders) == 1 && !self.keys.is_removing();
             let is_stuck = loaded.problem.is_some() && !self.is_clean(*shard, loaded);
-            is_free && !is_stuck && !matches!(loaded.phase, Phase::Opening { .. })
+            is_free && !is_stuck && self.problem.is_none() && !matches!(loaded.phase, Phase::Opening { .. })
         };
         let rank = |(shard, loaded): &(usize, &Loaded)| {
             (loaded.phase != Phase::Closing, self.places.all[*shard].used)

@@ -20,8 +20,8 @@ use crate::serve::value::{Blob, Keys, NEVER, Text, set};
 
 /// A node with more than [`BUSY`] writes in this time publishes them together at its end. The
 /// engine's cost is per message, and a busy node would leave it no time for others.
-const WINDOW: Duration = Duration::from_millis(100);
-const BUSY: u64 = 300;
+const WINDOW: Duration = Duration::from_millis(200);
+const BUSY: u64 = 600;
 /// The bounds of the histogram of the times that shards take to open, in seconds.
 pub(crate) const OPENING_BOUNDS: [f64; 8] = [0.005, 0.01, 0.02, 0.05, 0.1, 0.5, 2.0, f64::INFINITY];
 /// The name of the engine among the nodes that have answered a question.
@@ -170,6 +170,14 @@ impl Places {
     pub(crate) fn open_shards(&self) -> usize {
         // The cluster is always there.
         self.all.iter().filter(|place| place.loaded.is_some()).count() - 1
+    }
+
+    /// Returns true if a shard has read its stream, and follows it.
+    pub(crate) fn is_current(&self, shard: usize) -> bool {
+        self.all[shard]
+            .loaded
+            .as_ref()
+            .is_some_and(|loaded| loaded.held.is_some() && loaded.problem.is_none())
     }
 
     pub(crate) fn waiting(&self) -> usize {

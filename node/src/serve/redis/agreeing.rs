@@ -97,6 +97,11 @@ pub(super) fn shards_of_request(sharding: Sharding, args: &[&[u8]]) -> Option<Sh
         ("keys" | "dbsize" | "randomkey" | "flushall" | "flushdb", _) => None,
         // The patterns after `BY` and `GET` stand for other keys.
         ("sort" | "sort_ro", [_, options @ ..]) if options.iter().any(|word| word.contains(&b'*')) => None,
+        // A key or a pattern may be called `store` as well, so each word after one may be the target.
+        ("sort", [key, options @ ..]) => {
+            let stores = options.windows(2).filter(|pair| pair[0].eq_ignore_ascii_case(b"store"));
+            Some(stores.map(|pair| pair[1]).chain([*key]).map(|key| sharding.of(key)).collect())
+        }
         ("scan", [cursor, ..]) => Some(smallvec![shard_of_cursor(sharding, cursor)]),
         // The script of a lock has one key, and so has `DEBUG OBJECT`.
         ("evalsha", [_, _, key, ..]) | ("debug", [_, key]) => Some(smallvec![sharding.of(key)]),
