@@ -2,7 +2,7 @@
 # Compares the node with redis-server, in a few minutes: `benches/node.sh [DIRECTORY FOR PICTURES] [PART]...`.
 # The parts are rates, memory, counter, large, replication and consistency; with --quick each is a tenth as long.
 #
-# `benches/node.sh cluster [DIRECTORY FOR PICTURES] [PART]...` measures nodes with NATS, in five minutes.
+# `benches/node.sh cluster [DIRECTORY FOR PICTURES] [PART]...` measures nodes with NATS, in eight minutes.
 # Its parts are opening, throughput, lag, healing, budget and hanging.
 #
 # On Debian and Ubuntu it installs the servers and redis-benchmark.
