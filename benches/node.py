@@ -374,7 +374,7 @@ def picture(path, title, bars, unit, legend):
         parts.append(f'<text x="{left - 8}" y="{y + 17}" text-anchor="end">{name}</text>')
         for shift, value, kind in ((0, a, "a"), (13, b, "b")):
             length = (width - left - 90) * value / most
-            label = f"{value:.3g} {unit}" if value else "refused"
+            label = f"{float(f'{value:.3g}'):,g} {unit}" if value else "refused"
             parts.append(f'<rect class="{kind}" x="{left}" y="{y + shift}" width="{length:.1f}" height="11" rx="2"/>')
             parts.append(f'<text x="{left + length + 6:.1f}" y="{y + shift + 10}">{label}</text>')
     with open(path, "w") as file:
