@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::common::{Data, Node, Redis, free_ports, with_redis};
+use crate::common::{Data, Node, Redis, free_ports, url, with_redis};
 use crate::sandbox::eventually;
 
 /// One server of NATS, with a password.
@@ -157,6 +157,16 @@ fn a_new_node_takes_the_number_of_shards_from_the_engine() {
     let (_third, mut wrong) = engine.node();
     let refusal = wrong.ask("GET 1");
     assert!(refusal.starts_with("-LOADING") && refusal.contains("--shards 600"), "{refusal}");
+}
+
+#[test]
+fn the_status_fails_until_the_engine_has_answered() {
+    let mut engine = Engine::start("unreached");
+    engine.process.kill().unwrap();
+    let (node, _) = engine.node();
+    let status =
+        Command::new(env!("CARGO_BIN_EXE_rejoin")).args(["status", &url(node.port)]).output().unwrap();
+    assert_eq!(status.status.code(), Some(1), "{status:?}");
 }
 
 #[test]

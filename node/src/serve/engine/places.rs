@@ -190,15 +190,15 @@ impl Places {
         self.problems.values().next().or_else(|| loaded.find_map(|loaded| loaded.problem.as_ref()))
     }
 
-    /// Returns the number of events that the engine has not confirmed. A closed shard that is still
-    /// to be audited counts as one.
+    /// Returns the number of events that the engine has not confirmed. A replica that is still to
+    /// be audited counts as at least one, so the number is never 0 before the engine has answered.
     pub(crate) fn unpublished(&self, keys: &Shards) -> u128 {
         let of = |(place, replica): (&Place, &Replica<Keys>)| match place.loaded.as_deref() {
             Some(Loaded { held: Some(held), .. }) => replica.version().difference(held).dot_count(),
             Some(Loaded { at_first, .. }) if place.copy != DiskCopy::Unchecked => {
-                replica.version().difference(at_first).dot_count()
+                replica.version().difference(at_first).dot_count().max(1)
             }
-            Some(_) => replica.version().dot_count(),
+            Some(_) => replica.version().dot_count().max(1),
             None => (place.copy == DiskCopy::Unchecked).into(),
         };
         self.all.iter().zip(keys.all.iter().chain([&keys.cluster])).map(of).sum()
