@@ -323,8 +323,8 @@ ENGINE = [
     (
         "rule 6: a snapshot is written without an audit",
         "keeper.rs",
-        "if !self.publish().await? {",
-        "if !self.publish().await? && self.save().await.is_err() {",
+        "is_stuck = !self.publish().await?;",
+        "is_stuck = !self.publish().await? && self.save().await.is_err();",
     ),
     (
         "rule 7: the last pointer wins",
@@ -334,7 +334,7 @@ ENGINE = [
     ),
     ("rule 7: the parts of a refused snapshot stay", "keeper.rs", "!parts.is_empty()", "false"),
     ("rule 8: a purge does not wait for the disks", "breaker.rs", "*time <= synced", "true"),
-    ("rule 9: an idle shard keeps its tail", "keeper.rs", "is_idle && self.tail > 0", "false"),
+    ("rule 9: an idle shard keeps its tail", "keeper.rs", "self.is_idle && self.tail > 0", "false"),
     ("rule 10: there is no audit without a sign", "keeper.rs", "jittered(audit)", "jittered(audit * 1_000)"),
     ("rule 10: a new term is ignored", "breaker.rs", "info.term == before.term", "true"),
     ("rule 10: a lower last sequence number is ignored", "breaker.rs", "info.last >= before.last", "true"),
@@ -358,6 +358,9 @@ ENGINE = [
         "self.state.send_replace(Some(Err(problem)))",
         "Some(Err::<Rc<Session<S>>, _>(problem))",
     ),
+    ("an audit holds up the deltas", "keeper.rs", "is_due = true;", "return Keeper::begin(session, shard, local).await;"),
+    ("garbage in a snapshot is not shown to others", "keeper.rs", "pointer.parts() > 0", "false"),
+    ("any number of requests wait for shards", "opening.rs", "places.waits.len() >= MOST_WAITING", "false"),
     ("all shards are opened at once", "opening.rs", "opening >= MOST_OPENING[usize::from(!is_short)]", "false"),
 ]
 

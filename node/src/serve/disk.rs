@@ -24,7 +24,7 @@ pub(crate) enum Durability {
     None,
 }
 
-/// The longest time until a relaxed write is on the disk.
+/// The longest time until a change is on the disk if nothing waits for it.
 const SOON: Duration = Duration::from_millis(50);
 /// The pause between two attempts while the disk fails.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -139,13 +139,14 @@ impl Disk {
             }
             keys.unstored.remove(root);
         }
-        let is_due =
-            self.sync_at.is_some_and(|at| self.durability == Durability::Always || at <= Instant::now());
+        let is_urgent = self.durability == Durability::Always && keys.is_awaited;
+        let is_due = self.sync_at.is_some_and(|at| is_urgent || at <= Instant::now());
         if is_due && let Some(folder) = &mut self.folder {
             if let Err(error) = folder.sync() {
                 // After a failed sync, the system may have dropped any of the written pages. So all
                 // shards are stored again.
                 keys.loaded.members().iter().for_each(|root| keys.unstored.insert(*root));
+                keys.is_awaited = true;
                 self.sync_at = Some(Instant::now() + PAUSE);
                 return Err(error);
             }
@@ -155,6 +156,7 @@ impl Disk {
                 keys.replica(root).stored(mark);
             }
         }
+        keys.is_awaited = false;
         Ok(())
     }
 

@@ -48,6 +48,8 @@ pub(crate) struct Shards {
     pub(crate) cluster: Replica<Keys>,
     /// The replicas with writes that are not stored yet.
     pub(crate) unstored: Roots,
+    /// True if something waits until the changes are on the disk.
+    pub(crate) is_awaited: bool,
     /// The number of times that a replica was written to. A request has written if it has grown.
     pub(crate) writes: u64,
     /// The replicas that are in memory. With an engine, the others are empty here.
@@ -88,6 +90,7 @@ impl Shards {
             all: sharding.all().map(|_| Replica::new()).collect(),
             cluster: Replica::new(),
             unstored: Roots::default(),
+            is_awaited: false,
             writes: 0,
             loaded: sharding.all().chain([CLUSTER]).collect(),
             now: clock(),
@@ -127,6 +130,7 @@ impl Shards {
     pub(crate) fn changed(&mut self, root: usize) {
         debug_assert!(self.loaded.contains(root), "shard {root} is closed");
         self.unstored.insert(root);
+        self.is_awaited = true;
         self.writes += 1;
     }
 

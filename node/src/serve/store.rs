@@ -419,7 +419,10 @@ impl Turns {
             let Some(message) = self.inbox.take() else { break };
             match message {
                 Message::Work(work) => self.answers.push(work(&mut self.server)),
-                Message::StoredWork(work) => self.later.push(work(&mut self.server)),
+                Message::StoredWork(work) => {
+                    self.server.keys.is_awaited = true;
+                    self.later.push(work(&mut self.server));
+                }
                 Message::Connected { connection, answer } => {
                     // A node without peers keeps no log of recent writes. Its links need one from
                     // now on.

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::stream::{Engine, Info, Pointer, Result, SHARDS_IN_STREAM, Stream};
@@ -24,6 +24,9 @@ use crate::serve::sharding::Sharding;
 
 /// The first pause after a failure.
 pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(20);
+/// The most tails of a stream that a node reads for routine audits at a time. Each is a search through
+/// the messages of all shards, and many at once would delay the deltas.
+const MOST_READERS: usize = 1;
 
 /// The intervals at which a node checks the engine.
 #[derive(Clone, Copy, Debug)]
@@ -106,6 +109,8 @@ impl<S: Stream> Breaker<S> {
 /// A stream, for as long as there is no sign that it has lost anything.
 pub(super) struct Session<S> {
     pub(super) stream: S,
+    /// The places for keepers that read ahead.
+    pub(super) readers: Semaphore,
     sync: Duration,
     /// A time that the clock of the engine has shown, and a moment after that.
     clock: Cell<(u64, Instant)>,
@@ -115,7 +120,8 @@ pub(super) struct Session<S> {
 
 impl<S: Stream> Session<S> {
     fn new(stream: S, sync: Duration) -> Self {
-        Session { stream, sync, clock: Cell::new((0, Instant::now())), purged: RefCell::default() }
+        let (readers, clock) = (Semaphore::new(MOST_READERS), Cell::new((0, Instant::now())));
+        Session { stream, readers, sync, clock, purged: RefCell::default() }
     }
 
     fn observe(&self, time: u64) {

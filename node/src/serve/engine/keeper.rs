@@ -7,6 +7,9 @@
 //!    +------------ for a minute, or until a snapshot is due, or something looks wrong
 //! ```
 //!
+//! Each round has a new keeper. A long tail takes time to read, so the next keeper reads it while the
+//! present one still follows.
+//!
 //! A stream may lose messages without any sign: when servers restart from older disks, or when
 //! somebody deletes some. So an audit trusts nothing that was known before it. Opening a shard,
 //! repairing a stream and recovering from any error are all the same audit.
@@ -17,6 +20,7 @@ use std::future::pending;
 use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::stream::{LocalBoxStream, ReadyChunks};
 use futures_util::{FutureExt, StreamExt};
 use rejoin::codec::Codec;
 use rejoin::{Causal, Delta, Replica, Version};
@@ -106,20 +110,19 @@ async fn keep_in<S: Stream>(
     breaker: &Breaker<S>,
     wake: &mut watch::Receiver<u64>,
 ) {
-    let (mut pause, mut is_idle) = (FIRST_PAUSE, false);
+    let (mut pause, mut next) = (FIRST_PAUSE, None);
     loop {
-        // Rule 6: no sequence number outlives a round, since the stream may count anew.
-        let mut keeper = Keeper::new(session, shard, local);
         let round = async {
-            // The subscription comes first, so that no message falls between the two.
-            let heard = session.stream.subscribe(shard).await?;
-            keeper.audit(wake, is_idle).await?;
+            let mut keeper = match next.take() {
+                Some(keeper) => keeper,
+                None => Keeper::begin(session, shard, local).await?,
+            };
+            keeper.audit(wake).await?;
             pause = FIRST_PAUSE;
-            keeper.follow(heard, wake, breaker.times.audit).await
+            next = Some(keeper.follow(wake, breaker.times.audit).await?);
+            Ok(())
         };
-        let outcome = round.await;
-        is_idle = outcome == Ok(true);
-        if let Err(problem) = outcome {
+        if let Err(problem) = round.await {
             breaker.doubt.notify_one();
             // A single failure is usual when a server stops, and clients need not notice it.
             if pause > FIRST_PAUSE {
@@ -168,12 +171,15 @@ struct Keeper<'a, S, L> {
     session: &'a Session<S>,
     shard: usize,
     local: &'a L,
+    heard: ReadyChunks<LocalBoxStream<'static, Heard>>,
     /// The events that the stream has.
     held: Version,
     /// The events that the copy had when the audit began.
     known: Version,
     /// True if this node has published a delta.
     is_writer: bool,
+    /// True if the round before this one had no messages.
+    is_idle: bool,
     /// The sequence number up to which the copy has everything.
     cursor: u64,
     /// The sequence number of the latest pointer, or 0.
@@ -189,48 +195,56 @@ struct Keeper<'a, S, L> {
 }
 
 impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
-    fn new(session: &'a Session<S>, shard: usize, local: &'a L) -> Self {
-        let (held, pointer, own) = (Version::new(), Some(Pointer::default()), BTreeSet::new());
-        Keeper {
+    /// Reads the pointer and the snapshot. No sequence number outlives a round (rule 6), since the
+    /// stream may count anew.
+    async fn begin(session: &'a Session<S>, shard: usize, local: &'a L) -> Result<Self> {
+        let mut keeper = Keeper {
             session,
             shard,
             local,
-            held,
-            known: Version::new(),
+            // The subscription comes first, so that no message falls between it and the tail.
+            heard: session.stream.subscribe(shard).await?.ready_chunks(MOST_HEARD),
+            held: Version::new(),
+            known: local.merge(|replica| replica.version().clone()).await?,
             is_writer: false,
+            is_idle: false,
             cursor: 0,
             latest: 0,
-            pointer,
+            pointer: Some(Pointer::default()),
             tail: 0,
-            own,
+            own: BTreeSet::new(),
             answered: 0,
-        }
+        };
+        keeper.read_pointer().await?;
+        Ok(keeper)
     }
 
-    /// Reads everything that the stream has, and publishes what it lacks (rule 10).
-    async fn audit(&mut self, wake: &mut watch::Receiver<u64>, is_idle: bool) -> Result {
+    /// Also reads the tail, so that the audit has only the latest messages left to read.
+    async fn read_ahead(session: &'a Session<S>, shard: usize, local: &'a L) -> Result<Self> {
+        let _turn = session.readers.acquire().await;
+        let mut keeper = Keeper::begin(session, shard, local).await?;
+        keeper.catch_up().await?;
+        Ok(keeper)
+    }
+
+    /// Reads the rest of the stream, and publishes what it lacks (rule 10).
+    async fn audit(&mut self, wake: &mut watch::Receiver<u64>) -> Result {
         let question = *wake.borrow_and_update();
-        self.known = self.local.merge(|replica| replica.version().clone()).await?;
-        self.read_pointer().await?;
         self.answer(question).await?;
         if let Some(pointer) = &mut self.pointer {
             self.session.purge(self.shard, pointer).await?;
         }
         // Rule 9: an idle shard needs no tail. A small one then takes a single message.
-        if self.is_snapshot_due(1.0) || is_idle && self.tail > 0 || !self.publish().await? {
+        if self.is_snapshot_due(1.0) || self.is_idle && self.tail > 0 || !self.publish().await? {
             self.save().await?;
         }
         Ok(())
     }
 
-    /// Exchanges deltas until another audit is needed. Returns true if there were none.
-    async fn follow(
-        &mut self,
-        heard: impl futures_util::Stream<Item = Heard>,
-        wake: &mut watch::Receiver<u64>,
-        audit: Duration,
-    ) -> Result<bool> {
-        let mut heard = pin!(heard.ready_chunks(MOST_HEARD));
+    /// Exchanges deltas until another audit is needed. Returns the keeper for it.
+    async fn follow(mut self, wake: &mut watch::Receiver<u64>, audit: Duration) -> Result<Self> {
+        let (session, shard, local) = (self.session, self.shard, self.local);
+        let (mut next, mut is_due) = (pin!(Keeper::read_ahead(session, shard, local)), false);
         let (mut audit, mut subscribed) = (pin!(sleep(jittered(audit))), pin!(sleep(SUBSCRIBING).fuse()));
         // All nodes see the same tail. With the same limit, all would write a snapshot at once.
         let (cursor, patience) = (self.cursor, 1.0 + fastrand::f64());
@@ -238,14 +252,20 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
         wake.mark_changed();
         loop {
             self.local.report(Report::Held(self.held.clone())).await;
-            let mut is_woken = false;
+            let (mut is_woken, mut is_stuck) = (false, false);
             // The order is fixed so that simulations repeat. A wake is handled after any branch, so
             // neither direction can hold up the other.
             tokio::select! {
                 biased;
-                () = &mut audit => return Ok(self.cursor == cursor),
+                next = &mut next, if is_due => return next,
+                () = &mut audit, if !is_due => {
+                    if self.cursor == cursor {
+                        return Ok(Keeper { is_idle: true, ..Keeper::begin(session, shard, local).await? });
+                    }
+                    is_due = true;
+                }
                 () = &mut subscribed => self.catch_up().await?,
-                heard = heard.next() => self.hear(heard.ok_or("the connection has ended")?).await?,
+                heard = self.heard.next() => self.hear(heard.ok_or("the connection has ended")?).await?,
                 Ok(()) = wake.changed() => is_woken = true,
             }
             if is_woken || wake.has_changed().unwrap_or(false) {
@@ -253,14 +273,14 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
                 if question > self.answered {
                     self.answer(question).await?;
                 }
-                if !self.publish().await? {
-                    return Ok(false);
-                }
+                is_stuck = !self.publish().await?;
+            }
+            // Only a snapshot helps in both cases, so it must not wait for those of other shards.
+            if is_stuck || self.pointer.is_none() {
+                return Keeper::begin(session, shard, local).await;
             }
             // Readers leave it to the writers, since the audit before it reads the whole tail.
-            if self.is_writer && self.is_snapshot_due(patience) || self.pointer.is_none() {
-                return Ok(false);
-            }
+            is_due |= self.is_writer && self.is_snapshot_due(patience);
         }
     }
 
@@ -285,7 +305,12 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
         // is joined first, or clients would see writes without those that they depend on.
         self.read_pointer().await?;
         messages.retain(|message| message.sequence > self.cursor);
-        self.take_in(messages.into_iter().map(|message| (message.sequence, message.payload))).await?;
+        let messages = messages.into_iter().map(|message| (message.sequence, message.payload));
+        // One bad message must not stop a shard. If it had events, the audit of their writer finds
+        // them missing from the next snapshot, and publishes them again.
+        for _ in 0..self.take_in(messages).await? {
+            self.local.report(Report::Skipped).await;
+        }
         // The earlier pointer was there before the deltas were read, so none before it is left.
         self.cursor = self.cursor.max(before);
         Ok(())
@@ -311,12 +336,17 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
                 break;
             }
         }
-        self.take_in(deltas).await?;
+        let before = self.cursor;
+        // The sequence number of garbage may be garbage too, and would hide all later deltas.
+        if self.take_in(deltas).await? > 0 {
+            (self.cursor, is_behind) = (before, true);
+        }
         if is_behind { self.catch_up().await } else { Ok(()) }
     }
 
-    /// Applies the next deltas, each with its sequence number.
-    async fn take_in(&mut self, messages: impl IntoIterator<Item = (u64, Vec<u8>)>) -> Result {
+    /// Applies the next deltas, each with its sequence number. Returns the number of those that it
+    /// has skipped.
+    async fn take_in(&mut self, messages: impl IntoIterator<Item = (u64, Vec<u8>)>) -> Result<usize> {
         let mut deltas = Vec::new();
         for (sequence, payload) in messages {
             self.cursor = sequence;
@@ -329,25 +359,20 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
                 }
             }
         }
-        if deltas.is_empty() {
-            return Ok(());
+        let count = deltas.len();
+        if count == 0 {
+            return Ok(0);
         }
         let applied = self.local.merge(move |replica| {
             let mut apply = |delta: Delta<Keys>| {
                 let events = delta.events().clone();
                 replica.try_apply(delta).ok().map(|_| events)
             };
-            deltas.into_iter().map(|delta| delta.and_then(&mut apply)).collect::<Vec<_>>()
+            deltas.into_iter().flatten().filter_map(&mut apply).collect::<Vec<_>>()
         });
-        for events in applied.await? {
-            match events {
-                Some(events) => _ = self.held.union(&events),
-                // One bad message must not stop a shard. If it had events, the audit of their writer
-                // finds them missing from the next snapshot, and publishes them again.
-                None => self.local.report(Report::Skipped).await,
-            }
-        }
-        Ok(())
+        let applied = applied.await?;
+        applied.iter().for_each(|events| _ = self.held.union(events));
+        Ok(count - applied.len())
     }
 
     /// Reads the latest pointer, and its snapshot if that has news.
@@ -357,13 +382,20 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
             && message.sequence != self.latest
         {
             (self.latest, self.pointer, self.tail) = (message.sequence, None, 0);
-            if let Some(pointer) = Pointer::decode(&message)
-                && self.read_snapshot(&pointer).await?
-            {
+            let Some(pointer) = Pointer::decode(&message) else { continue };
+            if self.read_snapshot(&pointer).await? {
                 self.held.union(&pointer.version);
                 self.cursor = self.cursor.max(pointer.covers);
                 self.pointer = Some(pointer);
                 return Ok(());
+            }
+            // Nodes with a copy only count the parts. One part too many shows them the damage.
+            if pointer.parts() > 0 && is_intact(&self.session.stream, self.shard, &pointer).await? {
+                let (snapshot, number) = (pointer.snapshot, fastrand::u32(pointer.parts()..));
+                self.session
+                    .stream
+                    .append(self.shard, Subject::Part { snapshot, number }, Vec::new())
+                    .await?;
             }
         }
         // A node with a copy replaces the snapshot. Any other would claim that the keys do not exist.

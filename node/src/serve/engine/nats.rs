@@ -12,26 +12,31 @@
 //! JetStream refuses a second stream with the same subjects, so nodes that start at the same moment
 //! end up with one.
 
+mod tail;
+
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_nats::connection::State;
-use async_nats::jetstream::consumer::{AckPolicy, DeliverPolicy, pull};
 use async_nats::jetstream::context::{
     CreateStreamErrorKind, GetStreamByNameErrorKind, PublishError, PublishErrorKind,
 };
-use async_nats::jetstream::message::{PublishMessage, StreamMessage};
-use async_nats::jetstream::stream::{
-    self, Config, DiscardPolicy, RawMessageError, RawMessageErrorKind, Republish,
-};
+use async_nats::jetstream::message::PublishMessage;
+use async_nats::jetstream::response::Response;
+use async_nats::jetstream::stream::{self, Config, DiscardPolicy, RawMessage, Republish};
 use async_nats::jetstream::{self, Context, ErrorCode};
 use async_nats::{Client, ConnectOptions, Event, ServerAddr, header};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use futures_util::StreamExt;
 use futures_util::stream::{LocalBoxStream, iter};
 use percent_encoding::percent_decode_str;
-use tokio::time::{Instant, timeout};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
 
-use super::stream::{Engine, Heard, Info, Message, Result, Stream, Subject};
+use super::stream::{Engine, Heard, Info, MOST_BYTES, Message, Result, Stream, Subject};
 use crate::serve::options::Serve;
 use crate::serve::sharding::{CLUSTER, Sharding};
 use crate::serve::value::clock;
@@ -39,16 +44,21 @@ use crate::serve::value::clock;
 const NEWS: &str = "rejoin.news";
 /// The time after which a request has failed.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// The room for the headers of a message, in bytes.
+const HEADERS: usize = 1 << 10;
 /// The most messages that wait in a subscription. Later ones are dropped.
 const MOST_WAITING: usize = 2_048;
-/// The number of deltas that are read one by one. A consumer costs the servers more than that.
-const FEW: usize = 3;
+/// The most requests for deltas of one stream at a time. All open shards may read at once, and a server
+/// drops requests when thousands are waiting.
+const MOST_READING: usize = 128;
 
 /// A connection with NATS.
 pub(super) struct Nats {
     client: Client,
     context: Context,
     events: Events,
+    /// The end of the message for a failed connection. The client calls all failures of TLS "IO error".
+    advice: &'static str,
     pub(super) sharding: Sharding,
 }
 
@@ -106,7 +116,10 @@ impl Nats {
             None => jetstream::new(client.clone()),
         };
         context.set_timeout(PATIENCE);
-        Ok(Nats { client, context, events, sharding: Sharding::IN_ENGINE })
+        let is_tls = servers[0].tls_required();
+        let advice =
+            if is_tls { ": if it is running, check --tls-ca and the name in its certificate" } else { "" };
+        Ok(Nats { client, context, events, advice, sharding: Sharding::IN_ENGINE })
     }
 
     /// Returns the number of shards of the store in the engine, if there is one.
@@ -156,40 +169,47 @@ impl Nats {
         let created = self.create(number).await;
         self.find(number).await?.ok_or_else(|| created.err().unwrap_or_else(|| "the stream is gone".into()))
     }
+
+    /// Returns a stream if it has the shards of this node. Keys would be in the wrong ones otherwise.
+    async fn checked(&self, number: usize) -> Result<stream::Stream> {
+        let stream =
+            self.find_or_create(number).await.map_err(|problem| match self.client.connection_state() {
+                State::Connected => format!("JetStream does not answer: {problem}"),
+                _ => format!("no connection with NATS{}{}", self.events.lock().1, self.advice),
+            })?;
+        // Only the first snapshot of a large shard would fail, long after the start.
+        if self.client.max_payload() < MOST_BYTES + HEADERS {
+            return Err("the max_payload of NATS is too small: leave it at 1MB".into());
+        }
+        let (name, ours) = (&stream.cached_info().config.name, self.sharding);
+        match sharding_of(&stream) {
+            Some(theirs) if theirs == ours => Ok(stream),
+            // After a loss of all streams, a new node may have been first, and this one has the data.
+            Some(theirs) => Err(format!(
+                "the store has {theirs} shards, and this node has {ours}: start it with --shards {theirs} and \
+                 another directory, or delete the stream {name} if that was created by mistake"
+            )),
+            None => Err(format!("the stream {name} belongs to another program")),
+        }
+    }
 }
 
 impl Engine for Nats {
     type Stream = Log;
 
     async fn stream(&self, number: usize) -> Result<Log> {
-        let stream =
-            self.find_or_create(number).await.map_err(|problem| match self.client.connection_state() {
-                State::Connected => format!("JetStream does not answer: {problem}"),
-                _ => format!("no connection with NATS{}", self.events.lock().1),
-            })?;
-        // Keys would be looked for in the wrong shards.
-        match sharding_of(&stream) {
-            Some(theirs) if theirs == self.sharding => {}
-            Some(theirs) => {
-                let advice = format!("start it with an empty directory and --shards {theirs}");
-                return Err(format!(
-                    "the store has {theirs} shards, and this node has {}: {advice}",
-                    self.sharding
-                ));
-            }
-            None => {
-                return Err(format!(
-                    "the stream {} belongs to another program",
-                    stream.cached_info().config.name
-                ));
-            }
+        // A node with too many shards would otherwise create streams that no other node reads.
+        if number > 0 {
+            self.checked(0).await?;
         }
+        let stream = self.checked(number).await?;
         Ok(Log {
             client: self.client.clone(),
             context: self.context.clone(),
             events: self.events.clone(),
             stream,
             number,
+            reading: Semaphore::new(MOST_READING),
         })
     }
 
@@ -212,6 +232,7 @@ pub(super) struct Log {
     events: Events,
     stream: stream::Stream,
     number: usize,
+    reading: Semaphore,
 }
 
 impl Log {
@@ -237,7 +258,26 @@ impl Log {
 
     /// Asks the leader for the last message of a subject.
     async fn last(&self, subject: &str) -> Result<Option<Message>> {
-        found(timely(self.stream.get_last_raw_message_by_subject(subject)).await?)
+        self.get(json!({ "last_by_subj": subject })).await
+    }
+
+    /// Asks the leader for a message. The methods of the client fail if its headers are malformed, so a
+    /// single such message would make a shard unreadable.
+    async fn get(&self, request: Value) -> Result<Option<Message>> {
+        #[derive(Deserialize)]
+        struct Found {
+            message: RawMessage,
+        }
+
+        let subject = format!("STREAM.MSG.GET.{}", self.stream.cached_info().config.name);
+        match timely(self.context.request(subject, &request)).await?.map_err(text)? {
+            Response::Ok(Found { message: RawMessage { sequence, time, payload, .. } }) => {
+                let payload = STANDARD.decode(payload).map_err(text)?;
+                Ok(Some(Message { sequence, time: millis(time.unix_timestamp_nanos()), payload }))
+            }
+            Response::Err { error } if error.error_code() == ErrorCode::NO_MESSAGE_FOUND => Ok(None),
+            Response::Err { error } => Err(text(error)),
+        }
     }
 
     async fn publish(
@@ -248,44 +288,6 @@ impl Log {
         // A newer stream has the same subjects, and lacks the events that this node has left out.
         let message = message.expected_stream(&self.stream.cached_info().config.name);
         Ok(self.context.send_publish(subject, message).await?.await?.sequence)
-    }
-
-    /// Reads the messages of a subject that follow `all`, up to a sequence number, with a consumer.
-    /// It stops at the first problem: the consumer may be on a server that is behind, or gone.
-    async fn consume(
-        &self,
-        subject: &str,
-        all: &mut Vec<Message>,
-        last: u64,
-        patience: Duration,
-    ) -> Option<()> {
-        let config = pull::Config {
-            filter_subject: subject.into(),
-            deliver_policy: DeliverPolicy::ByStartSequence { start_sequence: all.last()?.sequence + 1 },
-            ack_policy: AckPolicy::None,
-            // The server then removes it.
-            inactive_threshold: PATIENCE,
-            num_replicas: 1,
-            memory_storage: true,
-            ..pull::Config::default()
-        };
-        let consumer = timeout(patience, self.stream.create_consumer(config)).await.ok()?.ok()?;
-        let mut count = 0;
-        loop {
-            let batch = consumer.batch().max_messages(MOST_WAITING / 2).expires(PATIENCE);
-            let mut batch = timeout(patience, batch.messages()).await.ok()?.ok()?;
-            for _ in 0..MOST_WAITING / 2 {
-                let message = timeout(patience, batch.next()).await.ok()??.ok()?;
-                count += 1;
-                // A gap in the numbers of the consumer is a message that was lost on its way.
-                let info = message.info().ok().filter(|info| info.consumer_sequence == count)?;
-                let (sequence, time) = (info.stream_sequence, millis(info.published.unix_timestamp_nanos()));
-                all.push(Message { sequence, time, payload: message.payload.to_vec() });
-                if sequence >= last {
-                    return Some(());
-                }
-            }
-        }
     }
 }
 
@@ -322,21 +324,14 @@ impl Stream for Log {
         self.last(&self.subject(shard, Subject::Pointer)).await
     }
 
-    async fn deltas(&self, shard: usize, mut after: u64) -> Result<Vec<Message>> {
-        let (subject, mut all, begun) = (self.subject(shard, Subject::Delta), Vec::new(), Instant::now());
+    async fn deltas(&self, shard: usize, after: u64) -> Result<Vec<Message>> {
+        let subject = self.subject(shard, Subject::Delta);
         let last = self.last(&subject).await?.map_or(0, |message| message.sequence);
-        while after < last {
-            let next = timely(self.stream.get_first_raw_message_by_subject(&subject, after + 1)).await?;
-            let Some(next) = found(next)?.filter(|next| next.sequence > after) else { break };
-            let has_more = next.sequence < last;
-            all.push(next);
-            // The leader answers for whatever the consumer leaves out.
-            if all.len() == FEW && has_more {
-                self.consume(&subject, &mut all, last, begun.elapsed() + PATIENCE / 8).await;
-            }
-            after = all.last().map_or(last, |message| message.sequence);
-        }
-        Ok(all)
+        let first_after = async |after: u64| {
+            let _place = self.reading.acquire().await;
+            self.get(json!({ "next_by_subj": subject, "seq": after + 1 })).await
+        };
+        tail::read(after, last, first_after).await
     }
 
     async fn append(&self, shard: usize, subject: Subject, payload: Vec<u8>) -> Result<u64> {
@@ -393,16 +388,6 @@ fn text(error: impl std::fmt::Display) -> String {
 
 fn millis(nanos: i128) -> u64 {
     (nanos / 1_000_000).try_into().unwrap_or(0)
-}
-
-fn found(answer: std::result::Result<StreamMessage, RawMessageError>) -> Result<Option<Message>> {
-    match answer {
-        Ok(StreamMessage { sequence, time, payload, .. }) => {
-            Ok(Some(Message { sequence, time: millis(time.unix_timestamp_nanos()), payload: payload.into() }))
-        }
-        Err(error) if error.kind() == RawMessageErrorKind::NoMessageFound => Ok(None),
-        Err(error) => Err(text(error)),
-    }
 }
 
 fn sharding_of(stream: &stream::Stream) -> Option<Sharding> {

@@ -16,6 +16,7 @@ use tokio::sync::oneshot;
 
 use super::places::{DiskCopy, Loaded, Phase, Places, unusable};
 use super::stream::Result;
+use crate::serve::agreement::MOST_WAITING;
 use crate::serve::disk::Disk;
 use crate::serve::server::{Server, resident};
 use crate::serve::sharding::CLUSTER;
@@ -74,15 +75,17 @@ impl Server {
         self.engine.as_ref().map(|places| places.hold(shards)).unwrap_or_default()
     }
 
-    /// Queues a request for shards of the engine.
+    /// Queues a request for shards of the engine, or refuses it if too many are waiting.
     pub(crate) fn open(&mut self, shards: Vec<usize>, opener: Opener) {
-        if let Some(places) = &mut self.engine {
-            places.waits.push_back(Wait {
-                shards,
-                hold: Hold::default(),
-                until: Instant::now() + PATIENCE,
-                opener,
-            });
+        let Some(places) = &mut self.engine else { return };
+        if places.are_open(&shards) {
+            places.answer(opener, Ok(places.hold(&shards)));
+        } else if places.waits.len() >= MOST_WAITING {
+            // Each turn visits all waits, on the thread that also serves the open shards.
+            places.answer(opener, Err("too many requests wait for shards".into()));
+        } else {
+            let until = Instant::now() + PATIENCE;
+            places.waits.push_back(Wait { shards, hold: Hold::default(), until, opener });
         }
     }
 
@@ -108,8 +111,7 @@ impl Server {
         };
         for mut wait in std::mem::take(&mut memory.places.waits) {
             match (memory.serve(&mut wait).transpose(), wait.opener) {
-                (Some(hold), Opener::Client(slot, id)) => memory.places.opened.push((slot, id, hold)),
-                (Some(hold), Opener::Task(task)) => _ = task.send(hold),
+                (Some(hold), opener) => memory.places.answer(opener, hold),
                 (None, Opener::Task(task)) if task.is_closed() => {}
                 (None, opener) => memory.places.waits.push_back(Wait { opener, ..wait }),
             }
@@ -123,6 +125,17 @@ impl Server {
 impl Places {
     fn phase(&self, shard: usize) -> Option<Phase> {
         self.all[shard].loaded.as_ref().map(|loaded| loaded.phase)
+    }
+
+    fn are_open(&self, shards: &[usize]) -> bool {
+        shards.iter().all(|shard| self.phase(*shard) == Some(Phase::Open))
+    }
+
+    fn answer(&mut self, opener: Opener, hold: Result<Hold>) {
+        match opener {
+            Opener::Client(slot, id) => self.opened.push((slot, id, hold)),
+            Opener::Task(task) => _ = task.send(hold),
+        }
     }
 
     fn hold(&self, shards: &[usize]) -> Hold {
@@ -157,7 +170,7 @@ struct Memory<'a> {
 impl Memory<'_> {
     /// Takes the next step for a request. Returns its hold once all of its shards are open.
     fn serve(&mut self, wait: &mut Wait) -> Result<Option<Hold>> {
-        if wait.shards.iter().all(|shard| self.places.phase(*shard) == Some(Phase::Open)) {
+        if self.places.are_open(&wait.shards) {
             return Ok(Some(self.places.hold(&wait.shards)));
         }
         if let Some(refusal) = wait.shards.iter().find_map(|shard| self.places.refusal(*shard)) {

@@ -43,6 +43,8 @@ pub(crate) struct Places {
     pub(super) waits: VecDeque<Wait>,
     /// The streams whose breaker is open, with the reasons.
     problems: BTreeMap<usize, String>,
+    /// The last problem that was printed.
+    complaint: String,
     orders: Orders,
     /// The shards whose keepers are woken at the end of the window.
     lingering: BTreeSet<usize>,
@@ -153,6 +155,7 @@ impl Places {
             all: (0..=keys.all.len()).map(|_| Place::default()).collect(),
             waits: VecDeque::new(),
             problems: BTreeMap::new(),
+            complaint: String::new(),
             orders,
             lingering: BTreeSet::new(),
             writes: [0; 2],
@@ -235,6 +238,9 @@ impl Places {
 
     /// Returns the latest time for the next turn.
     pub(crate) fn timeout(&self) -> Option<Instant> {
+        if !self.opened.is_empty() {
+            return Some(Instant::now());
+        }
         if !self.waits.is_empty() {
             // Another thread may drop a hold, and does not say so.
             return Some(Instant::now() + Duration::from_millis(1));
@@ -281,11 +287,19 @@ impl Places {
     pub(super) fn set_problem(&mut self, stream: usize, problem: Option<String>) {
         if let Some(problem) = problem {
             if self.problems.is_empty() {
-                eprintln!("rejoin: the engine cannot be used: {problem}");
+                self.complain(&problem);
             }
             self.problems.insert(stream, problem);
         } else if self.problems.remove(&stream).is_some() && self.problems.is_empty() {
             eprintln!("rejoin: the engine works again");
+            self.complaint.clear();
+        }
+    }
+
+    fn complain(&mut self, problem: &str) {
+        if self.complaint != problem {
+            eprintln!("rejoin: the engine cannot be used: {problem}");
+            self.complaint = problem.into();
         }
     }
 
@@ -378,9 +392,19 @@ impl Server {
         let before = self.keys.replica(root).version().clone();
         let result = merge(self.keys.replica(root));
         if *self.keys.replica(root).version() != before {
-            // A shard that is being opened is stored once, after the waiting clients have their answers.
-            match self.engine.as_mut().and_then(|places| places.loaded(root)) {
-                Some(Loaded { phase: Phase::Opening { .. }, is_unstored, .. }) => *is_unstored = true,
+            let is_lazy = self.is_lazy();
+            let Some(loaded) = self.engine.as_mut().and_then(|places| places.loaded(root)) else {
+                return Ok(result);
+            };
+            // The keeper reports it later. A shard that others keep writing would never look clean.
+            if let Some(held) = &mut loaded.held {
+                held.union(&self.keys.replica(root).version().difference(&before));
+            }
+            match loaded.phase {
+                // The shard is stored once, after the waiting clients have their answers.
+                Phase::Opening { .. } => loaded.is_unstored = true,
+                // The stream has these events, so readers need not wait for the disk. Links must.
+                _ if is_lazy => self.keys.unstored.insert(root),
                 _ => self.keys.changed(root),
             }
             // At the first opening, the events are old ones, of which clients need no notification.
@@ -394,6 +418,12 @@ impl Server {
     pub(super) fn handle_report(&mut self, root: usize, report: Report) {
         let Some(places) = &mut self.engine else { return };
         let (holds_all, was_open) = (places.holds_all, places.place(root).was_open);
+        // The first shard that fails stands for all.
+        if let Report::Failed(problem) = &report
+            && places.problem().is_none()
+        {
+            places.complain(problem);
+        }
         let Some(loaded) = places.loaded(root) else { return };
         let ended = loaded.owed.extract_if(.., |(_, owed)| match (owed, &report) {
             (Owed::Read(asked), Report::Read(answered)) => *asked <= *answered,

@@ -381,6 +381,33 @@ fn a_node_with_a_copy_replaces_a_false_pointer() {
 }
 
 #[test]
+fn a_node_without_a_copy_has_a_snapshot_of_garbage_replaced() {
+    simulate(async |servers| {
+        let (_node, oslo) = following(servers, TIMES).await;
+        write(&oslo, "a", MOST_BYTES).await;
+        let part = subjects(servers)[0];
+        servers.state().append(0, part, vec![0xff; 40]);
+        let (_node, lima) = opening(servers, TIMES);
+        within(2 * TIMES.audit, || lima.is_ready()).await;
+        assert_eq!(keys(&*fresh(servers).await), ["a"]);
+    });
+}
+
+#[test]
+fn writes_spread_while_an_audit_reads_the_tail() {
+    simulate(async |servers| {
+        let ((node, oslo), (_node, lima)) =
+            (following(servers, TIMES).await, following(servers, TIMES).await);
+        node.connection.line().stalled = Some(Operation::Deltas);
+        for n in 0..2 * TIMES.audit.as_secs() {
+            oslo.write(&n.to_string(), b"x");
+            within(10 * DELAY, || lima.read(&n.to_string()).is_some()).await;
+            sleep(SECOND).await;
+        }
+    });
+}
+
+#[test]
 fn a_node_without_a_copy_does_not_open_a_damaged_shard() {
     simulate(async |servers| {
         servers.state().append(0, Subject::Pointer, vec![0xff; 40]);

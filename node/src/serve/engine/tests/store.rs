@@ -5,22 +5,24 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rejoin::Version;
 use rejoin::folder::{Folder, SimulatedDisk};
+use rejoin::{Replica, Version};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
+use crate::serve::agreement::MOST_WAITING;
 use crate::serve::disk::{Disk, Durability};
 use crate::serve::engine::opening::MOST_OPENING;
 use crate::serve::engine::places::Phase;
 use crate::serve::engine::simulated::{Connection, DELAY, Operation, Servers};
-use crate::serve::engine::{Places, Thread};
+use crate::serve::engine::{Opener, Places, Thread};
 use crate::serve::options::Serve;
 use crate::serve::server::{self, Server};
 use crate::serve::sharding::{CLUSTER, Sharding};
 use crate::serve::shards::Shards;
 use crate::serve::store::{self, Store};
 use crate::serve::tls::Tls;
-use crate::serve::value::{NEVER, Text, set};
+use crate::serve::value::{Keys, NEVER, Text, set};
 
 /// A node without sockets, with an engine of its own.
 struct Node {
@@ -141,6 +143,59 @@ async fn rule_13_a_shard_is_closed_only_when_the_stream_has_its_writes() {
         node.connection.line().stalled = None;
     });
     assert!(node.servers.version(0).covers(&version));
+    node.store.stop().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "memory is only measured on Linux")]
+async fn a_shard_stays_in_memory_if_the_disk_fails_when_it_is_closed() {
+    for operations in 0..6 {
+        let node = Node::start(true, None);
+        node.published(&node.write().await).await;
+        let version = node.write().await;
+        node.published(&version).await;
+        // The disk has the only copy from now on.
+        node.connection.line().stalled = Some(Operation::Append);
+        node.servers.state().remove(0, |_, _| true);
+        node.disk.fail_in(operations);
+        node.run(|server| server.node.memory = Some(1)).await;
+        until(async || node.store.open(&[1]).await.is_ok() || node.phase().await.is_some()).await;
+        until(async || node.store.open(&[0]).await.is_ok()).await;
+        let _hold = node.store.open(&[0]).await.unwrap();
+        assert!(node.run(move |server| server.keys.all[0].has(&version)).await, "{operations}");
+        node.store.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn events_from_the_stream_never_keep_a_shard_from_closing() {
+    let node = Node::start(true, None);
+    node.published(&node.write().await).await;
+    let is_clean = |server: &mut Server| server.engine.as_ref().unwrap().unpublished(&server.keys) == 0;
+    until(async || node.run(is_clean).await).await;
+    let merge = move |server: &mut Server| {
+        let mut other = Replica::<Keys>::new();
+        other.edit(|keys| keys.entry(b"a"[..].into()).edit(|entry| set(entry, Text::new(&b"x"[..], NEVER))));
+        server.merge(0, |replica| replica.join_ref(other.state())).unwrap();
+        is_clean(server)
+    };
+    assert!(node.run(merge).await);
+    node.store.stop().await;
+}
+
+#[tokio::test]
+async fn too_many_waits_for_shards_are_refused_at_once_and_open_shards_are_served() {
+    let node = Node::start(true, None);
+    node.write().await;
+    node.connection.line().stalled = Some(Operation::Deltas);
+    let wait = |server: &mut Server| {
+        let (opener, hold) = oneshot::channel();
+        server.open(vec![1], Opener::Task(opener));
+        hold
+    };
+    let _waits = node.run(move |server| (0..MOST_WAITING).map(|_| wait(server)).collect::<Vec<_>>()).await;
+    assert!(node.store.open(&[2]).await.unwrap_err().contains("too many requests"));
+    node.write().await;
     node.store.stop().await;
 }
 
