@@ -174,6 +174,10 @@ fn open(options: &Serve, port: u16, password: Option<String>) -> Result<Opened, 
         _ => Identity::open(&data, &address, keys.inherited_id(&address), |id| keys.is_retired(id))?,
     };
     let id = identity.id;
+    // Without links, nothing would refuse this node, and it would publish its unchecked data.
+    if is_lazy && keys.is_retired(id) {
+        return Err(format!("this node was retired: {}", cluster::WAY_BACK));
+    }
     let node = Node { name: address, identity, port, redis, password, peers, memory, begun: value::clock() };
     let redis = redis.map(|port| (bind, port).into());
     let (store, stopped) = store::start(disk, keys, node, engine, redis, tls.clone())?;

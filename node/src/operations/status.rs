@@ -116,9 +116,7 @@ impl Report {
             (Some("returning"), ..) => "was admitted again, and is catching up".into(),
             (_, Some(problem), _) => format!("refuses writes: {problem}"),
             (.., Some(Engine { problem: Some(problem), .. })) => format!("cannot use the engine: {problem}"),
-            (.., Some(Engine { holds_all: false, unpublished: 1.., .. })) => {
-                "has writes that the engine lacks".into()
-            }
+            (.., Some(Engine { unpublished: 1.., .. })) => "has writes that the engine lacks".into(),
             _ => return None,
         })
     }
@@ -189,7 +187,11 @@ fn ask(nodes: &[Address], client: &Client) -> Found {
                 .map_err(|_| "the program that answers there is not a node".into())
         });
         // The address on the command line may differ from the one that the other nodes use.
-        let name = report.as_ref().map_or(name, |report| report.node.clone());
+        // Nodes on an engine need no address of their own, so several may report the same one.
+        let name = match &report {
+            Ok(report) if report.holds_all() => report.node.clone(),
+            _ => name,
+        };
         // With several addresses, the user has chosen the nodes.
         if let ([_], Ok(report)) = (nodes, &report) {
             // The members of another region may be out of reach forever.
@@ -208,8 +210,9 @@ fn verdict(found: &Found) -> Result<String, String> {
     if running.clone().count() < all {
         return Err(format!("{} of {all} nodes do not answer.", all - running.count()));
     }
-    if let Some((node, trouble)) = running.clone().find_map(|report| Some((&report.node, report.trouble()?)))
-    {
+    let mut troubles =
+        found.iter().filter_map(|(node, report)| Some((node, report.as_ref().ok()?.trouble()?)));
+    if let Some((node, trouble)) = troubles.next() {
         return Err(format!("{node} {trouble}."));
     }
     if let Some((one, other)) = apart(found) {
@@ -243,7 +246,8 @@ fn apart(found: &Found) -> Option<(&str, &str)> {
 /// Returns sentences about engines, open breakers and retired nodes.
 fn notes(found: &Found) -> BTreeSet<String> {
     let mut notes = BTreeSet::new();
-    for Report { node, engine, peers, former, .. } in found.values().flatten() {
+    for (node, report) in found {
+        let Ok(Report { engine, peers, former, .. }) = report else { continue };
         if let Some(Engine { shards, open, unpublished, .. }) = engine {
             notes.insert(format!(
                 "{node} has an engine: {open} of {shards} shards open, {unpublished} unpublished."
@@ -343,6 +347,7 @@ mod tests {
         };
         assert!(is_ok("x", Engine { holds_all: true, ..Engine::default() }));
         assert!(!is_ok("y", Engine { holds_all: true, ..Engine::default() }));
+        assert!(!is_ok("x", Engine { holds_all: true, unpublished: 1, ..Engine::default() }));
         assert!(is_ok("y", Engine::default()));
         assert!(!is_ok("y", Engine { unpublished: 1, ..Engine::default() }));
         assert!(!is_ok("y", Engine { problem: Some("down".into()), ..Engine::default() }));

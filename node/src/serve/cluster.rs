@@ -57,7 +57,11 @@ pub(crate) struct Term(pub(crate) u32);
 
 impl Term {
     pub(crate) fn standing(self) -> Standing {
-        [Standing::Member, Standing::Retired, Standing::Returning][self.0 as usize % 3]
+        match self.0 {
+            // No term follows this one. A node could claim it, and never be retired.
+            u32::MAX => Standing::Retired,
+            term => [Standing::Member, Standing::Retired, Standing::Returning][term as usize % 3],
+        }
     }
 
     /// Returns the first term from this one on that has a standing.

@@ -21,6 +21,10 @@ pub(super) fn read(file: &Path) -> Result<Serve, String> {
         let line = text.lines().nth(number).unwrap_or_default().trim();
         // The message names Rust types.
         let problem = error.message().replace("u16", "a port").replace("path string", "the name of a file");
+        // The address of NATS may contain a password.
+        if line.contains('@') {
+            return named(&format!("line {}: expected a known option with a valid value", number + 1));
+        }
         named(&format!("line {}, `{line}`: {problem}", number + 1))
     })
 }

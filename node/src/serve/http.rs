@@ -48,6 +48,7 @@ use hyper_util::rt::TokioIo;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Duration, Instant, timeout, timeout_at};
 
+use self::accept::Spare;
 pub(super) use self::accept::{MOST_CONNECTIONS, NEEDS_TLS, serve};
 use self::asked::Asked;
 use self::body::Room;
@@ -171,12 +172,12 @@ impl Node {
         let _place = (asked.level != Level::One).then(|| self.may_wait()).transpose()?;
         let _hold = self.open(asked, shards).await?;
         self.agree(asked, shards, false).await?;
-        let ((value, has_written), seen) = self.run_here(asked, shards, work).await?;
-        // A read needs no confirmation by other nodes.
-        if has_written {
+        let done = self.run_here(asked, shards, work).await?;
+        // A write that has changed nothing may repeat one that only this node has.
+        if asked.is_write {
             self.agree(asked, shards, true).await?;
         }
-        Ok((value, seen))
+        Ok(done)
     }
 
     /// Opens shards. The wait has a limit of its own, unless the client names one.
@@ -222,14 +223,13 @@ impl Node {
         Err(Problem::new(StatusCode::GATEWAY_TIMEOUT, "no_quorum", message, help))
     }
 
-    /// Runs `work` on the data once this node has everything that the client has seen. Also returns
-    /// whether it has written.
+    /// Runs `work` on the data once this node has everything that the client has seen.
     async fn run_here<R: Send + 'static>(
         &self,
         asked: &Asked,
         shards: &[usize],
         work: impl FnOnce(&mut Server) -> R + Send + 'static,
-    ) -> Result<((R, bool), Seen), Problem> {
+    ) -> Result<(R, Seen), Problem> {
         let until = Instant::now() + asked.patience;
         let (mut work, mut seen) = (work, asked.seen.clone());
         loop {
@@ -241,11 +241,10 @@ impl Node {
                 if !seen.is_met(server) {
                     return Err((work, seen, server.news.subscribe()));
                 }
-                let before = server.keys.writes;
                 let value = work(server);
                 // The token must include the events that `work` has just added.
                 seen.touch(server, &shards);
-                Ok(((value, server.keys.writes != before), seen))
+                Ok((value, seen))
             };
             let mut news = match self.store().run(attempt).await? {
                 Ok(done) => return Ok(done),
@@ -361,7 +360,8 @@ pub(super) fn routes(node: Node) -> Router {
         .with_state(node)
 }
 
-/// Refuses a request at once if the lane of its class is full.
+/// Refuses a request at once if the lane of its class is full, or if it is from a client and has taken
+/// a spare connection.
 async fn shed(State(node): State<Node>, request: Request, next: Next) -> Answer {
     let class = match request.uri().path() {
         // A supervisor must not restart a node because it is busy.
@@ -370,6 +370,10 @@ async fn shed(State(node): State<Node>, request: Request, next: Next) -> Answer 
         PATH => Some(Class::Peers),
         _ => Some(Class::Clients),
     };
+    if matches!(class, Some(Class::Clients)) && request.extensions().get::<Spare>().is_some() {
+        let (status, help) = (StatusCode::SERVICE_UNAVAILABLE, "close some, or ask another node");
+        return Err(Problem::new(status, "busy", "too many connections", help));
+    }
     if class.is_some_and(|class| node.store().of(class).is_full()) {
         return Err(Problem::busy("too many requests wait for this node"));
     }

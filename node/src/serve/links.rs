@@ -90,6 +90,13 @@ struct Open {
     silence: Duration,
 }
 
+impl Open {
+    fn answers(&self, server: &Server) -> bool {
+        // The verdict of SWIM may come from a node that is cut off, so a recent frame overrules it.
+        self.silence < GRACE || self.connection.terms.is_none() || server.liveness.answers(self.connection.id)
+    }
+}
+
 /// The versions of a shard that another node has reported.
 #[derive(Clone, Debug, Default)]
 struct Report {
@@ -151,6 +158,15 @@ impl Links {
         let mut others = self.all.values().map(|other| &other.connection);
         if let Some(twin) = others.find(|other| other.id == connection.id && other.name != connection.name) {
             return Err(same_identity(&twin.name));
+        }
+        // The new node would take the running one for its predecessor, and retire it.
+        let is_rival = |open: &Open| {
+            open.connection.id != connection.id
+                && open.connection.name == connection.name
+                && open.answers(server)
+        };
+        if self.all.values().any(is_rival) {
+            return Err("it has the address of a running member: give each its own --advertise".into());
         }
         let name_of_opener = |connection: &Connection| {
             if connection.is_incoming { &connection.name } else { &self.name }.clone()
@@ -453,11 +469,11 @@ impl Links {
             let each = links.iter().zip(&server.keys.all);
             each.map(|(link, shard)| shard.version().difference(link.heard()).dot_count()).sum()
         };
-        let peer = |Open { connection, links, silence, .. }: &Open| {
-            // The verdict of SWIM may come from a node that is cut off, so a recent frame overrules it.
-            let answers =
-                *silence < GRACE || connection.terms.is_none() || server.liveness.answers(connection.id);
-            Peer { id: connection.id, name: connection.name.clone(), lacks: lacks(links), answers }
+        let peer = |open @ Open { connection, links, .. }: &Open| Peer {
+            id: connection.id,
+            name: connection.name.clone(),
+            lacks: lacks(links),
+            answers: open.answers(server),
         };
         self.all.values().map(peer).collect()
     }

@@ -3,7 +3,7 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
 use serde_json::Value;
@@ -29,9 +29,13 @@ impl Engine {
         Engine { process, port, data }
     }
 
+    fn url(&self) -> String {
+        format!("nats://shop:t%40a@127.0.0.1:{}", self.port)
+    }
+
     fn node_with(&self, options: &str) -> (Node, Redis) {
         let [port, redis] = free_ports();
-        let options = format!("--redis {redis} --nats nats://shop:t%40a@127.0.0.1:{} {options}", self.port);
+        let options = format!("--redis {redis} --nats {} {options}", self.url());
         let options: Vec<String> = options.split_whitespace().map(Into::into).collect();
         (Node::start_with(&self.data, port, &[], &options), Redis::connect(redis))
     }
@@ -42,13 +46,26 @@ impl Engine {
 
     /// Connects, and sends lines of the protocol. Returns the lines that arrive.
     fn talk(&self, lines: &str) -> impl Iterator<Item = String> + use<> {
-        let hello = r#"CONNECT {"user": "shop", "pass": "t@a", "verbose": false}"#;
+        let hello = r#"CONNECT {"user": "shop", "pass": "t@a", "verbose": false, "headers": true}"#;
         lines_after(self.port, &format!("{hello}\r\n{lines}\r\n"))
     }
 
     fn request(&self, verb: &str) -> Value {
-        let mut lines = self.talk(&format!("SUB answer 1\r\nPUB $JS.API.{verb} answer 0\r\n"));
+        self.request_with(verb, "")
+    }
+
+    fn request_with(&self, verb: &str, body: &str) -> Value {
+        let mut lines =
+            self.talk(&format!("SUB answer 1\r\nPUB $JS.API.{verb} answer {}\r\n{body}", body.len()));
         lines.find_map(|line| serde_json::from_str(&line).ok()).unwrap()
+    }
+
+    /// Lets the stream refuse all further messages, as on a full disk. It still answers reads.
+    fn refuse_messages(&self) {
+        let mut config = self.request("STREAM.LIST")["streams"][0]["config"].take();
+        config["max_msg_size"] = 1.into();
+        let verb = format!("STREAM.UPDATE.{}", config["name"].as_str().unwrap());
+        assert!(self.request_with(&verb, &config.to_string())["error"].is_null());
     }
 }
 
@@ -64,6 +81,10 @@ fn lines_after(port: u16, request: &str) -> impl Iterator<Item = String> + use<>
     stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     stream.write_all(request.as_bytes()).unwrap();
     BufReader::new(stream).lines().map(Result::unwrap)
+}
+
+fn rejoin(args: &[&str]) -> Output {
+    Command::new(env!("CARGO_BIN_EXE_rejoin")).args(args).output().unwrap()
 }
 
 fn metric(node: &Node, name: &str) -> u64 {
@@ -157,6 +178,100 @@ fn a_new_node_takes_the_number_of_shards_from_the_engine() {
     let (_third, mut wrong) = engine.node();
     let refusal = wrong.ask("GET 1");
     assert!(refusal.starts_with("-LOADING") && refusal.contains("--shards 600"), "{refusal}");
+    // This node would have a fourth stream to itself.
+    let (_fourth, mut wrong) = engine.node_with("--shards 1000");
+    assert!((0..50).all(|n| wrong.ask(&format!("SET {n} 2")).starts_with("-LOADING")));
+    assert_eq!(engine.request("STREAM.NAMES")["total"], 3);
+}
+
+#[test]
+fn malformed_and_forged_headers_neither_stop_a_shard_nor_hide_writes() {
+    let engine = Engine::start("headers");
+    let [(_one, mut writer), (_two, mut reader)] = [(); 2].map(|()| engine.node_with("--shards 1"));
+    for client in [&mut writer, &mut reader] {
+        client.ask("REJOIN.CONSISTENCY quorum 20000");
+        client.ask("SET name Ada");
+    }
+    let forged = format!("NATS/1.0\r\nNats-Sequence: {}\r\nNats-Last-Sequence: 0", u64::MAX);
+    for (subject, headers) in [("shards.0.0.delta", "garbage"), ("stored.0.0.delta", &forged)] {
+        let len = headers.len() + 4;
+        let message = format!("HPUB rejoin.{subject} {len} {}\r\n{headers}\r\n\r\njunk\r\nPING", len + 4);
+        assert!(engine.talk(&message).any(|line| line == "PONG"));
+        assert_eq!(writer.ask(&format!("SET name {subject}")), "+OK");
+        assert_eq!(reader.ask("GET name"), subject);
+        assert_eq!(engine.node_with("").1.ask("GET name"), subject);
+    }
+}
+
+#[test]
+fn the_status_tells_nodes_with_the_same_name_apart() {
+    let engine = Engine::start("namesakes");
+    let [(one, _), (two, _)] = [(); 2].map(|()| engine.node_with("--advertise http://localhost:5000"));
+    let status = rejoin(&["status", &url(one.port), &url(two.port), "--json", "--wait", "60"]);
+    let status: Value = serde_json::from_slice(&status.stdout).unwrap();
+    assert!(status["ok"] == true && status["nodes"].as_array().unwrap().len() == 2, "{status}");
+}
+
+#[test]
+fn a_new_node_reads_a_long_tail() {
+    let engine = Engine::start("tail");
+    let (_first, mut client) = engine.node_with("");
+    client.ask("REJOIN.CONSISTENCY quorum 20000");
+    // Each write is a message, and those of two shards alternate.
+    (0..400).for_each(|n| _ = client.ask(&format!("RPUSH {{{}}} {n}", n % 2)));
+    let (_second, mut other) = engine.node_with("");
+    assert_eq!(other.ask("LLEN {1}"), ":200");
+    assert_eq!(other.ask("LRANGE {1} 0 -1"), client.ask("LRANGE {1} 0 -1"));
+}
+
+#[test]
+fn a_write_at_quorum_is_not_acknowledged_while_the_engine_lacks_it() {
+    let engine = Engine::start("unconfirmed");
+    let (node, mut client) = engine.node_with("");
+    node.put("name", "1");
+    let status: Value = serde_json::from_str(&node.get("/v1/status")).unwrap();
+    let mut blocked = Redis::connect(status["redis"].as_u64().unwrap().try_into().unwrap());
+    blocked.ask("REJOIN.CONSISTENCY quorum 20000");
+    blocked.send("BLPOP jobs 0");
+    eventually(|| {
+        client.ask("INFO clients").contains("blocked_clients:1").then_some(()).ok_or("no wait".into())
+    });
+    publish(&node);
+    engine.refuse_messages();
+    assert_eq!(client.ask("RPUSH jobs a"), ":1");
+    assert!(blocked.answer().starts_with("-NOQUORUM the write is stored here"));
+    assert_eq!(blocked.ask("PING"), "+PONG");
+    // The second deletion finds nothing to delete.
+    for _ in 0..2 {
+        assert_eq!(node.ask("DELETE", "/v1/keys/name?consistency=quorum", "", "").0, 504);
+    }
+}
+
+#[test]
+fn a_store_moves_to_the_engine_without_its_retired_node() {
+    let (engine, [a, b]) = (Engine::start("moves"), free_ports());
+    let (one, two) = (Node::start(&engine.data, a, &[b]), Node::start(&engine.data, b, &[a]));
+    (0..50).for_each(|n| two.put(&format!("{n}?consistency=all"), "1"));
+    drop(two);
+    eventually(|| {
+        let retired = rejoin(&["retire", &url(b), &url(a), "--yes"]);
+        retired.status.success().then_some(()).ok_or(format!("{retired:?}"))
+    });
+    Node::start(&engine.data, b, &[a]).expect_that("/health/ready", |answer| answer.contains("retired"));
+    drop(one);
+    let refused = rejoin(&[
+        "serve",
+        &b.to_string(),
+        "--data",
+        &engine.data.at(&b.to_string()),
+        "--nats",
+        &engine.url(),
+    ]);
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("was retired"), "{refused:?}");
+    let one = Node::start_with(&engine.data, a, &[], &["--nats".into(), engine.url()]);
+    publish(&one);
+    drop(one);
+    assert_eq!(engine.node_with("").1.ask("DBSIZE"), ":50");
 }
 
 #[test]
@@ -164,8 +279,7 @@ fn the_status_fails_until_the_engine_has_answered() {
     let mut engine = Engine::start("unreached");
     engine.process.kill().unwrap();
     let (node, _) = engine.node();
-    let status =
-        Command::new(env!("CARGO_BIN_EXE_rejoin")).args(["status", &url(node.port)]).output().unwrap();
+    let status = rejoin(&["status", &url(node.port)]);
     assert_eq!(status.status.code(), Some(1), "{status:?}");
 }
 

@@ -54,8 +54,11 @@ impl Node {
         let mut process = command.stdout(Stdio::piped()).spawn().unwrap();
         let mut line = String::new();
         BufReader::new(process.stdout.take().unwrap()).read_line(&mut line).unwrap();
-        assert!(line.contains(&format!("://localhost:{port}")), "{line:?}");
-        Node { port, process }
+        // A failed test must not leave the process running.
+        let node = Node { port, process };
+        let is_renamed = options.iter().any(|option| option == "--advertise");
+        assert!(is_renamed || line.contains(&format!("://localhost:{port}")), "{line:?}");
+        node
     }
 
     /// Sends a request. Returns the status, the head and the body.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use axum::Router;
+use axum::{Extension, Router};
 use hyper::server::conn::http1::Builder;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
@@ -21,6 +21,9 @@ use crate::serve::tls::Tls;
 
 /// The most connections at the same time.
 pub(in crate::serve) const MOST_CONNECTIONS: usize = 10_000;
+/// The further connections for health checks, the status and other nodes, and their timeout.
+const MOST_SPARE: usize = 64;
+const SPARE_PATIENCE: Duration = Duration::from_secs(2);
 /// The timeout for the head of a request, for an idle connection, and for a client that does not
 /// read its answer.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -33,6 +36,10 @@ const HANDSHAKE: u8 = 22;
 
 /// The status for a client that speaks plain HTTP to a port with TLS. Nodes recognise it.
 pub(in crate::serve) const NEEDS_TLS: &str = "400 HTTPS Only";
+
+/// Marks a request on a connection beyond the limit. The connection ends after it.
+#[derive(Clone, Copy)]
+pub(super) struct Spare;
 
 /// Returns an error, written by hand since no request was read. The connection ends after it.
 fn last(status: &str, problem: &str) -> String {
@@ -50,28 +57,31 @@ fn full() -> String {
 
 /// Answers the requests of all connections.
 pub(in crate::serve) async fn serve(listener: TcpListener, routes: Router, tls: Arc<Tls>, most: usize) {
-    let room = Arc::new(Semaphore::new(most));
+    let [room, spare] = [most, MOST_SPARE.min(most)].map(|places| Arc::new(Semaphore::new(places)));
+    let spare_routes = routes.clone().layer(Extension(Spare));
     loop {
         let Ok((mut stream, _)) = listener.accept().await else {
             sleep(PAUSE).await;
             continue;
         };
-        let Ok(place) = room.clone().try_acquire_owned() else {
+        let place = room.clone().try_acquire_owned();
+        let is_spare = place.is_err();
+        let Ok(place) = place.or_else(|_| spare.clone().try_acquire_owned()) else {
             // The answer must not hold up the next connection.
             tokio::spawn(async move { timeout(PAUSE, stream.write_all(full().as_bytes())).await });
             continue;
         };
         // Small answers must not wait for the acknowledgement of earlier ones.
         _ = stream.set_nodelay(true);
-        let (routes, tls) = (routes.clone(), tls.http());
+        let (routes, tls) = (if is_spare { &spare_routes } else { &routes }.clone(), tls.http());
         tokio::spawn(async move {
             match tls {
-                None => answer(Impatient::new(stream, PATIENCE), routes).await,
+                None => answer(Impatient::new(stream, PATIENCE), routes, is_spare).await,
                 // The handshake has the same timeout. Otherwise a client that sends nothing would
                 // keep its place.
                 Some(tls) => {
-                    if let Ok(Ok(stream)) = timeout(PATIENCE, begin(stream, &tls)).await {
-                        answer(stream, routes).await;
+                    if let Ok(Ok(stream)) = timeout(patience(is_spare), begin(stream, &tls)).await {
+                        answer(stream, routes, is_spare).await;
                     }
                 }
             }
@@ -80,10 +90,18 @@ pub(in crate::serve) async fn serve(listener: TcpListener, routes: Router, tls: 
     }
 }
 
+fn patience(is_spare: bool) -> Duration {
+    if is_spare { SPARE_PATIENCE } else { PATIENCE }
+}
+
 /// Answers the requests of a connection.
-async fn answer(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, routes: Router) {
+async fn answer(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    routes: Router,
+    is_spare: bool,
+) {
     let mut builder = Builder::new();
-    builder.timer(TokioTimer::new()).header_read_timeout(PATIENCE);
+    builder.timer(TokioTimer::new()).header_read_timeout(patience(is_spare)).keep_alive(!is_spare);
     // An error means that the client has left in the middle of a request, which is nothing to
     // report.
     _ = builder
@@ -206,9 +224,10 @@ mod tests {
         };
         let mut first = TcpStream::connect(address).await.unwrap();
         assert!(ask(&mut first).await.ends_with("here"));
-        let mut second = TcpStream::connect(address).await.unwrap();
+        let _spare = TcpStream::connect(address).await.unwrap();
+        let mut third = TcpStream::connect(address).await.unwrap();
         let mut answer = String::new();
-        second.read_to_string(&mut answer).await.unwrap();
+        third.read_to_string(&mut answer).await.unwrap();
         assert!(answer.starts_with("HTTP/1.1 503 ") && answer.ends_with("}\n"), "{answer}");
         assert!(ask(&mut first).await.ends_with("here"));
     }

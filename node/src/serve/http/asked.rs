@@ -67,6 +67,8 @@ pub(super) struct Asked {
     pub(super) patience: Duration,
     /// The number of nodes that take part in the request.
     pub(super) level: Level,
+    /// True if the method is one that changes data.
+    pub(super) is_write: bool,
     /// The token in `If-Match`. The write replaces only what the token covers.
     pub(super) over: Option<Version>,
 }
@@ -87,7 +89,7 @@ impl FromRequestParts<Node> for Asked {
         let (seen, over) = (Seen::read(&parts.headers)?, token_of(&parts.headers)?);
         // A request may be forwarded to another node, which needs both as they were sent.
         let (path, query) = (parts.uri.path().into(), parts.uri.query().map(Into::into));
-        Ok(Asked { path, query, params, seen, patience, level, over })
+        Ok(Asked { path, query, params, seen, patience, level, is_write: !parts.method.is_safe(), over })
     }
 }
 

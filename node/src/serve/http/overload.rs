@@ -13,13 +13,17 @@ use super::*;
 use crate::serve::agreement::{Asker, Wanted};
 use crate::serve::disk::Durability;
 use crate::serve::options::Serve;
+use crate::serve::value::{NEVER, Text, set};
+
+/// The most connections of clients.
+const MOST: usize = 10;
 
 async fn start(redis: Option<u16>) -> Node {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let options = Serve { redis, durability: Durability::None, ..Serve::default() };
     let peers = crate::serve::open(&options, listener.local_addr().unwrap().port(), None).unwrap().peers;
     let node = Node::new(peers, Vec::new(), None, None);
-    tokio::spawn(serve(listener, routes(node.clone()), node.peers().tls, 10));
+    tokio::spawn(serve(listener, routes(node.clone()), node.peers().tls, MOST));
     node
 }
 
@@ -58,6 +62,32 @@ async fn too_many_clients_are_refused_at_once_and_health_checks_are_not() {
     };
     assert_eq!(tokio::join!(get(&node, "/health/ready"), others).0, 200);
     store.stop().await;
+}
+
+#[tokio::test]
+async fn clients_that_take_all_connections_leave_some_for_health_checks_and_nodes() {
+    let node = start(None).await;
+    let mut clients = Vec::new();
+    for _ in 0..MOST {
+        clients.push(TcpStream::connect((Ipv4Addr::LOCALHOST, node.name.port)).await.unwrap());
+    }
+    assert_eq!([get(&node, "/v1/keys/a").await, get(&node, "/health/ready").await], [503, 200]);
+    let other = start(None).await;
+    let (peers, name) = (other.peers(), node.name.clone());
+    tokio::spawn(async move { peers.connect(&name).await });
+    other
+        .store()
+        .run(|server| server.keys.write(b"a", |entry| set(entry, Text::new(&b"x"[..], NEVER))))
+        .await
+        .unwrap();
+    let arrival = async {
+        while !node.store().run(|server| server.keys.has(b"a")).await.unwrap() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(Duration::from_secs(20), arrival).await.unwrap();
+    node.store().stop().await;
+    other.store().stop().await;
 }
 
 #[tokio::test]

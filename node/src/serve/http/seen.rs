@@ -24,6 +24,8 @@ use crate::serve::sharding::CLUSTER;
 pub(super) const TOKEN: HeaderName = HeaderName::from_static("rejoin-token");
 /// The largest token in bytes: 1,024 characters.
 const MOST: usize = 768;
+/// The most writers of one shard in a token.
+const MOST_WRITERS: usize = 64;
 
 /// The last event of each writer, for the shards that a client has used, the latest shard first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -75,9 +77,7 @@ impl Seen {
     fn encode(&self) -> Vec<u8> {
         let mut all = Vec::new();
         for (shard, writers) in &self.0 {
-            // The number of writers takes one byte. The greatest events come first: see
-            // `last_events`.
-            let len = writers.len().min(64);
+            let len = writers.len().min(MOST_WRITERS);
             let mut bytes = Vec::new();
             put_number(&mut bytes, *shard as u64);
             put_number(&mut bytes, len as u64);
@@ -111,11 +111,36 @@ impl Seen {
     /// had seen there before.
     pub(super) fn touch(&mut self, server: &Server, shards: &[usize]) {
         for &shard in shards {
-            self.0.retain(|(other, _)| *other != shard);
-            self.0.insert(0, (shard, last_events(server.keys.all[shard].version())));
-            // No token has room for more.
-            self.0.truncate(MOST / 2);
+            let (replica, before) = (&server.keys.all[shard], self.remove(shard));
+            let mut writers = last_events(replica.version());
+            // Not all may fit. The client's own writes are those of this node, and of the nodes that
+            // it has used before.
+            let first = [short(replica.id())].into_iter().chain(before.iter().map(|writer| writer.id));
+            if writers.len() > MOST_WRITERS {
+                writers.sort_by_cached_key(|writer| {
+                    first.clone().position(|id| id == writer.id).unwrap_or(usize::MAX)
+                });
+            }
+            self.put(shard, writers);
         }
+    }
+
+    /// Takes over the entries of some shards from another token.
+    pub(super) fn update(&mut self, mut other: Seen, shards: &[usize]) {
+        for &shard in shards {
+            self.remove(shard);
+            self.put(shard, other.remove(shard));
+        }
+    }
+
+    fn remove(&mut self, shard: usize) -> Vec<Writer> {
+        self.0.extract_if(.., |(other, _)| *other == shard).last().unwrap_or_default().1
+    }
+
+    fn put(&mut self, shard: usize, writers: Vec<Writer>) {
+        self.0.insert(0, (shard, writers));
+        // No token has room for more.
+        self.0.truncate(MOST / 2);
     }
 }
 
@@ -190,6 +215,10 @@ impl IntoResponseParts for Seen {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::serve::server::Node;
+    use crate::serve::sharding::Sharding;
+    use crate::serve::shards::Shards;
+    use crate::serve::value::{NEVER, Text, set};
 
     #[test]
     fn a_token_comes_back_and_is_short() {
@@ -216,6 +245,29 @@ mod tests {
         assert!(seen[0].is_in(&with_gap) && seen[0].is_in(whole));
         let seen = Seen(vec![(9_999, seen)]);
         assert_eq!(Seen::decode(&seen.encode()), Some(seen));
+    }
+
+    #[test]
+    fn a_token_has_the_writes_of_its_client_among_any_number_of_writers() {
+        let new = || Server::new(Shards::new(Sharding::default()), Node::default());
+        let write = |server: &mut Server| {
+            server.keys.write(b"key", |entry| set(entry, Text::new(&b"x"[..], NEVER)));
+        };
+        let (mut servers, shard) = ([new(), new(), new()], Sharding::default().of(b"key"));
+        for _ in 0..2 * MOST_WRITERS {
+            let mut busy = new();
+            (0..2).for_each(|_| write(&mut busy));
+            servers.iter_mut().for_each(|to| _ = to.keys.all[shard].join_ref(busy.keys.all[shard].state()));
+        }
+        let [mut first, mut second, third] = servers;
+        let mut seen = Seen::default();
+        write(&mut first);
+        second.keys.all[shard].join_ref(first.keys.all[shard].state());
+        for server in [&first, &second] {
+            seen.touch(server, &[shard]);
+            seen = Seen::decode(&seen.encode()).unwrap();
+            assert!(seen.is_met(server) && !seen.is_met(&third));
+        }
     }
 
     #[test]

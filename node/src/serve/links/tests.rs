@@ -11,6 +11,7 @@ use crate::serve::server::Node;
 use crate::serve::sharding::Sharding;
 use crate::serve::shards::Shards;
 use crate::serve::store::TICK;
+use crate::serve::value::{NEVER, Text, set};
 
 struct Side {
     server: Server,
@@ -149,6 +150,58 @@ fn requests_without_news_are_examined_only_at_ticks() {
     assert!(outcome.try_recv().is_err());
     a.turn();
     assert!(outcome.try_recv().is_ok());
+}
+
+#[test]
+fn a_new_node_cannot_take_the_address_of_a_member_that_answers() {
+    let ([mut a, _], _ends) = pair();
+    let connect = |a: &mut Side| {
+        let (frames, _) = mpsc::channel(MOST_FRAMES);
+        let (id, name, terms) = (NodeId(7), "b".into(), Some(Default::default()));
+        a.links.connect(Connection { id, terms, name, is_incoming: false, frames }, &mut a.server)
+    };
+    assert!(connect(&mut a).unwrap_err().contains("--advertise"));
+    (0..100).for_each(|_| a.turn());
+    assert!(connect(&mut a).unwrap().is_some());
+}
+
+#[test]
+fn an_address_names_the_lost_one_of_two_members() {
+    for lost in [NodeId(1), NodeId(u64::MAX)] {
+        let ([mut a, _], _ends) = pair();
+        a.server.cluster.members.insert(lost, "b".into());
+        assert_eq!(a.server.id_at("b"), Some(lost));
+    }
+}
+
+#[test]
+fn reports_from_before_a_retirement_settle_nothing() {
+    let (mut sides, mut ends) = pair();
+    sides[0].server.keys.cluster.join_ref(Side::new("c", &["a"]).server.keys.cluster.state());
+    (0..FEW)
+        .for_each(|_| _ = sides[0].server.keys.write(b"a", |entry| set(entry, Text::new(&b"x"[..], NEVER))));
+    exchange(&mut sides, &mut ends);
+    let (lost, shard) = (sides[0].server.id_at("c").unwrap(), sides[0].server.keys.of(b"a"));
+    sides[0].server.set_standing(lost, Standing::Retired);
+    sides[0].server.release_address("c");
+    let settle = |sides: &mut [Side; 2], ends: &mut [End; 2]| {
+        // Links acknowledge after a pause.
+        for _ in 0..10 {
+            sides.iter_mut().for_each(|side| side.links.begun -= Duration::from_secs(1));
+            exchange(sides, ends);
+            sides[0].links.settle(&mut sides[0].server);
+        }
+        !sides[0].server.keys.all[shard].state().horizon().is_empty()
+    };
+    assert!(!settle(&mut sides, &mut ends) && sides[0].links.all.is_empty());
+    sides[1].links.all.clear();
+    let mut ends = self::ends(&mut sides);
+    assert!(settle(&mut sides, &mut ends));
+}
+
+#[test]
+fn a_node_with_the_last_term_is_retired() {
+    assert!(Side::new("a", &[]).server.meet(NodeId(1), [Term(u32::MAX), Term(0)]).is_err());
 }
 
 #[test]

@@ -22,8 +22,9 @@ use crate::serve::engine::{Hold, Opener};
 use crate::serve::server::Server;
 use crate::serve::sharding::Sharding;
 
-/// The most closed shards that a request opens together, if it could take them one by one.
-const MOST_TOGETHER: usize = 4;
+/// The most closed shards that a request opens together, if it could take them one by one: with a limit
+/// for memory, and without. Thousands would not open before the request times out.
+const MOST_TOGETHER: [usize; 2] = [4, 256];
 
 type ShardList = SmallVec<[usize; 4]>;
 
@@ -56,7 +57,7 @@ pub(super) fn must_hear(
         reply.error(&format!("BUSY nothing was done: {BUSY}"));
         return true;
     }
-    if closed > MOST_TOGETHER && server.node.memory.is_some() {
+    if closed > MOST_TOGETHER[usize::from(server.node.memory.is_none())] {
         session.walk = Walk::new(server.keys.sharding, args).map(Box::new);
     }
     if !open_next_part(server, session) {
@@ -103,6 +104,8 @@ pub(super) fn shards_of_request(sharding: Sharding, args: &[&[u8]]) -> Option<Sh
             Some(stores.map(|pair| pair[1]).chain([*key]).map(|key| sharding.of(key)).collect())
         }
         ("scan", [cursor, ..]) => Some(smallvec![shard_of_cursor(sharding, cursor)]),
+        // Bounded counters are in no shard.
+        ("rejoin.bounded", _) => Some(smallvec![]),
         // The script of a lock has one key, and so has `DEBUG OBJECT`.
         ("evalsha", [_, _, key, ..]) | ("debug", [_, key]) => Some(smallvec![sharding.of(key)]),
         _ => Some(keys_of(args).into_iter().map(|key| sharding.of(key)).collect()),
@@ -128,6 +131,14 @@ fn hear(server: &mut Server, session: &mut Session, request: Vec<Vec<u8>>) {
     let shards = shards_of(server.keys.sharding, session, &borrowed(&request));
     let shards = shards.into_iter().map(|shard| (shard, Version::new())).collect();
     ask(server, session, shards, Step::Hear(request));
+}
+
+/// Withholds the answer to a write until other nodes have its shards on their disks.
+pub(super) fn confirm(server: &mut Server, session: &mut Session, shards: &[usize], answer: Vec<u8>) {
+    let version = |shard: &usize| (*shard, server.keys.all[*shard].version().clone());
+    let versions = shards.iter().map(version).collect();
+    session.hold = server.hold(shards);
+    ask(server, session, versions, Step::Confirm(answer));
 }
 
 fn ask(server: &mut Server, session: &mut Session, shards: BTreeMap<usize, Version>, step: Step) {
@@ -217,14 +228,14 @@ impl Connections {
         let had_written = std::mem::take(&mut session.has_written);
         commands::run(&mut Call { server, others: &mut self.clients, session, reply, args: &args });
         let answer = reply.bytes.split_off(before);
-        // An error confirms nothing, so it need not wait for the other nodes.
-        let must_confirm = session.level != Level::One && session.has_written && !answer.starts_with(b"-");
+        // An error confirms nothing, so it need not wait for the other nodes. A request that blocks is
+        // confirmed when it has its answer.
+        let is_done = !answer.starts_with(b"-") && session.waiting.is_none();
+        let must_confirm = session.level != Level::One && session.has_written && is_done;
         // Earlier writes of this turn still need the disk.
         session.has_written |= had_written;
         if must_confirm {
-            let version = |shard: usize| (shard, server.keys.all[shard].version().clone());
-            let shards = shards.into_iter().map(version).collect();
-            ask(server, session, shards, Step::Confirm(answer));
+            confirm(server, session, &shards, answer);
         } else {
             client.finish(&answer, server);
         }

@@ -5,9 +5,10 @@
 //! ready      queue                                  keys to which somebody has written
 //! ```
 
-use super::agreeing::shards_of_request;
+use super::agreeing::{confirm, shards_of_request};
 use super::client::{Clients, Session, Waiting};
 use super::commands::{Call, find};
+use crate::serve::agreement::Level;
 use crate::serve::server::Server;
 use crate::serve::value::Blob;
 
@@ -99,6 +100,9 @@ impl Server {
                     let keys: Vec<&[u8]> = waiting.keys.iter().map(|key| &**key).collect();
                     self.wait(session, &args, &keys, waiting.until);
                 }
+            } else if session.level != Level::One && session.waiting.is_none() {
+                let shards = shards_of_request(self.keys.sharding, &args).unwrap_or_default();
+                confirm(self, session, &shards, reply.bytes.split_off(before));
             }
             session.tried = None;
             // An answer means that members were removed, and must wait for the disk.

@@ -8,6 +8,7 @@
 use rejoin::{Keyed, Newtype};
 
 use super::{Call, Command, NONE, ONE, Outcome, SYNTAX, matches, positive, read};
+use crate::serve::agreement::Level;
 use crate::serve::sharding::Sharding;
 use crate::serve::shards::{Position, after};
 use crate::serve::value::decimal::text_of;
@@ -108,8 +109,11 @@ fn scan(call: &mut Call<'_>) -> Outcome {
     let last = call.server.cursors.find(cursor / shards).cloned();
     let mut next: Option<Position> = Some(((cursor % shards) as usize, last));
     let (mut found, mut seen) = (Vec::new(), 0);
-    // A shard that is still to be opened begins the next page. The first one is open.
-    while let Some(place) = next.take_if(|(shard, _)| seen < page.most && call.server.has_open(*shard)) {
+    // Only the first shard was opened for this request, and only about it were other nodes asked.
+    let is_ready = |shard: usize| {
+        shard as u64 == cursor % shards || call.session.level == Level::One && call.server.has_open(shard)
+    };
+    while let Some(place) = next.take_if(|(shard, _)| seen < page.most && is_ready(*shard)) {
         let (keys, more) = call.server.keys.page(place, page.most - seen);
         seen += keys.len();
         found.extend(keys.into_iter().filter(|key| page.wants(key)).cloned());
