@@ -317,8 +317,8 @@ ENGINE = [
     (
         "rule 5: deltas are applied before their snapshot",
         "keeper.rs",
-        "self.session.stream.deltas(self.shard, self.cursor).await?",
-        "{ let all = self.session.stream.deltas(self.shard, self.cursor).await?; self.take_in(all.iter().map(|it| (it.sequence, it.payload.clone()))).await?; all }",
+        "self.session.stream.deltas(self.shard, self.cursor, pace).await?",
+        "{ let all = self.session.stream.deltas(self.shard, self.cursor, pace).await?; self.take_in(all.iter().map(|it| (it.sequence, it.payload.clone()))).await?; all }",
     ),
     (
         "rule 6: a snapshot is written without an audit",

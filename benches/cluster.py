@@ -135,12 +135,13 @@ def throughput():
 def lag():
     say("\nFrom sending a SET until another node notifies of it, at 1,000 writes a second")
     with Cluster() as cluster:
-        writer, reader = Client(cluster.node().port), Client(cluster.node().port)
+        # Messages are purged after 10 seconds instead of 120, so that the run has purges as well.
+        writer, reader = (Client(cluster.node("--nats-sync", "10").port) for _ in range(2))
         # This opens all shards.
         assert writer.ask("DBSIZE") == reader.ask("DBSIZE") == b":0"
         reader.ask("CONFIG", "SET", "notify-keyspace-events", "E$")
         reader.ask("SUBSCRIBE", "__keyevent@0__:set")
-        sent, heard, count = {}, {}, 30_000 // SCALE
+        sent, heard, count = {}, {}, 90_000 // SCALE
 
         def listen():
             while len(heard) < count and (message := reader.answer()):
@@ -235,16 +236,21 @@ def hanging():
     say("\nRequests a second at the level `one`, while other clients need the part that hangs: medians of three")
 
     def compare(name, node, level, processes, is_well):
-        rates = {command: ([], []) for command in ("set", "get")}
+        runs = {command: ([], []) for command in ("set", "get")}
         with demanding(node, level):
             for hangs in (False, True) * 3:
                 until(is_well)
                 with stopped(*processes * hangs):
-                    for command, both in rates.items():
-                        both[hangs].append(benchmark(node, command, 16, 1_000_000 // SCALE, 32)[0])
-        for command, both in rates.items():
-            well, hung = rows.setdefault("hanging", {})[f"{command}, {name}"] = tuple(map(statistics.median, both))
-            say(f"  {command}, {name:18} {hung:9.0f}/s, undisturbed {well:9.0f}/s: {hung / well:.0%}")
+                    for command, both in runs.items():
+                        both[hangs].append(benchmark(node, command, 16, 1_000_000 // SCALE, 32))
+        for command, both in runs.items():
+            (well, well_cpu), (hung, hung_cpu) = (map(statistics.median, zip(*side)) for side in both)
+            rows.setdefault("hanging", {})[f"{command}, {name}"] = well, hung
+            # Stopped processes leave their share of the cores to the node, which flatters the rate.
+            say(
+                f"  {command}, {name:18} {hung:9.0f}/s, undisturbed {well:9.0f}/s: {hung / well:4.0%};"
+                f" requests per CPU second of the node: {well_cpu / hung_cpu:4.0%}"
+            )
 
     with Cluster() as cluster:
         node = cluster.node()

@@ -63,6 +63,7 @@ class Server:
                 Client(self.port).ask("PING")
                 break
             except OSError:
+                assert self.process.poll() is None, f"{command[0]} has ended"
                 time.sleep(0.005)
         self.ready = time.monotonic() - self.begun
 

@@ -16,17 +16,20 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::stream::{Engine, Info, Pointer, Result, SHARDS_IN_STREAM, Stream};
+use super::stream::{Engine, Info, Pace, Pointer, Result, SHARDS_IN_STREAM, Stream};
 use crate::serve::sharding::Sharding;
 
 /// The first pause after a failure.
 pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(20);
-/// The most tails of a stream that a node reads for routine audits at a time. Each is a search through
-/// the messages of all shards, and many at once would delay the deltas.
-const MOST_READERS: usize = 1;
+/// The sequence numbers that one step of a gentle purge covers, and the most steps. The servers store
+/// nothing during a purge, which takes them a millisecond for 2,000 messages of any shard.
+const PURGE_STEP: u64 = 2_048;
+const MOST_STEPS: u64 = 16;
+/// The pause between two of these steps.
+const PURGE_PAUSE: Duration = Duration::from_millis(5);
 
 /// The intervals at which a node checks the engine.
 #[derive(Clone, Copy, Debug)]
@@ -109,8 +112,8 @@ impl<S: Stream> Breaker<S> {
 /// A stream, for as long as there is no sign that it has lost anything.
 pub(super) struct Session<S> {
     pub(super) stream: S,
-    /// The places for keepers that read ahead.
-    pub(super) readers: Semaphore,
+    /// Keepers take turns at gentle work.
+    pub(super) turn: Mutex<()>,
     sync: Duration,
     /// A time that the clock of the engine has shown, and a moment after that.
     clock: Cell<(u64, Instant)>,
@@ -120,8 +123,8 @@ pub(super) struct Session<S> {
 
 impl<S: Stream> Session<S> {
     fn new(stream: S, sync: Duration) -> Self {
-        let (readers, clock) = (Semaphore::new(MOST_READERS), Cell::new((0, Instant::now())));
-        Session { stream, readers, sync, clock, purged: RefCell::default() }
+        let (turn, clock) = (Mutex::new(()), Cell::new((0, Instant::now())));
+        Session { stream, turn, sync, clock, purged: RefCell::default() }
     }
 
     fn observe(&self, time: u64) {
@@ -136,13 +139,22 @@ impl<S: Stream> Session<S> {
 
     /// Removes the messages of a shard that are covered by a snapshot which the servers have on
     /// their disks (rule 8). The pointer then lists only younger snapshots.
-    pub(super) async fn purge(&self, shard: usize, pointer: &mut Pointer) -> Result {
+    pub(super) async fn purge(&self, shard: usize, pointer: &mut Pointer, pace: Pace) -> Result {
         let synced = self.now().saturating_sub(self.sync.as_millis() as u64);
         let old = pointer.earlier.extract_if(.., |(time, _)| *time <= synced);
         let last = old.map(|(_, covers)| covers).max().unwrap_or(0);
-        if last > self.purged.borrow().get(&shard).copied().unwrap_or(0) {
-            self.stream.purge(shard, last).await?;
-            self.purged.borrow_mut().insert(shard, last);
+        let mut purged = self.purged.borrow().get(&shard).copied().unwrap_or(0);
+        let step = match pace {
+            Pace::Quick => u64::MAX,
+            Pace::Gentle => PURGE_STEP.max(last.saturating_sub(purged).div_ceil(MOST_STEPS)),
+        };
+        while purged < last {
+            purged = last.min(purged.saturating_add(step));
+            self.stream.purge(shard, purged).await?;
+            self.purged.borrow_mut().insert(shard, purged);
+            if purged < last {
+                sleep(PURGE_PAUSE).await;
+            }
         }
         Ok(())
     }

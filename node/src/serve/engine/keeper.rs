@@ -25,10 +25,10 @@ use futures_util::{FutureExt, StreamExt};
 use rejoin::codec::Codec;
 use rejoin::{Causal, Delta, Replica, Version};
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::breaker::{Breaker, FIRST_PAUSE, Session, jittered};
-use super::stream::{Heard, MOST_BYTES, MOST_INLINE, Pointer, Result, Stream, Subject};
+use super::stream::{Heard, MOST_BYTES, MOST_INLINE, Pace, Pointer, Result, Stream, Subject};
 use crate::serve::value::Keys;
 
 /// A snapshot is due once the tail costs more than the snapshot, and more than this, in bytes.
@@ -41,6 +41,8 @@ const MOST_HEARD: usize = 128;
 const MOST_PARTS: usize = 4;
 /// The time within which all servers know of a new subscription.
 const SUBSCRIBING: Duration = Duration::from_millis(500);
+/// The longest wait for a turn to read ahead. With a distant engine, one at a time would not keep up.
+const QUEUEING: Duration = Duration::from_secs(5);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 
 /// The copy of a shard on a node.
@@ -147,10 +149,10 @@ pub(super) async fn is_held<S: Stream>(
     if message.is_some() && !is_intact(&session.stream, shard, &pointer).await? {
         return Ok(false);
     }
-    session.purge(shard, &mut pointer).await?;
+    session.purge(shard, &mut pointer, Pace::Quick).await?;
     let mut missing = version.difference(&pointer.version);
     if !missing.is_empty() {
-        let messages = session.stream.deltas(shard, pointer.covers).await?;
+        let messages = session.stream.deltas(shard, pointer.covers, Pace::Quick).await?;
         let deltas = messages.iter().flat_map(|message| Delta::<Keys>::decode(&message.payload));
         deltas.for_each(|delta| missing.subtract(delta.events()));
     }
@@ -219,11 +221,12 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
         Ok(keeper)
     }
 
-    /// Also reads the tail, so that the audit has only the latest messages left to read.
+    /// Also reads the tail and purges, so that the audit has little left to do.
     async fn read_ahead(session: &'a Session<S>, shard: usize, local: &'a L) -> Result<Self> {
-        let _turn = session.readers.acquire().await;
+        let _turn = timeout(jittered(QUEUEING), session.turn.lock()).await;
         let mut keeper = Keeper::begin(session, shard, local).await?;
-        keeper.catch_up().await?;
+        keeper.catch_up(Pace::Gentle).await?;
+        keeper.purge(Pace::Gentle).await?;
         Ok(keeper)
     }
 
@@ -231,9 +234,7 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
     async fn audit(&mut self, wake: &mut watch::Receiver<u64>) -> Result {
         let question = *wake.borrow_and_update();
         self.answer(question).await?;
-        if let Some(pointer) = &mut self.pointer {
-            self.session.purge(self.shard, pointer).await?;
-        }
+        self.purge(Pace::Quick).await?;
         // Rule 9: an idle shard needs no tail. A small one then takes a single message.
         if self.is_snapshot_due(1.0) || self.is_idle && self.tail > 0 || !self.publish().await? {
             self.save().await?;
@@ -250,8 +251,12 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
         let (cursor, patience) = (self.cursor, 1.0 + fastrand::f64());
         // If another node's snapshot has won against that of the audit, events are left to publish.
         wake.mark_changed();
+        let mut reported = None;
         loop {
-            self.local.report(Report::Held(self.held.clone())).await;
+            // Each report wakes the thread with the data.
+            if reported.as_ref() != Some(&self.held) {
+                self.local.report(Report::Held(reported.insert(self.held.clone()).clone())).await;
+            }
             let (mut is_woken, mut is_stuck) = (false, false);
             // The order is fixed so that simulations repeat. A wake is handled after any branch, so
             // neither direction can hold up the other.
@@ -264,7 +269,7 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
                     }
                     is_due = true;
                 }
-                () = &mut subscribed => self.catch_up().await?,
+                () = &mut subscribed => self.catch_up(Pace::Quick).await?,
                 heard = self.heard.next() => self.hear(heard.ok_or("the connection has ended")?).await?,
                 Ok(()) = wake.changed() => is_woken = true,
             }
@@ -284,6 +289,11 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
         }
     }
 
+    async fn purge(&mut self, pace: Pace) -> Result {
+        let Some(pointer) = &mut self.pointer else { return Ok(()) };
+        self.session.purge(self.shard, pointer, pace).await
+    }
+
     fn is_snapshot_due(&self, patience: f64) -> bool {
         self.pointer
             .as_ref()
@@ -291,15 +301,15 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
     }
 
     async fn answer(&mut self, question: u64) -> Result {
-        self.catch_up().await?;
+        self.catch_up(Pace::Quick).await?;
         self.answered = question;
         self.local.report(Report::Read(question)).await;
         Ok(())
     }
 
     /// Reads everything after the cursor.
-    async fn catch_up(&mut self) -> Result {
-        let mut messages = self.session.stream.deltas(self.shard, self.cursor).await?;
+    async fn catch_up(&mut self, pace: Pace) -> Result {
+        let mut messages = self.session.stream.deltas(self.shard, self.cursor, pace).await?;
         let before = self.latest;
         // Rule 3: deltas may have been purged before they were read. A newer snapshot has them. It
         // is joined first, or clients would see writes without those that they depend on.
@@ -341,7 +351,7 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
         if self.take_in(deltas).await? > 0 {
             (self.cursor, is_behind) = (before, true);
         }
-        if is_behind { self.catch_up().await } else { Ok(()) }
+        if is_behind { self.catch_up(Pace::Quick).await } else { Ok(()) }
     }
 
     /// Applies the next deltas, each with its sequence number. Returns the number of those that it

@@ -36,7 +36,7 @@ use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::stream::{Engine, Heard, Info, MOST_BYTES, Message, Result, Stream, Subject};
+use super::stream::{Engine, Heard, Info, MOST_BYTES, Message, Pace, Result, Stream, Subject};
 use crate::serve::options::Serve;
 use crate::serve::sharding::{CLUSTER, Sharding};
 use crate::serve::value::clock;
@@ -324,14 +324,14 @@ impl Stream for Log {
         self.last(&self.subject(shard, Subject::Pointer)).await
     }
 
-    async fn deltas(&self, shard: usize, after: u64) -> Result<Vec<Message>> {
+    async fn deltas(&self, shard: usize, after: u64, pace: Pace) -> Result<Vec<Message>> {
         let subject = self.subject(shard, Subject::Delta);
         let last = self.last(&subject).await?.map_or(0, |message| message.sequence);
         let first_after = async |after: u64| {
             let _place = self.reading.acquire().await;
             self.get(json!({ "next_by_subj": subject, "seq": after + 1 })).await
         };
-        tail::read(after, last, first_after).await
+        tail::read(after, last, pace, first_after).await
     }
 
     async fn append(&self, shard: usize, subject: Subject, payload: Vec<u8>) -> Result<u64> {

@@ -20,7 +20,7 @@ use tokio::task::LocalSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 pub(crate) use self::node::{Node, Shard};
-use super::stream::{Engine, Heard, Info, Message, Pointer, Result, Stream, Subject, stream_of};
+use super::stream::{Engine, Heard, Info, Message, Pace, Pointer, Result, Stream, Subject, stream_of};
 use crate::serve::value::Keys;
 
 /// The time of a message between a node and the engine.
@@ -361,7 +361,7 @@ impl Stream for Log {
         self.last(shard, Subject::Pointer).await
     }
 
-    async fn deltas(&self, shard: usize, after: u64) -> Result<Vec<Message>> {
+    async fn deltas(&self, shard: usize, after: u64, _: Pace) -> Result<Vec<Message>> {
         let read = |state: &mut State| {
             let tail = state.messages(shard, Subject::Delta).filter(|message| message.sequence > after);
             let tail: Vec<Message> = tail.cloned().collect();

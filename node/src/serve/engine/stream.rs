@@ -62,7 +62,7 @@ pub(super) trait Stream: 'static {
 
     /// Returns the deltas of a shard after a sequence number, up to the last one that the leader
     /// has. Deltas that were removed are skipped without notice.
-    async fn deltas(&self, shard: usize, after: u64) -> Result<Vec<Message>>;
+    async fn deltas(&self, shard: usize, after: u64, pace: Pace) -> Result<Vec<Message>>;
 
     /// Appends a message, and returns its sequence number once a majority of the servers has it.
     async fn append(&self, shard: usize, subject: Subject, payload: Vec<u8>) -> Result<u64>;
@@ -79,6 +79,15 @@ pub(super) trait Stream: 'static {
 
     /// Removes all messages of a shard up to a sequence number.
     async fn purge(&self, shard: usize, last: u64) -> Result;
+}
+
+/// The pace of work that takes many requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Pace {
+    /// Clients or writes wait for it.
+    Quick,
+    /// In small steps, so that the servers store new deltas between them.
+    Gentle,
 }
 
 /// The state of a stream.

@@ -15,17 +15,17 @@
 
 use futures_util::future::try_join_all;
 
-use crate::serve::engine::stream::{MOST_INLINE, Message, Result};
-
-/// The most ranges at a time.
-const MOST_RANGES: usize = 64;
+use crate::serve::engine::stream::{MOST_INLINE, Message, Pace, Result};
 
 /// Returns the messages after `after` and up to `last`, in order.
 pub(super) async fn read(
     after: u64,
     last: u64,
+    pace: Pace,
     first_after: impl AsyncFn(u64) -> Result<Option<Message>>,
 ) -> Result<Vec<Message>> {
+    // With 64 ranges, a delta waits up to 20 ms in a server on a busy machine.
+    let most = if pace == Pace::Quick { 64 } else { 4 };
     let (mut all, mut ranges, mut cuts) = (Vec::new(), vec![(after, last)], 0);
     loop {
         ranges.retain(|(after, last)| after < last);
@@ -40,7 +40,7 @@ pub(super) async fn read(
                 continue;
             };
             // Each cut wastes a request. Large messages fill the connection even one at a time.
-            if 2 * cuts < all.len() && count < MOST_RANGES && first.payload.len() <= MOST_INLINE {
+            if 2 * cuts < all.len() && count < most && first.payload.len() <= MOST_INLINE {
                 let middle = first.sequence.midpoint(last);
                 ranges.extend([(first.sequence, middle), (middle, last)]);
                 (cuts, count) = (cuts + 1, count + 1);
@@ -75,7 +75,7 @@ mod tests {
                     let first = stored.range(after + 1..).next();
                     Ok(first.map(|&sequence| Message { sequence, time: 0, payload: Vec::new() }))
                 };
-                let all = read(2, 29_990, first_after).await.unwrap();
+                let all = read(2, 29_990, Pace::Quick, first_after).await.unwrap();
                 assert!(all.iter().map(|message| &message.sequence).eq(stored.range(3..=29_990)));
                 assert!(requests.get() <= 3 * all.len() / 2 + 2, "{requests:?} for {}", all.len());
                 assert!(begun.elapsed() <= 30 * DELAY, "{:?}", begun.elapsed());
