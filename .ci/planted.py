@@ -323,8 +323,8 @@ ENGINE = [
     (
         "rule 6: a snapshot is written without an audit",
         "keeper.rs",
-        "is_stuck = !self.publish().await?;",
-        "is_stuck = !self.publish().await? && self.save().await.is_err();",
+        "if !self.publish().await? {",
+        "if !self.publish().await? && self.save().await.is_err() {",
     ),
     (
         "rule 7: the last pointer wins",
@@ -358,7 +358,7 @@ ENGINE = [
         "self.state.send_replace(Some(Err(problem)))",
         "Some(Err::<Rc<Session<S>>, _>(problem))",
     ),
-    ("an audit holds up the deltas", "keeper.rs", "is_due = true;", "return Keeper::begin(session, shard, local).await;"),
+    ("an audit holds up the deltas", "keeper.rs", "else { due.notify_one() }", "else { return Ok(false) }"),
     ("garbage in a snapshot is not shown to others", "keeper.rs", "pointer.parts() > 0", "false"),
     ("any number of requests wait for shards", "opening.rs", "places.waits.len() >= MOST_WAITING", "false"),
     ("all shards are opened at once", "opening.rs", "opening >= MOST_OPENING[usize::from(!is_short)]", "false"),

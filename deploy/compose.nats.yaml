@@ -17,8 +17,9 @@ x-node: &node
   build:
     context: ..
     dockerfile: deploy/Dockerfile
-  command: >
-    --nats nats://nats-one:4222,nats://nats-two:4222,nats://nats-three:4222 --memory 1G
+  entrypoint: >
+    rejoin serve 5000 --data /data --memory 1G
+    --nats nats://nats-one:4222,nats://nats-two:4222,nats://nats-three:4222
     --bind 0.0.0.0 --redis 6379 --secret /run/secrets/secret --password /run/secrets/password
   restart: unless-stopped
   secrets: [secret, password]
@@ -33,14 +34,17 @@ x-server: &server
 services:
   one:
     <<: *node
+    command: --advertise http://one:5000
     ports: ["127.0.0.1:5001:5000", "127.0.0.1:6001:6379"]
     volumes: ["one:/data"]
   two:
     <<: *node
+    command: --advertise http://two:5000
     ports: ["127.0.0.1:5002:5000", "127.0.0.1:6002:6379"]
     volumes: ["two:/data"]
   three:
     <<: *node
+    command: --advertise http://three:5000
     ports: ["127.0.0.1:5003:5000", "127.0.0.1:6003:6379"]
     volumes: ["three:/data"]
   nats-one:

@@ -17,5 +17,6 @@ fi
 pictures="$CARGO_TARGET_DIR/page"
 [[ "${1:-}" == update ]] && pictures=docs/node
 mkdir -p "$pictures"
-cargo build --quiet --package rejoin-node
-node .ci/page/test.mjs "$CARGO_TARGET_DIR/debug/rejoin" "$pictures"
+# The other scripts use the same build.
+cargo build --quiet --release --package rejoin-node --features nats
+node .ci/page/test.mjs "$CARGO_TARGET_DIR/release/rejoin" "$pictures"

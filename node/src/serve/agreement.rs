@@ -126,7 +126,8 @@ impl std::fmt::Display for Outcome {
 #[derive(Debug, Default)]
 pub(crate) struct Agreements {
     open: BTreeMap<u64, Agreement>,
-    next: u64,
+    /// The number of the next question.
+    pub(super) next: u64,
     /// The questions that the next turn examines. The others wait for an answer, or for a tick.
     due: BTreeSet<u64>,
     /// The questions of this turn, for the engine.

@@ -134,6 +134,8 @@ impl Disk {
         while let Some(&root) = keys.unstored.members().last() {
             if let Some(folder) = &mut self.folder {
                 let mark = folder.append(&name(root), keys.replica(root));
+                // A failure is over only when a sync has succeeded.
+                keys.is_awaited |= mark.is_err();
                 self.marks.insert(root, mark.inspect_err(|_| self.sync_at = Some(Instant::now() + PAUSE))?);
                 self.sync_at.get_or_insert_with(|| Instant::now() + SOON);
             }
@@ -191,6 +193,25 @@ mod tests {
     fn read(keys: &Shards, key: u8) -> u32 {
         let text = keys.text(&[key]).unwrap().unwrap_or_default().into_owned();
         String::from_utf8(text).unwrap().parse().unwrap_or_default()
+    }
+
+    #[test]
+    fn only_changes_that_something_waits_for_are_synced_at_once() {
+        let disk = SimulatedDisk::default();
+        let ((mut store, mut keys), mut other) = (open(&disk), Shards::new(Sharding::default()));
+        let write = |keys: &mut Shards| keys.write(b"a", |entry| set(entry, Text::new(&b"1"[..], NEVER)));
+        let shard = keys.of(b"a");
+        for _ in 0..2 {
+            write(&mut keys);
+            store.store(&mut keys).unwrap();
+            assert_eq!((disk.unsynced(), store.timeout()), (0, None));
+            write(&mut other);
+            keys.all[shard].join_ref(other.all[shard].state());
+            keys.unstored.insert(shard);
+            let begun = Instant::now();
+            store.store(&mut keys).unwrap();
+            assert!(store.timeout().is_some() || begun.elapsed() >= SOON);
+        }
     }
 
     /// The disk fails now and then, and a crash keeps any part of what it has not confirmed.

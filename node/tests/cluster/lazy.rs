@@ -225,10 +225,9 @@ fn a_new_node_reads_a_long_tail() {
 }
 
 #[test]
-fn a_write_at_quorum_is_not_acknowledged_while_the_engine_lacks_it() {
+fn a_blocked_pop_at_quorum_is_not_acknowledged_while_the_engine_lacks_it() {
     let engine = Engine::start("unconfirmed");
     let (node, mut client) = engine.node_with("");
-    node.put("name", "1");
     let status: Value = serde_json::from_str(&node.get("/v1/status")).unwrap();
     let mut blocked = Redis::connect(status["redis"].as_u64().unwrap().try_into().unwrap());
     blocked.ask("REJOIN.CONSISTENCY quorum 20000");
@@ -241,10 +240,6 @@ fn a_write_at_quorum_is_not_acknowledged_while_the_engine_lacks_it() {
     assert_eq!(client.ask("RPUSH jobs a"), ":1");
     assert!(blocked.answer().starts_with("-NOQUORUM the write is stored here"));
     assert_eq!(blocked.ask("PING"), "+PONG");
-    // The second deletion finds nothing to delete.
-    for _ in 0..2 {
-        assert_eq!(node.ask("DELETE", "/v1/keys/name?consistency=quorum", "", "").0, 504);
-    }
 }
 
 #[test]

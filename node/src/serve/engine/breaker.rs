@@ -36,7 +36,7 @@ const PURGE_PAUSE: Duration = Duration::from_millis(5);
 pub(super) struct Times {
     /// The time between two probes of a stream.
     pub(super) probe: Duration,
-    /// The longest time between two audits of a shard.
+    /// The time after which the next audit of a shard is due.
     pub(super) audit: Duration,
     /// The time within which the servers write a message to their disks. They acknowledge it before.
     pub(super) sync: Duration,
@@ -112,7 +112,7 @@ impl<S: Stream> Breaker<S> {
 /// A stream, for as long as there is no sign that it has lost anything.
 pub(super) struct Session<S> {
     pub(super) stream: S,
-    /// Keepers take turns at gentle work.
+    /// Keepers take turns at gentle work, unless that makes them wait for long.
     pub(super) turn: Mutex<()>,
     sync: Duration,
     /// A time that the clock of the engine has shown, and a moment after that.

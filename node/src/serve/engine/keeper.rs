@@ -20,11 +20,10 @@ use std::future::pending;
 use std::pin::pin;
 use std::time::Duration;
 
-use futures_util::stream::{LocalBoxStream, ReadyChunks};
 use futures_util::{FutureExt, StreamExt};
 use rejoin::codec::Codec;
 use rejoin::{Causal, Delta, Replica, Version};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
 use super::breaker::{Breaker, FIRST_PAUSE, Session, jittered};
@@ -119,9 +118,11 @@ async fn keep_in<S: Stream>(
                 Some(keeper) => keeper,
                 None => Keeper::begin(session, shard, local).await?,
             };
+            // The subscription comes first, so that no message falls between the two.
+            let heard = session.stream.subscribe(shard).await?;
             keeper.audit(wake).await?;
             pause = FIRST_PAUSE;
-            next = Some(keeper.follow(wake, breaker.times.audit).await?);
+            next = Some(keeper.follow(heard, wake, breaker.times.audit).await?);
             Ok(())
         };
         if let Err(problem) = round.await {
@@ -168,15 +169,14 @@ async fn is_intact(stream: &impl Stream, shard: usize, pointer: &Pointer) -> Res
     })
 }
 
-/// The knowledge about a shard in the stream, since the last audit began.
+/// The knowledge about a shard in the stream, for one round.
 struct Keeper<'a, S, L> {
     session: &'a Session<S>,
     shard: usize,
     local: &'a L,
-    heard: ReadyChunks<LocalBoxStream<'static, Heard>>,
     /// The events that the stream has.
     held: Version,
-    /// The events that the copy had when the audit began.
+    /// The events that the copy had when this keeper began.
     known: Version,
     /// True if this node has published a delta.
     is_writer: bool,
@@ -204,8 +204,6 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
             session,
             shard,
             local,
-            // The subscription comes first, so that no message falls between it and the tail.
-            heard: session.stream.subscribe(shard).await?.ready_chunks(MOST_HEARD),
             held: Version::new(),
             known: local.merge(|replica| replica.version().clone()).await?,
             is_writer: false,
@@ -243,10 +241,35 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
     }
 
     /// Exchanges deltas until another audit is needed. Returns the keeper for it.
-    async fn follow(mut self, wake: &mut watch::Receiver<u64>, audit: Duration) -> Result<Self> {
-        let (session, shard, local) = (self.session, self.shard, self.local);
-        let (mut next, mut is_due) = (pin!(Keeper::read_ahead(session, shard, local)), false);
-        let (mut audit, mut subscribed) = (pin!(sleep(jittered(audit))), pin!(sleep(SUBSCRIBING).fuse()));
+    async fn follow(
+        mut self,
+        heard: impl futures_util::Stream<Item = Heard>,
+        wake: &mut watch::Receiver<u64>,
+        audit: Duration,
+    ) -> Result<Self> {
+        let (session, shard, local, due) = (self.session, self.shard, self.local, Notify::new());
+        // Both are polled all the time. If one stood still, it could hold what the other waits for.
+        tokio::select! {
+            biased;
+            next = due.notified().then(|()| Keeper::read_ahead(session, shard, local)) => next,
+            is_idle = self.exchange(heard, wake, audit, &due) => {
+                Ok(Keeper { is_idle: is_idle?, ..Keeper::begin(session, shard, local).await? })
+            }
+        }
+    }
+
+    /// Exchanges deltas, and notifies `due` when it is time for a routine audit. Ends if there were no
+    /// deltas until then, with true, or if it cannot continue without a snapshot.
+    async fn exchange(
+        &mut self,
+        heard: impl futures_util::Stream<Item = Heard>,
+        wake: &mut watch::Receiver<u64>,
+        audit: Duration,
+        due: &Notify,
+    ) -> Result<bool> {
+        let mut heard = pin!(heard.ready_chunks(MOST_HEARD));
+        let [mut audit, mut subscribed] =
+            [jittered(audit), SUBSCRIBING].map(|time| Box::pin(sleep(time).fuse()));
         // All nodes see the same tail. With the same limit, all would write a snapshot at once.
         let (cursor, patience) = (self.cursor, 1.0 + fastrand::f64());
         // If another node's snapshot has won against that of the audit, events are left to publish.
@@ -257,20 +280,14 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
             if reported.as_ref() != Some(&self.held) {
                 self.local.report(Report::Held(reported.insert(self.held.clone()).clone())).await;
             }
-            let (mut is_woken, mut is_stuck) = (false, false);
+            let mut is_woken = false;
             // The order is fixed so that simulations repeat. A wake is handled after any branch, so
             // neither direction can hold up the other.
             tokio::select! {
                 biased;
-                next = &mut next, if is_due => return next,
-                () = &mut audit, if !is_due => {
-                    if self.cursor == cursor {
-                        return Ok(Keeper { is_idle: true, ..Keeper::begin(session, shard, local).await? });
-                    }
-                    is_due = true;
-                }
+                () = &mut audit => if self.cursor == cursor { return Ok(true) } else { due.notify_one() },
                 () = &mut subscribed => self.catch_up(Pace::Quick).await?,
-                heard = self.heard.next() => self.hear(heard.ok_or("the connection has ended")?).await?,
+                heard = heard.next() => self.hear(heard.ok_or("the connection has ended")?).await?,
                 Ok(()) = wake.changed() => is_woken = true,
             }
             if is_woken || wake.has_changed().unwrap_or(false) {
@@ -278,14 +295,17 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
                 if question > self.answered {
                     self.answer(question).await?;
                 }
-                is_stuck = !self.publish().await?;
+                if !self.publish().await? {
+                    return Ok(false);
+                }
             }
-            // Only a snapshot helps in both cases, so it must not wait for those of other shards.
-            if is_stuck || self.pointer.is_none() {
-                return Keeper::begin(session, shard, local).await;
+            if self.pointer.is_none() {
+                return Ok(false);
             }
             // Readers leave it to the writers, since the audit before it reads the whole tail.
-            is_due |= self.is_writer && self.is_snapshot_due(patience);
+            if self.is_writer && self.is_snapshot_due(patience) {
+                due.notify_one();
+            }
         }
     }
 

@@ -1,4 +1,4 @@
-//! Tests of a node with too much work of one class.
+//! Tests of the waits of a node, and of too much work of one class.
 
 use std::net::{Ipv4Addr, TcpListener as StdListener};
 
@@ -88,6 +88,17 @@ async fn clients_that_take_all_connections_leave_some_for_health_checks_and_node
     timeout(Duration::from_secs(20), arrival).await.unwrap();
     node.store().stop().await;
     other.store().stop().await;
+}
+
+#[tokio::test]
+async fn a_write_that_changes_nothing_waits_for_a_confirmation() {
+    let node = start(None).await;
+    for (method, questions) in [("GET", 1), ("DELETE", 1 + 2)] {
+        let request = format!("{method} /v1/keys/a?consistency=quorum HTTP/1.1\r\nHost: localhost\r\n\r\n");
+        send(node.name.port, &request, 1).await;
+        assert_eq!(node.store().run(|server| server.agreements.next).await.unwrap(), questions);
+    }
+    node.store().stop().await;
 }
 
 #[tokio::test]
