@@ -178,8 +178,7 @@ fn an_address_names_the_lost_one_of_two_members() {
 fn reports_from_before_a_retirement_settle_nothing() {
     let (mut sides, mut ends) = pair();
     sides[0].server.keys.cluster.join_ref(Side::new("c", &["a"]).server.keys.cluster.state());
-    (0..FEW)
-        .for_each(|_| _ = sides[0].server.keys.write(b"a", |entry| set(entry, Text::new(&b"x"[..], NEVER))));
+    (0..FEW).for_each(|_| sides[0].server.keys.write(b"a", |entry| set(entry, Text::new(&b"x"[..], NEVER))));
     exchange(&mut sides, &mut ends);
     let (lost, shard) = (sides[0].server.id_at("c").unwrap(), sides[0].server.keys.of(b"a"));
     sides[0].server.set_standing(lost, Standing::Retired);
