@@ -356,7 +356,7 @@ ENGINE = [
         "the breaker never opens",
         "breaker.rs",
         "self.state.send_replace(Some(Err(problem)))",
-        "Some(Err::<Rc<Session<S>>, _>(problem))",
+        "Some(Err::<Rc<Session<S>>, String>(problem))",
     ),
     ("an audit holds up the deltas", "keeper.rs", "else { due.notify_one() }", "else { return Ok(false) }"),
     ("garbage in a snapshot is not shown to others", "keeper.rs", "pointer.parts() > 0", "false"),
