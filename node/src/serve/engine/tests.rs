@@ -385,8 +385,7 @@ fn a_node_without_a_copy_has_a_snapshot_of_garbage_replaced() {
     simulate(async |servers| {
         let (_node, oslo) = following(servers, TIMES).await;
         write(&oslo, "a", MOST_BYTES).await;
-        let part = subjects(servers)[0];
-        servers.state().append(0, part, vec![0xff; 40]);
+        servers.state().shards.get_mut(&0).unwrap()[0].1.payload.fill(0xff);
         let (_node, lima) = opening(servers, TIMES);
         within(2 * TIMES.audit, || lima.is_ready()).await;
         assert_eq!(keys(&*fresh(servers).await), ["a"]);
