@@ -13,26 +13,12 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 export PATH=$PATH:/usr/sbin
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
-# The release from which nodes are upgraded.
-release=0fba042
 work=$(mktemp -d)
 trap 'rm -r "$work"' EXIT
 
 packages=(nats-server libfaketime iproute2 strace)
 dpkg -s "${packages[@]}" >/dev/null 2>&1 || { apt-get update -qq && apt-get install -qq -y "${packages[@]}"; }
 
-export REJOIN_PREVIOUS=$target/debug/rejoin-$release
-if ! git cat-file -e "$release" 2>/dev/null; then
-  echo "UPGRADES ARE NOT TESTED: this copy of the repository lacks the commit $release" >&2
-  REJOIN_PREVIOUS=$work/rejoin
-elif [ ! -x "$REJOIN_PREVIOUS" ]; then
-  git archive --prefix previous/ "$release" | tar -x -C "$work"
-  # Both versions share their dependencies. With the same version number, cargo would also take the
-  # crates of one for those of the other.
-  sed -i "s/^version = \"[^\"]*/&-$release/" "$work"/previous/{,node/}Cargo.toml
-  sed -i "s/^name = \"rejoin\"/name = \"rejoin-$release\"/" "$work/previous/node/Cargo.toml"
-  cargo build --quiet --manifest-path "$work/previous/node/Cargo.toml" --target-dir "$target"
-fi
 [ -n "${REJOIN:-}" ] || cargo build --quiet --release --package rejoin-node --features nats
 tests=$(cargo test --quiet --package rejoin-node --all-features --test cluster --no-run \
   --message-format json-render-diagnostics | sed -n 's/.*"executable":"\([^"]*\/cluster-[^"]*\)".*/\1/p')

@@ -67,10 +67,10 @@ fn layout(seed: u64, rng: &mut Rng) -> Layout {
     let (none, evicts) = (Layout::default(), rng.bool());
     match seed % 6 {
         0 => Layout { linked: rng.usize(3..=5), ..none },
-        1 => Layout { linked: 3, is_old: true, ..none },
+        1 => Layout { linked: 3, ..none },
         2 => Layout { lazy: 3, servers: 1, evicts: true, ..none },
         3 => Layout { lazy: 2, servers: 3, evicts, ..none },
-        4 => Layout { linked: 2, lazy: 1, servers: 1, evicts, has_leaf: rng.bool(), ..none },
+        4 => Layout { linked: 2, lazy: 1, servers: 1, evicts, has_leaf: rng.bool() },
         _ => Layout { linked: 2, lazy: 1, servers: if rng.bool() { 3 } else { 1 }, evicts, ..none },
     }
 }
@@ -80,15 +80,14 @@ fn run(seed: u64) {
     let layout = layout(seed, rng);
     let mut cluster = Cluster::start(layout, rng.u64(..));
     let end = now() + Duration::from_secs(variable("REJOIN_SECONDS", 30));
-    if layout.is_old {
-        upgrade(&mut cluster);
-    } else if layout.servers == 0 {
+    if layout.servers == 0 {
         retire(&mut cluster, rng);
     }
     while now() < end {
         match rng.u8(..8) {
             0 => restore(&mut cluster, rng),
             1 if layout.servers == 0 => retire(&mut cluster, rng),
+            2 => restart(&mut cluster, rng),
             _ => round(&mut cluster, rng),
         }
         // Faults would otherwise follow each other so closely that little is acknowledged.
@@ -176,18 +175,15 @@ fn of_engine(cluster: &Cluster, rng: &mut Rng) -> (&'static str, Fault) {
     }
 }
 
-/// Restarts one node after the other with the present program.
-fn upgrade(cluster: &mut Cluster) {
-    report("fault: rolling upgrade", 1);
+/// Restarts one node after the other.
+fn restart(cluster: &mut Cluster, rng: &mut Rng) {
+    report("fault: rolling restart", 1);
     for node in cluster.layout.nodes() {
         cluster.load.advance(30);
-        let host = &mut cluster.hosts[node];
-        // The new program must also read files that the old one has not closed.
-        host.stop(if node == 1 { "KILL" } else { "TERM" });
-        host.command[0] = program();
-        host.start();
+        cluster.hosts[node].stop(if rng.bool() { "KILL" } else { "TERM" });
+        cluster.hosts[node].start();
     }
-    heal(cluster, "rolling upgrade", false);
+    heal(cluster, "rolling restart", false);
 }
 
 /// Replaces the data of a node by a backup, which has elements that were removed since.

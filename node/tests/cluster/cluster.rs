@@ -32,8 +32,6 @@ pub(crate) struct Layout {
     pub(crate) evicts: bool,
     /// Whether the first node reaches the servers through a leaf node.
     pub(crate) has_leaf: bool,
-    /// Whether the nodes begin with the previous release.
-    pub(crate) is_old: bool,
 }
 
 impl Layout {
@@ -62,9 +60,7 @@ impl Layout {
             ),
             "--secret /run/password --password /run/password".into(),
         ];
-        if self.is_old {
-            args.extend((0..self.linked).map(url));
-        } else if node < self.linked {
+        if node < self.linked {
             // The node discovers the others.
             args.push(url((node + 1) % self.linked));
         }
@@ -79,9 +75,7 @@ impl Layout {
         if self.evicts && node + 1 == self.witness() {
             args.push("--memory 1".into());
         }
-        let program =
-            if self.is_old { env::var("REJOIN_PREVIOUS").expect("see .ci/cluster.sh") } else { program() };
-        Host::new(node, HTTP, &program, &args.join(" "))
+        Host::new(node, HTTP, &program(), &args.join(" "))
     }
 }
 

@@ -43,7 +43,7 @@ pub(crate) fn uncut(from: usize, to: usize) {
 pub(crate) struct Host {
     number: usize,
     /// The program and its arguments.
-    pub(crate) command: Vec<String>,
+    command: Vec<String>,
     /// The port that the program listens on once it has started.
     port: u16,
     process: Option<Child>,
