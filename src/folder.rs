@@ -126,9 +126,11 @@ pub struct Folder {
     /// The settings, if the history is kept.
     past: Option<Past>,
     on_progress: Option<OnProgress>,
+    on_snapshot: Option<OnSnapshot>,
 }
 
 type OnProgress = Box<dyn FnMut(Progress<'_>) + Send>;
+type OnSnapshot = Box<dyn FnMut(&str, u64) + Send>;
 
 /// When a folder waits for the disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -272,6 +274,12 @@ impl Folder {
     /// Sets a function that is called while a replica is [recovered](Self::recover).
     pub fn on_progress(&mut self, call: impl FnMut(Progress<'_>) + Send + 'static) {
         self.on_progress = Some(Box::new(call));
+    }
+
+    /// Sets a function that is called after each snapshot, with the name of the replica and the size
+    /// in bytes.
+    pub fn on_snapshot(&mut self, call: impl FnMut(&str, u64) + Send + 'static) {
+        self.on_snapshot = Some(Box::new(call));
     }
 
     /// Stores the changes of a replica, and then confirms them to it: [`append`](Self::append),

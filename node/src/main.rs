@@ -16,6 +16,7 @@ mod measure;
 mod operations;
 mod play;
 mod plot;
+mod private;
 mod serve;
 mod setup;
 mod stage;
@@ -48,14 +49,17 @@ fn main() -> ExitCode {
         Ok(Command::Serve(options)) => match serve::serve(options) {
             Ok(()) => ExitCode::SUCCESS,
             Err(message) => {
-                eprintln!("rejoin: {message}");
+                tracing::error!("{message}");
                 ExitCode::from(2)
             }
         },
-        Ok(Command::Operate(operation)) => operation.run().unwrap_or_else(|message| {
-            eprintln!("rejoin: {message}");
-            ExitCode::from(2)
-        }),
+        Ok(Command::Operate(operation)) => {
+            private::new_files();
+            operation.run().unwrap_or_else(|message| {
+                eprintln!("rejoin: {message}");
+                ExitCode::from(2)
+            })
+        }
         Ok(Command::Demo(seconds)) => match serve::demo::run(seconds) {
             Ok(is_equal) => ExitCode::from(u8::from(!is_equal)),
             Err(message) => {

@@ -5,6 +5,7 @@
 //! http       requests of clients, and the page, on the thread of `tokio`
 //! peers      connections with other nodes, on the same thread
 //! tls        the certificates for all connections
+//! log        the lines on stderr
 //! store      the thread with the data. It also runs:
 //!   redis      the connections of Redis clients
 //!   server     the data, and the state that clients share
@@ -37,6 +38,7 @@ mod identity;
 mod inbox;
 mod links;
 mod liveness;
+mod log;
 pub(crate) mod options;
 mod peers;
 mod ranks;
@@ -53,10 +55,11 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Instant;
 
 use tokio::net::TcpListener;
-use tokio::sync::oneshot;
 use tokio::task::JoinSet;
+use tracing::info;
 
 pub(crate) use self::cluster::change::{Change, Plan};
 use self::disk::{Disk, Durability};
@@ -67,8 +70,9 @@ use self::options::{Address, Serve};
 use self::peers::Peers;
 use self::server::Node;
 use self::sharding::Sharding;
-use self::store::{Class, Store};
+use self::store::{Class, Stopped, Store};
 use self::tls::Tls;
+use crate::private;
 use crate::stage::line;
 
 /// The largest size of a key, in bytes.
@@ -76,15 +80,16 @@ const LONGEST_KEY: usize = 1 << 10;
 
 /// Runs a node until the process is told to stop.
 pub(crate) fn serve(options: Serve) -> Result<(), String> {
+    log::start(options.log_format, options.log_level);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.map_err(|error| format!("no runtime: {error}"))?.block_on(run(options))
 }
 
 async fn run(options: Serve) -> Result<(), String> {
+    info!(version = %env!("CARGO_PKG_VERSION"), pid = std::process::id(), "starting");
     let node = Running::start(&options).await?;
     line(&format!("rejoin: {}, data in {}", node.name, node.data.display()));
-    stop().await;
-    node.stop().await
+    node.run_until(stop()).await.inspect(|()| info!("stopped"))
 }
 
 /// A running node.
@@ -92,8 +97,7 @@ pub(crate) struct Running {
     pub(crate) name: Address,
     pub(crate) data: PathBuf,
     store: Store,
-    /// Receives a message when the thread with the data has ended.
-    stopped: oneshot::Receiver<()>,
+    stopped: Stopped,
     /// The tasks that serve HTTP and connect to the other nodes.
     tasks: JoinSet<()>,
 }
@@ -115,13 +119,27 @@ impl Running {
         Ok(Running { name, data, store, stopped, tasks })
     }
 
-    /// Answers the requests that have arrived, and closes the data.
-    pub(crate) async fn stop(mut self) -> Result<(), String> {
-        // Nothing is flushed here: confirmed writes are on the disk already.
-        self.store.stop().await;
-        self.stopped.await.map_err(|_| "the store has stopped".to_owned())?;
-        self.tasks.shutdown().await;
-        Ok(())
+    /// Serves until `signal` or `SHUTDOWN`, answers the requests that have arrived, and closes the
+    /// data. Fails if the event loop or one of the tasks has failed.
+    async fn run_until(mut self, signal: impl Future<Output = ()>) -> Result<(), String> {
+        let stop = async {
+            signal.await;
+            info!("stopping after a signal");
+            // Nothing is flushed here: confirmed writes are on the disk already.
+            self.store.stop().await;
+            std::future::pending().await
+        };
+        let failure = async {
+            while let Some(ended) = self.tasks.join_next().await {
+                ended.map_err(|error| error.to_string())?;
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            ended = self.stopped => ended.map_err(|_| "the event loop has failed")?,
+            failure = failure => failure,
+            never = stop => never,
+        }
     }
 }
 
@@ -131,8 +149,7 @@ struct Opened {
     /// The other nodes that the options name.
     others: Vec<Address>,
     data: PathBuf,
-    /// Receives a message when the thread has ended.
-    stopped: oneshot::Receiver<()>,
+    stopped: Stopped,
 }
 
 fn open(options: &Serve, port: u16, password: Option<String>) -> Result<Opened, String> {
@@ -141,6 +158,8 @@ fn open(options: &Serve, port: u16, password: Option<String>) -> Result<Opened, 
     let local = Address { is_https: tls.is_on(), ..Address::local(port) };
     let name = options.advertise.clone().unwrap_or(local);
     let secret = options.secret.as_deref().map(peers::read_secret).transpose()?;
+    // A link reads and writes all data, so it must not be easier to get than a client's connection.
+    let secret = secret.or_else(|| password.as_ref().map(|password| password.as_bytes().into()));
     let data = options.data.clone().unwrap_or_else(|| PathBuf::from("rejoin-data").join(port.to_string()));
     // The same list of all nodes can then be given to each of them.
     let others: Vec<Address> = options.peers.iter().filter(|peer| **peer != name).cloned().collect();
@@ -159,7 +178,14 @@ fn open(options: &Serve, port: u16, password: Option<String>) -> Result<Opened, 
             "{sharding} shards: more than {most} need --nats, and no addresses of other nodes"
         ));
     }
+    private::new_files();
+    if durability != Durability::None {
+        private::directory(&data);
+    }
+    let begun = Instant::now();
     let (disk, mut keys) = Disk::open(&data, sharding, durability, options.keep_history, is_lazy)?;
+    let (shards, millis) = (keys.sharding.count(), begun.elapsed().as_millis() as u64);
+    info!(data = %data.display(), shards, keys = keys.len(), millis, "recovered");
     let (engine, start) =
         thread.map(|thread| (Places::new(thread.orders, &mut keys, disk.shards()), thread.start)).unzip();
     if !others.is_empty() || engine.is_some() || keys.has_list() {
@@ -184,6 +210,7 @@ fn open(options: &Serve, port: u16, password: Option<String>) -> Result<Opened, 
     if let Some(start) = start {
         _ = start.send(store.of(Class::Engine));
     }
+    info!(address = %name, %id, redis = options.redis, "listening");
     let peers = Peers { store, id, name, secret, tls, complaints: Arc::default(), sent: Arc::default() };
     Ok(Opened { peers, others, data, stopped })
 }

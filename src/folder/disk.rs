@@ -1,6 +1,6 @@
 //! The files of a folder: on a disk, or in memory for tests and the simulator.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 #[cfg(any(test, feature = "sim"))]
@@ -58,13 +58,23 @@ pub(super) struct Directory {
 /// The name of the file that is locked while the folder is open.
 const LOCK: &str = "lock";
 
+/// Returns the options to write a file. If it is missing, it is created for its owner alone.
+fn private() -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.create(true).truncate(false).write(true);
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    options
+}
+
 impl Directory {
     /// Opens a directory, and creates it if it is missing. Returns `None` if it is locked.
     pub(super) fn open(path: &Path) -> io::Result<Option<Self>> {
-        fs::create_dir_all(path)?;
-        let path_of_lock = path.join(LOCK);
-        let lock =
-            OpenOptions::new().create(true).truncate(false).read(true).write(true).open(path_of_lock)?;
+        let mut directory = DirBuilder::new();
+        #[cfg(unix)]
+        std::os::unix::fs::DirBuilderExt::mode(&mut directory, 0o700);
+        directory.recursive(true).create(path)?;
+        let lock = private().read(true).open(path.join(LOCK))?;
         match lock.try_lock() {
             Ok(()) => Ok(Some(Directory { path: path.into(), file: None, lock })),
             Err(fs::TryLockError::WouldBlock) => Ok(None),
@@ -143,7 +153,7 @@ impl Disk for Directory {
     fn create(&mut self, name: &str) -> io::Result<()> {
         // If this fails, later records must not go into the earlier file.
         self.file = None;
-        let file = File::create(self.path.join(name))?;
+        let file = private().truncate(true).open(self.path.join(name))?;
         self.sync_names()?;
         self.file = Some(file);
         Ok(())
@@ -159,7 +169,7 @@ impl Disk for Directory {
 
     fn replace(&mut self, name: &str, bytes: &[u8]) -> io::Result<()> {
         let temporary = self.path.join(name).with_extension("tmp");
-        let mut file = File::create(&temporary)?;
+        let mut file = private().truncate(true).open(&temporary)?;
         file.write_all(bytes)?;
         // The content must be durable before the name refers to it: a crash must not leave an empty
         // file in place of the earlier one.

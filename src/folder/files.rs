@@ -146,6 +146,9 @@ impl Folder {
             self.keep_copy(&file)?;
         }
         self.disk.replace(&file, &bytes)?;
+        if let Some(call) = &mut self.on_snapshot {
+            call(name, bytes.len() as u64);
+        }
         let Some(root) = self.roots.get_mut(name) else { return Ok(()) };
         root.has_lost = false;
         // The new snapshot is on the disk before anything that it replaces is removed.

@@ -110,6 +110,7 @@ impl Folder {
             has_dropped: false,
             past,
             on_progress: None,
+            on_snapshot: None,
         };
         stale.iter().try_for_each(|file| folder.retire(file))?;
         if durability == Durability::OnClose {

@@ -85,7 +85,9 @@ pub(super) fn run(Backup { from, file, files }: &Backup) -> Result<ExitCode, Str
     let part = PathBuf::from(name);
     // The file is written under another name, so an interrupted backup does not replace an older
     // one.
-    let mut output = BufWriter::new(File::create(&part).map_err(failed)?);
+    // A file that is left there would keep its permissions.
+    _ = fs::remove_file(&part);
+    let mut output = BufWriter::new(File::create_new(&part).map_err(failed)?);
     // If anything fails, the partial file is removed below.
     let written = write(from, files, &mut output).and_then(|()| {
         let output = output.into_inner().map_err(|error| failed(error.into_error()))?;

@@ -54,6 +54,7 @@ pub(super) fn run(file: &Path, data: &Path, shards: Option<Sharding>) -> Result<
     if fs::read_dir(data).is_ok_and(|mut files| files.next().is_some()) {
         return Err(format!("{} is not empty: use a new directory", data.display()));
     }
+    crate::private::directory(data);
     let keys = backup::restore(input, data, shards).map_err(named)?;
     let data = data.display();
     line(&format!("{data}: {keys} keys. Start the node with `rejoin serve --data {data}`"));

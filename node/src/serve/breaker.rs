@@ -14,6 +14,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use tracing::{info, warn};
+
 use super::identity::NodeId;
 use super::server::Server;
 
@@ -116,7 +118,14 @@ impl Server {
             let is_alias = peer.is_none() && !self.cluster.members.values().any(|other| other == address);
             let peer =
                 peer.or_else(|| self.peers.iter().find(|peer| is_alias && Some(peer.id) == breaker.reached));
+            let was_closed = breaker.state() == State::Closed;
             breaker.pass(time, peer.map(|peer| peer.answers));
+            match (was_closed, breaker.state() == State::Closed) {
+                (true, false) if peer.is_some() => warn!(peer = %address, "breaker opened: the peer hangs"),
+                (true, false) => warn!(peer = %address, "breaker opened: there is no connection"),
+                (false, true) => info!(peer = %address, "breaker closed"),
+                _ => {}
+            }
         }
     }
 

@@ -23,12 +23,13 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
 use tokio::net::TcpListener;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::http::{MOST_CONNECTIONS, Node, Problem, routes, serve};
 use super::options::{Address, Serve};
-use super::{Opened, open};
+use super::store::Stopped;
+use super::{Opened, log, open};
 use crate::stage::line;
 
 pub(crate) const HELP: &str = "\
@@ -65,7 +66,7 @@ pub(super) struct Demo {
 #[derive(Debug)]
 struct Member {
     node: Node,
-    ended: Mutex<Option<oneshot::Receiver<()>>>,
+    ended: Mutex<Option<Stopped>>,
 }
 
 /// The present faults: connections that are cut, each from a node to a later one, and nodes that
@@ -102,6 +103,8 @@ pub(super) enum Control {
 /// Runs the demo until the process is told to stop. With a duration, it plays a story, and returns
 /// true if all nodes are equal at the end.
 pub(crate) fn run(seconds: Option<f64>) -> Result<bool, String> {
+    // The demo cuts connections on purpose, and says so itself.
+    log::start(log::Format::Text, tracing::Level::ERROR);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.map_err(|error| format!("no runtime: {error}"))?.block_on(async {
         let demo = Demo::start().await?;

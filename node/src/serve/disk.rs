@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use rejoin::Replica;
 use rejoin::folder::{Folder, FolderError, Keep};
 use rejoin::sync::Mark;
+use rejoin::{Replica, ReplicaId};
+use tracing::info;
 
 use super::sharding::{CLUSTER, Roots, Sharding};
 use super::shards::Shards;
@@ -36,6 +37,8 @@ pub(super) struct Disk {
     marks: BTreeMap<usize, Mark>,
     /// The time of the next wait for the disk, if anything was appended.
     sync_at: Option<Instant>,
+    /// For each shard, the replica id under which this node has last written.
+    ids: BTreeMap<usize, ReplicaId>,
 }
 
 impl Disk {
@@ -75,6 +78,7 @@ impl Disk {
             }
         }
         let mut folder = Folder::open(data).map_err(clear)?;
+        folder.on_snapshot(|root, bytes| info!(%root, bytes, "snapshot written"));
         if let Some(days) = history {
             folder.keep_history(if days == 0 { Keep::Nothing } else { Keep::Days(days) }).map_err(clear)?;
         }
@@ -98,7 +102,11 @@ impl Disk {
         // The folder appends the events since the last record, which it takes from the log of the
         // replica.
         keys.keep_logs();
-        Ok((Disk::new(Some(folder), durability), keys))
+        let mut disk = Disk::new(Some(folder), durability);
+        for root in keys.loaded.members().to_vec() {
+            disk.remember_id(root, keys.replica(root));
+        }
+        Ok((disk, keys))
     }
 
     /// Returns the shards that the disk has.
@@ -108,7 +116,17 @@ impl Disk {
 
     /// Returns a shard as it was last stored, or an empty one.
     pub(super) fn recover(&mut self, shard: usize) -> Result<Replica<Keys>, FolderError> {
-        self.folder.as_mut().map_or_else(|| Ok(Replica::new()), |folder| folder.recover(&name(shard)))
+        let replica =
+            self.folder.as_mut().map_or_else(|| Ok(Replica::new()), |folder| folder.recover(&name(shard)))?;
+        self.remember_id(shard, &replica);
+        Ok(replica)
+    }
+
+    /// Records the id of a recovered replica, unless that has events and none under this id.
+    fn remember_id(&mut self, root: usize, replica: &Replica<Keys>) {
+        if replica.version().is_empty() || replica.version().last(replica.id()) > 0 {
+            self.ids.insert(root, replica.id());
+        }
     }
 
     /// Writes a snapshot of a shard, after which [`release`](Self::release) has nothing to write.
@@ -126,7 +144,7 @@ impl Disk {
     }
 
     fn new(folder: Option<Folder>, durability: Durability) -> Self {
-        Disk { folder, durability, marks: BTreeMap::new(), sync_at: None }
+        Disk { folder, durability, marks: BTreeMap::new(), sync_at: None, ids: BTreeMap::new() }
     }
 
     /// Stores the writes since the last call. After a failure, the next call tries again.
@@ -138,6 +156,10 @@ impl Disk {
                 keys.is_awaited |= mark.is_err();
                 self.marks.insert(root, mark.inspect_err(|_| self.sync_at = Some(Instant::now() + PAUSE))?);
                 self.sync_at.get_or_insert_with(|| Instant::now() + SOON);
+                let id = keys.replica(root).id();
+                if keys.replica(root).version().last(id) > 0 && self.ids.insert(root, id) != Some(id) {
+                    info!(root = %name(root), %id, "writing under a new replica id");
+                }
             }
             keys.unstored.remove(root);
         }

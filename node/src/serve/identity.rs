@@ -16,6 +16,7 @@ use std::time::UNIX_EPOCH;
 
 use rejoin::{Codec, ReplicaId};
 use serde::{Deserialize, Serialize};
+use tracing::info;
 
 const FILE: &str = "identity";
 
@@ -95,6 +96,13 @@ impl Identity {
             // The original may still be running.
             Some(_) => (NodeId::random(), false),
         };
+        match &stored {
+            None => info!(%id, "new node id: the directory has none"),
+            Some(stored) if stored.id != id => {
+                info!(%id, before = %stored.id, "new node id: the directory is a copy at another address");
+            }
+            Some(_) => {}
+        }
         let original = stored
             .as_ref()
             .and_then(|stored| if stored.id == id { stored.original } else { Some(stored.id) });

@@ -271,7 +271,7 @@ impl Links {
             server.merged(root, &before);
         }
         if let Err(error) = handled {
-            eprintln!("rejoin: node {}: {error}", open.connection.name);
+            tracing::warn!(peer = %open.connection.name, "a frame was refused: {error}");
             // After some errors the link recovers by itself. Otherwise a new connection begins with
             // a comparison of versions.
             if !error.should_wait() {

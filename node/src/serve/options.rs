@@ -8,9 +8,11 @@ use std::str::FromStr;
 
 use lexopt::{Arg, Parser, ValueExt};
 use serde::Deserialize;
+use tracing::Level;
 
 use super::config;
 use super::disk::Durability;
+use super::log::Format;
 use super::sharding::Sharding;
 
 pub(crate) const HELP: &str = "\
@@ -59,7 +61,7 @@ Options:
       --no-discovery      Connect only to the nodes in the options. The other members still count,
                           and may connect to this node
       --secret FILE       A file with a secret that all nodes share. It encrypts the connections
-                          between them
+                          between them [default: the password]
       --password FILE     A file with the password for clients: `AUTH password`, or
                           `Authorization: Bearer password`
       --tls-cert FILE     The certificate of this node and its chain (PEM). Both ports then speak
@@ -69,6 +71,8 @@ Options:
                           Redis clients must have a certificate from it. HTTP clients need none
                           [default: the authorities that the system trusts, and no certificates
                           for Redis clients]
+      --log-format FORMAT The form of the log on stderr: text or json [default: text]
+      --log-level LEVEL   error, warn, info or debug [default: info]
       --config FILE       A file (TOML) with options: `redis = 6000`, and `port` and
                           `peers = [\"http://…\"]`. Options on the command line take precedence
   -h, --help              Print this
@@ -108,6 +112,10 @@ pub(crate) struct Serve {
     pub(crate) tls_cert: Option<PathBuf>,
     pub(crate) tls_key: Option<PathBuf>,
     pub(crate) tls_ca: Option<PathBuf>,
+    #[serde(deserialize_with = "config::parsed")]
+    pub(crate) log_format: Format,
+    #[serde(deserialize_with = "config::parsed")]
+    pub(crate) log_level: Level,
 }
 
 impl Default for Serve {
@@ -133,6 +141,8 @@ impl Default for Serve {
             tls_cert: None,
             tls_key: None,
             tls_ca: None,
+            log_format: Format::Text,
+            log_level: Level::INFO,
         }
     }
 }
@@ -250,6 +260,8 @@ fn replace(
             Arg::Long("tls-cert") => serve.tls_cert = Some(parser.value()?.into()),
             Arg::Long("tls-key") => serve.tls_key = Some(parser.value()?.into()),
             Arg::Long("tls-ca") => serve.tls_ca = Some(parser.value()?.into()),
+            Arg::Long("log-format") => serve.log_format = value(&mut parser, "log-format")?,
+            Arg::Long("log-level") => serve.log_level = value(&mut parser, "log-level")?,
             Arg::Long("shards") => serve.shards = Some(value(&mut parser, "shards")?),
             Arg::Long("nats") => serve.nats = Some(parser.value()?.string()?),
             Arg::Long("nats-domain") => serve.nats_domain = Some(parser.value()?.string()?),
@@ -369,6 +381,7 @@ mod tests {
             ("--nats here --durability none", "needs a disk"),
             ("--nats-audit 0", "--nats-audit 0"),
             ("--shards 0", "from 1 to"),
+            ("--log-format xml", "text or json"),
             ("--loud", "--loud"),
         ] {
             let message = parsed(args).unwrap_err();

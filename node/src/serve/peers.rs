@@ -5,7 +5,7 @@
 //! node that connects                            node that accepts
 //! GET /v1/link, Upgrade: rejoin-link   ->
 //!                                      <-       101 Switching Protocols
-//! handshake of Noise                  <->       handshake of Noise             only with a secret
+//! SPAKE2, then Noise                  <->       SPAKE2, then Noise             only with a secret
 //! version, shards, own address        <->       version, shards, own address
 //! own id                              <->       own id
 //! own term, term of the other         <->       own term, term of the other    see `cluster`
@@ -13,8 +13,10 @@
 //! ```
 //!
 //! With a secret, both sides prove that they know it, and everything is encrypted (Noise,
-//! `NNpsk0`). Without one, only nodes on the same machine can connect. If the address of a node
-//! begins with `https://`, all of this happens inside TLS.
+//! `NNpsk0`). The secret may be the password of the clients, which may be weak. So the key for Noise
+//! comes from SPAKE2, which allows one guess for each connection and none offline. Without a secret,
+//! only nodes on the same machine can connect. If the address of a node begins with `https://`, all
+//! of this happens inside TLS.
 //!
 //! Older versions send neither id nor terms. A node announces them by a slash after its address,
 //! which these versions ignore.
@@ -26,13 +28,14 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use blake2::{Blake2s256, Digest};
 use rejoin::Codec;
 use snow::{Builder, StatelessTransportState};
+use spake2::{Ed25519Group, Identity, Password, Spake2};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
 
 use super::agreement::Level;
 use super::cluster::{Standing, Term};
@@ -52,12 +55,16 @@ pub(super) const PROTOCOL: &str = "rejoin-link";
 const VERSION: u8 = 2;
 const NOISE: &str = "Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s";
 
-/// The error if the other node ends the connection during the handshake. Noise does so if the
-/// secrets differ.
-const ENDED: &str = "it has ended the connection at once. If it is running, compare --secret of both";
+/// The first byte from a node with a secret. Any other node begins with its version.
+const HAS_SECRET: u8 = 0;
+
+const ENDED: &str = "the connection has ended during the handshake";
+const WRONG_SECRET: &str = "it does not know the secret: compare --secret of both, or else --password";
 
 /// The largest frame that Noise allows, in bytes. Frames of links have at most 16 KiB.
 const MOST_BYTES: usize = 65_535;
+/// The largest frame before the other side has proved that it knows the secret.
+const MAX_HANDSHAKE_BYTES: usize = 512;
 /// The timeout for the handshake, and for writing a frame.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// The time after which a connection that brings nothing is given up. An idle node sends a frame for
@@ -76,7 +83,7 @@ pub(super) struct Peers {
     pub(super) id: NodeId,
     /// The address of this node.
     pub(super) name: Address,
-    pub(super) secret: Option<[u8; 32]>,
+    pub(super) secret: Option<Arc<[u8]>>,
     pub(super) tls: Arc<Tls>,
     /// The errors that were printed lately, with their times.
     pub(super) complaints: Arc<Mutex<HashMap<String, Instant>>>,
@@ -84,12 +91,11 @@ pub(super) struct Peers {
     pub(super) sent: Arc<AtomicU64>,
 }
 
-/// Reads the secret from a file, and hashes it to the length that Noise needs.
-pub(super) fn read_secret(path: &Path) -> Result<[u8; 32], String> {
+/// Reads the secret from a file.
+pub(super) fn read_secret(path: &Path) -> Result<Arc<[u8]>, String> {
     let text = std::fs::read(path).map_err(|error| format!("--secret {}: {error}", path.display()))?;
     let secret = text.trim_ascii();
-    // With a recorded handshake, an attacker can try any number of secrets. A short one would be
-    // found.
+    // Other machines can try a secret with each connection.
     if secret.len() < 16 {
         return Err(format!(
             "--secret {}: a secret needs at least 16 bytes. Create one with `openssl rand -hex 32 > {}`",
@@ -97,7 +103,7 @@ pub(super) fn read_secret(path: &Path) -> Result<[u8; 32], String> {
             path.display()
         ));
     }
-    Ok(Blake2s256::digest(secret).into())
+    Ok(secret.into())
 }
 
 impl Peers {
@@ -206,7 +212,7 @@ impl Peers {
         }
     }
 
-    /// Prints why there is no connection, unless the same line was printed lately.
+    /// Logs why there is no connection, unless the same line was printed lately.
     fn complain(&self, text: String) {
         let mut complaints = self.complaints.lock().unwrap_or_else(PoisonError::into_inner);
         complaints.retain(|_, at| at.elapsed() < QUIET);
@@ -214,7 +220,7 @@ impl Peers {
             return;
         }
         complaints.entry(text).or_insert_with_key(|text| {
-            eprintln!("rejoin: {text}");
+            warn!("{text}");
             Instant::now()
         });
     }
@@ -234,7 +240,7 @@ impl Peers {
             let hello =
                 [&[VERSION, self.store.sharding.count() as u8], self.name.to_string().as_bytes(), b"/"]
                     .concat();
-            output.write(&hello).await.map_err(|_| "the connection has ended")?;
+            output.write(&hello).await.map_err(|_| ENDED)?;
             let theirs = input.read().await.map_err(|_| ENDED)?;
             Ok::<_, String>((input, output, theirs))
         };
@@ -243,6 +249,9 @@ impl Peers {
         let [version, shards, theirs @ ..] = &hello[..] else {
             return Err("the other side speaks another protocol".into());
         };
+        if *version == HAS_SECRET {
+            return Err("it has a --secret or --password, and this node has neither".into());
+        }
         if *version != VERSION {
             return Err("it runs another version of rejoin: upgrade all nodes".into());
         }
@@ -251,7 +260,8 @@ impl Peers {
             let advice = "start the newer node with an empty directory, and with the --shards of the other";
             return Err(format!("it has {shards} shards, and this node has {ours}: {advice}"));
         }
-        let address: Address = String::from_utf8_lossy(theirs).parse()?;
+        let address: Address =
+            String::from_utf8_lossy(theirs).parse().map_err(|_| "its address is invalid")?;
         let called = std::mem::replace(name, address.to_string());
         let (store, known) = (self.store.of(Class::Peers), name.clone());
         let (id, terms) = if theirs.ends_with(b"/") {
@@ -280,27 +290,40 @@ impl Peers {
             _ = store.run(move |server| server.found_alias(&called, id)).await;
         }
         let Some((connection, store)) = connected else { return Ok(()) };
+        info!(peer = %name, %id, "peer connected");
         let read = async {
-            while let Ok(Ok(frame)) = timeout(SILENCE, input.read()).await {
-                store.frame(connection, frame).await;
+            loop {
+                match timeout(SILENCE, input.read()).await {
+                    Ok(Ok(frame)) => store.frame(connection, frame).await,
+                    Ok(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => {
+                        return "the other side has closed the connection".into();
+                    }
+                    Ok(Err(error)) => return error.to_string(),
+                    Err(_) => return format!("it has sent nothing for {SILENCE:?}"),
+                }
             }
         };
         // The store closes a connection by dropping the sender, which ends this loop.
         let write = async {
             while let Some(frame) = waiting.recv().await {
                 // A node that no longer reads must not occupy memory here.
-                let Ok(Ok(len)) = timeout(PATIENCE, output.write(&frame)).await else { break };
-                self.sent.fetch_add(len as u64, Relaxed);
+                match timeout(PATIENCE, output.write(&frame)).await {
+                    Ok(Ok(len)) => self.sent.fetch_add(len as u64, Relaxed),
+                    Ok(Err(error)) => return error.to_string(),
+                    Err(_) => return format!("it has read nothing for {PATIENCE:?}"),
+                };
                 // One message for a batch of frames is enough to wake the store.
                 if waiting.is_empty() {
                     store.written().await;
                 }
             }
+            "this node has closed the connection".into()
         };
-        tokio::select! {
-            () = read => {}
-            () = write => {}
-        }
+        let reason: String = tokio::select! {
+            reason = read => reason,
+            reason = write => reason,
+        };
+        warn!(peer = %name, %id, "peer disconnected: {reason}");
         store.closed(connection).await;
         Ok(())
     }
@@ -326,8 +349,7 @@ impl Peers {
         Some((id, [Term(theirs), Term(ours)]))
     }
 
-    /// Carries out the handshake of Noise, if there is a secret. Returns the keys of the
-    /// connection.
+    /// Authenticates both sides, if there is a secret. Returns the keys of the connection.
     async fn agree(
         &self,
         reader: &mut (impl AsyncRead + Unpin),
@@ -335,31 +357,44 @@ impl Peers {
         is_incoming: bool,
     ) -> Result<Option<Arc<StatelessTransportState>>, String> {
         let Some(secret) = &self.secret else { return Ok(None) };
-        let wrong = |error: snow::Error| format!("it does not know the secret ({error})");
+        let (password, protocol) = (Password::new(secret), Identity::new(PROTOCOL.as_bytes()));
+        let start = if is_incoming { Spake2::<Ed25519Group>::start_b } else { Spake2::start_a };
+        let (exchange, ours) = start(&password, &protocol, &protocol);
+        write_frame(writer, &[&[HAS_SECRET], &ours[..]].concat()).await.map_err(|_| ENDED)?;
+        let theirs = read_frame(reader, MAX_HANDSHAKE_BYTES).await.map_err(|_| ENDED)?;
+        let [HAS_SECRET, theirs @ ..] = &theirs[..] else {
+            return Err("it has neither --secret nor --password, and this node has one".into());
+        };
+        // Different secrets give different keys, which only Noise notices.
+        let key = exchange.finish(theirs).ok().and_then(|key| <[u8; 32]>::try_from(key).ok());
+        let key = key.ok_or(WRONG_SECRET)?;
+        let failed = |error: snow::Error| error.to_string();
         let builder =
-            NOISE.parse().map(Builder::new).and_then(|builder| builder.psk(0, secret)).map_err(wrong)?;
-        let mut noise =
-            if is_incoming { builder.build_responder() } else { builder.build_initiator() }.map_err(wrong)?;
-        let mut buffer = [0; 256];
+            NOISE.parse().map(Builder::new).and_then(|builder| builder.psk(0, &key)).map_err(failed)?;
+        let mut noise = if is_incoming { builder.build_responder() } else { builder.build_initiator() }
+            .map_err(failed)?;
+        let mut buffer = [0; MAX_HANDSHAKE_BYTES];
         // The pattern `NN` has two messages, the first one from the node that has connected.
         for is_reading in [is_incoming, !is_incoming] {
             if is_reading {
-                let message = read_frame(reader).await.map_err(|_| ENDED)?;
-                noise.read_message(&message, &mut buffer).map_err(wrong)?;
+                let message = read_frame(reader, MAX_HANDSHAKE_BYTES).await.map_err(|_| ENDED)?;
+                if noise.read_message(&message, &mut buffer).is_err() {
+                    // An empty frame lets the other side tell a refusal from a cut connection.
+                    _ = write_frame(writer, &[]).await;
+                    return Err(WRONG_SECRET.into());
+                }
             } else {
-                let len = noise.write_message(&[], &mut buffer).map_err(wrong)?;
-                write_frame(writer, &buffer[..len]).await.map_err(|_| "the connection has ended")?;
+                let len = noise.write_message(&[], &mut buffer).map_err(failed)?;
+                write_frame(writer, &buffer[..len]).await.map_err(|_| ENDED)?;
             }
         }
-        noise.into_stateless_transport_mode().map(|keys| Some(Arc::new(keys))).map_err(wrong)
+        noise.into_stateless_transport_mode().map(|keys| Some(Arc::new(keys))).map_err(failed)
     }
 }
 
-async fn read_frame(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
+async fn read_frame(reader: &mut (impl AsyncRead + Unpin), max_bytes: usize) -> io::Result<Vec<u8>> {
     let len = reader.read_u32_le().await? as usize;
-    // The first frames arrive before the other side has proved anything, and must not take much
-    // memory.
-    if len > MOST_BYTES {
+    if len > max_bytes {
         return Err(io::ErrorKind::InvalidData.into());
     }
     let mut frame = vec![0; len];
@@ -394,7 +429,7 @@ impl<S> Half<S> {
 
 impl<S: AsyncRead + Unpin> Half<S> {
     async fn read(&mut self) -> io::Result<Vec<u8>> {
-        let frame = read_frame(&mut self.stream).await?;
+        let frame = read_frame(&mut self.stream, MOST_BYTES).await?;
         let Some(keys) = &self.keys else { return Ok(frame) };
         let mut text = vec![0; frame.len()];
         let len = keys.read_message(self.count, &frame, &mut text).map_err(io::Error::other)?;

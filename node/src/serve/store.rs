@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 use mio::{Events, Poll, Token, Waker};
 use rejoin::Version;
 use tokio::sync::{mpsc, oneshot};
+use tracing::{error, info};
 
 use super::agreement::{Asker, Level, Outcome, Wanted};
 use super::disk::Disk;
@@ -260,7 +261,10 @@ impl Store {
     }
 }
 
-/// Starts the thread. Also returns a channel that receives a message when the thread has ended.
+/// Receives the result of the thread when it has ended.
+pub(super) type Stopped = oneshot::Receiver<Result<(), String>>;
+
+/// Starts the thread.
 pub(super) fn start(
     disk: Disk,
     keys: Shards,
@@ -268,7 +272,7 @@ pub(super) fn start(
     engine: Option<Places>,
     redis: Option<SocketAddr>,
     tls: Arc<Tls>,
-) -> Result<(Store, oneshot::Receiver<()>), String> {
+) -> Result<(Store, Stopped), String> {
     let poll = Poll::new().map_err(|error| format!("no events: {error}"))?;
     let waker = Waker::new(poll.registry(), WAKE).map_err(|error| format!("no events: {error}"))?;
     let clients = redis.map(|address| {
@@ -293,12 +297,7 @@ pub(super) fn start(
         later: Vec::new(),
         tick_at: Instant::now(),
     };
-    let thread = thread::Builder::new().name("store".into()).spawn(move || {
-        if let Err(error) = turns.run() {
-            eprintln!("rejoin: {error}");
-        }
-        _ = end.send(());
-    });
+    let thread = thread::Builder::new().name("store".into()).spawn(move || end.send(turns.run()));
     thread.map_err(|error| format!("no thread: {error}"))?;
     Ok((Store { messages, classes, waker: Arc::new(waker), sharding, is_lazy }, ended))
 }
@@ -375,11 +374,11 @@ impl Turns {
         self.disk.close().map_err(|error| error.to_string())
     }
 
-    /// Records why the disk fails, and prints a line when that begins and when it ends.
+    /// Records why the disk fails, and logs when that begins and when it ends.
     fn set_problem(&mut self, problem: Option<&String>) {
         match (&self.server.problem, problem) {
-            (None, Some(problem)) => eprintln!("rejoin: writes are refused: {problem}"),
-            (Some(_), None) => eprintln!("rejoin: the disk works again, and writes are accepted"),
+            (None, Some(problem)) => error!("writes are refused: {problem}"),
+            (Some(_), None) => info!("the disk works again, and writes are accepted"),
             _ => {}
         }
         self.server.problem = problem.cloned();

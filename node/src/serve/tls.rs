@@ -102,12 +102,12 @@ impl Tls {
             match content.and_then(|content| self.files.settings(content)) {
                 Ok(current) => {
                     *self.current.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(current);
-                    eprintln!("rejoin: the certificates have changed, and new connections use them");
+                    tracing::info!("the certificates have changed, and new connections use them");
                 }
                 // While the files are being replaced, the certificate and the key do not match. The
                 // next attempt finds both. Each error is printed once.
                 Err(error) if error != complaint => {
-                    eprintln!("rejoin: the previous certificates stay in use: {error}");
+                    tracing::warn!("the previous certificates stay in use: {error}");
                     complaint = error;
                 }
                 Err(_) => {}

@@ -5,9 +5,11 @@ mod apart;
 mod common;
 mod counters;
 mod history;
+mod log;
 mod members;
 mod nodes;
 mod random;
+mod strangers;
 
 use std::fs;
 use std::io::{Read, Write};

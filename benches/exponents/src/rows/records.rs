@@ -77,7 +77,7 @@ pub const ROWS: &[Row] = &[
     }),
     row(
         "Folder::open open_with open_slot recover recover_with_ids append sync store compact release remove renew_ids roots \
-         on_progress check close keep_history history read_history fmt",
+         on_progress on_snapshot check close keep_history history read_history fmt",
         "n writes",
         |order| {
             let path = std::env::temp_dir().join(format!("rejoin-exponents-{}", std::process::id()));
@@ -95,6 +95,7 @@ pub const ROWS: &[Row] = &[
                 folder.close().expect("a disk");
                 let mut folder = Folder::open(&path).expect("a folder");
                 folder.on_progress(|_| ());
+                folder.on_snapshot(|_, _| ());
                 folder.renew_ids().expect("a disk");
                 folder.keep_history(Keep::Everything).expect("a disk");
                 let books = folder.recover::<Books>("books").expect("a replica");

@@ -515,6 +515,7 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
         if self.latest == before || self.pointer.is_none() {
             return Err(format!("the stream does not keep the snapshot of shard {shard}"));
         }
+        tracing::info!(shard, bytes = size, "snapshot written to the engine");
         Ok(())
     }
 }

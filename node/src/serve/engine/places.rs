@@ -282,7 +282,7 @@ impl Places {
         own.or(self.problems.get(&stream_of(shard)))
     }
 
-    /// Records the state of a stream's breaker, and prints a line when the first one opens and the
+    /// Records the state of a stream's breaker, and logs when the first one opens and the
     /// last one closes.
     pub(super) fn set_problem(&mut self, stream: usize, problem: Option<String>) {
         if let Some(problem) = problem {
@@ -291,14 +291,14 @@ impl Places {
             }
             self.problems.insert(stream, problem);
         } else if self.problems.remove(&stream).is_some() && self.problems.is_empty() {
-            eprintln!("rejoin: the engine works again");
+            tracing::info!("the engine works again");
             self.complaint.clear();
         }
     }
 
     fn complain(&mut self, problem: &str) {
         if self.complaint != problem {
-            eprintln!("rejoin: the engine cannot be used: {problem}");
+            tracing::error!("the engine cannot be used: {problem}");
             self.complaint = problem.into();
         }
     }

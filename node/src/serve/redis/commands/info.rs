@@ -370,6 +370,7 @@ fn shut_down(call: &mut Call<'_>) -> Outcome {
         return Err("ERR No shutdown in progress.".into());
     }
     // As in Redis, the client gets no answer, and its connection ends.
+    tracing::info!(client = %call.session.address, "stopping after SHUTDOWN");
     call.server.is_over = true;
     call.session.is_over = true;
     Ok(())
