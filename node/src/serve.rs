@@ -5,6 +5,8 @@
 //! http       requests of clients, and the page, on the thread of `tokio`
 //! peers      connections with other nodes, on the same thread
 //! tls        the certificates for all connections
+//! strangers  the limits for connections that have not authenticated
+//! budget     the memory that requests may take
 //! log        the lines on stderr
 //! store      the thread with the data. It also runs:
 //!   redis      the connections of Redis clients
@@ -25,6 +27,7 @@ mod agreement;
 pub(crate) mod backup;
 mod bounded;
 mod breaker;
+mod budget;
 mod changes;
 mod cluster;
 mod config;
@@ -48,6 +51,7 @@ pub(crate) mod sharding;
 mod shards;
 mod slowlog;
 mod store;
+mod strangers;
 pub(crate) mod tls;
 mod value;
 
@@ -114,8 +118,9 @@ impl Running {
         tasks.spawn(tls.clone().follow());
         tasks.spawn(peers.clone().keep_connected(!options.no_discovery));
         tasks.spawn(peers.clone().catch_up());
+        let has_password = password.is_some();
         let routes = http::routes(http::Node::new(peers, others, password, None));
-        tasks.spawn(http::serve(listener, routes, tls, http::MOST_CONNECTIONS));
+        tasks.spawn(http::serve(listener, routes, tls, http::MOST_CONNECTIONS, has_password));
         Ok(Running { name, data, store, stopped, tasks })
     }
 

@@ -339,6 +339,7 @@ fn a_node_forwards_requests_to_another_node() {
     let (data, ports) = (Data::new("passes"), free_ports::<2>());
     let [one, two] = ports.map(|port| Node::start(&data, port, &ports));
     let path = format!("/v1/nodes/localhost:{}/keys/name", two.port);
+    one.expect_that("/v1/status", |status| status.contains(r#""lacks": 0"#));
     assert_eq!(one.ask("PUT", &path, "", r#""Ada""#).0, 204);
     assert_eq!(two.get("/v1/keys/name"), r#""Ada""#);
     let mut events = Events::open(&one, "/v1/nodes/watch", "");
@@ -355,6 +356,6 @@ fn a_node_forwards_requests_to_another_node() {
         }
         assert!(begun.elapsed() < Duration::from_secs(20), "{seen}");
     }
-    two.kill();
+    drop(two);
     assert_eq!(one.ask("GET", &path, "", "").0, 502);
 }

@@ -334,9 +334,15 @@ fn clients_that_misbehave_are_stopped_and_forgotten() {
     assert_eq!([last.answer(), last.answer(), last.line()], ["+OK", "1", ""]);
 
     client.ask("SETRANGE big 20000000 x");
-    assert_eq!(client.ask(&format!("MGET{}", " big".repeat(1_000))), "-ERR the answer is too long");
+    assert_eq!(
+        client.ask(&format!("MGET{}", " big".repeat(1_000))),
+        "-OOM the request or its answer needs more memory than is free for requests"
+    );
     client.ask("RPUSH list g g g g g g g g g g g g g g g g g g g g g g g g g g g g g g");
-    assert_eq!(client.ask("SORT list BY nothing GET bi*"), "-ERR the answer is too long");
+    assert_eq!(
+        client.ask("SORT list BY nothing GET bi*"),
+        "-OOM the request or its answer needs more memory than is free for requests"
+    );
     // A key that is named many times is combined only once.
     client.ask("SADD set a b");
     for (command, answer) in [("SUNION", "[a b]"), ("SINTER", "[a b]"), ("SDIFF", "[]")] {

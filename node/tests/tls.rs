@@ -151,7 +151,7 @@ fn nodes_replicate_over_https() {
     assert_eq!(authority.get(ports[1], "/replicate"), r#"{"name": "Alice"}"#);
     // This node forwards the request to another one.
     let path = format!("/v1/nodes/localhost:{}/keys/name", ports[1]);
-    assert_eq!(authority.get(ports[2], &path), r#""Alice""#);
+    assert_eq!(authority.get(ports[0], &path), r#""Alice""#);
 
     let run = |args: &[&str]| {
         let output = Command::new(env!("CARGO_BIN_EXE_rejoin")).args(args).output().unwrap();

@@ -87,6 +87,11 @@ impl Changes {
         is_known.then(|| self.keys.range(number + 1..).map(|(number, key)| (*number, key)))
     }
 
+    /// Returns the key of a change, unless that has changed again.
+    pub(crate) fn key(&self, number: u64) -> Option<&Blob> {
+        self.keys.get(&number)
+    }
+
     /// Stops recording if there was no request for a while, and no client waits.
     pub(crate) fn rest(&mut self, time: u64, is_awaited: bool) {
         if is_awaited {

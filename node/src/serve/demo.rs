@@ -145,7 +145,7 @@ impl Demo {
         }
         for (listener, member) in listeners.into_iter().zip(demo.members()) {
             let tls = member.node.peers().tls;
-            tokio::spawn(serve(listener, routes(member.node.clone()), tls, MOST_CONNECTIONS));
+            tokio::spawn(serve(listener, routes(member.node.clone()), tls, MOST_CONNECTIONS, false));
         }
         for one in 0..NODES {
             // One connection carries both directions.

@@ -37,7 +37,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use axum::Router;
-use axum::extract::{Request, State};
+use axum::extract::{Extension, Request, State};
 use axum::handler::Handler;
 use axum::http::header::{CACHE_CONTROL, CONNECTION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, UPGRADE};
 use axum::http::{Method, StatusCode};
@@ -51,7 +51,6 @@ use tokio::time::{Duration, Instant, timeout, timeout_at};
 use self::accept::Spare;
 pub(super) use self::accept::{MOST_CONNECTIONS, NEEDS_TLS, serve};
 use self::asked::Asked;
-use self::body::Room;
 pub(super) use self::problem::Problem;
 use self::seen::Seen;
 
@@ -63,6 +62,7 @@ use super::peers::{PATH, PROTOCOL, Peers};
 use super::server::Server;
 use super::sharding::Sharding;
 use super::store::{Class, Store};
+use super::strangers::Visitor;
 
 /// The shortest wait for shards. Even open ones take a turn of the thread with the data.
 const LEAST_OPENING: Duration = Duration::from_secs(1);
@@ -82,7 +82,6 @@ pub(super) struct Inner {
     others: Vec<Address>,
     password: Option<String>,
     sharding: Sharding,
-    room: Room,
     /// The places for requests that wait for other nodes.
     waiting: Semaphore,
     /// The number of answers for each first digit of the status.
@@ -113,16 +112,14 @@ impl Node {
     ) -> Self {
         let sharding = peers.store.sharding;
         let (name, peers) = (peers.name.clone(), RwLock::new(peers));
-        let (room, answers) = (Room::default(), Default::default());
         Node(Arc::new(Inner {
             peers,
             name,
             others,
             password,
             sharding,
-            room,
             waiting: Semaphore::new(MOST_WAITING),
-            answers,
+            answers: Default::default(),
             demo,
         }))
     }
@@ -392,7 +389,8 @@ async fn count(State(node): State<Node>, request: Request, next: Next) -> Respon
 fn json(status: StatusCode, mut body: String) -> Response {
     // In a terminal, the next prompt then begins on a line of its own.
     body.push('\n');
-    (status, [(CONTENT_TYPE, "application/json")], body).into_response()
+    let (length, body) = body::answer(body.into_bytes());
+    (status, [(CONTENT_TYPE, "application/json")], length, body).into_response()
 }
 
 async fn page() -> Response {
@@ -417,7 +415,11 @@ fn file(kind: &'static str, text: &'static str) -> Response {
 }
 
 /// Turns a request of another node into a connection: see [`peers`](super::peers).
-async fn link(State(node): State<Node>, mut request: Request) -> Response {
+async fn link(
+    State(node): State<Node>,
+    Extension(visitor): Extension<Visitor>,
+    mut request: Request,
+) -> Response {
     if request.headers().get(UPGRADE).is_none_or(|protocol| protocol != PROTOCOL) {
         let message = "this address is for other nodes";
         let help = "GET /openapi.json lists the others";
@@ -433,7 +435,7 @@ async fn link(State(node): State<Node>, mut request: Request) -> Response {
     // The connection is free for frames only after this answer was sent.
     tokio::spawn(async move {
         if let Ok(stream) = upgrade.await {
-            node.peers().accept(TokioIo::new(stream)).await;
+            visitor.supervise(node.peers().accept(TokioIo::new(stream), &visitor)).await;
         }
     });
     (StatusCode::SWITCHING_PROTOCOLS, [(CONNECTION, "upgrade"), (UPGRADE, PROTOCOL)]).into_response()

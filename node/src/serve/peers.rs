@@ -45,6 +45,7 @@ use super::links::{Connection, MOST_FRAMES, same_identity};
 use super::options::Address;
 use super::server::Server;
 use super::store::{Class, Store, TICK};
+use super::strangers::Visitor;
 use super::tls::{Stream, Tls};
 
 /// The path, and the name of the protocol.
@@ -158,7 +159,7 @@ impl Peers {
     /// Connects to a node, and transfers frames until the connection ends.
     pub(super) async fn connect(&self, peer: &Address) -> Result<(), String> {
         match timeout(PATIENCE, self.call(peer)).await.map_err(|_| "no answer")? {
-            Ok(stream) => self.talk(stream, false, &mut peer.to_string()).await,
+            Ok(stream) => self.talk(stream, None, &mut peer.to_string()).await,
             // The node does not run. That is usual while a cluster starts, so nothing is printed.
             Err(error)
                 if matches!(error.kind(), ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset) =>
@@ -167,6 +168,15 @@ impl Peers {
             }
             Err(error) => Err(error.to_string()),
         }
+    }
+
+    /// Returns true if the program at an address is a node that knows the secret.
+    pub(super) async fn is_authentic(&self, peer: &Address) -> bool {
+        let handshake = async {
+            let (mut reader, mut writer) = tokio::io::split(self.call(peer).await.ok()?);
+            self.agree(&mut reader, &mut writer, false).await.ok()
+        };
+        matches!(timeout(PATIENCE, handshake).await, Ok(Some(_)))
     }
 
     /// Opens a connection to a node, and asks for the upgrade.
@@ -205,9 +215,9 @@ impl Peers {
     }
 
     /// Serves a connection that another node has opened.
-    pub(super) async fn accept(&self, stream: impl AsyncRead + AsyncWrite) {
+    pub(super) async fn accept(&self, stream: impl AsyncRead + AsyncWrite, visitor: &Visitor) {
         let mut name = "of unknown address".to_owned();
-        if let Err(error) = self.talk(stream, true, &mut name).await {
+        if let Err(error) = self.talk(stream, Some(visitor), &mut name).await {
             self.complain(format!("node {name}: {error}"));
         }
     }
@@ -225,16 +235,19 @@ impl Peers {
         });
     }
 
-    /// Carries out the handshake, and transfers frames until the connection ends.
+    /// Carries out the handshake, and transfers frames until the connection ends. Only an incoming
+    /// connection has a visitor.
     async fn talk(
         &self,
         stream: impl AsyncRead + AsyncWrite,
-        is_incoming: bool,
+        visitor: Option<&Visitor>,
         name: &mut String,
     ) -> Result<(), String> {
+        let is_incoming = visitor.is_some();
         let (mut reader, mut writer) = tokio::io::split(stream);
         let greet = async {
             let channel = self.agree(&mut reader, &mut writer, is_incoming).await?;
+            visitor.into_iter().for_each(Visitor::authenticate);
             let (mut input, mut output) = (Half::new(reader, channel.clone()), Half::new(writer, channel));
             // Both sides send first and read afterwards, so neither waits for the other.
             let hello =

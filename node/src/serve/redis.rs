@@ -22,7 +22,7 @@ mod walk;
 use std::io::{self, ErrorKind, Write};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use mio::event::Event;
 use mio::net::TcpListener;
@@ -31,17 +31,23 @@ use mio::{Interest, Registry, Token};
 use self::agreeing::must_hear;
 use self::client::{Client, Clients, Session, Step};
 use self::commands::Call;
-pub(super) use self::inside::{may_run, quoted, run};
+pub(super) use self::inside::{is_read, may_run, quoted, quoted_len, run};
 use self::reader::Reader;
 use self::reply::Reply;
 use self::stream::Stream;
+use super::budget;
 use super::server::Server;
+use super::strangers::{self, Strangers};
 use super::tls::Tls;
 
 /// The most bytes that are read from a client in one turn.
 const MOST_INPUT: usize = 1 << 20;
 /// The size of an unsent reply, in bytes, from which on the client's next requests wait.
 const MOST_OUTPUT: usize = 1 << 20;
+/// The same two limits for a client that has not sent the password.
+const MAX_STRANGER_BYTES: usize = 2 << 10;
+/// The time for which a client may read nothing of a large reply while others need the memory.
+const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most bytes that a client may leave unread before it is disconnected, and the most that it
 /// may send while it waits for a key.
 const TOO_MUCH: usize = 64 << 20;
@@ -59,6 +65,10 @@ pub(super) struct Connections {
     clients: Clients,
     /// The clients whose requests were not all carried out in their turn.
     unfinished: Vec<usize>,
+    /// The clients that had not sent the password at first: slots, ids, and times of connection.
+    strangers: Strangers<(usize, u64, Instant)>,
+    /// True if more clients may wait for a connection.
+    has_backlog: bool,
     /// The token of the client in slot 0.
     first: usize,
     next_id: u64,
@@ -82,6 +92,8 @@ impl Connections {
             tls,
             clients,
             unfinished: Vec::new(),
+            strangers: Strangers::new(),
+            has_backlog: false,
             first,
             next_id: 1,
             buffer: vec![0; 1 << 16],
@@ -90,8 +102,10 @@ impl Connections {
 
     /// Accepts the clients that wait for a connection.
     pub(super) fn accept(&mut self, registry: &Registry, server: &mut Server) {
-        // This fails while too many files are open. The next event tries again.
-        while let Ok((mut stream, address)) = self.listener.accept() {
+        self.has_backlog = false;
+        for _ in 0..strangers::MAX_BURST {
+            // This fails while too many files are open. The next tick tries again.
+            let Ok((mut stream, address)) = self.listener.accept() else { return };
             // Redis answers with the same error.
             if self.clients.len() >= MOST_CLIENTS {
                 _ = stream.write(b"-ERR max number of clients reached\r\n");
@@ -119,10 +133,44 @@ impl Connections {
                 patience: PATIENCE,
                 ..Session::default()
             };
+            let stranger = (!session.is_known).then(|| (slot, session.id, Instant::now()));
             self.next_id += 1;
             server.stats.connections += 1;
             self.clients.put(Box::new(Client::new(stream, session)));
             self.unfinished.push(slot);
+            if let Some(stranger) = stranger
+                && let Some((slot, id, _)) =
+                    self.strangers.push(stranger, |(slot, id, _)| self.clients.stranger(*slot, *id).is_some())
+            {
+                self.expel(slot, id);
+            }
+        }
+        self.has_backlog = true;
+    }
+
+    /// Disconnects the clients that have not sent the password in time, and those that keep memory
+    /// from the others by not reading.
+    pub(super) fn expel_idle(&mut self) {
+        while let Some((slot, id, _)) = self.strangers.pop_if(|(.., at)| at.elapsed() > strangers::TIMEOUT) {
+            self.expel(slot, id);
+        }
+        if budget::is_scarce() {
+            let mut stalled = Vec::new();
+            for client in
+                self.clients.iter_mut().filter(|client| client.reply.bytes.len() > budget::FREE_BYTES)
+            {
+                client.is_broken |= client.stalled_at.is_some_and(|at| at.elapsed() > STALL_TIMEOUT);
+                stalled.push(client.session.slot);
+            }
+            self.clients.replied.extend(stalled);
+        }
+    }
+
+    /// Disconnects a client at the end of the turn, unless it has authenticated or left.
+    fn expel(&mut self, slot: usize, id: u64) {
+        if let Some(client) = self.clients.stranger(slot, id) {
+            client.is_broken = true;
+            self.clients.replied.push(slot);
         }
     }
 
@@ -147,7 +195,10 @@ impl Connections {
 
     /// Continues with the clients whose turn has ended before all of their requests were carried
     /// out.
-    pub(super) fn go_on(&mut self, server: &mut Server) {
+    pub(super) fn go_on(&mut self, registry: &Registry, server: &mut Server) {
+        if self.has_backlog {
+            self.accept(registry, server);
+        }
         let mut slots = std::mem::take(&mut self.unfinished);
         // A client may be in the list several times, but has one turn.
         slots.sort_unstable();
@@ -157,7 +208,7 @@ impl Connections {
 
     /// Returns true if some client has requests left, so the thread must not wait for events.
     pub(super) fn has_work(&self) -> bool {
-        !self.unfinished.is_empty()
+        !self.unfinished.is_empty() || self.has_backlog
     }
 
     /// Reads and carries out the requests of a client.
@@ -170,7 +221,7 @@ impl Connections {
         let is_waiting = client.session.waiting.is_some();
         // A single request may be larger than `MOST_INPUT`, and is complete only if reading
         // continues.
-        if client.reader.input.len() < MOST_INPUT || !client.has_request || is_waiting {
+        if client.reader.input.len() < client.session.limit(MOST_INPUT) || !client.has_request || is_waiting {
             self.read(&mut client);
             client.session.is_over |= is_waiting && client.reader.input.len() > TOO_MUCH;
         }
@@ -183,7 +234,8 @@ impl Connections {
         client.session.is_over |= client.has_left && is_done;
         // A client with a full reply or an open step continues when that ends. In `unfinished`, it
         // would keep the thread from sleeping.
-        let has_room = client.reply.bytes.len() < MOST_OUTPUT && client.session.step.is_none();
+        let has_room =
+            client.reply.has_room(client.session.limit(MOST_OUTPUT)) && client.session.step.is_none();
         if client.has_input && has_room && !client.session.is_over {
             self.unfinished.push(slot);
         }
@@ -195,16 +247,17 @@ impl Connections {
     }
 
     fn read(&mut self, client: &mut Client) {
-        let mut count = 0;
-        while count < MOST_INPUT {
-            match client.stream.read(&mut self.buffer) {
+        let (mut count, max_bytes) = (0, client.session.limit(MOST_INPUT));
+        let len = self.buffer.len().min(max_bytes);
+        while count < max_bytes {
+            match client.stream.read(&mut self.buffer[..len]) {
                 Ok(0) => client.has_left = true,
                 Ok(n) => {
                     client.reader.input.extend_from_slice(&self.buffer[..n]);
                     count += n;
                     // A read that does not fill the buffer was the last one. Only the end of the
                     // connection may follow.
-                    if n == self.buffer.len() || client.has_left {
+                    if n == len || client.has_left {
                         continue;
                     }
                 }
@@ -223,7 +276,7 @@ impl Connections {
         let Client { reader, session, reply, .. } = client;
         let (mut has_more, begun) = (true, server.slow.begin());
         let mut count = 0_u32;
-        while !session.is_over && !session.must_wait() && reply.bytes.len() < MOST_OUTPUT {
+        while !session.is_over && !session.must_wait() && reply.has_room(session.limit(MOST_OUTPUT)) {
             // Reading the clock takes time as well, so it is read for every fourth request.
             count += 1;
             if count.is_multiple_of(4) && server.slow.begin() - begun > TURN {
@@ -255,6 +308,10 @@ impl Connections {
         }
         // This moves the rest of the input, so it is done once for all requests of the turn.
         reader.forget();
+        if !has_more && !session.is_known && reader.input.len() > strangers::MAX_BYTES {
+            reply.error("ERR Protocol error: unauthenticated request length");
+            session.is_over = true;
+        }
         has_more
     }
 
@@ -289,6 +346,7 @@ impl Connections {
             }
             let is_stalled = !client.send();
             client.answered = client.reply.bytes.len();
+            client.reply.lease.set(client.answered);
             // If a message did not fit, the reply is incomplete, and the client could not read on.
             let is_lost = client.is_broken
                 || client.reply.is_too_long
@@ -310,6 +368,13 @@ impl Connections {
     }
 }
 
+impl Session {
+    /// Returns a limit in bytes, or a far lower one before the password.
+    fn limit(&self, bytes: usize) -> usize {
+        if self.is_known { bytes } else { MAX_STRANGER_BYTES }
+    }
+}
+
 impl Client {
     fn new(stream: Stream, session: Session) -> Self {
         Client {
@@ -323,12 +388,16 @@ impl Client {
             has_request: false,
             has_left: false,
             is_broken: false,
+            stalled_at: None,
         }
     }
 
     /// Sends as much as the connection accepts. Returns true if nothing is left.
     fn send(&mut self) -> bool {
+        let before = self.sent;
         let outcome = self.write();
+        let since = self.stalled_at.filter(|_| self.sent == before);
+        self.stalled_at = outcome.is_err().then(|| since.unwrap_or_else(Instant::now));
         let Client { reply, sent, .. } = self;
         match outcome {
             Ok(()) => {

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use super::agreement::Agreements;
 use super::bounded::Wish;
 use super::breaker::Breaker;
+use super::budget::Usage;
 use super::cluster::{Cluster, Standing, WAY_BACK};
 use super::engine::Places;
 use super::identity::{Identity, NodeId};
@@ -62,6 +63,7 @@ pub(crate) struct Server {
     pub(crate) news: watch::Sender<()>,
     /// True while the process takes more memory than its limit.
     pub(crate) is_full: bool,
+    pub(crate) usage: Usage,
     /// True if a client has asked to stop the node.
     pub(crate) is_over: bool,
     /// The error of the disk, while it fails.
@@ -140,16 +142,22 @@ pub(crate) struct Cursors {
     places: VecDeque<Blob>,
     /// The number of places that were dropped.
     first: u64,
+    /// The size of the places, in bytes.
+    size: usize,
 }
 
 const MOST_CURSORS: usize = 10_000;
+const MAX_CURSOR_BYTES: usize = 16 << 20;
 
 impl Cursors {
     /// Keeps a place. Returns its number, which is never 0: that is the cursor of a finished scan.
     pub(crate) fn keep(&mut self, last: Blob) -> u64 {
         // Clients may abandon a scan, and nothing says so.
-        if self.places.len() >= MOST_CURSORS {
-            self.places.pop_front();
+        self.size += last.len();
+        while (self.places.len() >= MOST_CURSORS || self.size > MAX_CURSOR_BYTES)
+            && let Some(oldest) = self.places.pop_front()
+        {
+            self.size -= oldest.len();
             self.first += 1;
         }
         self.places.push_back(last);
@@ -190,6 +198,7 @@ impl Server {
             wishes: Vec::new(),
             news: watch::Sender::new(()),
             is_full: false,
+            usage: Usage::default(),
             is_over: false,
             problem: None,
         }
@@ -208,13 +217,6 @@ impl Server {
                 Err(format!("MISCONF writes are refused while the disk fails: {problem}").into())
             }
         }
-    }
-
-    /// Sets the limit for memory. Beyond it, writes that need more memory are refused.
-    pub(crate) fn limit_memory(&mut self, limit: Option<u64>) {
-        self.node.memory = limit;
-        // The new limit applies at once, and not after the next measurement.
-        self.is_full = limit.is_some_and(|limit| resident() > limit.saturating_add(self.reserve()));
     }
 
     /// Publishes an event of a key, if its class is enabled.

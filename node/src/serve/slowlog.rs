@@ -69,6 +69,7 @@ impl SlowLog {
         };
         let mut args: Vec<Vec<u8>> = shown.iter().map(|argument| shortened(argument)).collect();
         args.extend(more.map(String::into_bytes));
+        let client = client.map(|text| text.chars().take(LONGEST).collect());
         self.entries.push_front(Entry { id: self.next_id, at: clock(), took, args, client });
         self.next_id += 1;
         self.entries.truncate(self.most);

@@ -400,7 +400,7 @@ impl Turns {
     /// Carries out the requests that have arrived, first those of Redis clients.
     fn take_in(&mut self, events: &Events) {
         if let Some(clients) = &mut self.clients {
-            clients.go_on(&mut self.server);
+            clients.go_on(self.poll.registry(), &mut self.server);
             for event in events {
                 match event.token() {
                     WAKE => {}
@@ -450,6 +450,7 @@ impl Turns {
         self.server.agreements.review(|slot, id| self.clients.as_mut().is_some_and(|all| all.has(slot, id)));
         self.links.settle(&mut self.server);
         if let Some(clients) = &mut self.clients {
+            clients.expel_idle();
             // Accepting fails while too many files are open. The clients that wait then cause no
             // other event.
             clients.accept(self.poll.registry(), &mut self.server);

@@ -1,6 +1,7 @@
 //! The commands for people that run nodes, and the behaviour of nodes over time.
 
 mod apart;
+mod budget;
 #[path = "../common/mod.rs"]
 mod common;
 mod counters;

@@ -1,8 +1,12 @@
 //! Programs and users without the password.
 
 use std::fs;
+use std::io::{self, Read, Write};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
 
-use crate::common::{Data, Node, free_ports, url};
+use crate::common::{Data, Node, Redis, free_ports, url};
 use crate::log::{logged, start};
 use crate::nodes::run;
 
@@ -34,7 +38,7 @@ fn password_without_secret() {
     logged(&data, &friend, "peer connected");
     while friend.ask("GET", "/v1/keys/card", BEARER, "").2 != "4111" {
         assert!(!logged(&data, &friend, "").contains("peer disconnected"));
-        std::thread::sleep(std::time::Duration::from_millis(20));
+        std::thread::sleep(Duration::from_millis(20));
     }
 }
 
@@ -57,4 +61,130 @@ fn files_are_readable_by_all() {
         let mode = fs::metadata(&path).unwrap().permissions().mode() & 0o777;
         assert_eq!(mode, if path.is_dir() { 0o700 } else { 0o600 }, "{path:?}");
     }
+}
+
+/// Starts a node with the password. Also returns its Redis port, and a client that has sent it.
+fn guarded(data: &Data) -> (Node, u16, Redis) {
+    let [port, redis] = free_ports();
+    let node = start(data, port, &["--password", &file(data, PASSWORD), "--redis", &redis.to_string()]);
+    let mut client = Redis::connect(redis);
+    assert_eq!(client.ask("AUTH tea"), "+OK");
+    (node, redis, client)
+}
+
+/// Connects, and sends as much as the system takes at once.
+fn flood(port: u16, bytes: &[u8]) -> TcpStream {
+    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
+    stream.set_nonblocking(true).unwrap();
+    _ = stream.write(bytes);
+    stream.set_nonblocking(false).unwrap();
+    stream
+}
+
+fn assert_ends(mut stream: TcpStream) {
+    stream.set_read_timeout(Some(Duration::from_secs(25))).unwrap();
+    let end = io::copy(&mut stream, &mut io::sink());
+    assert!(!end.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock));
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn strangers_fill_memory() {
+    let data = Data::new("strangers");
+    let (node, redis, mut client) = guarded(&data);
+    let before = crate::budget::peak(&node);
+    let link = "GET /v1/link HTTP/1.1\r\nHost: a\r\nConnection: upgrade\r\nUpgrade: rejoin-link\r\n\r\n";
+    let floods = [
+        (redis, "a\n".repeat(50_000)),
+        (redis, format!("*10\r\n{}", format!("$16000\r\n{}\r\n", "a".repeat(16_000)).repeat(9))),
+        (node.port, format!("GET / HTTP/1.1\r\nHost: {}", "a".repeat(300_000))),
+        (node.port, link.into()),
+    ];
+    let strangers: Vec<_> =
+        floods.iter().cycle().take(120).map(|(port, text)| flood(*port, text.as_bytes())).collect();
+    assert_eq!(node.ask("PUT", "/v1/keys/large", BEARER, &"1".repeat(500_000)).0, 204);
+    strangers.into_iter().for_each(assert_ends);
+    assert_eq!(client.ask("STRLEN large"), ":500000");
+    assert!(crate::budget::peak(&node) < before + 20);
+}
+
+#[test]
+fn strangers_displace_each_other_and_no_client() {
+    let data = Data::new("displaced");
+    let (node, redis, mut client) = guarded(&data);
+    for port in [redis, node.port] {
+        let begun = Instant::now();
+        let mut strangers: Vec<_> = (0..513).map(|_| flood(port, b"")).collect();
+        assert_eq!(Redis::connect(redis).ask("AUTH tea"), "+OK");
+        assert_eq!(node.ask("GET", "/v1/keys", BEARER, "").0, 200);
+        assert_ends(strangers.remove(0));
+        assert!(begun.elapsed() < Duration::from_secs(10), "this was the timeout");
+    }
+    assert_eq!(client.ask("PING"), "+PONG");
+}
+
+#[test]
+fn forwarding_reaches_any_host() {
+    let (data, [port]) = (Data::new("forwarding"), free_ports());
+    let (node, ..) = guarded(&data);
+    let (program, (sender, requests)) =
+        (TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap(), mpsc::channel());
+    let other = program.local_addr().unwrap().port();
+    std::thread::spawn(move || {
+        for mut stream in program.incoming().flatten() {
+            let mut request = [0; 2_000];
+            let len = stream.read(&mut request).unwrap_or_default();
+            _ = sender.send(String::from_utf8_lossy(&request[..len]).into_owned());
+            _ = stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Type: text/html\r\nContent-Length: 0\r\n\r\n");
+        }
+    });
+    let admit = format!(r#"{{"admit": "{}", "yes": true}}"#, url(other));
+    assert_eq!(node.ask("POST", "/v1/members", BEARER, &admit).0, 200);
+    let get =
+        |port: u16, path: &str| node.ask("GET", &format!("/v1/nodes/localhost:{port}/{path}"), BEARER, "");
+    assert_eq!(get(other, "keys/a").0, 502);
+    assert!(
+        requests
+            .try_iter()
+            .all(|request| request.starts_with("GET /v1/link ") && !request.contains(PASSWORD))
+    );
+
+    let member = start(&data, port, &[&url(node.port), "--password", &file(&data, PASSWORD)]);
+    assert_eq!(member.ask("PUT", "/v1/keys/a", BEARER, "1").0, 204);
+    logged(&data, &node, "peer connected");
+    let (status, head, _) = get(port, "keys/a");
+    assert!(status == 200 && head.contains("sandbox"), "{head}");
+    for path in ["backup", "status", "../metrics", "keys/../backup", "keys/%2e%2e%2fbackup", "nodes/here"] {
+        assert_eq!(get(port, path).0, 404, "{path}");
+    }
+}
+
+#[test]
+fn doors_are_shut() {
+    let data = Data::new("doors");
+    let (node, redis, mut client) = guarded(&data);
+    let api: serde_json::Value =
+        serde_json::from_str(&node.ask("GET", "/openapi.json", BEARER, "").2).unwrap();
+    let foreign = format!("{BEARER}Origin: http://evil.example\r\n");
+    for (path, methods) in
+        api["paths"].as_object().unwrap().iter().filter(|(path, _)| !path.contains("health"))
+    {
+        for method in methods.as_object().unwrap().keys().filter(|name| *name != "parameters") {
+            let status = |head| node.ask(&method.to_uppercase(), &path.replace(['{', '}'], ""), head, "").0;
+            assert_eq!([status(""), status(&foreign)], [401, 403], "{method} {path}");
+        }
+    }
+    for path in ["/health/../metrics", "/health/%2e%2e/metrics", "/v1/link/../keys", "/v1/link?/../keys"] {
+        assert!(node.ask("GET", path, "", "").0 >= 400, "{path}");
+    }
+    for name in client.ask("COMMAND LIST").trim_matches(['[', ']']).split(' ') {
+        let mut stranger = Redis::connect(redis);
+        for count in (0..5).filter(|_| !["quit", "reset"].contains(&name)) {
+            assert!(stranger.ask(&format!("{name}{}", " k".repeat(count))).starts_with('-'), "{name}");
+        }
+    }
+    // A browser can be made to send this.
+    client.0.get_mut().write_all(b"POST / HTTP/1.1\r\nHost: a\r\n\r\nSET forged 1\r\n").unwrap();
+    assert_ends(client.0.into_inner());
+    assert_eq!(node.ask("GET", "/v1/keys/forged", BEARER, "").0, 404);
 }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 use super::Demo;
+use crate::serve::budget::Lease;
 use crate::serve::redis;
 use crate::stage::line;
 
@@ -79,7 +80,7 @@ impl Demo {
     pub(super) async fn write(&self, at: usize, command: &'static [&'static str]) -> Result<(), String> {
         let work = move |server: &mut crate::serve::server::Server| {
             let args: Vec<&[u8]> = command.iter().map(|word| word.as_bytes()).collect();
-            redis::run(server, &args).map(drop)
+            redis::run(server, &args, &mut Lease::default()).map(drop)
         };
         let outcome =
             self.members()[at].node.store().run(work).await.map_err(|failure| failure.to_string())?;

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use axum::{Extension, Router};
+use axum::Router;
 use hyper::server::conn::http1::Builder;
+use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf, copy, sink};
@@ -17,6 +18,7 @@ use tokio::time::{Sleep, sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
+use crate::serve::strangers::{self, Strangers, Visitor};
 use crate::serve::tls::Tls;
 
 /// The most connections at the same time.
@@ -55,11 +57,20 @@ fn full() -> String {
     last("503 Service Unavailable\r\nRetry-After: 1", PROBLEM)
 }
 
-/// Answers the requests of all connections.
-pub(in crate::serve) async fn serve(listener: TcpListener, routes: Router, tls: Arc<Tls>, most: usize) {
+/// Answers the requests of all connections. With a password, each begins as a stranger.
+pub(in crate::serve) async fn serve(
+    listener: TcpListener,
+    routes: Router,
+    tls: Arc<Tls>,
+    most: usize,
+    has_password: bool,
+) {
     let [room, spare] = [most, MOST_SPARE.min(most)].map(|places| Arc::new(Semaphore::new(places)));
-    let spare_routes = routes.clone().layer(Extension(Spare));
-    loop {
+    let mut strangers = Strangers::new();
+    for count in 1_usize.. {
+        if count.is_multiple_of(strangers::MAX_BURST) {
+            tokio::task::yield_now().await;
+        }
         let Ok((mut stream, _)) = listener.accept().await else {
             sleep(PAUSE).await;
             continue;
@@ -73,18 +84,25 @@ pub(in crate::serve) async fn serve(listener: TcpListener, routes: Router, tls: 
         };
         // Small answers must not wait for the acknowledgement of earlier ones.
         _ = stream.set_nodelay(true);
-        let (routes, tls) = (if is_spare { &spare_routes } else { &routes }.clone(), tls.http());
+        let (routes, tls, visitor) = (routes.clone(), tls.http(), Visitor::new());
+        if has_password {
+            visitor.queue(&mut strangers);
+        } else {
+            visitor.authenticate();
+        }
         tokio::spawn(async move {
-            match tls {
-                None => answer(Impatient::new(stream, PATIENCE), routes, is_spare).await,
+            let task = async {
+                let Some(tls) = tls else {
+                    let stream = Impatient::new(stream, PATIENCE, visitor.clone());
+                    return answer(stream, routes, is_spare, &visitor).await;
+                };
                 // The handshake has the same timeout. Otherwise a client that sends nothing would
                 // keep its place.
-                Some(tls) => {
-                    if let Ok(Ok(stream)) = timeout(patience(is_spare), begin(stream, &tls)).await {
-                        answer(stream, routes, is_spare).await;
-                    }
+                if let Ok(Ok(stream)) = timeout(patience(is_spare), begin(stream, &tls, &visitor)).await {
+                    answer(stream, routes, is_spare, &visitor).await;
                 }
-            }
+            };
+            visitor.supervise(task).await;
             drop(place);
         });
     }
@@ -99,19 +117,29 @@ async fn answer(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     routes: Router,
     is_spare: bool,
+    visitor: &Visitor,
 ) {
+    let routes = TowerToHyperService::new(routes);
+    let service = service_fn(|mut request: hyper::Request<_>| {
+        request.extensions_mut().insert(visitor.clone());
+        if is_spare {
+            request.extensions_mut().insert(Spare);
+        }
+        routes.call(request)
+    });
     let mut builder = Builder::new();
     builder.timer(TokioTimer::new()).header_read_timeout(patience(is_spare)).keep_alive(!is_spare);
     // An error means that the client has left in the middle of a request, which is nothing to
     // report.
-    _ = builder
-        .serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes))
-        .with_upgrades()
-        .await;
+    _ = builder.serve_connection(TokioIo::new(stream), service).with_upgrades().await;
 }
 
 /// Begins TLS. A client that speaks plain HTTP receives an error that says so.
-async fn begin(mut stream: TcpStream, tls: &TlsAcceptor) -> io::Result<TlsStream<Impatient>> {
+async fn begin(
+    mut stream: TcpStream,
+    tls: &TlsAcceptor,
+    visitor: &Visitor,
+) -> io::Result<TlsStream<Impatient>> {
     let mut first = [0];
     if stream.peek(&mut first).await? == 1 && first[0] != HANDSHAKE {
         const PROBLEM: &str =
@@ -123,21 +151,24 @@ async fn begin(mut stream: TcpStream, tls: &TlsAcceptor) -> io::Result<TlsStream
         _ = timeout(PAUSE, copy(&mut stream, &mut sink())).await;
         return Err(io::ErrorKind::InvalidData.into());
     }
-    tls.accept(Impatient::new(stream, PATIENCE)).await
+    tls.accept(Impatient::new(stream, PATIENCE, visitor.clone())).await
 }
 
 /// A connection that fails if the other side does not read for too long. Its answer would otherwise
-/// stay in memory.
+/// stay in memory. It reads little from a stranger.
 struct Impatient {
     stream: TcpStream,
     patience: Duration,
     /// The end of the present wait.
     limit: Option<Pin<Box<Sleep>>>,
+    visitor: Visitor,
+    /// The bytes that may still be read before the authentication.
+    allowance: usize,
 }
 
 impl Impatient {
-    fn new(stream: TcpStream, patience: Duration) -> Self {
-        Impatient { stream, patience, limit: None }
+    fn new(stream: TcpStream, patience: Duration, visitor: Visitor) -> Self {
+        Impatient { stream, patience, limit: None, visitor, allowance: strangers::MAX_BYTES }
     }
 
     fn limited<T>(&mut self, poll: Poll<io::Result<T>>, context: &mut Context<'_>) -> Poll<io::Result<T>> {
@@ -157,7 +188,15 @@ impl AsyncRead for Impatient {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(context, buffer)
+        // This is no error, since hyper may read a part of the body before the password in the head
+        // is checked. `Visitor::supervise` wakes the task, or ends it.
+        if self.allowance == 0 && !self.visitor.is_authenticated() {
+            return Poll::Pending;
+        }
+        let before = buffer.filled().len();
+        let poll = Pin::new(&mut self.stream).poll_read(context, buffer);
+        self.allowance = self.allowance.saturating_sub(buffer.filled().len() - before);
+        poll
     }
 }
 
@@ -205,7 +244,8 @@ mod tests {
     async fn a_client_that_takes_nothing_is_left() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        let mut stream = Impatient::new(listener.accept().await.unwrap().0, Duration::from_millis(50));
+        let mut stream =
+            Impatient::new(listener.accept().await.unwrap().0, Duration::from_millis(50), Visitor::new());
         let error = stream.write_all(&vec![0; 100 << 20]).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
     }
@@ -215,7 +255,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let (routes, tls) = (Router::new().route("/", get(|| async { "here" })), Tls::new(&Serve::default()));
-        tokio::spawn(serve(listener, routes, Arc::new(tls.unwrap()), 1));
+        tokio::spawn(serve(listener, routes, Arc::new(tls.unwrap()), 1, false));
         let ask = async |stream: &mut TcpStream| {
             stream.write_all(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n").await.unwrap();
             let mut answer = vec![0; 500];

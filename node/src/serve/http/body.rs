@@ -1,7 +1,6 @@
 //! The content of requests, and of large answers: types, sizes and timeouts.
 
 use std::convert::Infallible;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, BodyDataStream, Bytes};
@@ -10,10 +9,10 @@ use axum::http::{HeaderMap, HeaderName, StatusCode};
 use futures_util::{StreamExt, stream};
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use super::Problem;
+use crate::serve::budget::{FREE_BYTES, Lease};
 
 /// The largest JSON, in bytes.
 const LARGEST_JSON: usize = 1 << 20;
@@ -26,42 +25,22 @@ const POLITE: Duration = Duration::from_secs(2);
 /// The deepest nesting of a JSON value. Many programs cannot read a deeper one.
 const DEEPEST: usize = 100;
 
-/// The memory for large values, in MiB: for those that arrive, and for those that are sent. Without
-/// this limit, a few hundred clients could fill the memory with values that are in transfer.
-#[derive(Clone, Debug)]
-pub(super) struct Room {
-    arriving: Arc<Semaphore>,
-    leaving: Arc<Semaphore>,
-}
-
-impl Default for Room {
-    fn default() -> Self {
-        Room { arriving: Arc::new(Semaphore::new(512)), leaving: Arc::new(Semaphore::new(1_024)) }
-    }
-}
-
-/// Reserves room for a value, until the permit is dropped.
-fn take(room: &Arc<Semaphore>, bytes: usize) -> Option<OwnedSemaphorePermit> {
-    let places = u32::try_from(bytes.div_ceil(1 << 20)).ok()?;
-    room.clone().try_acquire_many_owned(places).ok()
-}
-
-/// Returns the body of an answer, with its length. A large value keeps its room until it is sent.
-pub(super) fn answer(room: &Room, value: Vec<u8>) -> Result<([(HeaderName, usize); 1], Body), Problem> {
+/// Returns the body of an answer, with its length. It keeps a lease until it is sent.
+pub(super) fn answer(value: Vec<u8>) -> ([(HeaderName, usize); 1], Body) {
     const CHUNK: usize = 1 << 16;
 
     let length = [(CONTENT_LENGTH, value.len())];
-    if value.len() <= LARGEST_JSON {
-        return Ok((length, value.into()));
+    if value.len() <= CHUNK {
+        return (length, value.into());
     }
-    let busy = || Problem::busy("too many large values are being sent");
-    let place = take(&room.leaving, value.len()).ok_or_else(busy)?;
-    // The stream owns the permit, and is dropped when the answer is sent or the client has left.
-    let chunks = stream::unfold((Bytes::from(value), place), async |(mut rest, place)| {
+    let mut lease = Lease::default();
+    lease.set(value.len());
+    // The stream owns the lease, and is dropped when the answer is sent or the client has left.
+    let chunks = stream::unfold((Bytes::from(value), lease), async |(mut rest, lease)| {
         let chunk = rest.split_to(rest.len().min(CHUNK));
-        (!chunk.is_empty()).then_some((Ok::<_, Infallible>(chunk), (rest, place)))
+        (!chunk.is_empty()).then_some((Ok::<_, Infallible>(chunk), (rest, lease)))
     });
-    Ok((length, Body::from_stream(chunks)))
+    (length, Body::from_stream(chunks))
 }
 
 /// The content of a request.
@@ -72,25 +51,12 @@ pub(super) enum Content {
 }
 
 /// Reads a value, which is JSON or bytes.
-pub(super) async fn content(room: &Room, headers: &HeaderMap, body: Body) -> Result<Content, Problem> {
+pub(super) async fn content(headers: &HeaderMap, body: Body, lease: &mut Lease) -> Result<Content, Problem> {
     match kind(headers).as_deref() {
         Some("application/json") => json(headers, body).await.map(Content::Json),
         // `curl -T` sends no type.
         None | Some("application/octet-stream") => {
-            let place = if length(headers).is_some_and(|len| len <= LARGEST_JSON) {
-                None
-            } else {
-                // A value of unknown length may be as large as any.
-                let size = length(headers).unwrap_or(LARGEST_BYTES).min(LARGEST_BYTES);
-                let Some(place) = take(&room.arriving, size) else {
-                    skip(body.into_data_stream()).await;
-                    return Err(Problem::busy("too many large values arrive at once"));
-                };
-                Some(place)
-            };
-            let bytes = read(headers, body, LARGEST_BYTES).await;
-            drop(place);
-            bytes.map(Content::Bytes)
+            read(headers, body, LARGEST_BYTES, lease).await.map(Content::Bytes)
         }
         Some(other) => Err(wrong_type(other)),
     }
@@ -102,7 +68,7 @@ pub(super) async fn json<T: DeserializeOwned>(headers: &HeaderMap, body: Body) -
         Some("application/json") => {}
         other => return Err(wrong_type(other.unwrap_or("none"))),
     }
-    let bytes = read(headers, body, LARGEST_JSON).await?;
+    let bytes = read(headers, body, LARGEST_JSON, &mut Lease::default()).await?;
     // This also protects the parsers that read the value later. They call themselves for each
     // level.
     if depth(&bytes) > DEEPEST {
@@ -144,19 +110,22 @@ fn length(headers: &HeaderMap) -> Option<usize> {
     headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
 }
 
-async fn read(headers: &HeaderMap, body: Body, most: usize) -> Result<Vec<u8>, Problem> {
+async fn read(headers: &HeaderMap, body: Body, most: usize, lease: &mut Lease) -> Result<Vec<u8>, Problem> {
     let length = length(headers);
     let mut chunks = body.into_data_stream();
     let all = async {
         // A client may announce a length and send nothing, so memory for a large value is reserved
         // only as it arrives.
-        let mut bytes = Vec::with_capacity(length.unwrap_or_default().min(LARGEST_JSON));
+        let mut bytes = Vec::with_capacity(length.unwrap_or_default().min(FREE_BYTES));
         while let Some(chunk) = chunks.next().await {
             let chunk = chunk.map_err(|_| {
                 Problem::bad("cut_off", "the body has ended before its announced length", "send it again")
             })?;
             // The announced length can be missing, so the received bytes are counted as well.
-            if length.is_some_and(|len| len > most) || bytes.len() + chunk.len() > most {
+            if length.is_some_and(|len| len > most)
+                || bytes.len() + chunk.len() > most
+                || lease.add(chunk.len()).is_err()
+            {
                 return Ok(None);
             }
             bytes.extend_from_slice(&chunk);
@@ -171,6 +140,9 @@ async fn read(headers: &HeaderMap, body: Body, most: usize) -> Result<Vec<u8>, P
         return Ok(bytes);
     }
     skip(chunks).await;
+    if lease.is_short() {
+        return Err(Problem::busy("too many large values are on their way"));
+    }
     let help = if most < LARGEST_BYTES {
         "send a larger value as application/octet-stream"
     } else {

@@ -1,8 +1,8 @@
 //! The check of each request: it must have the password. On a node without one, it must come from a
 //! program on this machine.
 
-use axum::extract::{Request, State};
-use axum::http::header::{AUTHORIZATION, HOST, ORIGIN};
+use axum::extract::{Extension, Request, State};
+use axum::http::header::{AUTHORIZATION, CONNECTION, HOST, ORIGIN};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
@@ -12,17 +12,33 @@ use subtle::ConstantTimeEq;
 
 use super::{Node, Problem};
 use crate::serve::peers::PATH;
+use crate::serve::strangers::Visitor;
 
 /// Returns true if a host name stands for this machine.
 pub(in crate::serve) fn is_this_machine(host: &str) -> bool {
     ["localhost", "127.0.0.1", "[::1]"].contains(&host)
 }
 
-pub(super) async fn guard(State(node): State<Node>, request: Request, next: Next) -> Response {
-    match check(request.headers(), request.uri().path(), node.password.as_deref()) {
+pub(super) async fn guard(
+    State(node): State<Node>,
+    Extension(visitor): Extension<Visitor>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let password = node.password.as_deref();
+    if !visitor.is_authenticated() && password.is_some_and(|password| knows(request.headers(), password)) {
+        visitor.authenticate();
+    }
+    let mut answer = match check(request.headers(), request.uri().path(), password) {
         Ok(()) => next.run(request).await,
         Err(problem) => problem.into_response(),
+    };
+    // Otherwise the timeout for strangers could cut off a later health check. A link has set the
+    // header itself.
+    if !visitor.is_authenticated() {
+        answer.headers_mut().entry(CONNECTION).or_insert(HeaderValue::from_static("close"));
     }
+    answer
 }
 
 fn check(headers: &HeaderMap, path: &str, password: Option<&str>) -> Result<(), Problem> {

@@ -17,7 +17,8 @@ use super::body::{Content, answer, content, json as json_body};
 use super::request::{Request, carry_out};
 use super::values::{Value, json_of, json_of_text, text_of};
 use super::{Answer, Node, Problem, json};
-use crate::serve::redis::{may_run, quoted};
+use crate::serve::budget::Lease;
+use crate::serve::redis::{may_run, quoted, quoted_len};
 use crate::serve::server::Server;
 use crate::serve::value::{Blob, Entry, Keys, NEVER, Text, View, set};
 
@@ -31,6 +32,11 @@ const LARGEST_WHOLE: usize = 256 << 20;
 const LONGEST_LISTED: usize = 1 << 16;
 /// The most requests in a batch.
 const LARGEST_BATCH: usize = 10_000;
+
+/// The headers of a value. Anyone with the password may have stored it, so a browser must neither
+/// guess another type for it, nor run it as a page of this node.
+pub(super) const INERT: [(&str, &str); 2] =
+    [("x-content-type-options", "nosniff"), ("content-security-policy", "default-src 'none'; sandbox")];
 
 #[derive(Deserialize)]
 struct Write {
@@ -67,12 +73,15 @@ pub(super) async fn write(State(node): State<Node>, asked: Asked, headers: Heade
 /// served between two of them.
 pub(super) async fn all(State(node): State<Node>, asked: Asked) -> Answer {
     let (mut pairs, mut size, mut token) = (Vec::new(), 0, asked.seen.clone());
+    let mut lease = Lease::default();
     for shards in node.groups() {
         let (_hold, mut after) = (node.open(&asked, &shards).await?, None);
         loop {
             let (group, page) = (shards.clone(), pairs.len());
-            let (values, seen) =
-                node.run(&asked, &shards, move |server| values(server, &group, after.as_ref())).await?;
+            let work = move |server: &mut Server| (values(server, &group, after.as_ref(), &mut lease), lease);
+            let ((values, grown), seen) = node.run(&asked, &shards, work).await?;
+            let values = values?;
+            lease = grown;
             token.update(seen, &shards);
             size += values.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
             // The store may be far larger than the memory.
@@ -94,26 +103,32 @@ pub(super) async fn all(State(node): State<Node>, asked: Asked) -> Answer {
         let comma = if all.len() > 1 { ", " } else { "" };
         // JSON cannot hold a file that is not UTF-8.
         let is_text = !matches!(&value, Value::Text { bytes, .. } if std::str::from_utf8(bytes).is_err());
-        let value = if is_text { value.json() } else { "null".into() };
+        let value = if is_text { value.json(&mut lease)? } else { "null".into() };
         _ = write!(all, "{comma}{}: {value}", quoted(&key));
     }
     all.push_str("}\n");
-    let body = answer(&node.room, all.into_bytes())?;
+    let body = answer(all.into_bytes());
     Ok((token, [(CONTENT_TYPE, "application/json")], body.0, body.1).into_response())
 }
 
 /// Returns the next keys of some shards with their values, as many as one turn may read.
-fn values(server: &Server, shards: &[usize], after: Option<&Blob>) -> Vec<(Blob, Value)> {
+fn values(
+    server: &Server,
+    shards: &[usize],
+    after: Option<&Blob>,
+    lease: &mut Lease,
+) -> Result<Vec<(Blob, Value)>, Problem> {
     let (mut pairs, mut size) = (Vec::new(), 0);
     for (key, entry) in page(server, shards, b"", after, LONGEST_PAGE) {
-        let Some(value) = Value::of(entry.view()) else { continue };
+        let Some(value) = Value::of(entry.view(), lease)? else { continue };
+        lease.add(quoted_len(key) + size_of::<(Blob, Value)>()).map_err(|_| Problem::too_long())?;
         size += value.len();
         pairs.push((key.clone(), value));
         if size > LARGEST_PAGE {
             break;
         }
     }
-    pairs
+    Ok(pairs)
 }
 
 /// Returns at most `most` keys after `after`, in order.
@@ -152,15 +167,21 @@ pub(super) async fn list(State(node): State<Node>, asked: Asked) -> Answer {
         let (Params { prefix, after, .. }, group) = (asked.params.clone(), shards.clone());
         let work = move |server: &mut Server| {
             let after = after.map(|after| Blob::from(after.as_bytes()));
+            let mut lease = Lease::default();
             let one = |(key, entry): (&Blob, &Entry)| {
-                (key.clone(), format!("{{{}}}", described(key, Some(entry), server.keys.now, LONGEST_LISTED)))
+                // Redis clients can write keys of any length.
+                lease.add(quoted_len(key)).map_err(|_| Problem::too_long())?;
+                let text = described(key, Some(entry), server.keys.now, LONGEST_LISTED);
+                lease.add(text.len()).map_err(|_| Problem::too_long())?;
+                Ok((key.clone(), format!("{{{text}}}")))
             };
             // One more key shows whether there is another page.
-            page(server, &group, prefix.as_bytes(), after.as_ref(), most + 1).into_iter().map(one).collect()
+            let page = page(server, &group, prefix.as_bytes(), after.as_ref(), most + 1);
+            (page.into_iter().map(one).collect::<Result<Vec<_>, Problem>>(), lease)
         };
-        let (more, seen): (Vec<_>, _) = node.run(&asked, &shards, work).await?;
+        let ((more, _lease), seen) = node.run(&asked, &shards, work).await?;
         token.update(seen, &shards);
-        found.extend(more);
+        found.extend(more?);
         found.sort();
         found.truncate(most + 1);
     }
@@ -202,11 +223,12 @@ pub(super) async fn read(State(node): State<Node>, asked: Asked, headers: Header
     let (wants_bytes, wants_json) = (accepts(BYTES), accepts("application/json"));
     let shard = node.shard_of(&key);
     let work = move |server: &mut Server| {
-        let view = server.keys.get(&key)?.view();
-        Some((Value::of(view)?, tag(&server.keys.token(&key))))
+        let (Some(entry), mut lease) = (server.keys.get(&key), Lease::default()) else { return Ok(None) };
+        let value = Value::of(entry.view(), &mut lease)?;
+        Ok::<_, Problem>(value.map(|value| (value, tag(&server.keys.token(&key)), lease)))
     };
     let (found, seen) = node.run(&asked, &[shard], work).await?;
-    let Some((value, tag)) = found else {
+    let Some((value, tag, mut lease)) = found? else {
         return Ok((seen, Problem::no_such_key()).into_response());
     };
     let (kind, value) = match value {
@@ -215,14 +237,10 @@ pub(super) async fn read(State(node): State<Node>, asked: Asked, headers: Header
         {
             (BYTES, bytes)
         }
-        value => ("application/json", (value.json() + "\n").into_bytes()),
+        value => ("application/json", (value.json(&mut lease)? + "\n").into_bytes()),
     };
-    // Anyone with the password may have stored the value. A browser must neither guess another type
-    // for it, nor run it as a page of this node.
-    let safe =
-        [("x-content-type-options", "nosniff"), ("content-security-policy", "default-src 'none'; sandbox")];
-    let (length, body) = answer(&node.room, value)?;
-    Ok((seen, [(ETAG, tag)], [(CONTENT_TYPE, kind)], length, safe, body).into_response())
+    let (length, body) = answer(value);
+    Ok((seen, [(ETAG, tag)], [(CONTENT_TYPE, kind)], length, INERT, body).into_response())
 }
 
 /// Carries out a request for a key or a part of it.
@@ -235,16 +253,17 @@ pub(super) async fn change(
 ) -> Answer {
     // A body in another request is ignored.
     let has_body = [Method::PUT, Method::POST].contains(&method);
-    let content = if has_body { Some(content(&node.room, &headers, body).await?) } else { None };
+    let mut lease = Lease::default();
+    let content = if has_body { Some(content(&headers, body, &mut lease).await?) } else { None };
     let request = Request::new(method.as_str(), asked.path(), &asked.params, asked.over.clone(), content)?;
     let (shard, is_value) = (node.shard_of(request.key()), asked.path().starts_with("/v1/keys/"));
     let name = asked.names::<1>()?;
     let work = move |server: &mut Server| {
-        let mut outcomes = carry_out(server, &[request])?;
-        Ok((outcomes.pop().flatten(), is_value.then(|| tag(&server.keys.token(&name[0])))))
+        let mut outcomes = carry_out(server, &[request], &mut lease)?;
+        Ok((outcomes.pop().flatten(), is_value.then(|| tag(&server.keys.token(&name[0]))), lease))
     };
     let (outcome, seen): (Result<_, Problem>, _) = node.run(&asked, &[shard], work).await?;
-    let (outcome, tag) = outcome?;
+    let (outcome, tag, _lease) = outcome?;
     let tag = tag.map(|tag| [(ETAG, tag)]);
     Ok(match outcome {
         // The command returns `null` for a missing key, member or item.
@@ -289,7 +308,9 @@ pub(super) async fn batch(State(node): State<Node>, asked: Asked, headers: Heade
     let mut shards: Vec<usize> = requests.iter().map(|request| node.shard_of(request.key())).collect();
     shards.sort_unstable();
     shards.dedup();
-    let (outcomes, seen) = node.run(&asked, &shards, move |server| carry_out(server, &requests)).await?;
+    let mut lease = Lease::default();
+    let work = move |server: &mut Server| (carry_out(server, &requests, &mut lease), lease);
+    let ((outcomes, _lease), seen) = node.run(&asked, &shards, work).await?;
     let outcomes = outcomes?.into_iter().map(|outcome| outcome.unwrap_or_else(|| "null".into()));
     let outcomes: Vec<String> = outcomes.collect();
     Ok((seen, json(StatusCode::OK, format!("[{}]", outcomes.join(", ")))).into_response())
@@ -299,8 +320,16 @@ pub(super) async fn batch(State(node): State<Node>, asked: Asked, headers: Heade
 pub(super) async fn siblings(State(node): State<Node>, asked: Asked) -> Answer {
     let [key] = asked.names()?;
     let shard = node.shard_of(&key);
-    let work = move |server: &mut Server| siblings_of(server, &key, usize::MAX);
+    let work = move |server: &mut Server| {
+        let texts = server.keys.all[shard].facts(|keys| Some(keys.get(&key[..])?.get()?.text.inner()));
+        let mut lease = Lease::default();
+        lease
+            .add(texts.map(|(_, (_, text))| quoted_len(&text.bytes)).sum())
+            .map_err(|_| Problem::too_long())?;
+        Ok::<_, Problem>((siblings_of(server, &key, usize::MAX), lease))
+    };
     let (siblings, seen) = node.run(&asked, &[shard], work).await?;
+    let (siblings, _lease) = siblings?;
     Ok((seen, json(StatusCode::OK, siblings)).into_response())
 }
 

@@ -26,7 +26,12 @@ async fn applicant(node: &Node, change: &Change, headers: &HeaderMap) -> Option<
     let name = change.admit.clone()?;
     let find = move |server: &mut Server| server.find_node(&name).ok();
     let (_, address) = node.admin().run(find).await.ok()??;
-    let state = look_at(node, &address.parse().ok()?, headers, "?limit=1").await?;
+    let address = address.parse().ok()?;
+    // The request has the password of the client, and the address may be that of any program.
+    if node.password.is_some() && !node.peers().is_authentic(&address).await {
+        return None;
+    }
+    let state = look_at(node, &address, headers, "?limit=1").await?;
     Some(Applicant {
         id: NodeId::parse(state["id"].as_str()?)?,
         is_retired: state["standing"] == "retired",

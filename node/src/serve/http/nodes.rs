@@ -10,19 +10,20 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::http::header::{ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HOST, IF_MATCH};
-use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::http::header::{ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, ETAG, HOST, IF_MATCH};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::response::sse::Event;
 use axum::response::{IntoResponse, Response};
 use futures_util::{future, stream};
 use hyper::client::conn::http1::handshake;
 use hyper_util::rt::TokioIo;
+use percent_encoding::percent_decode_str;
 use rejoin::{Codec, Version};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use super::asked::{Asked, hex, unhex};
-use super::keys::{described, page, siblings_of};
+use super::keys::{INERT, described, page, siblings_of};
 use super::seen::TOKEN;
 use super::watch::events;
 use super::{Answer, Node, Problem, json as json_answer};
@@ -158,6 +159,9 @@ impl Viewer {
         if *address == self.node.name {
             return serde_json::from_str(&look(&self.node, &self.asked).await.ok()?).ok();
         }
+        if !self.node.may_ask(address).await {
+            return None;
+        }
         // All nodes must list the same part of their keys.
         look_at(&self.node, address, &self.headers, &self.asked.query()).await
     }
@@ -229,6 +233,15 @@ impl Node {
         let all = connected.chain(self.others.iter().chain([&self.name]).cloned());
         all.map(|address: Address| (short(&address.to_string()).to_owned(), address)).collect()
     }
+
+    /// Returns true if a request may be sent to an address, with the password of its client. Without
+    /// an authenticated link, any program may listen there.
+    async fn may_ask(&self, address: &Address) -> bool {
+        let name = address.to_string();
+        let is_linked = move |server: &mut Server| server.peers.iter().any(|peer| peer.name == name);
+        // The nodes of a demo are in this process, and the page writes to them while they are apart.
+        self.demo.is_some() || *address == self.name || self.store().run(is_linked).await.unwrap_or(false)
+    }
 }
 
 /// Forwards a request to another node: `/v1/nodes/{node}/keys/a` is `/v1/keys/a` there.
@@ -236,8 +249,7 @@ pub(super) async fn forward(State(node): State<Node>, request: Request) -> Answe
     let path = request.uri().path_and_query().map_or("", |path| path.as_str());
     let (name, rest) =
         path.strip_prefix("/v1/nodes/").and_then(|path| path.split_once('/')).unwrap_or_default();
-    // A request is forwarded once. Otherwise two nodes could forward it to each other forever.
-    let may_pass = !["nodes", "link", "demo"].iter().any(|path| rest.starts_with(path));
+    let may_pass = is_of_page(request.method(), rest);
     let Some(address) = node.known().await.remove(name).filter(|_| may_pass) else {
         return Err(Problem::new(
             StatusCode::NOT_FOUND,
@@ -246,30 +258,51 @@ pub(super) async fn forward(State(node): State<Node>, request: Request) -> Answe
             "GET /v1/status lists the nodes; only requests for keys are passed on",
         ));
     };
+    if !node.may_ask(&address).await {
+        return Err(unreachable(&address));
+    }
     let passed = hyper::Request::builder().method(request.method()).uri(format!("/v1/{rest}"));
     let headers = request.headers().clone();
     let passed = passed.body(request.into_body());
     let passed = passed.map_err(|_| Problem::no_such_address())?;
-    let answer = ask(&node, &address, &headers, passed).await?;
-    Ok(answer.map(Body::new).into_response())
+    let (theirs, body) = ask(&node, &address, &headers, passed).await?.into_parts();
+    // The answer appears under the origin of this node, so it must not be a page, nor set a cookie.
+    let is_json = theirs.headers.get(CONTENT_TYPE).is_some_and(|kind| kind == "application/json");
+    let kind = if is_json { "application/json" } else { "application/octet-stream" };
+    let mut answer = (theirs.status, [(CONTENT_TYPE, kind)], INERT, Body::new(body)).into_response();
+    for header in [CONTENT_LENGTH, ETAG, TOKEN] {
+        answer.headers_mut().extend(theirs.headers.get(&header).map(|value| (header.clone(), value.clone())));
+    }
+    Ok(answer)
 }
 
-/// Sends a request to another node. Only the connection has a timeout, since a watched answer never
-/// ends.
+/// Returns true for the requests of the page: it reads, writes and deletes a key, and counts.
+fn is_of_page(method: &Method, path: &str) -> bool {
+    let path = path.split_once('?').map_or(path, |(path, _)| path);
+    let Some((resource, key)) = path.split_once('/') else { return false };
+    // A proxy before the other node may resolve dots, also encoded ones.
+    let key: Vec<u8> = percent_decode_str(key).collect();
+    let may_escape = key.split(|byte| b"/\\".contains(byte)).any(|part| part == b"..");
+    !may_escape && resource == if method == Method::POST { "count" } else { "keys" }
+}
+
+fn unreachable(address: &Address) -> Problem {
+    Problem::new(
+        StatusCode::BAD_GATEWAY,
+        "unreachable",
+        format!("{} does not answer", short(&address.to_string())),
+        "start it, or write here: it catches up later",
+    )
+}
+
+/// Sends a request to another node. Only the connection has a timeout.
 async fn ask(
     node: &Node,
     address: &Address,
     headers: &HeaderMap,
     mut request: hyper::Request<Body>,
 ) -> Result<Response<hyper::body::Incoming>, Problem> {
-    let unreachable = || {
-        Problem::new(
-            StatusCode::BAD_GATEWAY,
-            "unreachable",
-            format!("{} does not answer", short(&address.to_string())),
-            "start it, or write here: it catches up later",
-        )
-    };
+    let unreachable = || unreachable(address);
     // The password of the client is sent along, so the other node checks it as well.
     for header in [ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, IF_MATCH, TOKEN] {
         if let Some(value) = headers.get(&header) {

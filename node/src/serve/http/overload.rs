@@ -23,7 +23,7 @@ async fn start(redis: Option<u16>) -> Node {
     let options = Serve { redis, durability: Durability::None, ..Serve::default() };
     let peers = crate::serve::open(&options, listener.local_addr().unwrap().port(), None).unwrap().peers;
     let node = Node::new(peers, Vec::new(), None, None);
-    tokio::spawn(serve(listener, routes(node.clone()), node.peers().tls, MOST));
+    tokio::spawn(serve(listener, routes(node.clone()), node.peers().tls, MOST, false));
     node
 }
 

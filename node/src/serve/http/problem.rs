@@ -74,10 +74,18 @@ impl Problem {
         Problem::new(StatusCode::TOO_MANY_REQUESTS, "busy", message, "try again in a second")
     }
 
+    /// Returns the error for an answer that the [budget](crate::serve::budget) has no room for.
+    pub(super) fn too_long() -> Self {
+        let message = "the answer needs more memory than is free for requests";
+        let help = "try again, or ask for less: with `?limit=`, or with `Accept: application/octet-stream`";
+        Problem::new(StatusCode::TOO_MANY_REQUESTS, "busy", message, help)
+    }
+
     /// Converts the error of a Redis command, whose first word is its code.
     pub(super) fn of_command(message: &str) -> Self {
         let (code, text) = message.split_once(' ').unwrap_or(("ERR", message));
         match code {
+            _ if message == crate::serve::budget::TOO_LARGE => Problem::too_long(),
             "WRONGTYPE" => Problem::new(
                 StatusCode::CONFLICT,
                 "wrong_type",

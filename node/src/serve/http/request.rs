@@ -19,6 +19,7 @@ use super::Problem;
 use super::asked::{End, Order, Params, names};
 use super::body::Content;
 use super::values::text_of;
+use crate::serve::budget::{Lease, size_of_all};
 use crate::serve::redis;
 use crate::serve::server::Server;
 use crate::serve::value::decimal::{float, integer};
@@ -182,12 +183,17 @@ fn number(content: Option<Content>, usual: Option<&str>) -> Result<Vec<u8>, Prob
     text.ok_or_else(|| Problem::bad("no_number", "the body is not a number", "send a number, such as 5"))
 }
 
-/// Carries out all of the requests, or none. Returns the outcome of each.
-pub(super) fn carry_out(server: &mut Server, requests: &[Request]) -> Result<Vec<Option<String>>, Problem> {
+/// Carries out all of the requests, or none. Returns the outcome of each, which the lease covers.
+pub(super) fn carry_out(
+    server: &mut Server,
+    requests: &[Request],
+    lease: &mut Lease,
+) -> Result<Vec<Option<String>>, Problem> {
     for request in requests {
         // A full disk or memory refuses the whole batch, before any part of it is written.
         redis::may_run(server, request.command()).map_err(|problem| Problem::of_command(&problem))?;
     }
+    server.claim(|_| requests.iter().map(Request::added_bytes).sum()).map_err(Problem::of_command)?;
     // Transactions of several shards cannot be rolled back. So each request is checked against the
     // values that the earlier ones will have left, and only then is anything written.
     let mut checked = Checked { server, values: HashMap::new() };
@@ -198,7 +204,21 @@ pub(super) fn carry_out(server: &mut Server, requests: &[Request]) -> Result<Vec
             if requests.len() > 1 { problem.in_place(&format!("request {}", at + 1)) } else { problem }
         })?;
     }
-    requests.iter().map(|request| request.run(server)).collect()
+    // A read that finds no memory must not stop the writes after it.
+    let outcomes: Vec<Outcome> = requests.iter().map(|request| request.run(server, lease)).collect();
+    let has_writes = requests.iter().any(|request| !redis::is_read(request.command()));
+    outcomes.into_iter().collect::<Result<_, _>>().map_err(|problem| {
+        if !has_writes || !lease.is_short() {
+            return problem;
+        }
+        let message = "the batch was carried out, but its answer is too long";
+        Problem::new(
+            axum::http::StatusCode::INSUFFICIENT_STORAGE,
+            "too_long",
+            message,
+            "read the keys one by one",
+        )
+    })
 }
 
 /// The values that the keys will have after the requests that were checked so far.
@@ -301,11 +321,20 @@ impl Request {
         }
     }
 
+    /// Returns the estimated size of the data that the request adds.
+    fn added_bytes(&self) -> usize {
+        match &self.act {
+            Act::Put(text, _) => size_of_all([&self.key[..], &text.bytes]),
+            Act::Run(_, args, _) if creates(&args[0]) => size_of_all(args),
+            Act::Run(..) | Act::Delete(_) => 0,
+        }
+    }
+
     pub(super) fn key(&self) -> &[u8] {
         &self.key
     }
 
-    fn run(&self, server: &mut Server) -> Outcome {
+    fn run(&self, server: &mut Server, lease: &mut Lease) -> Outcome {
         let key = &self.key[..];
         match &self.act {
             Act::Put(text, over) => {
@@ -324,7 +353,7 @@ impl Request {
             }
             Act::Run(_, args, shape) => {
                 let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
-                let json = redis::run(server, &args).map_err(|error| Problem::of_command(&error))?;
+                let json = redis::run(server, &args, lease).map_err(|error| Problem::of_command(&error))?;
                 Ok(match shape {
                     Shape::Json => Some(json),
                     // A count that was never written is 0.

@@ -3,7 +3,9 @@
 use rejoin::LwwRegister;
 use serde_json::value::RawValue;
 
-use crate::serve::redis::quoted;
+use super::Problem;
+use crate::serve::budget::Lease;
+use crate::serve::redis::{quoted, quoted_len};
 use crate::serve::value::decimal;
 use crate::serve::value::{Kind, Text, View};
 
@@ -26,13 +28,16 @@ pub(super) enum Value {
 }
 
 impl Value {
-    pub(super) fn of(view: View<'_>) -> Option<Self> {
-        match view.read() {
-            Some(text) => {
-                let (is_json, is_file) = (view.is_json(), view.is_file());
-                Some(Value::Text { bytes: text.into_owned(), is_json, is_file })
-            }
-            None => json_of(view, usize::MAX).map(Value::Json),
+    /// Copies a value, if the lease can cover it.
+    pub(super) fn of(view: View<'_>, lease: &mut Lease) -> Result<Option<Self>, Problem> {
+        if let Some(text) = view.read() {
+            lease.add(text.len()).map_err(|_| Problem::too_long())?;
+            let (is_json, is_file) = (view.is_json(), view.is_file());
+            return Ok(Some(Value::Text { bytes: text.into_owned(), is_json, is_file }));
+        }
+        match json_of_collection(view, &mut |bytes| lease.add(bytes).is_ok()) {
+            None if lease.is_short() => Err(Problem::too_long()),
+            json => Ok(json.map(Value::Json)),
         }
     }
 
@@ -43,10 +48,14 @@ impl Value {
         }
     }
 
-    pub(super) fn json(self) -> String {
+    /// Converts the value, if the lease can cover the escapes as well.
+    pub(super) fn json(self, lease: &mut Lease) -> Result<String, Problem> {
         match self {
-            Value::Text { bytes, is_json, .. } => json_of_text(&bytes, is_json),
-            Value::Json(json) => json,
+            Value::Text { bytes, is_json, .. } => {
+                lease.add(quoted_len(&bytes) - bytes.len()).map_err(|_| Problem::too_long())?;
+                Ok(json_of_text(&bytes, is_json))
+            }
+            Value::Json(json) => Ok(json),
         }
     }
 }
@@ -62,46 +71,50 @@ pub(super) fn json_of(view: View<'_>, most: usize) -> Option<String> {
     if let Some(value) = view.read() {
         return (value.len() <= most).then(|| json_of_text(&value, view.is_json()));
     }
+    let mut len = 0;
+    json_of_collection(view, &mut |bytes| {
+        len += bytes;
+        len <= most
+    })
+}
+
+/// Returns a collection as JSON. `fits` is asked for each text before that is converted, so a large
+/// collection that is refused costs no more than a small one.
+fn json_of_collection(view: View<'_>, fits: &mut dyn FnMut(usize) -> bool) -> Option<String> {
+    // The escapes are counted only if the text itself fits.
+    let mut quote =
+        |text: &[u8]| (fits(text.len()) && fits(quoted_len(text) - text.len())).then(|| quoted(text));
     match view.kind()? {
-        // Texts were returned above.
         Kind::Text => None,
-        Kind::Set => list(view.set().into_iter().flat_map(|set| set.iter()).map(|member| &**member), most),
+        Kind::Set => joined('[', view.set()?.iter().map(|member| quote(member)), ']'),
         Kind::List => {
-            let items = view.list().into_iter().flat_map(|items| items.iter());
-            list(items.filter_map(|(_, item)| LwwRegister::get(item)).map(|item| &**item), most)
+            let items = view.list()?.iter().filter_map(|(_, item)| LwwRegister::get(item));
+            joined('[', items.map(|item| quote(item)), ']')
         }
         Kind::Hash => {
-            let fields = view.hash().into_iter().flat_map(|hash| hash.iter());
-            object(fields.map(|(name, value)| (&**name, quoted(&value.read()))), most)
+            let fields = view.hash()?.iter();
+            joined('{', fields.map(|(name, value)| Some(quote(name)? + ": " + &quote(&value.read())?)), '}')
         }
         Kind::Sorted => {
-            let members = view.sorted().into_iter().flat_map(|members| members.iter());
-            object(members.map(|(member, score)| (&**member, number(score.score()))), most)
+            let members = view.sorted()?.iter();
+            joined(
+                '{',
+                members.map(|(member, score)| Some(quote(member)? + ": " + &number(score.score()))),
+                '}',
+            )
         }
     }
 }
 
-fn list<'a>(items: impl Iterator<Item = &'a [u8]>, most: usize) -> Option<String> {
-    joined(items.map(quoted), most).map(|items| format!("[{items}]"))
-}
-
-fn object<'a>(pairs: impl Iterator<Item = (&'a [u8], String)>, most: usize) -> Option<String> {
-    let pairs = pairs.map(|(name, value)| format!("{}: {value}", quoted(name)));
-    joined(pairs, most).map(|pairs| format!("{{{pairs}}}"))
-}
-
-fn joined(items: impl Iterator<Item = String>, most: usize) -> Option<String> {
-    let mut all = String::new();
+fn joined(open: char, items: impl Iterator<Item = Option<String>>, close: char) -> Option<String> {
+    let mut all = String::from(open);
     for item in items {
-        if !all.is_empty() {
+        if all.len() > 1 {
             all.push_str(", ");
         }
-        all.push_str(&item);
-        // This stops early, so that a large collection costs no more than a small one.
-        if all.len() > most {
-            return None;
-        }
+        all.push_str(&item?);
     }
+    all.push(close);
     Some(all)
 }
 

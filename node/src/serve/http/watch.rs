@@ -17,6 +17,8 @@ use crate::serve::server::Server;
 
 /// The most changes that are read in one turn.
 const MOST: usize = 256;
+/// The size of their keys and values, in bytes, after which the rest is read in another turn.
+const MAX_TURN_BYTES: usize = 1 << 18;
 /// The largest value that is sent with its change, in bytes.
 const LONGEST: usize = 1 << 16;
 
@@ -103,19 +105,21 @@ fn look(server: &mut Server, known: Option<(u64, u64)>, prefix: &[u8]) -> (VecDe
     let Some(changes) = server.keys.changes.since(number, now) else {
         return ([missed().id(at(last))].into(), (run, last));
     };
-    let mut changes: Vec<_> = changes.take(MOST).map(|(number, key)| (number, key.clone())).collect();
-    let open = changes.iter().take_while(|(_, key)| server.has_open(server.keys.of(key))).count();
-    let has_more = changes.len() == MOST || open < changes.len();
-    changes.truncate(open);
-    let last = changes.last().map_or(number, |(number, _)| *number);
-    let ours = changes.iter().filter(|(_, key)| key.starts_with(prefix));
-    let event = |(number, key): &(u64, _)| {
-        let key: &crate::serve::value::Blob = key;
-        Event::default()
-            .id(at(*number))
-            .data(format!("{{{}}}", described(key, server.keys.get(key), now, LONGEST)))
-    };
-    let events: VecDeque<Event> = ours.map(event).collect();
+    let changes: Vec<u64> = changes.take(MOST).map(|(number, _)| number).collect();
+    let (mut events, mut size, mut last) = (VecDeque::new(), 0, number);
+    for next in &changes {
+        let Some(key) = server.keys.changes.key(*next) else { break };
+        if size > MAX_TURN_BYTES || !server.has_open(server.keys.of(key)) {
+            break;
+        }
+        last = *next;
+        if key.starts_with(prefix) {
+            let text = described(key, server.keys.get(key), now, LONGEST);
+            size += text.len();
+            events.push_back(Event::default().id(at(last)).data(format!("{{{text}}}")));
+        }
+    }
+    let has_more = changes.len() == MOST || changes.last().is_some_and(|end| *end != last);
     // There may be more changes. This notification makes the next look follow at once.
     if has_more {
         server.news.send_replace(());

@@ -15,9 +15,10 @@ use smallvec::{SmallVec, smallvec};
 use super::Connections;
 use super::client::{Client, Session, Step};
 use super::commands::{self, Call, keys_of, shard_of_cursor};
-use super::reply::{LONGEST, Reply};
+use super::reply::Reply;
 use super::walk::Walk;
 use crate::serve::agreement::{Asker, BUSY, Level, Outcome, Wanted};
+use crate::serve::budget::TOO_LARGE;
 use crate::serve::engine::{Hold, Opener};
 use crate::serve::server::Server;
 use crate::serve::sharding::Sharding;
@@ -251,8 +252,8 @@ impl Client {
         session.walk.take_if(|_| answer.starts_with(b"-"));
         let taken = session.walk.as_mut().map_or(0, |walk| walk.take(answer));
         reply.bytes.extend(&answer[taken..]);
-        if session.walk.take_if(|walk| walk.size > LONGEST).is_some() {
-            reply.error("ERR the answer is too long");
+        if session.walk.take_if(|walk| walk.lease.is_short()).is_some() {
+            reply.error(TOO_LARGE);
         } else if !open_next_part(server, session)
             && let Some(walk) = session.walk.take()
         {

@@ -1,6 +1,7 @@
 //! The clients, and the state of each connection.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
 
 use rejoin::Version;
 
@@ -10,6 +11,7 @@ use super::reply::Reply;
 use super::stream::Stream;
 use super::walk::Walk;
 use crate::serve::agreement::Level;
+use crate::serve::budget::Lease;
 use crate::serve::engine::Hold;
 use crate::serve::value::Blob;
 
@@ -34,6 +36,8 @@ pub(super) struct Client {
     pub(super) has_left: bool,
     /// True if the connection has failed.
     pub(super) is_broken: bool,
+    /// The time since which the connection has accepted nothing of the reply.
+    pub(super) stalled_at: Option<Instant>,
 }
 
 /// The state of a conversation with a client.
@@ -120,8 +124,8 @@ const LARGEST: usize = 256 << 20;
 #[derive(Debug, Default)]
 pub(super) struct Transaction {
     pub(super) requests: Vec<Vec<Vec<u8>>>,
-    /// The size of the requests, in bytes.
-    size: usize,
+    /// The memory of the requests.
+    lease: Lease,
     /// True if one of the requests cannot be carried out. Then none of them is.
     pub(super) is_spoilt: bool,
 }
@@ -146,12 +150,14 @@ impl Session {
             return false;
         };
         // The vectors count as well. Otherwise, empty arguments could take any amount of memory.
-        transaction.size += args.iter().map(|argument| argument.len() + size_of::<Vec<u8>>()).sum::<usize>();
+        let size = args.iter().map(|argument| argument.len() + 2 * size_of::<Vec<u8>>()).sum();
         // The queued requests are dropped at once, since they only take memory now.
-        if transaction.size > LARGEST {
+        if transaction.is_spoilt
+            || transaction.lease.add(size).is_err()
+            || transaction.lease.added() > LARGEST
+        {
             // The rest of the requests is still answered with `QUEUED`, and `EXEC` fails.
-            transaction.is_spoilt = true;
-            transaction.requests = Vec::new();
+            *transaction = Transaction { is_spoilt: true, ..Transaction::default() };
         } else {
             transaction.requests.push(args.iter().map(|argument| argument.to_vec()).collect());
         }
@@ -233,6 +239,11 @@ impl Clients {
     /// Returns a client, unless it has left and its slot has another one.
     pub(super) fn get_mut(&mut self, slot: usize, id: u64) -> Option<&mut Client> {
         self.all.get_mut(slot)?.as_deref_mut().filter(|client| client.session.id == id)
+    }
+
+    /// Returns a client, unless it has left or has sent the password.
+    pub(super) fn stranger(&mut self, slot: usize, id: u64) -> Option<&mut Client> {
+        self.get_mut(slot, id).filter(|client| !client.session.is_known)
     }
 
     /// Frees the slot of a client that was taken out.

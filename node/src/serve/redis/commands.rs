@@ -32,6 +32,7 @@ use std::sync::LazyLock;
 
 use super::client::{Clients, Session};
 use super::reply::Reply;
+use crate::serve::budget::{TOO_LARGE, size_of_all};
 use crate::serve::server::Server;
 use crate::serve::value::View;
 use crate::serve::value::decimal::{float, integer};
@@ -60,6 +61,8 @@ pub(super) struct Call<'a> {
 }
 
 const FULL: &str = "OOM command not allowed when used memory > 'maxmemory'.";
+
+const EXECUTED: &str = "ERR the transaction was executed, but its answer is too long";
 
 /// The writes that free memory. They are carried out when the memory is full.
 const FREEING: &[&str] = &[
@@ -107,6 +110,12 @@ pub(super) struct Command {
     /// position of the number of keys, and the keys follow it.
     pub(super) keys: (i32, i32, i32),
     pub(super) run: fn(&mut Call<'_>) -> Outcome,
+}
+
+impl Command {
+    fn adds_data(&self) -> bool {
+        self.kind == Kind::Write && !FREEING.contains(&self.name)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -180,8 +189,9 @@ pub(super) fn find(name: &[u8]) -> Option<&'static Command> {
 pub(super) fn run(call: &mut Call<'_>) {
     let before = call.reply.bytes.len();
     let mut outcome = try_run(call);
-    if std::mem::take(&mut call.reply.is_too_long) {
-        outcome = Err("ERR the answer is too long".into());
+    if call.reply.is_too_long {
+        call.reply.discard(before);
+        outcome = Err(if call.session.command == "exec" { EXECUTED } else { TOO_LARGE }.into());
     }
     if let Err(message) = outcome {
         // The command may have begun its answer before it has failed.
@@ -251,8 +261,12 @@ fn try_run(call: &mut Call<'_>) -> Outcome {
 /// Runs a command that was looked up and checked.
 fn carry_out(call: &mut Call<'_>, command: &Command) -> Outcome {
     may_run(call.server, command)?;
+    // `EXEC` has claimed the memory for all of its requests.
+    if !call.session.is_in_transaction && call.server.node.memory.is_some() && command.adds_data() {
+        call.server.claim(|_| size_of_all(call.args))?;
+    }
     call.session.has_written |= command.kind == Kind::Write;
-    let outcome = (command.run)(call);
+    let outcome = call.execute(command);
     call.observe(command);
     outcome
 }
@@ -264,7 +278,7 @@ pub(super) fn may_run(server: &Server, command: &Command) -> Outcome {
     }
     server.may_write()?;
     // Commands that remove data must work, or a full node could never become less full.
-    if server.is_full && !FREEING.contains(&command.name) {
+    if server.is_full && command.adds_data() {
         return Err(FULL.into());
     }
     Ok(())
@@ -328,6 +342,15 @@ fn no_subcommand(call: &Call<'_>) -> Outcome {
 }
 
 impl Call<'_> {
+    /// Runs a command without any checks.
+    pub(super) fn execute(&mut self, command: &Command) -> Outcome {
+        // A single write returns a value once. A transaction can repeat that without an end.
+        self.reply.is_vital = command.kind == Kind::Write && !self.session.is_in_transaction;
+        let outcome = (command.run)(self);
+        self.reply.is_vital = false;
+        outcome
+    }
+
     fn view(&self, key: &[u8]) -> Option<View<'_>> {
         self.server.keys.get(key).map(|entry| entry.view())
     }

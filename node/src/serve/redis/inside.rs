@@ -1,23 +1,43 @@
 //! Redis commands that the HTTP interface runs. Their answers are converted to JSON.
 
 use std::borrow::Cow;
+use std::str::Utf8Chunk;
 
 use super::client::{Clients, Session};
-use super::commands::{self, Call, find};
+use super::commands::{self, Call, Kind, find};
 use super::reply::Reply;
+use crate::serve::budget::{Lease, TOO_LARGE};
 use crate::serve::server::Server;
 
-/// Runs a command that neither waits nor concerns a connection. Returns its answer as JSON.
-pub(in crate::serve) fn run(server: &mut Server, args: &[&[u8]]) -> Result<String, Cow<'static, str>> {
+/// Runs a command that neither waits nor concerns a connection. Returns its answer as JSON, which
+/// the lease covers. Only a read fails for want of memory.
+pub(in crate::serve) fn run(
+    server: &mut Server,
+    args: &[&[u8]],
+    lease: &mut Lease,
+) -> Result<String, Cow<'static, str>> {
     let command = find(args[0]).ok_or("ERR unknown command")?;
     // Like JSON, the third version distinguishes maps from lists, and numbers from texts.
     let mut reply = Reply { is_resp3: true, ..Reply::default() };
     let (mut session, mut others) = (Session { is_known: true, ..Session::default() }, Clients::default());
+    if lease.is_short() && command.kind == Kind::Read {
+        return Err(TOO_LARGE.into());
+    }
     server.stats.commands += 1;
-    (command.run)(&mut Call { server, others: &mut others, session: &mut session, reply: &mut reply, args })?;
+    Call { server, others: &mut others, session: &mut session, reply: &mut reply, args }.execute(command)?;
+    // The JSON replaces the reply.
+    reply.lease.set(0);
+    let size = if reply.is_too_long { usize::MAX } else { quoted_len(&reply.bytes) };
+    if lease.add(size).is_err() && command.kind == Kind::Read {
+        return Err(TOO_LARGE.into());
+    }
     let mut json = String::new();
     write(&mut &reply.bytes[..], &mut json).ok_or("ERR no answer")?;
     Ok(json)
+}
+
+pub(in crate::serve) fn is_read(name: &[u8]) -> bool {
+    find(name).is_some_and(|command| command.kind == Kind::Read)
 }
 
 /// Fails if a command would be refused whatever its arguments are, for instance because the disk is
@@ -68,12 +88,32 @@ fn write(rest: &mut &[u8], out: &mut String) -> Option<()> {
 
 /// Returns a text as a JSON string. Bytes that are not UTF-8 are replaced.
 pub(in crate::serve) fn quoted(text: &[u8]) -> String {
-    serde_json::Value::from(String::from_utf8_lossy(text)).to_string()
+    serde_json::to_string(&String::from_utf8_lossy(text)).unwrap_or_default()
+}
+
+/// Returns the length of [`quoted`], which can be six times that of the text.
+pub(in crate::serve) fn quoted_len(text: &[u8]) -> usize {
+    let escaped = |byte: u8| match byte {
+        b'"' | b'\\' | b'\x08' | b'\t' | b'\n' | b'\x0c' | b'\r' => 2,
+        ..b' ' => 6,
+        _ => 1,
+    };
+    let len = |chunk: Utf8Chunk<'_>| {
+        let replacement = if chunk.invalid().is_empty() { 0 } else { char::REPLACEMENT_CHARACTER.len_utf8() };
+        chunk.valid().bytes().map(escaped).sum::<usize>() + replacement
+    };
+    2 + text.utf8_chunks().map(len).sum::<usize>()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_length_of_a_json_string_is_known_in_advance() {
+        let text: Vec<u8> = (0..=u8::MAX).chain("é€".bytes()).collect();
+        assert_eq!(quoted_len(&text), quoted(&text).len());
+    }
 
     #[test]
     fn answers_become_json() {

@@ -11,11 +11,12 @@ use std::ops::Range;
 
 use smallvec::SmallVec;
 
+use crate::serve::strangers;
+
 /// The most bytes and parts of a request.
 const LARGEST: usize = 64 << 20;
 const MOST_PARTS: i64 = 1 << 20;
-/// The limits for clients that have not sent the password. They are those of Redis.
-const LARGEST_UNAUTHENTICATED: usize = 16_384;
+/// The limit for clients that have not sent the password. It is that of Redis.
 const MOST_PARTS_UNAUTHENTICATED: i64 = 10;
 const LONGEST_LINE: usize = 1 << 16;
 
@@ -46,7 +47,7 @@ impl Reader {
     /// Returns the next request, or `None` if it is incomplete. An empty request has no answer.
     pub(super) fn request(&mut self, is_unauthenticated: bool) -> Result<Option<Parts<'_>>, String> {
         let (largest, most_parts) = if is_unauthenticated {
-            (LARGEST_UNAUTHENTICATED, MOST_PARTS_UNAUTHENTICATED)
+            (strangers::MAX_BYTES, MOST_PARTS_UNAUTHENTICATED)
         } else {
             (LARGEST, MOST_PARTS)
         };
@@ -90,9 +91,8 @@ impl Reader {
                 self.size += len;
                 *self.len.insert(len)
             };
-            // The whole part is reserved at once, so the buffer grows only once for it.
+            // Nothing is reserved for the part: a client may announce it, and never send it.
             if self.input.len() < self.at + len + 2 {
-                self.input.reserve(self.at + len + 2 - self.input.len());
                 return Ok(None);
             }
             self.parts.push(self.at..self.at + len);

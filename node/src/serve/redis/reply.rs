@@ -2,38 +2,66 @@
 
 use std::io::Write as _;
 
+use crate::serve::budget::{FREE_BYTES, Lease};
 use crate::serve::value::decimal::text_of;
-
-/// The largest reply, in bytes. A short request can ask for a long value many times.
-pub(super) const LONGEST: usize = 512 << 20;
 
 /// The bytes that are sent to a client. Commands append their answers.
 #[derive(Debug, Default)]
 pub(super) struct Reply {
     pub(super) bytes: Vec<u8>,
+    pub(super) lease: Lease,
     /// True if the client has asked for the third version of the protocol.
     pub(super) is_resp3: bool,
-    /// True if a part was left out because the reply would be too long.
+    /// True if a part was left out because the lease could not grow. So is everything after it.
     pub(super) is_too_long: bool,
+    /// True while an answer is appended in any case, since it may be all that is left of a value.
+    pub(super) is_vital: bool,
 }
 
 impl Reply {
+    /// Returns true if the reply has less than `max_bytes`, and room for another short answer.
+    pub(super) fn has_room(&mut self, max_bytes: usize) -> bool {
+        self.bytes.len() < max_bytes
+            && !self.is_too_long
+            && self.lease.cover(self.bytes.len() + FREE_BYTES / 2)
+    }
+
+    /// Removes everything after the first `len` bytes, and frees its memory.
+    pub(super) fn discard(&mut self, len: usize) {
+        self.bytes.truncate(len);
+        self.bytes.shrink_to_fit();
+        self.lease.set(len);
+        self.is_too_long = false;
+    }
+
+    /// Appends bytes that are already encoded.
+    #[inline]
+    pub(super) fn put(&mut self, bytes: &[u8]) {
+        self.is_too_long =
+            self.is_too_long || !self.lease.cover(self.bytes.len() + bytes.len()) && !self.is_vital;
+        if !self.is_too_long {
+            self.bytes.extend_from_slice(bytes);
+        }
+    }
+
     fn head(&mut self, kind: u8, number: impl itoa::Integer) {
-        self.bytes.push(kind);
-        self.bytes.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
+        self.put(&[kind]);
+        self.put(itoa::Buffer::new().format(number).as_bytes());
         self.end();
     }
 
     fn end(&mut self) {
-        self.bytes.extend_from_slice(b"\r\n");
+        self.put(b"\r\n");
     }
 
     pub(super) fn ok(&mut self) {
-        self.bytes.extend_from_slice(b"+OK\r\n");
+        self.put(b"+OK\r\n");
     }
 
     pub(super) fn simple(&mut self, text: &str) {
-        _ = write!(self.bytes, "+{text}\r\n");
+        self.put(b"+");
+        self.put(text.as_bytes());
+        self.end();
     }
 
     pub(super) fn error(&mut self, message: &str) {
@@ -51,28 +79,14 @@ impl Reply {
     }
 
     pub(super) fn bulk(&mut self, bytes: &[u8]) {
-        // The command replaces the whole answer by an error.
-        if self.bytes.len() + bytes.len() > LONGEST {
-            self.is_too_long = true;
-            return;
-        }
         self.head(b'$', bytes.len());
-        self.bytes.extend_from_slice(bytes);
+        self.put(bytes);
         self.end();
-    }
-
-    /// Appends a line that is already encoded.
-    pub(super) fn line(&mut self, line: &[u8]) {
-        if self.bytes.len() + line.len() > LONGEST {
-            self.is_too_long = true;
-            return;
-        }
-        self.bytes.extend_from_slice(line);
     }
 
     pub(super) fn float(&mut self, float: f64) {
         if self.is_resp3 {
-            _ = write!(self.bytes, ",{}\r\n", text_of(float));
+            self.put(format!(",{}\r\n", text_of(float)).as_bytes());
         } else {
             // The second version has no type for such numbers.
             self.bulk(text_of(float).as_bytes());
@@ -80,13 +94,13 @@ impl Reply {
     }
 
     pub(super) fn null(&mut self) {
-        self.bytes.extend_from_slice(if self.is_resp3 { b"_\r\n" } else { b"$-1\r\n" });
+        self.put(if self.is_resp3 { b"_\r\n" } else { b"$-1\r\n" });
     }
 
     /// Appends a missing list. The second version of the protocol distinguishes it from a missing
     /// string.
     pub(super) fn no_list(&mut self) {
-        self.bytes.extend_from_slice(if self.is_resp3 { b"_\r\n" } else { b"*-1\r\n" });
+        self.put(if self.is_resp3 { b"_\r\n" } else { b"*-1\r\n" });
     }
 
     pub(super) fn maybe(&mut self, bytes: Option<&[u8]>) {
@@ -120,8 +134,8 @@ impl Reply {
         if self.is_resp3 {
             // The length includes the format, `txt:`.
             self.head(b'=', text.len() + 4);
-            self.bytes.extend_from_slice(b"txt:");
-            self.bytes.extend_from_slice(text.as_bytes());
+            self.put(b"txt:");
+            self.put(text.as_bytes());
             self.end();
         } else {
             self.bulk(text.as_bytes());
@@ -131,17 +145,5 @@ impl Reply {
     pub(super) fn bulks<B: AsRef<[u8]>>(&mut self, all: &[B]) {
         self.list(all.len());
         all.iter().for_each(|bytes| self.bulk(bytes.as_ref()));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_long_value_that_is_asked_for_many_times_is_bounded_in_memory() {
-        let (mut reply, text) = (Reply::default(), vec![b'x'; 64 << 20]);
-        (0..100).for_each(|_| reply.bulk(&text));
-        assert!(reply.is_too_long && reply.bytes.len() <= LONGEST);
     }
 }

@@ -10,17 +10,21 @@ use std::sync::Arc;
 use mio::net::TcpStream;
 use tokio_rustls::rustls::{Error, InvalidMessage, ServerConfig, ServerConnection};
 
+use crate::serve::strangers;
+
 #[derive(Debug)]
 pub(super) struct Stream {
     pub(super) socket: TcpStream,
     /// The state of TLS. It is boxed, so that a plain connection takes no memory for it.
     tls: Option<Box<ServerConnection>>,
+    /// The number of bytes of the handshake that have arrived.
+    handshake: usize,
 }
 
 impl Stream {
     pub(super) fn new(socket: TcpStream, tls: Option<Arc<ServerConfig>>) -> io::Result<Self> {
         let tls = tls.map(ServerConnection::new).transpose().map_err(io::Error::other)?;
-        Ok(Stream { socket, tls: tls.map(Box::new) })
+        Ok(Stream { socket, tls: tls.map(Box::new), handshake: 0 })
     }
 
     /// Reads what has arrived. A result smaller than the buffer means that nothing more has
@@ -29,7 +33,7 @@ impl Stream {
         let Some(tls) = &mut self.tls else { return self.socket.read(buffer) };
         let mut count = 0;
         while count < buffer.len() {
-            match read(tls, &mut self.socket, &mut buffer[count..]) {
+            match read(tls, &mut self.socket, &mut self.handshake, &mut buffer[count..]) {
                 Ok(0) => break,
                 Ok(n) => count += n,
                 Err(error) if count == 0 => return Err(error),
@@ -66,7 +70,12 @@ impl Stream {
 }
 
 /// Reads the next bytes that TLS has decrypted.
-fn read(tls: &mut ServerConnection, socket: &mut TcpStream, buffer: &mut [u8]) -> io::Result<usize> {
+fn read(
+    tls: &mut ServerConnection,
+    socket: &mut TcpStream,
+    handshake: &mut usize,
+    buffer: &mut [u8],
+) -> io::Result<usize> {
     loop {
         match tls.reader().read(buffer) {
             Err(error) if error.kind() == ErrorKind::WouldBlock => {}
@@ -74,7 +83,11 @@ fn read(tls: &mut ServerConnection, socket: &mut TcpStream, buffer: &mut [u8]) -
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(0),
             outcome => return outcome,
         }
-        tls.read_tls(socket)?;
+        if tls.is_handshaking() && *handshake > strangers::MAX_BYTES {
+            return Err(ErrorKind::InvalidData.into());
+        }
+        let len = tls.read_tls(socket)?;
+        *handshake += if tls.is_handshaking() { len } else { 0 };
         if let Err(error) = tls.process_new_packets() {
             if tls.is_handshaking() && error == Error::InvalidMessage(InvalidMessage::InvalidContentType) {
                 _ = socket.write(b"-ERR this port speaks TLS: connect with `redis-cli --tls`\r\n");

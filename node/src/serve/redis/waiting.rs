@@ -85,7 +85,7 @@ impl Server {
             let (session, reply) = (&mut client.session, &mut client.reply);
             let before = reply.bytes.len();
             let mut call = Call { server: self, others: clients, session, reply, args: &args };
-            if let Err(error) = (command.run)(&mut call) {
+            if let Err(error) = call.execute(command) {
                 reply.bytes.truncate(before);
                 // The key may still have another type than the command expects. Then the client
                 // continues to wait.

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::reply::Reply;
+use crate::serve::budget::Lease;
 use crate::serve::sharding::Sharding;
 
 /// A request that is carried out in parts.
@@ -13,8 +14,8 @@ pub(super) struct Walk {
     /// The shards that are left, the present one last, each with the positions of its arguments.
     parts: Vec<(usize, Vec<usize>)>,
     answer: Answer,
-    /// The size of the answers so far, in bytes.
-    pub(super) size: usize,
+    /// The memory of the answers so far.
+    pub(super) lease: Lease,
 }
 
 /// The answers of the parts so far.
@@ -60,7 +61,7 @@ impl Walk {
             request: args.iter().map(|argument| argument.to_vec()).collect(),
             parts,
             answer,
-            size: 0,
+            lease: Lease::default(),
         })
     }
 
@@ -79,7 +80,7 @@ impl Walk {
     /// bytes that it has used: published messages may follow the answer.
     pub(super) fn take(&mut self, bytes: &[u8]) -> usize {
         let positions = self.parts.pop().map(|(_, positions)| positions).unwrap_or_default();
-        self.size += bytes.len();
+        _ = self.lease.add(bytes.len());
         let mut rest = bytes;
         let (number, first) = item(&mut rest);
         match &mut self.answer {

@@ -3,7 +3,6 @@
 
 use core::ops::Range;
 
-use super::strings::{LONGEST, TOO_LONG};
 use super::{Call, Command, ONE, Outcome, SYNTAX, range, read, whole, write};
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -33,18 +32,6 @@ fn put(text: &mut [u8], at: usize, is_one: bool) {
     if is_one { text[at / 8] |= mask } else { text[at / 8] &= !mask }
 }
 
-/// Appends zeros until a text has at least `bits` bits.
-fn lengthen(text: &mut Vec<u8>, bits: usize) -> Outcome {
-    let bytes = bits.div_ceil(8);
-    if bytes > LONGEST {
-        return Err(TOO_LONG.into());
-    }
-    if text.len() < bytes {
-        text.resize(bytes, 0);
-    }
-    Ok(())
-}
-
 fn get(call: &mut Call<'_>) -> Outcome {
     let at = offset(call.args[2])?;
     let text = call.server.keys.text(call.args[1])?;
@@ -59,8 +46,7 @@ fn set(call: &mut Call<'_>) -> Outcome {
         b"1" => true,
         _ => return Err("ERR bit is not an integer or out of range".into()),
     };
-    let mut text = call.server.keys.text(key)?.unwrap_or_default().into_owned();
-    lengthen(&mut text, at + 1)?;
+    let mut text = call.padded(key, at / 8 + 1)?;
     let was_one = bit(&text, at);
     put(&mut text, at, is_one);
     call.change(key, text, "setbit");
@@ -165,6 +151,7 @@ fn combine(call: &mut Call<'_>) -> Outcome {
     if combined.is_empty() {
         call.delete(to);
     } else {
+        call.server.claim(|_| len)?;
         call.put(to, &combined, crate::serve::value::NEVER);
     }
     call.reply.number(len);
@@ -277,13 +264,13 @@ fn field(call: &mut Call<'_>, may_write: bool) -> Outcome {
     if !may_write && acts.iter().any(|(_, act, _)| !matches!(act, Act::Get)) {
         return Err("ERR BITFIELD_RO only supports the GET subcommand".into());
     }
-    let mut text = call.server.keys.text(key)?.unwrap_or_default().into_owned();
     let writes = acts.iter().filter(|(_, act, _)| !matches!(act, Act::Get));
     // Reads do not lengthen the text, so only writes count.
     let end = writes.map(|(field, ..)| field.at + field.bits).max();
-    if let Some(end) = end {
-        lengthen(&mut text, end)?;
-    }
+    let mut text = match end {
+        Some(end) => call.padded(key, end.div_ceil(8))?,
+        None => call.server.keys.text(key)?.unwrap_or_default().into_owned(),
+    };
     call.reply.list(acts.len());
     for (field, act, overflow) in acts {
         let old = field.get(&text);

@@ -6,6 +6,7 @@
 
 use super::expiry::{Unit, deadline};
 use super::{Call, Command, ONE, Outcome, SYNTAX, read, write};
+use crate::serve::budget::{ELEMENT_BYTES, Lease, TOO_LARGE};
 use crate::serve::value::decimal::text_of;
 use crate::serve::value::{NEVER, Text, clear, expire, set, set_field};
 
@@ -138,7 +139,8 @@ impl<'a> Input<'a> {
         self.len()?.ok().filter(|count| *count <= self.0.len())
     }
 
-    fn text(&mut self) -> Option<Vec<u8>> {
+    fn text(&mut self, lease: &mut Lease) -> Option<Vec<u8>> {
+        lease.add(ELEMENT_BYTES).ok()?;
         Some(match self.len()? {
             Ok(len) => self.take(len)?.to_vec(),
             // Redis stores short integers in binary form, and compresses long texts.
@@ -147,40 +149,42 @@ impl<'a> Input<'a> {
             Err(2) => i32::from_le_bytes(self.array()?).to_string().into(),
             Err(3) => {
                 let (packed, len) = (self.len()?.ok()?, self.len()?.ok()?);
+                lease.add(len).ok()?;
                 unpack(self.take(packed)?, len)?
             }
             Err(_) => return None,
         })
     }
 
-    fn texts(&mut self, count: usize) -> Option<Vec<Vec<u8>>> {
-        (0..count).map(|_| self.text()).collect()
+    fn texts(&mut self, count: usize, lease: &mut Lease) -> Option<Vec<Vec<u8>>> {
+        (0..count).map(|_| self.text(lease)).collect()
     }
 
-    fn value(&mut self) -> Option<Value> {
+    /// Reads a value. The lease covers what it takes beyond the input.
+    fn value(&mut self, lease: &mut Lease) -> Option<Value> {
         let [kind] = self.array()?;
         Some(match kind {
-            TEXT => Value::Text(self.text()?),
+            TEXT => Value::Text(self.text(lease)?),
             LIST | SET => {
                 let count = self.count()?;
-                let members = self.texts(count)?;
+                let members = self.texts(count, lease)?;
                 if kind == LIST { Value::List(members) } else { Value::Set(members) }
             }
             HASH => {
                 let count = self.count()?;
-                Value::Hash(self.texts(count * 2)?)
+                Value::Hash(self.texts(count * 2, lease)?)
             }
             SORTED => {
                 let count = self.count()?;
-                let member = |_| Some((self.text()?, f64::from_le_bytes(self.array()?)));
+                let member = |_| Some((self.text(lease)?, f64::from_le_bytes(self.array()?)));
                 let members: Option<Vec<_>> = (0..count).map(member).collect();
                 Value::Sorted(members?.into_iter().map(|(member, score)| (score, member)).collect())
             }
-            INTEGER_SET => Value::Set(integers(&self.text()?)?),
-            PACKED_SET => Value::Set(packed(&self.text()?)?),
-            PACKED_HASH => Value::Hash(packed(&self.text()?)?),
+            INTEGER_SET => Value::Set(integers(&self.text(lease)?, lease)?),
+            PACKED_SET => Value::Set(packed(&self.text(lease)?, lease)?),
+            PACKED_HASH => Value::Hash(packed(&self.text(lease)?, lease)?),
             PACKED_SORTED => {
-                let all = packed(&self.text()?)?;
+                let all = packed(&self.text(lease)?, lease)?;
                 let pairs = all.chunks_exact(2).map(|pair| Some((super::float(&pair[1])?, pair[0].clone())));
                 Value::Sorted(pairs.collect::<Option<_>>()?)
             }
@@ -189,8 +193,8 @@ impl<'a> Input<'a> {
                 for _ in 0..self.count()? {
                     match self.len()?.ok()? {
                         // A long item is on its own, and short ones share a block.
-                        1 => all.push(self.text()?),
-                        2 => all.extend(packed(&self.text()?)?),
+                        1 => all.push(self.text(lease)?),
+                        2 => all.extend(packed(&self.text(lease)?, lease)?),
                         _ => return None,
                     }
                 }
@@ -234,10 +238,11 @@ fn unpack(bytes: &[u8], len: usize) -> Option<Vec<u8>> {
 }
 
 /// Reads a sorted array of integers.
-fn integers(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
+fn integers(bytes: &[u8], lease: &mut Lease) -> Option<Vec<Vec<u8>>> {
     let mut input = Input(bytes);
     let (size, count) = (u32::from_le_bytes(input.array()?), u32::from_le_bytes(input.array()?));
     let number = |_| {
+        lease.add(ELEMENT_BYTES).ok()?;
         Some(match size {
             2 => i16::from_le_bytes(input.array()?).to_string().into(),
             4 => i32::from_le_bytes(input.array()?).to_string().into(),
@@ -249,11 +254,12 @@ fn integers(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
 }
 
 /// Reads a block of short texts and numbers (a "listpack"). Each is followed by its length.
-fn packed(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
+fn packed(bytes: &[u8], lease: &mut Lease) -> Option<Vec<Vec<u8>>> {
     let (mut input, mut all) = (Input(bytes), Vec::new());
     // The header has the size of the block and the number of elements. The end is marked as well.
     input.take(6)?;
     loop {
+        lease.add(ELEMENT_BYTES).ok()?;
         let left = input.0.len();
         let [first] = input.array()?;
         let mut text = |len: usize| input.take(len).map(<[u8]>::to_vec);
@@ -295,7 +301,7 @@ fn packed(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
     }
 }
 
-fn parse(bytes: &[u8]) -> Outcome<Value> {
+fn parse(bytes: &[u8], lease: &mut Lease) -> Outcome<Value> {
     let wrong = "ERR DUMP payload version or checksum are wrong";
     let (content, sum) = bytes.split_last_chunk::<8>().ok_or(wrong)?;
     let (value, version) = content.split_last_chunk::<2>().ok_or(wrong)?;
@@ -305,7 +311,8 @@ fn parse(bytes: &[u8]) -> Outcome<Value> {
         return Err(wrong.into());
     }
     let mut input = Input(value);
-    input.value().filter(|_| input.0.is_empty()).ok_or_else(|| "ERR Bad data format".into())
+    let value = input.value(lease).filter(|_| input.0.is_empty());
+    Ok(value.ok_or(if lease.is_short() { TOO_LARGE } else { "ERR Bad data format" })?)
 }
 
 fn restore(call: &mut Call<'_>) -> Outcome {
@@ -335,7 +342,9 @@ fn restore(call: &mut Call<'_>) -> Outcome {
         ..0 => return Err("ERR Invalid TTL value, must be >= 0".into()),
         _ => deadline(call, call.args[2], unit, true)?,
     };
-    let value = parse(call.args[3])?;
+    let mut lease = Lease::default();
+    let value = parse(call.args[3], &mut lease)?;
+    call.server.claim(|_| lease.added())?;
     // Clients may wait for the items, and `put_list` lets them be served.
     if let Value::List(items) = &value {
         call.put_list(key, items, "restore");
@@ -378,6 +387,10 @@ mod tests {
     #[test]
     fn the_checksum_is_that_of_redis() {
         assert_eq!(checksum(b"123456789"), 0xe9c6_d914_c4b8_d9ca);
+    }
+
+    fn parse(bytes: &[u8]) -> Outcome<Value> {
+        super::parse(bytes, &mut Lease::default())
     }
 
     fn dumped(value: &[u8]) -> Vec<u8> {

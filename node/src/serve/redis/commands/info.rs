@@ -11,6 +11,7 @@ use super::{
     no_subcommand, other, positive, read, whole,
 };
 use crate::serve::agreement::{Asker, BUSY, Level, Wanted};
+use crate::serve::budget::size_of_value;
 use crate::serve::options::bytes;
 use crate::serve::redis::client::Step;
 use crate::serve::server::Server;
@@ -466,16 +467,7 @@ fn consistency(call: &mut Call<'_>) -> Outcome {
 fn memory(call: &mut Call<'_>) -> Outcome {
     match (call.word(1).as_str(), &call.args[2..]) {
         ("usage", [key, ..]) => {
-            let size = call.view(key).map(|view| {
-                let text = view.read().map_or(0, |text| text.len());
-                let set: usize =
-                    view.set().into_iter().flat_map(|set| set.iter()).map(|member| member.len() + 56).sum();
-                let fields =
-                    [view.hash(), view.sorted()].into_iter().flatten().flat_map(|fields| fields.iter());
-                let fields: usize = fields.map(|(name, value)| name.len() + value.read().len() + 112).sum();
-                let items: usize = view.list().into_iter().flat_map(|items| items.iter()).map(|_| 112).sum();
-                key.len() + 88 + text + set + fields + items
-            });
+            let size = call.view(key).map(|view| key.len() + size_of_value(view));
             match size {
                 Some(size) => call.reply.number(size),
                 None => call.reply.null(),

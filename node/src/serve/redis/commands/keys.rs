@@ -3,6 +3,7 @@
 use super::{
     ALL, Call, Command, NO_KEY, NONE, ONE, Outcome, SYNTAX, TWO, matches, no_subcommand, read, whole, write,
 };
+use crate::serve::budget::size_of_value;
 use crate::serve::redis::client::Step;
 use crate::serve::value::{Blob, Entry, Kind, copy};
 
@@ -100,7 +101,7 @@ fn len(call: &mut Call<'_>) -> Outcome {
 fn rename(call: &mut Call<'_>, replaces: bool) -> Outcome {
     let (from, to) = (call.args[1], call.args[2]);
     // The entry is copied as a whole, so it keeps its type and its expiry.
-    let entry = call.server.keys.get(from).ok_or(NO_KEY)?.clone();
+    let entry = clone_entry(call, from)?.ok_or(NO_KEY)?;
     let is_done = replaces || !call.server.keys.has(to);
     // As in Redis, a key that is renamed to itself stays as it is.
     if is_done && from != to {
@@ -115,6 +116,11 @@ fn rename(call: &mut Call<'_>, replaces: bool) -> Outcome {
         call.reply.flag(is_done && from != to)
     }
     Ok(())
+}
+
+fn clone_entry(call: &mut Call<'_>, key: &[u8]) -> Outcome<Option<Entry>> {
+    call.server.claim(|server| server.keys.get(key).map_or(0, |entry| size_of_value(entry.view())))?;
+    Ok(call.server.keys.get(key).cloned())
 }
 
 /// Copies an entry to another key.
@@ -145,7 +151,7 @@ fn copy_(call: &mut Call<'_>) -> Outcome {
     if from == to {
         return Err("ERR source and destination objects are the same".into());
     }
-    let entry = call.server.keys.get(from).cloned();
+    let entry = clone_entry(call, from)?;
     // The target must not exist, unless the client replaces it.
     let entry = entry.filter(|_| replaces || !call.server.keys.has(to));
     if let Some(entry) = &entry {

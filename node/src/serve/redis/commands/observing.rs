@@ -108,7 +108,7 @@ impl Call<'_> {
             let is_own = *slot == self.session.slot;
             let reply = if is_own { Some(&mut *self.reply) } else { self.others.reply(*slot) };
             if let Some(reply) = reply {
-                reply.line(&line);
+                reply.put(&line);
             }
         }
     }

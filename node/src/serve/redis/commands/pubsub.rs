@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Call, Command, Kind, NONE, Outcome, matches, no_subcommand, other};
+use crate::serve::budget::{FREE_BYTES, size_of_all};
 use crate::serve::redis::client::{Clients, Session};
 use crate::serve::redis::reply::Reply;
 use crate::serve::server::{Channels, Message, Server};
@@ -56,6 +57,11 @@ fn subscribe(call: &mut Call<'_>, way: &Way) -> Outcome {
     // With the older protocol, messages could not be told from the answers of the transaction.
     if call.session.is_in_transaction && !call.reply.is_resp3 {
         return Err(format!("ERR '{}' command is not allowed in a transaction", call.word(0)).into());
+    }
+    // A full node still accepts ordinary subscriptions.
+    let size = size_of_all(call.args);
+    if size > FREE_BYTES {
+        call.server.claim(|_| size)?;
     }
     for channel in &call.args[1..] {
         (way.own)(call.session).insert((*channel).into());

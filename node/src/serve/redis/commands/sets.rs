@@ -6,6 +6,7 @@ use rejoin::{Newtype, OrSet};
 
 use super::hashes::some;
 use super::{ALL, Call, Command, ONE, Outcome, SYNTAX, TWO, positive, read, whole, write};
+use crate::serve::budget::size_of_all;
 use crate::serve::shards::random;
 use crate::serve::value::{Blob, clear};
 
@@ -213,6 +214,7 @@ fn store(call: &mut Call<'_>, how: Combined, event: &'static str) -> Outcome {
     if found.is_empty() {
         call.delete(key);
     } else {
+        call.server.claim(|_| size_of_all(&found))?;
         call.server.keys.write(key, |entry| {
             clear(entry);
             entry.more.edit(|more| more.set.extend(found));

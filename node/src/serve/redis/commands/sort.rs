@@ -6,15 +6,13 @@ use std::cmp::Ordering;
 use rejoin::{Keyed, OrSet};
 
 use super::{Call, Command, ONE, Outcome, SYNTAX, read, whole, write};
+use crate::serve::budget::{ELEMENT_BYTES, Lease};
 use crate::serve::shards::WRONG_TYPE;
 use crate::serve::value::decimal::float;
 use crate::serve::value::{Blob, Field};
 
 pub(super) const COMMANDS: &[Command] =
     &[write("sort", -2, ONE, |call| sort(call, true)), read("sort_ro", -2, ONE, |call| sort(call, false))];
-
-/// The largest answer, in bytes. A short request can ask for a long value many times.
-const MOST_BYTES: usize = 512 << 20;
 
 #[derive(Default)]
 struct Options<'a> {
@@ -142,20 +140,28 @@ fn sort(call: &mut Call<'_>, may_store: bool) -> Outcome {
     }
     let get: &[&[u8]] = if options.get.is_empty() { &[b"#"] } else { &options.get };
     let found = order.iter().flat_map(|at| get.iter().map(|pattern| look_up(call, pattern, &members[*at])));
-    // The texts are counted before they are copied.
-    let mut room = MOST_BYTES;
-    let found = found.map(|text| {
-        room = room.checked_sub(text.as_ref().map_or(0, |text| text.len()))?;
-        Some(text.map(Cow::into_owned))
-    });
-    let found: Vec<Option<Vec<u8>>> = found.collect::<Option<_>>().ok_or("ERR the answer is too long")?;
-    if let Some(to) = options.store {
-        let items: Vec<Vec<u8>> = found.into_iter().map(Option::unwrap_or_default).collect();
-        call.put_list(to, &items, "sortstore");
-        call.reply.number(items.len());
+    // The result is counted before it is copied. Its length alone may be too much.
+    let (len, mut lease) = (order.len().saturating_mul(get.len()), Lease::default());
+    lease.add(len.saturating_mul(if options.store.is_some() {
+        ELEMENT_BYTES
     } else {
-        call.reply.list(found.len());
-        found.iter().for_each(|text| call.reply.maybe(text.as_deref()));
+        size_of::<Vec<u8>>()
+    }))?;
+    let mut copies = Vec::with_capacity(len);
+    for text in found {
+        lease.add(text.as_ref().map_or(0, |text| text.len()))?;
+        copies.push(text.map(Cow::into_owned));
+    }
+    if let Some(to) = options.store {
+        call.server.claim(|_| lease.added())?;
+        let items: Vec<Vec<u8>> = copies.into_iter().map(Option::unwrap_or_default).collect();
+        call.put_list(to, &items, "sortstore");
+        call.reply.number(len);
+    } else {
+        // The reply has a lease of its own, and the copies are freed as it grows.
+        drop(lease);
+        call.reply.list(len);
+        copies.into_iter().for_each(|text| call.reply.maybe(text.as_deref()));
     }
     Ok(())
 }

@@ -6,6 +6,8 @@
 mod combined;
 mod ranges;
 
+use std::borrow::Borrow;
+
 use rejoin::{Keyed, Total};
 
 use super::hashes::some;
@@ -292,18 +294,21 @@ fn any(call: &mut Call<'_>) -> Outcome {
         return Err("ERR value is out of range".into());
     }
     let found = members?.map_or_else(Vec::new, |members| some(members, count));
-    let rows: Vec<Row> =
-        found.into_iter().map(|(member, score)| (Total::new(score.score()), member.clone())).collect();
-    answer(call.reply, rows.len(), rows.iter(), with_scores);
+    let rows = found.iter().map(|(member, score)| (Total::new(score.score()), (*member).clone()));
+    answer(call.reply, found.len(), rows, with_scores);
     Ok(())
 }
 
 /// Answers with members and their scores. The third version of the protocol has pairs.
-fn answer<'a>(reply: &mut Reply, len: usize, rows: impl Iterator<Item = &'a Row>, with_scores: bool) {
+fn answer(reply: &mut Reply, len: usize, rows: impl Iterator<Item: Borrow<Row>>, with_scores: bool) {
     // The older protocol has a flat list of members and scores.
     let has_pairs = with_scores && reply.is_resp3;
     reply.list(if with_scores && !has_pairs { len * 2 } else { len });
-    for (score, member) in rows {
+    for row in rows {
+        if reply.is_too_long {
+            return;
+        }
+        let (score, member) = row.borrow();
         if has_pairs {
             reply.list(2);
         }

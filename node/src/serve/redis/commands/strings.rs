@@ -4,6 +4,7 @@ use super::expiry::{Unit, deadline, options};
 use super::{
     ALL, Call, Command, ONE, Outcome, SYNTAX, TWO, positive, range, read, whole, write, wrong_number,
 };
+use crate::serve::budget::Lease;
 use crate::serve::shards::WRONG_TYPE;
 use crate::serve::value::{NEVER, Text, set};
 
@@ -30,7 +31,7 @@ pub(super) const COMMANDS: &[Command] = &[
 
 /// The most bytes of a string.
 pub(super) const LONGEST: usize = 64 << 20;
-pub(super) const TOO_LONG: &str = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
+const TOO_LONG: &str = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
 
 impl Call<'_> {
     /// Sets a string with its expiry, or [`NEVER`].
@@ -40,6 +41,19 @@ impl Call<'_> {
         if until != NEVER {
             self.notify(b'g', "expire", key);
         }
+    }
+
+    /// Returns a copy of a string that is to be changed, with zeros appended up to `len` bytes.
+    pub(super) fn padded(&mut self, key: &[u8], len: usize) -> Outcome<Vec<u8>> {
+        let len = self.server.keys.text(key)?.map_or(0, |text| text.len()).max(len);
+        if len > LONGEST {
+            return Err(TOO_LONG.into());
+        }
+        self.server.claim(|_| len)?;
+        let mut text = Vec::with_capacity(len);
+        text.extend_from_slice(&self.server.keys.text(key)?.unwrap_or_default());
+        text.resize(len, 0);
+        Ok(text)
     }
 
     /// Replaces a string by one that was made from it. The expiry stays.
@@ -204,11 +218,9 @@ fn set_many_new(call: &mut Call<'_>) -> Outcome {
 
 fn append(call: &mut Call<'_>) -> Outcome {
     let (key, more) = (call.args[1], call.args[2]);
-    let mut text = call.server.keys.text(key)?.unwrap_or_default().into_owned();
-    if text.len() + more.len() > LONGEST {
-        return Err(TOO_LONG.into());
-    }
-    text.extend_from_slice(more);
+    let end = call.server.keys.text(key)?.map_or(0, |text| text.len());
+    let mut text = call.padded(key, end + more.len())?;
+    text[end..].copy_from_slice(more);
     let len = text.len();
     call.change(key, text, "append");
     call.reply.number(len);
@@ -239,14 +251,8 @@ fn set_range(call: &mut Call<'_>) -> Outcome {
         return Ok(());
     }
     let end = offset.saturating_add(part.len());
-    if end > LONGEST {
-        return Err(TOO_LONG.into());
-    }
-    let mut text = old.unwrap_or_default().into_owned();
     // As in Redis, zeros fill the gap before the new part.
-    if text.len() < end {
-        text.resize(end, 0);
-    }
+    let mut text = call.padded(key, end)?;
     text[offset..end].copy_from_slice(part);
     let len = text.len();
     call.change(key, text, "setrange");
@@ -290,6 +296,8 @@ fn common(call: &mut Call<'_>) -> Outcome {
         return Err("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len".into());
     }
     let width = b.len() + 1;
+    let mut table = Lease::default();
+    table.add((a.len() + 1) * width * size_of::<u32>())?;
     let mut lens = vec![0_u32; (a.len() + 1) * width];
     for i in 1..=a.len() {
         for j in 1..=b.len() {

@@ -3,6 +3,7 @@
 use smallvec::SmallVec;
 
 use super::{Call, Command, Kind, NONE, Outcome, carry_out, find, may_run};
+use crate::serve::budget::size_of_all;
 use crate::serve::redis::client::Transaction;
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -59,12 +60,15 @@ fn exec(call: &mut Call<'_>) -> Outcome {
         return Err("EXECABORT Transaction discarded because of previous errors.".into());
     }
     // If one write is refused now, none of them is carried out.
+    let abort = |problem: &str| format!("EXECABORT Transaction discarded because of: {problem}");
+    let mut size = 0;
     for request in &transaction.requests {
         if let Some(command) = find(&request[0]) {
-            let abort = |problem| format!("EXECABORT Transaction discarded because of: {problem}");
-            may_run(call.server, command).map_err(abort)?;
+            may_run(call.server, command).map_err(|problem| abort(&problem))?;
+            size += if command.adds_data() { size_of_all(&request[1..]) } else { 0 };
         }
     }
+    call.server.claim(|_| size).map_err(abort)?;
     let token = |key: &[u8]| call.server.keys.has(key).then(|| call.server.keys.token(key));
     // An empty answer tells the client that a watched key has changed.
     if !watched.iter().all(|(key, before)| token(key) == *before) {
@@ -83,7 +87,9 @@ fn exec(call: &mut Call<'_>) -> Outcome {
             reply: &mut *call.reply,
             args: &args,
         };
+        // A read is useless once the answer is lost.
         if let Some(command) = find(&request[0])
+            && !(inner.reply.is_too_long && command.kind == Kind::Read)
             && let Err(message) = carry_out(&mut inner, command)
         {
             // As in Redis, the other requests are carried out although one has failed.

@@ -1,7 +1,7 @@
 //! Unions, intersections and differences of sorted sets. Plain sets take part with a score of 1 for
 //! each member.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rejoin::Total;
 
@@ -120,7 +120,7 @@ pub(super) fn read(call: &mut Call<'_>, how: How) -> Outcome {
 
 pub(super) fn store(call: &mut Call<'_>, how: How, event: &'static str) -> Outcome {
     let (rows, _) = combine(call, 2, how)?;
-    replace(call, call.args[1], &rows, event);
+    replace(call, call.args[1], &rows, event)?;
     call.reply.number(rows.len());
     Ok(())
 }
@@ -132,10 +132,13 @@ pub(super) fn count(call: &mut Call<'_>) -> Outcome {
         [word, most] if word.eq_ignore_ascii_case(b"limit") => count_of(most, "ERR LIMIT can't be negative")?,
         _ => return Err(SYNTAX.into()),
     };
-    let sets = keys.iter().map(|key| members(call, key, 1.0)).collect::<Result<Vec<_>, _>>()?;
-    let Some((first, others)) = sets.split_first() else { return Ok(()) };
-    let common = first.keys().filter(|member| others.iter().all(|set| set.contains_key(*member)));
+    // Only two sets are copied at a time, since a request can name a large one many times.
+    let mut common = members(call, keys[0], 1.0)?;
+    for key in keys[1..].iter().collect::<BTreeSet<_>>() {
+        let set = members(call, key, 1.0)?;
+        common.retain(|member, _| set.contains_key(member));
+    }
     // As in Redis, a limit of 0 means that there is none.
-    call.reply.number(common.take(if most == 0 { usize::MAX } else { most }).count());
+    call.reply.number(common.len().min(if most == 0 { usize::MAX } else { most }));
     Ok(())
 }

@@ -5,6 +5,7 @@ use core::ops::Range;
 use rejoin::Total;
 
 use super::{Options, answer, count_of, put, take};
+use crate::serve::budget::size_of_all;
 use crate::serve::ranks::{Ranks, Row};
 use crate::serve::redis::commands::{self, Call, Outcome, SYNTAX, numbered_keys, positive, whole};
 use crate::serve::value::decimal::float;
@@ -207,24 +208,26 @@ pub(super) fn store(call: &mut Call<'_>) -> Outcome {
         let range = wanted.find(&ends, ranks);
         ranks.rows(range).cloned().collect()
     });
-    replace(call, to, &rows, "zrangestore");
+    replace(call, to, &rows, "zrangestore")?;
     call.reply.number(rows.len());
     Ok(())
 }
 
 /// Replaces the value of a key by a sorted set.
-pub(super) fn replace(call: &mut Call<'_>, key: &[u8], rows: &[Row], event: &'static str) {
+pub(super) fn replace(call: &mut Call<'_>, key: &[u8], rows: &[Row], event: &'static str) -> Outcome {
+    call.server.claim(|_| size_of_all(rows.iter().map(|(_, member)| member)))?;
     // The old value may have another type, or members that are not in the new one.
     let was_there = call.server.keys.remove(key);
     if rows.is_empty() {
         if was_there {
             call.notify(b'g', "del", key);
         }
-        return;
+        return Ok(());
     }
     let pairs: Vec<(f64, &[u8])> = rows.iter().map(|(score, member)| (score.get(), &**member)).collect();
     put(call, key, &pairs, Options::default());
     call.notify(b'z', event, key);
+    Ok(())
 }
 
 pub(super) fn count(call: &mut Call<'_>, by: By) -> Outcome {
