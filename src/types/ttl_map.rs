@@ -32,6 +32,24 @@ use crate::store::{Edit, Key, Keyed, Newtype, Value};
 /// So the latest value wins, by clock, as in an [`LwwMap`](crate::LwwMap), and so does the latest
 /// deadline, each on its own.
 ///
+/// # Promises
+///
+/// * A purge removes only writes that it has seen, and whose own deadlines are before its `now`. So
+///   an entry that was inserted or touched outlasts the purge of a stale replica, however long that
+///   was away. The stale replica misses the entry until the write arrives.
+/// * Each write carries a value and a deadline. So no value is without a deadline, and a removed
+///   entry leaves no deadline behind for the next one. A concurrent write can only lengthen the life
+///   of a value.
+/// * Any one replica that purges frees all expired entries, whether or not their writers are there.
+///
+/// A value that has a longer life only from a concurrent write is not protected until it is touched.
+/// If `insert(k, y, 4)` is purged before a concurrent `touch(k, 5)` arrives, `k` has the touched value.
+///
+/// The map has no clock, and trusts the `now` that it is given. A wrong one in `get` misleads only
+/// that reader, but a wrong one in `purge` removes entries early on all replicas. If a clock may be
+/// wrong by more than the `grace`, purge with the earliest time of several machines, or only on those
+/// that you control.
+///
 /// # Writing
 ///
 /// In a transaction of a [`Replica`](crate::Replica), through [`Edit`](crate::Edit):
@@ -152,8 +170,8 @@ impl<K: Ord + Clone, V: Clone + Eq> Edit<'_, TtlMap<K, V>> {
         is_new
     }
 
-    /// Extends the deadline of `key`; an earlier one changes nothing. Returns true if there is an
-    /// entry. `O(log n)`.
+    /// Keeps the value of `key` until `deadline` at least; a later deadline stays. Returns true if
+    /// there is an entry. `O(log n)`.
     ///
     /// An expired entry that was not purged is valid again. Call [`get`](TtlMap::get) first if it
     /// must not be.
@@ -162,13 +180,15 @@ impl<K: Ord + Clone, V: Clone + Eq> Edit<'_, TtlMap<K, V>> {
         K: Borrow<Q>,
     {
         let Some(mut entry) = self.inner().into_mut(key) else { return false };
-        // The latest deadline counts, so an earlier one would be an event without an effect.
-        if read(&entry).is_some_and(|(_, present)| present < deadline)
-            && let Some((time, (_, value))) = entry.latest()
+        // The value may have its deadline only from a concurrent write. A replica that lacks that
+        // write would purge the value, so the touch must repeat it.
+        if entry.writes.values().any(|(_, (own, _))| *own < deadline)
+            && let Some((value, present)) = read(&entry)
+            && let Some((time, _)) = entry.latest()
         {
             // The write keeps the time of the value, so a concurrent insertion of another value is
             // later, and wins.
-            let write = (*time, (deadline, value.clone()));
+            let write = (*time, (deadline.max(present), value.clone()));
             entry.inner().write(write);
         }
         true

@@ -5,22 +5,25 @@ use rejoin::*;
 
 use super::subject::subjects;
 
-/// Returns the greatest value. `does` returns the effect of a mutation, given the greatest value
+/// Returns the greatest value. `does` returns the effect of a mutation, given the values
 /// that its writer has seen: the added value, and whether it replaces the facts that the writer has
 /// seen.
-fn greatest<M>(known: &Known<'_, M>, does: impl Fn(&M, Option<u64>) -> (Option<u64>, bool)) -> Option<u64> {
+fn greatest<M>(known: &Known<'_, M>, does: impl Fn(&M, &[u64]) -> (Option<u64>, bool)) -> Option<u64> {
     let mut done: Vec<(usize, Option<u64>, bool)> = Vec::new();
     let seen_by = |sees: &dyn Fn(usize) -> bool, done: &[(usize, Option<u64>, bool)]| {
         let is_replaced =
             |n| done.iter().any(|(by, _, replaces)| *replaces && sees(*by) && known.before(n, *by));
-        done.iter().filter(|(n, ..)| sees(*n) && !is_replaced(*n)).filter_map(|(_, value, _)| *value).max()
+        done.iter()
+            .filter(|(n, ..)| sees(*n) && !is_replaced(*n))
+            .filter_map(|(_, value, _)| *value)
+            .collect::<Vec<_>>()
     };
     for (n, event) in known.events() {
         let seen = seen_by(&|earlier| known.before(earlier, n), &done);
-        let (adds, replaces) = does(&event.mutation, seen);
+        let (adds, replaces) = does(&event.mutation, &seen);
         done.push((n, adds, replaces));
     }
-    seen_by(&|_| true, &done)
+    seen_by(&|_| true, &done).into_iter().max()
 }
 
 subjects! {
@@ -32,7 +35,7 @@ subjects! {
     };
     read |highest| highest.get().copied();
     specify |known| greatest(known, |what, seen| match *what {
-        Offer(x) if seen < Some(x) => (Some(x), true),
+        Offer(x) if seen.iter().all(|other| *other < x) => (Some(x), true),
         Offer(_) => (None, false),
         Clear => (None, true),
     });
@@ -46,7 +49,7 @@ subjects! {
     read |lowest| lowest.get().copied();
     // The greatest distance to 9.
     specify |known| greatest(known, |what, seen| match *what {
-        Offer(x) if seen < Some(9 - x) => (Some(9 - x), true),
+        Offer(x) if seen.iter().all(|other| *other < 9 - x) => (Some(9 - x), true),
         Offer(_) => (None, false),
         Clear => (None, true),
     }).map(|missing| 9 - missing);
@@ -68,9 +71,11 @@ subjects! {
     };
     specify |known| greatest(known, |what, seen| match *what {
         Insert(deadline) => (Some(deadline), true),
-        Touch(deadline) if seen.is_some_and(|present| present < deadline) => (Some(deadline), true),
+        Touch(deadline) if seen.iter().any(|own| *own < deadline) => {
+            (seen.iter().copied().chain([deadline]).max(), true)
+        }
         Touch(_) => (None, false),
-        Purge(now) => (None, seen.is_some_and(|deadline| deadline <= now)),
+        Purge(now) => (None, seen.iter().all(|deadline| *deadline <= now)),
         Remove => (None, true),
     });
 }

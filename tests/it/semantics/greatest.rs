@@ -176,6 +176,22 @@ fn the_last_writer_purges_first() {
     }
 }
 
+/// The touched value had the later deadline already, but only from a write that the purge lacks.
+#[test]
+fn a_touched_value_outlasts_a_stale_purge() {
+    let [mut a, mut b] = [1, 2].map(|id| Replica::<TtlMap<u8, char>>::with_id(ReplicaId::from_u128(id)));
+    a.edit(|map| map.insert(1, 'x', 5));
+    b.join_ref(a.state());
+    a.edit(|map| map.touch(&1, 90));
+    b.edit(|map| map.insert(1, 'y', 10));
+    a.join_ref(b.state());
+    a.edit(|map| map.touch(&1, 50));
+    b.edit(|map| map.purge(20, 0));
+    assert!(b.is_empty());
+    a.join_ref(b.state());
+    assert_eq!((a.get(&1, 20), a.deadline(&1)), (Some(&'y'), Some(90)));
+}
+
 /// Deadlines and times at the end of the range.
 #[test]
 fn an_entry_without_a_deadline_stays() {
