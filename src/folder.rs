@@ -4,10 +4,12 @@
 //! 7.log                records of all replicas, in the order in which they were written
 //! cart.6.snapshot      the replica `cart`, as it was while 6.log was written
 //! lock                 locked while the folder is open; contains its own place on the disk
-//! 5.damaged            a log of which a part could not be read, kept for inspection
+//! manifest             the logs and snapshots that must be there
+//! 5.log.17664.damaged  a damaged file that a salvage has kept for inspection
 //! 5.log.1766450000123  a log that is kept for the history
 //! ```
 
+mod damage;
 pub(crate) mod disk;
 mod error;
 mod files;
@@ -31,13 +33,14 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Range;
 
+pub use self::damage::FileReport;
 #[cfg(any(test, feature = "sim"))]
 pub use self::disk::SimulatedDisk;
 use self::disk::{Directory, Disk};
 pub use self::error::FolderError;
-use self::frames::{End, Kind, Writer};
+use self::frames::{End, Writer};
 pub use self::history::Keep;
-use self::history::{Past, former};
+use self::history::Past;
 use crate::Replica;
 use crate::sync::{Mark, Record, Replicated};
 
@@ -89,7 +92,8 @@ use crate::sync::{Mark, Record, Replicated};
 /// | crash | afterwards |
 /// |---|---|
 /// | before the disk has confirmed a write | the write is there or not; no other replica has received it |
-/// | while a record was written, or the disk has changed a bit | everything before that place is there, and the replica continues under a new id |
+/// | while a record was written | everything before that record is there, and the replicas continue under new ids |
+/// | the disk has changed or lost a file, or bytes that it had confirmed | [`FolderError::Damaged`], until the folder is [salvaged](Self::salvage) |
 /// | the folder was copied, or restored from a backup | everything is there, and the replicas continue under new ids. A copy of the whole disk is not detected: call [`renew_ids`](Self::renew_ids) before you recover the replicas |
 ///
 /// # Size
@@ -157,23 +161,13 @@ pub struct Progress<'a> {
     pub total: u64,
 }
 
-/// The findings of [`Folder::check`] on a file.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct FileReport {
-    /// The name.
-    pub name: String,
-    /// The number of intact records.
-    pub records: usize,
-    /// The number of bytes after them. A crash leaves some, and so does a damaged disk.
-    pub lost_bytes: u64,
-}
-
 #[derive(Debug, Default)]
 struct Log {
     /// The roots with records here that no snapshot has.
     roots: BTreeSet<String>,
     end: Option<End>,
+    /// The length up to which the log is known to be on the disk.
+    durable: u64,
 }
 
 /// A replica in the folder.
@@ -204,6 +198,7 @@ const UNSYNCED: &str = "unsynced";
 /// The end of the name of a file that is being written.
 const TEMPORARY: &str = ".tmp";
 
+const MANIFEST: &str = "manifest";
 const LOG: &str = ".log";
 const DAMAGED: &str = ".damaged";
 const SNAPSHOT: &str = ".snapshot";
@@ -213,7 +208,8 @@ impl Folder {
     ///
     /// # Errors
     ///
-    /// [`FolderError::Locked`] if it is open already, here or in another process.
+    /// [`FolderError::Locked`] if it is open already, here or in another process;
+    /// [`FolderError::Damaged`] and [`FolderError::OtherFormat`].
     pub fn open(path: impl AsRef<Path>) -> Result<Self, FolderError> {
         Folder::open_with(path, Durability::Always)
     }
@@ -458,7 +454,7 @@ impl Folder {
     }
 
     fn sync_now(&mut self) -> Result<(), FolderError> {
-        let synced = self.disk.sync();
+        let synced = self.sync_log();
         self.is_dirty = synced.is_err();
         if synced.is_err() {
             // The disk may have dropped any part of what was written.
@@ -466,30 +462,6 @@ impl Folder {
             self.roots.values_mut().for_each(|root| root.must_save = true);
         }
         Ok(synced?)
-    }
-
-    /// Reads all files of a folder, and reports on each. Changes nothing.
-    ///
-    /// # Errors
-    ///
-    /// As [`open`](Self::open).
-    pub fn check(path: impl AsRef<Path>) -> Result<Vec<FileReport>, FolderError> {
-        let disk = Directory::open(path.as_ref())?.ok_or(FolderError::Locked)?;
-        let mut reports = Vec::new();
-        for (name, len) in disk.list()? {
-            let file = former(&name).map_or(&*name, |(file, _)| file);
-            let kind = match () {
-                () if file.ends_with(LOG) => Kind::Log,
-                () if file.ends_with(SNAPSHOT) => Kind::Snapshot,
-                () => continue,
-            };
-            let (frames, end) = frames::read(kind, &disk.read(&name)?);
-            let intact =
-                if end == End::Clean { len } else { frames.last().map_or(0, |frame| frame.end as u64) };
-            reports.push(FileReport { name, records: frames.len(), lost_bytes: len - intact.min(len) });
-        }
-        reports.sort_unstable_by(|a, b| a.name.cmp(&b.name));
-        Ok(reports)
     }
 }
 

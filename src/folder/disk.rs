@@ -1,7 +1,7 @@
 //! The files of a folder: on a disk, or in memory for tests and the simulator.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, Read, Seek, Write};
+use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 #[cfg(any(test, feature = "sim"))]
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -26,11 +26,15 @@ pub(crate) trait Disk: Send {
     /// after a crash of the process, the operating system may still have it in memory only.
     fn read_synced(&self, name: &str) -> io::Result<Vec<u8>>;
 
-    /// Creates an empty file, in place of an earlier one, and makes it the one that is written to.
-    fn create(&mut self, name: &str) -> io::Result<()>;
+    /// Makes a file the one that is written to.
+    fn select(&mut self, name: &str) -> io::Result<()>;
 
-    /// Appends to the file that was created last.
+    /// Appends to the selected file.
     fn append(&mut self, bytes: &[u8]) -> io::Result<()>;
+
+    /// Overwrites the first bytes of the selected file. They lie in one sector, so a crash leaves
+    /// the old ones or the new ones.
+    fn overwrite(&mut self, head: &[u8]) -> io::Result<()>;
 
     /// Returns once everything that was appended is on the disk.
     fn sync(&mut self) -> io::Result<()>;
@@ -56,7 +60,7 @@ pub(super) struct Directory {
 }
 
 /// The name of the file that is locked while the folder is open.
-const LOCK: &str = "lock";
+pub(super) const LOCK: &str = "lock";
 
 /// Returns the options to write a file. If it is missing, it is created for its owner alone.
 fn private() -> OpenOptions {
@@ -150,13 +154,20 @@ impl Disk for Directory {
         self.read(name)
     }
 
-    fn create(&mut self, name: &str) -> io::Result<()> {
+    fn select(&mut self, name: &str) -> io::Result<()> {
         // If this fails, later records must not go into the earlier file.
         self.file = None;
-        let file = private().truncate(true).open(self.path.join(name))?;
-        self.sync_names()?;
+        let mut file = OpenOptions::new().write(true).open(self.path.join(name))?;
+        file.seek(SeekFrom::End(0))?;
         self.file = Some(file);
         Ok(())
+    }
+
+    fn overwrite(&mut self, head: &[u8]) -> io::Result<()> {
+        let file = self.file.as_mut().ok_or(io::ErrorKind::NotFound)?;
+        file.rewind()?;
+        file.write_all(head)?;
+        file.seek(SeekFrom::End(0)).map(drop)
     }
 
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -303,10 +314,17 @@ impl Disk for SimulatedDisk {
         self.read(name)
     }
 
-    fn create(&mut self, name: &str) -> io::Result<()> {
+    fn select(&mut self, name: &str) -> io::Result<()> {
+        self.step()?.current = Some(name.into());
+        Ok(())
+    }
+
+    fn overwrite(&mut self, head: &[u8]) -> io::Result<()> {
         let mut files = self.step()?;
-        files.files.insert(name.into(), (Vec::new(), 0));
-        files.current = Some(name.into());
+        let current = files.current.clone().ok_or(io::ErrorKind::NotFound)?;
+        if let Some((content, _)) = files.files.get_mut(&current) {
+            content[..head.len()].copy_from_slice(head);
+        }
         Ok(())
     }
 

@@ -16,11 +16,14 @@ pub enum FolderError {
     /// A replica was recovered twice; or it is to be written, and was not recovered from this
     /// folder.
     InUse,
-    /// A snapshot is damaged. Delete the file to begin with an empty state, and let links fill it.
+    /// A file is missing, or bytes that were durable cannot be read. Restore a backup, or continue
+    /// with the rest: see [`Folder::salvage`](super::Folder::salvage).
     Damaged {
         /// Its name.
         file: String,
     },
+    /// The files were written by a version of this crate with another format. Nothing was changed.
+    OtherFormat,
     /// The records of a replica do not belong to data of this type, or were written by newer code.
     Record {
         /// The name of the replica.
@@ -39,7 +42,8 @@ impl fmt::Display for FolderError {
             FolderError::InUse => {
                 f.write_str("the replica was recovered already, or was not recovered from this folder")
             }
-            FolderError::Damaged { file } => write!(f, "the snapshot {file} is damaged"),
+            FolderError::Damaged { file } => write!(f, "the file {file} is damaged or missing"),
+            FolderError::OtherFormat => f.write_str("the files have the format of another version"),
             FolderError::Record { root, error } => {
                 write!(f, "the replica {root} cannot be recovered: {error}")
             }

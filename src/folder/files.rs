@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 use super::frames::{self, End, Kind, Writer};
 use super::names::escaped;
 use super::open::read_log;
-use super::{DAMAGED, Folder, LOG, Log, Root, SNAPSHOT};
+use super::{Folder, LOG, Log, Root, SNAPSHOT};
 use crate::sync::Record;
 
 impl Folder {
@@ -20,24 +20,37 @@ impl Folder {
         let number = self.last_log() + 1;
         // The next `sync` only reaches the new log, so everything in the earlier one must be on the
         // disk by now. After any error from here on, the next write must begin another log.
-        self.has_failed = true;
-        if let Err(error) = self.disk.sync() {
+        let is_whole = !core::mem::replace(&mut self.has_failed, true);
+        // After a failure, an fsync may succeed although bytes are missing.
+        if let Err(error) = if is_whole { self.sync_log() } else { self.disk.sync() } {
             self.has_dropped |= self.is_dirty;
             return Err(error);
         }
-        let (key, mut head) = (u64::from_le_bytes(crate::sync::random()), Vec::new());
-        self.disk.create(&format!("{number}{LOG}"))?;
-        self.writer = Writer::new(Kind::Log, key, &mut head);
-        self.disk.append(&head)?;
+        let (name, writer) = (format!("{number}{LOG}"), Writer::new(Kind::Log));
+        self.disk.replace(&name, &writer.head())?;
+        self.disk.select(&name)?;
+        self.writer = writer;
         self.logs.insert(number, Log::default());
         self.roots.values_mut().for_each(|root| root.number = None);
-        (self.has_failed, self.names) = (false, 0);
+        self.names = 0;
         if let Some(past) = &mut self.past {
             // A log states the time of its records itself, so the first one must write it.
             past.time = 0;
         }
         self.forget_past()?;
-        self.drop_logs()
+        self.drop_logs(true)?;
+        self.has_failed = false;
+        Ok(())
+    }
+
+    /// Waits until the present log is on the disk, and records its length in its head. The head
+    /// needs no fsync of its own: an older one only claims less.
+    pub(super) fn sync_log(&mut self) -> io::Result<()> {
+        self.disk.sync()?;
+        if let Some(mut log) = self.logs.last_entry() {
+            log.get_mut().durable = self.writer.len;
+        }
+        self.disk.overwrite(&self.writer.head())
     }
 
     /// Copies the records of idle replicas, which have written no snapshot since it was due, into
@@ -76,13 +89,13 @@ impl Folder {
             self.carried += bytes.len() as u64;
             self.disk.append(&bytes)?;
         }
-        self.disk.sync()?;
+        self.sync_log()?;
         self.has_failed = false;
         // Only now that the copies are on the disk may the old logs go.
         for log in self.logs.range_mut(..last).map(|(_, log)| log) {
             log.roots.retain(|name| !idle.contains(name));
         }
-        self.drop_logs()
+        self.drop_logs(false)
     }
 
     /// Appends a record to the log.
@@ -134,9 +147,8 @@ impl Folder {
     /// Writes a snapshot with its frames, or with none for a replica that was deleted.
     pub(super) fn save_frames(&mut self, name: &str, frames: &[&[u8]]) -> io::Result<()> {
         let log = self.last_log();
-        let (file, mut bytes) = (format!("{}.{log}{SNAPSHOT}", escaped(name)), Vec::new());
-        let mut writer = Writer::new(Kind::Snapshot, u64::from_le_bytes(crate::sync::random()), &mut bytes);
-        frames.iter().for_each(|frame| writer.write(&[frame], &mut bytes));
+        let file = format!("{}.{log}{SNAPSHOT}", escaped(name));
+        let bytes = frames::file(Kind::Snapshot, frames);
         if self
             .roots
             .get(name)
@@ -157,17 +169,25 @@ impl Folder {
             self.snapshots += bytes.len() as u64;
             self.snapshots -= before.as_ref().map_or(0, |(.., len)| *len);
         }
+        if before.is_none() && !frames.is_empty() {
+            // A new manifest for each new replica would take quadratic time.
+            let mut note = Vec::new();
+            self.writer.write(&[&frames::number(frames::SAVED), name.as_bytes()], &mut note);
+            self.is_dirty = true;
+            self.disk.append(&note)?;
+        }
         if let Some((before, ..)) = before.filter(|(before, ..)| *before != file) {
             self.retire(&before)?;
         }
         for log in self.logs.values_mut() {
             log.roots.remove(name);
         }
-        self.drop_logs()
+        self.drop_logs(false)
     }
 
-    /// Removes the logs whose records are in snapshots.
-    fn drop_logs(&mut self) -> io::Result<()> {
+    /// Removes the logs whose records are in snapshots. `is_new` is true if the manifest lacks the
+    /// present log.
+    fn drop_logs(&mut self, is_new: bool) -> io::Result<()> {
         let last = self.last_log();
         let done: Vec<u64> = self
             .logs
@@ -175,15 +195,11 @@ impl Folder {
             .filter(|(_, log)| log.roots.is_empty())
             .map(|(number, _)| *number)
             .collect();
+        if is_new || !done.is_empty() {
+            self.write_manifest()?;
+        }
         for number in done {
-            let name = format!("{number}{LOG}");
-            let is_damaged = self.logs.get(&number).is_some_and(|log| log.end == Some(End::Damaged));
-            // A damaged log may help to find the cause.
-            if is_damaged {
-                self.disk.rename(&name, &format!("{number}{DAMAGED}"))?;
-            } else {
-                self.retire(&name)?;
-            }
+            self.retire(&format!("{number}{LOG}"))?;
             self.logs.remove(&number);
         }
         Ok(())

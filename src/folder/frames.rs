@@ -1,7 +1,8 @@
 //! The format of files: a head, then frames.
 //!
 //! ```text
-//! head     "rejoin", the kind of file, the format (1), a random key (8 bytes)
+//! head     "rejoin", the kind of file, the format (2), a random key (8 bytes),
+//!          the length of the file that is durable (8 bytes), a check of all this (8 bytes)
 //! frame    length of the content, check (8 bytes), content
 //! check    a hash of the key, the position and the content, so that bytes from elsewhere are not accepted
 //! ```
@@ -15,8 +16,8 @@ use crate::codec::digest::Digest;
 use crate::codec::{Input, Limits, Output};
 
 const SIGNATURE: &[u8; 6] = b"rejoin";
-const FORMAT: u8 = 1;
-const HEAD: usize = 16;
+const FORMAT: u8 = 2;
+const HEAD: usize = 32;
 const CHECK: usize = 8;
 
 /// The first byte of a length of several bytes. At the end of a file it is an incomplete frame.
@@ -24,6 +25,9 @@ pub(super) const TORN: u8 = 0x80;
 
 /// The number in a log that stands for the time of the following records, and not for a replica.
 pub(super) const TIME: u64 = u64::MAX;
+
+/// The number in a log before the name of a replica that has got its first snapshot.
+pub(super) const SAVED: u64 = u64::MAX - 1;
 
 /// The size of a file without frames.
 pub(super) const EMPTY: u64 = HEAD as u64;
@@ -34,22 +38,29 @@ pub(super) const EMPTY: u64 = HEAD as u64;
 pub(super) enum Kind {
     Log = b'L',
     Snapshot = b'S',
+    Text = b'T',
 }
 
 /// A writer of frames, which knows the position in the file.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Writer {
+    kind: Kind,
     key: u64,
     pub(super) len: u64,
 }
 
 impl Writer {
-    /// Begins a file, whose head is appended to `out`.
-    pub(super) fn new(kind: Kind, key: u64, out: &mut Vec<u8>) -> Self {
-        out.extend_from_slice(SIGNATURE);
-        out.extend_from_slice(&[kind as u8, FORMAT]);
-        out.extend_from_slice(&key.to_le_bytes());
-        Writer { key, len: HEAD as u64 }
+    /// Begins a file. Its [`head`](Self::head) comes before the frames.
+    pub(super) fn new(kind: Kind) -> Self {
+        Writer { kind, key: u64::from_le_bytes(crate::sync::random()), len: EMPTY }
+    }
+
+    /// Returns the head of the file for the time when all frames so far are durable.
+    pub(super) fn head(&self) -> Vec<u8> {
+        let (key, len) = (self.key.to_le_bytes(), self.len.to_le_bytes());
+        let mut head = [&SIGNATURE[..], &[self.kind as u8, FORMAT], &key, &len].concat();
+        head.extend(check(self.key, 0, &[&head]));
+        head
     }
 
     /// Appends a frame with the given content, in parts, to `out`.
@@ -62,6 +73,31 @@ impl Writer {
         parts.iter().for_each(|part| out.extend_from_slice(part));
         self.len += (out.len() - before) as u64;
     }
+}
+
+/// Returns a file that is written at once, with a frame for each content.
+pub(super) fn file(kind: Kind, contents: &[&[u8]]) -> Vec<u8> {
+    let mut writer = Writer::new(kind);
+    let mut file = writer.head();
+    contents.iter().for_each(|content| writer.write(&[content], &mut file));
+    file[..HEAD].copy_from_slice(&writer.head());
+    file
+}
+
+/// Returns the content of a file of [`Kind::Text`], unless it is damaged.
+pub(super) fn text(file: &[u8]) -> Option<&str> {
+    let (frames, End::Clean) = read(Kind::Text, file) else { return None };
+    core::str::from_utf8(&file[frames.first()?.clone()]).ok()
+}
+
+/// Returns true if a file has the present format; `None` if it does not name one.
+pub(super) fn has_format(file: &[u8]) -> Option<bool> {
+    Some(*file.strip_prefix(SIGNATURE)?.get(1)? == FORMAT)
+}
+
+/// Returns the length of the part of a file that has these frames.
+pub(super) fn intact(frames: &[Range<usize>]) -> u64 {
+    frames.last().map_or(EMPTY, |frame| frame.end as u64)
 }
 
 /// Encodes a number: seven bits to a byte, the lowest first.
@@ -91,40 +127,39 @@ fn check(key: u64, at: u64, parts: &[&[u8]]) -> [u8; CHECK] {
 pub(super) enum End {
     /// The file ends after a whole frame.
     Clean,
-    /// The last frame is incomplete, as after a crash while it was written.
+    /// Bytes after the durable part cannot be read, as after a crash while they were written.
     Torn,
-    /// A frame is damaged, and more follows.
+    /// Bytes of the durable part are wrong or missing.
     Damaged,
 }
 
 /// Returns the contents of the frames as ranges of `file`, and what is at their end.
 pub(super) fn read(kind: Kind, file: &[u8]) -> (Vec<Range<usize>>, End) {
-    let mut frames = Vec::new();
-    let Some((head, _)) = file.split_first_chunk::<HEAD>() else {
-        // The head is on the disk before any record is confirmed, so nothing is lost.
-        return (frames, End::Clean);
+    let Some(head) = file.first_chunk::<HEAD>() else { return (Vec::new(), End::Damaged) };
+    let [key, durable] = [8, 16].map(|at| u64::from_le_bytes(core::array::from_fn(|byte| head[at + byte])));
+    let (mut frames, mut at) = (Vec::new(), HEAD);
+    while let Some(frame) = frame_at(file, at, key) {
+        at = frame.end;
+        frames.push(frame);
+    }
+    let end = match () {
+        () if head[..] != (Writer { kind, key, len: durable }).head() || (at as u64) < durable => End::Damaged,
+        () if at == file.len() => End::Clean,
+        // Other files get their names only when they are whole.
+        () if kind == Kind::Log => End::Torn,
+        () => End::Damaged,
     };
-    if head[..6] != *SIGNATURE || head[6..8] != [kind as u8, FORMAT] {
-        return (frames, End::Damaged);
-    }
-    let mut key = [0; 8];
-    key.copy_from_slice(&head[8..]);
-    let (key, mut at) = (u64::from_le_bytes(key), HEAD);
-    while at < file.len() {
-        let Some((len, rest)) = split_number(file, at..file.len()) else { return (frames, End::Torn) };
-        let (begin, content) = (rest.start, rest.start.saturating_add(CHECK));
-        // The length is not covered by a check yet, and may be any number.
-        let end = usize::try_from(len).ok().and_then(|len| content.checked_add(len));
-        let Some(end) = end.filter(|end| *end <= file.len()) else { return (frames, End::Torn) };
-        if file[begin..content] != check(key, at as u64, &[&file[content..end]]) {
-            // After a crash, a file system may show zeroes in place of bytes that were not written.
-            let is_torn = end == file.len() || file[at..].iter().all(|byte| *byte == 0);
-            return (frames, if is_torn { End::Torn } else { End::Damaged });
-        }
-        frames.push(content..end);
-        at = end;
-    }
-    (frames, End::Clean)
+    (frames, end)
+}
+
+/// Returns the content of the frame at a position, if it is intact.
+fn frame_at(file: &[u8], at: usize, key: u64) -> Option<Range<usize>> {
+    let (len, rest) = split_number(file, at..file.len())?;
+    let start = rest.start + CHECK;
+    // The length is not covered by a check yet, and may be any number.
+    let content = start..start.checked_add(usize::try_from(len).ok()?)?;
+    let expected = check(key, at as u64, &[file.get(content.clone())?]);
+    (file[rest.start..start] == expected).then_some(content)
 }
 
 #[cfg(test)]
@@ -133,60 +168,64 @@ mod tests {
 
     use super::*;
 
-    fn file() -> (Vec<u8>, Vec<Vec<u8>>) {
+    /// Returns a log of which the first two frames are durable, their end, and all contents.
+    fn file() -> (Vec<u8>, usize, Vec<Vec<u8>>) {
         let contents = vec![vec![1; 5], vec![], vec![2; 300], vec![3]];
-        let mut file = Vec::new();
-        let mut writer = Writer::new(Kind::Log, 7, &mut file);
+        let mut writer = Writer::new(Kind::Log);
+        let (mut file, mut durable) = (writer.head(), 0);
         for content in &contents {
             let (a, b) = content.split_at(content.len() / 2);
             writer.write(&[a, b], &mut file);
             assert_eq!(writer.len, file.len() as u64);
+            if content.is_empty() {
+                file[..HEAD].copy_from_slice(&writer.head());
+                durable = file.len();
+            }
         }
-        (file, contents)
+        (file, durable, contents)
     }
 
     #[test]
     fn frames_are_read_as_they_were_written() {
-        let (file, contents) = file();
+        let (file, _, contents) = file();
         let (frames, end) = read(Kind::Log, &file);
         let frames: Vec<Vec<u8>> = frames.into_iter().map(|frame| file[frame].to_vec()).collect();
         assert_eq!((frames, end), (contents, End::Clean));
-        assert_eq!(read(Kind::Snapshot, &file), (vec![], End::Damaged));
+        assert_eq!(read(Kind::Snapshot, &file).1, End::Damaged);
     }
 
     #[test]
     fn a_file_that_was_cut_anywhere_keeps_all_whole_frames() {
-        let (file, _) = file();
+        let (file, durable, _) = file();
         let (frames, _) = read(Kind::Log, &file);
         for len in 0..file.len() {
             let (found, end) = read(Kind::Log, &file[..len]);
             assert!(frames.starts_with(&found));
             assert_eq!(found.len(), frames.iter().filter(|frame| frame.end <= len).count());
-            let is_whole = len <= HEAD || frames.iter().any(|frame| frame.end == len);
-            assert_eq!(end == End::Clean, is_whole, "{len} bytes");
+            let is_whole = len >= durable && frames.iter().any(|frame| frame.end == len);
+            assert_eq!((end == End::Clean, end == End::Damaged), (is_whole, len < durable), "{len} bytes");
         }
     }
 
     #[test]
-    fn each_changed_bit_is_noticed() {
-        let (mut file, _) = file();
+    fn each_changed_bit_is_damage_in_the_durable_part_and_a_torn_tail_after_it() {
+        let (mut file, durable, _) = file();
         let (frames, _) = read(Kind::Log, &file);
         for bit in 0..file.len() * 8 {
             file[bit / 8] ^= 1 << (bit % 8);
             let (found, end) = read(Kind::Log, &file);
-            assert!(end != End::Clean && frames.starts_with(&found), "bit {bit}");
-            assert!(found.iter().all(|frame| frame.end <= bit / 8));
+            assert_eq!(end, if bit / 8 < durable { End::Damaged } else { End::Torn }, "bit {bit}");
+            assert!(frames.starts_with(&found));
+            assert!(bit / 8 < HEAD || found.iter().all(|frame| frame.end <= bit / 8));
             file[bit / 8] ^= 1 << (bit % 8);
         }
     }
 
     #[test]
     fn any_length_is_read_without_a_panic() {
-        let mut file = Vec::new();
-        Writer::new(Kind::Log, 7, &mut file);
         for byte in [0xFF, 0x80] {
             for len in 1..20 {
-                let mut file = file.clone();
+                let mut file = Writer::new(Kind::Log).head();
                 file.extend(vec![byte; len]);
                 file.push(0x7F);
                 assert!(read(Kind::Log, &file).0.is_empty());

@@ -22,7 +22,7 @@ use super::disk::{Directory, Disk};
 use super::frames::{self, Kind};
 use super::names::parse;
 use super::open::each_record;
-use super::{DAMAGED, Folder, FolderError, LOG, SNAPSHOT};
+use super::{Folder, FolderError, LOG, SNAPSHOT};
 use crate::sync::{History, RecordError, Replicated};
 
 /// The file with the settings.
@@ -62,8 +62,9 @@ pub(super) struct Past {
 impl Past {
     /// Reads the settings of a folder in which the last file was kept at a time.
     pub(super) fn read(disk: &dyn Disk, last: u64) -> io::Result<Option<Self>> {
-        let text = String::from_utf8(disk.read(SETTINGS)?).unwrap_or_default();
-        let parsed = text.trim().split_once(' ').and_then(|(days, since)| {
+        let file = disk.read(SETTINGS)?;
+        let text = frames::text(&file).unwrap_or_default();
+        let parsed = text.split_once(' ').and_then(|(days, since)| {
             let keep = if days == "all" { Keep::Everything } else { Keep::Days(days.parse().ok()?) };
             Some(Past { keep, since: since.parse().ok()?, time: 0, last })
         });
@@ -86,7 +87,7 @@ pub(super) fn former(name: &str) -> Option<(&str, u64)> {
 }
 
 /// Returns the number of the log that a file is, or that was written to when a snapshot was taken.
-fn log_of(file: &str) -> Option<u64> {
+pub(super) fn log_of(file: &str) -> Option<u64> {
     match file.strip_suffix(SNAPSHOT) {
         Some(snapshot) => parse(snapshot).map(|(_, log)| log),
         None => file.strip_suffix(LOG)?.parse().ok(),
@@ -145,7 +146,7 @@ impl Folder {
             self.last_log()
         };
         let days = if let Keep::Days(days) = keep { format!("{days}") } else { "all".into() };
-        self.disk.replace(SETTINGS, format!("{days} {since}\n").as_bytes())?;
+        self.disk.replace(SETTINGS, &frames::file(Kind::Text, &[format!("{days} {since}").as_bytes()]))?;
         self.past = Some(Past { keep, since, time: 0, last: 0 });
         Ok(())
     }
@@ -239,7 +240,7 @@ fn read<D: Replicated>(disk: &dyn Disk, past: Option<Past>, name: &str) -> Resul
                 latest = if file == path { log.max(latest) } else { latest };
                 snapshots.push((log, path));
             }
-        } else if let Some(log) = log_of(file).or_else(|| file.strip_suffix(DAMAGED)?.parse().ok()) {
+        } else if let Some(log) = log_of(file) {
             logs.insert(log, path);
         }
     }

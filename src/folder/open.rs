@@ -11,12 +11,13 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Range;
 
+use super::damage::verify;
 use super::disk::Disk;
 use super::frames::{self, End, Kind, Writer};
 use super::history::{Past, SETTINGS, former};
 use super::names::{escaped, parse};
 use super::{
-    Durability, Folder, FolderError, LOG, Log, Progress, Root, SMALL, SNAPSHOT, TEMPORARY, UNSYNCED,
+    Durability, Folder, FolderError, LOG, Log, MANIFEST, Progress, Root, SMALL, SNAPSHOT, TEMPORARY, UNSYNCED,
 };
 use crate::sync::{Recovery, Replicated};
 use crate::{Replica, ReplicaId};
@@ -31,6 +32,8 @@ const LONGEST: usize = 200;
 impl Folder {
     /// Opens a folder on a disk.
     pub(crate) fn on(disk: Box<dyn Disk>, durability: Durability) -> Result<Self, FolderError> {
+        // An empty snapshot marks a deleted replica, which is never recovered. It may have been cut.
+        verify(&*disk, |len| len <= frames::EMPTY)?;
         let (mut logs, mut roots) = (BTreeMap::new(), BTreeMap::<String, Root>::new());
         let (mut was_unsynced, mut grown, mut stale) = (false, 0, Vec::new());
         let (mut keeps_history, mut last_kept) = (false, 0);
@@ -39,7 +42,7 @@ impl Folder {
             keeps_history |= name == SETTINGS;
             last_kept = former(&name).map_or(last_kept, |(_, time)| time.max(last_kept));
             let is_ours = |file: &str| {
-                [UNSYNCED, SETTINGS].contains(&file)
+                [UNSYNCED, SETTINGS, MANIFEST].contains(&file)
                     || parse(file.strip_suffix(SNAPSHOT).unwrap_or(file)).is_some()
             };
             // A crash leaves the temporary file of a snapshot. Those of other programs stay.
@@ -69,11 +72,8 @@ impl Folder {
             let is_empty = root.snapshot.as_ref().is_some_and(|(.., len)| *len == frames::EMPTY);
             is_empty && root.found.is_empty()
         };
-        for root in roots.values().filter(|root| is_deleted(root)) {
-            stale.extend(
-                root.snapshot.iter().filter(|(_, log, _)| *log <= oldest).map(|(file, ..)| file.clone()),
-            );
-        }
+        let deleted = roots.values().filter(|root| is_deleted(root)).filter_map(|root| root.snapshot.clone());
+        let deleted: Vec<_> = deleted.filter(|(_, log, _)| *log <= oldest).collect();
         roots.retain(|_, root| !is_deleted(root));
         let past = if keeps_history { Past::read(&*disk, last_kept)? } else { None };
         let has_many = logs.len() > MOST_LOGS;
@@ -91,12 +91,11 @@ impl Folder {
             root.must_save = root.has_lost || has_many || is_older;
         }
 
-        let writer = Writer::new(Kind::Log, 0, &mut Vec::new());
         let mut folder = Folder {
             disk,
             durability,
             logs,
-            writer,
+            writer: Writer::new(Kind::Log),
             names: 0,
             // This is more than any limit, so the next write takes snapshots. Half of the range
             // leaves room for the bytes that are added until then.
@@ -106,7 +105,8 @@ impl Folder {
             snapshots: 0,
             least: SMALL,
             is_dirty: false,
-            has_failed: false,
+            // No log is selected yet.
+            has_failed: true,
             has_dropped: false,
             past,
             on_progress: None,
@@ -117,6 +117,8 @@ impl Folder {
             folder.disk.replace(UNSYNCED, b"")?;
         }
         folder.begin_log()?;
+        // The manifest no longer lists these.
+        deleted.iter().try_for_each(|(file, ..)| folder.retire(file))?;
         if was_unsynced {
             // The marker is removed last: after a crash before that, the next start must renew the
             // ids too.
@@ -214,8 +216,8 @@ impl Folder {
             let (next, number) = (recovery.number() + 1, frames::split_number(file, range.clone()));
             let replayed = recovery.replay(record);
             if replayed.is_err() && (has_gap || number.is_some_and(|(number, _)| number > next)) {
-                // A part of an earlier log is damaged, or a snapshot was deleted. The later records
-                // are still worth having.
+                // The folder was salvaged, or a failing disk has dropped unconfirmed records. The
+                // later ones are still worth having.
                 has_gap = true;
                 recovery.skip_to(record).map_err(refused)?;
             } else {
@@ -246,7 +248,7 @@ pub(super) fn read_log(
     roots: &mut BTreeMap<String, Root>,
 ) -> io::Result<()> {
     let file = Arc::new(disk.read_synced(&format!("{number}{LOG}"))?);
-    log.end = Some(each_record(&file, |name, record, _| {
+    let (end, durable) = each_record(&file, |name, record, _| {
         let root = match roots.get_mut(name) {
             Some(root) => root,
             None => roots.entry(name.to_owned()).or_default(),
@@ -258,15 +260,16 @@ pub(super) fn read_log(
                 log.roots.insert(name.to_owned());
             }
         }
-    }));
+    });
+    (log.end, log.durable) = (Some(end), durable);
     Ok(())
 }
 
 /// Calls `visit` for each record of a log, with the name of its replica, its place, and the time
-/// when it was written. Returns what is at the end of the log.
-pub(super) fn each_record(file: &[u8], mut visit: impl FnMut(&str, Range<usize>, Option<u64>)) -> End {
+/// when it was written. Returns what is at the end of the log, and the length of its intact part.
+pub(super) fn each_record(file: &[u8], mut visit: impl FnMut(&str, Range<usize>, Option<u64>)) -> (End, u64) {
     let (frames, end) = frames::read(Kind::Log, file);
-    let (mut names, mut time) = (Vec::new(), None);
+    let (mut names, mut time, intact) = (Vec::new(), None, frames::intact(&frames));
     for frame in frames {
         let Some((root, content)) = frames::split_number(file, frame) else { continue };
         if root == 0 {
@@ -277,5 +280,5 @@ pub(super) fn each_record(file: &[u8], mut visit: impl FnMut(&str, Range<usize>,
             visit(name, content, time);
         }
     }
-    end
+    (end, intact)
 }

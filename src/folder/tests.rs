@@ -3,6 +3,7 @@
 use alloc::boxed::Box;
 use core::sync::atomic::{AtomicU64, Ordering};
 
+use super::damage::salvage;
 use super::disk::{Disk, SimulatedDisk};
 use super::{Durability, Folder, FolderError};
 use crate::{Counter, LwwMap, Replica, ReplicaId};
@@ -180,7 +181,7 @@ fn the_log_is_at_most_as_large_as_the_snapshots() {
         let size =
             |end: &str| files.iter().filter(|(name, _)| name.ends_with(end)).map(|(_, len)| len).sum::<u64>();
         assert!(size(".log") <= 2 * size(".snapshot").max(500) + 200, "{files:?}");
-        assert!(files.len() <= 5, "{files:?}");
+        assert!(files.len() <= 6, "{files:?}");
     }
 }
 
@@ -199,7 +200,7 @@ fn a_replica_is_still_stored_after_a_compaction_that_may_fail() {
 }
 
 #[test]
-fn a_damaged_log_loses_only_its_end_and_is_kept() {
+fn a_salvaged_log_loses_only_its_end_and_is_kept() {
     let (mut shop, mut dice) = (Shop::new(1, 1 << 20), Dice(1));
     for _ in 0..50 {
         shop.write(&mut dice);
@@ -207,22 +208,83 @@ fn a_damaged_log_loses_only_its_end_and_is_kept() {
     }
     let version = shop.books.version().dot_count();
     shop.disk.damage("1.log", |log| log[700] ^= 1);
-    let disk = shop.disk.crash(|_| 0);
+    let (mut disk, damaged) = (shop.disk.crash(|_| 0), shop.disk.read("1.log").unwrap());
+    assert_eq!(salvage(&mut disk).unwrap()[0].name, "1.log");
     let (mut folder, mut books, _) = start(&disk, 9, 1 << 20);
     assert_ne!(books.id(), shop.books.id(), "it has forgotten writes that others know");
     assert!((1..version).contains(&books.version().dot_count()));
     folder.store("books", &mut books).unwrap();
     drop(folder);
-    let (mut folder, again, mut visits) = start(&disk, 10, 1 << 20);
-    assert_eq!(again.id(), books.id(), "the new id is stored");
-    folder.store("visits", &mut visits).unwrap();
-    assert!(disk.list().unwrap().iter().any(|(name, _)| name == "1.damaged"));
+    assert!(salvage(&mut disk).unwrap().is_empty());
+    assert_eq!(start(&disk, 10, 1 << 20).1.id(), books.id(), "the new id is stored");
+    assert_eq!(disk.read("1.log.0.damaged").unwrap(), damaged);
+}
 
-    let snapshot = disk.list().unwrap().into_iter().find(|(name, _)| name.starts_with("books")).unwrap().0;
-    disk.damage(&snapshot, |bytes| bytes[30] ^= 1);
-    let mut folder = Folder::on(Box::new(disk.clone()), Durability::Always).unwrap();
-    let damaged = folder.recover::<Books>("books");
-    assert!(matches!(damaged, Err(FolderError::Damaged { file }) if file == snapshot));
+#[test]
+fn any_damage_to_any_file_is_refused_until_it_is_salvaged() {
+    for seed in 0..1_000 {
+        let (mut dice, least) = (Dice(seed), [100, 1_000, 1 << 20][usize::try_from(seed % 3).unwrap()]);
+        let mut shop = Shop::new(seed, least);
+        for _ in 0..=dice.below(30) {
+            match dice.below(10) {
+                0 => shop.crash(least, |_| 0),
+                1 => shop.take_turns(least),
+                _ => shop.write(&mut dice),
+            }
+            shop.store().unwrap();
+        }
+        let (mut disk, files) = (shop.disk.crash(|_| 0), shop.disk.list().unwrap());
+        let (name, len) = &files[usize::try_from(dice.below(files.len() as u64)).unwrap()];
+        // A snapshot that is cut after its head looks like that of a deleted replica.
+        let at = if dice.below(4) == 0 { super::frames::EMPTY.min(len - 1) } else { dice.below(*len) };
+        let at = usize::try_from(at).unwrap();
+        match dice.below(4) {
+            0 => disk.damage(name, |file| file[at] ^= 1 << dice.below(8)),
+            1 => disk.damage(name, |file| file.truncate(at)),
+            2 => disk.damage(name, |file| file[at.saturating_sub(20)..].fill(0)),
+            _ => disk.remove(name).unwrap(),
+        }
+        let opened = Folder::on(Box::new(disk.crash(|_| 0)), Durability::Always);
+        let verified = opened.and_then(|folder| folder.verify());
+        assert!(matches!(verified, Err(FolderError::Damaged { .. })), "seed {seed}: {name}: {verified:?}");
+
+        assert!(!salvage(&mut disk).unwrap().is_empty());
+        let ids = (shop.books.id(), shop.visits.id());
+        (shop.folder, shop.books, shop.visits) = start(&disk, seed << 20 | 1_000, least);
+        assert!(shop.books.id() != ids.0 && shop.visits.id() != ids.1, "seed {seed}");
+        (shop.disk, shop.starts) = (disk, seed << 20 | 1_000);
+        shop.books.join_ref(shop.told.0.state());
+        shop.visits.join_ref(shop.told.1.state());
+        shop.check();
+        shop.write(&mut dice);
+        shop.check();
+        shop.crash(least, |_| 0);
+        shop.check();
+    }
+}
+
+/// A disk writes the blocks after the last fsync in any order.
+#[test]
+fn a_hole_after_the_last_fsync_is_a_torn_tail() {
+    let (mut shop, mut dice) = (Shop::new(1, 1 << 20), Dice(1));
+    (0..5).for_each(|_| shop.write(&mut dice));
+    shop.store().unwrap();
+    let durable = shop.disk.read("1.log").unwrap().len();
+    for key in 0..9 {
+        shop.books.edit_at(0, |books| books.insert(key, 1));
+        shop.folder.append("books", &mut shop.books).unwrap();
+    }
+    shop.disk.damage("1.log", |log| log[durable + 5..durable + 30].fill(0));
+    shop.crash(1 << 20, |unsynced| unsynced);
+    shop.check();
+}
+
+#[test]
+fn files_of_another_format_are_not_called_damaged() {
+    let mut disk = SimulatedDisk::default();
+    disk.replace("1.log", b"rejoinL\x01 and a key").unwrap();
+    assert!(matches!(salvage(&mut disk), Err(FolderError::OtherFormat)));
+    assert!(matches!(Folder::on(Box::new(disk), Durability::Always), Err(FolderError::OtherFormat)));
 }
 
 #[test]
@@ -318,7 +380,10 @@ fn visit<D: crate::sync::Replicated>(disk: &SimulatedDisk, durability: Durabilit
 /// A program may recover a replica days after the crash.
 #[test]
 fn a_replica_gets_its_new_id_whenever_it_is_recovered() {
-    let damage = |disk: &SimulatedDisk| disk.damage("1.log", |log| *log.last_mut().unwrap() ^= 1);
+    let damage = |disk: &SimulatedDisk| {
+        disk.damage("1.log", |log| *log.last_mut().unwrap() ^= 1);
+        salvage(&mut disk.clone()).unwrap();
+    };
     let copy = |disk: &SimulatedDisk| open(disk, Durability::Always).renew_ids().unwrap();
     let power_cut = |_: &SimulatedDisk| {};
     for (at, spoil) in [&power_cut as &dyn Fn(&SimulatedDisk), &damage, &copy].into_iter().enumerate() {
@@ -395,9 +460,9 @@ fn a_disk_failure_in_the_write_of_one_replica_is_reported_for_all() {
 #[test]
 fn a_snapshot_that_was_not_finished_is_removed() {
     let mut disk = SimulatedDisk::default();
-    ["cart.6.tmp", "unsynced.tmp", "other.tmp"].iter().for_each(|name| disk.create(name).unwrap());
+    ["cart.6.tmp", "unsynced.tmp", "other.tmp"].iter().for_each(|name| disk.replace(name, b"").unwrap());
     drop(open(&disk, Durability::Always));
-    assert!(disk.list().unwrap().iter().map(|(name, _)| &**name).eq(["1.log", "other.tmp"]));
+    assert!(disk.list().unwrap().iter().map(|(name, _)| &**name).eq(["1.log", "manifest", "other.tmp"]));
 }
 
 /// Otherwise the first snapshot would fail, long after the replica was created.
@@ -424,6 +489,7 @@ fn records_after_a_deleted_snapshot_are_read() {
     (6..9).for_each(|key| write(&mut shop, key));
     let snapshot = shop.disk.list().unwrap().into_iter().find(|(name, _)| name.starts_with("books"));
     shop.disk.remove(&snapshot.unwrap().0).unwrap();
+    salvage(&mut shop.disk).unwrap();
     let (mut folder, mut books, _) = start(&shop.disk, 6, 1 << 20);
     assert!(books.id() != shop.books.id() && books.keys().copied().eq(6..9));
     books.edit_at(0, |books| books.insert(9, 1));

@@ -141,7 +141,8 @@ fn a_folder_can_be_opened_once_and_checked_while_it_is_closed() {
     assert_eq!(
         reports.iter().map(|report| (&*report.name, report.records, report.lost_bytes)).collect::<Vec<_>>(),
         [
-            ("1.log", 4, 0) // the name, and three records
+            ("1.log", 4, 0), // the name, and three records
+            ("manifest", 1, 0)
         ]
     );
 }

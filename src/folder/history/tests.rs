@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use super::super::disk::{Disk, SimulatedDisk};
 use super::super::{Durability, Folder, FolderError, SNAPSHOT};
 use super::{DAY, Keep, SETTINGS, former};
+use crate::folder::damage::salvage;
 use crate::sync::{Carrier, Config, History, Link, LogBounds, RecordError};
 use crate::{
     Causal, Counter, Crdt, Delta, Dot, Lattice, LwwMap, LwwRegister, OrSet, Replica, ReplicaId, RwSet,
@@ -225,7 +226,7 @@ impl World {
         self.keep();
     }
 
-    /// Damages a file of the past, or a log. The next start continues with what is intact.
+    /// Damages a file of the past, or a log. The next start continues with what is salvaged.
     fn damage(&mut self, dice: &mut Dice) {
         let disk = self.disk.crash(|unsynced| unsynced);
         let files = disk.list().unwrap().into_iter().map(|(name, _)| name);
@@ -233,14 +234,12 @@ impl World {
         let name = &files[usize::try_from(dice.below(files.len() as u64)).unwrap()];
         disk.damage(name, |content| {
             let at = usize::try_from(dice.below(content.len() as u64 + 1)).unwrap();
-            // A log that ends after a whole frame reads as one to which nothing was written since.
-            let is_log = former(name).is_none();
             match content.get_mut(at) {
-                Some(byte) if is_log || dice.below(2) == 0 => *byte ^= 1 << dice.below(8),
-                _ if is_log => {}
+                Some(byte) if dice.below(2) == 0 => *byte ^= 1 << dice.below(8),
                 _ => content.truncate(at),
             }
         });
+        salvage(&mut disk.clone()).unwrap();
         (self.disk, self.is_damaged) = (disk, true);
         self.start(|unsynced| unsynced);
     }
@@ -332,6 +331,7 @@ fn a_comparison_is_forgotten_with_what_it_was_based_on() {
     world.meet();
     world.store();
     world.disk.damage(&log, |content| *content.last_mut().unwrap() ^= 1);
+    salvage(&mut world.disk).unwrap();
     world.start(|_| 0);
     assert!(!world.board.has(world.peer.version()), "it has lost the removal");
     world.board.join_ref(world.peer.state());

@@ -77,7 +77,7 @@ pub const ROWS: &[Row] = &[
     }),
     row(
         "Folder::open open_with open_slot recover recover_with_ids append sync store compact release remove renew_ids roots \
-         on_progress on_snapshot check close keep_history history read_history fmt",
+         verify salvage on_progress on_snapshot check close keep_history history read_history fmt",
         "n writes",
         |order| {
             let path = std::env::temp_dir().join(format!("rejoin-exponents-{}", std::process::id()));
@@ -107,6 +107,7 @@ pub const ROWS: &[Row] = &[
                 drop(Folder::read_history::<Books>(&path, "books"));
                 assert_eq!(changes, 1);
                 drop(Folder::open_slot(path.join("slots")).expect("a slot"));
+                drop(Folder::salvage(&path));
                 Folder::check(&path).expect("a folder")
             });
             std::fs::remove_dir_all(&path).expect("a folder");
