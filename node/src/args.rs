@@ -28,6 +28,7 @@ The store:
   backup    Write all data of a node into a file
   restore   Start a new store from a backup
   check     Look for damage in the data directory of a node
+  salvage   Continue with what is readable in a damaged data directory
   log       Show what was written, and when
   blame     Show who has written the value of a key
 

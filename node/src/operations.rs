@@ -1,5 +1,5 @@
 //! The commands for people that run nodes: `rejoin status`, `retire`, `admit`, `replace`, `check`,
-//! `log`, `blame`, `backup` and `restore`.
+//! `salvage`, `log`, `blame`, `backup` and `restore`.
 
 mod backup;
 mod check;
@@ -7,6 +7,7 @@ mod client;
 mod history;
 mod members;
 mod restore;
+mod salvage;
 mod status;
 
 use std::path::PathBuf;
@@ -26,6 +27,7 @@ pub(crate) enum Operation {
     Status(Status),
     Members(Members),
     Check { data: PathBuf },
+    Salvage { data: PathBuf, shards: Option<Sharding> },
     Log(Past),
     Blame(Past),
     Backup(Backup),
@@ -47,6 +49,7 @@ pub(crate) fn parse(
         "admit" => (|parser| members::parse(parser, false, true), members::ADMIT_HELP),
         "replace" => (|parser| members::parse(parser, true, true), members::REPLACE_HELP),
         "check" => (check::parse, check::HELP),
+        "salvage" => (salvage::parse, salvage::HELP),
         "log" => (|parser| Ok(history::parse(parser)?.map(Operation::Log)), history::LOG_HELP),
         "blame" => (
             |parser| {
@@ -68,6 +71,7 @@ impl Operation {
             Operation::Status(status) => status::run(&status),
             Operation::Members(members) => members::run(&members),
             Operation::Check { data } => check::run(&data),
+            Operation::Salvage { data, shards } => salvage::run(&data, shards),
             Operation::Log(past) => history::log(&past),
             Operation::Blame(past) => history::blame(&past),
             Operation::Backup(backup) => backup::run(&backup),
@@ -109,6 +113,7 @@ mod tests {
             ("admit", members::ADMIT_HELP),
             ("replace", members::REPLACE_HELP),
             ("check", check::HELP),
+            ("salvage", salvage::HELP),
             ("log", history::LOG_HELP),
             ("blame", history::BLAME_HELP),
             ("backup", backup::HELP),

@@ -18,6 +18,8 @@
 //!   links      what is sent to other nodes, and received from them
 //!   sharding   the number of shards, and the shard of each key
 //!   disk       the stored form
+//!   readiness  whether the node has caught up
+//! damage     damaged files, for `rejoin check` and `rejoin salvage`
 //! engine     shards in NATS JetStream, which are in memory only while clients use them
 //! history    the writes that a data directory has recorded, for `rejoin log` and `rejoin blame`
 //! demo       three nodes in one process
@@ -31,6 +33,7 @@ mod budget;
 mod changes;
 mod cluster;
 mod config;
+pub(crate) mod damage;
 pub(crate) mod demo;
 mod disk;
 #[cfg_attr(not(feature = "nats"), allow(dead_code, reason = "no other engine uses these parts"))]
@@ -45,6 +48,7 @@ mod log;
 pub(crate) mod options;
 mod peers;
 mod ranks;
+mod readiness;
 mod redis;
 mod server;
 pub(crate) mod sharding;
@@ -202,7 +206,7 @@ fn open(options: &Serve, port: u16, password: Option<String>) -> Result<Opened, 
     let address = name.to_string();
     let identity = match durability {
         Durability::None => Identity::new(&address),
-        _ => Identity::open(&data, &address, keys.inherited_id(&address), |id| keys.is_retired(id))?,
+        _ => Identity::open(&data, &address, |id| keys.is_retired(id))?,
     };
     let id = identity.id;
     // Without links, nothing would refuse this node, and it would publish its unchecked data.

@@ -179,7 +179,8 @@ pub(super) fn salvage(disk: &mut dyn Disk) -> Result<Vec<FileReport>, FolderErro
         let (file, aside) = (disk.read(name)?, format!("{name}.{}{DAMAGED}", disk.now()));
         if kind_of(name) == Some(Kind::Log) {
             disk.replace(&aside, &file)?;
-            let intact: Vec<&[u8]> = frames::read(Kind::Log, &file).0.into_iter().map(|at| &file[at]).collect();
+            let intact: Vec<&[u8]> =
+                frames::read(Kind::Log, &file).0.into_iter().map(|at| &file[at]).collect();
             disk.replace(name, &frames::file(Kind::Log, &intact))?;
         } else {
             disk.rename(name, &aside)?;

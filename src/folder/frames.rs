@@ -143,7 +143,9 @@ pub(super) fn read(kind: Kind, file: &[u8]) -> (Vec<Range<usize>>, End) {
         frames.push(frame);
     }
     let end = match () {
-        () if head[..] != (Writer { kind, key, len: durable }).head() || (at as u64) < durable => End::Damaged,
+        () if head[..] != (Writer { kind, key, len: durable }).head() || (at as u64) < durable => {
+            End::Damaged
+        }
         () if at == file.len() => End::Clean,
         // Other files get their names only when they are whole.
         () if kind == Kind::Log => End::Torn,

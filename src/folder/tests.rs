@@ -250,9 +250,9 @@ fn any_damage_to_any_file_is_refused_until_it_is_salvaged() {
 
         assert!(!salvage(&mut disk).unwrap().is_empty());
         let ids = (shop.books.id(), shop.visits.id());
-        (shop.folder, shop.books, shop.visits) = start(&disk, seed << 20 | 1_000, least);
+        (shop.folder, shop.books, shop.visits) = start(&disk, (seed << 20) + 1_000, least);
         assert!(shop.books.id() != ids.0 && shop.visits.id() != ids.1, "seed {seed}");
-        (shop.disk, shop.starts) = (disk, seed << 20 | 1_000);
+        (shop.disk, shop.starts) = (disk, (seed << 20) + 1_000);
         shop.books.join_ref(shop.told.0.state());
         shop.visits.join_ref(shop.told.1.state());
         shop.check();

@@ -248,6 +248,12 @@ impl<T: Replicated> Link<T> {
         self.known().map_or(Version::EMPTY, Known::heard)
     }
 
+    /// Returns true if the peer has reported its version, so that an empty [`heard`](Self::heard)
+    /// means an empty replica.
+    pub fn has_heard(&self) -> bool {
+        self.known().is_some()
+    }
+
     /// Returns the peer's version once all events that were sent to it have arrived. `O(n)` for `n`
     /// replicas.
     pub fn theirs(&self) -> Version {

@@ -8,6 +8,7 @@ use rejoin::Folder;
 use rejoin::folder::{FileReport, FolderError};
 
 use super::{Operation, paths};
+use crate::serve::damage;
 use crate::stage::line;
 
 pub(super) const HELP: &str = "\
@@ -18,12 +19,8 @@ Usage: rejoin check DIR
 
 DIR is the directory of one node: rejoin-data/5000, or the argument of `rejoin serve --data`.
 
-If a file is damaged:
-  N.log        Start the node. It reads the intact part, and gets the rest from the other nodes. A
-               node that was killed during a write also leaves a damaged end. No client has had an
-               answer to that write.
-  N.snapshot   The node does not start. Delete the file, and start the node: it gets the content
-               from the other nodes. If there are none, restore a backup: `rejoin restore --help`.
+A node with a damaged or missing file does not start: see `rejoin salvage --help`. A torn tail is no
+damage. A crash during a write leaves one, and that write was never confirmed.
 
 Exit status: 0 if all files are intact, 1 if one is damaged, 2 if the directory could not be read.
 ";
@@ -34,18 +31,21 @@ pub(super) fn parse(parser: Parser) -> Result<Option<Operation>, lexopt::Error> 
 }
 
 pub(super) fn run(data: &Path) -> Result<ExitCode, String> {
-    let mut is_intact = true;
-    for FileReport { name, records, lost_bytes, .. } in read(data, "stop it first")? {
-        let state = if lost_bytes == 0 {
-            "intact".to_owned()
-        } else {
-            is_intact = false;
-            format!("DAMAGED: the last {lost_bytes} bytes cannot be read")
+    let (reports, own) = (read(data, "stop it first")?, damage::check(data));
+    for FileReport { name, records, lost_bytes, is_damaged, .. } in &reports {
+        let state = match (is_damaged, lost_bytes) {
+            (false, 0) => "intact".to_owned(),
+            (false, _) => format!("intact, with a torn tail of {lost_bytes} bytes"),
+            (true, _) if !data.join(name).exists() => "DAMAGED: the file is missing".into(),
+            (true, 0) => "DAMAGED: its head is wrong, or its end is missing".into(),
+            (true, _) => format!("DAMAGED: the last {lost_bytes} bytes cannot be read"),
         };
         line(&format!("{name:<24} {records:>9} records  {state}"));
     }
+    own.iter().for_each(|name| line(&format!("{name:<43} DAMAGED")));
+    let is_intact = own.is_empty() && reports.iter().all(|report| !report.is_damaged);
     if !is_intact {
-        line("`rejoin check --help` explains what to do.");
+        line("`rejoin salvage --help` explains what to do.");
     }
     Ok(ExitCode::from(u8::from(!is_intact)))
 }
@@ -55,14 +55,14 @@ pub(super) fn run(data: &Path) -> Result<ExitCode, String> {
 pub(super) fn read(data: &Path, advice: &str) -> Result<Vec<FileReport>, String> {
     let path = data.display();
     // `Folder::check` would create a missing directory.
-    if !data.join("lock").is_file() {
+    if !["lock", "manifest"].iter().any(|file| data.join(file).is_file()) {
         return Err(format!(
             "{path} is not the data directory of a node, which has files such as 1.log and lock"
         ));
     }
     let files = Folder::check(data).map_err(|error| match error {
         FolderError::Locked => format!("a running node uses {path}: {advice}"),
-        error => format!("{path}: {error}"),
+        error => damage::explain(data, error),
     })?;
     if files.is_empty() { Err(format!("{path} has no data")) } else { Ok(files) }
 }

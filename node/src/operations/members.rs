@@ -44,6 +44,10 @@ Usage: rejoin retire NODE [URL] [OPTIONS]
 Until a lost node is retired, it counts for a quorum, and the other nodes store each increment of a
 counter separately. Afterwards it is refused, and writes that only it has are lost. So if it can
 still run, wait until all nodes have the same data before you stop it.
+
+Another node inherits its rights to bounded counters, once all members know of the retirement. A
+retired node that still runs, for example behind a cut network, keeps selling with the same rights:
+each of its units can then be sold twice. So can units whose sale no other node has received.
 "
 );
 

@@ -1,8 +1,9 @@
-//! Backups: the state of every shard, without the identity under which the node writes.
+//! Backups: the state of every shard and the bounded counters, without the identity of the node.
 //!
 //! ```text
-//! rejoin backup 1\n, or with another number than 16: rejoin backup 1 of 64 shards\n
+//! rejoin backup 2 of 16 shards\n
 //! for each shard   the length of its state (8 bytes), the digest of the state (16 bytes), and the state
+//! the same for the replica of the cluster, of which only the bounded counters are restored
 //! ```
 //!
 //! If two nodes wrote under one identity, one dot would name two events, and the nodes would differ
@@ -17,12 +18,14 @@ use axum::response::{IntoResponse, Response};
 use futures_util::stream;
 use rejoin::{Causal, Codec};
 
+use super::damage;
 use super::disk::{Disk, Durability};
-use super::sharding::Sharding;
+use super::sharding::{CLUSTER, Sharding};
+use super::shards::Shards;
 use super::store::Store;
 use super::value::{Blob, Keys};
 
-const HEAD: &str = "rejoin backup 1";
+const HEAD: &str = "rejoin backup 2";
 
 /// Answers a request for a backup. Each shard is encoded in a turn of its own, so other clients
 /// wait for one shard at most.
@@ -30,16 +33,19 @@ pub(super) fn send(store: Store) -> Response {
     let parts = stream::unfold(0, move |shard| {
         let store = store.clone();
         async move {
-            if shard == store.sharding.count() {
+            if shard > store.sharding.count() {
                 return None;
             }
-            let state = match store.open_quietly(shard).await {
-                Ok(_hold) => store
-                    .run(move |server| server.keys.all[shard].state().encode())
-                    .await
-                    .map_err(String::from),
-                Err(problem) => Err(problem),
+            let state = async {
+                // The replica of the cluster follows the shards, and is always open.
+                let _hold = if shard < store.sharding.count() {
+                    Some(store.open_quietly(shard).await?)
+                } else {
+                    None
+                };
+                Ok::<_, String>(store.run(move |server| server.keys.replica(shard).state().encode()).await?)
             };
+            let state = state.await;
             let part = state.map(|state| part(store.sharding, shard, &state));
             // An error cuts the answer off, and `parts` notices that the end is missing.
             Some((part.map_err(io::Error::other), shard + 1))
@@ -50,11 +56,7 @@ pub(super) fn send(store: Store) -> Response {
 
 /// Returns the part of a backup that contains a shard.
 fn part(sharding: Sharding, shard: usize, state: &[u8]) -> Vec<u8> {
-    let head = match shard {
-        0 if sharding == Sharding::default() => format!("{HEAD}\n"),
-        0 => format!("{HEAD} of {sharding} shards\n"),
-        _ => String::new(),
-    };
+    let head = if shard == 0 { format!("{HEAD} of {sharding} shards\n") } else { String::new() };
     [head.as_bytes(), &(state.len() as u64).to_le_bytes(), &digest(state).to_le_bytes(), state].concat()
 }
 
@@ -62,17 +64,21 @@ fn digest(state: &[u8]) -> u128 {
     Blob::from(state).digest()
 }
 
-/// Reads a backup. Returns the number of shards, and the encoded state of each.
+/// Reads a backup. Returns the number of shards, and the encoded state of each and of the cluster.
 fn parts(input: impl Read) -> Result<(Sharding, impl Iterator<Item = Result<Vec<u8>, String>>), String> {
     let (mut input, mut head) = (BufReader::new(input), String::new());
     // The file may be anything, and have no line break.
     _ = input.by_ref().take(64).read_line(&mut head);
-    let sharding = head.strip_prefix(HEAD).and_then(|rest| match rest {
-        "\n" => Some(Sharding::default()),
-        _ => rest.strip_prefix(" of ")?.strip_suffix(" shards\n")?.parse().ok(),
-    });
-    let sharding = sharding.ok_or("this is not a backup of a node, or it is one of a newer version")?;
-    let states = sharding.all().map(move |shard| {
+    let sharding =
+        head.strip_prefix(HEAD).and_then(|rest| rest.strip_prefix(" of ")?.strip_suffix(" shards\n"));
+    let sharding: Sharding = sharding.and_then(|count| count.parse().ok()).ok_or(
+        if head.starts_with("rejoin backup ") && !head.starts_with(HEAD) {
+            "this backup has the format of another version of rejoin: restore it with that version"
+        } else {
+            "this is not a backup of a node"
+        },
+    )?;
+    let states = (0..=sharding.count()).map(move |shard| {
         let cut = |_| "the backup is incomplete: its end is missing".to_owned();
         let (mut len, mut expected, mut state) = ([0; 8], [0; 16], Vec::new());
         input.read_exact(&mut len).map_err(cut)?;
@@ -84,7 +90,7 @@ fn parts(input: impl Read) -> Result<(Sharding, impl Iterator<Item = Result<Vec<
             return Err("the backup is incomplete: its end is missing".into());
         }
         // No digest covers the number of shards. If that is too small, parts are left over.
-        let has_rest = shard + 1 == sharding.count() && !input.fill_buf().map_err(cut)?.is_empty();
+        let has_rest = shard == sharding.count() && !input.fill_buf().map_err(cut)?.is_empty();
         if has_rest || digest(&state).to_le_bytes() != expected {
             return Err("the backup is damaged: take another one".into());
         }
@@ -108,9 +114,12 @@ pub(crate) fn write(data: &Path, output: &mut impl Write) -> Result<(), String> 
     // Opening the directory locks it, so a node cannot write to it meanwhile.
     let (mut disk, keys) = Disk::open(data, None, Durability::Always, None, true)?;
     for shard in keys.sharding.all() {
-        let state = disk.recover(shard).map_err(|error| error.to_string())?.state().encode();
+        let state = disk.recover(shard).map_err(|error| damage::explain(data, error))?.state().encode();
         output.write_all(&part(keys.sharding, shard, &state)).map_err(|error| error.to_string())?;
     }
+    output
+        .write_all(&part(keys.sharding, CLUSTER, &keys.cluster.state().encode()))
+        .map_err(|error| error.to_string())?;
     disk.close().map_err(|error| error.to_string())
 }
 
@@ -133,9 +142,17 @@ pub(crate) fn restore(
     if !sharding.count().is_multiple_of(found.count()) {
         return Err(format!("it has {found} shards, and --shards must be a multiple of that"));
     }
-    let (mut disk, mut count) = (Disk::open(data, Some(sharding), Durability::Always, None, true)?.0, 0);
+    let ((mut disk, mut keys), mut count) =
+        (Disk::open(data, Some(sharding), Durability::Always, None, true)?, 0);
     for (old, state) in states.enumerate() {
         let state = decoded(state)?;
+        if old == found.count() {
+            let mut backup = Shards::new(Sharding::default());
+            backup.cluster.join(state);
+            keys.restore_counters(&backup);
+            disk.store(&mut keys).map_err(|error| error.to_string())?;
+            break;
+        }
         for shard in sharding.all().skip(old).step_by(found.count()) {
             let mut replica = disk.recover(shard).map_err(|error| error.to_string())?;
             replica.join_ref(&state);
@@ -152,7 +169,6 @@ pub(crate) fn restore(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::serve::shards::Shards;
     use crate::serve::value::{NEVER, Text, set};
 
     fn backup() -> Vec<u8> {
@@ -163,6 +179,7 @@ mod tests {
         shards
             .all
             .iter()
+            .chain([&shards.cluster])
             .enumerate()
             .flat_map(|(shard, keys)| part(shards.sharding, shard, &keys.state().encode()))
             .collect()
@@ -176,7 +193,7 @@ mod tests {
         assert_eq!(restored("48"), Ok(100));
         let mut again = Vec::new();
         write(&data, &mut again).unwrap();
-        assert_eq!(parts(&again[..]).unwrap().1.flatten().count(), 48);
+        assert_eq!(parts(&again[..]).unwrap().1.flatten().count(), 49);
         let open = |sharding| Disk::open(&data, sharding, Durability::Always, None, false);
         assert!(open(Some(Sharding::default())).is_err_and(|error| error.contains("has 48 shards")));
         let (_, keys) = open(None).unwrap();

@@ -54,6 +54,8 @@ pub(crate) struct Breaker {
     /// True from the beginning of an attempt until it fails, or its connection ends.
     is_trying: bool,
     is_connected: bool,
+    /// True once an attempt has ended, or none will be made.
+    is_tried: bool,
     /// The node that has last answered at this address. It may advertise another one.
     reached: Option<NodeId>,
 }
@@ -65,6 +67,11 @@ impl Breaker {
             () if self.is_trying && !self.is_connected => State::HalfOpen,
             () => State::Open,
         }
+    }
+
+    /// Returns true while it is not known whether a node runs at the address.
+    pub(super) fn is_untried(&self) -> bool {
+        !self.is_tried && !self.is_connected && self.state() == State::Closed
     }
 
     /// Advances the time. `answers` is `None` without a connection.
@@ -90,7 +97,7 @@ impl Breaker {
 
     /// Records that an attempt has failed, or that its connection has ended.
     pub(super) fn handle_end(&mut self) {
-        self.is_trying = false;
+        (self.is_trying, self.is_tried) = (false, true);
         self.pause = (self.pause * 2).clamp(PAUSES[0], PAUSES[1]);
         // The jitter keeps nodes that were started together from connecting at the same moments.
         self.wait = self.pause.mul_f64(0.5 + fastrand::f64());
@@ -139,8 +146,10 @@ impl Server {
     pub(super) fn poll_attempts(&mut self, discovers: bool) -> Vec<String> {
         let running = self.breakers.values().filter(|breaker| breaker.is_trying && !breaker.is_connected);
         let room = MOST_ATTEMPTS.saturating_sub(running.count());
-        let all = self.breakers.iter_mut().filter(|(address, _)| {
-            **address != self.node.name && (discovers || self.node.peers.contains(address))
+        let all = self.breakers.iter_mut().filter_map(|(address, breaker)| {
+            let is_wanted = *address != self.node.name && (discovers || self.node.peers.contains(address));
+            breaker.is_tried |= !is_wanted;
+            is_wanted.then_some((address, breaker))
         });
         all.filter_map(|(address, breaker)| breaker.poll_attempt().then(|| address.clone()))
             .take(room)

@@ -7,9 +7,10 @@
 //! ```text
 //! members  "id address"   written by each node about itself
 //! terms    "id number"    the highest number counts: see `Term`
-//! nodes    "address"      of all members, also of those whose id is unknown. Older versions read it
+//! nodes    "address"      of all members, also of those whose id is unknown
 //! aliases  "address"      former addresses of members, and other names for them
-//! =key     a bounded counter: see `bounded`
+//! =key     a bounded counter: see `bounded`, which has some sets of its own
+//! ~id      the checkpoints of tokens: see `http::seen`
 //! ```
 
 pub(super) mod change;
@@ -89,11 +90,9 @@ impl Shards {
         self.lines(NODES).next().is_some()
     }
 
-    /// Returns the id under which others know this node, if an older version has written the list.
-    pub(super) fn inherited_id(&self, address: &str) -> Option<NodeId> {
-        let id = NodeId::of(address);
-        let has_id = self.pairs(MEMBERS).any(|(other, at)| at == address && other != id);
-        (self.has_line(NODES, address) && !has_id).then_some(id)
+    /// Returns the members that have added themselves to the list.
+    pub(super) fn listed(&self) -> impl Iterator<Item = NodeId> {
+        self.pairs(MEMBERS).map(|(id, _)| id).filter(|id| !self.is_retired(*id))
     }
 
     pub(super) fn term(&self, id: NodeId) -> Term {
@@ -105,7 +104,7 @@ impl Shards {
         self.term(id).standing() == Standing::Retired
     }
 
-    fn lines(&self, set: &[u8]) -> impl Iterator<Item = &str> {
+    pub(super) fn lines(&self, set: &[u8]) -> impl Iterator<Item = &str> {
         let set = self.cluster.get(set).and_then(Rare::get).and_then(|entry| entry.view().set());
         set.into_iter().flat_map(OrSet::iter).filter_map(|line| str::from_utf8(line).ok())
     }
@@ -114,9 +113,41 @@ impl Shards {
         self.lines(set).any(|other| other == line)
     }
 
-    fn pairs(&self, set: &[u8]) -> impl Iterator<Item = (NodeId, &str)> {
+    pub(super) fn pairs(&self, set: &[u8]) -> impl Iterator<Item = (NodeId, &str)> {
         let pairs = self.lines(set).filter_map(|line| line.split_once(' '));
         pairs.filter_map(|(id, value)| Some((NodeId::parse(id)?, value)))
+    }
+
+    /// Inserts a line into a set of the list, or removes it.
+    pub(super) fn set_line(&mut self, set: &[u8], line: &str, is_in: bool) {
+        // This runs at each tick. Another insertion of the same line would be another event.
+        if self.has_line(set, line) == is_in {
+            return;
+        }
+        let line = line.as_bytes();
+        self.edit_cluster(set, |entry| {
+            entry.more.edit(
+                |more| if is_in { _ = more.set.insert(line.into()) } else { _ = more.set.remove(line) },
+            );
+        });
+    }
+
+    /// Removes the lines of a set that `is_gone` selects by their node and their rest.
+    pub(super) fn remove_lines(&mut self, set: &[u8], is_gone: impl Fn(NodeId, &str) -> bool) {
+        let gone = self.pairs(set).filter(|(id, rest)| is_gone(*id, rest));
+        for line in gone.map(|(id, rest)| format!("{id} {rest}")).collect::<Vec<_>>() {
+            self.set_line(set, &line, false);
+        }
+    }
+
+    /// Writes to the replica that holds the list.
+    pub(super) fn edit_cluster<R>(
+        &mut self,
+        name: &[u8],
+        write: impl FnOnce(&mut rejoin::store::Handle<'_, Entry>) -> R,
+    ) -> R {
+        self.changed(CLUSTER);
+        self.cluster.edit_at(self.now, |keys| keys.entry(name.into()).edit(write)).value
     }
 }
 
@@ -146,6 +177,7 @@ impl Server {
 
     /// Derives the members from the replicated list, the connections and the options.
     pub(super) fn read_list(&mut self) {
+        self.cluster.term = self.keys.term(self.id());
         // A node that holds only some shards is no member: it neither registers nor connects.
         if self.is_lazy() {
             return;
@@ -165,7 +197,6 @@ impl Server {
         }
         let all = all.into_iter().map(|(id, address)| (id, address.to_owned()));
         (self.cluster.retired, self.cluster.members) = all.partition(|(id, _)| keys.is_retired(*id));
-        self.cluster.term = keys.term(self.id());
     }
 
     /// Adds this node to the list, or updates its address, if there are other nodes.
@@ -186,28 +217,32 @@ impl Server {
                 // Counters will be settled without the replaced node, so its disk must not return unchecked.
                 self.set_standing(id, Standing::Retired);
             } else {
-                self.set_line(MEMBERS, &format!("{id} {address}"), false);
+                self.keys.set_line(MEMBERS, &format!("{id} {address}"), false);
                 if id == me {
                     self.release_address(&address);
                 }
             }
         }
-        self.set_line(MEMBERS, &format!("{me} {name}"), true);
-        self.set_line(NODES, &name, true);
+        self.keys.set_line(MEMBERS, &format!("{me} {name}"), true);
+        self.keys.set_line(NODES, &name, true);
     }
 
     /// Records that an address stands for no member of its own, although options may name it.
     pub(super) fn release_address(&mut self, address: &str) {
-        self.set_line(NODES, address, false);
-        self.set_line(ALIASES, address, true);
+        self.keys.set_line(NODES, address, false);
+        self.keys.set_line(ALIASES, address, true);
     }
 
     /// Records the term of a node, unless a later one is known.
     pub(super) fn learn_term(&mut self, id: NodeId, term: Term) {
         let before = self.keys.term(id);
         if term > before {
-            self.set_line(TERMS, &format!("{id} {}", before.0), false);
-            self.set_line(TERMS, &format!("{id} {}", term.0), true);
+            if id == self.id() && term.standing() == Standing::Member {
+                // Since the retirement, another node may have inherited the rights of the present id.
+                self.keys.cluster.renew_at_next_write();
+            }
+            self.keys.set_line(TERMS, &format!("{id} {}", before.0), false);
+            self.keys.set_line(TERMS, &format!("{id} {}", term.0), true);
             self.read_list();
         }
     }
@@ -229,29 +264,5 @@ impl Server {
             return Err(format!("this node was retired, and refuses writes: {WAY_BACK}"));
         }
         Ok(())
-    }
-
-    /// Inserts a line into a set of the list, or removes it.
-    fn set_line(&mut self, set: &[u8], line: &str, is_in: bool) {
-        // This runs at each tick. Another insertion of the same line would be another event.
-        if self.keys.has_line(set, line) == is_in {
-            return;
-        }
-        let line = line.as_bytes();
-        self.edit_cluster(set, |entry| {
-            entry.more.edit(
-                |more| if is_in { _ = more.set.insert(line.into()) } else { _ = more.set.remove(line) },
-            );
-        });
-    }
-
-    /// Writes to the replica that holds the list.
-    pub(super) fn edit_cluster<R>(
-        &mut self,
-        name: &[u8],
-        write: impl FnOnce(&mut rejoin::store::Handle<'_, Entry>) -> R,
-    ) -> R {
-        self.keys.changed(CLUSTER);
-        self.keys.cluster.edit_at(self.keys.now, |keys| keys.entry(name.into()).edit(write)).value
     }
 }

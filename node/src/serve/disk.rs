@@ -9,6 +9,7 @@ use rejoin::sync::Mark;
 use rejoin::{Replica, ReplicaId};
 use tracing::info;
 
+use super::damage;
 use super::sharding::{CLUSTER, Roots, Sharding};
 use super::shards::Shards;
 use super::value::Keys;
@@ -54,19 +55,7 @@ impl Disk {
         if durability == Durability::None {
             return Ok((Disk::new(None, durability), Shards::new(sharding.unwrap_or_default())));
         }
-        let clear = |error| match error {
-            FolderError::Locked => {
-                format!("{} is in use by another node: stop it, or choose another --data", data.display())
-            }
-            FolderError::Damaged { file } => format!(
-                "{} is damaged: delete it, and this node gets its content from the others. If there are none, restore a backup",
-                data.join(file).display()
-            ),
-            FolderError::Io(error) => {
-                format!("{} cannot be used: {error}. Mend that, or choose another --data", data.display())
-            }
-            error => format!("{}: {error}", data.display()),
-        };
+        let clear = |error| damage::explain(data, error);
         let found = Sharding::read(data)?;
         let sharding = sharding.or(found).unwrap_or_default();
         match found {
@@ -78,6 +67,10 @@ impl Disk {
             }
         }
         let mut folder = Folder::open(data).map_err(clear)?;
+        if is_lazy {
+            // Otherwise a client would be the first to find a damaged shard.
+            folder.verify().map_err(clear)?;
+        }
         folder.on_snapshot(|root, bytes| info!(%root, bytes, "snapshot written"));
         if let Some(days) = history {
             folder.keep_history(if days == 0 { Keep::Nothing } else { Keep::Days(days) }).map_err(clear)?;

@@ -235,7 +235,7 @@ impl Node {
                 // The closure comes back with its receiver, and is tried again after the next
                 // write. The receiver is created in the same turn as the check, so no write is
                 // missed.
-                if !seen.is_met(server) {
+                if !seen.is_met(server, &shards) {
                     return Err((work, seen, server.news.subscribe()));
                 }
                 let value = work(server);

@@ -9,16 +9,18 @@
 //!
 //! Events are not written under this id: each shard has a replica id, which changes more often.
 
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 use std::time::UNIX_EPOCH;
+use std::{fs, io};
 
+use rejoin::folder::FolderError;
 use rejoin::{Codec, ReplicaId};
 use serde::{Deserialize, Serialize};
 use tracing::info;
 
-const FILE: &str = "identity";
+use super::damage;
+
+pub(super) const FILE: &str = "identity";
 
 /// The id of a node. It is written as 16 hexadecimal digits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -70,31 +72,22 @@ impl Identity {
         Identity { id: NodeId(NodeId::random().0 >> 16), address: address.into(), ..Identity::default() }
     }
 
-    /// Reads the identity in an open data directory, or creates it. `inherited` is the id under
-    /// which other nodes know a directory that has no identity yet.
+    /// Reads the identity in an open data directory, or creates it.
     pub(super) fn open(
         data: &Path,
         address: &str,
-        inherited: Option<NodeId>,
         is_retired: impl Fn(NodeId) -> bool,
     ) -> Result<Self, String> {
         let path = data.join(FILE);
         let failed = |error: io::Error| format!("{}: {error}", path.display());
-        let stored: Option<Identity> = match fs::read(&path) {
-            Ok(bytes) => Some(serde_json::from_slice(&bytes).map_err(|_| {
-                format!("{} is damaged: delete it, unless this node was retired", path.display())
-            })?),
-            Err(error) if error.kind() == ErrorKind::NotFound => None,
-            Err(error) => return Err(failed(error)),
-        };
+        let stored = Identity::read(data).map_err(|error| damage::explain(data, error))?;
         let place = place(data).map_err(failed)?;
         let (id, has_moved) = match &stored {
-            None => (inherited.unwrap_or_else(NodeId::random), false),
             Some(stored) if stored.address == address => (stored.id, stored.has_moved),
             // The data of a retired node must not return under another id.
             Some(stored) if stored.place == place || is_retired(stored.id) => (stored.id, true),
-            // The original may still be running.
-            Some(_) => (NodeId::random(), false),
+            // The directory is new, or a copy whose original may still be running.
+            _ => (NodeId::random(), false),
         };
         match &stored {
             None => info!(%id, "new node id: the directory has none"),
@@ -113,15 +106,19 @@ impl Identity {
         Ok(identity)
     }
 
-    /// Replaces the file. A crash leaves the old one or the new one.
+    /// Makes the next start treat a directory as a copy.
+    pub(super) fn mark_as_copy(data: &Path) -> Result<(), FolderError> {
+        let copy = Identity::read(data)?.map(|identity| Identity { place: String::new(), ..identity });
+        Ok(copy.map_or(Ok(()), |copy| copy.store(data))?)
+    }
+
+    fn read(data: &Path) -> Result<Option<Self>, FolderError> {
+        let parse = |line: String| serde_json::from_str(&line).map_err(|_| FolderError::OtherFormat);
+        damage::read(data, FILE)?.map(parse).transpose()
+    }
+
     fn store(&self, data: &Path) -> io::Result<()> {
-        let temporary = data.join(FILE).with_extension("new");
-        let mut file = File::create(&temporary)?;
-        file.write_all(&serde_json::to_vec(self)?)?;
-        file.sync_all()?;
-        fs::rename(temporary, data.join(FILE))?;
-        // Other systems cannot open a directory, and need not.
-        if cfg!(unix) { File::open(data)?.sync_all() } else { Ok(()) }
+        damage::write(data, FILE, &serde_json::to_string(self)?)
     }
 }
 

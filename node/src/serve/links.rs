@@ -86,6 +86,8 @@ struct Open {
     asked: u64,
     /// True once this node has the peer's list of members.
     has_list: bool,
+    /// True once the peer has reported its version of each shard.
+    has_reported: bool,
     /// The time since the last frame.
     silence: Duration,
 }
@@ -184,6 +186,8 @@ impl Links {
         let mut config = Config::default();
         // TCP loses nothing, so links need no retransmission while the connection lasts.
         config.carrier = Carrier::Ordered;
+        // A whole shard is one message, and the peer has authenticated itself.
+        config.limits.bytes = u64::MAX;
         // FNV-1a with 128 bits. The links identify a peer by a number.
         let name = connection.name.bytes().fold(0xcbf2_9ce4_8422_2325, |hash: u128, byte| {
             (hash ^ u128::from(byte)).wrapping_mul(0x0100_0000_0000_0000_0000_013b)
@@ -203,6 +207,7 @@ impl Links {
             // A waiting request may need the answer of this very node.
             asked: 0,
             has_list: false,
+            has_reported: false,
             silence: Duration::ZERO,
         };
         self.all.insert(self.next, open);
@@ -413,6 +418,18 @@ impl Links {
                 return;
             }
         }
+    }
+
+    /// Passes on the first reports of peers, and updates the readiness of the node.
+    pub(super) fn update_readiness(&mut self, server: &mut Server) {
+        for open in self.all.values_mut().filter(|open| !open.has_reported) {
+            open.has_reported = open.links.iter().all(Link::has_heard);
+            if open.has_reported {
+                let versions = open.links.iter().map(|link| link.heard().clone()).collect();
+                server.handle_first_report(open.connection.id, versions);
+            }
+        }
+        server.update_readiness(self.all.values().all(|open| open.has_reported));
     }
 
     /// Advances the time of SWIM and of the breakers.

@@ -307,6 +307,7 @@ impl Peers {
         let read = async {
             loop {
                 match timeout(SILENCE, input.read()).await {
+                    Ok(Ok(frame)) if frame.is_empty() => {}
                     Ok(Ok(frame)) => store.frame(connection, frame).await,
                     Ok(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => {
                         return "the other side has closed the connection".into();
@@ -318,7 +319,9 @@ impl Peers {
         };
         // The store closes a connection by dropping the sender, which ends this loop.
         let write = async {
-            while let Some(frame) = waiting.recv().await {
+            // Encoding a large shard blocks the event loop. Empty frames keep the connection meanwhile, or
+            // each attempt would end before the shard is sent.
+            while let Some(frame) = timeout(SILENCE / 2, waiting.recv()).await.unwrap_or(Some(Vec::new())) {
                 // A node that no longer reads must not occupy memory here.
                 match timeout(PATIENCE, output.write(&frame)).await {
                     Ok(Ok(len)) => self.sent.fetch_add(len as u64, Relaxed),

@@ -8,13 +8,14 @@ use rejoin::Version;
 use tokio::sync::watch;
 
 use super::agreement::Agreements;
-use super::bounded::Wish;
+use super::bounded::{Claim, Wish};
 use super::breaker::Breaker;
 use super::budget::Usage;
 use super::cluster::{Cluster, Standing, WAY_BACK};
 use super::engine::Places;
 use super::identity::{Identity, NodeId};
 use super::liveness::Liveness;
+use super::readiness::Readiness;
 use super::shards::Shards;
 use super::slowlog::SlowLog;
 use super::value::{Blob, Kind};
@@ -59,6 +60,8 @@ pub(crate) struct Server {
     pub(crate) published: Vec<Message>,
     /// Requests for rights to bounded counters that are still to be sent to the other nodes.
     pub(crate) wishes: Vec<Wish>,
+    pub(crate) claim: Option<Claim>,
+    pub(crate) readiness: Readiness,
     /// Notifies waiting tasks that something was written, here or on another node.
     pub(crate) news: watch::Sender<()>,
     /// True while the process takes more memory than its limit.
@@ -196,6 +199,8 @@ impl Server {
             flushing: Vec::new(),
             published: Vec::new(),
             wishes: Vec::new(),
+            claim: None,
+            readiness: Readiness::default(),
             news: watch::Sender::new(()),
             is_full: false,
             usage: Usage::default(),

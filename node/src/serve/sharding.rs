@@ -3,16 +3,20 @@
 use std::ops::Range;
 use std::path::Path;
 use std::str::FromStr;
-use std::{fmt, fs, io};
+use std::{fmt, io};
 
+use rejoin::Folder;
+use rejoin::folder::FolderError;
 use serde::Deserialize;
+
+use super::damage;
 
 /// The index of the replica with the list of nodes and the bounded counters. It follows the indices
 /// of all shards that a store can have.
 pub(crate) const CLUSTER: usize = Sharding::MOST as usize;
 
-/// The file in a data directory that has the number of shards, unless it is the default.
-const FILE: &str = "shards";
+/// The file in a data directory that has the number of shards.
+pub(super) const FILE: &str = "shards";
 
 /// The number of shards. It is chosen when a store begins, and all nodes have the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -52,26 +56,19 @@ impl Sharding {
 
     /// Returns the number that a data directory has; `None` if the directory is new.
     pub(crate) fn read(data: &Path) -> Result<Option<Self>, String> {
-        let path = data.join(FILE);
-        if !path.is_file() {
-            return Ok(data.join("lock").is_file().then(Sharding::default));
-        }
-        let text = fs::read_to_string(&path).map_err(|error| error.to_string());
-        let sharding = text.and_then(|text| text.trim().parse());
-        sharding.map(Some).map_err(|error| format!("{}: {error}", path.display()))
+        let is_used = ["lock", "manifest"].iter().any(|file| data.join(file).is_file());
+        let error = match damage::read(data, FILE).map(|line| line?.parse().ok()) {
+            Ok(found) if found.is_some() || !is_used => return Ok(found),
+            Err(error @ FolderError::Io(_)) => error,
+            // In another format, the file may be missing or have no digest.
+            _ => Folder::check(data).err().unwrap_or(FolderError::Damaged { file: FILE.into() }),
+        };
+        Err(damage::explain(data, error))
     }
 
     /// Records the number in a new data directory, before anything else is written there.
     pub(crate) fn write(self, data: &Path) -> io::Result<()> {
-        if self == Sharding::default() {
-            return Ok(());
-        }
-        // A crash must not leave a part of the number.
-        let temporary = data.join("shards.tmp");
-        fs::create_dir_all(data)?;
-        fs::write(&temporary, format!("{self}\n"))?;
-        fs::OpenOptions::new().write(true).open(&temporary)?.sync_all()?;
-        fs::rename(temporary, data.join(FILE))
+        damage::write(data, FILE, &self.to_string())
     }
 }
 

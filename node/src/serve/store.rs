@@ -449,6 +449,8 @@ impl Turns {
         self.links.pass(TICK, &mut self.server);
         self.server.agreements.review(|slot, id| self.clients.as_mut().is_some_and(|all| all.has(slot, id)));
         self.links.settle(&mut self.server);
+        self.links.update_readiness(&mut self.server);
+        self.server.pass_on_rights();
         if let Some(clients) = &mut self.clients {
             clients.expel_idle();
             // Accepting fails while too many files are open. The clients that wait then cause no

@@ -4,6 +4,7 @@ mod apart;
 mod budget;
 #[path = "../common/mod.rs"]
 mod common;
+mod copies;
 mod counters;
 mod history;
 mod log;
@@ -156,7 +157,7 @@ fn errors_of_backups_name_what_is_wrong_and_change_nothing() {
     let (place, [port]) = (Data::new("errors"), free_ports());
     let file = place.at("a.backup");
     fs::write(&file, "an older backup").unwrap();
-    let other = web_server(b"HTTP/1.0 200 OK\r\n\r\nrejoin backup 1\n\x05\0\0");
+    let other = web_server(b"HTTP/1.0 200 OK\r\n\r\nrejoin backup 2 of 16 shards\n\x05\0\0");
     for (args, says) in [
         (&["backup", &url(port), &file][..], "no node is running there"),
         (&["backup", &url(other), &file], "incomplete"),
@@ -212,49 +213,4 @@ fn a_node_reports_addresses_that_belong_to_other_programs() {
     node.kill().unwrap();
     node.wait().unwrap();
     assert!(is_told(&text), "{text:?}");
-}
-
-#[test]
-fn a_check_finds_a_damaged_file_and_the_node_says_what_to_do() {
-    let (place, [one, two]) = (Data::new("check"), free_ports());
-    let data = place.at("one");
-    let node = Node::start_in(&data, one, &[], &[]);
-    (0..50).for_each(|n| node.put(&format!("key-{n}"), "1"));
-    let all = node.all();
-    let (status, printed) = rejoin(&["check", &data]);
-    assert_eq!((status, printed.contains("stop it first")), (2, true), "{printed}");
-    drop(node);
-    let printed = run(&["check", &data]);
-    assert!(printed.contains("1.log") && !printed.contains("DAMAGED"), "{printed}");
-    run(&["backup", &data, &place.at("all")]);
-
-    // A node starts with the intact part of a log.
-    damage(&Path::new(&data).join("1.log"));
-    let (status, printed) = rejoin(&["check", &data]);
-    assert_eq!((status, printed.contains("DAMAGED")), (1, true), "{printed}");
-    let node = Node::start_in(&data, one, &[], &[]);
-    assert!(node.all().contains("key-0") && node.all() != all);
-    drop(node);
-
-    // It does not start if a snapshot is damaged, until the file is deleted.
-    let restored = place.at("two");
-    run(&["restore", &place.at("all"), &restored]);
-    let snapshot = Path::new(&restored).join("keys-3.1.snapshot");
-    damage(&snapshot);
-    assert_eq!(rejoin(&["check", &restored]).0, 1);
-    let (status, printed) = rejoin(&["serve", &two.to_string(), "--data", &restored]);
-    assert_eq!((status, printed.contains("keys-3.1.snapshot is damaged: delete it")), (2, true), "{printed}");
-    fs::remove_file(snapshot).unwrap();
-    run(&["restore", &place.at("all"), &place.at("three")]);
-    let _other = Node::start_in(&place.at("three"), one, &[two], &[]);
-    let node = Node::start_in(&restored, two, &[one], &[]);
-    run(&["status", &url(one), &url(two), "--wait", "30"]);
-    assert_eq!(node.all(), all);
-}
-
-fn damage(file: &Path) {
-    let mut bytes = fs::read(file).unwrap();
-    let middle = bytes.len() / 2;
-    bytes[middle] ^= 1;
-    fs::write(file, bytes).unwrap();
 }

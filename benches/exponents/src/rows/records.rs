@@ -96,6 +96,7 @@ pub const ROWS: &[Row] = &[
                 let mut folder = Folder::open(&path).expect("a folder");
                 folder.on_progress(|_| ());
                 folder.on_snapshot(|_, _| ());
+                folder.verify().expect("a folder");
                 folder.renew_ids().expect("a disk");
                 folder.keep_history(Keep::Everything).expect("a disk");
                 let books = folder.recover::<Books>("books").expect("a replica");

@@ -182,14 +182,14 @@ pub const LINKS: &[Row] = &[
     })
     .at(256),
     row(
-        "Link::new heard theirs held is_quiet stats tell vouched_for poll_timeout fmt",
+        "Link::new has_heard heard theirs held is_quiet stats tell vouched_for poll_timeout fmt",
         "n replicas, n times",
         |order| {
             let mut pair = Pair::new(heard(order), Config::default());
             pair.talk(0);
             let [link, _] = &mut pair.links;
             times(order, |_| {
-                let read = (link.heard().is_empty(), link.held(), link.stats());
+                let read = (link.has_heard() && link.heard().is_empty(), link.held(), link.stats());
                 link.tell();
                 let other = Link::<Books>::new(7, Config::default()).vouched_for(PeerName::from_u128(1));
                 (read, link.is_quiet(&pair.replicas[0]), link.poll_timeout(), other)

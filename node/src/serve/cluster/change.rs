@@ -1,6 +1,8 @@
 //! Changes of the list that people ask for: `rejoin retire`, `admit` and `replace`. Each is planned
 //! and explained first, and carried out only if it is confirmed.
 
+use std::collections::BTreeSet;
+
 use rejoin::Version;
 use serde::{Deserialize, Serialize};
 
@@ -44,18 +46,33 @@ impl Server {
     pub(crate) fn find_node(&self, name: &str) -> Result<(NodeId, String), String> {
         if let Ok(address) = name.parse::<Address>().map(|address| address.to_string()) {
             let id = if address == self.node.name { Some(self.id()) } else { self.id_at(&address) };
+            let owners: BTreeSet<_> =
+                self.owners().filter(|(_, at)| *at == address).map(|(id, _)| id).collect();
+            if owners.len() > 1 && (self.is_lazy() || id.is_none()) {
+                let ids: Vec<String> = owners.iter().map(NodeId::to_string).collect();
+                return Err(format!("several nodes have had {address}: name one of {}", ids.join(", ")));
+            }
+            // The successor of a node without links has its address, and can retire it.
+            let id = id.filter(|_| !self.is_lazy()).or(owners.first().copied()).or(id);
             return Ok((id.unwrap_or_else(|| NodeId::of(&address)), address));
         }
         let me = self.id();
-        let mut all =
-            self.cluster.members.iter().chain(&self.cluster.retired).chain([(&me, &self.node.name)]);
-        let found = all.find(|(id, _)| Some(**id) == NodeId::parse(name));
-        found.map(|(id, address)| (*id, address.clone())).ok_or_else(|| unknown(name))
+        let all = self.cluster.members.iter().chain(&self.cluster.retired).chain([(&me, &self.node.name)]);
+        let mut all = all.map(|(id, address)| (*id, &**address)).chain(self.owners());
+        let found = all.find(|(id, _)| Some(*id) == NodeId::parse(name));
+        found.map(|(id, address)| (id, address.into())).ok_or_else(|| unknown(name))
+    }
+
+    /// Returns the other nodes that may have rights to bounded counters. Those without links are on
+    /// no other list.
+    fn owners(&self) -> impl Iterator<Item = (NodeId, &str)> {
+        let owners = self.keys.holders().map(|(_, id, address)| (id, address));
+        owners.filter(|(id, address)| *id != self.id() && !address.is_empty() && !self.keys.is_retired(*id))
     }
 
     /// Plans a change, and carries it out if it is confirmed. After an error, nothing has changed.
     pub(crate) fn change(&mut self, change: &Change, applicant: Option<&Applicant>) -> Result<Plan, String> {
-        if self.is_lazy() {
+        if self.is_lazy() && change.admit.is_some() {
             return Err("this node holds only some shards, and is no member: ask a member".into());
         }
         self.may_write().map_err(|problem| format!("ask another node: {problem}"))?;
@@ -82,8 +99,8 @@ impl Server {
         {
             new = None;
         }
-        let members =
-            self.cluster.members.len() + 1 + usize::from(new.is_some()) - usize::from(old.is_some());
+        let leaves = old.as_ref().is_some_and(|(id, _)| self.cluster.members.contains_key(id));
+        let members = self.cluster.members.len() + 1 + usize::from(new.is_some()) - usize::from(leaves);
         let done = change.yes || old.is_none() && new.is_none();
         if change.yes {
             old.into_iter().for_each(|(id, address)| self.retire(id, &address));
@@ -103,12 +120,16 @@ impl Server {
         if id == self.id() || self.peers.iter().any(|peer| peer.id == id && peer.answers) {
             return Err(format!("{address} is running: stop it first, and ask another node"));
         }
-        if !self.cluster.members.contains_key(&id) {
-            return Err(unknown(address));
+        if !self.cluster.members.contains_key(&id) && !self.owners().any(|(owner, _)| owner == id) {
+            let advice = "has no rights to bounded counters here. If it is a member, ask a node with links";
+            return Err(if self.is_lazy() { format!("{address} {advice}") } else { unknown(address) });
         }
         effects.push(format!("Retiring {address} ({id}): it stops counting, and is refused if it returns."));
+        effects.push(
+            "Writes that only this node has are lost, including its sales from bounded counters.".into(),
+        );
         effects
-            .push("Writes that only this node has are lost, as are its rights to bounded counters.".into());
+            .push("Another node inherits its rights. If it still runs, its units can be sold twice.".into());
         if self.liveness.answers(id) {
             effects
                 .push("Careful: it has answered within the last seconds, and may still be running.".into());
@@ -170,15 +191,18 @@ impl Server {
     }
 
     fn retire(&mut self, id: NodeId, address: &str) {
-        // The node may never have added itself.
-        self.set_line(MEMBERS, &format!("{id} {address}"), true);
-        self.release_address(address);
+        // A node without links is no member, and may have the address of one.
+        if self.cluster.members.contains_key(&id) || !self.owners().any(|(owner, _)| owner == id) {
+            // The node may never have added itself.
+            self.keys.set_line(MEMBERS, &format!("{id} {address}"), true);
+            self.release_address(address);
+        }
         self.set_standing(id, Standing::Retired);
     }
 
     fn admit(&mut self, id: NodeId, address: &str) {
-        self.set_line(NODES, address, true);
-        self.set_line(ALIASES, address, false);
+        self.keys.set_line(NODES, address, true);
+        self.keys.set_line(ALIASES, address, false);
         if self.keys.is_retired(id) {
             self.set_standing(id, Standing::Returning);
         }

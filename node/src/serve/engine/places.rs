@@ -104,6 +104,8 @@ pub(super) struct Loaded {
     /// The reason why the keeper cannot use the stream.
     pub(super) problem: Option<String>,
     pub(super) owed: Vec<(u64, Owed)>,
+    /// The number of the last question that the keeper has answered.
+    read: u64,
     /// Wakes the keeper, which ends when this is dropped.
     wake: watch::Sender<u64>,
     /// True if the events that the opening has brought are still to be stored.
@@ -183,6 +185,25 @@ impl Places {
             .is_some_and(|loaded| loaded.held.is_some() && loaded.problem.is_none())
     }
 
+    /// Returns true while a node that holds all shards reads their streams for the first time.
+    pub(crate) fn is_reading_all(&self) -> bool {
+        let mut loaded = self.all.iter().filter_map(|place| place.loaded.as_ref());
+        self.holds_all && self.problem().is_none() && loaded.any(|loaded| loaded.held.is_none())
+    }
+
+    /// Returns true once the stream has a version of the cluster's replica, and was read to its end
+    /// after that. Call it with the same `question` until then.
+    pub(crate) fn has_read(&mut self, version: &Version, question: &mut Option<u64>) -> bool {
+        let Some(loaded) = self.loaded(CLUSTER).filter(|loaded| loaded.is_held(version)) else {
+            return false;
+        };
+        let question = question.get_or_insert_with(|| {
+            loaded.wake.send_modify(|question| *question += 1);
+            *loaded.wake.borrow()
+        });
+        loaded.read >= *question
+    }
+
     pub(crate) fn waiting(&self) -> usize {
         self.waits.len()
     }
@@ -258,6 +279,7 @@ impl Places {
             held: None,
             problem: None,
             owed: Vec::new(),
+            read: 0,
             wake,
             is_unstored: false,
             written,
@@ -375,7 +397,7 @@ impl Server {
     /// Records that the store has an engine. Nodes that only have links learn it in this way.
     pub(crate) fn record_engine(&mut self) {
         if self.engine.is_some() && !self.is_lazy() && self.keys.cluster.get(HAS_ENGINE).is_none() {
-            self.edit_cluster(HAS_ENGINE, |entry| set(entry, Text::new(&b"nats"[..], NEVER)));
+            self.keys.edit_cluster(HAS_ENGINE, |entry| set(entry, Text::new(&b"nats"[..], NEVER)));
         }
     }
 
@@ -435,7 +457,8 @@ impl Server {
             self.keys.changed(root);
         }
         match report {
-            Report::Read(_) => {
+            Report::Read(question) => {
+                loaded.read = question;
                 // The stream had the events that an older copy of the disk lacks.
                 self.keys.heard_of(root);
                 places.open(root);

@@ -71,8 +71,8 @@ pub(super) async fn write(State(node): State<Node>, asked: Asked, headers: Heade
 
 /// Returns all keys with their values, as an object. It is read in pages, and other clients are
 /// served between two of them.
-pub(super) async fn all(State(node): State<Node>, asked: Asked) -> Answer {
-    let (mut pairs, mut size, mut token) = (Vec::new(), 0, asked.seen.clone());
+pub(super) async fn all(State(node): State<Node>, mut asked: Asked) -> Answer {
+    let (mut pairs, mut size) = (Vec::new(), 0);
     let mut lease = Lease::default();
     for shards in node.groups() {
         let (_hold, mut after) = (node.open(&asked, &shards).await?, None);
@@ -82,7 +82,7 @@ pub(super) async fn all(State(node): State<Node>, asked: Asked) -> Answer {
             let ((values, grown), seen) = node.run(&asked, &shards, work).await?;
             let values = values?;
             lease = grown;
-            token.update(seen, &shards);
+            asked.seen = seen;
             size += values.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
             // The store may be far larger than the memory.
             if size > LARGEST_WHOLE {
@@ -108,7 +108,7 @@ pub(super) async fn all(State(node): State<Node>, asked: Asked) -> Answer {
     }
     all.push_str("}\n");
     let body = answer(all.into_bytes());
-    Ok((token, [(CONTENT_TYPE, "application/json")], body.0, body.1).into_response())
+    Ok((asked.seen, [(CONTENT_TYPE, "application/json")], body.0, body.1).into_response())
 }
 
 /// Returns the next keys of some shards with their values, as many as one turn may read.
@@ -159,10 +159,9 @@ pub(super) fn page<'a>(
 }
 
 /// Lists keys with their types and short values.
-pub(super) async fn list(State(node): State<Node>, asked: Asked) -> Answer {
+pub(super) async fn list(State(node): State<Node>, mut asked: Asked) -> Answer {
     let most = asked.params.limit.unwrap_or(100).clamp(1, LONGEST_PAGE);
-    // The client's token stays as it is, or the first shards would displace the entries of later ones.
-    let (mut found, mut token) = (Vec::<(Blob, String)>::new(), asked.seen.clone());
+    let mut found = Vec::<(Blob, String)>::new();
     for shards in node.groups() {
         let (Params { prefix, after, .. }, group) = (asked.params.clone(), shards.clone());
         let work = move |server: &mut Server| {
@@ -180,7 +179,7 @@ pub(super) async fn list(State(node): State<Node>, asked: Asked) -> Answer {
             (page.into_iter().map(one).collect::<Result<Vec<_>, Problem>>(), lease)
         };
         let ((more, _lease), seen) = node.run(&asked, &shards, work).await?;
-        token.update(seen, &shards);
+        asked.seen = seen;
         found.extend(more?);
         found.sort();
         found.truncate(most + 1);
@@ -188,7 +187,7 @@ pub(super) async fn list(State(node): State<Node>, asked: Asked) -> Answer {
     let keys: Vec<&str> = found.iter().take(most).map(|(_, text)| &**text).collect();
     let next = found.get(most).map(|_| format!(", \"next\": {}", quoted(&found[most - 1].0)));
     let list = format!("{{\"keys\": [{}]{}}}", keys.join(", "), next.unwrap_or_default());
-    Ok((token, json(StatusCode::OK, list)).into_response())
+    Ok((asked.seen, json(StatusCode::OK, list)).into_response())
 }
 
 /// Returns a key as the members of a JSON object: its type, its value (or the size of a long one),

@@ -5,170 +5,170 @@
 //! Rejoin-Token: base64url(shard, number of writers, (writer, its last event)..., shard, ...)
 //! ```
 //!
-//! A node may lack events before the last one, if an engine has lost messages. The last event is
-//! then preceded by a 0 and the number of missing events.
+//! A token never drops anything, but each restart may add a writer to each shard. So a node whose
+//! token would be too long stores its versions as *checkpoints* in the cluster's replica:
 //!
-//! The shards that were used last come first. A token has at most 1,024 characters, and drops the
-//! shards that were not used for longest. Three nodes and 16 shards take 430.
+//! ```text
+//! ~id    a hash with a version for each shard. `id` is the node's writer of the cluster's replica
+//! ```
+//!
+//! The token then names the last event of that writer, and only the writers that are ahead of the
+//! checkpoint. Another node waits for this event, and then until it covers the checkpoint. A
+//! checkpoint only grows, so a later one also serves for earlier tokens.
+
+use std::collections::BTreeMap;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use axum::response::{IntoResponseParts, ResponseParts};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use rejoin::{ReplicaId, Version};
+use rejoin::{Codec, Rare, ReplicaId, Version};
 
 use super::Problem;
 use crate::serve::server::Server;
 use crate::serve::sharding::CLUSTER;
+use crate::serve::value::set_field;
 
 pub(super) const TOKEN: HeaderName = HeaderName::from_static("rejoin-token");
-/// The largest token in bytes: 1,024 characters.
-const MOST: usize = 768;
-/// The most writers of one shard in a token.
-const MOST_WRITERS: usize = 64;
+/// The size in bytes beyond which a token is shortened by checkpoints: 1,024 characters.
+const USUAL_BYTES: usize = 768;
+/// The longest token that is accepted. It names the checkpoints of hundreds of nodes.
+const MAX_CHARACTERS: usize = 4_096;
 
-/// The last event of each writer, for the shards that a client has used, the latest shard first.
+/// For each shard that a client has used, and for [`CLUSTER`], the last event of each writer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Seen(Vec<(usize, Vec<Writer>)>);
-
-/// The events of one writer that a client has seen.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Writer {
-    id: u32,
-    last: u64,
-    /// The number of events before the last one that were missing.
-    missing: u64,
-}
+pub(super) struct Seen(BTreeMap<usize, BTreeMap<u32, u64>>);
 
 impl Seen {
     pub(super) fn read(headers: &HeaderMap) -> Result<Self, Problem> {
         let Some(token) = headers.get(TOKEN) else { return Ok(Seen::default()) };
-        // A longer token is none of ours, and would only cost time to decode.
-        let bytes = Some(token.as_bytes()).filter(|token| token.len() <= MOST * 4 / 3);
+        let bytes = Some(token.as_bytes()).filter(|token| token.len() <= MAX_CHARACTERS);
         let bytes = bytes.and_then(|token| URL_SAFE_NO_PAD.decode(token).ok());
         bytes.and_then(|bytes| Seen::decode(&bytes)).ok_or_else(|| {
             Problem::bad(
                 "wrong_token",
-                "this is no Rejoin-Token",
+                "this is no Rejoin-Token, or it is too long",
                 "send the Rejoin-Token of an answer as it came, or none",
             )
         })
     }
 
     fn decode(mut bytes: &[u8]) -> Option<Self> {
-        let mut all = Vec::new();
+        let mut seen = Seen::default();
         while !bytes.is_empty() {
-            let shard = usize::try_from(number(&mut bytes)?).ok().filter(|shard| *shard < CLUSTER)?;
-            let mut writers = Vec::new();
-            for _ in 0..number(&mut bytes)? {
+            let root = usize::try_from(number(&mut bytes)?).ok().filter(|root| *root <= CLUSTER)?;
+            for _ in 0..number(&mut bytes).filter(|writers| *writers > 0)? {
                 let (id, rest) = bytes.split_first_chunk()?;
                 bytes = rest;
-                let (missing, last) = match number(&mut bytes)? {
-                    0 => (number(&mut bytes)?, number(&mut bytes)?),
-                    last => (0, last),
-                };
-                writers.push(Writer { id: u32::from_be_bytes(*id), last, missing });
+                seen.add(root, u32::from_be_bytes(*id), number(&mut bytes)?);
             }
-            all.push((shard, writers));
         }
-        Some(Seen(all))
+        Some(seen)
     }
 
     fn encode(&self) -> Vec<u8> {
-        let mut all = Vec::new();
-        for (shard, writers) in &self.0 {
-            let len = writers.len().min(MOST_WRITERS);
-            let mut bytes = Vec::new();
-            put_number(&mut bytes, *shard as u64);
-            put_number(&mut bytes, len as u64);
-            for Writer { id, last, missing } in &writers[..len] {
+        let mut bytes = Vec::new();
+        for (root, writers) in &self.0 {
+            put_number(&mut bytes, *root as u64);
+            put_number(&mut bytes, writers.len() as u64);
+            for (id, last) in writers {
                 bytes.extend(id.to_be_bytes());
-                if *missing > 0 {
-                    put_number(&mut bytes, 0);
-                    put_number(&mut bytes, *missing);
-                }
                 put_number(&mut bytes, *last);
             }
-            if all.len() + bytes.len() > MOST {
-                break;
-            }
-            all.extend(bytes);
         }
-        all
+        bytes
     }
 
-    /// Returns true if this node has everything that the client has seen.
-    pub(super) fn is_met(&self, server: &Server) -> bool {
-        self.0.iter().all(|(shard, writers)| {
-            // The token may be that of a store with more shards.
-            let Some(replica) = server.keys.all.get(*shard) else { return false };
+    fn add(&mut self, root: usize, writer: u32, last: u64) {
+        let known = self.0.entry(root).or_default().entry(writer).or_default();
+        *known = last.max(*known);
+    }
+
+    /// Returns true if this node has everything that the client has seen, for a request that uses
+    /// some shards.
+    pub(super) fn is_met(&self, server: &Server, shards: &[usize]) -> bool {
+        let keys = &server.keys;
+        let covers_checkpoints = |id| {
+            let covers =
+                |shard: &usize| checkpoint(server, id, *shard).is_none_or(|at| keys.all[*shard].has(&at));
+            shards.iter().all(covers)
+        };
+        self.0.iter().all(|(root, writers)| match keys.all.get(*root) {
             // The client may have used other shards before, which need not be open for this request.
-            !server.has_open(*shard) || writers.iter().all(|writer| writer.is_in(replica.version()))
+            Some(_) if !server.has_open(*root) => true,
+            Some(shard) => writers.iter().all(|writer| find(shard.version(), writer).is_some()),
+            None if *root == CLUSTER => writers
+                .iter()
+                .all(|writer| find(keys.cluster.version(), writer).is_some_and(covers_checkpoints)),
+            // The token is that of a store with more shards.
+            None => false,
         })
     }
 
-    /// Replaces the entries of some shards by their present versions. These cover what the client
-    /// had seen there before.
-    pub(super) fn touch(&mut self, server: &Server, shards: &[usize]) {
+    /// Adds the present versions of some shards. The token must be [met](Self::is_met).
+    pub(super) fn touch(&mut self, server: &mut Server, shards: &[usize]) {
+        let (me, mut has_checkpoint, mut has_gap) = (server.keys.cluster.id(), false, false);
         for &shard in shards {
-            let (replica, before) = (&server.keys.all[shard], self.remove(shard));
-            let mut writers = last_events(replica.version());
-            // Not all may fit. The client's own writes are those of this node, and of the nodes that
-            // it has used before.
-            let first = [short(replica.id())].into_iter().chain(before.iter().map(|writer| writer.id));
-            if writers.len() > MOST_WRITERS {
-                writers.sort_by_cached_key(|writer| {
-                    first.clone().position(|id| id == writer.id).unwrap_or(usize::MAX)
+            let (version, stored) = (server.keys.all[shard].version(), checkpoint(server, me, shard));
+            has_checkpoint |= stored.is_some();
+            self.0.remove(&shard);
+            for id in version.difference(&stored.unwrap_or_default()).replicas() {
+                self.add(shard, short(id), version.last(id));
+            }
+            // An entry stands for all events up to the last one. Only a checkpoint can leave some out.
+            let is_named = |id| self.0.get(&shard).is_some_and(|writers| writers.contains_key(&short(id)));
+            has_gap |= version.intervals().any(|(id, first, _)| first > 1 && is_named(id));
+        }
+        if has_checkpoint {
+            self.name_checkpoints(server);
+        }
+        if (has_gap || self.encode().len() > USUAL_BYTES) && server.may_write().is_ok() {
+            self.store_checkpoints(server);
+        }
+    }
+
+    /// Replaces the entries of the open shards by checkpoints.
+    fn store_checkpoints(&mut self, server: &mut Server) {
+        let open: Vec<usize> =
+            self.0.keys().copied().filter(|root| *root != CLUSTER && server.has_open(*root)).collect();
+        // The writer must not change between its name in the key and the write.
+        server.keys.cluster.renew_identity();
+        let me = server.keys.cluster.id();
+        for shard in open {
+            let version = server.keys.all[shard].version().clone();
+            if checkpoint(server, me, shard).as_ref() != Some(&version) {
+                server.keys.edit_cluster(&place(me), |entry| {
+                    entry.more.edit(|more| set_field(&mut more.hash, &field(shard), version.encode()));
                 });
             }
-            self.put(shard, writers);
+            self.0.remove(&shard);
+            self.name_checkpoints(server);
         }
     }
 
-    /// Takes over the entries of some shards from another token.
-    pub(super) fn update(&mut self, mut other: Seen, shards: &[usize]) {
-        for &shard in shards {
-            self.remove(shard);
-            self.put(shard, other.remove(shard));
-        }
-    }
-
-    fn remove(&mut self, shard: usize) -> Vec<Writer> {
-        self.0.extract_if(.., |(other, _)| *other == shard).last().unwrap_or_default().1
-    }
-
-    fn put(&mut self, shard: usize, writers: Vec<Writer>) {
-        self.0.insert(0, (shard, writers));
-        // No token has room for more.
-        self.0.truncate(MOST / 2);
+    fn name_checkpoints(&mut self, server: &Server) {
+        let cluster = &server.keys.cluster;
+        self.add(CLUSTER, short(cluster.id()), cluster.version().last(cluster.id()));
     }
 }
 
-impl Writer {
-    /// Returns true if a version has the last event, and lacks no more of the earlier ones.
-    fn is_in(self, version: &Version) -> bool {
-        let mut ids = version.replicas().filter(|id| short(*id) == self.id);
-        ids.any(|id| version.last(id) >= self.last && missing(version, id, self.last) <= self.missing)
-    }
+/// Returns the full id of a writer, if a version has all of its events up to the last one.
+fn find(version: &Version, (writer, last): (&u32, &u64)) -> Option<ReplicaId> {
+    let mut intervals = version.intervals();
+    intervals.find(|(id, first, end)| short(*id) == *writer && *first == 1 && end >= last).map(|(id, ..)| id)
 }
 
-/// Returns the number of events of a writer up to `last` that a version lacks.
-fn missing(version: &Version, writer: ReplicaId, last: u64) -> u64 {
-    let intervals = version.intervals().filter(|(id, first, _)| *id == writer && *first <= last);
-    last - intervals.map(|(_, first, end)| end.min(last) - first + 1).sum::<u64>()
+fn checkpoint(server: &Server, writer: ReplicaId, shard: usize) -> Option<Version> {
+    let hash = server.keys.cluster.get(&*place(writer)).and_then(Rare::get)?.view().hash()?;
+    Version::decode(&hash.get(&field(shard)[..])?.read()).ok()
 }
 
-/// Returns the last event of each writer, the greatest first. If there are very many writers, those
-/// in use are kept.
-fn last_events(version: &Version) -> Vec<Writer> {
-    let writer = |id| Writer {
-        id: short(id),
-        last: version.last(id),
-        missing: missing(version, id, version.last(id)),
-    };
-    let mut all: Vec<_> = version.replicas().map(writer).collect();
-    all.sort_unstable_by_key(|writer| (std::cmp::Reverse(writer.last), writer.id));
-    all
+fn place(writer: ReplicaId) -> Vec<u8> {
+    [&b"~"[..], &writer.as_u128().to_be_bytes()].concat()
+}
+
+fn field(shard: usize) -> [u8; 2] {
+    (shard as u16).to_be_bytes()
 }
 
 /// Returns a short name of a writer. The writers of a shard are few, and their ids are random, so
@@ -220,54 +220,70 @@ mod tests {
     use crate::serve::shards::Shards;
     use crate::serve::value::{NEVER, Text, set};
 
-    #[test]
-    fn a_token_comes_back_and_is_short() {
-        let writer = |id: u32| Writer { id: id << 20, last: (u64::from(id) << 18) + 200_000, missing: 0 };
-        let writers = |count| (0..count).map(writer).collect();
-        let three = Seen((0..16).map(|shard| (shard, writers(3))).collect());
-        assert_eq!(Seen::decode(&three.encode()), Some(three.clone()));
-        assert!(three.encode().len() * 4 / 3 <= 500, "{}", three.encode().len());
+    fn server() -> Server {
+        Server::new(Shards::new(Sharding::default()), Node::default())
+    }
 
-        let many = Seen((0..16).map(|shard| (shard, writers(40))).collect());
-        let bytes = many.encode();
-        let kept = Seen::decode(&bytes).unwrap();
-        assert!(bytes.len() <= MOST && !kept.0.is_empty() && many.0.starts_with(&kept.0));
+    fn write(server: &mut Server, key: u8) {
+        server
+            .keys
+            .write(&[key], |entry| set(entry, Text::new(fastrand::u64(..).to_string().into_bytes(), NEVER)));
+    }
+
+    fn send(from: &mut Server, to: &mut Server, roots: impl IntoIterator<Item = usize>) {
+        roots
+            .into_iter()
+            .for_each(|root| _ = to.keys.replica(root).join_ref(from.keys.replica(root).state()));
     }
 
     #[test]
-    fn a_gap_before_the_last_event_is_noticed() {
-        let mut writer = rejoin::Replica::<rejoin::Counter>::new();
-        (0..3).for_each(|_| drop(writer.edit(|counter| counter.add(1))));
-        let (whole, mut with_gap) = (writer.version(), Version::new());
-        whole.dots().step_by(2).for_each(|dot| _ = with_gap.insert(dot));
-        assert!(!last_events(whole)[0].is_in(&with_gap));
-        let seen = last_events(&with_gap);
-        assert!(seen[0].is_in(&with_gap) && seen[0].is_in(whole));
-        let seen = Seen(vec![(9_999, seen)]);
-        assert_eq!(Seen::decode(&seen.encode()), Some(seen));
-    }
-
-    #[test]
-    fn a_token_has_the_writes_of_its_client_among_any_number_of_writers() {
-        let new = || Server::new(Shards::new(Sharding::default()), Node::default());
-        let write = |server: &mut Server| {
-            server.keys.write(b"key", |entry| set(entry, Text::new(&b"x"[..], NEVER)));
-        };
-        let (mut servers, shard) = ([new(), new(), new()], Sharding::default().of(b"key"));
-        for _ in 0..2 * MOST_WRITERS {
-            let mut busy = new();
-            (0..2).for_each(|_| write(&mut busy));
-            servers.iter_mut().for_each(|to| _ = to.keys.all[shard].join_ref(busy.keys.all[shard].state()));
+    fn a_token_stays_short_and_forgets_nothing_among_any_number_of_writers() {
+        let (mut here, mut there, all) = (server(), server(), Sharding::default().all());
+        for _ in 0..30 {
+            here.keys.all.iter_mut().for_each(rejoin::Replica::renew_at_next_write);
+            (0..40).for_each(|key| write(&mut here, key));
         }
-        let [mut first, mut second, third] = servers;
+        send(&mut here, &mut there, all.clone());
+        let (mut seen, own) = (Seen::default(), here.keys.of(&[0]));
+        for _ in 0..3 {
+            write(&mut here, 0);
+            for shard in [own].into_iter().chain(all.clone()) {
+                assert!(seen.is_met(&here, &[shard]));
+                seen.touch(&mut here, &[shard]);
+                assert!(seen.encode().len() <= USUAL_BYTES);
+                seen = Seen::decode(&seen.encode()).unwrap();
+                assert!(!seen.is_met(&there, &[own]));
+            }
+            send(&mut here, &mut there, [CLUSTER]);
+            assert!(!seen.is_met(&there, &[own]));
+            send(&mut here, &mut there, [own]);
+            assert!(all.clone().all(|shard| seen.is_met(&there, &[shard])));
+        }
+        let before = here.keys.writes;
+        write(&mut here, 0);
+        seen.touch(&mut here, &[own]);
+        assert_eq!(here.keys.writes, before + 1, "the checkpoints still serve");
+    }
+
+    #[test]
+    fn a_token_is_exact_about_gaps() {
+        let (mut writer, shard) = (server(), Sharding::default().of(&[0]));
+        let deltas = [0, 1, 2].map(|_| {
+            let before = writer.keys.all[shard].version().clone();
+            writer.keys.keep_logs();
+            write(&mut writer, 0);
+            writer.keys.all[shard].since(&before).unwrap()
+        });
+        let [mut one, mut other] = [[0, 2], [1, 2]].map(|have| {
+            let mut server = server();
+            have.into_iter().for_each(|at| _ = server.keys.all[shard].apply(deltas[at].clone()));
+            server
+        });
         let mut seen = Seen::default();
-        write(&mut first);
-        second.keys.all[shard].join_ref(first.keys.all[shard].state());
-        for server in [&first, &second] {
-            seen.touch(server, &[shard]);
-            seen = Seen::decode(&seen.encode()).unwrap();
-            assert!(seen.is_met(server) && !seen.is_met(&third));
-        }
+        seen.touch(&mut one, &[shard]);
+        send(&mut one, &mut other, [CLUSTER]);
+        send(&mut one, &mut writer, [CLUSTER]);
+        assert_eq!([one, other, writer].map(|server| seen.is_met(&server, &[shard])), [true, false, true]);
     }
 
     #[test]

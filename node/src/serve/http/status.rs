@@ -14,7 +14,11 @@ use crate::serve::engine::{OPENING_BOUNDS, Places};
 use crate::serve::identity::NodeId;
 use crate::serve::redis::quoted;
 use crate::serve::server::{Server, resident};
+use crate::serve::store::TICK;
 use crate::serve::value::Keys;
+
+/// The most ticks for which `/health/ready` waits for the first attempts to connect.
+const MAX_START_TICKS: usize = 8;
 
 pub(super) async fn status(State(node): State<Node>) -> Answer {
     let work = |server: &mut Server| {
@@ -110,13 +114,23 @@ pub(super) async fn live() -> &'static str {
     "ok\n"
 }
 
-/// Succeeds if the node can take writes. A node whose memory is full is ready: it can remove keys,
-/// and answers reads.
+/// Succeeds if the node has caught up, and can take writes. A node whose memory is full is ready: it
+/// can remove keys, and answers reads.
 pub(super) async fn ready(State(node): State<Node>) -> Result<&'static str, Problem> {
+    // Right after the start, it takes some ticks to find that no other node is running.
+    for _ in 0..MAX_START_TICKS {
+        if node.admin().run(|server| server.readiness.has_started()).await? {
+            break;
+        }
+        tokio::time::sleep(TICK).await;
+    }
     // This also fails if the thread with the data has ended.
-    let can_write = node.admin().run(|server| server.may_write()).await?;
-    can_write.map_err(|problem| Problem::of_command(&problem))?;
-    Ok("ok\n")
+    let ready = node.admin().run(|server| server.may_write().map(|()| server.readiness.is_ready())).await?;
+    if ready.map_err(|problem| Problem::of_command(&problem))? {
+        return Ok("ok\n");
+    }
+    let message = "this node is catching up with the others";
+    Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "behind", message, "try again, or ask another node"))
 }
 
 /// Returns the metrics in the text format of Prometheus.

@@ -105,7 +105,7 @@ fn a_peer_that_asks_and_does_not_read_takes_bounded_memory() {
         for number in 0..500 {
             let question = Question { number, shard: 0, version: Version::new() };
             a.links.handle(ends[0].0, &question.frame(QUESTION), &mut a.server);
-            a.server.wishes.push((b"tea"[..].into(), 1, a.server.keys.cluster.id()));
+            a.server.wishes.push((b"tea"[..].into(), 1, a.server.keys.cluster.id(), 1, "a".into()));
         }
         a.turn();
     }
