@@ -16,6 +16,9 @@
 //!   liveness   the nodes that answer
 //!   breaker    when to connect to a node, and whether to wait for it
 //!   links      what is sent to other nodes, and received from them
+//!   expiry     the time of the node, and the rounds that permit a purge
+//!   catch_up   the requests that wait after a restart, or on an older copy
+//!   digests    the check that equal versions have equal data
 //!   sharding   the number of shards, and the shard of each key
 //!   disk       the stored form
 //!   readiness  whether the node has caught up
@@ -30,14 +33,17 @@ pub(crate) mod backup;
 mod bounded;
 mod breaker;
 mod budget;
+mod catch_up;
 mod changes;
 mod cluster;
 mod config;
 pub(crate) mod damage;
 pub(crate) mod demo;
+mod digests;
 mod disk;
 #[cfg_attr(not(feature = "nats"), allow(dead_code, reason = "no other engine uses these parts"))]
 mod engine;
+mod expiry;
 pub(crate) mod history;
 mod http;
 mod identity;
@@ -73,6 +79,7 @@ pub(crate) use self::cluster::change::{Change, Plan};
 use self::disk::{Disk, Durability};
 use self::engine::Places;
 pub(crate) use self::engine::simulated;
+use self::expiry::rounds::Periods;
 use self::identity::Identity;
 use self::options::{Address, Serve};
 use self::peers::Peers;
@@ -213,7 +220,10 @@ fn open(options: &Serve, port: u16, password: Option<String>) -> Result<Opened, 
     if is_lazy && keys.is_retired(id) {
         return Err(format!("this node was retired: {}", cluster::WAY_BACK));
     }
-    let node = Node { name: address, identity, port, redis, password, peers, memory, begun: value::clock() };
+    let [grace, retention] =
+        [options.expiry_grace.get(), options.expiry_retention].map(|seconds| u64::from(seconds) * 1_000);
+    let (periods, begun) = (Periods { grace, retention: retention.max(grace), delay: 0 }, value::clock());
+    let node = Node { name: address, identity, port, redis, password, peers, memory, periods, begun };
     let redis = redis.map(|port| (bind, port).into());
     let (store, stopped) = store::start(disk, keys, node, engine, redis, tls.clone())?;
     if let Some(start) = start {

@@ -126,7 +126,9 @@ impl<S: Store> Causal<S> {
         place(&self.store).map_or_else(Version::new, |place| self.token_of(place))
     }
 
-    pub(crate) fn token_of<P: Store>(&self, place: &P) -> Version {
+    /// Returns the [token](Self::token) of a place that was borrowed from this state.
+    #[doc(hidden)]
+    pub fn token_of<P: Store>(&self, place: &P) -> Version {
         let mut token = Version::new();
         // Exporting finds the events in any kind of place.
         place.export(self.names(), &Selection::ALL).visit(&mut |step| step.insert_into(&mut token));

@@ -94,6 +94,9 @@ struct Report {
     // Older versions do not send the following fields.
     id: Option<String>,
     standing: Option<String>,
+    /// The members whose data differs at equal versions.
+    #[serde(default)]
+    differs: Vec<String>,
     /// The retired nodes.
     #[serde(default)]
     former: Vec<Peer>,
@@ -114,6 +117,10 @@ impl Report {
         Some(match (self.standing.as_deref(), &self.problem, &self.engine) {
             (Some("retired"), ..) => "was retired, and refuses writes: see `rejoin admit --help`".into(),
             (Some("returning"), ..) => "was admitted again, and is catching up".into(),
+            _ if !self.differs.is_empty() => format!(
+                "has other data than {} at equal versions: see \"Nodes that differ\" in docs/operations.md",
+                self.differs.join(" and ")
+            ),
             (_, Some(problem), _) => format!("refuses writes: {problem}"),
             (.., Some(Engine { problem: Some(problem), .. })) => format!("cannot use the engine: {problem}"),
             (.., Some(Engine { unpublished: 1.., .. })) => "has writes that the engine lacks".into(),

@@ -92,6 +92,7 @@ impl Disk {
         for root in keys.loaded.members().to_vec() {
             *keys.replica(root) = folder.recover(&name(root))?;
         }
+        sharding.all().for_each(|shard| keys.reindex(shard));
         // The folder appends the events since the last record, which it takes from the log of the
         // replica.
         keys.keep_logs();

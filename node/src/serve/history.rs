@@ -139,6 +139,9 @@ fn writer(history: &History<Keys>, replica: ReplicaId) -> String {
 /// Returns what has changed in the value of a key.
 fn describe(key: &[u8], diff: &observe::Entry<Diff<Entry>>, value: Option<&Entry>) -> Vec<String> {
     let key = String::from_utf8_lossy(key);
+    let is_old = matches!(diff, observe::Entry::Changed(_));
+    // An entry without a value is a tombstone.
+    let value = value.filter(|value| value.view().kind().is_some());
     let (observe::Entry::Added(diff) | observe::Entry::Changed(diff), Some(value)) = (diff, value) else {
         return vec![format!("{key} deleted")];
     };
@@ -160,7 +163,8 @@ fn describe(key: &[u8], diff: &observe::Entry<Diff<Entry>>, value: Option<&Entry
         let item = view.list().and_then(|items| items.get(place)).and_then(LwwRegister::get);
         add(item.map_or_else(|| "- an item".into(), |item| format!("+ {}", shown(item))));
     }
-    if more.until.is_some() {
+    // A new value records its time of creation in the same place.
+    if more.until.is_some() && (is_old || view.until() != NEVER) {
         add(if view.until() == NEVER {
             "does not expire".into()
         } else {

@@ -55,6 +55,7 @@ pub(super) use self::problem::Problem;
 use self::seen::Seen;
 
 use super::agreement::{BUSY, Level, MOST_WAITING};
+use super::catch_up::{BEHIND, HOLD_TIMEOUT};
 use super::demo::Demo;
 use super::engine::Hold;
 use super::options::Address;
@@ -227,38 +228,52 @@ impl Node {
         shards: &[usize],
         work: impl FnOnce(&mut Server) -> R + Send + 'static,
     ) -> Result<(R, Seen), Problem> {
-        let until = Instant::now() + asked.patience;
+        let (begun, hold) = (Instant::now(), Duration::from_millis(HOLD_TIMEOUT));
         let (mut work, mut seen) = (work, asked.seen.clone());
         loop {
-            let shards = shards.to_vec();
+            let (shards, requests) = (shards.to_vec(), asked.requests.clone());
             let attempt = move |server: &mut Server| {
+                let delay = match () {
+                    // The node ends this wait by itself.
+                    () if server.catch_up.is_starting => Some((Some(2 * hold), "this node is starting")),
+                    () if requests.iter().any(|request| request.would_reset(server)) => {
+                        Some((Some(hold), BEHIND.trim_start_matches("TRYAGAIN ")))
+                    }
+                    () if !seen.is_met(server, &shards) => {
+                        Some((None, "this node has not received yet what the Rejoin-Token stands for"))
+                    }
+                    () => None,
+                };
                 // The closure comes back with its receiver, and is tried again after the next
                 // write. The receiver is created in the same turn as the check, so no write is
                 // missed.
-                if !seen.is_met(server, &shards) {
-                    return Err((work, seen, server.news.subscribe()));
+                if let Some(delay) = delay {
+                    return Err((work, seen, server.news.subscribe(), delay));
                 }
                 let value = work(server);
                 // The token must include the events that `work` has just added.
                 seen.touch(server, &shards);
                 Ok((value, seen))
             };
-            let mut news = match self.store().run(attempt).await? {
+            let (mut news, (limit, reason)) = match self.store().run(attempt).await? {
                 Ok(done) => return Ok(done),
                 Err(later) => {
                     (work, seen) = (later.0, later.1);
-                    later.2
+                    (later.2, later.3)
                 }
             };
             // A request at another level has its place already.
             let _place = (asked.level == Level::One).then(|| self.may_wait()).transpose()?;
             // Any write wakes this task. The token is then checked again.
-            if timeout_at(until, news.changed()).await.is_err() {
+            if timeout_at(begun + limit.unwrap_or(asked.patience), news.changed()).await.is_err() {
                 return Err(Problem::new(
                     StatusCode::SERVICE_UNAVAILABLE,
                     "behind",
-                    "this node has not received yet what the Rejoin-Token stands for",
-                    "try again, ask another node, or wait longer with `?timeout_ms=`",
+                    reason,
+                    limit.map_or(
+                        "try again, ask another node, or wait longer with `?timeout_ms=`",
+                        |_| "try again, or ask another node",
+                    ),
                 ));
             }
         }

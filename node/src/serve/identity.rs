@@ -9,7 +9,8 @@
 //!
 //! Events are not written under this id: each shard has a replica id, which changes more often.
 
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 use std::{fs, io};
 
@@ -60,6 +61,12 @@ pub(crate) struct Identity {
     pub(crate) original: Option<NodeId>,
     /// True if the node has had another address.
     pub(crate) has_moved: bool,
+    /// The replica ids under which the node has written since it has started from a copy or from nothing;
+    /// `None` once it has [caught up](super::catch_up) with all members.
+    pub(crate) copy_writers: Option<BTreeSet<u128>>,
+    /// The data directory, if there is one.
+    #[serde(skip)]
+    directory: Option<PathBuf>,
     /// The address at the last start.
     address: String,
     /// The place of the directory on the disk. A copy has another one.
@@ -69,7 +76,8 @@ pub(crate) struct Identity {
 impl Identity {
     /// Returns a new identity for a node without a disk.
     pub(super) fn new(address: &str) -> Self {
-        Identity { id: NodeId(NodeId::random().0 >> 16), address: address.into(), ..Identity::default() }
+        let (id, copy_writers) = (NodeId(NodeId::random().0 >> 16), Some(BTreeSet::new()));
+        Identity { id, copy_writers, address: address.into(), ..Identity::default() }
     }
 
     /// Reads the identity in an open data directory, or creates it.
@@ -99,11 +107,26 @@ impl Identity {
         let original = stored
             .as_ref()
             .and_then(|stored| if stored.id == id { stored.original } else { Some(stored.id) });
-        let identity = Identity { id, original, has_moved, address: address.into(), place };
+        let same = stored.as_ref().filter(|stored| stored.place == place);
+        let copy_writers = same.map_or(Some(BTreeSet::new()), |same| same.copy_writers.clone());
+        let identity = Identity {
+            id,
+            original,
+            has_moved,
+            copy_writers,
+            directory: None,
+            address: address.into(),
+            place,
+        };
         if stored.as_ref() != Some(&identity) {
             identity.store(data).map_err(failed)?;
         }
-        Ok(identity)
+        Ok(Identity { directory: Some(data.into()), ..identity })
+    }
+
+    /// Stores a change in the data directory, if there is one.
+    pub(super) fn save(&self) -> io::Result<()> {
+        self.directory.as_deref().map_or(Ok(()), |data| self.store(data))
     }
 
     /// Makes the next start treat a directory as a copy.
@@ -123,7 +146,8 @@ impl Identity {
 }
 
 fn place(data: &Path) -> io::Result<String> {
-    let about = fs::metadata(data)?;
+    // A backup may also be unpacked into the emptied directory. This file is never replaced.
+    let about = fs::metadata(data.join("lock"))?;
     #[cfg(unix)]
     let inode = std::os::unix::fs::MetadataExt::ino(&about);
     #[cfg(not(unix))]

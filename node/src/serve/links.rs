@@ -3,6 +3,10 @@
 //!
 //! ```text
 //! frame    number of the shard (1)      a frame of its link
+//!          f5                           a digest of some keys: see `digests`
+//!          f6                           the version from which on the sender's reports count for settling
+//!          f7, f8                       the sender's system clock, and a request for it
+//!          f9, fa                       an answer, and a question of a round: see `expiry`
 //!          fb                           a packet of SWIM: see `liveness`
 //!          fc                           a request for rights to a bounded counter
 //!          fd, fe                       an answer, and a question: see `agreement`
@@ -13,6 +17,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use rejoin::Version;
+use rejoin::causality::Ticks;
 use rejoin::codec::Codec;
 use rejoin::sync::{Carrier, Config, Link, PeerName};
 use tokio::sync::mpsc;
@@ -21,6 +26,9 @@ use super::agreement::Question;
 use super::bounded::Wish;
 use super::breaker::GRACE;
 use super::cluster::Term;
+use super::digests::Probe;
+use super::expiry::clock::Reading;
+use super::expiry::rounds::MAX_OPEN;
 use super::identity::NodeId;
 use super::server::{Message, Peer, Server};
 use super::sharding::CLUSTER;
@@ -39,6 +47,18 @@ const ANSWER: u8 = 0xfd;
 const WISH: u8 = 0xfc;
 /// The first byte of a packet of SWIM.
 const SWIM: u8 = 0xfb;
+/// The first bytes of the question of a round, and of its answer.
+const ROUND: u8 = 0xfa;
+const ROUND_ANSWER: u8 = 0xf9;
+/// The first bytes of a request for the system clock, and of its answer.
+const PING: u8 = 0xf8;
+const PONG: u8 = 0xf7;
+/// The first byte of the first report that counts for settling.
+const FIRST_REPORT: u8 = 0xf6;
+/// The first byte of a digest.
+const PROBE: u8 = 0xf5;
+/// The time between two requests for a peer's clock, and between two digests, in milliseconds.
+const PING_INTERVAL: u64 = 1_000;
 /// The most urgent frames that wait for a connection, so that a peer that does not read cannot fill
 /// the memory.
 const MOST_URGENT: usize = 1_024;
@@ -72,14 +92,18 @@ struct Open {
     connection: Connection,
     /// A link for each shard, and one for the cluster.
     links: Vec<Link<Keys>>,
-    /// The versions that the node has reported, by shard.
-    reports: Vec<Report>,
+    /// The versions that the node has reported, by shard; `None` while it may be an older copy.
+    reports: Vec<Option<Report>>,
+    /// True once this node has sent its first reports.
+    has_vouched: bool,
     /// Questions and answers. They are sent before the frames of links, since clients wait for
     /// them.
     urgent: VecDeque<Vec<u8>>,
     /// Questions of the node that are not answered yet. Each is answered once its version is on the
     /// disk here.
     owed: Vec<Question>,
+    /// The same for the questions of rounds.
+    owed_rounds: Vec<Question>,
     /// The shard with which the next turn begins.
     next: usize,
     /// The number of the first request whose questions were not sent yet.
@@ -93,6 +117,52 @@ struct Open {
 }
 
 impl Open {
+    /// Queues a frame, unless the peer does not read them. It must be one that is repeated.
+    fn push(&mut self, frame: Vec<u8>) {
+        if self.urgent.len() < MOST_URGENT {
+            self.urgent.push_back(frame);
+        }
+    }
+
+    /// Handles a frame about rounds, clocks, reports or digests; `None` if it is malformed.
+    fn handle_control(&mut self, first: u8, content: &[u8], server: &mut Server) -> Option<()> {
+        let (id, shards) = (self.connection.id, server.keys.all.len());
+        let question = |(number, shard, version): (u64, u16, Version)| {
+            Some(Question { number, shard: shard.into(), version }).filter(|question| question.shard < shards)
+        };
+        match first {
+            ROUND => {
+                let new = question(Codec::decode(content).ok()?)?;
+                // The peer has given up the earlier rounds.
+                let first = new.number.saturating_sub(MAX_OPEN as u64);
+                self.owed_rounds
+                    .retain(|old| old.shard != new.shard || (first..new.number).contains(&old.number));
+                self.owed_rounds.push(new);
+            }
+            ROUND_ANSWER => {
+                let (time, answer) = Codec::decode(content).ok()?;
+                server.expiry.handle_answer(id, question(answer)?, time);
+            }
+            PING => self.push(frame(PONG, &(u64::decode(content).ok()?, server.expiry.system_clock()))),
+            PONG => {
+                let (sent, time): (u64, u64) = Codec::decode(content).ok()?;
+                // Later times cannot be written.
+                let time = Some(time).filter(|time| *time < Ticks::LAST_MILLIS / 2)?;
+                server.handle_peer_clock(
+                    id,
+                    &self.connection.name,
+                    Reading::new(time, sent, server.expiry.uptime),
+                );
+            }
+            FIRST_REPORT => {
+                let Question { shard, version, .. } = question(Codec::decode(content).ok()?)?;
+                self.reports[shard] = Some(Report { met: Version::new(), next: version });
+            }
+            _ => server.handle_probe(id, &self.connection.name, Probe::decode(content).ok()?),
+        }
+        Some(())
+    }
+
     fn answers(&self, server: &Server) -> bool {
         // The verdict of SWIM may come from a node that is cut off, so a recent frame overrules it.
         self.silence < GRACE || self.connection.terms.is_none() || server.liveness.answers(self.connection.id)
@@ -125,6 +195,8 @@ pub(super) struct Links {
     retired: (Vec<NodeId>, Version),
     /// True if peers may have reported their versions before they knew of a retirement.
     has_old_reports: bool,
+    /// The monotonic time of the next requests for clocks.
+    ping_at: u64,
 }
 
 impl Links {
@@ -140,6 +212,7 @@ impl Links {
             has_news: true,
             retired: Default::default(),
             has_old_reports: false,
+            ping_at: 0,
         }
     }
 
@@ -195,7 +268,7 @@ impl Links {
         let name = PeerName::from_u128(name);
         let shards = server.keys.all.len();
         let links = (0..=shards).map(|_| Link::random(config.clone()).vouched_for(name)).collect();
-        let reports = vec![Report::default(); shards];
+        let reports = vec![None; shards];
         self.next += 1;
         let open = Open {
             connection,
@@ -203,6 +276,8 @@ impl Links {
             reports,
             urgent: VecDeque::new(),
             owed: Vec::new(),
+            owed_rounds: Vec::new(),
+            has_vouched: false,
             next: 0,
             // A waiting request may need the answer of this very node.
             asked: 0,
@@ -239,6 +314,10 @@ impl Links {
             server.liveness.handle_packet(frame);
             return;
         }
+        if (PROBE..=ROUND).contains(first) {
+            open.handle_control(*first, frame, server);
+            return;
+        }
         if *first == QUESTION || *first == ANSWER {
             let Ok((number, shard, version)) = <(u64, u16, Version)>::decode(frame) else { return };
             // The number comes from another program, and is used as an index below.
@@ -272,7 +351,7 @@ impl Links {
         if !link.heard().is_empty() || link.is_quiet(replica) {
             server.keys.heard_of(root);
         }
-        if handled == Ok(true) && root != CLUSTER {
+        if root != CLUSTER && *server.keys.all[root].version() != before {
             server.merged(root, &before);
         }
         if let Err(error) = handled {
@@ -294,6 +373,13 @@ impl Links {
         server.agreements.new.clear();
         let wishes = std::mem::take(&mut server.wishes);
         self.is_late = false;
+        for question in server.expiry.questions.drain(..) {
+            // Without the list, a new node would take itself and this peer for all members.
+            self.all
+                .values_mut()
+                .filter(|open| open.has_list)
+                .for_each(|open| open.push(question.frame(ROUND)));
+        }
         for Open { connection, links, urgent, next, asked, has_list, .. } in self.all.values_mut() {
             for message in &messages {
                 // Published messages have no guarantee. Without room the message is lost, as it is
@@ -341,7 +427,22 @@ impl Links {
     /// Answers the questions whose version is covered here. It is called when everything is on the
     /// disk.
     pub(super) fn answer(&mut self, server: &Server) {
-        for Open { urgent, owed, .. } in self.all.values_mut() {
+        for Open { urgent, owed, owed_rounds, has_vouched, .. } in self.all.values_mut() {
+            // An older copy may have forgotten a reset that is still on its way to the peer.
+            if !server.is_older_copy() && !std::mem::replace(has_vouched, true) {
+                urgent.extend(server.keys.all.iter().enumerate().map(|(shard, replica)| {
+                    Question { number: 0, shard, version: replica.version().clone() }.frame(FIRST_REPORT)
+                }));
+            }
+            owed_rounds.retain(|question| {
+                let version = server.keys.all[question.shard].version();
+                let is_due = urgent.len() < MOST_URGENT && version.covers(&question.version);
+                if is_due {
+                    let answer = (question.number, question.shard as u16, version.clone());
+                    urgent.push_back(frame(ROUND_ANSWER, &(server.keys.now, answer)));
+                }
+                !is_due
+            });
             owed.retain(|question| {
                 let version = server.keys.all[question.shard].version();
                 let is_due = urgent.len() < MOST_URGENT && version.covers(&question.version);
@@ -375,7 +476,7 @@ impl Links {
             return;
         }
         // Any number of nodes may write to the shards of an engine, and no list has all of them.
-        if server.store_has_engine() {
+        if server.store_has_engine() || server.own_writers().is_some() {
             return;
         }
         // A peer that has not heard of a retirement may still take in events of the retired node.
@@ -392,7 +493,7 @@ impl Links {
             for open in self.all.values_mut() {
                 // This node covers the report now. So every event that is still to arrive was
                 // written by a node that already had the events of the report.
-                let Report { met, next } = &mut open.reports[shard];
+                let Some(Report { met, next }) = &mut open.reports[shard] else { return };
                 if replica.version().covers(next) {
                     *met = std::mem::replace(next, open.links[shard].heard().clone());
                 }
@@ -454,6 +555,24 @@ impl Links {
         self.has_news = true;
         self.survey(server);
         server.pass_breakers(time);
+        self.ping(server);
+        let listed = || self.all.iter().filter(|(_, open)| open.has_list);
+        let has_all =
+            server.cluster.members.keys().all(|id| listed().any(|(_, open)| open.connection.id == *id));
+        server.update_catch_up(listed().map(|(number, _)| *number).collect(), has_all);
+    }
+
+    /// Asks the peers for their clocks, and sends them the next digests.
+    fn ping(&mut self, server: &mut Server) {
+        let now = server.expiry.uptime;
+        if now >= self.ping_at && !self.all.is_empty() {
+            self.ping_at = now + PING_INTERVAL;
+            let probes = server.poll_probes();
+            for open in self.all.values_mut() {
+                open.push(frame(PING, &now));
+                probes.iter().for_each(|probe| open.push(frame(PROBE, probe)));
+            }
+        }
     }
 
     /// Updates the peers, the members and the breakers of the server, if they may have changed.
@@ -468,6 +587,10 @@ impl Links {
             let link = &open.links[keys.all.len()];
             let has_reported = !link.heard().is_empty() || link.is_quiet(&keys.cluster);
             open.has_list = has_reported && keys.cluster.version().covers(link.heard());
+            if open.has_list {
+                // Clients may be waiting for the answers of this peer.
+                (server.expiry.next_at, self.ping_at) = (0, 0);
+            }
         }
         server.peers = self.peers(server);
         server.read_list();
@@ -512,8 +635,12 @@ fn message_frame(message: &Message) -> Option<Vec<u8>> {
     content.map(|content| [&[MESSAGE], &content[..]].concat())
 }
 
+fn frame(first: u8, content: &impl Codec) -> Vec<u8> {
+    [&[first], &content.encode()[..]].concat()
+}
+
 fn wish_frame(wish: &Wish) -> Vec<u8> {
-    [&[WISH], &wish.encode()[..]].concat()
+    frame(WISH, wish)
 }
 
 /// Returns the published messages and the requests for rights of this turn, as they are sent.
@@ -546,7 +673,7 @@ impl Server {
 impl Question {
     fn frame(&self, first: u8) -> Vec<u8> {
         let shard = u16::try_from(self.shard).unwrap_or(u16::MAX);
-        [&[first], &(self.number, shard, self.version.clone()).encode()[..]].concat()
+        frame(first, &(self.number, shard, self.version.clone()))
     }
 }
 

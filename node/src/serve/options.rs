@@ -46,6 +46,12 @@ Options:
                           0 deletes it [default: as in the last run; none at first]
       --memory BYTES      Refuse writes when the process takes more memory, such as 4G
                           [default: no limit]
+      --expiry-grace SECONDS
+                          While a member is away, how long a majority keeps expired values, in case
+                          that member has prolonged them [default: 60]
+      --expiry-retention SECONDS
+                          How long it keeps their deadlines, so that the writes of that member
+                          expire too. At least the grace applies [default: 3600]
       --shards NUMBER     The number of shards of a new store. All nodes need the same
                           [default: 16; with --nats, that of the store there, or 64]
       --nats URL[,URL]    Keep the data in NATS JetStream as well. Without a NODE, only the shards
@@ -100,6 +106,9 @@ pub(crate) struct Serve {
     /// The limit for memory, in bytes.
     #[serde(deserialize_with = "config::memory")]
     pub(crate) memory: Option<u64>,
+    /// The times for which a majority keeps expired values and their deadlines, in seconds.
+    pub(crate) expiry_grace: NonZeroU32,
+    pub(crate) expiry_retention: u32,
     pub(crate) shards: Option<Sharding>,
     /// The servers of NATS, separated by commas.
     pub(crate) nats: Option<String>,
@@ -131,6 +140,8 @@ impl Default for Serve {
             durability: Durability::Always,
             keep_history: None,
             memory: None,
+            expiry_grace: const { NonZeroU32::new(60).unwrap() },
+            expiry_retention: 3_600,
             shards: None,
             nats: None,
             nats_domain: None,
@@ -262,6 +273,8 @@ fn replace(
             Arg::Long("tls-ca") => serve.tls_ca = Some(parser.value()?.into()),
             Arg::Long("log-format") => serve.log_format = value(&mut parser, "log-format")?,
             Arg::Long("log-level") => serve.log_level = value(&mut parser, "log-level")?,
+            Arg::Long("expiry-grace") => serve.expiry_grace = value(&mut parser, "expiry-grace")?,
+            Arg::Long("expiry-retention") => serve.expiry_retention = value(&mut parser, "expiry-retention")?,
             Arg::Long("shards") => serve.shards = Some(value(&mut parser, "shards")?),
             Arg::Long("nats") => serve.nats = Some(parser.value()?.string()?),
             Arg::Long("nats-domain") => serve.nats_domain = Some(parser.value()?.string()?),
@@ -380,6 +393,7 @@ mod tests {
             ("--durability never", "always, relaxed or none"),
             ("--nats here --durability none", "needs a disk"),
             ("--nats-audit 0", "--nats-audit 0"),
+            ("--expiry-grace 0", "--expiry-grace 0"),
             ("--shards 0", "from 1 to"),
             ("--log-format xml", "text or json"),
             ("--loud", "--loud"),

@@ -53,7 +53,7 @@ pub(super) const PATH: &str = "/v1/link";
 pub(super) const PROTOCOL: &str = "rejoin-link";
 
 /// The version of the frames. It changes whenever older nodes could not read them any more.
-const VERSION: u8 = 2;
+const VERSION: u8 = 3;
 const NOISE: &str = "Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s";
 
 /// The first byte from a node with a secret. Any other node begins with its version.

@@ -31,6 +31,7 @@ use mio::{Interest, Registry, Token};
 use self::agreeing::must_hear;
 use self::client::{Client, Clients, Session, Step};
 use self::commands::Call;
+pub(super) use self::commands::would_reset;
 pub(super) use self::inside::{is_read, may_run, quoted, quoted_len, run};
 use self::reader::Reader;
 use self::reply::Reply;

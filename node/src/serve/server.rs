@@ -11,8 +11,13 @@ use super::agreement::Agreements;
 use super::bounded::{Claim, Wish};
 use super::breaker::Breaker;
 use super::budget::Usage;
+use super::catch_up::CatchUp;
 use super::cluster::{Cluster, Standing, WAY_BACK};
+use super::digests::Digests;
 use super::engine::Places;
+use super::expiry::Expiry;
+use super::expiry::index::TOMBSTONE;
+use super::expiry::rounds::Periods;
 use super::identity::{Identity, NodeId};
 use super::liveness::Liveness;
 use super::readiness::Readiness;
@@ -62,6 +67,9 @@ pub(crate) struct Server {
     pub(crate) wishes: Vec<Wish>,
     pub(crate) claim: Option<Claim>,
     pub(crate) readiness: Readiness,
+    pub(crate) expiry: Expiry,
+    pub(crate) catch_up: CatchUp,
+    pub(crate) digests: Digests,
     /// Notifies waiting tasks that something was written, here or on another node.
     pub(crate) news: watch::Sender<()>,
     /// True while the process takes more memory than its limit.
@@ -86,6 +94,7 @@ pub(crate) struct Node {
     pub(crate) peers: Vec<String>,
     /// The limit for memory, in bytes.
     pub(crate) memory: Option<u64>,
+    pub(crate) periods: Periods,
     /// The time of the start, in milliseconds since the Unix epoch.
     pub(crate) begun: u64,
 }
@@ -177,6 +186,7 @@ impl Cursors {
 impl Server {
     pub(crate) fn new(keys: Shards, node: Node) -> Self {
         Server {
+            expiry: Expiry::new(keys.now),
             keys,
             liveness: Liveness::new(node.identity.id),
             node,
@@ -201,6 +211,8 @@ impl Server {
             wishes: Vec::new(),
             claim: None,
             readiness: Readiness::default(),
+            catch_up: CatchUp::default(),
+            digests: Digests::default(),
             news: watch::Sender::new(()),
             is_full: false,
             usage: Usage::default(),
@@ -255,41 +267,22 @@ impl Server {
         }
     }
 
-    /// Removes keys that have expired.
-    pub(crate) fn purge(&mut self) {
-        self.keys.changes.rest(self.keys.now, self.news.receiver_count() > 0);
-        // A removal is a write. Expired keys are hidden in any case.
-        if self.standing() != Standing::Member {
-            return;
-        }
-        // Another node may have extended an expiry while the shard was closed here.
-        for key in self.keys.purge(|shard| self.engine.as_ref().is_none_or(|places| places.is_current(shard)))
-        {
-            self.stats.expired += 1;
-            // Other nodes only receive a removal, so there the event is `del`.
-            self.notify(b'x', "expired", &key);
-        }
-    }
-
-    /// Notifies clients of the keys to which another node has written since `before`.
+    /// Updates the index after another node has written since `before`, and notifies clients.
     pub(crate) fn merged(&mut self, shard: usize, before: &Version) {
-        // Finding the keys costs time for each event, and usually nothing needs them.
-        let is_of_interest = !self.awaited.is_empty()
-            || !self.events.is_empty()
-            || self.keys.has_ranks()
-            || self.keys.changes.is_on();
-        if !is_of_interest {
-            return;
-        }
         let Some(touched) = self.keys.touched(shard, before) else {
             // The events came as a state, so any key may have changed.
             self.ready.extend(self.awaited.keys().filter(|key| self.keys.of(key) == shard).cloned());
             return;
         };
-        for key in touched {
+        if self.awaited.is_empty() && self.events.is_empty() {
+            return;
+        }
+        for (key, deadline) in touched {
             // The delta shows which keys have changed, but not by which command. So the event is
             // that of the usual command for the type.
             let (class, event) = match self.keys.get(&key).and_then(|entry| entry.view().kind()) {
+                None if deadline == Some(TOMBSTONE) => continue,
+                None if deadline.is_some_and(|deadline| deadline <= self.keys.now) => (b'x', "expired"),
                 None => (b'g', "del"),
                 Some(Kind::Text) => (b'$', "set"),
                 Some(Kind::Set) => (b's', "sadd"),

@@ -15,28 +15,29 @@ use std::ops::{Bound, Range};
 
 use rejoin::store::Handle;
 use rejoin::sync::LogBudget;
-use rejoin::{Dot, Keyed, LwwRegister, Newtype, OrSet, Rare, Replica, Version};
+use rejoin::{EditError, Keyed, LwwRegister, OrSet, Rare, Replica, Version};
 
 use super::changes::Changes;
+use super::expiry::index::{Index, Slot, TOMBSTONE, deadline_of};
+use super::expiry::rounds::Permit;
 use super::ranks::Ranks;
 use super::sharding::{CLUSTER, Roots, Sharding};
-use super::value::{Blob, Entry, Field, Keys, More, NEVER, Place, View, clear, clock, expire, view};
+use super::value::{
+    Added, Blob, Entry, Field, Keys, More, NEVER, Place, View, begin, clear, clock, delete, expire, view,
+};
 
 /// The size of the log of recent writes, in bytes. In memory they take about four times as much. A
 /// node that has missed more than the log holds is brought up to date by a comparison of all facts.
 const LOG: usize = 3 << 20;
-
-/// The time in milliseconds after which a node also removes expired keys whose expiry another node
-/// has set. Normally the other node removes them, and this one only hides them. The delay prevents
-/// a node whose clock is ahead from removing live keys of others. Only keys whose node was lost
-/// stay for so long.
-const GRACE: u64 = 24 * 60 * 60 * 1_000;
 
 /// The error of a command that does not apply to the type of the key's value.
 pub(crate) const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
 
 /// The most members that one turn removes: some milliseconds of work.
 const MOST_REMOVED: usize = 4_000;
+
+/// The most entries that one iteration of the event loop purges.
+const MAX_PURGED: usize = 1_000;
 
 /// The most sorted sets whose ranks are cached.
 const MOST_RANKS: usize = 4_096;
@@ -70,8 +71,8 @@ pub(crate) struct Shards {
     pub(crate) tells_new: bool,
     pub(crate) new: Vec<Blob>,
     pub(crate) changes: Changes,
-    /// The position at which the next search for expired keys begins.
-    purged: (usize, Option<Blob>),
+    /// An index for each shard. Every change of an entry updates it.
+    indexes: Vec<Index>,
 }
 
 /// A removal of all keys, which takes several turns.
@@ -102,7 +103,7 @@ impl Shards {
             tells_new: false,
             new: Vec::new(),
             changes: Changes::default(),
-            purged: (0, None),
+            indexes: sharding.all().map(|_| Index::default()).collect(),
         }
     }
 
@@ -160,12 +161,14 @@ impl Shards {
     pub(crate) fn load(&mut self, shard: usize, mut replica: Replica<Keys>) {
         self.logs.iter().for_each(|budget| replica.share_log(budget));
         self.all[shard] = replica;
+        self.reindex(shard);
         self.loaded.insert(shard);
     }
 
     /// Takes a shard out of memory, once it is stored.
     pub(crate) fn unload(&mut self, shard: usize) -> Replica<Keys> {
         self.ranks.retain(|key, _| self.sharding.of(key) != shard);
+        self.indexes[shard] = Index::default();
         self.loaded.remove(shard);
         self.unstored.remove(shard);
         std::mem::replace(&mut self.all[shard], Replica::new())
@@ -238,8 +241,17 @@ impl Shards {
         self.get(key).is_some()
     }
 
-    /// Writes to a key. If it has expired, the write finds it empty.
+    /// Writes to a key. If it is invisible, the write finds it empty.
     pub(crate) fn write<R>(&mut self, key: &[u8], write: impl FnOnce(&mut Handle<'_, Entry>) -> R) -> R {
+        self.edit(key, false, write)
+    }
+
+    /// Replaces a key by a new value.
+    pub(crate) fn replace(&mut self, key: &[u8], write: impl FnOnce(&mut Handle<'_, Entry>)) {
+        self.edit(key, true, write);
+    }
+
+    fn edit<R>(&mut self, key: &[u8], replaces: bool, write: impl FnOnce(&mut Handle<'_, Entry>) -> R) -> R {
         let (shard, now) = (self.of(key), self.now);
         if !self.ranks.is_empty() {
             // They are derived from the value, and computed again when they are needed.
@@ -250,17 +262,36 @@ impl Shards {
         }
         self.changes.add(key);
         let is_hidden = !self.hidden.is_empty() && self.hidden.remove(key) || self.is_flushed(key);
-        let written = self.writer_of(shard).edit_at(now, |keys| {
+        let written = self.writer_of(shard).try_edit_at(now, |keys| {
             keys.entry(key.into()).edit(|entry| {
+                let before = deadline_of(view(entry));
+                let is_expired = before.is_some_and(|deadline| deadline <= now);
+                let is_new = replaces || is_hidden || is_expired || view(entry).kind().is_none();
                 // Readers do not see what is left of the old value, so this write must not bring it
                 // back.
-                if is_hidden || view(entry).until() <= now {
+                if is_new {
                     clear(entry);
                 }
-                write(entry)
+                let value = write(entry);
+                match view(entry).kind() {
+                    // The write has created nothing. Clearing alone would be a purge without a round.
+                    None if is_expired && !is_hidden => return Err(value),
+                    Some(_) if is_new => begin(entry, now),
+                    _ => {}
+                }
+                Ok((value, before, deadline_of(view(entry))))
             })
         });
-        written.value
+        match written.map(|commit| commit.value) {
+            Ok((value, before, after)) => {
+                if before != after {
+                    self.indexes[shard].set(key, after);
+                }
+                value
+            }
+            Err(EditError::Failed(value)) => value,
+            Err(_) => unreachable!("entries are flat, the time is in milliseconds, and there is no token"),
+        }
     }
 
     /// Writes to a key without changing its expiry. The expiry is written again beside the value:
@@ -272,7 +303,7 @@ impl Shards {
             let value = write(entry);
             // The write has removed the last member.
             if view(entry).kind().is_none() {
-                clear(entry);
+                delete(entry);
             } else if until != NEVER {
                 expire(entry, until);
             }
@@ -287,14 +318,20 @@ impl Shards {
         token: Option<&Version>,
         write: impl FnOnce(&mut Handle<'_, Entry>),
     ) -> Result<(), Cow<'static, str>> {
-        let Some(token) = token else {
+        // No client has read what is left of an invisible value, and it must not become visible again.
+        let Some(token) = token.filter(|_| self.has(key)) else {
             self.write(key, write);
             return Ok(());
         };
-        // The write makes the key visible, so the rest of a removed value must be gone before.
-        if self.hidden.contains(key) {
-            self.remove(key);
-        }
+        self.write_within(key, token, write)
+    }
+
+    fn write_within(
+        &mut self,
+        key: &[u8],
+        token: &Version,
+        write: impl FnOnce(&mut Handle<'_, Entry>),
+    ) -> Result<(), Cow<'static, str>> {
         let shard = self.of(key);
         self.ranks.remove(key);
         self.changes.add(key);
@@ -303,20 +340,22 @@ impl Shards {
             keys.replacing(token, |keys| keys.entry(key.into()).edit(write));
             Ok::<(), Infallible>(())
         });
+        self.index(shard, key);
         written.map(drop).map_err(|error| error.to_string().into())
     }
 
     /// Removes a key. Returns true if a reader saw it.
     pub(crate) fn remove(&mut self, key: &[u8]) -> bool {
-        let shard = self.of(key);
-        let Some(entry) = self.all[shard].get(key).and_then(Rare::get) else { return false };
-        let was_live = self.shows(key, entry);
-        self.hidden.remove(key);
-        self.ranks.remove(key);
-        self.changes.add(key);
-        let now = self.now;
-        self.writer_of(shard).edit_at(now, |keys| keys.remove(key));
-        was_live
+        let was_visible = self.has(key);
+        // A key that looks expired may have been prolonged on another node.
+        if was_visible | self.hidden.remove(key) {
+            let (shard, now) = (self.of(key), self.now);
+            self.ranks.remove(key);
+            self.changes.add(key);
+            self.writer_of(shard).edit_at(now, |keys| keys.entry(key.into()).edit(delete));
+            self.index(shard, key);
+        }
+        was_visible
     }
 
     /// Hides a key with many members, so that it can be removed a part at a time. Returns false if
@@ -373,13 +412,16 @@ impl Shards {
         self.ranks.clear();
         self.changes.add_all();
         let now = self.now;
-        shards.for_each(|shard| drop(self.writer_of(shard).edit_at(now, |keys| keys.clear())));
+        for shard in shards {
+            self.writer_of(shard).edit_at(now, |keys| keys.clear());
+            self.reindex(shard);
+        }
     }
 
     /// Hides all keys, so that they can be removed a part at a time. Returns false if there are
     /// few.
     pub(crate) fn hide_all(&mut self) -> bool {
-        if self.len() <= MOST_REMOVED {
+        if self.stored() <= MOST_REMOVED {
             return false;
         }
         let before = self.all.iter().map(|shard| shard.version().clone()).collect();
@@ -399,12 +441,13 @@ impl Shards {
         let now = self.now;
         if !old.is_empty() {
             self.writer_of(shard).edit_at(now, |keys| old.iter().for_each(|key| _ = keys.remove(*key)));
+            old.iter().for_each(|key| _ = self.indexes[shard].set(key, None));
         }
         for key in written {
             // Another node has written to the key since the flush began. That write stays, and the
             // older parts are removed. This fails for a number that was added to, which stays as a
             // whole.
-            _ = self.write_over(key, Some(&before[shard]), clear);
+            _ = self.write_within(key, &before[shard], clear);
         }
         let next = match keys.last() {
             Some(last) => (shard, Some(last.clone())),
@@ -421,9 +464,34 @@ impl Shards {
         entries.filter(|(key, entry)| self.shows(key, entry))
     }
 
-    /// Returns the number of keys. It may include some that have just expired.
-    pub(crate) fn len(&self) -> usize {
+    /// Returns the number of entries, including the invisible ones.
+    pub(crate) fn stored(&self) -> usize {
         self.all.iter().map(|shard| shard.len()).sum()
+    }
+
+    /// Returns the number of visible keys.
+    pub(crate) fn len(&self) -> usize {
+        self.count(self.sharding.all())
+    }
+
+    /// Returns the number of visible keys in some shards. Those of a flush count until they are removed.
+    pub(crate) fn count(&self, shards: Range<usize>) -> usize {
+        let is_counted = |key: &&Blob| {
+            shards.contains(&self.of(key)) && self.view(key).is_some_and(|view| view.is_live(self.now))
+        };
+        let hidden = self.hidden.iter().filter(is_counted).count();
+        shards.map(|shard| self.all[shard].len() - self.indexes[shard].invisible(self.now)).sum::<usize>()
+            - hidden
+    }
+
+    /// Returns the number of visible keys that have a deadline.
+    pub(crate) fn expiring(&self) -> usize {
+        self.indexes.iter().map(|index| index.len() - index.invisible(self.now)).sum()
+    }
+
+    /// Returns an entry, whether it is visible or not.
+    fn view(&self, key: &[u8]) -> Option<View<'_>> {
+        self.all[self.of(key)].get(key).and_then(Rare::get).map(Entry::view)
     }
 
     /// Returns at most `most` keys after a position, and the position of the next page.
@@ -447,7 +515,7 @@ impl Shards {
     pub(crate) fn random(&self) -> Option<&Blob> {
         for _ in 0..100 {
             // A drawn key may have expired. Then another one is drawn.
-            let mut at = fastrand::usize(..self.len().max(1));
+            let mut at = fastrand::usize(..self.stored().max(1));
             let shard = self.all.iter().find(|shard| {
                 let is_here = at < shard.len();
                 at = at.saturating_sub(if is_here { 0 } else { shard.len() });
@@ -475,10 +543,6 @@ impl Shards {
         self.ranks.get(key)
     }
 
-    pub(crate) fn has_ranks(&self) -> bool {
-        !self.ranks.is_empty()
-    }
-
     /// Takes the ranks out of the cache, so that the caller can update them together with the set.
     pub(crate) fn take_ranks(&mut self, key: &[u8]) -> Option<Ranks> {
         self.ranks.remove(key)
@@ -503,66 +567,104 @@ impl Shards {
         self.replica(shard).version().clone()
     }
 
-    /// Returns the keys to which another node has written since `before`; `None` if they are not
-    /// known.
-    pub(crate) fn touched(&mut self, shard: usize, before: &Version) -> Option<Vec<Blob>> {
+    /// Updates the index after events of other nodes. Returns the keys to which they have written since
+    /// `before`, each with its former deadline in the index; `None` if they are not known.
+    pub(crate) fn touched(&mut self, shard: usize, before: &Version) -> Option<Vec<(Blob, Option<u64>)>> {
         // The log may not reach back to `before`. Then any key may have changed.
         let Some(delta) = self.all[shard].since(before) else {
             self.ranks.clear();
             self.changes.add_all();
+            self.reindex(shard);
             return None;
         };
-        let touched: Vec<Blob> = delta.change().iter().map(|(key, _)| key.clone()).collect();
-        for key in &touched {
+        let touch = |(key, _): (&Blob, _)| {
+            if !self.ranks.is_empty() {
+                self.ranks.remove(key);
+            }
+            self.changes.add(key);
+            (key.clone(), self.index(shard, key))
+        };
+        Some(delta.change().iter().map(touch).collect())
+    }
+
+    /// Updates the index for a key. Returns its former deadline there.
+    fn index(&mut self, shard: usize, key: &[u8]) -> Option<u64> {
+        let entry = self.all[shard].get(key).and_then(Rare::get);
+        self.indexes[shard].set(key, entry.and_then(|entry| deadline_of(entry.view())))
+    }
+
+    /// Builds the index of a shard anew.
+    pub(crate) fn reindex(&mut self, shard: usize) {
+        self.indexes[shard] = Index::of(&self.all[shard]);
+    }
+
+    pub(crate) fn advance_indexes(&mut self) {
+        for root in self.loaded.members() {
+            self.indexes.get_mut(*root).into_iter().for_each(|index| index.advance(self.now));
+        }
+    }
+
+    pub(crate) fn has_invisible(&self, shard: usize) -> bool {
+        self.indexes[shard].invisible(self.now) > 0
+    }
+
+    pub(crate) fn has_deadlines(&self) -> bool {
+        self.indexes.iter().any(|index| index.len() > 0)
+    }
+
+    /// Returns true if a key, or one of its members, has increments of other writers than `own`.
+    pub(crate) fn has_foreign_increments(
+        &self,
+        key: &[u8],
+        member: Option<&[u8]>,
+        own: &BTreeSet<u128>,
+    ) -> bool {
+        let shard = &self.all[self.of(key)];
+        let is_foreign = |id: rejoin::ReplicaId| id != shard.id() && !own.contains(&id.as_u128());
+        let Some(entry) = self.view(key) else { return false };
+        let writers = |added: &Added| shard.token_of(added).replicas().any(is_foreign);
+        entry.increments(member).any(writers)
+    }
+
+    /// Purges the next entries after `last` that a permit covers. Returns the keys whose values have
+    /// gone, and the position to continue at. With `own`, the counters of other writers stay.
+    pub(crate) fn purge(
+        &mut self,
+        shard: usize,
+        permit: &Permit,
+        last: Option<&Slot>,
+        own: Option<&BTreeSet<u128>>,
+    ) -> (Vec<Blob>, Option<Slot>) {
+        let first = (TOMBSTONE + u64::from(permit.keeps_deadlines), Blob::EMPTY);
+        let from = last.map_or(Bound::Included(&first), Bound::Excluded);
+        // The time may have gone back since the round.
+        let due = self.indexes[shard].due(from, permit.time.min(self.now));
+        let mut due: Vec<Slot> = due.take(MAX_PURGED).cloned().collect();
+        let next = due.get(MAX_PURGED - 1).cloned();
+        // The members that have answered may not know a later write, and may prolong the key yet.
+        due.retain(|(_, key)| {
+            permit.version.covers(&self.token(key))
+                && !self.hidden.contains(key)
+                && own.is_none_or(|own| !self.has_foreign_increments(key, None, own))
+        });
+        if !due.is_empty() {
+            let (now, remove) = (self.now, if permit.keeps_deadlines { delete } else { clear });
+            self.writer_of(shard).edit_at(now, |keys| {
+                due.iter().for_each(|(_, key)| keys.entry(key.clone()).edit(remove));
+            });
+        }
+        for (_, key) in &due {
             self.ranks.remove(key);
             self.changes.add(key);
+            self.index(shard, key);
         }
-        Some(touched)
+        (due.into_iter().filter(|(deadline, _)| *deadline != TOMBSTONE).map(|(_, key)| key).collect(), next)
     }
 
-    /// Removes the expired keys among the next ones, and returns them. Each node removes the keys
-    /// whose expiry it has set, in the shards that are up to date.
-    pub(crate) fn purge(&mut self, is_current: impl Fn(usize) -> bool) -> Vec<Blob> {
-        // At ten ticks a second, every key is visited within some seconds, however many there are.
-        let most = 2_000.max(self.len() / 50);
-        let (mut expired, mut count) = (Vec::new(), 0);
-        for _ in self.sharding.all() {
-            let (shard, last) = self.purged.clone();
-            let (mut seen, mut is_done) = (None, true);
-            for (key, entry) in
-                is_current(shard).then(|| after(&self.all[shard], last.as_ref())).into_iter().flatten()
-            {
-                if count == most {
-                    is_done = false;
-                    break;
-                }
-                (seen, count) = (Some(key), count + 1);
-                let until = entry.get().map_or(NEVER, |entry| entry.view().until());
-                if until <= self.now && until.saturating_add(self.grace(shard, key)) <= self.now {
-                    expired.push(key.clone());
-                }
-            }
-            self.purged =
-                if is_done { ((shard + 1) % self.all.len(), None) } else { (shard, seen.cloned().or(last)) };
-            if !is_done {
-                break;
-            }
-        }
-        expired.iter().for_each(|key| _ = self.remove(key));
-        expired
-    }
-
-    /// Returns how long this node waits before it removes an expired key: not at all if it has
-    /// written the key's text or expiry.
-    fn grace(&self, shard: usize, key: &Blob) -> u64 {
-        let shard = &self.all[shard];
-        // The clock that has set an expiry also decides when it is over.
-        let is_own = |(dot, ()): (Dot, ())| dot.replica() == shard.id();
-        let texts = shard.facts(|keys| Some(keys.get(&**key)?.get()?.text.inner()));
-        let apart = shard.facts(|keys| Some(keys.get(&**key)?.get()?.more.get()?.until.inner()));
-        let mut texts = texts.map(|(dot, _)| (dot, ()));
-        let mut apart = apart.map(|(dot, _)| (dot, ()));
-        if texts.any(is_own) || apart.any(is_own) { 0 } else { GRACE }
+    #[cfg(test)]
+    pub(crate) fn assert_invariants(&self) {
+        self.indexes.iter().zip(&self.all).for_each(|(index, keys)| index.assert_invariants(keys, self.now));
+        assert_eq!(self.len(), self.iter(self.sharding.all()).count());
     }
 }
 
@@ -633,51 +735,5 @@ mod tests {
             found.iter().map(|key| &**key).eq((0..500_u32).map(u32::to_be_bytes).collect::<Vec<_>>().iter())
         );
         assert!((0..100).all(|_| shards.random().is_some_and(|key| found.binary_search(key).is_ok())));
-    }
-
-    #[test]
-    fn expired_keys_are_removed_by_the_node_that_has_set_the_time() {
-        let (mut oslo, mut lima) = (shards(), shards());
-        let at = oslo.of(b"seat");
-        (oslo.now, lima.now) = (500, 500);
-        oslo.write(b"seat", |entry| set(entry, Text::new(&b"taken"[..], 1_000)));
-        lima.all[at].join_ref(oslo.all[at].state());
-        assert!(lima.has(b"seat"));
-        let purge = |shards: &mut Shards, now| {
-            shards.now = now;
-            shards.purge(|_| true).len()
-        };
-        assert_eq!(
-            (purge(&mut lima, 1_000), lima.has(b"seat"), lima.len()),
-            (0, false, 1),
-            "the other node does it"
-        );
-        assert_eq!((purge(&mut lima, 3_600_000), lima.len()), (0, 1), "its clock may be an hour ahead");
-        oslo.now = 1_000;
-        assert!(oslo.purge(|_| false).is_empty(), "a stale copy may lack a later expiry");
-        assert_eq!((purge(&mut oslo, 1_000), oslo.len()), (1, 0));
-        assert_eq!((purge(&mut lima, 1_000 + GRACE), lima.len()), (1, 0));
-    }
-
-    /// Otherwise a counter that is raised while another node removes it would stay forever.
-    #[test]
-    fn a_write_beside_a_removal_expires_too() {
-        let (mut oslo, mut lima) = (shards(), shards());
-        let at = oslo.of(b"rate");
-        (oslo.now, lima.now) = (500, 500);
-        let add = |shards: &mut Shards| {
-            shards.update(b"rate", |entry| {
-                entry.more.edit(|more| crate::serve::value::add(&mut more.added, 1, 0.0));
-            });
-        };
-        add(&mut oslo);
-        oslo.write(b"rate", |entry| expire(entry, 1_000));
-        lima.all[at].join_ref(oslo.all[at].state());
-        lima.now = 999;
-        add(&mut lima);
-        oslo.now = 1_000;
-        assert_eq!(oslo.purge(|_| true).len(), 1);
-        oslo.all[at].join_ref(lima.all[at].state());
-        assert!(!oslo.has(b"rate"), "it has expired");
     }
 }

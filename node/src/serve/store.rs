@@ -23,6 +23,7 @@ use tracing::{error, info};
 use super::agreement::{Asker, Level, Outcome, Wanted};
 use super::disk::Disk;
 use super::engine::{Hold, Opener, Places};
+use super::expiry::Expiry;
 use super::inbox::Inbox;
 use super::links::{Connection, Links};
 use super::redis::Connections;
@@ -296,6 +297,7 @@ pub(super) fn start(
         answers: Vec::new(),
         later: Vec::new(),
         tick_at: Instant::now(),
+        begun: Instant::now(),
     };
     let thread = thread::Builder::new().name("store".into()).spawn(move || end.send(turns.run()));
     thread.map_err(|error| format!("no thread: {error}"))?;
@@ -315,6 +317,8 @@ struct Turns {
     later: Vec<Answer>,
     /// The time of the next tick.
     tick_at: Instant,
+    /// The origin of the monotonic clock.
+    begun: Instant,
 }
 
 impl Turns {
@@ -322,6 +326,8 @@ impl Turns {
         let mut events = Events::with_capacity(1_024);
         // The first request needs the size of a quorum, and the standing of this node.
         self.server.read_list();
+        self.server.begin_catching_up();
+        (self.begun, self.server.expiry) = (Instant::now(), Expiry::new(clock()));
         while !self.server.is_over {
             match self.poll.poll(&mut events, Some(self.timeout())) {
                 // A signal may interrupt the wait. Then this turn finds nothing to do.
@@ -330,7 +336,7 @@ impl Turns {
             }
             // All requests of a turn see the same time, so a key does not expire between two
             // commands of a transaction.
-            self.server.keys.now = clock();
+            self.server.set_uptime(self.uptime());
             self.take_in(&events);
             self.links.survey(&mut self.server);
             if Instant::now() >= self.tick_at {
@@ -340,6 +346,7 @@ impl Turns {
             // stored with theirs.
             self.server.open_shards(&mut self.disk, false);
             self.server.end_agreements();
+            self.server.purge();
             if let Some(clients) = &mut self.clients {
                 clients.go_on_after_answers(&mut self.server);
                 clients.go_on_removing(&mut self.server);
@@ -365,6 +372,7 @@ impl Turns {
             // Other nodes ask which events are on the disk here. With relaxed durability, some may
             // not be there yet.
             if stored.is_ok() && self.disk.timeout().is_none() {
+                self.server.finish_catching_up();
                 self.links.answer(&self.server);
                 self.later.drain(..).for_each(|answer| answer(Ok(())));
             }
@@ -384,10 +392,15 @@ impl Turns {
         self.server.problem = problem.cloned();
     }
 
+    fn uptime(&self) -> u64 {
+        self.begun.elapsed().as_millis() as u64
+    }
+
     fn timeout(&self) -> Duration {
         let has_work = self.clients.as_ref().is_some_and(Connections::has_work)
             || !self.server.removals.is_empty()
-            || !self.server.flushing.is_empty();
+            || !self.server.flushing.is_empty()
+            || self.server.expiry.is_purging();
         if has_work || !self.inbox.is_empty() {
             return Duration::ZERO;
         }
@@ -416,6 +429,8 @@ impl Turns {
                 break;
             }
             let Some(message) = self.inbox.take() else { break };
+            // A message may have the reading of another clock, which was taken before this moment.
+            self.server.expiry.uptime = self.uptime();
             match message {
                 Message::Work(work) => self.answers.push(work(&mut self.server)),
                 Message::StoredWork(work) => {
@@ -444,7 +459,10 @@ impl Turns {
         self.tick_at = Instant::now() + TICK;
         self.server.open_shards(&mut self.disk, true);
         self.server.record_engine();
-        self.server.purge();
+        let (before, time, after) = (self.uptime(), clock(), self.uptime());
+        self.server.handle_system_clock(time, before, after);
+        self.server.keys.changes.rest(self.server.keys.now, self.server.news.receiver_count() > 0);
+        self.server.run_rounds();
         self.server.limit_memory(self.server.node.memory);
         self.links.pass(TICK, &mut self.server);
         self.server.agreements.review(|slot, id| self.clients.as_mut().is_some_and(|all| all.has(slot, id)));
@@ -453,6 +471,7 @@ impl Turns {
         self.server.pass_on_rights();
         if let Some(clients) = &mut self.clients {
             clients.expel_idle();
+            clients.release_held(&mut self.server);
             // Accepting fails while too many files are open. The clients that wait then cause no
             // other event.
             clients.accept(self.poll.registry(), &mut self.server);

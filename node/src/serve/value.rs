@@ -15,6 +15,8 @@
 //! | `DEL k` | `INCR k`, `HSET k f v`, `SADD k m` | what the other node has written |
 //! | `EXPIRE k 10` | `EXPIRE k 60` | the longer time |
 //! | `EXPIRE k 10` | `SET k a` | `a`, with the expiry that SET gave it |
+//! | `EXPIRE k 10`, `DEL k` | `INCR k` | 1, until the deadline: a removal leaves it as a tombstone |
+//! | `EXPIRE k 10` | `DEL k`, and after the deadline `INCR k` | 1, without an expiry: the value has begun later |
 
 mod blob;
 pub(super) mod decimal;
@@ -62,7 +64,7 @@ record! {
     #[derive(Clone, Debug, Codec, Observe)]
     pub(crate) struct Added {
         pub(crate) whole: Counter,
-        pub(crate) parts: Parts,
+        pub(crate) parts: Rare<Parts>,
     }
 
     /// A value in a hash, or the score of a member.
@@ -93,16 +95,18 @@ element! {
     /// An expiry that was set without a text, as by `EXPIRE`.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub(crate) struct Until {
-        /// The time, in milliseconds since the Unix epoch.
+        /// The time, in milliseconds since the Unix epoch, or [`BIRTH`].
         at: u64,
-        /// The time of the latest text that the writer had seen. The expiry does not apply to later
-        /// texts.
+        /// The time at which the value began, as far as the writer knew. The expiry does not apply to
+        /// later texts.
         seen: u64,
     }
 }
 
 /// The expiry of keys that do not expire.
 pub(crate) const NEVER: u64 = u64::MAX;
+/// Stands for the expiry in an [`Until`] that only records when a value began.
+const BIRTH: u64 = 0;
 /// The latest possible expiry. It leaves room for the two marks in [`Text`].
 pub(crate) const LATEST: u64 = u64::MAX >> 2;
 /// The bit that marks a file in [`Text`].
@@ -112,6 +116,11 @@ impl Text {
     /// Creates a text that expires at a time before [`LATEST`], or [`NEVER`].
     pub(crate) fn new(bytes: impl Into<LongBlob>, until: u64) -> Self {
         Text { bytes: bytes.into(), terms: if until == NEVER { 0 } else { until << 1 } }
+    }
+
+    /// Takes the expiry for a duration, and lets it begin at `now`.
+    pub(crate) fn counted_from(self, now: u64) -> Self {
+        Text { terms: self.terms + if self.until() == NEVER { 0 } else { now << 1 }, ..self }
     }
 
     /// Marks the text as a JSON value other than a string.
@@ -185,12 +194,16 @@ impl Observe for Parts {
 }
 
 impl Added {
+    fn has_parts(&self) -> bool {
+        self.parts.get().is_some_and(|parts| !parts.0.is_empty())
+    }
+
     /// Returns the sum of a number and everything that was added to it; `None` if the text is no
     /// number.
     fn to(&self, text: &[u8]) -> Option<String> {
-        let parts = || self.parts.0.values().map(|part| part.get());
+        let parts = || self.parts.get().into_iter().flat_map(|parts| parts.0.values()).map(|part| part.get());
         // Most counters are integers, which need no decimal arithmetic.
-        if self.parts.0.is_empty()
+        if !self.has_parts()
             && let Some(number) = integer(text)
         {
             // Each node checks its own sum. Concurrent increments can still exceed an `i64`
@@ -281,7 +294,7 @@ impl<'a> View<'a> {
     pub(crate) fn whole(self) -> Option<i64> {
         let added = self.more.map(|more| &more.added);
         // The decimal parts may add up to an integer.
-        if added.is_some_and(|added| !added.parts.0.is_empty()) {
+        if added.is_some_and(|added| added.has_parts()) {
             return integer(&self.read()?);
         }
         let text = self.text.get().map_or(Some(0), |text| integer(&text.bytes))?;
@@ -338,12 +351,31 @@ impl<'a> View<'a> {
     /// Returns the expiry, or [`NEVER`].
     pub(crate) fn until(self) -> u64 {
         let text = self.text.get().map_or(NEVER, Text::until);
-        let Some(more) = self.more else { return text };
-        let seen = self.text.written_at().unwrap_or_default();
-        // A later SET has an expiry of its own, or none, so an EXPIRE before it no longer applies.
-        let apart = more.until.values().filter(|until| until.seen >= seen).map(|until| until.at);
         // Two nodes may have set an expiry concurrently. The longer one counts.
-        apart.max().unwrap_or(text)
+        let deadline = self.untils().map(|until| until.at).filter(|at| *at != BIRTH).max().unwrap_or(text);
+        // A deadline that had passed when the value began was that of an earlier value.
+        if self.untils().any(|until| until.at == BIRTH && until.seen >= deadline) { NEVER } else { deadline }
+    }
+
+    /// Returns the expiries that apply to the text, if there is one. A later SET has an expiry of its
+    /// own, or none, so an EXPIRE before it no longer applies.
+    fn untils(self) -> impl Iterator<Item = &'a Until> {
+        let all = self.more.into_iter().flat_map(|more| more.until.values());
+        all.filter(move |until| self.text.written_at().is_none_or(|written| until.seen >= written))
+    }
+
+    /// Returns true if there is an expiry or a time of creation beside the value.
+    pub(crate) fn has_until(self) -> bool {
+        self.more.is_some_and(|more| !more.until.is_empty())
+    }
+
+    /// Returns the increments of the value, or those of one of its members.
+    pub(crate) fn increments(self, member: Option<&'a [u8]>) -> impl Iterator<Item = &'a Added> {
+        let fields = [self.hash(), self.sorted()].into_iter().flatten();
+        let one = fields.clone().filter_map(move |fields| fields.get(member?));
+        let all = fields.filter(move |_| member.is_none()).flat_map(Keyed::iter).map(|(_, field)| field);
+        let own = self.more.filter(|_| member.is_none()).map(|more| &more.added);
+        own.into_iter().chain(one.chain(all).filter_map(|field| field.added.get()))
     }
 
     /// Returns true if a reader sees something.
@@ -353,7 +385,8 @@ impl<'a> View<'a> {
 
     /// Returns an expiry that applies to the present value.
     fn expiry(self, at: u64) -> Until {
-        Until { at, seen: self.text.written_at().unwrap_or_default() }
+        let began = self.untils().map(|until| until.seen).chain(self.text.written_at()).max();
+        Until { at, seen: began.unwrap_or_default() }
     }
 }
 
@@ -366,6 +399,31 @@ pub(crate) fn clear(entry: &mut Handle<'_, Entry>) {
     }
 }
 
+/// Removes the value. A deadline that was set beside it stays as a tombstone, so that it applies to
+/// concurrent writes which have not seen it.
+pub(crate) fn delete(entry: &mut Handle<'_, Entry>) {
+    if !view(entry).untils().any(|until| until.at != BIRTH) || view(entry).until() == NEVER {
+        return clear(entry);
+    }
+    entry.text.clear();
+    entry.more.edit(|more| {
+        more.added.whole.reset();
+        more.added.parts.clear();
+        more.set.clear();
+        more.hash.clear();
+        more.list.clear();
+        more.sorted.clear();
+    });
+}
+
+/// Records when a new value began, so that no earlier deadline applies to it. A text has its own time.
+pub(crate) fn begin(entry: &mut Handle<'_, Entry>, now: u64) {
+    if entry.text.is_empty() {
+        let at = Some(view(entry).until()).filter(|until| *until != NEVER).unwrap_or(BIRTH);
+        entry.more.edit(|more| more.until.set(Until { at, seen: now }));
+    }
+}
+
 /// Replaces everything by a text.
 pub(crate) fn set(entry: &mut Handle<'_, Entry>, text: Text) {
     entry.text.set(text);
@@ -374,9 +432,8 @@ pub(crate) fn set(entry: &mut Handle<'_, Entry>, text: Text) {
     }
 }
 
-/// Replaces everything by what another entry holds now.
+/// Fills an empty entry with what another one holds now.
 pub(crate) fn copy(entry: &mut Handle<'_, Entry>, from: &Entry) {
-    clear(entry);
     let from = from.view();
     // The copy gets the present sum, and not the increments behind it.
     if let Some(text) = from.read() {
@@ -417,7 +474,7 @@ pub(crate) fn add(added: &mut Handle<'_, Added>, whole: i64, part: f64) {
         added.whole.add(whole);
     }
     if part != 0.0 {
-        added.parts.inner().add(Total::new(part));
+        added.parts.edit(|parts| parts.inner().add(Total::new(part)));
     }
 }
 

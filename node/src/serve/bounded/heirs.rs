@@ -28,6 +28,7 @@ use tracing::info;
 use crate::serve::engine::Places;
 use crate::serve::identity::NodeId;
 use crate::serve::server::Server;
+use crate::serve::sharding::CLUSTER;
 use crate::serve::shards::Shards;
 
 const HOLDERS: &[u8] = b"holders";
@@ -208,7 +209,7 @@ impl Server {
             self.claim = Some(Claim { orphans, version: self.publish_version(CLAIMS), question: None });
             return;
         };
-        let has_read = |places: &mut Places| places.has_read(&claim.version, &mut claim.question);
+        let has_read = |places: &mut Places| places.has_read(CLUSTER, &claim.version, &mut claim.question);
         if self.engine.as_mut().is_none_or(has_read) && rivals.is_empty() && self.is_acknowledged(&claim) {
             self.begin_booking();
             self.inherit(&orphans);

@@ -119,6 +119,7 @@ impl Server {
         if is_tick {
             memory.tidy();
         }
+        self.drop_closed_rounds();
     }
 }
 

@@ -34,6 +34,8 @@ const HAS_ENGINE: &[u8] = b"engine";
 pub(crate) struct Places {
     /// True if all shards stay in memory, as links need it.
     pub(crate) holds_all: bool,
+    /// True once the clock of the engine has been read.
+    pub(crate) has_time: bool,
     pub(crate) counts: Counts,
     /// The Redis clients whose wait for shards has ended, by their slots and ids.
     pub(crate) opened: Vec<(usize, u64, Result<Hold>)>,
@@ -152,6 +154,7 @@ impl Places {
     pub(crate) fn new(orders: Orders, keys: &mut Shards, on_disk: impl Iterator<Item = usize>) -> Self {
         let mut places = Places {
             holds_all: keys.loaded.members().len() > keys.all.len(),
+            has_time: false,
             counts: Counts::default(),
             opened: Vec::new(),
             all: (0..=keys.all.len()).map(|_| Place::default()).collect(),
@@ -177,24 +180,22 @@ impl Places {
         self.all.iter().filter(|place| place.loaded.is_some()).count() - 1
     }
 
-    /// Returns true if a shard has read its stream, and follows it.
-    pub(crate) fn is_current(&self, shard: usize) -> bool {
-        self.all[shard]
-            .loaded
-            .as_ref()
-            .is_some_and(|loaded| loaded.held.is_some() && loaded.problem.is_none())
-    }
-
     /// Returns true while a node that holds all shards reads their streams for the first time.
     pub(crate) fn is_reading_all(&self) -> bool {
         let mut loaded = self.all.iter().filter_map(|place| place.loaded.as_ref());
         self.holds_all && self.problem().is_none() && loaded.any(|loaded| loaded.held.is_none())
     }
 
-    /// Returns true once the stream has a version of the cluster's replica, and was read to its end
-    /// after that. Call it with the same `question` until then.
-    pub(crate) fn has_read(&mut self, version: &Version, question: &mut Option<u64>) -> bool {
-        let Some(loaded) = self.loaded(CLUSTER).filter(|loaded| loaded.is_held(version)) else {
+    /// Returns true once the time follows the engine, and all open shards have read their streams.
+    pub(crate) fn has_read_all(&self) -> bool {
+        let mut loaded = self.all.iter().filter_map(|place| place.loaded.as_ref());
+        self.has_time && loaded.all(|loaded| loaded.held.is_some())
+    }
+
+    /// Returns true once the stream has a version of a replica, and was read to its end after that.
+    /// Call it with the same `question` until then.
+    pub(crate) fn has_read(&mut self, root: usize, version: &Version, question: &mut Option<u64>) -> bool {
+        let Some(loaded) = self.loaded(root).filter(|loaded| loaded.is_held(version)) else {
             return false;
         };
         let question = question.get_or_insert_with(|| {
@@ -432,6 +433,8 @@ impl Server {
             // At the first opening, the events are old ones, of which clients need no notification.
             if root != CLUSTER && self.was_open(root) {
                 self.merged(root, &before);
+            } else if root != CLUSTER {
+                self.keys.touched(root, &before);
             }
         }
         Ok(result)

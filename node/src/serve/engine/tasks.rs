@@ -9,15 +9,16 @@ use futures_util::StreamExt;
 use rejoin::Replica;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinSet, LocalSet};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use super::breaker::{Breaker, Session, Times};
+use super::breaker::{Breaker, Session, Times, jittered};
 use super::keeper::{Local, Report, is_held, keep};
 use super::places::{DiskCopy, Orders};
-use super::stream::{Engine, Result, SHARDS_IN_STREAM, Stream, stream_of};
+use super::stream::{Engine, Result, SHARDS_IN_STREAM, Stream, Subject, stream_of};
+use crate::serve::expiry::clock::Reading;
 use crate::serve::options::Serve;
 use crate::serve::server::Server;
-use crate::serve::sharding::Sharding;
+use crate::serve::sharding::{CLUSTER, Sharding};
 use crate::serve::store::Store;
 use crate::serve::value::Keys;
 
@@ -25,6 +26,11 @@ use crate::serve::value::Keys;
 const MOST_ANNOUNCEMENTS: usize = 1_024;
 /// The pause between two shards that are opened for clients that watch all keys.
 const WATCHING: Duration = Duration::from_millis(100);
+
+/// The pause before the clock of the engine is read again: after a failure, and otherwise.
+const CLOCK_INTERVALS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(60)];
+/// The name of the message that is appended for that, among those of snapshots.
+const CLOCK: u64 = 0;
 
 /// The thread of the engine, before the data is open. It ends with the thread that has the data.
 pub(crate) struct Thread {
@@ -96,6 +102,7 @@ async fn run<E: Engine>(
             tokio::join!(breaker.probe(&*engine, number), audit_closed(&breaker, &store, shards));
         });
     }
+    tasks.spawn_local(follow_clock(breakers[stream_of(CLUSTER)].clone(), store.clone()));
     tasks.spawn_local(exchange_announcements(engine, store.clone(), announced));
     tasks.spawn_local(open_for_watchers(store.clone()));
     while let Some((root, wake)) = kept.recv().await {
@@ -105,6 +112,35 @@ async fn run<E: Engine>(
         // Ended tasks would otherwise stay in memory.
         while tasks.try_join_next().is_some() {}
     }
+}
+
+/// Lets the time of the node follow the clock of the engine.
+async fn follow_clock<S: Stream>(breaker: Rc<Breaker<S>>, store: Store) {
+    let mut states = breaker.state.subscribe();
+    loop {
+        let session = states.borrow_and_update().clone().and_then(Result::ok);
+        let is_read = match session {
+            Some(session) => read_clock(&session.stream, &store).await.is_ok(),
+            None => false,
+        };
+        _ = timeout(jittered(CLOCK_INTERVALS[usize::from(is_read)]), states.changed()).await;
+    }
+}
+
+/// Reads the clock of the engine. It only shows the times of messages, so this appends one.
+async fn read_clock(stream: &impl Stream, store: &Store) -> Result {
+    let sent = store.run(|server| server.expiry.uptime).await?;
+    let sequence = stream.append(CLUSTER, Subject::Part { snapshot: CLOCK, number: 0 }, Vec::new()).await?;
+    let info = stream.info().await?;
+    if info.last < sequence || info.time == 0 {
+        return Err("the stream has gone back to an earlier state".into());
+    }
+    let follow = move |server: &mut Server| {
+        server.expiry.clock.follow(Reading::new(info.time, sent, server.expiry.uptime));
+        server.engine.iter_mut().for_each(|places| places.has_time = true);
+    };
+    store.tell(follow).await;
+    stream.remove_parts(CLUSTER, CLOCK).await
 }
 
 /// Audits the closed shards of a stream (rule 2): when a session begins, and then as often as open

@@ -1,5 +1,6 @@
 //! The path, the parameters and the headers of a request.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{FromRequestParts, Query};
@@ -10,6 +11,7 @@ use percent_encoding::percent_decode_str;
 use rejoin::{Codec, Version};
 use serde::Deserialize;
 
+use super::request::Request;
 use super::seen::Seen;
 use super::{Node, Problem};
 use crate::serve::LONGEST_KEY;
@@ -71,6 +73,8 @@ pub(super) struct Asked {
     pub(super) is_write: bool,
     /// The token in `If-Match`. The write replaces only what the token covers.
     pub(super) over: Option<Version>,
+    /// The requests for keys, once the body is read.
+    pub(super) requests: Arc<[Request]>,
 }
 
 impl FromRequestParts<Node> for Asked {
@@ -89,11 +93,16 @@ impl FromRequestParts<Node> for Asked {
         let (seen, over) = (Seen::read(&parts.headers)?, token_of(&parts.headers)?);
         // A request may be forwarded to another node, which needs both as they were sent.
         let (path, query) = (parts.uri.path().into(), parts.uri.query().map(Into::into));
-        Ok(Asked { path, query, params, seen, patience, level, is_write: !parts.method.is_safe(), over })
+        let (is_write, requests) = (!parts.method.is_safe(), Arc::default());
+        Ok(Asked { path, query, params, seen, patience, level, is_write, over, requests })
     }
 }
 
 impl Asked {
+    pub(super) fn with(self, requests: impl Into<Arc<[Request]>>) -> Self {
+        Asked { requests: requests.into(), ..self }
+    }
+
     /// Returns the names in the path after `/v1/` and the type of the resource. Only the last one
     /// may contain a slash.
     pub(super) fn names<const N: usize>(&self) -> Result<[Vec<u8>; N], Problem> {
@@ -139,15 +148,15 @@ pub(super) fn check(key: &[u8]) -> Result<(), Problem> {
 }
 
 impl Params {
-    /// Returns the expiry of a key that is written now, in milliseconds since the Unix epoch.
-    pub(super) fn until(&self, now: u64) -> Result<u64, Problem> {
+    /// Returns the time until a key expires in milliseconds, or `NEVER`.
+    pub(super) fn lifetime(&self) -> Result<u64, Problem> {
         use crate::serve::value::{LATEST, NEVER};
 
         let Some(seconds) = self.expires else { return Ok(NEVER) };
         let millis = (seconds * 1_000.0).round();
         // Half of the latest expiry leaves room for the present time.
         if millis >= 1.0 && millis < LATEST as f64 / 2.0 {
-            return Ok(now + millis as u64);
+            return Ok(millis as u64);
         }
         Err(Problem::bad(
             "wrong_expiry",

@@ -52,6 +52,7 @@ pub(super) async fn write(State(node): State<Node>, asked: Asked, headers: Heade
     // Writing an equal value creates no event. So programs can forward each write to all nodes
     // without an end.
     let shard = node.shard_of(key.as_bytes());
+    let asked = asked.with([Request::like_set(key.as_bytes())]);
     let work = move |server: &mut Server| {
         may_run(server, b"set")?;
         let old = server.keys.get(key.as_bytes()).map(Entry::view);
@@ -257,8 +258,10 @@ pub(super) async fn change(
     let request = Request::new(method.as_str(), asked.path(), &asked.params, asked.over.clone(), content)?;
     let (shard, is_value) = (node.shard_of(request.key()), asked.path().starts_with("/v1/keys/"));
     let name = asked.names::<1>()?;
+    let asked = asked.with([request]);
+    let requests = asked.requests.clone();
     let work = move |server: &mut Server| {
-        let mut outcomes = carry_out(server, &[request], &mut lease)?;
+        let mut outcomes = carry_out(server, &requests, &mut lease)?;
         Ok((outcomes.pop().flatten(), is_value.then(|| tag(&server.keys.token(&name[0]))), lease))
     };
     let (outcome, seen): (Result<_, Problem>, _) = node.run(&asked, &[shard], work).await?;
@@ -308,6 +311,8 @@ pub(super) async fn batch(State(node): State<Node>, asked: Asked, headers: Heade
     shards.sort_unstable();
     shards.dedup();
     let mut lease = Lease::default();
+    let asked = asked.with(requests);
+    let requests = asked.requests.clone();
     let work = move |server: &mut Server| (carry_out(server, &requests, &mut lease), lease);
     let ((outcomes, _lease), seen) = node.run(&asked, &shards, work).await?;
     let outcomes = outcomes?.into_iter().map(|outcome| outcome.unwrap_or_else(|| "null".into()));

@@ -23,7 +23,7 @@ use crate::serve::budget::{Lease, size_of_all};
 use crate::serve::redis;
 use crate::serve::server::Server;
 use crate::serve::value::decimal::{float, integer};
-use crate::serve::value::{Kind, Text, clear, clock, set};
+use crate::serve::value::{Kind, Text, delete, set};
 
 #[derive(Debug)]
 pub(super) struct Request {
@@ -145,9 +145,10 @@ fn last(params: &Params) -> Vec<u8> {
     params.limit.map_or(-1, |limit| i64::try_from(limit.max(1) - 1).unwrap_or(-1)).to_string().into()
 }
 
-/// Returns the new value of a key, with its expiry.
+/// Returns the new value of a key, with the time until it expires.
 fn value(content: Option<Content>, params: &Params) -> Result<Text, Problem> {
-    let until = params.until(clock())?;
+    // Only the event loop knows the time of the node.
+    let until = params.lifetime()?;
     Ok(match content {
         Some(Content::Json(json)) => text_of(&json, until),
         Some(Content::Bytes(bytes)) => Text::new(bytes, until).file(),
@@ -330,6 +331,22 @@ impl Request {
         }
     }
 
+    /// Returns a request that resets the same counters as a write of a text to a key.
+    pub(super) fn like_set(key: &[u8]) -> Self {
+        Request { key: key.into(), act: Act::Put(Text::new(&b""[..], crate::serve::value::NEVER), None) }
+    }
+
+    /// Returns true if the request would reset a counter before the node has caught up.
+    pub(super) fn would_reset(&self, server: &Server) -> bool {
+        match &self.act {
+            _ if server.own_writers().is_none() => false,
+            Act::Run(_, args, _) => {
+                redis::would_reset(server, &args.iter().map(Vec::as_slice).collect::<Vec<_>>())
+            }
+            _ => redis::would_reset(server, &[self.command(), &self.key]),
+        }
+    }
+
     pub(super) fn key(&self) -> &[u8] {
         &self.key
     }
@@ -338,14 +355,15 @@ impl Request {
         let key = &self.key[..];
         match &self.act {
             Act::Put(text, over) => {
-                let written = server.keys.write_over(key, over.as_ref(), |entry| set(entry, text.clone()));
+                let text = text.clone().counted_from(server.keys.now);
+                let written = server.keys.write_over(key, over.as_ref(), |entry| set(entry, text));
                 written.map_err(|error| Problem::of_command(&error))?;
                 server.notify(b'$', "set", key);
                 Ok(None)
             }
             Act::Delete(over) => {
                 if server.keys.has(key) {
-                    let written = server.keys.write_over(key, over.as_ref(), clear);
+                    let written = server.keys.write_over(key, over.as_ref(), delete);
                     written.map_err(|error| Problem::of_command(&error))?;
                     server.notify(b'g', "del", key);
                 }

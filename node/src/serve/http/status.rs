@@ -57,9 +57,10 @@ fn members(server: &Server) -> String {
     });
     let retired = server.cluster.retired.iter().map(|(id, name)| format!("{{{}}}", named(id, name)));
     format!(
-        "\"id\": \"{}\", \"standing\": \"{}\", \"former\": [{}], \"peers\": [{}]",
+        "\"id\": \"{}\", \"standing\": \"{}\", \"differs\": [{}], \"former\": [{}], \"peers\": [{}]",
         server.id(),
         server.standing().name(),
+        server.differing().map(|name| quoted(name.as_bytes())).collect::<Vec<_>>().join(", "),
         retired.collect::<Vec<_>>().join(", "),
         peers.collect::<Vec<_>>().join(", ")
     )
@@ -95,7 +96,7 @@ fn state(server: &Server) -> u128 {
 }
 
 fn uptime(server: &Server) -> u64 {
-    server.keys.now.saturating_sub(server.node.begun) / 1_000
+    server.expiry.uptime / 1_000
 }
 
 /// Returns the number of events that the node has, its own and those of others.
@@ -145,7 +146,13 @@ pub(super) async fn metrics(State(node): State<Node>) -> Result<Response, Proble
             );
         };
         add("up_seconds", "gauge", "The time since the start.", uptime(server).into());
-        add("keys", "gauge", "The number of keys.", server.keys.len() as u128);
+        add("keys", "gauge", "The stored entries, including expired ones.", server.keys.stored() as u128);
+        let help = "The distance of the system clock from the time in use.";
+        add("clock_offset_milliseconds", "gauge", help, server.expiry.clock_offset.into());
+        let help = "1 while the node may be an older copy, and resets no counters.";
+        add("catching_up", "gauge", help, server.own_writers().is_some().into());
+        let help = "The digests that differed from a peer's at equal versions.";
+        add("digest_mismatches_total", "counter", help, server.digests.mismatches.into());
         add("events_total", "counter", "The writes that the node knows.", events(server));
         let help = "The writes that some node may lack. Grows while one is away.";
         add("unsettled_events", "gauge", help, unsettled(server));

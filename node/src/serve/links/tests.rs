@@ -11,7 +11,7 @@ use crate::serve::server::Node;
 use crate::serve::sharding::Sharding;
 use crate::serve::shards::Shards;
 use crate::serve::store::TICK;
-use crate::serve::value::{NEVER, Text, set};
+use crate::serve::value::{NEVER, Text, add, set};
 
 struct Side {
     server: Server,
@@ -24,7 +24,8 @@ type End = (u64, mpsc::Receiver<Vec<u8>>);
 impl Side {
     fn new(name: &str, peers: &[&str]) -> Self {
         let peers = peers.iter().map(ToString::to_string).collect();
-        let node = Node { name: name.into(), identity: Identity::new(name), peers, ..Node::default() };
+        let mut node = Node { name: name.into(), identity: Identity::new(name), peers, ..Node::default() };
+        node.identity.copy_writers = None;
         let mut server = Server::new(Shards::new(Sharding::default()), node);
         server.read_list();
         server.register();
@@ -39,7 +40,9 @@ impl Side {
     }
 
     fn turn(&mut self) {
+        self.server.run_rounds();
         self.links.pass(TICK, &mut self.server);
+        self.server.finish_catching_up();
         self.server.agreements.review(|_, _| true);
         self.server.end_agreements();
         self.links.answer(&self.server);
@@ -210,4 +213,87 @@ fn a_late_report_of_a_retirement_does_not_undo_an_admission() {
     assert_eq!([meet(1), meet(0)], [(false, Standing::Retired); 2]);
     assert_eq!([meet(2), meet(1)], [(true, Standing::Returning); 2]);
     assert!(server.may_write().is_err(), "the node has not caught up");
+}
+
+fn increment(side: &mut Side, key: &[u8]) {
+    side.server.keys.update(key, |entry| entry.more.edit(|more| add(&mut more.added, 1, 0.0)));
+}
+
+/// Lets some seconds pass for two connected nodes.
+fn pass_seconds(sides: &mut [Side; 2], ends: &mut [End; 2]) {
+    for _ in 0..10 {
+        for side in &mut *sides {
+            side.links.begun -= Duration::from_secs(1);
+            side.server.set_uptime(side.server.expiry.uptime + 1_000);
+            side.links.settle(&mut side.server);
+        }
+        exchange(sides, ends);
+    }
+}
+
+#[test]
+fn an_older_copy_resets_only_its_own_increments_until_all_members_have_answered() {
+    let mut sides = [Side::new("a", &["b"]), Side::new("copy", &["a", "away"])];
+    sides[1].server.node.identity.copy_writers = Some([].into());
+    increment(&mut sides[0], b"theirs");
+    increment(&mut sides[1], b"own");
+    let mut ends = ends(&mut sides);
+    pass_seconds(&mut sides, &mut ends);
+    let waits = |side: &Side, request: &str| {
+        crate::serve::redis::would_reset(
+            &side.server,
+            &request.split(' ').map(str::as_bytes).collect::<Vec<_>>(),
+        )
+    };
+    for request in
+        ["DEL own theirs", "SET theirs 1", "GETDEL theirs", "RENAME theirs x", "COPY own theirs", "FLUSHALL"]
+    {
+        assert!(waits(&sides[1], request) && !waits(&sides[0], request), "{request}");
+    }
+    for request in
+        ["DEL own", "INCR theirs", "EXPIRE theirs 5", "SET theirs 1 NX", "COPY theirs x", "GET theirs"]
+    {
+        assert!(!waits(&sides[1], request), "{request}");
+    }
+    let away = sides[1].server.id_at("away").unwrap();
+    sides[1].server.set_standing(away, Standing::Retired);
+    sides[1].server.release_address("away");
+    pass_seconds(&mut sides, &mut ends);
+    assert!(!waits(&sides[1], "FLUSHALL"));
+}
+
+#[test]
+fn the_reports_of_an_older_copy_settle_nothing() {
+    for is_copy in [false, true] {
+        let mut sides = [Side::new("a", &["b"]), Side::new("b", &["a"])];
+        let mut ends = ends(&mut sides);
+        // Only this node knows of the third member, so that the other one could settle.
+        sides[1].server.node.identity.copy_writers = is_copy.then(Default::default);
+        sides[1].server.node.peers.extend(is_copy.then(|| "away".into()));
+        (0..FEW).for_each(|_| increment(&mut sides[0], b"n"));
+        pass_seconds(&mut sides, &mut ends);
+        pass_seconds(&mut sides, &mut ends);
+        let keys = &sides[0].server.keys;
+        assert_eq!(keys.all[keys.of(b"n")].state().horizon().is_empty(), is_copy);
+    }
+}
+
+#[test]
+fn different_data_at_equal_versions_is_noticed_until_it_is_overwritten() {
+    let mut sides = [Side::new("a", &["b"]), Side::new("b", &["a"])];
+    let write = |side: &mut Side, text: &[u8]| {
+        side.server.keys.write(b"k", |entry| set(entry, Text::new(text, NEVER)))
+    };
+    // Both write under one id, as a disk does that was rolled back.
+    let shard = sides[0].server.keys.of(b"k");
+    for (side, text) in sides.iter_mut().zip([b"one", b"two"]) {
+        side.server.keys.all[shard] = rejoin::Replica::with_id(rejoin::ReplicaId::from_u128(7));
+        write(side, text);
+    }
+    let mut ends = ends(&mut sides);
+    pass_seconds(&mut sides, &mut ends);
+    assert!(sides[0].server.differing().eq(["b"]) && sides[1].server.differing().eq(["a"]));
+    write(&mut sides[0], b"three");
+    pass_seconds(&mut sides, &mut ends);
+    assert!(sides.iter().all(|side| side.server.differing().next().is_none()));
 }

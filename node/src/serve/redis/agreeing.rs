@@ -2,6 +2,8 @@
 //! `quorum` and `all`. A request takes the steps that it needs:
 //!
 //! ```text
+//! Hold: the node has caught up after its start
+//!   |
 //! Open: its shards are in memory -> Hear: other nodes have reported their versions -> it is carried out
 //!   ^                                                                                   |
 //!   +-- the next part of a walk, or the answer <- Confirm: they have the write <--------+
@@ -19,6 +21,7 @@ use super::reply::Reply;
 use super::walk::Walk;
 use crate::serve::agreement::{Asker, BUSY, Level, Outcome, Wanted};
 use crate::serve::budget::TOO_LARGE;
+use crate::serve::catch_up::HOLD_TIMEOUT;
 use crate::serve::engine::{Hold, Opener};
 use crate::serve::server::Server;
 use crate::serve::sharding::Sharding;
@@ -37,6 +40,11 @@ pub(super) fn must_hear(
     reply: &mut Reply,
     args: &[&[u8]],
 ) -> bool {
+    if must_hold(server, session, args) {
+        session.step = Some(Step::Hold(args.iter().map(|argument| argument.to_vec()).collect()));
+        server.catch_up.held.push((session.slot, session.id));
+        return true;
+    }
     // A client without the password gets an error, and must not make the node open anything.
     if session.level == Level::One && !server.is_lazy() || !session.is_known {
         return false;
@@ -71,6 +79,27 @@ pub(super) fn must_hear(
         }
     }
     true
+}
+
+/// Returns true if a request waits until the node has [caught up](crate::serve::catch_up).
+fn must_hold(server: &Server, session: &mut Session, args: &[&[u8]]) -> bool {
+    if !server.catch_up.is_starting && server.own_writers().is_none() || !session.is_known {
+        return false;
+    }
+    let is_exec = args[0].eq_ignore_ascii_case(b"exec");
+    let would_reset = match &session.transaction {
+        Some(_) if !is_exec => return false,
+        Some(all) => all.requests.iter().any(|request| commands::would_reset(server, &borrowed(request))),
+        None => commands::would_reset(server, args),
+    };
+    if !would_reset {
+        return server.catch_up.is_starting && (is_exec || commands::uses_data(args));
+    }
+    // The requests of a pipeline share one timeout, or the last one would wait for hours.
+    let now = server.expiry.uptime;
+    let until = session.held_until.filter(|until| now < until + 1_000).unwrap_or(now + HOLD_TIMEOUT);
+    session.held_until = Some(until.max(now));
+    now < until
 }
 
 fn shards_of(sharding: Sharding, session: &Session, args: &[&[u8]]) -> ShardList {
@@ -113,7 +142,7 @@ pub(super) fn shards_of_request(sharding: Sharding, args: &[&[u8]]) -> Option<Sh
     }
 }
 
-fn borrowed(request: &[Vec<u8>]) -> SmallVec<[&[u8]; 8]> {
+pub(super) fn borrowed(request: &[Vec<u8>]) -> SmallVec<[&[u8]; 8]> {
     request.iter().map(Vec::as_slice).collect()
 }
 
@@ -162,6 +191,26 @@ impl Connections {
         }
         for (slot, id, outcome) in std::mem::take(&mut server.agreements.ended) {
             self.resume(slot, id, |all, client, step| all.take_step(client, step, &outcome, server));
+        }
+    }
+
+    /// Begins the held requests that need not wait any longer.
+    pub(in crate::serve) fn release_held(&mut self, server: &mut Server) {
+        for (slot, id) in std::mem::take(&mut server.catch_up.held) {
+            self.resume(slot, id, |all, Client { session, reply, .. }, step| {
+                let Step::Hold(request) = step else { return };
+                let args = borrowed(&request);
+                if !must_hear(server, session, reply, &args) {
+                    server.slow.begin();
+                    commands::run(&mut Call {
+                        server,
+                        others: &mut all.clients,
+                        session,
+                        reply,
+                        args: &args,
+                    });
+                }
+            });
         }
     }
 
@@ -216,7 +265,9 @@ impl Connections {
             }
             Step::Wait => client.reply.number(outcome.answered.len()),
             // These steps do not ask other nodes.
-            Step::Open(_) | Step::Remove { .. } | Step::Flush => client.session.step = Some(step),
+            Step::Hold(_) | Step::Open(_) | Step::Remove { .. } | Step::Flush => {
+                client.session.step = Some(step)
+            }
         }
     }
 

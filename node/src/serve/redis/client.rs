@@ -79,6 +79,8 @@ pub(super) struct Session {
     pub(super) patience: u64,
     /// The request for which the client waits, for other nodes or for a slow removal.
     pub(super) step: Option<Step>,
+    /// The monotonic time until which the last request was held.
+    pub(super) held_until: Option<u64>,
     /// The shards that the step needs.
     pub(super) hold: Hold,
     pub(super) walk: Option<Box<Walk>>,
@@ -103,6 +105,8 @@ pub(super) enum Silence {
 /// removed.
 #[derive(Debug)]
 pub(super) enum Step {
+    /// Begin the request once the node has caught up, or at the timeout.
+    Hold(Vec<Vec<u8>>),
     /// Continue with the request once its shards are open.
     Open(Vec<Vec<u8>>),
     /// Carry out the request.

@@ -33,6 +33,7 @@ use std::sync::LazyLock;
 use super::client::{Clients, Session};
 use super::reply::Reply;
 use crate::serve::budget::{TOO_LARGE, size_of_all};
+use crate::serve::catch_up::BEHIND;
 use crate::serve::server::Server;
 use crate::serve::value::View;
 use crate::serve::value::decimal::{float, integer};
@@ -261,6 +262,9 @@ fn try_run(call: &mut Call<'_>) -> Outcome {
 /// Runs a command that was looked up and checked.
 fn carry_out(call: &mut Call<'_>, command: &Command) -> Outcome {
     may_run(call.server, command)?;
+    if would_reset(call.server, call.args) {
+        return Err(BEHIND.into());
+    }
     // `EXEC` has claimed the memory for all of its requests.
     if !call.session.is_in_transaction && call.server.node.memory.is_some() && command.adds_data() {
         call.server.claim(|_| size_of_all(call.args))?;
@@ -282,6 +286,23 @@ pub(super) fn may_run(server: &Server, command: &Command) -> Outcome {
         return Err(FULL.into());
     }
     Ok(())
+}
+
+/// Returns true if a request would reset a counter before the node has caught up.
+pub(in crate::serve) fn would_reset(server: &Server, args: &[&[u8]]) -> bool {
+    server.own_writers().is_some()
+        && find(args[0]).is_some_and(|command| match (command.name, args) {
+            ("rejoin.bounded", _) => false,
+            // The script of a lock may remove its one key.
+            ("evalsha", [_, _, _, key, ..]) => server.would_reset("del", args, &[key]),
+            (name, _) => command.kind == Kind::Write && server.would_reset(name, args, &keys_of(args)),
+        })
+}
+
+/// Returns true if a request reads or writes keys.
+pub(super) fn uses_data(args: &[&[u8]]) -> bool {
+    find(args[0])
+        .is_some_and(|command| [Kind::Read, Kind::Write].contains(&command.kind) || command.keys != NONE)
 }
 
 fn unknown(args: &[&[u8]]) -> Cow<'static, str> {

@@ -5,7 +5,7 @@
 //! ready      queue                                  keys to which somebody has written
 //! ```
 
-use super::agreeing::{confirm, shards_of_request};
+use super::agreeing::{borrowed, confirm, shards_of_request};
 use super::client::{Clients, Session, Waiting};
 use super::commands::{Call, find};
 use crate::serve::agreement::Level;
@@ -73,7 +73,10 @@ impl Server {
     fn try_again(&mut self, clients: &mut Clients, slot: usize, is_sorted: bool) {
         let Some(mut client) = clients.take(slot) else { return };
         let command = client.session.waiting.as_ref().and_then(|waiting| find(&waiting.request[0]));
-        if command.is_some_and(|command| command.name.starts_with("bz") != is_sorted) {
+        let would_reset = |waiting: &Waiting| super::would_reset(self, &borrowed(&waiting.request));
+        if command.is_some_and(|command| command.name.starts_with("bz") != is_sorted)
+            || is_sorted && client.session.waiting.as_ref().is_some_and(would_reset)
+        {
             clients.put(client);
             return;
         }

@@ -8,7 +8,7 @@ use super::expiry::{Unit, deadline};
 use super::{Call, Command, ONE, Outcome, SYNTAX, read, write};
 use crate::serve::budget::{ELEMENT_BYTES, Lease, TOO_LARGE};
 use crate::serve::value::decimal::text_of;
-use crate::serve::value::{NEVER, Text, clear, expire, set, set_field};
+use crate::serve::value::{NEVER, Text, expire, set, set_field};
 
 pub(super) const COMMANDS: &[Command] = &[read("dump", 2, ONE, dump), write("restore", -4, ONE, restore)];
 
@@ -354,8 +354,7 @@ fn restore(call: &mut Call<'_>) -> Outcome {
         call.reply.ok();
         return Ok(());
     }
-    call.server.keys.write(key, |entry| {
-        clear(entry);
+    call.server.keys.replace(key, |entry| {
         if let Value::Text(text) = value {
             return set(entry, Text::new(text, until));
         }

@@ -74,12 +74,12 @@ impl Call<'_> {
     /// Sets the expiry of a key, or removes it with [`NEVER`]. If the time has passed, the key is
     /// removed at once.
     pub(super) fn expire(&mut self, key: &[u8], until: u64) {
-        // Otherwise the key would stay in memory until the next search for expired keys.
-        if until <= self.server.keys.now {
+        // A node that cannot reset a counter yet hides it by the deadline.
+        if until <= self.server.keys.now && !self.server.would_reset("del", &[], &[key]) {
             self.delete(key);
             return;
         }
-        self.server.keys.write(key, |entry| expire(entry, until));
+        self.server.keys.write(key, |entry| expire(entry, until.max(1)));
         self.notify(b'g', if until == NEVER { "persist" } else { "expire" }, key);
     }
 }

@@ -205,7 +205,7 @@ fn info(call: &mut Call<'_>) -> Outcome {
         field(&mut text, "process_id", std::process::id());
         field(&mut text, "tcp_port", server.node.redis.unwrap_or_default());
         field(&mut text, "http_port", server.node.port);
-        field(&mut text, "uptime_in_seconds", server.keys.now.saturating_sub(server.node.begun) / 1_000);
+        field(&mut text, "uptime_in_seconds", server.expiry.uptime / 1_000);
         text.push_str("\r\n");
     }
     if wants("clients") {
@@ -265,7 +265,12 @@ fn info(call: &mut Call<'_>) -> Outcome {
     if wants("keyspace") {
         text.push_str("# Keyspace\r\n");
         if server.keys.len() > 0 {
-            _ = write!(text, "db0:keys={},expires=0,avg_ttl=0\r\n", server.keys.len());
+            _ = write!(
+                text,
+                "db0:keys={},expires={},avg_ttl=0\r\n",
+                server.keys.len(),
+                server.keys.expiring()
+            );
         }
     }
     call.reply.text(&text);

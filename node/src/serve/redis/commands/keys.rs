@@ -94,7 +94,7 @@ fn random(call: &mut Call<'_>) -> Outcome {
 }
 
 fn len(call: &mut Call<'_>) -> Outcome {
-    call.reply.number(call.server.keys.all[call.shards()].iter().map(|shard| shard.len()).sum::<usize>());
+    call.reply.number(call.server.keys.count(call.shards()));
     Ok(())
 }
 
@@ -125,7 +125,7 @@ fn clone_entry(call: &mut Call<'_>, key: &[u8]) -> Outcome<Option<Entry>> {
 
 /// Copies an entry to another key.
 fn put_copy(call: &mut Call<'_>, key: &[u8], from: &Entry) {
-    call.server.keys.write(key, |entry| copy(entry, from));
+    call.server.keys.replace(key, |entry| copy(entry, from));
     // Clients can only wait for lists and sorted sets.
     if from.view().sorted().is_some() || from.view().list().is_some() {
         call.server.grown(key);

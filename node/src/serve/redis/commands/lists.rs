@@ -6,7 +6,7 @@ use core::ops::Range;
 use rejoin::{Edit, Keyed, LwwRegister};
 
 use super::{Call, Command, ONE, Outcome, SYNTAX, TWO, numbered_keys, positive, range, read, whole, write};
-use crate::serve::value::{Blob, Place, clear};
+use crate::serve::value::{Blob, Place};
 
 pub(super) const COMMANDS: &[Command] = &[
     write("lpush", -3, ONE, |call| push(call, End::Left, false)),
@@ -401,9 +401,7 @@ impl Call<'_> {
             self.delete(key);
             return;
         }
-        self.server.keys.write(key, |entry| {
-            // The key may hold another type, whose parts must go.
-            clear(entry);
+        self.server.keys.replace(key, |entry| {
             entry.more.edit(|more| items.iter().for_each(|item| add(&mut more.list, End::Right, item)));
         });
         self.notify(b'l', event, key);

@@ -8,7 +8,7 @@ use super::hashes::some;
 use super::{ALL, Call, Command, ONE, Outcome, SYNTAX, TWO, positive, read, whole, write};
 use crate::serve::budget::size_of_all;
 use crate::serve::shards::random;
-use crate::serve::value::{Blob, clear};
+use crate::serve::value::Blob;
 
 pub(super) const COMMANDS: &[Command] = &[
     write("sadd", -3, ONE, add),
@@ -215,10 +215,7 @@ fn store(call: &mut Call<'_>, how: Combined, event: &'static str) -> Outcome {
         call.delete(key);
     } else {
         call.server.claim(|_| size_of_all(&found))?;
-        call.server.keys.write(key, |entry| {
-            clear(entry);
-            entry.more.edit(|more| more.set.extend(found));
-        });
+        call.server.keys.replace(key, |entry| entry.more.edit(|more| more.set.extend(found)));
         call.notify(b's', event, key);
     }
     call.reply.number(len);

@@ -69,6 +69,14 @@ fn exec(call: &mut Call<'_>) -> Outcome {
         }
     }
     call.server.claim(|_| size).map_err(abort)?;
+    if call.server.own_writers().is_some()
+        && transaction
+            .requests
+            .iter()
+            .any(|request| super::would_reset(call.server, &crate::serve::redis::agreeing::borrowed(request)))
+    {
+        return Err(crate::serve::catch_up::BEHIND.into());
+    }
     let token = |key: &[u8]| call.server.keys.has(key).then(|| call.server.keys.token(key));
     // An empty answer tells the client that a watched key has changed.
     if !watched.iter().all(|(key, before)| token(key) == *before) {

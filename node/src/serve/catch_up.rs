@@ -1,0 +1,175 @@
+//! The requests that must wait until a node has caught up.
+//!
+//! **After a restart**, a key may look expired that the others have prolonged, and a write would replace
+//! it. So a node with expiring keys holds its clients until a majority has answered a
+//! [round](super::expiry::rounds).
+//!
+//! **An older copy** of a directory, a backup or an empty directory lacks increments that the node has
+//! reported before. The others may have combined them with earlier ones since, and a reset that names only
+//! a part of such a sum is read differently on each node, forever. So the node resets no such counter,
+//! and its reports do not count for settling, until it is connected to all members, and all have
+//! answered a round that began after that.
+
+use std::collections::BTreeSet;
+
+use tracing::{error, info};
+
+use super::server::Server;
+
+/// The longest time for which a request is held, in milliseconds.
+pub(super) const HOLD_TIMEOUT: u64 = 5_000;
+
+/// The error of a request that would reset a counter.
+pub(super) const BEHIND: &str = "TRYAGAIN nothing was done: this node has started from a copy, a backup or an \
+    empty directory, and cannot reset a counter until it has caught up with all members: start or retire the \
+    missing ones, or ask another node";
+
+#[derive(Debug, Default)]
+pub(crate) struct CatchUp {
+    /// True while all requests for data are held.
+    pub(crate) is_starting: bool,
+    /// The connections with all members, and the first round that began with them.
+    with_all: Option<(Vec<u64>, u64)>,
+    /// True once all members have answered such a round.
+    is_done: bool,
+    /// The Redis clients that are held: their slots and ids.
+    pub(crate) held: Vec<(usize, u64)>,
+}
+
+impl Server {
+    /// Prepares the first iteration of the event loop.
+    pub(super) fn begin_catching_up(&mut self) {
+        let has_others = !self.cluster.members.is_empty() || self.engine.is_some();
+        self.catch_up.is_starting = has_others && self.keys.has_deadlines();
+        if self.is_older_copy() && self.node.identity.copy_writers.as_ref().is_some_and(BTreeSet::is_empty) {
+            // The increments under the former ids may have been combined elsewhere.
+            for shard in self.keys.all.iter_mut().filter(|shard| shard.version().last(shard.id()) > 0) {
+                shard.renew_at_next_write();
+                shard.renew_identity();
+            }
+        }
+        self.record_writers();
+    }
+
+    /// Returns true if this node may lack events that it has once reported.
+    pub(crate) fn is_older_copy(&self) -> bool {
+        // With an engine, increments are never combined.
+        self.node.identity.copy_writers.is_some() && !self.store_has_engine()
+    }
+
+    /// Returns the writers whose increments this node may reset; `None` if it may reset all.
+    pub(crate) fn own_writers(&self) -> Option<&BTreeSet<u128>> {
+        let writers = self.node.identity.copy_writers.as_ref();
+        writers.filter(|_| !self.cluster.members.is_empty() && self.is_older_copy())
+    }
+
+    pub(super) fn needs_rounds_to_catch_up(&self) -> bool {
+        self.engine.is_none() && (self.catch_up.is_starting || self.catch_up.with_all.is_some())
+    }
+
+    /// Ends the waits that are over. `connections` are those that have delivered the list of members,
+    /// and `has_all` is true if each member has one. It is called at each tick.
+    pub(super) fn update_catch_up(&mut self, connections: Vec<u64>, has_all: bool) {
+        let (rounds, shards) = (&self.expiry.rounds, self.keys.sharding.all());
+        let with_majority =
+            shards.clone().all(|at| rounds.get(&at).is_some_and(|of| of.last_with_majority > 0));
+        let with_all = shards.map(|at| rounds.get(&at).map_or(0, |of| of.last_with_all)).min().unwrap_or(0);
+        if self.catch_up.is_starting {
+            let has_answers = self.engine.as_ref().map_or(with_majority, |places| places.has_read_all());
+            if has_answers || self.expiry.uptime >= HOLD_TIMEOUT {
+                info!(has_answers, millis = self.expiry.uptime, "serving clients");
+                self.catch_up.is_starting = false;
+                self.news.send_replace(());
+            }
+        }
+        self.record_writers();
+        if !has_all || connections.is_empty() || !self.is_older_copy() {
+            self.catch_up.with_all = None;
+            return;
+        }
+        match &self.catch_up.with_all {
+            Some((before, first)) if *before == connections => self.catch_up.is_done = with_all >= *first,
+            // A member that has restarted is asked again.
+            _ => {
+                self.catch_up.with_all = Some((connections, self.expiry.number + 1));
+                self.expiry.next_at = 0;
+            }
+        }
+    }
+
+    /// Adds the present ids of the shards to the writers, which a restart must not forget.
+    fn record_writers(&mut self) {
+        if !self.is_older_copy() {
+            return;
+        }
+        let ids = self.keys.all.iter().map(|shard| shard.id().as_u128());
+        if let Some(writers) = &mut self.node.identity.copy_writers
+            && ids.fold(false, |is_new, id| writers.insert(id) | is_new)
+        {
+            self.store_identity();
+        }
+    }
+
+    /// Removes the mark of an older copy that has caught up. It is called when the events that it has
+    /// fetched are on the disk.
+    pub(super) fn finish_catching_up(&mut self) {
+        if !std::mem::take(&mut self.catch_up.is_done) {
+            return;
+        }
+        info!("caught up with all members");
+        (self.node.identity.copy_writers, self.catch_up.with_all) = (None, None);
+        self.store_identity();
+        self.ready.extend(self.awaited.keys().cloned());
+        self.news.send_replace(());
+    }
+
+    fn store_identity(&self) {
+        // With the former file, the next start is only more cautious.
+        if let Err(error) = self.node.identity.save() {
+            error!("the identity cannot be stored: {error}");
+        }
+    }
+
+    /// Returns true if a write must wait, because it would reset increments that others may have
+    /// combined. `args` are those of a Redis command, and `keys` the keys among them.
+    pub(crate) fn would_reset(&self, name: &str, args: &[&[u8]], keys: &[&[u8]]) -> bool {
+        let Some(own) = self.own_writers() else { return false };
+        let has_word = |word: &[u8]| args.iter().skip(2).any(|argument| argument.eq_ignore_ascii_case(word));
+        let is_whole = |key: &[u8]| self.keys.has_foreign_increments(key, None, own);
+        let targets = match name {
+            "flushall" | "flushdb" => {
+                return self.keys.all.iter().flat_map(|shard| shard.iter()).any(|(key, _)| is_whole(key));
+            }
+            // The other keys of these commands are only read.
+            "copy" | "sort" => keys.get(1..).unwrap_or_default(),
+            _ if name == "bitop" || name.ends_with("store") && name != "restore" => {
+                &keys[..keys.len().min(1)]
+            }
+            _ => keys,
+        };
+        targets.iter().any(|key| {
+            let is_among = |first: usize, step: usize| {
+                let mut members = args.iter().skip(first).step_by(step);
+                members.any(|member| self.keys.has_foreign_increments(key, Some(member), own))
+            };
+            match name {
+                // These do nothing to an invisible key, and add nothing but a deadline to a visible one.
+                "expire" | "pexpire" | "expireat" | "pexpireat" | "persist" | "getex" => false,
+                "del" | "unlink" | "getdel" | "hdel" | "zrem" if !self.keys.has(key) => false,
+                // Any other write replaces what is left of an invisible key.
+                _ if !self.keys.has(key) => is_whole(key),
+                "hset" | "hmset" => is_among(2, 2),
+                "hdel" | "zrem" => is_among(2, 1),
+                // An infinite score is set, and not added.
+                "zincrby" => {
+                    args.get(2).is_some_and(|more| more.last().is_some_and(u8::is_ascii_alphabetic))
+                        && is_among(3, 1)
+                }
+                "zadd" => !has_word(b"nx") && is_among(3, 1),
+                "set" => !args.iter().skip(3).any(|word| word.eq_ignore_ascii_case(b"nx")) && is_whole(key),
+                _ if name.contains("incr") || name.contains("decr") || name.ends_with("setnx") => false,
+                _ => is_whole(key),
+            }
+        })
+    }
+}
