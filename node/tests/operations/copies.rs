@@ -26,11 +26,11 @@ fn expect_count(node: &Node, count: u64) {
     node.expect_that("/v1/bounded/tea", |stock| stock.contains(&format!("\"count\": {count},")));
 }
 
-fn files(directory: &str) -> impl Iterator<Item = PathBuf> {
+pub(crate) fn files(directory: &str) -> impl Iterator<Item = PathBuf> {
     fs::read_dir(directory).unwrap().map(|file| file.unwrap().path())
 }
 
-fn copy(from: &str, to: &str) {
+pub(crate) fn copy(from: &str, to: &str) {
     fs::create_dir(to).unwrap();
     files(from).for_each(|file| _ = fs::copy(&file, Path::new(to).join(file.file_name().unwrap())).unwrap());
 }

@@ -6,6 +6,7 @@ mod budget;
 mod common;
 mod copies;
 mod counters;
+mod expiry;
 mod history;
 mod log;
 mod members;

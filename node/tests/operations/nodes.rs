@@ -24,6 +24,10 @@ pub(crate) fn run(args: &[&str]) -> String {
 pub(crate) struct Redis(common::Redis);
 
 impl Redis {
+    pub(crate) fn connect(port: u16) -> Self {
+        Redis(common::Redis::connect(port))
+    }
+
     /// Sends commands that are separated by semicolons. Returns the last answer, as `redis-cli`
     /// would print it in one line.
     pub(crate) fn ask(&mut self, commands: &str) -> String {
