@@ -77,9 +77,8 @@ const FEW: usize = 32;
 /// A connection with another node.
 pub(super) struct Connection {
     pub(super) id: NodeId,
-    /// The terms of that node and of this one, as that node knows them. `None` if it runs an older
-    /// version, which has neither terms nor SWIM.
-    pub(super) terms: Option<[Term; 2]>,
+    /// The terms of that node and of this one, as that node knows them.
+    pub(super) terms: [Term; 2],
     /// The address of the node, as the node itself has reported it.
     pub(super) name: String,
     /// True if that node has opened the connection.
@@ -165,7 +164,7 @@ impl Open {
 
     fn answers(&self, server: &Server) -> bool {
         // The verdict of SWIM may come from a node that is cut off, so a recent frame overrules it.
-        self.silence < GRACE || self.connection.terms.is_none() || server.liveness.answers(self.connection.id)
+        self.silence < GRACE || server.liveness.answers(self.connection.id)
     }
 }
 
@@ -228,7 +227,7 @@ impl Links {
         connection: Connection,
         server: &mut Server,
     ) -> Result<Option<u64>, String> {
-        server.meet(connection.id, connection.terms.unwrap_or_default())?;
+        server.meet(connection.id, connection.terms)?;
         self.drop_closed();
         let mut others = self.all.values().map(|other| &other.connection);
         if let Some(twin) = others.find(|other| other.id == connection.id && other.name != connection.name) {
@@ -536,9 +535,7 @@ impl Links {
     /// Advances the time of SWIM and of the breakers.
     pub(super) fn pass(&mut self, time: Duration, server: &mut Server) {
         self.all.values_mut().for_each(|open| open.silence += time);
-        // An older version would close the connection at the first packet.
-        let mut open: Vec<&mut Open> =
-            self.all.values_mut().filter(|open| open.connection.terms.is_some()).collect();
+        let mut open: Vec<&mut Open> = self.all.values_mut().collect();
         for id in server.liveness.pass(time, open.iter().map(|open| open.connection.id)) {
             if let Some(breaker) = server.cluster.members.get(&id).and_then(|at| server.breakers.get_mut(at))
             {

@@ -17,9 +17,6 @@
 //! comes from SPAKE2, which allows one guess for each connection and none offline. Without a secret,
 //! only nodes on the same machine can connect. If the address of a node begins with `https://`, all
 //! of this happens inside TLS.
-//!
-//! Older versions send neither id nor terms. A node announces them by a slash after its address,
-//! which these versions ignore.
 
 use std::collections::HashMap;
 use std::io::{self, ErrorKind};
@@ -251,8 +248,7 @@ impl Peers {
             let (mut input, mut output) = (Half::new(reader, channel.clone()), Half::new(writer, channel));
             // Both sides send first and read afterwards, so neither waits for the other.
             let hello =
-                [&[VERSION, self.store.sharding.count() as u8], self.name.to_string().as_bytes(), b"/"]
-                    .concat();
+                [&[VERSION, self.store.sharding.count() as u8], self.name.to_string().as_bytes()].concat();
             output.write(&hello).await.map_err(|_| ENDED)?;
             let theirs = input.read().await.map_err(|_| ENDED)?;
             Ok::<_, String>((input, output, theirs))
@@ -277,16 +273,9 @@ impl Peers {
             String::from_utf8_lossy(theirs).parse().map_err(|_| "its address is invalid")?;
         let called = std::mem::replace(name, address.to_string());
         let (store, known) = (self.store.of(Class::Peers), name.clone());
-        let (id, terms) = if theirs.ends_with(b"/") {
-            let introduced = timeout(PATIENCE, self.introduce(known, &mut input, &mut output)).await;
-            // The node has passed the handshake, so it is stopping or hangs.
-            let Ok(Some((id, terms))) = introduced else { return Ok(()) };
-            (id, Some(terms))
-        } else {
-            let find = move |server: &mut Server| server.id_at(&known).unwrap_or_else(|| NodeId::of(&known));
-            let Ok(id) = store.run(find).await else { return Ok(()) };
-            (id, None)
-        };
+        let introduced = timeout(PATIENCE, self.introduce(known, &mut input, &mut output)).await;
+        // The node has passed the handshake, so it is stopping or hangs.
+        let Ok(Some((id, terms))) = introduced else { return Ok(()) };
         match (id == self.id, address == self.name) {
             (true, false) => return Err(same_identity("this node")),
             (false, true) => {

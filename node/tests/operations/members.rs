@@ -1,8 +1,6 @@
 //! Nodes that find each other, move, are retired, and return.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
 use std::path::Path;
 
 use serde_json::Value;
@@ -205,33 +203,4 @@ fn a_client_that_leaves_frees_its_place_among_the_waiting() {
     node.expect_that("/metrics", |metrics| metrics.contains("rejoin_waiting_requests 1\n"));
     drop(waiting);
     node.expect_that("/metrics", |metrics| metrics.contains("rejoin_waiting_requests 0\n"));
-}
-
-/// The old node sends no id, and closes the connection at a frame that it does not know.
-#[test]
-fn a_node_of_the_previous_version_receives_only_frames_that_it_knows() {
-    let (data, [port, old]) = (Data::new("previous"), free_ports());
-    let node = Node::start(&data, port, &[]);
-    let mut stream = BufReader::new(TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap());
-    let head =
-        "GET /v1/link HTTP/1.1\r\nHost: localhost\r\nConnection: upgrade\r\nUpgrade: rejoin-link\r\n\r\n";
-    stream.get_mut().write_all(head.as_bytes()).unwrap();
-    (&mut stream).lines().find(|line| line.as_ref().unwrap().is_empty());
-    let hello = [&[2, 16], url(old).as_bytes()].concat();
-    stream
-        .get_mut()
-        .write_all(&[&u32::try_from(hello.len()).unwrap().to_le_bytes(), &hello[..]].concat())
-        .unwrap();
-    node.expect_that("/v1/status", |status| status.contains(&url(old)));
-    // SWIM would send its first packet within a second.
-    std::thread::sleep(std::time::Duration::from_secs(2));
-    drop(node);
-    let (mut len, mut frames) = ([0; 4], Vec::new());
-    while stream.read_exact(&mut len).is_ok() {
-        let mut frame = vec![0; u32::from_le_bytes(len) as usize];
-        stream.read_exact(&mut frame).unwrap();
-        frames.push(frame);
-    }
-    assert_eq!(frames[0], [&[2, 16], url(port).as_bytes(), b"/"].concat());
-    assert!(frames.len() > 17 && frames.iter().all(|frame| frame[0] <= 16));
 }

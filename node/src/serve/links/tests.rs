@@ -35,7 +35,7 @@ impl Side {
     fn connect(&mut self, other: &Side) -> End {
         let (frames, sent) = mpsc::channel(MOST_FRAMES);
         let (id, name) = (other.server.id(), other.server.node.name.clone());
-        let connection = Connection { id, terms: Some(Default::default()), name, is_incoming: true, frames };
+        let connection = Connection { id, terms: Default::default(), name, is_incoming: true, frames };
         (self.links.connect(connection, &mut self.server).unwrap().unwrap(), sent)
     }
 
@@ -160,7 +160,7 @@ fn a_new_node_cannot_take_the_address_of_a_member_that_answers() {
     let ([mut a, _], _ends) = pair();
     let connect = |a: &mut Side| {
         let (frames, _) = mpsc::channel(MOST_FRAMES);
-        let (id, name, terms) = (NodeId(7), "b".into(), Some(Default::default()));
+        let (id, name, terms) = (NodeId(7), "b".into(), Default::default());
         a.links.connect(Connection { id, terms, name, is_incoming: false, frames }, &mut a.server)
     };
     assert!(connect(&mut a).unwrap_err().contains("--advertise"));
