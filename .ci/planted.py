@@ -4,6 +4,7 @@
     .ci/planted.py            # all mistakes, an hour
     .ci/planted.py sync       # the mistakes in replication
     .ci/planted.py engine     # the mistakes in the rules for shards in an engine
+    .ci/planted.py expiry     # the mistakes in the rules for expiry and older copies
     .ci/planted.py NAME ...   # some mistakes
     .ci/planted.py --check    # only checks that each can still be planted, a second
 
@@ -365,15 +366,32 @@ ENGINE = [
 ]
 
 
+EXPIRY = [
+    ("an answer counts before its version is here", "expiry/rounds.rs", "version.covers(theirs);", "version.covers(theirs) || true;"),
+    ("entries that were written after the question are purged", "shards.rs", "permit.version.covers(&self.token(key))", "true"),
+    ("the grace continues without a majority", "expiry/rounds.rs", "self.majority_at + MAX_GAP < now", "self.majority_at + MAX_GAP < 1"),
+    ("a minority purges", "expiry.rs", "count >= members.len().div_ceil(2)", "true"),
+    ("a majority counts as all members", "expiry.rs", "count == members.len()", "count >= members.len().div_ceil(2)"),
+    ("DEL removes the deadline", "shards.rs", "keys.entry(key.into()).edit(delete)", "keys.entry(key.into()).edit(clear)"),
+    ("a new value has no time of creation", "shards.rs", "Some(_) if is_new =>", "Some(_) if false =>"),
+    ("a node follows its own clock", "expiry/clock.rs", "members.max(readings.len()) / 2 + 1", "members.min(1)"),
+    ("the reports of an older copy count", "links.rs", "!server.is_older_copy() && ", ""),
+]
+
+
 def mistakes():
     """Returns each mistake with its group, and with the path of its file in the repository."""
     for name, file, there, planted in MISTAKES + SYNC:
         yield "sync" if file.startswith(("sync/", "sim/")) else None, name, f"src/{file}", there, planted
     for name, file, there, planted in ENGINE:
         yield "engine", name, f"node/src/serve/engine/{file}", there, planted
+    for name, file, there, planted in EXPIRY:
+        yield "expiry", name, f"node/src/serve/{file}", there, planted
 
 
 def tests(group):
+    if group == "expiry":
+        return tests_of(["-p", "rejoin-node", "--bin", "rejoin", "--", "expiry::", "links::"])
     if group == "engine":
         # Each rule has a test of its own, so the random ones are left out.
         return tests_of(["-p", "rejoin-node", "--bin", "rejoin", "--", "engine::tests", "--skip", "random"])

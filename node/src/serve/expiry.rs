@@ -100,13 +100,26 @@ impl Server {
         (self.expiry.uptime, self.keys.now) = (uptime, self.expiry.clock.at(uptime));
     }
 
+    /// Sets the time for an iteration of the event loop. A node alone has exactly the time of its system,
+    /// which clients on the same machine compare it with.
+    pub(crate) fn set_time(&mut self, uptime: u64, system_clock: impl FnOnce() -> u64) {
+        if self.is_alone() {
+            self.expiry.clock = Clock::new(system_clock().wrapping_sub(uptime));
+        }
+        self.set_uptime(uptime);
+    }
+
+    fn is_alone(&self) -> bool {
+        self.cluster.members.is_empty() && self.engine.is_none()
+    }
+
     /// Handles a reading of this node's system clock. It is called at each tick.
     pub(crate) fn handle_system_clock(&mut self, time: u64, before: u64, after: u64) {
         let reading = Reading::new(time, before, after);
         if self.engine.is_none() {
             self.expiry.clock.follow_majority(reading, self.cluster.members.len() + 1);
         }
-        self.set_uptime(after);
+        self.expiry.uptime = after;
         self.expiry.system_offset = time.wrapping_sub(after);
         self.expiry.clock_offset = self.expiry.clock.distance(reading);
         self.check_clock(self.id(), "this node", reading);
@@ -139,8 +152,7 @@ impl Server {
             self.expiry.rounds.clear();
             return;
         }
-        let is_alone = self.cluster.members.is_empty() && self.engine.is_none();
-        if is_alone || self.expiry.uptime >= self.expiry.next_at {
+        if self.is_alone() || self.expiry.uptime >= self.expiry.next_at {
             self.begin_rounds();
         }
         self.poll_engine();

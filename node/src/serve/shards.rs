@@ -402,6 +402,7 @@ impl Shards {
             };
             keys.entry(key.clone()).edit(|entry| entry.more.edit(write));
         });
+        self.index(shard, key);
         false
     }
 

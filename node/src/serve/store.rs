@@ -336,7 +336,7 @@ impl Turns {
             }
             // All requests of a turn see the same time, so a key does not expire between two
             // commands of a transaction.
-            self.server.set_uptime(self.uptime());
+            self.server.set_time(self.uptime(), clock);
             self.take_in(&events);
             self.links.survey(&mut self.server);
             if Instant::now() >= self.tick_at {

@@ -111,6 +111,8 @@ const BIRTH: u64 = 0;
 pub(crate) const LATEST: u64 = u64::MAX >> 2;
 /// The bit that marks a file in [`Text`].
 const FILE: u64 = 1 << 63;
+/// The terms of a text that continues an earlier value, whose expiries still apply. No file is JSON.
+const CONTINUED: u64 = FILE | 1;
 
 impl Text {
     /// Creates a text that expires at a time before [`LATEST`], or [`NEVER`].
@@ -134,11 +136,11 @@ impl Text {
     }
 
     pub(crate) fn is_json(&self) -> bool {
-        self.terms & 1 == 1
+        self.terms & CONTINUED == 1
     }
 
     pub(crate) fn is_file(&self) -> bool {
-        self.terms & FILE != 0
+        self.terms & CONTINUED == FILE
     }
 
     pub(crate) fn until(&self) -> u64 {
@@ -361,7 +363,16 @@ impl<'a> View<'a> {
     /// own, or none, so an EXPIRE before it no longer applies.
     fn untils(self) -> impl Iterator<Item = &'a Until> {
         let all = self.more.into_iter().flat_map(|more| more.until.values());
-        all.filter(move |until| self.text.written_at().is_none_or(|written| until.seen >= written))
+        all.filter(move |until| self.text.is_empty() || until.seen >= self.began())
+    }
+
+    /// Returns the time at which the value began.
+    fn began(self) -> u64 {
+        match self.text.get() {
+            Some(text) if text.terms != CONTINUED => self.text.written_at(),
+            _ => self.more.and_then(|more| more.until.values().map(|until| until.seen).max()),
+        }
+        .unwrap_or_default()
     }
 
     /// Returns true if there is an expiry or a time of creation beside the value.
@@ -385,8 +396,8 @@ impl<'a> View<'a> {
 
     /// Returns an expiry that applies to the present value.
     fn expiry(self, at: u64) -> Until {
-        let began = self.untils().map(|until| until.seen).chain(self.text.written_at()).max();
-        Until { at, seen: began.unwrap_or_default() }
+        let began = self.untils().map(|until| until.seen).fold(self.began(), u64::max);
+        Until { at, seen: began }
     }
 }
 
@@ -406,6 +417,24 @@ pub(crate) fn delete(entry: &mut Handle<'_, Entry>) {
         return clear(entry);
     }
     entry.text.clear();
+    clear_all_but_text_and_expiry(entry);
+}
+
+/// Replaces a value by a text that was made from it, as by `APPEND`. The expiry stays, and so does one
+/// that another node sets concurrently.
+pub(crate) fn rewrite(entry: &mut Handle<'_, Entry>, bytes: impl Into<LongBlob>) {
+    let old = view(entry);
+    if old.kind().is_none() {
+        return set(entry, Text::new(bytes, NEVER));
+    }
+    let is_set = old.until() != NEVER || old.untils().any(|until| until.at == NEVER);
+    let until = old.expiry(if is_set { old.until() } else { BIRTH });
+    entry.text.set(Text { bytes: bytes.into(), terms: CONTINUED });
+    clear_all_but_text_and_expiry(entry);
+    entry.more.edit(|more| more.until.set(until));
+}
+
+fn clear_all_but_text_and_expiry(entry: &mut Handle<'_, Entry>) {
     entry.more.edit(|more| {
         more.added.whole.reset();
         more.added.parts.clear();
@@ -547,6 +576,21 @@ mod tests {
         });
         merge(&mut keys);
         assert_eq!(keys.each_ref().map(|keys| get(keys, b"n")), ["105.5", "105.5"]);
+    }
+
+    #[test]
+    fn an_appended_text_gets_a_concurrent_expiry() {
+        for (first, concurrent) in [(9_000, NEVER), (9_000, 20_000), (NEVER, 5_000)] {
+            let mut keys = two();
+            keys[0].edit_at(1_000, |keys| write(keys, b"k", |entry| set(entry, Text::new(&b"a"[..], first))));
+            merge(&mut keys);
+            keys[0].edit_at(2_000, |keys| write(keys, b"k", |entry| expire(entry, concurrent)));
+            keys[1].edit_at(3_000, |keys| write(keys, b"k", |entry| rewrite(entry, &b"ab"[..])));
+            merge(&mut keys);
+            let view = keys[0].get(&b"k"[..]).unwrap().get().unwrap().view();
+            assert_eq!((&*get(&keys[0], b"k"), view.until()), ("ab", concurrent));
+            assert!(!view.is_file() && !view.is_json());
+        }
     }
 
     #[test]

@@ -23,6 +23,8 @@ pub(crate) struct Index {
     deadlines: HashMap<Blob, u64>,
     /// A recent time, and the number of entries that were invisible then.
     counted: (u64, usize),
+    /// No deadline lies between that time and this one, so an idle node need not search.
+    quiet_until: u64,
 }
 
 /// Returns the deadline under which an entry belongs in the index; `None` if it does not.
@@ -41,7 +43,7 @@ impl Index {
         let order: BTreeSet<Slot> = slots.collect();
         let deadlines = order.iter().map(|(deadline, key)| (key.clone(), *deadline)).collect();
         let tombstones = order.iter().take_while(|(deadline, _)| *deadline == TOMBSTONE).count();
-        Index { order, deadlines, counted: (TOMBSTONE, tombstones) }
+        Index { order, deadlines, counted: (TOMBSTONE, tombstones), quiet_until: 0 }
     }
 
     /// Sets the deadline of a key, and returns the former one.
@@ -59,6 +61,7 @@ impl Index {
             if let Some(deadline) = deadline {
                 self.order.insert((deadline, key.into()));
                 self.counted.1 += usize::from(deadline <= self.counted.0);
+                self.quiet_until = self.quiet_until.min(deadline);
             }
         }
         before
@@ -72,13 +75,20 @@ impl Index {
     /// call of [`advance`](Self::advance).
     pub(crate) fn invisible(&self, now: u64) -> usize {
         let (time, count) = self.counted;
+        if (time..self.quiet_until).contains(&now) {
+            return count;
+        }
         let after = |time: u64| (time.saturating_add(1), Blob::EMPTY);
         let between = self.order.range(after(time.min(now))..after(time.max(now))).count();
         if now >= time { count + between } else { count - between }
     }
 
     pub(crate) fn advance(&mut self, now: u64) {
-        self.counted = (now, self.invisible(now));
+        if !(self.counted.0..self.quiet_until).contains(&now) {
+            self.counted = (now, self.invisible(now));
+            let next = self.order.range((now.saturating_add(1), Blob::EMPTY)..).next();
+            self.quiet_until = next.map_or(NEVER, |(deadline, _)| *deadline);
+        }
         // A hash table keeps the memory of its largest size.
         if self.deadlines.capacity() > 8 * self.deadlines.len() + 1_024 {
             self.deadlines.shrink_to_fit();

@@ -113,6 +113,7 @@ impl World {
             }
             let member = &mut self.members[at];
             member.server.handle_system_clock(now.saturating_add_signed(member.skew), uptime, uptime);
+            member.server.set_uptime(uptime);
         }
         for &at in &up {
             for (asker, question) in std::mem::take(&mut self.members[at].owed) {

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::serve::budget::Lease;
 use crate::serve::shards::WRONG_TYPE;
-use crate::serve::value::{NEVER, Text, set};
+use crate::serve::value::{NEVER, Text, rewrite, set};
 
 pub(super) const COMMANDS: &[Command] = &[
     read("get", 2, ONE, get),
@@ -58,8 +58,7 @@ impl Call<'_> {
 
     /// Replaces a string by one that was made from it. The expiry stays.
     pub(super) fn change(&mut self, key: &[u8], text: Vec<u8>, event: &'static str) {
-        let until = self.view(key).map_or(NEVER, |view| view.until());
-        self.server.keys.write(key, |entry| set(entry, Text::new(text, until)));
+        self.server.keys.write(key, |entry| rewrite(entry, text));
         self.notify(b'$', event, key);
     }
 }
@@ -114,9 +113,10 @@ fn set_(call: &mut Call<'_>) -> Outcome {
     // Both conditions hold only on this node: see `docs/redis.md`.
     let is_set = if_present.is_none_or(|is_present| is_present == view.is_some())
         && if_equal.is_none_or(|expected| old.as_deref() == Some(expected));
-    let until = if keeps { view.map_or(NEVER, |view| view.until()) } else { until.unwrap_or(NEVER) };
-    if is_set {
-        call.put(key, text, until);
+    if is_set && keeps {
+        call.change(key, text.into(), "set");
+    } else if is_set {
+        call.put(key, text, until.unwrap_or(NEVER));
     }
     match (returns_old, is_set) {
         // With `GET`, the answer is the old value even if nothing was set.
