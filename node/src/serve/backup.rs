@@ -26,6 +26,8 @@ use super::store::Store;
 use super::value::{Blob, Keys};
 
 const HEAD: &str = "rejoin backup 2";
+/// The file that marks a directory during a restore. Some of the shards would look like a whole store.
+pub(super) const UNFINISHED: &str = "restoring";
 
 /// Answers a request for a backup. Each shard is encoded in a turn of its own, so other clients
 /// wait for one shard at most.
@@ -142,6 +144,7 @@ pub(crate) fn restore(
     if !sharding.count().is_multiple_of(found.count()) {
         return Err(format!("it has {found} shards, and --shards must be a multiple of that"));
     }
+    damage::write(data, UNFINISHED, "").map_err(|error| format!("{}: {error}", data.display()))?;
     let ((mut disk, mut keys), mut count) =
         (Disk::open(data, Some(sharding), Durability::Always, None, true)?, 0);
     for (old, state) in states.enumerate() {
@@ -163,6 +166,7 @@ pub(crate) fn restore(
         }
     }
     disk.close().map_err(|error| error.to_string())?;
+    std::fs::remove_file(data.join(UNFINISHED)).map_err(|error| error.to_string())?;
     Ok(count)
 }
 

@@ -11,7 +11,7 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::time::UNIX_EPOCH;
+use std::time::{SystemTime, UNIX_EPOCH};
 use std::{fs, io};
 
 use rejoin::folder::FolderError;
@@ -19,7 +19,7 @@ use rejoin::{Codec, ReplicaId};
 use serde::{Deserialize, Serialize};
 use tracing::info;
 
-use super::damage;
+use super::{backup, damage};
 
 pub(super) const FILE: &str = "identity";
 
@@ -86,10 +86,16 @@ impl Identity {
         address: &str,
         is_retired: impl Fn(NodeId) -> bool,
     ) -> Result<Self, String> {
+        if data.join(backup::UNFINISHED).exists() {
+            return Err(format!("the restore into {} did not finish: empty it, and repeat", data.display()));
+        }
         let path = data.join(FILE);
         let failed = |error: io::Error| format!("{}: {error}", path.display());
         let stored = Identity::read(data).map_err(|error| damage::explain(data, error))?;
         let place = place(data).map_err(failed)?;
+        // Otherwise `rsync` of an older copy into this directory would skip the file that gives it away.
+        let lock = fs::File::options().write(true).open(data.join("lock"));
+        _ = lock.and_then(|lock| lock.set_modified(SystemTime::now()));
         let (id, has_moved) = match &stored {
             Some(stored) if stored.address == address => (stored.id, stored.has_moved),
             // The data of a retired node must not return under another id.

@@ -111,6 +111,29 @@ fn each_damaged_or_missing_file_stops_the_start() {
 }
 
 #[test]
+fn an_interrupted_restore_stops_the_start() {
+    let (data, [port]) = (Data::new("interrupted-restore"), free_ports());
+    let (first, backup, restored) = (data.at("first"), data.at("backup"), data.at("restored"));
+    Node::start_in(&first, port, &[], &[]).put("name", &"1".repeat(20_000));
+    run(&["backup", &first, &backup]);
+    // The limit on the size of a file ends the restore at the shard with the value.
+    let script = r#"ulimit -c 0; ulimit -f 8; exec "$0" restore "$1" "$2""#;
+    let words = ["-c", script, env!("CARGO_BIN_EXE_rejoin"), &backup, &restored];
+    assert!(!std::process::Command::new("sh").args(words).output().unwrap().status.success());
+    assert!(refusal(&restored, port).contains("did not finish"));
+}
+
+#[test]
+fn each_start_changes_the_lock_so_that_rsync_replaces_it() {
+    let (data, [port]) = (Data::new("lock-time"), free_ports());
+    let [first, second] = [(); 2].map(|()| {
+        Node::start_in(&data.at("node"), port, &[], &[]).put("name", "1");
+        fs::metadata(data.at("node/lock")).unwrap().modified().unwrap()
+    });
+    assert_ne!(first, second);
+}
+
+#[test]
 fn an_older_format_is_refused_and_not_called_damaged() {
     let (data, [port]) = (Data::new("older-format"), free_ports());
     for (file, content) in [("lock", "1 2"), ("1.log", "rejoinL\x01 and a key"), ("b", "rejoin backup 1\n")] {
