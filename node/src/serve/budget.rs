@@ -29,6 +29,8 @@ const MAX_POOL_BYTES: usize = 2 << 30;
 const COPIES: u64 = 3;
 /// The claims after which the memory is measured again.
 const MAX_UNMEASURED_BYTES: u64 = 1 << 20;
+/// The unit in which the allocator takes memory from the system.
+const SEGMENT_BYTES: usize = 32 << 20;
 
 // All threads share the pool, since `--memory` limits the process.
 static POOL: AtomicUsize = AtomicUsize::new(MAX_POOL_BYTES);
@@ -125,6 +127,13 @@ impl Server {
         // The new limit applies at once, and not after the next measurement.
         self.usage = Usage { measured: limit.map_or(0, |_| resident()), claimed: 0 };
         self.is_full = limit.is_some_and(|limit| self.usage.measured > limit.saturating_add(self.reserve()));
+        // The allocator returns freed memory to the system only when it frees a further segment. A
+        // node that refuses writes frees none, and would stay full. The block is never touched.
+        if self.is_full {
+            let mut block = Vec::<u8>::new();
+            _ = block.try_reserve_exact(SEGMENT_BYTES);
+            std::hint::black_box(block);
+        }
     }
 
     /// Fails if a write would take the process far beyond its limit. `is_full` cannot prevent that,

@@ -49,8 +49,8 @@ const MOST_OUTPUT: usize = 1 << 20;
 const MAX_STRANGER_BYTES: usize = 2 << 10;
 /// The time for which a client may read nothing of a large reply while others need the memory.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// The most bytes that a client may leave unread before it is disconnected, and the most that it
-/// may send while it waits for a key.
+/// The most bytes that a subscriber may leave unread before it is disconnected, and the most that a
+/// client may send while it waits for a key.
 const TOO_MUCH: usize = 64 << 20;
 /// The longest time for which the requests of one client are carried out in one turn.
 const TURN: Duration = Duration::from_millis(20);
@@ -348,10 +348,15 @@ impl Connections {
             let is_stalled = !client.send();
             client.answered = client.reply.bytes.len();
             client.reply.lease.set(client.answered);
+            // Answers stop by themselves when they are not read, and messages do not.
+            let gets_messages = || {
+                client.session.subscriptions() + client.session.shard_channels.len() > 0
+                    || server.channels.monitors.contains(&slot)
+            };
             // If a message did not fit, the reply is incomplete, and the client could not read on.
             let is_lost = client.is_broken
                 || client.reply.is_too_long
-                || client.reply.bytes.len() > TOO_MUCH && is_stalled;
+                || client.reply.bytes.len() > TOO_MUCH && is_stalled && gets_messages();
             // An ending connection stays open until its last answer is sent.
             if client.session.is_over && !is_stalled || is_lost {
                 client.stream.close();

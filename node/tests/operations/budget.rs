@@ -39,6 +39,19 @@ fn sort_exhausts_memory() {
 }
 
 #[test]
+fn a_long_answer_arrives_and_leaves_the_node_writable() {
+    let data = Data::new("long-answer");
+    let (_node, _, mut client) = limited(&data);
+    client.ask("SETRANGE text 1048575 x");
+    assert!(client.ask(&format!("MGET{}", " text".repeat(75))).len() > 75 << 20);
+    let pause = || std::thread::sleep(std::time::Duration::from_millis(300));
+    assert!((0..50).any(|_| {
+        pause();
+        client.ask("SET a 1") == "+OK"
+    }));
+}
+
+#[test]
 fn restore_exhausts_memory() {
     let data = Data::new("restore");
     let (node, _, mut client) = limited(&data);
