@@ -103,13 +103,13 @@ impl Server {
     /// Sets the time for an iteration of the event loop. A node alone has exactly the time of its system,
     /// which clients on the same machine compare it with.
     pub(crate) fn set_time(&mut self, uptime: u64, system_clock: impl FnOnce() -> u64) {
-        if self.is_alone() {
+        if self.has_no_others() {
             self.expiry.clock = Clock::new(system_clock().wrapping_sub(uptime));
         }
         self.set_uptime(uptime);
     }
 
-    fn is_alone(&self) -> bool {
+    fn has_no_others(&self) -> bool {
         self.cluster.members.is_empty() && self.engine.is_none()
     }
 
@@ -152,7 +152,7 @@ impl Server {
             self.expiry.rounds.clear();
             return;
         }
-        if self.is_alone() || self.expiry.uptime >= self.expiry.next_at {
+        if self.has_no_others() || self.expiry.uptime >= self.expiry.next_at {
             self.begin_rounds();
         }
         self.poll_engine();
