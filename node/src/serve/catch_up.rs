@@ -2,7 +2,7 @@
 //!
 //! **After a restart**, a key may look expired that the others have prolonged, and a write would replace
 //! it. So a node with expiring keys holds its clients until a majority has answered a
-//! [round](super::expiry::rounds).
+//! [round](super::expiry::rounds), and has confirmed its time.
 //!
 //! **An older copy** of a directory, a backup or an empty directory lacks increments that the node has
 //! reported before. The others may have combined them with earlier ones since, and a reset that names only
@@ -19,6 +19,9 @@ use super::server::Server;
 /// The longest time for which a request is held, in milliseconds.
 pub(super) const HOLD_TIMEOUT: u64 = 5_000;
 
+/// The time within which running members usually connect to a node. It ends before a held request fails.
+const CALL_TIMEOUT: u64 = HOLD_TIMEOUT - 500;
+
 /// The error of a request that would reset a counter.
 pub(super) const BEHIND: &str = "TRYAGAIN nothing was done: this node has started from a copy, a backup or an \
     empty directory, and cannot reset a counter until it has caught up with all members: start or retire the \
@@ -28,6 +31,8 @@ pub(super) const BEHIND: &str = "TRYAGAIN nothing was done: this node has starte
 pub(crate) struct CatchUp {
     /// True while all requests for data are held.
     pub(crate) is_starting: bool,
+    /// True if this start is the first one from a copy or a backup.
+    is_restored: bool,
     /// The connections with all members, and the first round that began with them.
     with_all: Option<(Vec<u64>, u64)>,
     /// True once all members have answered such a round.
@@ -42,6 +47,7 @@ impl Server {
         let has_others = !self.cluster.members.is_empty() || self.engine.is_some();
         self.catch_up.is_starting = has_others && self.keys.has_deadlines();
         if self.is_older_copy() && self.node.identity.copy_writers.as_ref().is_some_and(BTreeSet::is_empty) {
+            self.catch_up.is_restored = self.keys.stored() > 0;
             // The increments under the former ids may have been combined elsewhere.
             for shard in self.keys.all.iter_mut().filter(|shard| shard.version().last(shard.id()) > 0) {
                 shard.renew_at_next_write();
@@ -60,7 +66,14 @@ impl Server {
     /// Returns the writers whose increments this node may reset; `None` if it may reset all.
     pub(crate) fn own_writers(&self) -> Option<&BTreeSet<u128>> {
         let writers = self.node.identity.copy_writers.as_ref();
-        writers.filter(|_| !self.cluster.members.is_empty() && self.is_older_copy())
+        let has_members = || !self.cluster.members.is_empty() || self.may_have_members(CALL_TIMEOUT);
+        writers.filter(|_| has_members() && self.is_older_copy())
+    }
+
+    /// Returns true for some time after a restored node has started without addresses of other nodes.
+    /// It may belong to a store whose members are about to connect to it.
+    pub(super) fn may_have_members(&self, millis: u64) -> bool {
+        self.catch_up.is_restored && self.cluster.members.is_empty() && self.expiry.uptime < millis
     }
 
     pub(super) fn needs_rounds_to_catch_up(&self) -> bool {
@@ -75,12 +88,19 @@ impl Server {
             shards.clone().all(|at| rounds.get(&at).is_some_and(|of| of.last_with_majority > 0));
         let with_all = shards.map(|at| rounds.get(&at).map_or(0, |of| of.last_with_all)).min().unwrap_or(0);
         if self.catch_up.is_starting {
-            let has_answers = self.engine.as_ref().map_or(with_majority, |places| places.has_read_all());
+            let has_answers = self
+                .engine
+                .as_ref()
+                .map_or(with_majority && self.expiry.has_checked_time, |places| places.has_read_all());
             if has_answers || self.expiry.uptime >= HOLD_TIMEOUT {
                 info!(has_answers, millis = self.expiry.uptime, "serving clients");
                 self.catch_up.is_starting = false;
                 self.news.send_replace(());
             }
+        }
+        if self.may_have_members(HOLD_TIMEOUT) {
+            // Held requests check again.
+            self.news.send_replace(());
         }
         self.record_writers();
         if !has_all || connections.is_empty() || !self.is_older_copy() {
@@ -134,7 +154,11 @@ impl Server {
     /// combined. `args` are those of a Redis command, and `keys` the keys among them.
     pub(crate) fn would_reset(&self, name: &str, args: &[&[u8]], keys: &[&[u8]]) -> bool {
         let Some(own) = self.own_writers() else { return false };
-        let has_word = |word: &[u8]| args.iter().skip(2).any(|argument| argument.eq_ignore_ascii_case(word));
+        let is_option = |word: &&&[u8]| {
+            [b"nx", b"xx", b"gt", b"lt", b"ch"].iter().any(|option| word.eq_ignore_ascii_case(*option))
+        };
+        let only_adds =
+            || args.iter().skip(2).take_while(is_option).any(|word| word.eq_ignore_ascii_case(b"nx"));
         let is_whole = |key: &[u8]| self.keys.has_foreign_increments(key, None, own);
         let targets = match name {
             "flushall" | "flushdb" => {
@@ -165,7 +189,7 @@ impl Server {
                     args.get(2).is_some_and(|more| more.last().is_some_and(u8::is_ascii_alphabetic))
                         && is_among(3, 1)
                 }
-                "zadd" => !has_word(b"nx") && is_among(3, 1),
+                "zadd" => !only_adds() && is_among(3, 1),
                 "set" => !args.iter().skip(3).any(|word| word.eq_ignore_ascii_case(b"nx")) && is_whole(key),
                 _ if name.contains("incr") || name.contains("decr") || name.ends_with("setnx") => false,
                 _ => is_whole(key),

@@ -46,6 +46,8 @@ pub(crate) struct Expiry {
     /// The system clock less the monotonic one, and its distance from the node's time, at the last tick.
     system_offset: u64,
     pub(crate) clock_offset: u64,
+    /// True if a majority of the clocks agrees with the time.
+    pub(super) has_checked_time: bool,
     /// The nodes whose clocks were logged as wrong.
     wrong_clocks: BTreeSet<NodeId>,
     /// The shards that need rounds.
@@ -68,6 +70,7 @@ impl Expiry {
             uptime: 0,
             system_offset: system_clock,
             clock_offset: 0,
+            has_checked_time: false,
             wrong_clocks: BTreeSet::new(),
             rounds: BTreeMap::new(),
             number: 0,
@@ -117,7 +120,10 @@ impl Server {
     pub(crate) fn handle_system_clock(&mut self, time: u64, before: u64, after: u64) {
         let reading = Reading::new(time, before, after);
         if self.engine.is_none() {
-            self.expiry.clock.follow_majority(reading, self.cluster.members.len() + 1);
+            let members = self.cluster.members.len() + 1;
+            self.expiry.clock.follow_majority(reading, members);
+            self.expiry.has_checked_time =
+                self.expiry.clock.agreeing(reading, MAX_CLOCK_OFFSET) > members / 2;
         }
         self.expiry.uptime = after;
         self.expiry.system_offset = time.wrapping_sub(after);
@@ -146,8 +152,8 @@ impl Server {
     /// each tick.
     pub(crate) fn run_rounds(&mut self) {
         self.keys.advance_indexes();
-        // A purge is a write.
-        if self.standing() != Standing::Member {
+        // A purge is a write, and a backup may be a stale copy of a store whose members are not known yet.
+        if self.standing() != Standing::Member || self.may_have_members(self.node.periods.grace) {
             self.expiry.purges.clear();
             self.expiry.rounds.clear();
             return;

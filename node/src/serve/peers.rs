@@ -247,8 +247,8 @@ impl Peers {
             visitor.into_iter().for_each(Visitor::authenticate);
             let (mut input, mut output) = (Half::new(reader, channel.clone()), Half::new(writer, channel));
             // Both sides send first and read afterwards, so neither waits for the other.
-            let hello =
-                [&[VERSION, self.store.sharding.count() as u8], self.name.to_string().as_bytes()].concat();
+            let hello = [&[VERSION, self.store.sharding.count() as u8], format!("{}/", self.name).as_bytes()]
+                .concat();
             output.write(&hello).await.map_err(|_| ENDED)?;
             let theirs = input.read().await.map_err(|_| ENDED)?;
             Ok::<_, String>((input, output, theirs))

@@ -414,7 +414,13 @@ impl Shards {
         self.changes.add_all();
         let now = self.now;
         for shard in shards {
-            self.writer_of(shard).edit_at(now, |keys| keys.clear());
+            // Deadlines stay as tombstones, as with `DEL`.
+            let dated: Vec<Blob> =
+                self.indexes[shard].due(Bound::Unbounded, NEVER).map(|(_, key)| key.clone()).collect();
+            self.writer_of(shard).edit_at(now, |keys| {
+                keys.retain(|_, entry| entry.get().is_some_and(|entry| deadline_of(entry.view()).is_some()));
+                dated.into_iter().for_each(|key| keys.entry(key).edit(delete));
+            });
             self.reindex(shard);
         }
     }
@@ -441,8 +447,9 @@ impl Shards {
         let (old, written): (Vec<&Blob>, Vec<&Blob>) = keys.iter().partition(is_old);
         let now = self.now;
         if !old.is_empty() {
-            self.writer_of(shard).edit_at(now, |keys| old.iter().for_each(|key| _ = keys.remove(*key)));
-            old.iter().for_each(|key| _ = self.indexes[shard].set(key, None));
+            self.writer_of(shard)
+                .edit_at(now, |keys| old.iter().for_each(|key| keys.entry((*key).clone()).edit(delete)));
+            old.iter().for_each(|key| _ = self.index(shard, key));
         }
         for key in written {
             // Another node has written to the key since the flush began. That write stays, and the

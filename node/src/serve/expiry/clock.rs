@@ -77,6 +77,11 @@ impl Clock {
         self.offset = self.offset.max(reading.earliest).min(reading.latest);
     }
 
+    /// Returns the number of clocks that are within some milliseconds of this one.
+    pub(crate) fn agreeing(&self, own: Reading, millis: u64) -> usize {
+        self.peers.values().chain([&own]).filter(|reading| self.distance(**reading) <= millis).count()
+    }
+
     /// Returns the least number of milliseconds by which another clock differs from this one.
     pub(crate) fn distance(&self, reading: Reading) -> u64 {
         self.offset.abs_diff(self.offset.max(reading.earliest).min(reading.latest))

@@ -364,3 +364,36 @@ fn requests_that_change_nothing_leave_an_expired_key_to_the_rounds() {
     world.pass(5);
     assert!(world.keys(0).has(b"h"));
 }
+
+#[test]
+fn a_flush_leaves_deadlines_for_concurrent_writes() {
+    let mut world = World::new(2, HOUR, HOUR, 0);
+    world.side = 1;
+    increment(world.keys(0), b"rate");
+    expire_in(world.keys(0), b"rate", 5_000);
+    increment(world.keys(0), b"other");
+    world.keys(0).clear(0..1);
+    assert_eq!((world.keys(0).len(), world.stored()[0]), (0, 1));
+    increment(world.keys(1), b"rate");
+    world.heal();
+    world.pass(15);
+    assert_eq!(world.stored(), [0, 0]);
+}
+
+#[test]
+fn a_restored_node_without_addresses_waits_for_members_before_it_purges_or_resets() {
+    let mut world = World::new(2, 20_000, HOUR, 0);
+    increment(world.keys(1), b"rate");
+    expire_in(world.keys(1), b"rate", 1_000);
+    world.send_state(1, 0);
+    world.members.truncate(1);
+    world.start(0);
+    world.members[0].server.node.identity.copy_writers = Some(BTreeSet::new());
+    world.members[0].server.begin_catching_up();
+    let waits = |world: &World| world.members[0].server.would_reset("set", &[], &[b"rate"]);
+    assert!(waits(&world));
+    world.pass(19);
+    assert!(!waits(&world) && world.stored() == [1]);
+    world.pass(3);
+    assert_eq!(world.stored(), [0]);
+}
