@@ -48,8 +48,9 @@ impl Server {
         self.catch_up.is_starting = has_others && self.keys.has_deadlines();
         if self.is_older_copy() && self.node.identity.copy_writers.as_ref().is_some_and(BTreeSet::is_empty) {
             self.catch_up.is_restored = self.keys.stored() > 0;
-            // The increments under the former ids may have been combined elsewhere.
-            for shard in self.keys.all.iter_mut().filter(|shard| shard.version().last(shard.id()) > 0) {
+            // The increments under the former ids may have been combined elsewhere, and their rights used.
+            let replicas = self.keys.all.iter_mut().chain([&mut self.keys.cluster]);
+            for shard in replicas.filter(|shard| shard.version().last(shard.id()) > 0) {
                 shard.renew_at_next_write();
                 shard.renew_identity();
             }
@@ -71,9 +72,12 @@ impl Server {
     }
 
     /// Returns true for some time after a restored node has started without addresses of other nodes.
-    /// It may belong to a store whose members are about to connect to it.
-    pub(super) fn may_have_members(&self, millis: u64) -> bool {
-        self.catch_up.is_restored && self.cluster.members.is_empty() && self.expiry.uptime < millis
+    /// It may belong to a store whose members are about to connect to it. A node that has lost its list
+    /// of members waits for them without a limit.
+    pub(crate) fn may_have_members(&self, millis: u64) -> bool {
+        let has_lost_list = || self.node.identity.has_had_members && self.cluster.retired.is_empty();
+        self.cluster.members.is_empty()
+            && (self.catch_up.is_restored && self.expiry.uptime < millis || has_lost_list())
     }
 
     pub(super) fn needs_rounds_to_catch_up(&self) -> bool {
@@ -101,6 +105,10 @@ impl Server {
         if self.may_have_members(HOLD_TIMEOUT) {
             // Held requests check again.
             self.news.send_replace(());
+        }
+        if !self.node.identity.has_had_members && self.keys.listed().any(|id| id != self.id()) {
+            self.node.identity.has_had_members = true;
+            self.store_identity();
         }
         self.record_writers();
         if !has_all || connections.is_empty() || !self.is_older_copy() {

@@ -64,6 +64,8 @@ pub(crate) struct Identity {
     /// The replica ids under which the node has written since it has started from a copy or from nothing;
     /// `None` once it has [caught up](super::catch_up) with all members.
     pub(crate) copy_writers: Option<BTreeSet<u128>>,
+    /// True once the list has had another member. Damage may destroy that entry.
+    pub(crate) has_had_members: bool,
     /// The data directory, if there is one.
     #[serde(skip)]
     directory: Option<PathBuf>,
@@ -92,7 +94,9 @@ impl Identity {
         let path = data.join(FILE);
         let failed = |error: io::Error| format!("{}: {error}", path.display());
         let stored = Identity::read(data).map_err(|error| damage::explain(data, error))?;
-        let place = place(data).map_err(failed)?;
+        // A copy may also be unpacked into the same directory. The node never replaces these files.
+        let places = ["lock", super::sharding::FILE].map(|name| place(&data.join(name)));
+        let place = places.into_iter().collect::<io::Result<Vec<_>>>().map_err(failed)?.join(" ");
         // Otherwise `rsync` of an older copy into this directory would skip the file that gives it away.
         let lock = fs::File::options().write(true).open(data.join("lock"));
         _ = lock.and_then(|lock| lock.set_modified(SystemTime::now()));
@@ -115,8 +119,10 @@ impl Identity {
             .and_then(|stored| if stored.id == id { stored.original } else { Some(stored.id) });
         let same = stored.as_ref().filter(|stored| stored.place == place);
         let copy_writers = same.map_or(Some(BTreeSet::new()), |same| same.copy_writers.clone());
+        let has_had_members = stored.as_ref().is_some_and(|stored| stored.has_had_members);
         let identity = Identity {
             id,
+            has_had_members,
             original,
             has_moved,
             copy_writers,
@@ -151,9 +157,8 @@ impl Identity {
     }
 }
 
-fn place(data: &Path) -> io::Result<String> {
-    // A backup may also be unpacked into the emptied directory. This file is never replaced.
-    let about = fs::metadata(data.join("lock"))?;
+fn place(file: &Path) -> io::Result<String> {
+    let about = fs::metadata(file)?;
     #[cfg(unix)]
     let inode = std::os::unix::fs::MetadataExt::ino(&about);
     #[cfg(not(unix))]

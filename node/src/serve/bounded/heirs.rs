@@ -148,7 +148,7 @@ impl Server {
     }
 
     fn is_alone(&self) -> bool {
-        self.cluster.members.is_empty() && !self.store_has_engine()
+        self.cluster.members.is_empty() && !self.store_has_engine() && !self.may_have_members(0)
     }
 
     /// Returns true if another node will not sell again.

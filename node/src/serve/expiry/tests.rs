@@ -397,3 +397,13 @@ fn a_restored_node_without_addresses_waits_for_members_before_it_purges_or_reset
     world.pass(3);
     assert_eq!(world.stored(), [0]);
 }
+
+#[test]
+fn a_node_that_has_lost_its_list_of_members_purges_nothing() {
+    let mut world = World::new(1, 1_000, 1_000, 0);
+    world.members[0].server.node.identity.has_had_members = true;
+    increment(world.keys(0), b"rate");
+    expire_in(world.keys(0), b"rate", 1_000);
+    world.pass(20);
+    assert_eq!(world.stored(), [1]);
+}
