@@ -8,24 +8,31 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
+use crate::audit::{audit, await_stock};
 use crate::client::Client;
 use crate::cluster::{Cluster, Layout, program, url};
 use crate::fault::Fault;
 use crate::history::{Action, Request, TAGS};
 use crate::nats::Stream;
-use crate::sandbox::{enter, eventually, figures, inside, now, report, shell, variable};
+use crate::promises::MAX_SKEW;
+use crate::sandbox::{
+    cpu_time, enter, eventually, figures, from_unix, inside, log, now, report, shell, variable,
+};
+
+/// The only node whose clock goes wrong: a majority of wrong clocks would move the time of the store.
+const WRONG_CLOCK: usize = 0;
 
 #[test]
 fn seeds() {
     if let Some(seed) = inside() {
         return run(seed.parse().unwrap());
     }
-    let (first, runs) = (variable("REJOIN_SEED", 0), variable("REJOIN_RUNS", 12));
+    let (first, runs) = (variable("REJOIN_SEED", 0), variable("REJOIN_RUNS", 6));
     let seeds = &Mutex::new(first..first + runs);
     let (mut all, mut failed) = (BTreeMap::<String, Vec<u64>>::new(), Vec::new());
     thread::scope(|scope| {
         let (sender, outcomes) = mpsc::channel();
-        for job in 0..variable("REJOIN_JOBS", 6).min(runs) {
+        for job in 0..variable("REJOIN_JOBS", 3).min(runs) {
             let sender = sender.clone();
             scope.spawn(move || {
                 // The start is the busiest part of a run.
@@ -53,8 +60,9 @@ fn seeds() {
     for (name, mut values) in all {
         values.sort_unstable();
         let len = values.len();
-        if name.starts_with("ms ") {
-            println!("{name:50} {len:9} times, median {:5}, longest {:5}", values[len / 2], values[len - 1]);
+        if name.starts_with("ms ") || name.ends_with(" a second") {
+            let [least, median, most] = [0, len / 2, len - 1].map(|at| values[at]);
+            println!("{name:50} {len:9} times, least {least:5}, median {median:5}, most {most:5}");
         } else {
             println!("{name:50} {:9}", values.iter().sum::<u64>());
         }
@@ -64,13 +72,14 @@ fn seeds() {
 
 /// Returns the layout of a seed. Any six seeds in a row have all kinds.
 fn layout(seed: u64, rng: &mut Rng) -> Layout {
-    let (none, evicts) = (Layout::default(), rng.bool());
+    let none = Layout { has_applications: true, expiry: Some([3, 7]), ..Layout::default() };
+    let evicts = rng.bool();
     match seed % 6 {
         0 => Layout { linked: rng.usize(3..=5), ..none },
-        1 => Layout { linked: 3, ..none },
+        1 => Layout { linked: 3, expiry: None, ..none },
         2 => Layout { lazy: 3, servers: 1, evicts: true, ..none },
         3 => Layout { lazy: 2, servers: 3, evicts, ..none },
-        4 => Layout { linked: 2, lazy: 1, servers: 1, evicts, has_leaf: rng.bool() },
+        4 => Layout { linked: 2, lazy: 1, servers: 1, evicts, has_leaf: rng.bool(), ..none },
         _ => Layout { linked: 2, lazy: 1, servers: if rng.bool() { 3 } else { 1 }, evicts, ..none },
     }
 }
@@ -79,24 +88,26 @@ fn run(seed: u64) {
     let rng = &mut Rng::with_seed(seed);
     let layout = layout(seed, rng);
     let mut cluster = Cluster::start(layout, rng.u64(..));
-    let end = now() + Duration::from_secs(variable("REJOIN_SECONDS", 30));
-    if layout.servers == 0 {
-        retire(&mut cluster, rng);
-    }
+    let end = now() + Duration::from_secs(variable("REJOIN_SECONDS", 10));
+    // The first six seeds have rolling restarts and older copies, both linked and on an engine.
+    let mut next = (seed + seed / 12) % 4;
     while now() < end {
-        match rng.u8(..8) {
-            0 => restore(&mut cluster, rng),
-            1 if layout.servers == 0 => retire(&mut cluster, rng),
-            2 => restart(&mut cluster, rng),
+        match next {
+            0 => restart(&mut cluster, rng),
+            1 => restore(&mut cluster, rng),
+            2 if layout.servers == 0 => retire(&mut cluster, rng),
+            4 => misdate(&mut cluster, rng),
             _ => round(&mut cluster, rng),
         }
         // Faults would otherwise follow each other so closely that little is acknowledged.
         cluster.load.advance(30);
+        next = rng.u64(..12);
     }
-    // A short run may have spent most of its time in one fault.
-    cluster.load.advance(30);
     assert_enough(&cluster);
+    audit(&mut cluster);
     cluster.finish();
+    report("ms of a run", now().as_millis());
+    report("ms of CPU in a run", cpu_time().as_millis());
 }
 
 /// Injects up to three faults, mends them, and waits until the cluster works again.
@@ -121,6 +132,8 @@ fn round(cluster: &mut Cluster, rng: &mut Rng) {
     // Some faults outlast the 15 seconds after which nodes give up a silent connection.
     thread::sleep(Duration::from_millis(if rng.u8(..15) == 0 { 17_000 } else { rng.u64(1_000..4_000) }));
     rng.shuffle(&mut faults);
+    // A node that starts with a wrong clock may misdate keys while the others are away.
+    faults.sort_by_key(|(_, fault)| !matches!(fault, Fault::Clock(..)));
     faults.iter().for_each(|(_, fault)| fault.mend(cluster));
     let name = if let [(name, _)] = faults[..] { name } else { "several faults" };
     heal(cluster, name, faults.iter().any(|(_, fault)| fault.loses_data()));
@@ -137,7 +150,8 @@ fn heal(cluster: &mut Cluster, name: &str, has_lost: bool) {
     report(&format!("ms to heal: {name}"), now().saturating_sub(begun).as_millis());
 }
 
-fn of_node(cluster: &Cluster, node: usize, rng: &mut Rng) -> (&'static str, Fault) {
+/// Returns the hosts from which a partition separates a node.
+fn some_peers(cluster: &Cluster, node: usize, rng: &mut Rng) -> Vec<usize> {
     let mut others: Vec<_> =
         (0..cluster.layout.linked).filter(|other| *other != node && node < cluster.layout.linked).collect();
     others.extend(cluster.layout.servers().start..cluster.hosts.len());
@@ -146,14 +160,19 @@ fn of_node(cluster: &Cluster, node: usize, rng: &mut Rng) -> (&'static str, Faul
         rng.shuffle(&mut others);
         others.truncate(rng.usize(1..=others.len()));
     }
+    others
+}
+
+fn of_node(cluster: &Cluster, node: usize, rng: &mut Rng) -> (&'static str, Fault) {
+    let others = some_peers(cluster, node, rng);
     match rng.u8(..12) {
         0 | 1 => ("node killed", Fault::Kill(vec![node])),
         2 => ("node paused", Fault::Pause(node)),
         3 | 4 => ("partition", Fault::Partition(vec![node], others)),
         5 => ("one-way partition", Fault::OneWay(vec![node], others)),
         6 => ("one-way partition", Fault::OneWay(others, vec![node])),
-        7 => ("clock", Fault::Clock(node, 600)),
-        8 => ("clock", Fault::Clock(node, -600)),
+        7 => ("clock", Fault::Clock(WRONG_CLOCK, 600)),
+        8 => ("clock", Fault::Clock(WRONG_CLOCK, -600)),
         9 => ("full disk", Fault::FullDisk(node)),
         10 => ("large value", Fault::Snapshot(node, rng.usize(..TAGS))),
         _ => ("slow disk", Fault::SlowDisk(node)),
@@ -175,24 +194,63 @@ fn of_engine(cluster: &Cluster, rng: &mut Rng) -> (&'static str, Fault) {
     }
 }
 
-/// Restarts one node after the other.
+/// Restarts one node after the other. Each is away for long enough to miss prolongations.
 fn restart(cluster: &mut Cluster, rng: &mut Rng) {
     report("fault: rolling restart", 1);
     for node in cluster.layout.nodes() {
-        cluster.load.advance(30);
         cluster.hosts[node].stop(if rng.bool() { "KILL" } else { "TERM" });
+        thread::sleep(Duration::from_millis(rng.u64(1_000..2_000)));
+        // On a real network, a node does not reach its peers within the first millisecond.
+        let apart = Fault::Partition(vec![node], some_peers(cluster, node, rng));
+        apart.inject(cluster);
         cluster.hosts[node].start();
+        thread::sleep(Duration::from_millis(rng.u64(..500)));
+        apart.mend(cluster);
+        heal(cluster, "restart", false);
     }
-    heal(cluster, "rolling restart", false);
 }
 
-/// Replaces the data of a node by a backup, which has elements that were removed since.
+/// Restarts a node with a wrong clock. The applications avoid it until it has learnt the right time.
+fn misdate(cluster: &mut Cluster, rng: &mut Rng) {
+    let name = "start with a wrong clock";
+    report(&format!("fault: {name}"), 1);
+    cluster.load.shared().misdated = Some(WRONG_CLOCK);
+    let clock = Fault::Clock(WRONG_CLOCK, if rng.bool() { 600 } else { -600 });
+    cluster.hosts[WRONG_CLOCK].stop("TERM");
+    clock.inject(cluster);
+    cluster.hosts[WRONG_CLOCK].start();
+    eventually(|| has_right_time(WRONG_CLOCK));
+    cluster.load.shared().misdated = None;
+    cluster.load.advance(30);
+    heal(cluster, name, false);
+    clock.mend(cluster);
+}
+
+/// Succeeds if a node dates a key by the true time.
+fn has_right_time(node: usize) -> Result<(), String> {
+    let start = now();
+    let deadline = Client::new(node).redis(&["SET {0}time 1 EX 1", "PEXPIRETIME {0}time"]);
+    let deadline = deadline.map_err(|error| error.to_string())?.as_str().unwrap().parse();
+    let time = from_unix(deadline.unwrap_or(0)).saturating_sub(Duration::from_secs(1));
+    (time.abs_diff(start) < MAX_SKEW)
+        .then_some(())
+        .ok_or(format!("host {node} has the time {time:?} at {start:?}"))
+}
+
+/// Waits until no write depends on a single disk, so that the checks stay exact if one is lost.
+fn spread(cluster: &mut Cluster) {
+    cluster.converge();
+    cluster.probe();
+    await_stock(cluster);
+}
+
+/// Replaces the data of a node by an older copy, which has elements that were removed since.
 fn restore(cluster: &mut Cluster, rng: &mut Rng) {
     let node = rng.usize(cluster.layout.nodes());
     let (rejoin, data) = (program(), cluster.hosts[node].data());
-    let (name, save, restore) = match rng.u8(..3) {
-        0 => ("copy restored", format!("cp -a {data} /run/copy"), format!("mv /run/copy {data}")),
-        1 => ("disk lost", String::new(), String::new()),
+    let (name, save, restore) = match rng.u8(..4) {
+        0 | 1 => ("older copy", format!("cp -a {data} /run/copy"), format!("mv /run/copy {data}")),
+        2 => ("disk lost", String::new(), String::new()),
         _ => (
             "backup restored",
             format!("'{rejoin}' backup {data} /run/backup"),
@@ -204,14 +262,33 @@ fn restore(cluster: &mut Cluster, rng: &mut Rng) {
     shell(&save);
     cluster.hosts[node].start();
     cluster.load.advance(60);
-    // Writes that only this disk has may be lost with it. With none left, the checks stay exact.
-    cluster.converge();
+    spread(cluster);
+    let id = || eventually(|| Client::new(node).get("/v1/status"))["id"].as_str().unwrap().to_owned();
+    let former = id();
     cluster.hosts[node].stop("KILL");
     shell(&format!("rm -r {data}; {restore}"));
     cluster.load.shared().disks[node] += 1;
+    // The node would otherwise catch up before its clients can do any harm.
+    let apart = Fault::Partition(vec![node], some_peers(cluster, node, rng));
+    apart.inject(cluster);
     cluster.resume();
     cluster.hosts[node].start();
+    // A starting node holds its clients for up to 5 seconds.
+    thread::sleep(Duration::from_millis([0, 1_500, 6_500][rng.usize(..3)]));
+    apart.mend(cluster);
     heal(cluster, name, false);
+    // A node without links is on no list, so only the operator can tell that it was replaced.
+    if node >= cluster.layout.linked && id() != former {
+        // This fails if the node has never had rights to stock.
+        log(&format!("{:?}", change("retire", &former, (node + 1) % cluster.layout.nodes().len())));
+    }
+}
+
+/// Asks a node to retire or admit another one.
+fn change(verb: &str, other: &str, asked: usize) -> Result<(), String> {
+    let args = [verb, other, &url(asked), "--yes", "--password", "/run/password"];
+    let output = Command::new(program()).args(args).output().unwrap();
+    output.status.success().then_some(()).ok_or(format!("{verb}: {output:?}"))
 }
 
 /// Retires a node, and starts it again after the others have gone on without it.
@@ -220,14 +297,15 @@ fn retire(cluster: &mut Cluster, rng: &mut Rng) {
     rng.shuffle(&mut members);
     let (node, has_strayed) = (members.pop().unwrap(), rng.bool());
     let name = if has_strayed { "retired node emptied" } else { "retired node admitted" };
-    let change = |verb: &str| {
-        let args = [verb, &url(node), &url(members[0]), "--yes", "--password", "/run/password"];
-        let output = Command::new(program()).args(args).output().unwrap();
-        output.status.success().then_some(()).ok_or(format!("{verb}: {output:?}"))
-    };
+    let change = |verb| change(verb, &url(node), members[0]);
     report(&format!("fault: {name}"), 1);
-    cluster.converge();
+    spread(cluster);
+    // A purge at the last moment would be a write that the members lack. A deaf node begins none.
+    let deaf = Fault::OneWay(members.clone(), vec![node]);
+    deaf.inject(cluster);
+    thread::sleep(Duration::from_millis(500));
     cluster.hosts[node].stop("KILL");
+    deaf.mend(cluster);
     eventually(|| change("retire"));
     cluster.load.start(&members);
     cluster.load.advance(60);

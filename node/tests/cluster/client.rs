@@ -14,14 +14,17 @@ pub(crate) const REDIS: u16 = 6000;
 /// The password of clients, and the secret of nodes.
 pub(crate) const PASSWORD: &str = "only-for-these-tests";
 /// The time for which a node waits for others, in milliseconds.
-const WAIT: u32 = 500;
+pub(crate) const WAIT: u32 = 500;
 
 /// A connection for a protocol that consists of lines, and of bodies with a known length.
 pub(crate) struct Connection(BufReader<TcpStream>);
 
 impl Connection {
     pub(crate) fn open(host: usize, port: u16) -> io::Result<Self> {
-        let timeout = Duration::from_secs(3);
+        Self::with_timeout(host, port, Duration::from_secs(3))
+    }
+
+    pub(crate) fn with_timeout(host: usize, port: u16, timeout: Duration) -> io::Result<Self> {
         let stream = TcpStream::connect_timeout(&(address(host), port).into(), timeout)?;
         stream.set_read_timeout(Some(timeout))?;
         stream.set_write_timeout(Some(timeout))?;
@@ -46,17 +49,36 @@ impl Connection {
         Ok(String::from_utf8_lossy(&body).into())
     }
 
-    /// Reads an answer of the Redis protocol.
-    fn answer(&mut self) -> io::Result<Value> {
+    /// Reads a reply of the Redis protocol, which may be an error: see [`error_in`].
+    pub(crate) fn reply(&mut self) -> io::Result<Value> {
         let line = self.line()?;
         match line.split_at(1) {
-            ("-", error) => Err(io::Error::other(error)),
+            ("-", error) => Ok(json!({"error": error})),
             ("$", "-1") => Ok(Value::Null),
             ("$", _) => Ok(self.line()?.into()),
-            ("*", len) => (0..len.parse().unwrap()).map(|_: usize| self.answer()).collect(),
+            ("*", len) => (0..len.parse().unwrap()).map(|_: usize| self.reply()).collect(),
             (_, text) => Ok(text.into()),
         }
     }
+
+    /// Reads a reply of the Redis protocol, and fails if it is or contains an error.
+    pub(crate) fn answer(&mut self) -> io::Result<Value> {
+        let reply = self.reply()?;
+        match error_in(&reply) {
+            Some(error) => Err(io::Error::other(error)),
+            None => Ok(reply),
+        }
+    }
+}
+
+/// Returns the first error in a reply of the Redis protocol.
+pub(crate) fn error_in(reply: &Value) -> Option<&str> {
+    reply.as_array().map_or_else(|| reply["error"].as_str(), |each| each.iter().find_map(error_in))
+}
+
+/// Returns true if an error of a node means that nothing was done, as all do unless they say otherwise.
+pub(crate) fn is_refusal(error: &str) -> bool {
+    !["the write is", "not_stored", "stopped"].iter().any(|words| error.contains(words))
 }
 
 /// A client of one node. It connects again after an error.
@@ -101,7 +123,11 @@ impl Client {
         }
         let body = connection.body(len)?;
         self.http = Some(connection);
-        let answer = if body.is_empty() { Value::Null } else { serde_json::from_str(&body).unwrap() };
+        let answer = match request {
+            _ if body.is_empty() => Value::Null,
+            "GET /metrics" => body.into(),
+            _ => serde_json::from_str(&body).unwrap(),
+        };
         match answer["code"].as_str() {
             _ if status.starts_with("HTTP/1.1 2") => Ok(answer),
             Some("not_found") => Ok(Value::Null),
@@ -112,6 +138,13 @@ impl Client {
     pub(crate) fn get(&mut self, path: &str) -> Result<Value, String> {
         let answer = self.http(&format!("GET {path}"), "", &mut String::new());
         answer.map_err(|error| format!("host {}: {path}: {error}", self.node))
+    }
+
+    pub(crate) fn metric(&mut self, name: &str) -> Result<usize, String> {
+        let metrics = self.get("/metrics")?;
+        let value =
+            metrics.as_str().unwrap().lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        Ok(value.expect(name).parse().unwrap())
     }
 
     pub(crate) fn put(&mut self, key: &str, text: &str) -> Result<Value, String> {
@@ -171,10 +204,7 @@ fn outcome(key: Key, action: Action, answer: io::Result<Value>) -> Outcome {
             let text = error.to_string();
             let is_refused = match error.kind() {
                 ErrorKind::ConnectionRefused => true,
-                // An error of the node means that nothing was done, unless it says otherwise.
-                ErrorKind::Other => {
-                    !["the write is", "not_stored", "stopped"].iter().any(|words| text.contains(words))
-                }
+                ErrorKind::Other => is_refusal(&text),
                 _ => false,
             };
             if is_refused { Outcome::Refused(text) } else { Outcome::Unknown(text) }

@@ -10,8 +10,11 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::ops::Range;
+use std::process::Command;
 use std::time::Duration;
 use std::{env, fs, thread};
+
+use serde_json::json;
 
 use crate::client::{Client, HTTP, PASSWORD, REDIS};
 use crate::history::{Action, Key, Outcome, TAGS};
@@ -32,6 +35,10 @@ pub(crate) struct Layout {
     pub(crate) evicts: bool,
     /// Whether the first node reaches the servers through a leaf node.
     pub(crate) has_leaf: bool,
+    /// Whether the clients of [`crate::applications`] run too.
+    pub(crate) has_applications: bool,
+    /// The grace and the retention of expired keys in seconds, instead of the defaults.
+    pub(crate) expiry: Option<[u64; 2]>,
 }
 
 impl Layout {
@@ -49,6 +56,10 @@ impl Layout {
 
     pub(crate) fn leaf(self) -> usize {
         self.witness() + 1 + self.servers
+    }
+
+    pub(crate) fn is_evicting(self, node: usize) -> bool {
+        self.evicts && node + 1 == self.witness()
     }
 
     fn node(self, node: usize) -> Host {
@@ -72,8 +83,11 @@ impl Layout {
                 nats::urls(self.servers())
             });
         }
-        if self.evicts && node + 1 == self.witness() {
+        if self.is_evicting(node) {
             args.push("--memory 1".into());
+        }
+        if let Some([grace, retention]) = self.expiry.filter(|_| has_option("--expiry-grace")) {
+            args.push(format!("--expiry-grace {grace} --expiry-retention {retention}"));
         }
         Host::new(node, HTTP, &program(), &args.join(" "))
     }
@@ -82,6 +96,12 @@ impl Layout {
 /// Returns the path of the program under test.
 pub(crate) fn program() -> String {
     env::var("REJOIN").unwrap_or_else(|_| env!("CARGO_BIN_EXE_rejoin").into())
+}
+
+/// Returns true if the program under test knows an option. It may be an older one, as in a bisection.
+fn has_option(option: &str) -> bool {
+    let help = Command::new(program()).args(["serve", "--help"]).output().unwrap();
+    String::from_utf8_lossy(&help.stdout).contains(option)
 }
 
 pub(crate) fn url(node: usize) -> String {
@@ -104,7 +124,8 @@ impl Cluster {
         hosts.extend(layout.servers().map(|server| nats::server(server, layout.servers())));
         hosts.extend(layout.has_leaf.then(|| nats::leaf(layout.leaf(), layout.servers())));
         (layout.servers().start..hosts.len()).chain(layout.nodes()).for_each(|host| hosts[host].start());
-        let mut cluster = Cluster { layout, hosts, load: Load::new(seed, layout.nodes().len()) };
+        let load = Load::new(seed, layout);
+        let mut cluster = Cluster { layout, hosts, load };
         cluster.probe();
         cluster.resume();
         cluster.load.advance(50);
@@ -116,26 +137,36 @@ impl Cluster {
         self.load.start(&self.layout.nodes().collect::<Vec<_>>());
     }
 
-    /// Waits until each node has taken a write at `quorum`, and all others have received it.
+    /// Waits until each node has taken a write at `quorum` under each hash tag, and all others have
+    /// received them. The earlier writes of the node have then spread too.
     pub(crate) fn probe(&mut self) {
-        let (text, nodes) = (filling(16), self.layout.nodes());
-        let path = |node| format!("/v1/keys/{{{}}}probe-{node}", node % TAGS);
-        for node in nodes.clone() {
-            let request = format!("PUT {}?consistency=quorum&timeout_ms=1000", path(node));
-            eventually(|| {
-                self.hosts.iter_mut().for_each(Host::assert_no_crash);
-                let answer = Client::new(node).http(&request, &format!("\"{text}\""), &mut String::new());
-                answer.map_err(|error| format!("host {node}: {request}: {error}"))
-            });
-        }
-        for reader in nodes.clone() {
-            let mut client = Client::new(reader);
-            for path in nodes.clone().map(path) {
+        let (text, nodes, begun) = (filling(16), self.layout.nodes(), now());
+        self.load.shared().probe_start = Some(begun);
+        for tag in 0..TAGS {
+            let keys: Vec<_> = nodes.clone().map(|node| format!("{{{tag}}}probe-{node}")).collect();
+            for (node, key) in keys.iter().enumerate() {
+                let write = ["REJOIN.CONSISTENCY quorum 2000", &format!("SET {key} {text}")];
                 eventually(|| {
-                    (client.get(&path)? == text).then_some(()).ok_or(format!("host {reader} lacks {path}"))
+                    self.hosts.iter_mut().for_each(Host::assert_no_crash);
+                    Client::new(node)
+                        .redis(&write)
+                        .map_err(|error| format!("host {node}: SET {key}: {error}"))
+                });
+            }
+            let read = format!("MGET {}", keys.join(" "));
+            for node in nodes.clone() {
+                eventually(|| match Client::new(node).redis(&[&read]) {
+                    Ok(values) if values == json!(vec![&text; keys.len()]) => Ok(()),
+                    other => Err(format!("host {node}: {read}: {other:?}")),
                 });
             }
         }
+        let mut shared = self.load.shared();
+        if shared.is_overloaded() {
+            report("probes during which the applications paused", 1);
+        }
+        shared.probe_start = None;
+        shared.ledger.probes.push(begun..now());
     }
 
     /// Stops the clients, and waits until all nodes have the same values, with every acknowledged
@@ -215,12 +246,12 @@ impl Drop for Cluster {
         if !thread::panicking() {
             return;
         }
-        let mut text = String::new();
-        self.load
-            .shared()
-            .history
-            .all()
-            .for_each(|request| _ = writeln!(text, "{} {request:?}", request.key));
+        let (mut text, shared) = (String::new(), self.load.shared());
+        shared.history.all().for_each(|request| _ = writeln!(text, "{} {request:?}", request.key));
+        for (key, requests) in &shared.ledger.requests {
+            requests.iter().for_each(|request| _ = writeln!(text, "{key} {request:?}"));
+        }
+        drop(shared);
         fs::write("history.log", text).unwrap();
         for node in self.layout.nodes() {
             log(&Client::new(node).get("/v1/status").map_or_else(|error| error, |status| status.to_string()));

@@ -149,8 +149,8 @@ fn absent_for_an_hour(layout: Layout) -> Cluster {
     layout.nodes().for_each(|node| Fault::Clock(node, 3_600).inject(&mut cluster));
     // The loader only warns if it cannot preload the library that fakes clocks.
     eventually(|| {
-        let uptime = Client::new(0).get("/v1/status")?["uptime"].as_u64().unwrap();
-        (uptime >= 3_600).then_some(()).ok_or("the clock has not jumped".into())
+        let offset = Client::new(0).metric("rejoin_clock_offset_milliseconds")?;
+        (offset >= 3_000_000).then_some(()).ok_or("the clock has not jumped".into())
     });
     eventually(|| {
         (0..TAGS).for_each(|tag| pad(1, tag));

@@ -17,7 +17,7 @@ pub(crate) enum Fault {
     Partition(Vec<usize>, Vec<usize>),
     /// Drops the packets from the first group to the second one.
     OneWay(Vec<usize>, Vec<usize>),
-    /// Lets the clock of a node jump to an offset in seconds, where it stays.
+    /// Lets the clock of a node jump to an offset in seconds.
     Clock(usize, i64),
     FullDisk(usize),
     SlowDisk(usize),
@@ -85,7 +85,8 @@ impl Fault {
             Fault::Partition(..) | Fault::OneWay(..) => self.each_direction(uncut),
             Fault::FullDisk(node) => hosts[*node].free_disk(),
             Fault::SlowDisk(node) => hosts[*node].speed_disk_up(),
-            Fault::Clock(..) | Fault::Snapshot(..) | Fault::DeleteStream | Fault::DeleteMessages => {}
+            Fault::Clock(node, _) => hosts[*node].set_clock(0),
+            Fault::Snapshot(..) | Fault::DeleteStream | Fault::DeleteMessages => {}
             Fault::Rewind => {
                 cluster.expect_loss();
                 let servers = &mut cluster.hosts[cluster.layout.servers()];

@@ -1,7 +1,8 @@
 //! Clients that send random requests at a slow pace, and record them.
 //!
 //! Each node has a client of the Redis protocol, and a session over HTTP that also visits the other
-//! nodes. So a node that hangs does not hold up all clients.
+//! nodes. So a node that hangs does not hold up all clients. The [`applications`] start and stop
+//! with them.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::{self, JoinHandle};
@@ -9,16 +10,22 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
+use crate::applications;
 use crate::client::Client;
-use crate::history::{Action, ELEMENTS, History, Key, Kind, Request};
-use crate::sandbox::{eventually, now, variable};
+use crate::cluster::Layout;
+use crate::history::{Action, ELEMENTS, History, Key, Kind, Request, TAGS};
+use crate::promises::Ledger;
+use crate::sandbox::{eventually, now};
 
+/// The requests per second of all these clients.
+const RATE: u64 = 20;
 const KINDS: [Kind; 5] = [Kind::Counter, Kind::Counter, Kind::Set, Kind::Set, Kind::Text];
 
 pub(crate) struct Load {
     shared: Arc<Mutex<Shared>>,
     clients: Vec<JoinHandle<()>>,
     rng: Rng,
+    layout: Layout,
 }
 
 #[derive(Default)]
@@ -28,14 +35,26 @@ pub(crate) struct Shared {
     pub(crate) disks: Vec<usize>,
     /// The keys in use, each with its next element.
     keys: Vec<(Key, u8)>,
-    is_running: bool,
+    pub(crate) is_running: bool,
+    pub(crate) ledger: Ledger,
+    /// The hash tags for which no application is waiting for answers.
+    pub(crate) idle_tags: Vec<usize>,
+    /// A node that has started with a wrong clock, and may not have heard of the right time yet.
+    pub(crate) misdated: Option<usize>,
+    /// The start of the probe that is under way.
+    pub(crate) probe_start: Option<Duration>,
 }
 
 impl Load {
-    pub(crate) fn new(seed: u64, nodes: usize) -> Self {
+    pub(crate) fn new(seed: u64, layout: Layout) -> Self {
         let keys = KINDS.into_iter().enumerate().map(|(at, kind)| (Key(kind, at), 0)).collect();
-        let shared = Shared { disks: vec![0; nodes], keys, ..Shared::default() };
-        Load { shared: Arc::new(shared.into()), clients: Vec::new(), rng: Rng::with_seed(seed) }
+        let shared = Shared {
+            disks: vec![0; layout.nodes().len()],
+            keys,
+            idle_tags: (0..TAGS).collect(),
+            ..Shared::default()
+        };
+        Load { shared: Arc::new(shared.into()), clients: Vec::new(), rng: Rng::with_seed(seed), layout }
     }
 
     pub(crate) fn shared(&self) -> MutexGuard<'_, Shared> {
@@ -48,6 +67,12 @@ impl Load {
         for client in 0..2 * nodes.len() {
             let (shared, rng, nodes) = (self.shared.clone(), self.rng.fork(), nodes.to_vec());
             self.clients.push(thread::spawn(move || run(&shared, rng, &nodes, client)));
+        }
+        for &node in nodes.iter().filter(|_| self.layout.has_applications) {
+            let (shared, rng) = (self.shared.clone(), self.rng.fork());
+            // Each pipeline makes an evicting node open a shard, which costs more than all its requests.
+            let pause = if self.layout.is_evicting(node) { 800 } else { 40 };
+            self.clients.push(thread::spawn(move || applications::run(&shared, rng, node, pause)));
         }
     }
 
@@ -66,6 +91,12 @@ impl Load {
 }
 
 impl Shared {
+    /// Returns true if the applications must pause. Nodes that get too little CPU time take writes
+    /// faster than they replicate them, and would never answer at `quorum` again.
+    pub(crate) fn is_overloaded(&self) -> bool {
+        self.probe_start.is_some_and(|start| now() > start + Duration::from_secs(15))
+    }
+
     /// Returns the next request, or `None` if the clients are to stop.
     fn next(&mut self, rng: &mut Rng) -> Option<(Key, Action)> {
         let (key, next) = &mut self.keys[rng.usize(..KINDS.len())];
@@ -88,7 +119,7 @@ fn run(shared: &Mutex<Shared>, mut rng: Rng, nodes: &[usize], number: usize) {
     let (home, is_http) = (number / 2, number % 2 == 1);
     let mut clients: Vec<_> = nodes.iter().copied().map(Client::new).collect();
     let (mut session, mut token, mut failures) = (rng.u32(..), String::new(), 0);
-    let pause = 1_000 * 2 * nodes.len() as u64 / variable("REJOIN_RATE", 20);
+    let pause = 1_000 * 2 * nodes.len() as u64 / RATE;
     loop {
         let Some((key, action)) = shared().next(&mut rng) else { return };
         let at = if is_http && rng.bool() { rng.usize(..nodes.len()) } else { home };

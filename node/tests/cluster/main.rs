@@ -6,11 +6,15 @@
 //! lazy                     tests without faults, of nodes with one shard in memory
 //! fault                    faults, and how each is mended
 //! cluster                  nodes and servers, and the checks that they have healed
-//! load, client, nats       requests to nodes and servers
-//! history                  the record of requests, and its checker
+//! audit                    the checks of the applications' keys at the end of a run
+//! applications, promises   clients at a high rate, and the checker of expiry, counters and stock
+//! load, history            clients at a low rate, and the checker of consistency
+//! client, nats             requests to nodes and servers
 //! host, sandbox            machines and their network, inside namespaces
 //! ```
 
+mod applications;
+mod audit;
 mod chaos;
 mod client;
 mod cluster;
@@ -23,5 +27,6 @@ mod host;
 mod lazy;
 mod load;
 mod nats;
+mod promises;
 mod regions;
 mod sandbox;

@@ -7,7 +7,7 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::process::Command;
 use std::sync::LazyLock;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use std::{env, thread};
 
 /// The variable with the name of the run. It is set only inside the namespaces.
@@ -62,10 +62,25 @@ pub(crate) fn variable(name: &str, default: u64) -> u64 {
     env::var(name).map_or(default, |value| value.parse().expect(name))
 }
 
+static BEGUN: LazyLock<(Instant, SystemTime)> = LazyLock::new(|| (Instant::now(), SystemTime::now()));
+
 /// Returns the time since the start of the run.
 pub(crate) fn now() -> Duration {
-    static BEGUN: LazyLock<Instant> = LazyLock::new(Instant::now);
-    BEGUN.elapsed()
+    BEGUN.0.elapsed()
+}
+
+/// Converts milliseconds since the Unix epoch to a time since the start of the run.
+pub(crate) fn from_unix(millis: u64) -> Duration {
+    (UNIX_EPOCH + Duration::from_millis(millis)).duration_since(BEGUN.1).unwrap_or_default()
+}
+
+/// Returns the CPU time of all processes of the run, including those that have ended.
+pub(crate) fn cpu_time() -> Duration {
+    let stats = fs::read_dir("/proc").unwrap().flatten().filter(|entry| !entry.path().is_symlink());
+    let stats = stats.filter_map(|entry| fs::read_to_string(entry.path().join("stat")).ok());
+    // The fields are `utime`, `stime`, `cutime` and `cstime`, in hundredths of a second.
+    let ticks = |stat: String| stat.split(' ').skip(13).take(4).flat_map(str::parse::<u64>).sum::<u64>();
+    Duration::from_millis(10 * stats.map(ticks).sum::<u64>())
 }
 
 pub(crate) fn log(text: &str) {
