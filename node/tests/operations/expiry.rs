@@ -248,8 +248,8 @@ fn a_disk_that_was_rolled_back_fails_the_status_until_it_is_replaced() {
 
     // Node 0 writes twice with the same dot. Each time its only peer knows of no later write.
     for peer in [1, 2] {
-        // A file system that is rolled back keeps the lock, by which a node recognises a copy.
-        let is_data = |file: &Path| !file.ends_with("lock");
+        // A file system that is rolled back keeps the files by which a node recognises a copy.
+        let is_data = |file: &Path| !file.ends_with("lock") && !file.ends_with("shards");
         files(&directory).filter(|file| is_data(file)).for_each(|file| fs::remove_file(file).unwrap());
         for file in files(&snapshot).filter(|file| is_data(file)) {
             fs::copy(&file, Path::new(&directory).join(file.file_name().unwrap())).unwrap();
