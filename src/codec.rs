@@ -61,6 +61,8 @@ pub(crate) mod roster;
 mod seq;
 mod shape;
 mod time;
+#[doc(hidden)]
+pub mod variants;
 
 use alloc::vec::Vec;
 

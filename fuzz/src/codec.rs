@@ -15,7 +15,7 @@ use rejoin::{
     record,
 };
 
-use crate::formats::{decode_own, has_one_form, limits};
+use crate::formats::{decode_own, limits};
 
 record! {
     #[derive(Debug, PartialEq, Codec)]
@@ -49,7 +49,7 @@ fn accept<T: Codec + PartialEq>(empty: &[u8], how: u8, body: &[u8]) -> Option<T>
     let streamed = T::decode_from(&bytes[..], &limits());
     assert_eq!(value.is_ok(), streamed.is_ok(), "a stream and a slice have the same outcome");
     let value = value.ok()?;
-    assert!(has_one_form(&value, &bytes), "an accepted value has one encoding");
+    assert_eq!(value.encode(), bytes, "an accepted value has one encoding");
     assert!(streamed.is_ok_and(|streamed| streamed == value));
     Some(value)
 }

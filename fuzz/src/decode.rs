@@ -22,7 +22,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
 
 use crate::forge::{self, Alive};
-use crate::formats::{Format, decode_own, has_one_form, survives};
+use crate::formats::{Format, decode_own, survives};
 use crate::roots::{Everything, Nested, Root, Set, Settings};
 use crate::source::Source;
 use crate::{tamper, wire};
@@ -93,7 +93,7 @@ where
             let mut bytes = wire::decoded::<T>(&json).encode();
             tamper::bytes(&mut bytes, source);
             let Ok(value) = decode_own::<T>(&bytes) else { return false };
-            assert!(has_one_form(&value, &bytes), "an accepted value has one encoding");
+            assert_eq!(value.encode(), bytes, "an accepted value has one encoding");
             survives(&value);
             true
         }

@@ -117,10 +117,3 @@ pub(crate) fn survives_in_own<T: Codec + PartialEq + Debug>(value: &T) {
         Err(error) => panic!("an encoded value cannot be decoded: {error}\n{value:?}"),
     }
 }
-
-/// Returns true if a decoded value is encoded to the same bytes. Deltas in the first format are
-/// encoded in the second one, and then decoded to an equal value.
-pub(crate) fn has_one_form<T: Codec + PartialEq>(value: &T, bytes: &[u8]) -> bool {
-    let again = value.encode();
-    again == bytes || again[1] != b'j' && bytes.starts_with(b"rj") && T::decode(&again).as_ref() == Ok(value)
-}

@@ -41,7 +41,7 @@ impl Element for Dot {
 /// Written as a byte for the side and for whether there is an element, and then its dot.
 impl Element for Anchor {
     fn shape(shape: &mut Shape) {
-        shape.name("Anchor");
+        shape.code(shape::ANCHOR);
     }
 
     fn write(&self, out: &mut Output<'_>) {

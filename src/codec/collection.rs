@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use super::{DecodeError, Element, Few, Input, Output, Shape, Wrong, shape};
+use super::{BLOCK, DecodeError, Element, Few, Input, Output, Shape, Wrong, shape};
 
 /// Reads `n` values into a short-lived list. The caller [releases](Input::release) their memory.
 pub(super) fn read_few<T: Element>(n: usize, input: &mut Input<'_>) -> Result<Few<T>, DecodeError> {
@@ -14,7 +14,36 @@ pub(super) fn read_few<T: Element>(n: usize, input: &mut Input<'_>) -> Result<Fe
     Ok(values)
 }
 
+/// Writes any number of values, with a column for each block of them.
+pub(super) fn write_blocks<T: Element>(values: &[T], out: &mut Output<'_>) {
+    for block in values.chunks(BLOCK) {
+        T::write_column(block.iter(), out);
+        // Otherwise a few bytes could stand for any number of values.
+        if !T::HAS_BYTES {
+            block.iter().for_each(|_| out.put(&[0]));
+        }
+    }
+}
+
+/// Reads `n` values that were written by [`write_blocks`].
+pub(super) fn read_blocks<T: Element>(n: usize, input: &mut Input<'_>) -> Result<Vec<T>, DecodeError> {
+    input.room::<T>(n)?;
+    let mut values = Vec::with_capacity(n);
+    while values.len() < n {
+        let block = BLOCK.min(n - values.len());
+        T::read_column(block, input, &mut |value| values.push(value))?;
+        for _ in 0..if T::HAS_BYTES { 0 } else { block } {
+            let byte = input.byte()?;
+            input.check(byte == 0, Wrong::Value("0"))?;
+        }
+    }
+    Ok(values)
+}
+
+/// Written as its content.
 impl<T: Element> Element for Box<T> {
+    const HAS_BYTES: bool = T::HAS_BYTES;
+
     fn shape(shape: &mut Shape) {
         T::shape(shape);
     }
@@ -26,6 +55,27 @@ impl<T: Element> Element for Box<T> {
     fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
         input.room::<T>(1)?;
         T::read(input).map(Box::new)
+    }
+
+    fn write_key(&self, previous: Option<&Self>, out: &mut Output<'_>) {
+        T::write_key(self, previous.map(Box::as_ref), out);
+    }
+
+    fn read_key(previous: Option<&Self>, input: &mut Input<'_>) -> Result<Self, DecodeError> {
+        input.room::<T>(1)?;
+        T::read_key(previous.map(Box::as_ref), input).map(Box::new)
+    }
+
+    fn write_column<'a>(values: impl Iterator<Item = &'a Self> + Clone, out: &mut Output<'_>)
+    where
+        Self: 'a,
+    {
+        T::write_column(values.map(Box::as_ref), out);
+    }
+
+    fn read_column(n: usize, input: &mut Input<'_>, take: &mut dyn FnMut(Self)) -> Result<(), DecodeError> {
+        input.room::<T>(n)?;
+        T::read_column(n, input, &mut |value| take(Box::new(value)))
     }
 }
 
@@ -70,6 +120,8 @@ macro_rules! tuples {
     ($(($($part:ident $at:tt),+))+) => {
         $(
             impl<$($part: Element),+> Element for ($($part,)+) {
+                const HAS_BYTES: bool = $($part::HAS_BYTES)||+;
+
                 fn shape(shape: &mut Shape) {
                     shape.code(shape::TUPLE);
                     shape.number([$($at),+].len() as u64);
@@ -125,29 +177,11 @@ impl<T: Element> Element for Vec<T> {
 
     fn write(&self, out: &mut Output<'_>) {
         out.count(self.len());
-        for block in self.chunks(super::BLOCK) {
-            T::write_column(block.iter(), out);
-            // Values without bytes are charged for, so that a few bytes cannot stand for a million
-            // of them.
-            if size_of::<T>() == 0 {
-                block.iter().for_each(|_| out.put(&[0]));
-            }
-        }
+        write_blocks(self, out);
     }
 
     fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
-        let n = input.count()?;
-        input.room::<T>(n)?;
-        let mut values = Vec::with_capacity(n);
-        while values.len() < n {
-            let block = super::BLOCK.min(n - values.len());
-            T::read_column(block, input, &mut |value| values.push(value))?;
-            for _ in 0..if size_of::<T>() == 0 { block } else { 0 } {
-                let byte = input.byte()?;
-                input.check(byte == 0, Wrong::Value("0"))?;
-            }
-        }
-        Ok(values)
+        read_blocks(input.count()?, input)
     }
 }
 

@@ -1,7 +1,9 @@
 //! Keys and values that are declared with [`element!`](crate::element).
 
+use core::marker::PhantomData;
+
 use super::collection::read_few;
-use super::{DecodeError, Element, Input, Output, Shape, Wrong, shape};
+use super::{DecodeError, Element, Input, Shape, shape};
 
 /// Declares an enum or a struct as a key or value that can be encoded: an
 /// [`Element`](crate::codec::Element).
@@ -38,21 +40,22 @@ use super::{DecodeError, Element, Input, Output, Shape, Wrong, shape};
 ///
 /// The type stays as you wrote it, with your derives and attributes. Keys need
 /// `Clone, PartialEq, Eq, PartialOrd, Ord`, and values `Clone, PartialEq, Eq`. For serde, derive
-/// `Serialize` and `Deserialize`. Generic types are not supported: implement
-/// [`Element`](crate::codec::Element) for them.
+/// `Serialize` and `Deserialize`. `Ord` must be derived, because keys are stored in their order, and
+/// a reader without the type must know it. For another order, and for generic types, implement
+/// [`Element`](crate::codec::Element).
 ///
 /// # Enums
 ///
-/// Each variant has a number from 0 to 255, which is its byte, followed by its parts. Names are not
-/// encoded. Derived `Ord` sorts by the numbers. An enum may contain itself, by way of a `Box` or a
-/// collection.
+/// Each variant has a number from 0 to 255. A value is written as this number and its parts, and the
+/// first value of a variant in a column also has the types of the parts. Names are not encoded.
+/// `Ord` sorts by the numbers. An enum may contain itself, by way of a `Box` or a collection.
 ///
 /// | change | is it safe? |
 /// |---|---|
 /// | add a variant | yes, under a new number. Old code does not take it in, so [deploy code that reads it first](crate::guide::evolution) |
 /// | rename the type, a variant or a field; reorder variants | yes. (serde writes the names) |
 /// | remove a variant | only if no data has it. Do not use its number again |
-/// | change a number, or the types of the parts | no: add a variant |
+/// | change a number, or the types of the parts | no: add a variant. Parts of other types are refused |
 ///
 /// # Structs
 ///
@@ -91,20 +94,37 @@ macro_rules! __element {
         // So the compiler refuses numbers that do not fit a byte.
         #[repr(u8)]
         $vis enum $name { $($variants)* }
+        $crate::__element! { @order $name $($attribute),* }
         $crate::__element! { @variants $name [] $($variants)* }
         $crate::__element! { $($rest)* }
     };
     ($(#[$attribute:meta])* $vis:vis struct $name:ident { $($fields:tt)* } $($rest:tt)*) => {
         $(#[$attribute])*
         $vis struct $name { $($fields)* }
+        $crate::__element! { @order $name $($attribute),* }
         $crate::__element! { @fields $name $($fields)* }
         $crate::__element! { $($rest)* }
     };
     ($(#[$attribute:meta])* $vis:vis struct $name:ident ( $($fields:tt)* ); $($rest:tt)*) => {
         $(#[$attribute])*
         $vis struct $name ( $($fields)* );
+        $crate::__element! { @order $name $($attribute),* }
         $crate::__element! { @tuple [@struct $name] [] [0 a 1 b 2 c 3 d 4 e 5 f] $($fields)* }
         $crate::__element! { $($rest)* }
+    };
+
+    (@order $name:ident $($attribute:meta),*) => {
+        const _: () = {
+            #[allow(unused_imports, reason = "only a type without `Ord` needs it")]
+            use $crate::codec::declared::Unordered as _;
+            ::core::assert!(
+                !<$crate::codec::declared::Order<$name>>::EXISTS
+                    $(|| $crate::codec::declared::derives_ord(::core::stringify!($attribute)))*,
+                ::core::concat!(
+                    "`", ::core::stringify!($name), "` must derive `Ord`; for another order, implement `Element` by hand"
+                )
+            );
+        };
     };
 
     // The variants, one by one.
@@ -133,30 +153,83 @@ macro_rules! __element {
     };
     (@variants $name:ident [$({ $variant:ident $number:literal $([$key:tt] $part:ident [$type:ty])* })+]) => {
         #[automatically_derived]
+        impl $crate::codec::variants::Enum for $name {
+            const NAME: &'static str = ::core::stringify!($name);
+
+            fn variant(&self) -> u8 {
+                match self {
+                    $($name::$variant { .. } => $number,)+
+                }
+            }
+
+            fn parts(variant: u8) -> ::core::option::Option<$crate::codec::variants::Parts> {
+                match variant {
+                    $($number => ::core::option::Option::Some(&[$(<$type as $crate::codec::Element>::shape),*]),)+
+                    _ => ::core::option::Option::None,
+                }
+            }
+
+            fn write_parts(&self, _out: &mut $crate::codec::Output<'_>) {
+                match self {
+                    $($name::$variant { $($key: $part),* } => {
+                        $(<$type as $crate::codec::Element>::write($part, _out);)*
+                    })+
+                }
+            }
+
+            fn read_parts(
+                variant: u8,
+                input: &mut $crate::codec::Input<'_>,
+            ) -> ::core::result::Result<Self, $crate::codec::DecodeError> {
+                ::core::result::Result::Ok(match variant {
+                    $($number => $name::$variant { $($key: <$type as $crate::codec::Element>::read(input)?),* },)+
+                    _ => return ::core::result::Result::Err($crate::codec::variants::unknown::<Self>(input)),
+                })
+            }
+        }
+
+        #[automatically_derived]
         impl $crate::codec::Element for $name {
             fn shape(shape: &mut $crate::codec::Shape) {
-                $crate::codec::declared::shape_of_enum(shape);
+                $crate::codec::variants::shape(shape);
             }
 
             fn write(&self, out: &mut $crate::codec::Output<'_>) {
-                match self {
-                    $($name::$variant { $($key: $part),* } => {
-                        out.put(&[$number]);
-                        $($crate::codec::declared::write_part($part, out);)*
-                    })+
-                }
+                $crate::codec::Element::write_key(self, ::core::option::Option::None, out);
             }
 
             fn read(
                 input: &mut $crate::codec::Input<'_>,
             ) -> ::core::result::Result<Self, $crate::codec::DecodeError> {
-                ::core::result::Result::Ok(match input.byte()? {
-                    $($number => $name::$variant { $($key: $crate::codec::declared::read_part(input)?),* },)+
-                    _ => {
-                        let what = ::core::concat!("a `", ::core::stringify!($name), "`");
-                        return ::core::result::Result::Err($crate::codec::declared::unknown(what, input));
-                    }
-                })
+                $crate::codec::Element::read_key(::core::option::Option::None, input)
+            }
+
+            fn write_key(&self, previous: ::core::option::Option<&Self>, out: &mut $crate::codec::Output<'_>) {
+                $crate::codec::variants::Column::after(previous).write(self, out);
+            }
+
+            fn read_key(
+                previous: ::core::option::Option<&Self>,
+                input: &mut $crate::codec::Input<'_>,
+            ) -> ::core::result::Result<Self, $crate::codec::DecodeError> {
+                $crate::codec::variants::Column::after(previous).read(input)
+            }
+
+            fn write_column<'all>(
+                values: impl ::core::iter::Iterator<Item = &'all Self> + ::core::clone::Clone,
+                out: &mut $crate::codec::Output<'_>,
+            ) where
+                Self: 'all,
+            {
+                $crate::codec::variants::write_column(values, out);
+            }
+
+            fn read_column(
+                n: usize,
+                input: &mut $crate::codec::Input<'_>,
+                take: &mut dyn ::core::ops::FnMut(Self),
+            ) -> ::core::result::Result<(), $crate::codec::DecodeError> {
+                $crate::codec::variants::read_column(n, input, take)
             }
         }
     };
@@ -173,6 +246,8 @@ macro_rules! __element {
     (@struct $name:ident $([$key:tt] $part:ident [$type:ty])+) => {
         #[automatically_derived]
         impl $crate::codec::Element for $name {
+            const HAS_BYTES: bool = $(<$type as $crate::codec::Element>::HAS_BYTES)||+;
+
             fn shape(shape: &mut $crate::codec::Shape) {
                 $crate::codec::declared::shape_of_struct(&[$(<$type as $crate::codec::Element>::shape),+], shape);
             }
@@ -240,11 +315,6 @@ macro_rules! __element {
 /// The longest description of a type. Only a type that contains itself has a longer one.
 const LONGEST: usize = 1 << 12;
 
-/// Describes any enum. Variants may be added, so they are not a part of the description.
-pub fn shape_of_enum(shape: &mut Shape) {
-    shape.code(shape::ENUM);
-}
-
 /// Describes a struct as the tuple of its fields.
 ///
 /// # Panics
@@ -258,23 +328,6 @@ pub fn shape_of_struct(parts: &[fn(&mut Shape)], shape: &mut Shape) {
     shape.code(shape::TUPLE);
     shape.number(parts.len() as u64);
     parts.iter().for_each(|part| part(shape));
-}
-
-/// Writes a part of a variant. It may contain values of the same type.
-pub fn write_part<T: Element>(part: &T, out: &mut Output<'_>) {
-    out.enter();
-    part.write(out);
-    out.leave();
-}
-
-/// Reads a part of a variant.
-#[allow(clippy::missing_errors_doc, reason = "only called by what `element!` writes")]
-pub fn read_part<T: Element>(input: &mut Input<'_>) -> Result<T, DecodeError> {
-    // A variant can contain its own type, and each level takes room on the stack of the reader.
-    input.enter()?;
-    let part = T::read(input)?;
-    input.leave();
-    Ok(part)
 }
 
 /// Reads a field of `n` structs. The caller [releases](release) their memory once it has all
@@ -292,14 +345,45 @@ pub fn release<T>(n: usize, input: &mut Input<'_>) {
     input.release::<T>(n);
 }
 
-/// Returns the error for a number that no variant has here.
-pub fn unknown(what: &'static str, input: &Input<'_>) -> DecodeError {
-    input.error(Wrong::Newer(what.into()))
+/// Tells by `EXISTS` whether a type implements `Ord`. The compiler prefers the inherent constant if
+/// its bound holds, and otherwise takes that of [`Unordered`].
+#[derive(Debug)]
+pub struct Order<T>(PhantomData<T>);
+
+impl<T: Ord> Order<T> {
+    /// The type implements `Ord`.
+    pub const EXISTS: bool = true;
+}
+
+/// The fallback of [`Order`].
+pub trait Unordered {
+    /// The type does not implement `Ord`.
+    const EXISTS: bool = false;
+}
+
+impl<T> Unordered for Order<T> {}
+
+/// Returns true if the text of an attribute, other than documentation, has `Ord` in a list.
+pub const fn derives_ord(attribute: &str) -> bool {
+    let mut rest = attribute.as_bytes();
+    if let [b'd', b'o', b'c', ..] = rest {
+        return false;
+    }
+    while let [before, after @ ..] = rest {
+        if let [b'O', b'r', b'd', b',' | b')' | b' ' | b'\n', ..] = after
+            && !before.is_ascii_alphanumeric()
+        {
+            return true;
+        }
+        rest = after;
+    }
+    false
 }
 
 #[cfg(test)]
 mod tests {
     use alloc::boxed::Box;
+    use alloc::collections::BTreeSet;
     use alloc::string::{String, ToString};
     use alloc::vec::Vec;
     use alloc::{format, vec};
@@ -351,15 +435,15 @@ mod tests {
     }
 
     #[test]
-    fn a_variant_is_its_number_and_its_parts() {
+    fn a_variant_is_its_number_the_types_of_its_parts_and_these() {
         let text = Shape::Text { at: (1, -1), text: "x".into() };
         for (shape, bytes) in [
-            (Shape::Nothing, &[7][..]),
-            (Shape::Circle(300), &[3, 0xAC, 2]),
-            (Shape::Box(9, true, String::new()), &[200, 9, 1, 0]),
-            (text.clone(), &[0, 2, 1, 1, b'x']),
-            (Shape::Group(vec![Shape::Nothing, Shape::Circle(1)]), &[1, 2, 7, 3, 1]),
-            (Shape::Inverse(Box::new(Shape::Nothing)), &[2, 7]),
+            (Shape::Nothing, &[14][..]),
+            (Shape::Circle(300), &[7, 1, 0x04, 0xAC, 2]),
+            (Shape::Box(9, true, String::new()), &[0x91, 3, 3, 0x03, 0x02, 0x10, 9, 1, 0]),
+            (text.clone(), &[1, 5, 0x14, 2, 0x08, 0x08, 0x10, 2, 1, 1, b'x']),
+            (Shape::Group(vec![Shape::Nothing, Shape::Circle(1)]), &[3, 2, 0x15, 0x18, 2, 14, 7, 1, 0x04, 1]),
+            (Shape::Inverse(Box::new(Shape::Nothing)), &[5, 1, 0x18, 14]),
         ] {
             assert_eq!(body(&shape), bytes);
             survives(&shape);
@@ -368,9 +452,44 @@ mod tests {
     }
 
     #[test]
+    fn a_column_describes_each_variant_once() {
+        let shapes = vec![Shape::Circle(1), Shape::Nothing, Shape::Circle(2)];
+        assert_eq!(body(&shapes), [3, 7, 1, 0x04, 1, 14, 6, 2]);
+        let keys: BTreeSet<Shape> = shapes.iter().cloned().collect();
+        assert_eq!(body(&keys), [3, 7, 1, 0x04, 1, 6, 2, 14]);
+        survives(&shapes);
+        survives(&keys);
+    }
+
+    #[test]
+    fn a_variant_with_other_parts_is_refused() {
+        let read = |body: &[u8]| Vec::<Shape>::decode(&[b"rj\x01\x00\x02\x15\x18", body].concat());
+        assert_eq!(read(&[1, 7, 1, 0x04, 1]), Ok(vec![Shape::Circle(1)]));
+        for (body, what) in [
+            (&[1, 7, 1, 0x09, 1][..], "a part of another type"),
+            (&[1, 7, 2, 0x04, 0x01, 1], "one more part"),
+            (&[1, 6, 1], "no description"),
+            (&[2, 7, 1, 0x04, 1, 7, 1, 0x04, 1], "a second description"),
+            (&[1, 15, 0], "a description of no parts"),
+        ] {
+            assert_eq!(read(body).unwrap_err().wrong, Wrong::Type, "{what}");
+        }
+        assert_eq!(read(&[1, 0x80, 4]).unwrap_err().wrong, Wrong::Number, "variant 256");
+    }
+
+    #[test]
+    fn a_derived_order_is_found_among_the_attributes() {
+        let derived =
+            ["derive(Ord)", "derive(Eq, Ord, Hash)", "derive(core::cmp::Ord)", "cfg_attr(x, derive(Ord))"];
+        assert!(derived.into_iter().all(super::derives_ord));
+        let others = ["derive(PartialOrd)", "derive(Ordinal)", "doc = \"Like derive(Ord)\"", ""];
+        assert!(!others.into_iter().any(super::derives_ord));
+    }
+
+    #[test]
     fn the_error_for_an_unknown_variant_names_the_type() {
         let mut bytes = Shape::Nothing.encode();
-        *bytes.last_mut().unwrap() = 8;
+        *bytes.last_mut().unwrap() = 8 << 1;
         let refused = Shape::decode(&bytes).unwrap_err();
         assert_eq!(refused.wrong, Wrong::Newer("a `Shape`".to_string()));
         assert!(refused.to_string().starts_with("a `Shape` is not known here: "));

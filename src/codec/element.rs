@@ -67,7 +67,14 @@ use crate::Total;
     note = "`&str` can be encoded but not decoded: write `String`"
 )]
 pub trait Element: Sized {
-    /// Describes the type, so that bytes of another type are refused.
+    /// False if values take no bytes, like `()`. This is a property of the description, so a
+    /// `Box<()>` has it too.
+    #[doc(hidden)]
+    const HAS_BYTES: bool = size_of::<Self>() > 0;
+
+    /// Describes the type, so that bytes of another type are refused. Give your type a
+    /// [name](Shape::name): types with the same description must have the same bytes and the same
+    /// order, also as keys and in columns.
     fn shape(shape: &mut Shape);
 
     /// Writes the value.
@@ -299,46 +306,42 @@ impl Element for char {
 /// many.
 const SHARED: usize = 64;
 
-/// A key is written without the beginning that it shares with the previous one.
-impl Element for String {
-    fn shape(shape: &mut Shape) {
-        shape.code(shape::STRING);
-    }
+/// Texts. A key is written without the beginning that it shares with the previous one.
+macro_rules! texts {
+    ($($text:ty),+) => {
+        $(
+            impl Element for $text {
+                fn shape(shape: &mut Shape) {
+                    shape.code(shape::STRING);
+                }
 
-    fn write(&self, out: &mut Output<'_>) {
-        write_text(self, out);
-    }
+                fn write(&self, out: &mut Output<'_>) {
+                    write_text(self, out);
+                }
 
-    fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
-        read_text(input)
-    }
+                fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
+                    read_text(input).map(Into::into)
+                }
 
-    fn write_key(&self, previous: Option<&Self>, out: &mut Output<'_>) {
-        let Some(previous) = previous else { return self.write(out) };
-        // The common part may end within a character. `read_key` checks the text as a whole.
-        let pairs = self.bytes().zip(previous.bytes()).take(SHARED);
-        let common = pairs.take_while(|(a, b)| a == b).count();
-        out.count(common);
-        out.count(self.len() - common);
-        out.put(&self.as_bytes()[common..]);
-    }
+                fn write_key(&self, previous: Option<&Self>, out: &mut Output<'_>) {
+                    match previous {
+                        Some(previous) => write_text_after(self, previous, out),
+                        None => self.write(out),
+                    }
+                }
 
-    fn read_key(previous: Option<&Self>, input: &mut Input<'_>) -> Result<Self, DecodeError> {
-        let Some(previous) = previous else { return Self::read(input) };
-        let (common, n): (usize, usize) = (input.number()?, input.number()?);
-        let shared = &previous.as_bytes()[..SHARED.min(previous.len())];
-        let old = input.ok(shared.get(..common), Wrong::Number)?;
-        // `n` is a mere claim until the bytes have arrived.
-        let mut text = Vec::with_capacity(common + n.min(CHUNK));
-        text.extend_from_slice(old);
-        input.append(n, &mut text)?;
-        // The shared beginning must be as long as possible, so that a key has one form.
-        let goes_on = shared.get(common).is_some_and(|next| text.get(common) == Some(next));
-        input.check(!goes_on, Wrong::Number)?;
-        let text = String::from_utf8(text);
-        input.ok(text.ok(), Wrong::Value("a text"))
-    }
+                fn read_key(previous: Option<&Self>, input: &mut Input<'_>) -> Result<Self, DecodeError> {
+                    match previous {
+                        Some(previous) => read_text_after(previous, input).map(Into::into),
+                        None => Self::read(input),
+                    }
+                }
+            }
+        )+
+    };
 }
+
+texts!(String, Box<str>, Arc<str>);
 
 pub(super) fn write_text(text: &str, out: &mut Output<'_>) {
     out.count(text.len());
@@ -351,28 +354,29 @@ pub(super) fn read_text(input: &mut Input<'_>) -> Result<String, DecodeError> {
     input.ok(text.ok(), Wrong::Value("a text"))
 }
 
-/// Written as a `String`.
-macro_rules! texts {
-    ($($text:ty),+) => {
-        $(
-            impl Element for $text {
-                fn shape(shape: &mut Shape) {
-                    String::shape(shape);
-                }
-
-                fn write(&self, out: &mut Output<'_>) {
-                    write_text(self, out);
-                }
-
-                fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
-                    read_text(input).map(Into::into)
-                }
-            }
-        )+
-    };
+fn write_text_after(text: &str, previous: &str, out: &mut Output<'_>) {
+    // The common part may end within a character. The reader checks the text as a whole.
+    let pairs = text.bytes().zip(previous.bytes()).take(SHARED);
+    let common = pairs.take_while(|(a, b)| a == b).count();
+    out.count(common);
+    out.count(text.len() - common);
+    out.put(&text.as_bytes()[common..]);
 }
 
-texts!(Box<str>, Arc<str>);
+fn read_text_after(previous: &str, input: &mut Input<'_>) -> Result<String, DecodeError> {
+    let (common, n): (usize, usize) = (input.number()?, input.number()?);
+    let shared = &previous.as_bytes()[..SHARED.min(previous.len())];
+    let old = input.ok(shared.get(..common), Wrong::Number)?;
+    // `n` is a mere claim until the bytes have arrived.
+    let mut text = Vec::with_capacity(common + n.min(CHUNK));
+    text.extend_from_slice(old);
+    input.append(n, &mut text)?;
+    // The shared beginning must be as long as possible, so that a key has one form.
+    let goes_on = shared.get(common).is_some_and(|next| text.get(common) == Some(next));
+    input.check(!goes_on, Wrong::Number)?;
+    let text = String::from_utf8(text);
+    input.ok(text.ok(), Wrong::Value("a text"))
+}
 
 impl<const N: usize> Element for [u8; N] {
     fn shape(shape: &mut Shape) {

@@ -25,12 +25,6 @@ impl Kind {
             Kind::Delta | Kind::Sweeping | Kind::Event => 2,
         }
     }
-
-    /// Returns true if the kind can be read in a format.
-    fn is_in(self, format: u8) -> bool {
-        // Deltas were written in format 1 before, except for the kinds that it did not have.
-        self.format() == format || format == 1 && self != Kind::Event
-    }
 }
 
 pub(super) fn write<T: Codec>(kind: Kind, out: &mut Output<'_>) {
@@ -58,7 +52,7 @@ pub(super) fn read<T: Codec>(input: &mut Input<'_>) -> Result<Kind, DecodeError>
         [R, next] if LATER.contains(&next) => return Err(input.error(Wrong::Format(next >> 4))),
         _ => return Err(input.error(Wrong::NotOurs)),
     };
-    let known = T::KINDS.iter().copied().find(|known| *known as u8 == kind && known.is_in(format));
+    let known = T::KINDS.iter().copied().find(|known| *known as u8 == kind && known.format() == format);
     let kind = input.ok(known, Wrong::Kind(kind))?;
     if format == 1 {
         Shape::of(T::shape).check(input)?;

@@ -10,19 +10,17 @@ use crate::{
     VectorClock,
 };
 
-/// Implements `Element` and `Codec` for types, from the bounds of their content, their name in
-/// saved bytes if it is another one, their parts, the types of these, and a check.
+/// Implements `Element` and `Codec` for types, from the bounds of their content, their parts, the
+/// types of these, and a check.
 macro_rules! plain {
-    (@name $type:ident) => { stringify!($type) };
-    (@name $type:ident $name:literal) => { $name };
     ($(
-        $type:ident $(<$param:ident: $bound:ident $(+ $bounds:ident)*>)? $(as $name:literal)? { $($field:tt: $inner:ty),+ }
+        $type:ident $(<$param:ident: $bound:ident $(+ $bounds:ident)*>)? { $($field:tt: $inner:ty),+ }
         $(if |$value:ident| $sound:expr, $what:literal)?;
     )+) => {
         $(
             impl $(<$param: Element + $bound $(+ $bounds)*>)? Element for $type $(<$param>)? {
                 fn shape(shape: &mut Shape) {
-                    shape.name(plain!(@name $type $($name)?));
+                    shape.name(stringify!($type));
                     // A `Max<u8>` and a `Max<u16>` have one name, so the parameter is a part of the
                     // type.
                     $($param::shape(shape);)?
@@ -59,14 +57,15 @@ plain! {
     GSet<T: Ord + Clone> { members: BTreeSet<T> };
     TwoPhaseSet<T: Ord + Clone> { live: BTreeSet<T>, removed: BTreeSet<T> }
         if |set| set.live.is_disjoint(&set.removed), "a set in which nothing is both in and out";
-    // The type was called `LwwRegister` when its first bytes were stored.
-    Latest<V: Clone> as "LwwRegister" { latest: Option<(Stamp, V)> };
+    Latest<V: Clone> { latest: Option<(Stamp, V)> };
     Identity { replica: ReplicaId, made: u64, clock: Ticks };
     Max<T: Clone> { 0: Option<T> };
     Min<T: Clone> { 0: Option<T> };
 }
 
 impl<A: Element, B: Element> Element for Lex<A, B> {
+    const HAS_BYTES: bool = A::HAS_BYTES || B::HAS_BYTES;
+
     fn shape(shape: &mut Shape) {
         shape.name("Lex");
         A::shape(shape);

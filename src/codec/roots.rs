@@ -235,8 +235,8 @@ impl<S: Columns> Codec for Delta<S> {
         input.check(without_facts.iter().all(has_events), Wrong::Replica)?;
         let change = input.ok(change, Wrong::Truncated)?;
         let delta = Delta { events, change, sweeps };
-        // Format 1 had no other form for a single event.
-        input.check(delta.event().is_none() || !input.is_compact(), Wrong::Kind(kind as u8))?;
+        // A single event has a kind of its own.
+        input.check(delta.event().is_none(), Wrong::Kind(kind as u8))?;
         Ok(delta)
     }
 }

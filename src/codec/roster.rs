@@ -321,7 +321,7 @@ impl<'a> Input<'a> {
     }
 
     /// Returns true for a delta in format 2, and within a conversation.
-    pub(crate) fn is_compact(&self) -> bool {
+    pub(super) fn is_compact(&self) -> bool {
         self.base.is_some() || self.directory.is_some()
     }
 

@@ -13,6 +13,7 @@ use alloc::vec::Vec;
 
 use smallvec::SmallVec;
 
+use super::collection::{read_blocks, write_blocks};
 use super::element::{read_text, write_text};
 use super::facts::{FactReader, FactWriter, read_runs, runs};
 use super::{
@@ -24,7 +25,7 @@ use crate::store::{Chars, Deletion, Run, Seq, SeqChange, Values};
 
 /// Values that can be encoded together.
 pub trait Stretch: Values + Eq {
-    /// Describes the type of one value.
+    /// Describes a sequence of these values.
     fn shape(shape: &mut Shape);
 
     /// Writes the values, without their number.
@@ -54,26 +55,22 @@ pub trait Stretch: Values + Eq {
 
 impl<T: Element + Clone + Eq> Stretch for Vec<T> {
     fn shape(shape: &mut Shape) {
+        shape.code(shape::SEQ);
         T::shape(shape);
     }
 
     fn write(&self, out: &mut Output<'_>) {
-        self.chunks(BLOCK).for_each(|block| T::write_column(block.iter(), out));
+        write_blocks(self, out);
     }
 
     fn read(n: usize, input: &mut Input<'_>) -> Result<Self, DecodeError> {
-        input.room::<T>(n)?;
-        let mut values = Vec::with_capacity(n);
-        while values.len() < n {
-            T::read_column(BLOCK.min(n - values.len()), input, &mut |value| values.push(value))?;
-        }
-        Ok(values)
+        read_blocks(n, input)
     }
 }
 
 impl Stretch for Chars {
     fn shape(shape: &mut Shape) {
-        char::shape(shape);
+        shape.code(shape::TEXT);
     }
 
     fn write(&self, out: &mut Output<'_>) {
@@ -202,7 +199,6 @@ impl<V: Stretch> Columns for Seq<V> {
     }
 
     fn shape(shape: &mut Shape) {
-        shape.code(shape::SEQ);
         V::shape(shape);
     }
 

@@ -84,7 +84,8 @@ impl Shape {
     }
 }
 
-// These codes are stored with each state, so none of them may ever change.
+// These codes are stored with each state, so none of them may ever change. Each stands for one
+// encoding: types that share a code have the same bytes, also as keys and in columns.
 pub(super) const UNIT: u8 = 0x01;
 pub(super) const BOOL: u8 = 0x02;
 pub(super) const U8: u8 = 0x03;
@@ -116,10 +117,12 @@ pub(super) const TICKS: u8 = 0x22;
 pub(super) const STAMP: u8 = 0x23;
 pub(super) const VERSION: u8 = 0x24;
 pub(super) const PLACE: u8 = 0x25;
+pub(super) const ANCHOR: u8 = 0x26;
 pub(super) const DOTS: u8 = 0x30;
 pub(super) const KEYED: u8 = 0x31;
 pub(super) const RECORD: u8 = 0x32;
 pub(super) const SEQ: u8 = 0x33;
+pub(super) const TEXT: u8 = 0x34;
 
 #[cfg(test)]
 mod tests {

@@ -186,9 +186,8 @@ impl<D: Element> Codec for VersionedDelta<D> {
             Kind::Event => Version::of_one(Dot::read(input)?),
             _ => Version::read(input)?,
         };
-        // The first format had no other form for a single event.
-        let has_this_form = kind == Kind::Event || events.only().is_none() || !input.is_compact();
-        input.check(has_this_form, Wrong::Kind(kind as u8))?;
+        // A single event has a kind of its own.
+        input.check(kind == Kind::Event || events.only().is_none(), Wrong::Kind(kind as u8))?;
         Ok(VersionedDelta { events, change: D::read(input)? })
     }
 }

@@ -11,7 +11,8 @@ use rejoin::op::Mint;
 use rejoin::*;
 use uuid::Uuid;
 
-mod golden;
+mod described;
+pub(crate) mod golden;
 mod hostile;
 mod memory;
 mod sizes;
@@ -217,6 +218,7 @@ fn each_type_has_its_code() {
     head(&Ticks::default(), 0, &[0x22]);
     head(&Stamp::new(Ticks::default(), id(1)), 0, &[0x23]);
     head(&Version::new(), 0, &[0x24]);
+    head(&Anchor::After(None), 0, &[0x26]);
     head(&GCounter::new(), 0, b"\x1F\x08GCounter");
     head(&GSet::<u8>::new(), 0, b"\x1F\x04GSet\x03");
     let insertion = OpSet::new().prepare_insert(7_u8, &mut Mint::new(id(1)));
@@ -234,6 +236,8 @@ fn each_type_has_its_code() {
     head(&Causal::<OrSet<u8>>::default(), 1, &[0x31, 0x03, 0x30, 0x01]);
     head(&Causal::<LwwMap<u8, char>>::default(), 1, &[0x31, 0x03, 0x30, 0x14, 2, 0x22, 0x0F]);
     head(&Causal::<Map<u8, Counter>>::default(), 1, &[0x31, 0x03, 0x30, 0x0B]);
+    head(&Causal::<List<char>>::default(), 1, &[0x33, 0x0F]);
+    head(&Causal::<Text>::default(), 1, &[0x34]);
 }
 
 #[test]
@@ -268,7 +272,11 @@ fn bytes_of_another_type_are_refused() {
     let with = |head: &[u8]| Delta::<OrSet<u32>>::decode(&[head, &delta[6..]].concat()).map_err(wrong);
     assert!(with(&delta_head(5, &[0x31, 0x05, 0x30, 0x01])).is_ok());
     assert_eq!(with(&delta_head(6, &[0x31, 0x05, 0x30, 0x01])), Err(Wrong::Kind(6)));
-    assert_eq!(with(b"rj\x01\x05\x04\x31\x05\x30\x01"), Err(Wrong::Kind(5)), "the first format had none");
+    assert_eq!(
+        with(b"rj\x01\x05\x04\x31\x05\x30\x01"),
+        Err(Wrong::Kind(5)),
+        "the first format has no deltas"
+    );
     assert_eq!([&b"r\x35"[..], b"r\x65"].map(with), [Err(Wrong::Format(3)), Err(Wrong::NotOurs)]);
     let in_format_2 = [&delta_head(1, &[0x31, 0x05, 0x30, 0x01])[..], &state[9..]].concat();
     assert_eq!(

@@ -249,10 +249,6 @@ fn a_small_write_takes_a_small_record() {
     }
 }
 
-fn golden(name: &str) -> std::path::PathBuf {
-    [env!("CARGO_MANIFEST_DIR"), "tests", "golden", name].iter().collect()
-}
-
 /// Returns a series with a record of each kind.
 fn series() -> Disk<Group<Counter>> {
     let mut berlin: Disk<Group<Counter>> = Disk::new(1);
@@ -278,22 +274,14 @@ fn series() -> Disk<Group<Counter>> {
     berlin
 }
 
-/// Bytes of earlier versions, which every later version must read. `REJOIN_GOLDEN=write` writes a
-/// missing file.
 #[test]
 #[cfg_attr(target_family = "wasm", ignore = "there are no files")]
-fn records_of_the_past_are_read() {
+fn records_have_the_bytes_of_their_golden_files() {
     let berlin = series();
-    if !golden("records.1").exists() && std::env::var("REJOIN_GOLDEN").is_ok_and(|what| what == "write") {
-        for record in &berlin.records {
-            std::fs::write(golden(&format!("records.{}", record.number)), &record.bytes).unwrap();
-        }
-    }
     let mut recovery = Recovery::<Group<Counter>>::new();
     for record in &berlin.records {
-        let bytes = std::fs::read(golden(&format!("records.{}", record.number))).unwrap();
-        assert_eq!(bytes, record.bytes, "record {}", record.number);
-        recovery.replay(&bytes).unwrap();
+        crate::codec::golden::assert_file_has(&format!("records.{}", record.number), &record.bytes);
+        recovery.replay(&record.bytes).unwrap();
     }
     assert_eq!(recovery.state(), berlin.replica.state());
 }

@@ -1,5 +1,5 @@
-//! Files of earlier versions, which every later version must read. `REJOIN_GOLDEN=write` writes
-//! missing files.
+//! The bytes of every type, in files. `docs/format.md` says when they may change, and how to write
+//! them anew.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -9,56 +9,33 @@ use rejoin::*;
 
 use super::id;
 
-fn file(name: &str) -> PathBuf {
-    [env!("CARGO_MANIFEST_DIR"), "tests", "golden", name].iter().collect()
+/// Checks that a file has these bytes. With `REJOIN_GOLDEN=write`, a missing file is written first.
+pub(crate) fn assert_file_has(name: &str, bytes: &[u8]) {
+    let path: PathBuf = [env!("CARGO_MANIFEST_DIR"), "tests", "golden", name].iter().collect();
+    if !path.exists() && std::env::var("REJOIN_GOLDEN").is_ok_and(|what| what == "write") {
+        std::fs::write(&path, bytes).unwrap();
+    }
+    assert_eq!(std::fs::read(path).unwrap_or_else(|error| panic!("{name}: {error}")), bytes, "{name}");
 }
 
 /// Checks that the file and the value have the same bytes. With any single wrong byte, the file is
 /// refused or decodes to another value.
 fn golden<T: Codec + PartialEq + std::fmt::Debug>(name: &str, value: &T) {
-    let path = file(name);
-    if !path.exists() && std::env::var("REJOIN_GOLDEN").is_ok_and(|what| what == "write") {
-        std::fs::write(&path, value.encode()).unwrap();
-    }
-    let bytes = old(name, value);
-    assert_eq!(value.encode(), bytes, "{name}");
-    noticed(name, value, &bytes, |other, corrupted| assert_eq!(other.encode(), corrupted, "{name}"));
-}
-
-/// Checks a file in the first format of deltas, which is still read but no longer written.
-fn golden_old<T: Codec + PartialEq + std::fmt::Debug>(name: &str, value: &T) {
-    let bytes = old(name, value);
-    noticed(name, value, &bytes, |other, _| {
-        assert_eq!(&T::decode(&other.encode()).unwrap(), other, "{name}")
-    });
-}
-
-/// Checks a delta in both formats.
-fn golden_delta<T: Codec + PartialEq + std::fmt::Debug>(name: &str, value: &T) {
-    golden_old(name, value);
-    golden(&format!("{name}.2"), value);
-}
-
-fn old<T: Codec + PartialEq + std::fmt::Debug>(name: &str, value: &T) -> Vec<u8> {
-    let bytes = std::fs::read(file(name)).unwrap_or_else(|error| panic!("{name}: {error}"));
+    let bytes = value.encode();
+    assert_file_has(name, &bytes);
     assert_eq!(&T::decode(&bytes).unwrap(), value, "{name}");
-    bytes
-}
-
-/// Checks that bytes with a single wrong one are refused, or decode to another value.
-fn noticed<T: Codec + PartialEq>(name: &str, value: &T, bytes: &[u8], accepted: impl Fn(&T, &[u8])) {
     for end in 0..bytes.len() {
         assert!(T::decode(&bytes[..end]).is_err(), "{name}, cut off after {end}");
     }
     let is_deep = std::env::var_os("REJOIN_DEEP").is_some();
-    let mut corrupted = bytes.to_vec();
+    let mut corrupted = bytes.clone();
     for at in 0..bytes.len() {
         // With `REJOIN_DEEP`, every value of each byte is tried. The default is one wrong bit, or
         // at least seven.
         for byte in (0..=u8::MAX).filter(|byte| is_deep || (byte ^ bytes[at]).count_ones() % 7 <= 1) {
             corrupted[at] = byte;
             if let Ok(other) = T::decode(&corrupted) {
-                accepted(&other, &corrupted);
+                assert_eq!(other.encode(), corrupted, "{name}");
                 assert_eq!(other == *value, corrupted == bytes, "{name}, byte {at} as {byte}");
             }
         }
@@ -101,38 +78,28 @@ fn apart<S: Store + codec::Columns + 'static>(
     (a.into_state(), group, event)
 }
 
-/// Checks a state, and a delta in both formats.
-fn both<S>(name: &str, write: impl Fn(&mut store::Handle<'_, S>, u8))
-where
-    S: codec::Columns + Store<Change: PartialEq + std::fmt::Debug> + std::fmt::Debug + 'static,
-{
-    golden_old(&format!("{name}.delta"), &in_the_second(name, write));
-}
-
-/// Checks a state, and a delta in the second format, for types that are newer than the first.
-/// Returns the delta.
-fn in_the_second<S>(name: &str, write: impl Fn(&mut store::Handle<'_, S>, u8)) -> Delta<S>
+/// Checks two states and two deltas of a causal type.
+fn causal<S>(name: &str, write: impl Fn(&mut store::Handle<'_, S>, u8))
 where
     S: codec::Columns + Store<Change: PartialEq + std::fmt::Debug> + std::fmt::Debug + 'static,
 {
     let (state, group, event) = apart::<S>(write);
     golden(&format!("{name}.state"), &state);
-    golden(&format!("{name}.delta.2"), &group);
+    golden(&format!("{name}.delta"), &group);
     golden(&format!("{name}.event"), &event.expect("a delta of one event"));
     // The group lacks the first delta, so it kills facts that have not arrived.
     let mut gaps = Causal::<S>::default();
-    gaps.apply(group.clone());
+    gaps.apply(group);
     golden(&format!("{name}.gaps"), &gaps);
-    group
 }
 
 #[test]
 fn sets() {
-    both::<OrSet<String>>("or_set", |set, n| match n {
+    causal::<OrSet<String>>("or_set", |set, n| match n {
         3 => _ = set.remove("tea"),
         n => set.extend([["tea", "milk", "teapot"][usize::from(n % 3)].to_string(), "tea".to_string()]),
     });
-    both::<RwSet<u64>>("rw_set", |set, n| match n {
+    causal::<RwSet<u64>>("rw_set", |set, n| match n {
         2 | 3 => _ = set.remove(1 << 40),
         n => set.extend([u64::from(n), 1 << 40]),
     });
@@ -140,16 +107,16 @@ fn sets() {
 
 #[test]
 fn sequences() {
-    in_the_second::<Text>("text", |text, n| match n {
+    causal::<Text>("text", |text, n| match n {
         0 => text.push("Grüße"),
         3 => text.remove(1..3),
         n => text.insert(usize::from(n).min(text.len()), "an alle"),
     });
-    in_the_second::<Map<u8, List<(u16, bool)>>>("list", |lists, n| {
+    causal::<Map<u8, List<(u16, bool)>>>("list", |lists, n| {
         let mut list = lists.entry(7);
         if n == 3 { list.clear() } else { list.insert_all(0, [(u16::from(n), true), (700, false)]) }
     });
-    in_the_second::<RichText<String, bool>>("rich_text", |note, n| match n {
+    causal::<RichText<String, bool>>("rich_text", |note, n| match n {
         2 => note.mark_exactly(1..3, "link", true),
         3 => note.unmark(0..2, "link"),
         n => {
@@ -161,12 +128,12 @@ fn sequences() {
 
 #[test]
 fn items_that_are_moved() {
-    in_the_second::<ListOf<Counter>>("list_of", |list, n| match n {
+    causal::<ListOf<Counter>>("list_of", |list, n| match n {
         2 => list.move_to(0, 1),
         3 => list.get_mut(0).unwrap().add(n.into()),
         n => (0..2).for_each(|_| list.insert(usize::from(n).min(list.len())).add(i64::from(n) + 1)),
     });
-    in_the_second::<MovableTree<LwwRegister<String>>>("movable_tree", |tree, n| {
+    causal::<MovableTree<LwwRegister<String>>>("movable_tree", |tree, n| {
         let top: Vec<Place> = tree.children(None).cloned().collect();
         match n {
             2 => assert!(tree.move_to(&top[0], Some(&top[1]), 0)),
@@ -183,13 +150,13 @@ fn items_that_are_moved() {
 
 #[test]
 fn flags_registers_and_counters() {
-    both::<EwFlag>("ew_flag", |flag, n| if n == 3 { flag.disable() } else { flag.enable() });
-    both::<DwFlag>("dw_flag", |flag, n| if n == 2 { flag.disable() } else { flag.enable() });
-    both::<MvRegister<i64>>("mv_register", |register, n| register.set(-i64::from(n) * 1_000));
-    both::<LwwRegister<(bool, Option<char>)>>("lww", |register, n| {
+    causal::<EwFlag>("ew_flag", |flag, n| if n == 3 { flag.disable() } else { flag.enable() });
+    causal::<DwFlag>("dw_flag", |flag, n| if n == 2 { flag.disable() } else { flag.enable() });
+    causal::<MvRegister<i64>>("mv_register", |register, n| register.set(-i64::from(n) * 1_000));
+    causal::<LwwRegister<(bool, Option<char>)>>("lww", |register, n| {
         register.set((n > 2, (n % 2 == 0).then_some('é')))
     });
-    both::<Counter>(
+    causal::<Counter>(
         "counter",
         |counter, n| if n == 3 { counter.reset() } else { counter.add(i64::from(n) - 2) },
     );
@@ -197,9 +164,9 @@ fn flags_registers_and_counters() {
 
 #[test]
 fn the_greatest_and_deadlines() {
-    in_the_second::<Highest<u32>>("highest", |highest, n| highest.offer(300 * u32::from(n)));
-    in_the_second::<Lowest<Total<f64>>>("lowest", |lowest, n| lowest.offer(Total::new(-0.5 * f64::from(n))));
-    in_the_second::<TtlMap<String, u8>>("ttl_map", |map, n| match n {
+    causal::<Highest<u32>>("highest", |highest, n| highest.offer(300 * u32::from(n)));
+    causal::<Lowest<Total<f64>>>("lowest", |lowest, n| lowest.offer(Total::new(-0.5 * f64::from(n))));
+    causal::<TtlMap<String, u8>>("ttl_map", |map, n| match n {
         3 => _ = map.touch("ada", 1_700_000_900_000),
         n => {
             map.insert("ada".to_string(), n, 1_700_000_600_000);
@@ -230,22 +197,26 @@ fn declared_types() {
     let sold = Status::Sold("Ada".to_string(), 1_200);
     let reserved = Status::Reserved { until: 1 << 40 };
     let all = [Status::Free, sold.clone(), Status::Both(vec![reserved.clone(), sold]), reserved];
-    golden("enum", &all.to_vec());
+    golden("enum", &[all.clone(), all.clone()].concat());
     let seats = (1_u8..).zip(all).map(|(row, status)| Seat { row, number: u16::from(row) * 100, status });
     golden("struct", &seats.collect::<Vec<_>>());
 }
 
 #[test]
 fn maps_and_records() {
-    both::<LwwMap<i32, Vec<u8>>>("lww_map", |map, n| match n {
+    causal::<LwwMap<i32, Vec<u8>>>("lww_map", |map, n| match n {
         3 => _ = map.remove(&-1),
         n => map.extend([(-1, vec![n; 3]), (i32::from(n), vec![])]),
     });
-    both::<Map<String, Map<u8, Counter>>>("map", |map, n| match n {
+    causal::<Map<String, Map<u8, Counter>>>("map", |map, n| match n {
         3 => _ = map.remove("shop"),
         n => map.entry("shop".to_string()).entry(n).add(5),
     });
-    both::<Article>("record", |article, n| match n {
+    causal::<Article>("record", write_article);
+}
+
+fn write_article(article: &mut store::Handle<'_, Article>, n: u8) {
+    match n {
         0 => article.title.set("A book".to_string()),
         1 => {
             article.tags.insert("new".to_string());
@@ -255,7 +226,7 @@ fn maps_and_records() {
         2 => article.parts.entry(7).stock.add(3),
         3 => article.title.set("The book".to_string()),
         _ => article.parts.entry(7).parts.entry(8).title.set("A page".to_string()),
-    });
+    }
 }
 
 /// A later version of a record has more fields.
@@ -275,16 +246,10 @@ fn later_records_read_the_bytes_of_earlier_ones() {
             reviews: Map<u8, Counter>, // new
         }
     }
-    let read = |name: &str| std::fs::read(file(name)).unwrap();
-    for name in ["record.state", "record.gaps"] {
-        assert_eq!(Causal::<Later>::decode(&read(name)).unwrap().encode(), read(name), "{name}");
-    }
-    for (name, written) in [
-        ("record.delta", "record.delta.2"),
-        ("record.delta.2", "record.delta.2"),
-        ("record.event", "record.event"),
-    ] {
-        assert_eq!(Delta::<Later>::decode(&read(name)).unwrap().encode(), read(written), "{name}");
+    let (state, group, event) = apart::<Article>(write_article);
+    assert_eq!(Causal::<Later>::decode(&state.encode()).unwrap().encode(), state.encode());
+    for delta in [group, event.unwrap()] {
+        assert_eq!(Delta::<Later>::decode(&delta.encode()).unwrap().encode(), delta.encode());
     }
 }
 
@@ -306,7 +271,7 @@ fn settled() {
     a.settle(&a.version().clone());
     group.join(a.edit(|count| count.reset()).delta);
     group.join(a.edit(|count| count.add(9)).delta);
-    golden_delta("counter.sweeping", &group);
+    golden("counter.sweeping", &group);
 
     let mut set = Replica::<RwSet<u64>>::with_id(id(0xA));
     set.edit(|set| set.extend([1, 2, 3]));
@@ -314,7 +279,7 @@ fn settled() {
     set.settle(&set.version().clone());
     set.edit(|set| set.remove(3));
     golden("rw_set.settled", set.state());
-    golden_delta("rw_set.sweeping", &set.edit(|set| set.extend([1, 2])).delta);
+    golden("rw_set.sweeping", &set.edit(|set| set.extend([1, 2])).delta);
 }
 
 #[test]
@@ -345,7 +310,7 @@ fn plain_values() {
     golden::<TwoPhaseSet<u8>>("two_phase_set", &twice);
 
     let stamp = Stamp::new(Ticks::at_millis(1_700_000_000_000), id(0xA));
-    golden("lww_register", &Latest::written(stamp, "x".to_string()));
+    golden("latest", &Latest::written(stamp, "x".to_string()));
     golden("identity", grown.identity());
     golden("max_and_min", &(Max::new(7_u16), Min::new(-7_i16), Max::<u8>::default()));
     golden("lex", &lattice::Lex::new(Max::new(1_u8), BTreeSet::from([5_u32, 6, 900])));
@@ -357,8 +322,7 @@ fn plain_values() {
     golden("totals", &(vec![Total::new(0.0_f64), Total::new(f64::NAN)], Total::new(1.5_f32)));
 }
 
-/// A group from the time before groups could unite: admissions, departures, data and settled
-/// events.
+/// A group with admissions, departures, data and settled events.
 #[test]
 fn groups() {
     use rejoin::sync::Group;
@@ -376,12 +340,6 @@ fn groups() {
     golden("shared.state", founder.state());
     let delta = founder.since(&before).unwrap();
     assert_eq!(delta.events().dot_count(), 4);
-    // One file is in the first format, and the other in the second.
-    let read = |name| Delta::<Group<RwSet<u64>>>::decode(&std::fs::read(file(name)).unwrap()).unwrap();
-    assert_eq!(read("shared.delta").encode(), delta.encode());
-    if !file("shared.delta.2").exists() && std::env::var("REJOIN_GOLDEN").is_ok_and(|what| what == "write") {
-        std::fs::write(file("shared.delta.2"), delta.encode()).unwrap();
-    }
-    assert_eq!(std::fs::read(file("shared.delta.2")).unwrap(), delta.encode());
-    assert_eq!(read("shared.delta.2").events(), delta.events());
+    assert_file_has("shared.delta", &delta.encode());
+    assert_eq!(Delta::<Group<RwSet<u64>>>::decode(&delta.encode()).unwrap().events(), delta.events());
 }

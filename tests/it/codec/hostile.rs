@@ -95,8 +95,12 @@ fn each_invariant_of_a_delta_has_its_error() {
     let stranger = [&delta_head(2, &[0x30, 0x01])[..], &table(&[1, 2]), &seen, &[0], &[0]].concat();
     assert_eq!(wrong(&stranger), Wrong::Replica);
     // Two leaves cannot share an event, unless they are the same leaf.
-    let twice =
-        [&b"rj\x01\x02\x04\x31\x03\x30\x01"[..], &one, &seen, &[2, 7, 8, 1, 1, 0, 1, 2, 1, 0b11, 0, 1]];
+    let twice = [
+        &delta_head(2, &[0x31, 0x03, 0x30, 0x01])[..],
+        &one,
+        &seen,
+        &[2, 7, 8, 1, 1, 0, 1, 2, 1, 0b11, 0, 1],
+    ];
     assert_eq!(refused::<Delta<OrSet<u8>>>(&twice.concat()), Wrong::Twice);
 }
 
@@ -299,22 +303,13 @@ proptest! {
     /// Everything that is accepted is encoded to the same bytes.
     #[test]
     fn accepted_bytes_have_one_form(body in prop::collection::vec(0..6_u8, 0..60)) {
-        fn accept<S: Columns>(kind: u8, body: &[u8]) {
-            let mut shape = codec::Shape::default();
-            S::shape(&mut shape);
+        fn accept_state<S: Columns>(body: &[u8]) {
             let mut bytes = Causal::<S>::default().encode();
             bytes.truncate(bytes.len() - 3);
-            bytes[3] = kind;
             bytes.extend(table(&[3, 5]));
             bytes.extend(body);
             if let Ok(state) = Causal::<S>::decode(&bytes) {
                 assert_eq!(state.encode(), bytes);
-            }
-            if let Ok(delta) = Delta::<S>::decode(&bytes) {
-                assert_eq!(Delta::<S>::decode(&delta.encode()).as_ref().map(|read| read.events()), Ok(delta.events()));
-                let mut state = Causal::<S>::default();
-                state.apply(delta);
-                assert_eq!(Causal::decode(&state.encode()).as_ref().map(|read| *read == state), Ok(true));
             }
         }
         fn accept_delta<S: Columns>(kind: u8, body: &[u8]) {
@@ -330,6 +325,9 @@ proptest! {
             if let Ok(delta) = Delta::<S>::decode(&bytes) {
                 assert_eq!(delta.encode(), bytes);
                 assert_eq!(delta.kind() as u8, kind);
+                let mut state = Causal::<S>::default();
+                state.apply(delta);
+                assert_eq!(Causal::decode(&state.encode()).as_ref().map(|read| *read == state), Ok(true));
             }
         }
         for kind in [2, 5] {
@@ -338,11 +336,9 @@ proptest! {
             accept_delta::<Map<u8, MvRegister<u8>>>(kind, &body);
             accept_delta::<LwwMap<bool, Option<bool>>>(kind, &body);
         }
-        for kind in 1..=2 {
-            accept::<EwFlag>(kind, &body);
-            accept::<OrSet<u8>>(kind, &body);
-            accept::<Map<u8, MvRegister<u8>>>(kind, &body);
-        }
+        accept_state::<EwFlag>(&body);
+        accept_state::<OrSet<u8>>(&body);
+        accept_state::<Map<u8, MvRegister<u8>>>(&body);
     }
 }
 

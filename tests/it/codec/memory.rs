@@ -269,17 +269,10 @@ fn versions_with_gaps() {
 fn claimed_lengths_take_no_more_memory_than_allowed() {
     let billion = [0x80, 0x94, 0xEB, 0xDC, 0x03];
     let table = [&[1][..], &1_u128.to_be_bytes(), &[1, 0, 100]].concat();
-    for kind in [1, 2] {
-        let head = [b'r', b'j', 1, kind, 4, 0x31, 0x06, 0x30, 0x01];
-        let ahead = if kind == 1 { &[0][..] } else { &[] };
-        let state = [&head[..], &table, ahead, &billion, &[1; 1000]].concat();
-        let refused = if kind == 1 {
-            decode::<Causal<OrSet<u64>>>(&state, 0)
-        } else {
-            decode::<Delta<OrSet<u64>>>(&state, 0)
-        };
-        assert_eq!(refused, REFUSED);
-    }
+    let state = [&b"rj\x01\x01\x04\x31\x06\x30\x01"[..], &table, &[0], &billion, &[1; 1000]].concat();
+    assert_eq!(decode::<Causal<OrSet<u64>>>(&state, 0), REFUSED);
+    let delta = [&super::delta_head(2, &[0x31, 0x06, 0x30, 0x01])[..], &table, &billion, &[1; 1000]].concat();
+    assert_eq!(decode::<Delta<OrSet<u64>>>(&delta, 0), REFUSED);
     let values = [&b"rj\x01\x00\x02\x15\x06"[..], &billion, &[1; 1000]].concat();
     assert_eq!(decode::<Vec<u64>>(&values, 0), REFUSED);
 }

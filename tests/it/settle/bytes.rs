@@ -3,6 +3,7 @@
 use rejoin::codec::Wrong;
 
 use super::*;
+use crate::codec::delta_head;
 
 fn travels<T: Codec + PartialEq + std::fmt::Debug>(value: &T) -> Vec<u8> {
     let bytes = value.encode();
@@ -109,7 +110,7 @@ fn each_invariant_has_its_error() {
     // events, and with equal horizons.
     let two = |sweeps: &[u8]| {
         let ids = [1_u128.to_be_bytes(), 2_u128.to_be_bytes()].concat();
-        [&b"rj\x01\x04\x02\x30\x0B\x02"[..], &ids, &[0, 1, 0, 1, 2], sweeps, &[0]].concat()
+        [&delta_head(4, &[0x30, 0x0B])[..], &[2], &ids, &[0, 1, 0, 1, 2], sweeps, &[0]].concat()
     };
     let read = |sweeps: &[u8]| Delta::<Counter>::decode(&two(sweeps)).map(drop).map_err(|error| error.wrong);
     assert_eq!(read(&[0, 1, 0, 0, 1, 0, 0, 1, 1, 0, 2, 0]), Ok(()));
@@ -128,7 +129,8 @@ fn many_false_removals_of_settled_facts_take_no_time() {
     };
     let each = (0..n).flat_map(|k| [&[1][..], &number(2 * k + n + 1), &[0], &number(k + 1)].concat());
     let bytes = [
-        &b"rj\x01\x04\x02\x30\x0B\x01"[..],
+        &delta_head(4, &[0x30, 0x0B])[..],
+        &[1],
         &id,
         &[1],
         &number(n),
