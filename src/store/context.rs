@@ -119,9 +119,19 @@ pub struct Earlier<'a> {
     pub(super) written: &'a Version,
 }
 
-impl Earlier<'_> {
+impl<'a> Earlier<'a> {
+    /// Returns the present moment of a state with these names.
+    pub(super) fn of_state(names: &'a Names) -> Self {
+        Earlier { names, written: Version::EMPTY }
+    }
+
+    /// Returns true if the store has the change already.
+    pub(crate) fn is_past(&self) -> bool {
+        !self.written.is_empty()
+    }
+
     pub(super) fn has_written(&self, tag: Tag) -> bool {
-        !self.written.is_empty() && self.written.contains(self.names.dot(tag))
+        self.is_past() && self.written.contains(self.names.dot(tag))
     }
 }
 

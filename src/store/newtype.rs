@@ -3,7 +3,7 @@
 use alloc::borrow::Cow;
 
 use super::{
-    Applying, Capturing, Causal, Comparison, Earlier, Edit, Editable, Merging, Pen, Reverting, Rule,
+    Applying, Capturing, Causal, Change, Comparison, Earlier, Edit, Editable, Merging, Pen, Reverting, Rule,
     Selection, Settled, Settling, Store, Translation,
 };
 use crate::Version;
@@ -45,7 +45,22 @@ pub trait Newtype: Default + Clone {
     /// together with [`is_visible`](Self::is_visible).
     #[doc(hidden)]
     fn was_visible(stores: Comparison<'_, Self>) -> bool {
+        // A leaf is copied as a whole, so the copy can be asked.
+        if stores.change.is_none() || <Self::Inner as Editable>::Change::IS_LEAF {
+            return stores.earlier().is_visible();
+        }
         Self::Inner::was_present(stores.inner())
+    }
+
+    /// Returns a copy of the places that a change touches, as they were before it. A type with a
+    /// large leaf copies only as much as its differences need.
+    #[doc(hidden)]
+    fn copy_before(&self, change: &<Self::Inner as Editable>::Change, earlier: &Earlier<'_>) -> Self {
+        let mut before = Self::default();
+        *before.inner_mut() = self.inner().before(change, earlier);
+        // Data beside the facts is not copied, since it follows from them.
+        before.follow();
+        before
     }
 
     /// The effect of settling on the facts. By default, the inner store decides.
@@ -198,11 +213,7 @@ impl<T: Newtype> Store for T {
     }
 
     fn before(&self, change: &Self::Change, earlier: &Earlier<'_>) -> Self {
-        let mut before = T::default();
-        *before.inner_mut() = self.inner().before(change, earlier);
-        // Data beside the facts is not copied, since it follows from them.
-        before.follow();
-        before
+        self.copy_before(change, earlier)
     }
 
     fn was_present(stores: Comparison<'_, Self>) -> bool {

@@ -4,10 +4,9 @@ use alloc::vec::Vec;
 use core::fmt::{self, Debug};
 
 use super::{
-    ApplyError, Applying, Between, Causal, Change, Delta, Earlier, Editable, Key, Keyed, KeyedChange,
-    Newtype, Rare, Store,
+    ApplyError, Applying, Between, Causal, Change, Delta, Earlier, Editable, Full, Key, Keyed, KeyedChange,
+    Newtype, Rare, Rest, Selection, Store,
 };
-use crate::Version;
 use crate::causality::Names;
 
 /// A causal type with changes that can be [watched](crate::Replica::watch): every one of this
@@ -55,7 +54,7 @@ pub trait Observe: Store + 'static {
         }
         let names = &applying.context.names;
         // Only the places that the change touches are copied, and not the whole store.
-        let before = self.before(&change, &Earlier { names, written: Version::EMPTY });
+        let before = self.before(&change, &Earlier::of_state(names));
         self.apply(change.clone(), applying);
         let names = Between { before: names, after: names };
         Self::diff(Comparison { before: &before, after: self, change: Some(&change), names })
@@ -359,6 +358,10 @@ impl<S: Observe> Observe for Rare<S> {
         let nothing = S::default();
         S::diff(data.content(&nothing))
     }
+
+    fn apply_observed(&mut self, change: Self::Change, applying: &mut Applying<'_>) -> Self::Diff {
+        self.apply_by(change, |content, change| content.apply_observed(change, applying))
+    }
 }
 
 impl<S: Observe> Causal<S> {
@@ -389,16 +392,40 @@ impl<S: Observe> Causal<S> {
     /// Returns the difference that a transaction has made. Its delta still has the facts that it
     /// has killed.
     pub(crate) fn written(&self, delta: &Delta<S>) -> S::Diff {
-        let names = self.names();
-        let before = self.store.before(&delta.change, &Earlier { names, written: delta.events() });
-        let names = Between { before: names, after: names };
-        S::diff(Comparison { before: &before, after: &self.store, change: Some(&delta.change), names })
+        let earlier = Earlier { written: delta.events(), ..Earlier::of_state(self.names()) };
+        self.diff_from(&self.store.before(&delta.change, &earlier), &delta.change)
     }
 
     /// Applies a delta like [`try_apply`](Self::try_apply), and returns the difference; `None` if it has
     /// no new events.
     pub(crate) fn try_apply_observed(&mut self, delta: Delta<S>) -> Result<Option<S::Diff>, ApplyError> {
         self.apply_by(delta, Names::FOR_OTHERS, S::apply_observed)
+    }
+
+    /// Completes the state like [`complete`](Self::complete), and returns the difference.
+    pub(crate) fn complete_observed(&mut self, rest: Rest<Delta<S>>) -> Result<S::Diff, Full> {
+        // This state has settled more since the comparison, so the completion settles, too. That may
+        // drop the places of removed elements.
+        if *self.horizon() != rest.horizon {
+            let before = self.clone();
+            return self.complete(rest).map(|()| before.diff_to(self));
+        }
+        // Only the places of the facts that come and go are copied.
+        let mut places = self.store.export(self.names(), &Selection::new(self.names(), &rest.dead()));
+        places.union(rest.facts.change.clone());
+        let before = self.store.before(&places, &Earlier::of_state(self.names()));
+        self.complete(rest)?;
+        Ok(self.diff_from(&before, &places))
+    }
+
+    /// Returns the difference from a copy of the places that a change has touched.
+    fn diff_from(&self, before: &S, change: &S::Change) -> S::Diff {
+        // A leaf that nothing has touched was not copied.
+        if change.is_empty() {
+            return S::Diff::default();
+        }
+        let names = Between { before: self.names(), after: self.names() };
+        S::diff(Comparison { before, after: &self.store, change: Some(change), names })
     }
 
     /// Changes the state by `work` in any place, and returns the difference.

@@ -30,6 +30,19 @@ pub struct Rest<D> {
     pub(crate) facts: D,
 }
 
+impl<S: Store> Rest<Delta<S>> {
+    /// Returns the facts that are dead in the other state, and may be live here.
+    pub(super) fn dead(&self) -> Version {
+        // The other state has listed its live facts outside the base. All others that it knows are
+        // dead, even if their events have arrived here by another way since.
+        let mut dead = self.seen.difference(&self.base);
+        dead.subtract(&self.facts.events);
+        dead.union(&self.ahead);
+        dead.union(&self.gone);
+        dead
+    }
+}
+
 impl<S: Store> Causal<S> {
     /// Returns those of the wanted facts that are live, as a delta that adds them and contains
     /// nothing else about their events.
@@ -49,14 +62,9 @@ impl<S: Store> Causal<S> {
     ///
     /// [`Full`] if the state has no room for the replica ids of both; nothing has changed.
     pub(crate) fn complete(&mut self, rest: Rest<Delta<S>>) -> Result<(), Full> {
-        let Rest { base, horizon, seen, ahead, mut gone, facts } = rest;
+        let mut gone = rest.dead();
+        let Rest { horizon, seen, ahead, facts, .. } = rest;
         self.context.name_all(&seen, Names::FOR_OTHERS)?;
-        // The other state has listed its live facts outside the base. All others that it knows are
-        // dead, even if their events have arrived here by another way since.
-        let mut dead = seen.difference(&base);
-        dead.subtract(&facts.events);
-        dead.union(&ahead);
-        gone.union(&dead);
         // A fact is new only if its event is. Otherwise it is live here already, or was killed.
         let mut fresh = facts.events.difference(&self.context.seen);
         fresh.subtract(&self.context.ahead);

@@ -67,6 +67,21 @@ impl<S> Rare<S> {
 }
 
 impl<S: Store> Rare<S> {
+    /// Applies a change by calling `apply` with the content.
+    pub(super) fn apply_by<R: Default>(
+        &mut self,
+        change: S::Change,
+        apply: impl FnOnce(&mut S, S::Change) -> R,
+    ) -> R {
+        // An empty change must not allocate a content.
+        if change.is_empty() {
+            return R::default();
+        }
+        let applied = apply(self.content.get_or_insert_default(), change);
+        self.free();
+        applied
+    }
+
     /// Frees the content if it is empty.
     fn free(&mut self) {
         if self.content.as_ref().is_some_and(|content| content.is_empty()) {
@@ -149,11 +164,7 @@ impl<S: Store> Store for Rare<S> {
     }
 
     fn apply(&mut self, change: Self::Change, applying: &mut Applying<'_>) {
-        // An empty change must not allocate a content.
-        if !change.is_empty() {
-            self.content.get_or_insert_default().apply(change, applying);
-            self.free();
-        }
+        self.apply_by(change, |content, change| content.apply(change, applying));
     }
 
     fn merge(&mut self, other: Cow<'_, Self>, merging: &Merging<'_>, dead: &mut Self::Change) {

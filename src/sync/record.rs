@@ -295,7 +295,7 @@ impl<D: Replicated> Replica<D> {
             bytes = out.finish();
         }
         let deltas = self.moment().deltas;
-        let has_grown = self.jump(|state| state.complete(rest))?;
+        let has_grown = self.jump(rest)?;
         if has_grown && self.storing.is_told() {
             self.storing.completions.push(Completion { jump: self.jumps(), deltas, bytes });
         }

@@ -7,6 +7,7 @@ use core::convert::Infallible;
 use core::fmt;
 use core::ops::Deref;
 
+use super::Portable;
 use super::allowance::Allowances;
 use super::batch::Batch;
 use super::identity::GroupData;
@@ -16,7 +17,9 @@ use super::sharing::Sharing;
 use super::storing::{Moment, Storing};
 use super::turn::Turn;
 use super::watcher::Observer;
-use crate::store::{ApplyError, Commit, Data, DeltaOf, EditError, Events, Full, Handle, MAX_DEPTH, Root};
+use crate::store::{
+    ApplyError, Commit, Data, DeltaOf, EditError, Events, Full, Handle, MAX_DEPTH, Rest, Root,
+};
 use crate::writer::{Identity, Renewal, Writer};
 use crate::{HybridClock, ReplicaId, Version};
 
@@ -588,14 +591,20 @@ impl<D: Data> Replica<D> {
         self.moment().changes()
     }
 
-    /// Changes the state in a way that the log does not have. Returns true if it has other events.
-    pub(super) fn jump<E>(
-        &mut self,
-        complete: impl FnOnce(&mut D::State) -> Result<(), E>,
-    ) -> Result<bool, E> {
+    /// Completes the state by the result of a comparison, which the log does not have. Returns true
+    /// if it has other events.
+    pub(super) fn jump(&mut self, rest: Rest<DeltaOf<D>>) -> Result<bool, Full>
+    where
+        D::State: Portable,
+    {
+        self.stop_observing_for_nobody();
         let before = self.version().clone();
         let mut growing = Growing { replica: self, is_unlogged: true };
-        let completed = growing.replica.observed(complete);
+        let Replica { writer, observer, .. } = &mut *growing.replica;
+        let completed = match observer {
+            Some(observer) => observer.complete(writer.state_mut(), rest),
+            None => writer.state_mut().complete(rest),
+        };
         // `complete` may fail after it has changed the state, so the versions decide.
         growing.is_unlogged = before != *growing.replica.version();
         completed.map(|()| growing.is_unlogged)

@@ -17,13 +17,16 @@ use core::sync::atomic::{AtomicUsize, Ordering};
 
 use super::Replica;
 use crate::store::observe::{Diff, Observe};
-use crate::store::{ApplyError, Change, Root};
+use crate::store::{ApplyError, Change, Full, Rest, Root};
 use crate::{Causal, Delta, Version};
 
 /// The most updates that are kept for watchers.
 const MOST: usize = 10_000;
 /// The most bytes of the deltas of these updates, as they are sent.
 const MOST_BYTES: usize = 16 << 20;
+/// The size that a joined or compared state counts for. That of its difference is unknown; with
+/// this guess, at most four are kept.
+const STATE_BYTES: usize = MOST_BYTES / 4;
 
 /// A cursor over the changes of a [`Replica`], to bring what an application shows up to date.
 ///
@@ -145,6 +148,9 @@ pub(super) trait Observer<T: Root>: Send + Sync {
     /// Applies a delta, which takes `size` bytes when it is encoded, and records the difference.
     fn apply(&mut self, state: &mut T, delta: T::Delta, size: usize) -> Result<bool, ApplyError>;
 
+    /// Completes a state by the result of a comparison, and records the difference.
+    fn complete(&mut self, state: &mut T, rest: Rest<T::Delta>) -> Result<(), Full>;
+
     /// Changes a state by `work` in any place, and records the difference.
     fn observe(&mut self, state: &mut T, work: &mut dyn FnMut(&mut T));
 }
@@ -242,14 +248,22 @@ impl<D: Observe> Observer<Causal<D>> for Updates<D> {
         Ok(true)
     }
 
+    fn complete(&mut self, state: &mut Causal<D>, rest: Rest<Delta<D>>) -> Result<(), Full> {
+        let events = rest.seen.difference(state.version());
+        let mut unrecorded = Unrecorded(Some(self));
+        let completed = state.complete_observed(rest);
+        if let Some(updates) = unrecorded.0.take() {
+            updates.push(false, events, completed?, STATE_BYTES);
+        }
+        Ok(())
+    }
+
     fn observe(&mut self, state: &mut Causal<D>, work: &mut dyn FnMut(&mut Causal<D>)) {
         let before = state.version().clone();
         let mut unrecorded = Unrecorded(Some(self));
         let diff = state.observe(work);
         if let Some(updates) = unrecorded.0.take() {
-            // The size of the difference is unknown. With this guess, at most four joined states
-            // are kept.
-            updates.push(false, state.version().difference(&before), diff, MOST_BYTES / 4);
+            updates.push(false, state.version().difference(&before), diff, STATE_BYTES);
         }
     }
 }

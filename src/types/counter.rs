@@ -9,7 +9,9 @@ use core::fmt;
 
 use crate::Version;
 use crate::causality::{Names, Tag};
-use crate::store::{Dots, DotsChange, Edit, Newtype, Pen, Reverting, Settled, Settling, Store};
+use crate::store::{
+    Change, Dots, DotsChange, Earlier, Edit, Event, Newtype, Pen, Reverting, Settled, Settling, Store,
+};
 
 /// A counter that goes up and down, and can be reset or removed.
 ///
@@ -127,6 +129,31 @@ impl Newtype for Counter {
 
     fn follow(&mut self) {
         self.increments.facts.keep_sum(amount);
+    }
+
+    /// The copy has the same sum in as few increments as possible, so that watching an addition
+    /// does not cost as much as all earlier ones.
+    fn copy_before(&self, change: &DotsChange<i64>, earlier: &Earlier<'_>) -> Self {
+        if change.is_empty() {
+            return Counter::default();
+        }
+        let (mut sum, mut len) = (self.get(), self.increments.len());
+        if earlier.is_past() {
+            // A reset costs as much as the copy.
+            if change.events().any(|event| !event.kills().is_empty()) {
+                return Counter { increments: self.increments.before(change, earlier) };
+            }
+            for n in change.events().filter_map(Event::add) {
+                (sum, len) = (sum - i128::from(*n), len - 1);
+            }
+        }
+        // No increment has more than 64 bits, so there are enough tags.
+        let parts = self.increments.facts.iter().take(len).enumerate().map_while(|(at, (tag, _))| {
+            let part = i64::try_from(sum).unwrap_or(if sum < 0 { i64::MIN } else { i64::MAX });
+            sum -= i128::from(part);
+            (at == 0 || part != 0).then_some((*tag, part))
+        });
+        Counter { increments: Dots { facts: parts.collect() } }
     }
 
     fn clear_facts(&mut self, change: &mut DotsChange<i64>, pen: &Pen<'_>) {

@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use crate::store::{Comparison, Dots, DotsChange, Edit, Newtype, Reverting, Settled, Settling};
+use crate::store::{Dots, DotsChange, Edit, Newtype, Reverting, Settled, Settling};
 
 /// A flag in which disabling wins. It starts disabled.
 ///
@@ -103,10 +103,6 @@ impl Newtype for DwFlag {
 
     fn is_visible(&self) -> bool {
         self.is_enabled()
-    }
-
-    fn was_visible(flags: Comparison<'_, Self>) -> bool {
-        flags.earlier().is_enabled()
     }
 
     const SETTLED: Settled = Settled::Dropped;

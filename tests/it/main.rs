@@ -29,6 +29,7 @@ mod settle;
 mod sync;
 mod tokens;
 mod undo;
+mod watchers;
 mod whole;
 
 /// Returns the number of random cases of a test. `REJOIN_CASES` replaces the moderate default.

@@ -1,25 +1,47 @@
 //! The differences between two readings of a sequence.
+//!
+//! A delta does not tell what it changes: some of its elements may be known or deleted already, some
+//! may have to wait for their parents, and others may have waited for them. So the differences are
+//! read from the tree:
+//!
+//! ```text
+//!         a               x has got its place with this change, and y had waited for it.
+//!          \              Nothing below x can have had a place before x,
+//!           b             and a subtree is contiguous in the reading order.
+//!          /
+//!        (x)              So the new elements are whole subtrees: a (x y) b
+//!          \
+//!          (y)
+//! ```
+//!
+//! Only the elements that the change names are copied before it is applied. Two whole states are
+//! compared by their visible elements alone.
 
+use alloc::collections::BTreeMap;
+use alloc::string::String;
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use super::change::{Run, whole};
-use super::content::{Content, Position, Spot, later, small};
+use super::content::{Content, Position, Spot, later};
 use super::{Seq, SeqChange, Values};
-use crate::causality::Tag;
+use crate::causality::{Names, Tag};
 use crate::store::{Between, Change, Comparison, Earlier};
+use crate::{Dot, Version};
 
 /// Characters or items that were replaced by others at one place.
 ///
 /// Apply the splices of a change in order, from the beginning to the end of the text: each one
-/// begins where it will be when all those before it are done.
+/// begins where it will be when all those before it are done. Positions in a text count characters,
+/// not bytes.
 ///
 /// ```
 /// use rejoin::observe::Splice;
 ///
-/// let mut shown = String::from("a quick fox");
-/// let splice = Splice { at: 2, removed: "quick".to_string(), inserted: "red".to_string() };
-/// shown.replace_range(splice.at..splice.at + splice.removed.len(), &splice.inserted);
-/// assert_eq!(shown, "a red fox");
+/// let mut shown = String::from("é🦀 quick fox");
+/// let splice = Splice { at: 3, removed: "quick".to_string(), inserted: "red".to_string() };
+/// assert!(splice.apply_to(&mut shown));
+/// assert_eq!(shown, "é🦀 red fox");
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -30,6 +52,28 @@ pub struct Splice<V> {
     pub removed: V,
     /// The values that are in their place now.
     pub inserted: V,
+}
+
+impl Splice<String> {
+    /// Applies the splice to a copy of the text. Returns false, and changes nothing, if the copy
+    /// does not have the removed characters at this position. `O(n)`
+    pub fn apply_to(&self, text: &mut String) -> bool {
+        let start = text.char_indices().map(|(byte, _)| byte).chain([text.len()]).nth(self.at);
+        let start = start.filter(|start| text[*start..].starts_with(&self.removed));
+        start.map(|start| text.replace_range(start..start + self.removed.len(), &self.inserted)).is_some()
+    }
+}
+
+impl<T: Clone + PartialEq> Splice<Vec<T>> {
+    /// Applies the splice to a copy of the list. Returns false, and changes nothing, if the copy
+    /// does not have the removed items at this position. `O(n)`
+    pub fn apply_to(&self, items: &mut Vec<T>) -> bool {
+        let fits = items.get(self.at..).is_some_and(|rest| rest.starts_with(&self.removed));
+        if fits {
+            items.splice(self.at..self.at + self.removed.len(), self.inserted.iter().cloned());
+        }
+        fits
+    }
 }
 
 impl<V: Values> Splice<V> {
@@ -46,102 +90,225 @@ impl<V: Values> Splice<V> {
     }
 }
 
-/// Elements that only one of two readings has.
-struct Difference<V> {
-    /// The order of its position in the later state: leaf, span and element.
-    rank: ((usize, usize), usize, u32),
-    /// The number of visible elements before it.
-    at: usize,
-    values: V,
-    is_removed: bool,
+/// The order of an element among all that have a place: that of its leaf, its span and its offset.
+/// It is valid until the sequence changes.
+type Rank = ((usize, usize), usize, u32);
+
+/// Subtrees that do not overlap, each with its first and its last element, by the rank of the first.
+#[derive(Default)]
+struct Subtrees(BTreeMap<Rank, [Spot; 2]>);
+
+impl Subtrees {
+    /// Returns the subtrees below some elements, in time proportional to their spans.
+    fn below<V: Values>(content: &Content<V>, mut roots: Vec<Spot>) -> Self {
+        // Outer subtrees come first, so that none is walked twice.
+        roots.sort_unstable_by_key(|root| content.depth(*root));
+        let mut subtrees = Subtrees::default();
+        for root in roots {
+            if !subtrees.contains(content, root) {
+                let ends = content.subtree(root);
+                subtrees.0.insert(content.rank(ends[0]), ends);
+            }
+        }
+        subtrees
+    }
+
+    fn contains<V: Values>(&self, content: &Content<V>, spot: Spot) -> bool {
+        let rank = content.rank(spot);
+        self.0.range(..=rank).next_back().is_some_and(|(_, [_, last])| rank <= content.rank(*last))
+    }
+
+    /// Returns the positions of the visible elements in each subtree, in order.
+    fn visible<V: Values>(&self, content: &Content<V>) -> impl Iterator<Item = (Rank, Range<usize>)> {
+        let end = |last| content.count_before(last) + usize::from(content.is_visible(last));
+        let all =
+            self.0.iter().map(move |(rank, [first, last])| (*rank, content.count_before(*first)..end(*last)));
+        all.filter(|(_, range)| !range.is_empty())
+    }
 }
 
 impl<V: Values> Content<V> {
-    fn difference(&self, spot: Spot, values: V, is_removed: bool) -> Difference<V> {
+    fn rank(&self, Spot { position, offset }: Spot) -> Rank {
+        (self.order.rank(position.leaf), position.at, offset)
+    }
+
+    /// Returns the number of visible elements before an element.
+    fn count_before(&self, spot: Spot) -> usize {
         let Spot { position, offset } = spot;
-        // A removed element is now part of a deleted span, which takes no room.
+        // A deleted span takes no room.
         let within = if self.is_visible(spot) { offset as usize } else { 0 };
-        Difference {
-            rank: (self.order.rank(position.leaf), position.at, offset),
-            at: self.order.before(position.leaf) + self.leaf(position).before(position.at) + within,
-            values,
-            is_removed,
+        self.order.before(position.leaf) + self.leaf(position).before(position.at) + within
+    }
+
+    /// Returns the number of steps from the top of the tree to an element.
+    fn depth(&self, spot: Spot) -> u64 {
+        let span = self.span(spot.position);
+        u64::from(span.lefts) + u64::from(span.rights) + u64::from(spot.offset)
+    }
+
+    /// Returns the first and the last element of the subtree below an element.
+    fn subtree(&self, root: Spot) -> [Spot; 2] {
+        let span = self.span(root.position);
+        let (mut first, mut last) = (root, root.position);
+        // An element within a span has no left children.
+        while first.offset == 0
+            && let Some(position) = self.previous(first.position)
+            && self.span(position).lefts > span.lefts
+        {
+            first.position = position;
         }
-    }
-
-    /// Returns copies of the values of some visible elements of one span.
-    fn values(&self, Spot { position, offset }: Spot, len: u64) -> V {
-        let start = self.leaf(position).before(position.at) + offset as usize;
-        self.leaf(position).values.copy(start..start + whole(len))
-    }
-
-    /// Returns the visible elements, in order.
-    fn visible_runs(&self) -> impl Iterator<Item = (Spot, Tag, u64)> {
-        let leaves = self.order.leaves();
-        let spans = leaves
-            .flat_map(|leaf| (0..).zip(&self.leaves[leaf as usize].spans).map(move |span| (leaf, span)));
-        spans.filter(|(_, (_, span))| !span.is_deleted).map(|(leaf, (at, span))| {
-            (Spot { position: Position { leaf, at }, offset: 0 }, span.first, span.len.into())
-        })
+        while let Some(position) = self.next(Position { at: last.at + 1, ..last })
+            && self.span(position).rights > span.rights.saturating_add(root.offset)
+        {
+            last = position;
+        }
+        [first, Spot { position: last, offset: self.span(last).len - 1 }]
     }
 }
 
-impl<V: Values + Eq> Comparison<'_, Seq<V>> {
+/// Neighbouring elements that only one of two readings has.
+struct Difference {
+    /// The number of elements before them in the later reading.
+    at: usize,
+    /// Their positions in the sequence that has them.
+    range: Range<usize>,
+    is_removed: bool,
+}
+
+impl<V: Values> Comparison<'_, Seq<V>> {
     /// Returns true if the earlier sequence had visible elements.
     pub(super) fn had_elements(self) -> bool {
-        let Comparison { before, after, change, names } = self;
-        // With waiting elements, `before` is a copy of the whole sequence: see `touched`.
-        let is_whole = before.content.as_ref().is_some_and(|before| !before.waiting.is_empty());
-        let (Some(after), Some(change), true) = (&after.content, change, before.is_empty() && !is_whole)
-        else {
-            return !before.is_empty();
-        };
-        let mut new = 0;
-        for run in &change.runs {
-            let first = names.after.tag(run.first);
-            let visible = first.into_iter().flat_map(|first| after.visible_among(first, run.len));
-            new += visible.map(|(_, count)| whole(count)).sum::<usize>();
+        let Some(change) = self.change else { return !self.before.is_empty() };
+        let mut inserted = 0;
+        for Difference { range, is_removed, .. } in self.differences(change) {
+            if is_removed {
+                return true;
+            }
+            inserted += range.len();
         }
-        after.len > new
+        self.after.len() > inserted
+    }
+
+    /// Returns the elements that have got their places by a change.
+    fn placed(self, change: &SeqChange<V>) -> Subtrees {
+        let (Some(after), mut roots) = (&self.after.content, Vec::new()) else { return Subtrees::default() };
+        for run in &change.runs {
+            let Some(first) = self.names.after.tag(run.first) else { continue };
+            self.before.locate(Some(first), run.len, |at, count, spot| {
+                if spot.is_none() {
+                    after.parts(later(first, at), count, |_, _, spot| roots.extend(spot));
+                }
+            });
+        }
+        Subtrees::below(after, roots)
+    }
+
+    /// Returns the differences that a change has made, in reading order.
+    fn differences(self, change: &SeqChange<V>) -> impl Iterator<Item = Difference> {
+        let mut ranked = Vec::new();
+        if let Some(after) = &self.after.content {
+            let placed = self.placed(change);
+            for (rank, range) in placed.visible(after) {
+                ranked.push((rank, Difference { at: range.start, range, is_removed: false }));
+            }
+            self.before.each_visible_in(self.after, Some, |range, spot| {
+                // A transaction can delete elements that it has placed itself.
+                let is_removed = |spot: &Spot| !after.is_visible(*spot) && !placed.contains(after, *spot);
+                if let Some(spot) = spot.filter(is_removed) {
+                    let at = after.count_before(spot);
+                    ranked.push((after.rank(spot), Difference { at, range, is_removed: true }));
+                }
+            });
+        }
+        ranked.sort_unstable_by_key(|(rank, _)| *rank);
+        ranked.into_iter().map(|(_, difference)| difference)
     }
 }
 
 impl<V: Values> Seq<V> {
-    /// Returns the visible elements that a change deletes, in any order; or all elements if some
-    /// wait for their parents, because a change can make these visible.
+    /// Returns the elements that a change names, as they were before it, in any order.
     pub(super) fn touched(&self, change: &SeqChange<V>, earlier: &Earlier<'_>) -> Self {
         let (names, mut touched) = (earlier.names, Seq::default());
-        let Some(content) = self.content.as_ref().filter(|_| !change.is_empty()) else { return touched };
-        // A change may bring the parents of elements that wait, and any of these can become
-        // visible.
-        if earlier.written.is_empty() && !content.waiting.is_empty() {
-            return self.clone();
-        }
-        let mut add = |first, values: V| {
-            let (first, len) = (names.dot(first), values.len() as u64);
-            let run = Run { first, len, parent: None, is_left: false, values: Some(values) };
+        let mut add = |first, len, values| {
+            let run = Run { first: names.dot(first), len, parent: None, is_left: false, values };
             run.split_by(earlier.written, |run, is_written| {
                 if !is_written {
                     touched.content().add(names, Run { parent: None, ..run });
                 }
             });
         };
-        if !earlier.written.is_empty() {
+        if earlier.is_past() {
             // The transaction is done, but its change still has the values that it has deleted.
-            change.lost_runs().for_each(|(first, values)| add(first, values));
-            return touched;
-        }
-        for (first, len) in change.deletions.iter().flat_map(|deletion| &deletion.victims) {
-            let Some(first) = names.tag(*first) else { continue };
-            content.parts(first, *len, |at, count, spot| {
-                if let Some(spot) = spot.filter(|spot| content.is_visible(*spot)) {
-                    add(later(first, at), content.values(spot, count));
-                }
-            });
+            change.lost_runs().for_each(|(first, values)| add(first, values.len() as u64, Some(values)));
+        } else if let Some(content) = self.content.as_ref().filter(|_| !change.is_empty()) {
+            // Several deletions may name one element, which is copied once.
+            let victims = change.deletions.iter().flat_map(|deletion| deletion.victims.iter().copied());
+            let elements =
+                Version::from_runs(change.runs.iter().map(|run| (run.first, run.len)).chain(victims));
+            for (replica, first, last) in elements.intervals() {
+                let Some(tag) = names.tag(Dot::trusted(replica, first)) else { continue };
+                content.parts(tag, last - first + 1, |at, count, spot| {
+                    let Some(spot) = spot else { return };
+                    let start = content.is_visible(spot).then(|| content.count_before(spot));
+                    add(later(tag, at), count, start.map(|start| self.copy(start..start + whole(count))));
+                });
+            }
         }
         touched
     }
 
+    /// Returns copies of the values at some positions.
+    pub(crate) fn copy(&self, mut range: Range<usize>) -> V {
+        let mut values = V::default();
+        // The range may begin and end within a leaf, and have others between.
+        while !range.is_empty()
+            && let Some((part, start)) = self.part_with(range.start)
+        {
+            let end = part.len().min(start + range.len());
+            values.append(part.copy(start..end));
+            range.start += end - start;
+        }
+        values
+    }
+
+    /// Splits a run as [`Content::parts`] does. A run of a replica without a name has no place.
+    fn locate(&self, first: Option<Tag>, len: u64, mut take: impl FnMut(u64, u64, Option<Spot>)) {
+        match self.content.as_ref().zip(first) {
+            Some((content, first)) => content.parts(first, len, take),
+            None => take(0, len, None),
+        }
+    }
+
+    /// Visits the visible elements in order, with their positions here and their places in `other`.
+    fn each_visible_in(
+        &self,
+        other: &Self,
+        translate: impl Fn(Tag) -> Option<Tag>,
+        mut visit: impl FnMut(Range<usize>, Option<Spot>),
+    ) {
+        let mut start = 0;
+        for (first, len) in self.content.iter().flat_map(|content| content.elements(0..content.len)) {
+            other.locate(translate(first), len, |at, count, spot| {
+                visit(start + whole(at)..start + whole(at + count), spot);
+            });
+            start += whole(len);
+        }
+    }
+
+    /// Returns the positions of the elements that are visible here and not in `other`, in order.
+    fn missing_in(&self, names: &Names, other: &Self, other_names: &Names) -> Vec<Range<usize>> {
+        let mut missing = Vec::new();
+        let translate = |tag| other_names.tag(names.dot(tag));
+        self.each_visible_in(other, translate, |range, spot| {
+            if !other.content.as_ref().zip(spot).is_some_and(|(other, spot)| other.is_visible(spot)) {
+                missing.push(range);
+            }
+        });
+        missing
+    }
+}
+
+impl<V: Values + Eq> Seq<V> {
     /// Returns the differences between two readings. Without a change, all elements are compared.
     pub(crate) fn splices(
         before: &Self,
@@ -149,54 +316,43 @@ impl<V: Values> Seq<V> {
         change: Option<&SeqChange<V>>,
         names: Between<'_>,
     ) -> Vec<Splice<V>> {
-        // Deleted elements keep their places, so a sequence with elements never becomes empty
-        // again.
-        let Some(after) = &after.content else { return Vec::new() };
-        let before = before.content.as_deref();
-        let mut differences = Vec::new();
-        for (here, first, len) in before.iter().flat_map(|before| before.visible_runs()) {
-            let Some(first) = names.after.tag(names.before.dot(first)) else { continue };
-            after.parts(first, len, |at, count, spot| {
-                if let (Some(before), Some(spot)) = (before, spot.filter(|spot| !after.is_visible(*spot))) {
-                    let values = before.values(Spot { offset: small(at), ..here }, count);
-                    differences.push(after.difference(spot, values, true));
-                }
-            });
-        }
-        let mut insert = |first: Tag, len| {
-            after.parts(first, len, |_, count, spot| {
-                if let Some(spot) = spot.filter(|spot| after.is_visible(*spot)) {
-                    differences.push(after.difference(spot, after.values(spot, count), false));
-                }
-            });
-        };
-        match change.filter(|_| before.is_none_or(|before| before.waiting.is_empty())) {
-            Some(change) => {
-                let runs = change.runs.iter().filter_map(|run| Some((names.after.tag(run.first)?, run.len)));
-                runs.for_each(|(first, len)| insert(first, len));
-            }
-            None => {
-                for (_, first, len) in after.visible_runs() {
-                    let earlier = names.before.tag(names.after.dot(first));
-                    let Some((before, earlier)) = before.zip(earlier) else {
-                        insert(first, len);
-                        continue;
-                    };
-                    before.parts(earlier, len, |at, count, spot| {
-                        if !spot.is_some_and(|spot| before.is_visible(spot)) {
-                            insert(later(first, at), count);
-                        }
-                    });
-                }
-            }
-        }
-        // All positions are looked up in the later state, so one sort brings removals and
-        // insertions into reading order.
-        differences.sort_unstable_by_key(|difference| difference.rank);
-        let mut splices = Vec::new();
-        for Difference { at, values, is_removed, .. } in differences {
-            Splice::add(&mut splices, at, is_removed, values);
+        let Some(change) = change else { return Seq::compare(before, after, names) };
+        let (seqs, mut splices) = (Comparison { before, after, change: Some(change), names }, Vec::new());
+        for Difference { at, range, is_removed } in seqs.differences(change) {
+            Splice::add(&mut splices, at, is_removed, if is_removed { before } else { after }.copy(range));
         }
         splices
+    }
+
+    /// Returns the differences between two whole sequences, by a walk over the visible elements of
+    /// both. It needs no deleted ones.
+    fn compare(before: &Self, after: &Self, names: Between<'_>) -> Vec<Splice<V>> {
+        let mut removed = before.missing_in(names.before, after, names.after).into_iter().peekable();
+        let mut inserted = after.missing_in(names.after, before, names.before).into_iter().peekable();
+        let (mut splices, mut old, mut new) = (Vec::new(), 0, 0);
+        loop {
+            while let Some(range) = removed.next_if(|range| range.start == old) {
+                old = range.end;
+                Splice::add(&mut splices, new, true, before.copy(range));
+            }
+            while let Some(range) = inserted.next_if(|range| range.start == new) {
+                new = range.end;
+                Splice::add(&mut splices, range.start, false, after.copy(range));
+            }
+            let common = usize::min(
+                removed.peek().map_or(before.len(), |range| range.start) - old,
+                inserted.peek().map_or(after.len(), |range| range.start) - new,
+            );
+            if common == 0 {
+                return splices;
+            }
+            // Common elements have one order and one value, unless two writers have used one id.
+            let (was, is) = (before.copy(old..old + common), after.copy(new..new + common));
+            if was != is {
+                Splice::add(&mut splices, new, true, was);
+                Splice::add(&mut splices, new, false, is);
+            }
+            (old, new) = (old + common, new + common);
+        }
     }
 }
