@@ -3,13 +3,14 @@
 use alloc::vec::Vec;
 use core::fmt;
 
+use super::log::Log;
 use super::message::{self, Message};
 use super::record::{CLOCK, COMPLETION, EVENTS, ID, NAMES, REPEATED, SETTLED, Series, TYPE, WHOLE};
 use super::{Portable, PortableDelta, Replica, Replicated};
 use crate::causality::Ticks;
 use crate::codec::roster::Directory;
 use crate::codec::{Codec, DecodeError, Element, Input, Limits, Wrong};
-use crate::store::{ApplyError, DeltaOf, Rest, Root};
+use crate::store::{ApplyError, DeltaOf, Events, Rest, Root};
 use crate::writer::Identity;
 use crate::{ReplicaId, Version};
 
@@ -19,10 +20,14 @@ use crate::{ReplicaId, Version};
 /// [whole](crate::sync::Record::is_whole) one on. Then [`resume`](Self::resume). Without any record
 /// this creates a new replica, so it also serves for the first start.
 ///
+/// The replica has the latest deltas of the records in its [log](Replica::keep_log), within the
+/// default bounds. So a peer that lacks only these is sent only these.
+///
 /// After an error, the recovery has everything before the refused record.
-#[derive(Debug)]
 pub struct Recovery<D: Replicated> {
     state: D::State,
+    /// The latest deltas, for the replica. It is off where records are only read.
+    log: Log<DeltaOf<D>>,
     pub(super) series: Series,
     names: Directory,
 }
@@ -38,7 +43,7 @@ pub(super) struct Checkpoint {
 impl Checkpoint {
     /// Returns the state, and a recovery that decodes the records after it.
     pub(super) fn resume<D: Replicated>(&self) -> Option<(D::State, Recovery<D>)> {
-        let reader = Recovery { state: D::State::default(), series: self.series, names: self.names.clone() };
+        let reader = Recovery { series: self.series, names: self.names.clone(), ..Recovery::default() };
         Some((D::State::decode(&self.state).ok()?, reader))
     }
 }
@@ -56,7 +61,17 @@ type Decoded<D> = (Series, Vec<Part<D>>);
 
 impl<D: Replicated> Default for Recovery<D> {
     fn default() -> Self {
-        Recovery { state: D::State::default(), series: Series::default(), names: Directory::default() }
+        let (state, log) = (D::State::default(), Log::default());
+        Recovery { state, log, series: Series::default(), names: Directory::default() }
+    }
+}
+
+impl<D: Replicated<State: fmt::Debug>> fmt::Debug for Recovery<D> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Recovery")
+            .field("state", &self.state)
+            .field("number", &self.number())
+            .finish_non_exhaustive()
     }
 }
 
@@ -88,6 +103,7 @@ impl<D: Replicated> Recovery<D> {
     /// [`RecordError`]; nothing of the record was applied, and no later one can be.
     pub fn replay(&mut self, record: &[u8]) -> Result<bool, RecordError> {
         let Some((series, parts)) = self.decode(record)? else { return Ok(false) };
+        self.log.turn_on();
         self.apply(series, parts)?;
         Ok(true)
     }
@@ -96,13 +112,35 @@ impl<D: Replicated> Recovery<D> {
     pub(super) fn apply(&mut self, series: Series, parts: Vec<Part<D>>) -> Result<(), RecordError> {
         for part in parts {
             match part {
-                Part::Events(delta) => drop(self.state.try_apply(delta)?),
+                Part::Events(delta) => self.take_in(delta)?,
                 Part::Completion(rest) => complete(&mut self.state, rest)?,
                 Part::Settled(horizon) => drop(self.state.settle(&horizon)),
-                Part::Whole(state) => self.state = state,
+                Part::Whole(state) => {
+                    // The log must have no event that the state lacks.
+                    if !state.version().covers(self.log.events()) {
+                        self.log = self.log.new_like();
+                    }
+                    self.state = state;
+                }
             }
         }
         self.series = series;
+        Ok(())
+    }
+
+    /// Applies a delta, and appends its new events to the log.
+    fn take_in(&mut self, delta: DeltaOf<D>) -> Result<(), ApplyError> {
+        let seen = self.state.version();
+        // A record may repeat earlier ones, and the log must have each event once.
+        if seen.covers(delta.events()) {
+            return Ok(());
+        }
+        let news = if seen.intersects(delta.events()) { delta.without(seen) } else { delta };
+        let entry = self.log.encode(&news);
+        self.state.try_apply(news)?;
+        if let Some((entry, _)) = entry {
+            self.log.push(entry);
+        }
         Ok(())
     }
 
@@ -219,16 +257,16 @@ impl<D: Replicated> Recovery<D> {
 
     /// Resumes like [`resume`](Self::resume), with a source for new ids.
     pub fn resume_with_ids(self, ids: impl Fn() -> ReplicaId + Send + Sync + 'static) -> Replica<D> {
-        let Recovery { state, series, .. } = self;
-        let Some(replica) = series.id else { return Replica::with_ids(state, ids).recovered(series) };
+        let Recovery { state, log, series, .. } = self;
+        let Some(replica) = series.id else { return Replica::with_ids(state, ids).recovered(log, series) };
         let made = state.last_of(replica);
         let clock = Ticks::new(series.clock).unwrap_or(Ticks::MAX);
-        Replica::resume_with_ids(Identity { replica, made, clock }, state, ids).recovered(series)
+        Replica::resume_with_ids(Identity { replica, made, clock }, state, ids).recovered(log, series)
     }
 
     /// Renews like [`renew`](Self::renew), with a source for new ids.
     pub fn renew_with_ids(self, ids: impl Fn() -> ReplicaId + Send + Sync + 'static) -> Replica<D> {
-        Replica::with_ids(self.state, ids).recovered(self.series)
+        Replica::with_ids(self.state, ids).recovered(self.log, self.series)
     }
 }
 
@@ -246,8 +284,9 @@ impl<D: Replicated> Replica<D> {
         Ok(recovery.resume())
     }
 
-    /// Marks the replica as stored in the records so far.
-    fn recovered(mut self, series: Series) -> Self {
+    /// Gives the replica the log of the records so far, and marks it as stored in them.
+    fn recovered(mut self, log: Log<DeltaOf<D>>, series: Series) -> Self {
+        self.log = log;
         self.need_log();
         self.stored(self.mark_after(Series::anew(series.records, series.id)));
         self

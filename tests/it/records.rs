@@ -388,3 +388,28 @@ fn a_record_with_the_last_number_is_refused() {
     bytes.extend_from_slice(&shop.save().bytes[1..]);
     assert!(matches!(Replica::<Counter>::load(&bytes), Err(RecordError::Malformed(_))));
 }
+
+#[test]
+fn a_recovered_replica_has_the_deltas_of_its_records_in_its_log() {
+    let mut disk = Disk::<OrSet<u32>>::new(1);
+    disk.replica.edit_at(0, |set| set.extend(0..1_000));
+    disk.store(true);
+    let mut peer = Replica::<OrSet<u32>>::with_ids(disk.replica.state().clone(), ids(9_000));
+    // The record that is not confirmed is repeated by the next one.
+    disk.replica.edit_at(1, |set| set.remove(&7));
+    disk.records.extend(disk.replica.unstored());
+    disk.replica.edit_at(2, |set| set.insert(1_000));
+    disk.store(false);
+
+    let mut recovery = Recovery::<OrSet<u32>>::new();
+    disk.records.iter().for_each(|record| _ = recovery.replay(&record.bytes).unwrap());
+    let mut again = recovery.resume();
+    assert_eq!(again.log_len().0, 2);
+    assert!(again.unstored().is_none(), "the log is stored");
+    assert!(again.since(&rejoin::Version::new()).is_none(), "the snapshot has no deltas");
+    peer.apply(again.since(peer.version()).unwrap());
+    assert_eq!(peer.state(), again.state());
+
+    again.keep_log(LogBounds { entries: 1, ..LogBounds::default() });
+    assert_eq!(again.log_len().0, 1);
+}
