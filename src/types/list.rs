@@ -22,7 +22,7 @@ use crate::store::{Edit, Newtype, Seq, Value};
 ///
 /// In a transaction of a [`Replica`](crate::Replica), through [`Edit`](crate::Edit):
 /// `insert(at, value)`, `push(value)`, `extend(values)`, `remove(at)`, `remove_range(range)`,
-/// `clear()`.
+/// `clear()`. Methods that panic on a position have a checked form, such as `try_insert`.
 ///
 /// # Example
 ///
@@ -129,6 +129,33 @@ impl<T: Value> Edit<'_, List<T>> {
     /// If the range ends beyond the end, or before it begins. The transaction then has no effect.
     pub fn remove_range(&mut self, range: Range<usize>) {
         self.inner().remove(range);
+    }
+
+    /// Inserts like [`insert`](Self::insert). Returns false, and writes nothing, if `at` is beyond
+    /// the end.
+    #[must_use]
+    pub fn try_insert(&mut self, at: usize, value: T) -> bool {
+        self.try_insert_all(at, [value])
+    }
+
+    /// Inserts like [`insert_all`](Self::insert_all). Returns false, and writes nothing, if `at` is
+    /// beyond the end.
+    #[must_use]
+    pub fn try_insert_all(&mut self, at: usize, values: impl IntoIterator<Item = T>) -> bool {
+        (at <= self.len()).then(|| self.insert_all(at, values)).is_some()
+    }
+
+    /// Removes like [`remove`](Self::remove). Returns false if there is no such item.
+    #[must_use]
+    pub fn try_remove(&mut self, at: usize) -> bool {
+        (at < self.len()).then(|| self.remove(at)).is_some()
+    }
+
+    /// Removes like [`remove_range`](Self::remove_range). Returns false, and writes nothing, if the
+    /// list does not have the range.
+    #[must_use]
+    pub fn try_remove_range(&mut self, range: Range<usize>) -> bool {
+        (range.start <= range.end && range.end <= self.len()).then(|| self.remove_range(range)).is_some()
     }
 
     /// Removes all items.

@@ -58,6 +58,7 @@ use crate::{Anchor, Causal, Text, record};
 /// In a transaction of a [`Replica`](crate::Replica), through [`Edit`](crate::Edit):
 /// `insert(at, text)`, `push(text)`, `remove(range)`, `replace(range, text)`, `clear()`,
 /// `mark(range, name, value)`, `mark_exactly(range, name, value)`, `unmark(range, name)`.
+/// Methods that panic on a position have a checked form, such as `try_mark`.
 ///
 /// # Example
 ///
@@ -243,6 +244,27 @@ impl<K: Key, V: Value> Edit<'_, RichText<K, V>> {
         self.inner().text.replace(range, text);
     }
 
+    /// Inserts like [`insert`](Self::insert). Returns false, and writes nothing, if `at` is beyond
+    /// the end.
+    #[must_use]
+    pub fn try_insert(&mut self, at: usize, text: &str) -> bool {
+        self.try_replace(at..at, text)
+    }
+
+    /// Removes like [`remove`](Self::remove). Returns false, and writes nothing, if the text does
+    /// not have the range.
+    #[must_use]
+    pub fn try_remove(&mut self, range: Range<usize>) -> bool {
+        self.try_replace(range, "")
+    }
+
+    /// Replaces like [`replace`](Self::replace). Returns false, and writes nothing, if the text does
+    /// not have the range.
+    #[must_use]
+    pub fn try_replace(&mut self, range: Range<usize>, text: &str) -> bool {
+        self.text().has(&range).then(|| self.replace(range, text)).is_some()
+    }
+
     /// Removes all characters and marks.
     pub fn clear(&mut self) {
         let mut parts = self.inner();
@@ -317,6 +339,27 @@ impl<K: Key, V: Value> Edit<'_, RichText<K, V>> {
         let is_exact =
             marks.is_some_and(|marks| marks.values().any(|(_, (_, to, _))| matches!(to, Anchor::After(_))));
         self.write(range, [if is_exact { Seq::after } else { Seq::before }, Seq::before], name, None);
+    }
+
+    /// Marks like [`mark`](Self::mark). Returns false, and writes nothing, if
+    /// the text does not have the range.
+    #[must_use]
+    pub fn try_mark(&mut self, range: Range<usize>, name: impl Into<K>, value: impl Into<V>) -> bool {
+        self.text().has(&range).then(|| self.mark(range, name, value)).is_some()
+    }
+
+    /// Marks like [`mark_exactly`](Self::mark_exactly). Returns false, and writes nothing, if
+    /// the text does not have the range.
+    #[must_use]
+    pub fn try_mark_exactly(&mut self, range: Range<usize>, name: impl Into<K>, value: impl Into<V>) -> bool {
+        self.text().has(&range).then(|| self.mark_exactly(range, name, value)).is_some()
+    }
+
+    /// Takes marks away like [`unmark`](Self::unmark). Returns false, and writes nothing, if
+    /// the text does not have the range.
+    #[must_use]
+    pub fn try_unmark(&mut self, range: Range<usize>, name: impl Into<K>) -> bool {
+        self.text().has(&range).then(|| self.unmark(range, name)).is_some()
     }
 
     /// Writes a mark between two anchors at the ends of the range. It replaces the marks of its

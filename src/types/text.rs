@@ -27,6 +27,7 @@ use crate::store::{Chars, Edit, Newtype, Seq, Values};
 ///
 /// In a transaction of a [`Replica`](crate::Replica), through [`Edit`](crate::Edit):
 /// `insert(at, text)`, `push(text)`, `remove(range)`, `replace(range, text)`, `clear()`.
+/// Methods that panic on a position have a checked form, such as `try_insert`.
 ///
 /// # Example
 ///
@@ -101,22 +102,14 @@ impl Text {
     ///
     /// If the range ends beyond the end, or before it begins.
     pub fn slice(&self, range: Range<usize>) -> String {
-        let len = self.len();
-        assert!(
-            range.start <= range.end && range.end <= len,
-            "there is no range {range:?} in a text of {len}"
-        );
-        let mut slice = String::new();
-        let mut at = range.start;
-        // The range may begin and end within a run, and have others between.
-        while at < range.end
-            && let Some((part, place)) = self.chars.part_with(at)
-        {
-            let end = part.len().min(place + range.end - at);
-            slice.push_str(part.copy(place..end).as_str());
-            at += end - place;
-        }
-        slice
+        self.get(range.clone())
+            .unwrap_or_else(|| panic!("there is no range {range:?} in a text of {}", self.len()))
+    }
+
+    /// Returns some of the characters like [`slice`](Self::slice); `None` if the text does not have
+    /// the range.
+    pub fn get(&self, range: Range<usize>) -> Option<String> {
+        self.has(&range).then(|| self.chars.copy(range).into())
     }
 
     /// Returns the length in units of UTF-16.
@@ -176,6 +169,11 @@ impl Text {
         // Only the end of the text is a position after the last character.
         (at == 0).then_some(units)
     }
+
+    /// Returns true if a range is within the text.
+    pub(super) fn has(&self, range: &Range<usize>) -> bool {
+        range.start <= range.end && range.end <= self.len()
+    }
 }
 
 impl Edit<'_, Text> {
@@ -212,6 +210,36 @@ impl Edit<'_, Text> {
         let start = range.start;
         self.remove(range);
         self.insert(start, text);
+    }
+
+    /// Inserts like [`insert`](Self::insert). Returns false, and writes nothing, if `at` is beyond
+    /// the end.
+    #[must_use]
+    pub fn try_insert(&mut self, at: usize, text: &str) -> bool {
+        self.try_replace(at..at, text)
+    }
+
+    /// Removes like [`remove`](Self::remove). Returns false, and writes nothing, if the text does
+    /// not have the range.
+    #[must_use]
+    pub fn try_remove(&mut self, range: Range<usize>) -> bool {
+        self.try_replace(range, "")
+    }
+
+    /// Replaces like [`replace`](Self::replace). Returns false, and writes nothing, if the text does
+    /// not have the range.
+    ///
+    /// ```
+    /// use rejoin::{Replica, Text};
+    ///
+    /// let mut text = Replica::<Text>::new();
+    /// text.edit(|text| text.push("Tea"));
+    /// assert!(!text.edit(|text| text.try_replace(0..4, "Cake")).value);
+    /// assert_eq!(text, "Tea");
+    /// ```
+    #[must_use]
+    pub fn try_replace(&mut self, range: Range<usize>, text: &str) -> bool {
+        self.has(&range).then(|| self.replace(range, text)).is_some()
     }
 
     /// Removes all characters.

@@ -81,3 +81,54 @@ fn an_anchor_stays_at_its_side_of_an_element() {
     assert_eq!(read(&text), [[0, 1], [1, 1], [1, 2]]);
     assert!(anchors.as_flattened().iter().all(|anchor| Anchor::decode(&anchor.encode()) == Ok(*anchor)));
 }
+
+#[test]
+fn checked_forms_write_nothing_out_of_range_and_the_same_within() {
+    record! {
+        #[derive(Debug)]
+        struct All {
+            text: Text,
+            list: List<u8>,
+            rich: RichText<u8, u8>,
+        }
+    }
+    let filled = || {
+        let mut all = Replica::<All>::with_id(id(1));
+        all.edit_at(0, |all| (all.text.push("é🦀"), all.list.extend([1, 2]), all.rich.push("é🦀")));
+        all
+    };
+    let positions = || [0, 1, 2, 3, usize::MAX].into_iter();
+    for (from, to) in positions().flat_map(|from| positions().map(move |to| (from, to))) {
+        type Write<'a, R> = &'a dyn Fn(&mut store::Handle<'_, All>) -> R;
+        let (range, is_range) = (|| from..to, from <= to && to <= 2);
+        let forms: [(bool, Write<'_, bool>, Write<'_, ()>); 13] = [
+            (from <= 2, &|all| all.text.try_insert(from, "x"), &|all| all.text.insert(from, "x")),
+            (is_range, &|all| all.text.try_remove(range()), &|all| all.text.remove(range())),
+            (is_range, &|all| all.text.try_replace(range(), "x"), &|all| all.text.replace(range(), "x")),
+            (from <= 2, &|all| all.list.try_insert(from, 7), &|all| all.list.insert(from, 7)),
+            (from <= 2, &|all| all.list.try_insert_all(from, [7, 8]), &|all| {
+                all.list.insert_all(from, [7, 8])
+            }),
+            (from < 2, &|all| all.list.try_remove(from), &|all| all.list.remove(from)),
+            (is_range, &|all| all.list.try_remove_range(range()), &|all| all.list.remove_range(range())),
+            (from <= 2, &|all| all.rich.try_insert(from, "x"), &|all| all.rich.insert(from, "x")),
+            (is_range, &|all| all.rich.try_remove(range()), &|all| all.rich.remove(range())),
+            (is_range, &|all| all.rich.try_replace(range(), "x"), &|all| all.rich.replace(range(), "x")),
+            (is_range, &|all| all.rich.try_mark(range(), 0, 1), &|all| all.rich.mark(range(), 0, 1)),
+            (is_range, &|all| all.rich.try_mark_exactly(range(), 0, 1), &|all| {
+                all.rich.mark_exactly(range(), 0, 1)
+            }),
+            (is_range, &|all| all.rich.try_unmark(range(), 0), &|all| all.rich.unmark(range(), 0)),
+        ];
+        for (fits, checked, plain) in forms {
+            let (mut tried, mut expected) = (filled(), filled());
+            assert_eq!(tried.edit_at(1, checked).value, fits);
+            if fits {
+                expected.edit_at(1, plain);
+            }
+            assert_eq!(tried.state(), expected.state());
+        }
+        let slice = is_range.then(|| "é🦀".chars().take(to).skip(from).collect());
+        assert_eq!(filled().text.get(range()), slice);
+    }
+}

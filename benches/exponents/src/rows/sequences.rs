@@ -40,6 +40,16 @@ pub const ROWS: &[Row] = &[
             })
         });
     }),
+    each("Edit<Text>::try_insert try_remove try_replace, Text::get", "n times", |order| {
+        let mut text = text_of(order);
+        times(order, |n| {
+            let at = 4 * n as usize;
+            text.edit_at(0, |text| {
+                assert!(text.try_insert(at, "milk") && text.try_remove(at..at + 2));
+                (text.try_replace(at..at + 2, "in"), text.get(at..at + 2))
+            })
+        });
+    }),
     each("Edit<Text>::push clear", "", |order| {
         let mut text = text_of(order);
         measured(|| {
@@ -99,6 +109,21 @@ pub const ROWS: &[Row] = &[
             note.clear();
         });
     }),
+    row(
+        "Edit<RichText>::try_insert try_remove try_replace try_mark try_mark_exactly try_unmark",
+        "n times",
+        |order| {
+            let mut note = note_of(order);
+            times(order, |n| {
+                let at = 4 * n as usize;
+                note.edit_at(0, |note| {
+                    assert!(note.try_insert(at, "milk") && note.try_remove(at..at + 2));
+                    assert!(note.try_replace(at..at + 2, "tea ") && note.try_mark(at..at + 4, n, false));
+                    assert!(note.try_mark_exactly(at..at + 4, n, true) && note.try_unmark(at..at + 4, n));
+                })
+            });
+        },
+    ),
     row("Edit<RichText>::mark", "n words, one name", |order| {
         let mut note = writer::<RichText<u64, bool>>(0);
         note.edit_at(0, |note| order.iter().for_each(|_| note.push("tea ")));
@@ -133,6 +158,17 @@ pub const ROWS: &[Row] = &[
                 list.remove(at);
                 list.remove_range(at..at + 1);
                 (list.get(at).copied(), list.len(), list.is_empty())
+            })
+        });
+    }),
+    each("Edit<List>::try_insert try_insert_all try_remove try_remove_range", "n times", |order| {
+        let mut list = writer::<List<u64>>(0);
+        list.edit_at(0, |list| list.extend(order.iter().copied()));
+        times(order, |n| {
+            let at = n as usize;
+            list.edit_at(0, |list| {
+                assert!(list.try_insert(at, n) && list.try_insert_all(at, [n, n]));
+                assert!(list.try_remove(at) && list.try_remove_range(at..at + 1));
             })
         });
     }),
