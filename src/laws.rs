@@ -65,11 +65,13 @@
 //! | [`states`] | one [`History`], for the states in it: generated values of causal types |
 //! | [`exhaust`] | every history up to a [`Scope`] |
 //! | [`lattice`] | sample values of a plain lattice, without any history |
+//! | [`check_mirror`], [`run_mirror`] | the same as `check` and `run` for a [`Mirror`]: the differences that watchers report |
 
 mod event_set;
 mod exhaust;
 mod history;
 mod ids;
+mod mirror;
 mod story;
 mod subject;
 mod values;
@@ -83,6 +85,9 @@ pub use exhaust::{Explored, Scope, exhaust};
 #[cfg(feature = "std")]
 pub use history::check;
 pub use history::{History, check_with, run, states};
+#[cfg(feature = "std")]
+pub use mirror::check_mirror;
+pub use mirror::{Mirror, check_mirror_with, run_mirror};
 pub use subject::{Event, Hand, Known, Subject};
 pub use values::lattice;
 
@@ -118,6 +123,9 @@ pub enum Law {
     RoundTrip,
     /// A reading matches the specification.
     Specification,
+    /// A plain copy that replays the differences of a watcher reads as the replica does: see
+    /// [`Mirror`].
+    Mirror,
 }
 
 impl fmt::Display for Law {
@@ -136,6 +144,7 @@ impl fmt::Display for Law {
             Law::SameBytes => "equal states have equal bytes",
             Law::RoundTrip => "a loaded state is equal to the saved one",
             Law::Specification => "a reading matches the specification",
+            Law::Mirror => "a copy that replays the differences reads as its replica",
         })
     }
 }

@@ -176,9 +176,16 @@ fn take<S: Subject>(
 /// seed.
 #[cfg(feature = "std")]
 pub fn check<S: Subject>(subject: &S) {
+    with_settings(|histories, seed| check_with(subject, histories, seed));
+}
+
+/// Calls `check` with the number of histories and the seed from the environment, and panics if it
+/// fails.
+#[cfg(feature = "std")]
+pub(super) fn with_settings(check: impl FnOnce(u64, u64) -> Result<(), Failure>) {
     let setting = |name, default| std::env::var(name).ok().and_then(|n| n.parse().ok()).unwrap_or(default);
     let seed = setting("REJOIN_SEED", 0x5EED);
-    if let Err(failure) = check_with(subject, setting("REJOIN_CASES", 200), seed) {
+    if let Err(failure) = check(setting("REJOIN_CASES", 200), seed) {
         panic!("{failure}\n(REJOIN_SEED={seed})");
     }
 }
@@ -189,11 +196,19 @@ pub fn check<S: Subject>(subject: &S) {
 ///
 /// The broken law, and the shortest history that was found.
 pub fn check_with<S: Subject>(subject: &S, histories: u64, seed: u64) -> Result<(), Failure> {
+    search(histories, seed, &|history| run(subject, history))
+}
+
+/// Runs one history, and checks laws.
+type Run<'a> = &'a dyn Fn(&History) -> Result<(), Failure>;
+
+/// Runs random histories, and shrinks the first one that fails.
+pub(super) fn search(histories: u64, seed: u64, run: Run<'_>) -> Result<(), Failure> {
     // This generator would stay at 0.
     let mut random = Random(seed | 1);
     for n in 0..histories {
         let length = random.next() % (8 + n % 40);
-        try_out(subject, random.history(length))?;
+        try_out(run, random.history(length))?;
     }
     // Laws that also break without long rows were found by now, with shorter histories.
     let rows =
@@ -205,22 +220,22 @@ pub fn check_with<S: Subject>(subject: &S, histories: u64, seed: u64) -> Result<
         history.steps.insert(at, [kind, who, random.byte(), length]);
         // A length that is stored in too few bits shows only when the state is loaded.
         history.steps.push([SAVES, who, 0, 0]);
-        try_out(subject, history)?;
+        try_out(run, history)?;
     }
     Ok(())
 }
 
-fn try_out<S: Subject>(subject: &S, history: History) -> Result<(), Failure> {
-    run(subject, &history).map_err(|failure| shrink(subject, history, failure))
+fn try_out(run: Run<'_>, history: History) -> Result<(), Failure> {
+    run(&history).map_err(|failure| shrink(run, history, failure))
 }
 
 /// Removes steps and lowers bytes as long as the same law stays broken.
-fn shrink<S: Subject>(subject: &S, mut history: History, mut failure: Failure) -> Failure {
+fn shrink(run: Run<'_>, mut history: History, mut failure: Failure) -> Failure {
     let law = failure.law;
     loop {
         // A smaller history that breaks another law may show another mistake.
         let still_broken = candidates(&history)
-            .find_map(|smaller| run(subject, &smaller).err().filter(|f| f.law == law).map(|f| (smaller, f)));
+            .find_map(|smaller| run(&smaller).err().filter(|f| f.law == law).map(|f| (smaller, f)));
         match still_broken {
             Some((smaller, shorter)) => (history, failure) = (smaller, shorter),
             // No simpler history breaks the same law.

@@ -10,6 +10,7 @@ mod greatest;
 mod histories;
 mod kit;
 mod lists;
+mod mirrors;
 mod nested;
 mod observe;
 mod ops;

@@ -1,6 +1,6 @@
 //! Changes as watchers see them, and announcements.
 
-use rejoin::observe::Watcher;
+use rejoin::observe::{Splice, Watcher};
 use rejoin::{Counter, ListOf, LwwMap, LwwRegister, Map, Newtype, Observe, Replica, Text, record};
 
 use super::{Row, dot, each, id, times};
@@ -50,6 +50,29 @@ pub const ROWS: &[Row] = &[
             replica.edit_at(1, |text| text.replace(at..at + 1, "y"));
             watcher.poll(&replica)
         });
+    }),
+    each("Watcher::poll, Observe::diff", "n characters that wait, and n others", |order| {
+        let [mut early, mut other] = [1, 2].map(|n| Replica::<Text>::with_id(id(n)));
+        let (mut replica, mut watcher) = watched::<Text>(|_| {});
+        early.edit_at(0, |text| text.push("missing"));
+        times(order, |_| {
+            replica.apply(early.edit_at(0, |text| text.push("x")).delta);
+            replica.apply(other.edit_at(0, |text| text.push("y")).delta);
+            watcher.poll(&replica)
+        });
+    }),
+    each("Watcher::poll, Observe::diff", "an increment of a counter, n times", |order| {
+        let (mut replica, mut watcher) = watched::<Counter>(|_| {});
+        times(order, |_| {
+            replica.edit_at(0, |counter| counter.add(1));
+            watcher.poll(&replica)
+        });
+    }),
+    each("Splice::apply_to", "at the end of n characters and items", |order| {
+        let (mut text, mut items) = ("é".repeat(order.len()), order.to_vec());
+        let of_text = Splice { at: order.len(), removed: String::new(), inserted: "x".into() };
+        let of_items = Splice { at: order.len(), removed: Vec::new(), inserted: vec![0] };
+        crate::cost::measured(|| of_text.apply_to(&mut text) && of_items.apply_to(&mut items));
     }),
     each("Watcher::poll, Observe::diff", "one of n items, n times", |order| {
         let (mut replica, mut watcher) =

@@ -22,6 +22,9 @@ pub const LAWS: &[Row] = &[
         });
     })
     .at(256),
+    row("laws::run_mirror check_mirror_with check_mirror", "n histories", |order| {
+        measured(|| laws::check_mirror_with(&Counts, order.len() as u64 / 16, 7).expect("the law holds"));
+    }),
     row("laws::run", "one history of n steps", |order| {
         let steps = order.iter().map(|n| super::mix(*n).to_le_bytes()).map(|b| [b[0], b[1], b[2], b[3]]).collect();
         let history = History { replicas: 2, steps };
@@ -144,5 +147,29 @@ impl Subject for Sets {
         members.sort_unstable();
         members.dedup();
         Some(members)
+    }
+}
+
+struct Counts;
+
+impl laws::Mirror for Counts {
+    type Data = rejoin::Counter;
+    type Mutation = i64;
+    type Reading = i128;
+
+    fn mutations(&self) -> Vec<i64> {
+        vec![1, -1]
+    }
+
+    fn write(&self, counter: &mut rejoin::store::Handle<'_, Self::Data>, n: &i64) {
+        counter.add(*n);
+    }
+
+    fn read(&self, counter: &rejoin::Causal<Self::Data>) -> i128 {
+        counter.get()
+    }
+
+    fn replay(&self, sum: &mut i128, diff: rejoin::observe::Diff<Self::Data>) -> bool {
+        diff.is_some_and(|changed| std::mem::replace(sum, changed.after) == changed.before)
     }
 }
