@@ -12,58 +12,73 @@
 use std::io::{self, BufRead, BufReader, Read, Seek, Write};
 use std::path::Path;
 
-use axum::body::Body;
+use axum::body::{Body, Bytes};
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
-use futures_util::stream;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use rejoin::{Causal, Codec};
+use tokio::time::sleep;
 
+use super::budget::{self, Lease};
 use super::damage;
 use super::disk::{Disk, Durability};
+use super::server::Server;
 use super::sharding::{CLUSTER, Sharding};
 use super::shards::Shards;
-use super::store::Store;
+use super::store::{Store, TICK};
 use super::value::{Blob, Keys};
 
 const HEAD: &str = "rejoin backup 2";
 /// The file that marks a directory during a restore. Some of the shards would look like a whole store.
 pub(super) const UNFINISHED: &str = "restoring";
+/// The most bytes that are passed to the connection at a time.
+const CHUNK_BYTES: usize = 1 << 16;
 
 /// Answers a request for a backup. Each shard is encoded in a turn of its own, so other clients
 /// wait for one shard at most.
 pub(super) fn send(store: Store) -> Response {
-    let parts = stream::unfold(0, move |shard| {
-        let store = store.clone();
-        async move {
-            if shard > store.sharding.count() {
-                return None;
-            }
-            let state = async {
-                // The replica of the cluster follows the shards, and is always open.
-                let _hold = if shard < store.sharding.count() {
-                    Some(store.open_quietly(shard).await?)
-                } else {
-                    None
-                };
-                Ok::<_, String>(store.run(move |server| server.keys.replica(shard).state().encode()).await?)
-            };
-            let state = state.await;
-            let part = state.map(|state| part(store.sharding, shard, &state));
-            // An error cuts the answer off, and `parts` notices that the end is missing.
-            Some((part.map_err(io::Error::other), shard + 1))
-        }
+    let shards = stream::iter(0..=store.sharding.count());
+    let parts = shards.then(move |shard| encode(store.clone(), shard));
+    let chunks = parts.map_ok(|(head, state, lease)| {
+        // The stream owns the lease, and is dropped when the part is sent or the client has left.
+        let rest = stream::unfold((state, lease), async |(mut rest, lease)| {
+            let chunk = rest.split_to(rest.len().min(CHUNK_BYTES));
+            (!chunk.is_empty()).then_some((chunk, (rest, lease)))
+        });
+        stream::iter([Bytes::from(head)]).chain(rest).map(Ok::<_, String>)
     });
-    ([(CONTENT_TYPE, "application/octet-stream")], Body::from_stream(parts)).into_response()
+    // An error cuts the answer off, and `parts` notices that the end is missing.
+    ([(CONTENT_TYPE, "application/octet-stream")], Body::from_stream(chunks.try_flatten())).into_response()
+}
+
+/// Returns the head and the state of a part, with their lease. A shard may be larger than the whole
+/// [budget], so it only waits until that is not scarce.
+async fn encode(store: Store, shard: usize) -> Result<(Vec<u8>, Bytes, Lease), String> {
+    // The replica of the cluster follows the shards, and is always open.
+    let _hold = if shard < store.sharding.count() { Some(store.open_quietly(shard).await?) } else { None };
+    loop {
+        let encode = move |server: &mut Server| {
+            let state = (!budget::is_scarce()).then(|| server.keys.replica(shard).state().encode())?;
+            let mut lease = Lease::default();
+            lease.set(state.len());
+            Some((Blob::from(state), lease))
+        };
+        if let Some((state, lease)) = store.run(encode).await? {
+            return Ok((head(store.sharding, shard, &state), Bytes::from_owner(state), lease));
+        }
+        sleep(TICK).await;
+    }
+}
+
+/// Returns the bytes before the state of a shard.
+fn head(sharding: Sharding, shard: usize, state: &Blob) -> Vec<u8> {
+    let first = if shard == 0 { format!("{HEAD} of {sharding} shards\n") } else { String::new() };
+    [first.as_bytes(), &(state.len() as u64).to_le_bytes(), &state.digest().to_le_bytes()].concat()
 }
 
 /// Returns the part of a backup that contains a shard.
 fn part(sharding: Sharding, shard: usize, state: &[u8]) -> Vec<u8> {
-    let head = if shard == 0 { format!("{HEAD} of {sharding} shards\n") } else { String::new() };
-    [head.as_bytes(), &(state.len() as u64).to_le_bytes(), &digest(state).to_le_bytes(), state].concat()
-}
-
-fn digest(state: &[u8]) -> u128 {
-    Blob::from(state).digest()
+    [&head(sharding, shard, &state.into()), state].concat()
 }
 
 /// Reads a backup. Returns the number of shards, and the encoded state of each and of the cluster.
@@ -93,7 +108,7 @@ fn parts(input: impl Read) -> Result<(Sharding, impl Iterator<Item = Result<Vec<
         }
         // No digest covers the number of shards. If that is too small, parts are left over.
         let has_rest = shard == sharding.count() && !input.fill_buf().map_err(cut)?.is_empty();
-        if has_rest || digest(&state).to_le_bytes() != expected {
+        if has_rest || Blob::from(&state[..]).digest().to_le_bytes() != expected {
             return Err("the backup is damaged: take another one".into());
         }
         Ok(state)

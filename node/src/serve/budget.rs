@@ -3,7 +3,7 @@
 //!
 //! | memory for                                   | is granted by     | limit                     |
 //! |----------------------------------------------|-------------------|---------------------------|
-//! | answers, bodies, transactions, working space | a [`Lease`]       | half of `--memory` in all |
+//! | answers, bodies, `MULTI`, `WATCH`, and work  | a [`Lease`]       | half of `--memory` in all |
 //! | data that a write adds                       | [`Server::claim`] | 1.5 times `--memory`      |
 //!
 //! A command asks before it allocates anything that can exceed both its arguments and the values
@@ -29,6 +29,8 @@ const MAX_POOL_BYTES: usize = 2 << 30;
 const COPIES: u64 = 3;
 /// The claims after which the memory is measured again.
 const MAX_UNMEASURED_BYTES: u64 = 1 << 20;
+/// The claims of a turn after which each further client has only one request in it.
+const MAX_TURN_BYTES: u64 = 8 << 20;
 /// The unit in which the allocator takes memory from the system.
 const SEGMENT_BYTES: usize = 32 << 20;
 
@@ -58,8 +60,7 @@ impl Lease {
     }
 
     fn grow(&mut self, bytes: usize) -> bool {
-        let room = POOL.load(Relaxed).saturating_sub(LEASED.load(Relaxed));
-        let fits = bytes <= MAX_LEASE_BYTES.min(self.taken + room);
+        let fits = bytes <= self.limit();
         if fits {
             self.set(bytes);
         }
@@ -75,10 +76,16 @@ impl Lease {
         }
     }
 
-    /// Asks for further bytes.
+    /// Asks for further bytes. After a failure, all later calls fail as well.
     pub(crate) fn add(&mut self, bytes: usize) -> Result<(), &'static str> {
+        let was_short = self.is_short();
         self.added = self.added.saturating_add(bytes);
-        if self.cover(self.added) { Ok(()) } else { Err(TOO_LARGE) }
+        if !was_short && self.cover(self.added) { Ok(()) } else { Err(TOO_LARGE) }
+    }
+
+    /// Returns the size to which the lease could grow now.
+    pub(crate) fn limit(&self) -> usize {
+        MAX_LEASE_BYTES.min(self.taken + POOL.load(Relaxed).saturating_sub(LEASED.load(Relaxed)))
     }
 
     pub(crate) fn added(&self) -> usize {
@@ -115,7 +122,28 @@ pub(super) fn size_of_value(view: View<'_>) -> usize {
 #[derive(Debug, Default)]
 pub(crate) struct Usage {
     measured: u64,
+    /// The claims since then. Their copies may not exist before the end of the turn.
     claimed: u64,
+    /// The bytes that the running transaction has claimed ahead, and not yet written.
+    ahead: usize,
+}
+
+impl Usage {
+    /// Returns true if the writes of this turn should be stored before further ones are executed.
+    pub(crate) fn is_congested(&self) -> bool {
+        self.claimed > MAX_TURN_BYTES
+    }
+
+    pub(crate) fn end_transaction(&mut self) {
+        self.ahead = 0;
+    }
+
+    /// Releases the claims. It is called when the writes of a turn are stored and sent.
+    pub(super) fn end_turn(&mut self) {
+        if self.claimed > MAX_UNMEASURED_BYTES {
+            *self = Usage { measured: resident(), ..Usage::default() };
+        }
+    }
 }
 
 impl Server {
@@ -125,7 +153,7 @@ impl Server {
         let half = limit.and_then(|limit| usize::try_from(limit / 2).ok()).unwrap_or(usize::MAX);
         POOL.store(half.clamp(MIN_POOL_BYTES, MAX_POOL_BYTES), Relaxed);
         // The new limit applies at once, and not after the next measurement.
-        self.usage = Usage { measured: limit.map_or(0, |_| resident()), claimed: 0 };
+        self.usage.measured = limit.map_or(0, |_| resident());
         self.is_full = limit.is_some_and(|limit| self.usage.measured > limit.saturating_add(self.reserve()));
         // The allocator returns freed memory to the system only when it frees a further segment. A
         // node that refuses writes frees none, and would stay full. The block is never touched.
@@ -140,15 +168,22 @@ impl Server {
     /// since it changes only at a tick. `bytes` is called only if there is a limit.
     pub(crate) fn claim(&mut self, bytes: impl FnOnce(&Self) -> usize) -> Result<(), &'static str> {
         let Some(limit) = self.node.memory else { return Ok(()) };
-        let bytes = (bytes(self) as u64).saturating_mul(COPIES);
-        if self.usage.claimed > MAX_UNMEASURED_BYTES {
-            self.usage = Usage { measured: resident(), claimed: 0 };
-        }
+        let bytes = bytes(self);
+        let ahead = bytes.min(self.usage.ahead);
+        let bytes = ((bytes - ahead) as u64).saturating_mul(COPIES);
         let ceiling = limit.saturating_add(limit / 2).saturating_add(self.reserve());
         if bytes > ceiling.saturating_sub(self.usage.measured + self.usage.claimed) {
             return Err("OOM command not allowed when it would use far more memory than 'maxmemory'.");
         }
-        self.usage.claimed += bytes;
+        (self.usage.claimed, self.usage.ahead) = (self.usage.claimed + bytes, self.usage.ahead - ahead);
+        Ok(())
+    }
+
+    /// Claims the memory for a transaction. Claims within that amount succeed until it
+    /// [ends](Usage::end_transaction).
+    pub(crate) fn claim_ahead(&mut self, bytes: usize) -> Result<(), &'static str> {
+        self.claim(|_| bytes)?;
+        self.usage.ahead = bytes;
         Ok(())
     }
 }

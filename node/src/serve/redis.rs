@@ -280,7 +280,9 @@ impl Connections {
         while !session.is_over && !session.must_wait() && reply.has_room(session.limit(MOST_OUTPUT)) {
             // Reading the clock takes time as well, so it is read for every fourth request.
             count += 1;
-            if count.is_multiple_of(4) && server.slow.begin() - begun > TURN {
+            if count.is_multiple_of(4) && server.slow.begin() - begun > TURN
+                || count > 1 && server.usage.is_congested()
+            {
                 break;
             }
             let args = match reader.request(!session.is_known) {

@@ -378,6 +378,7 @@ impl Turns {
             }
             self.server.announce();
             self.links.send(&mut self.server);
+            self.server.usage.end_turn();
         }
         self.disk.close().map_err(|error| error.to_string())
     }

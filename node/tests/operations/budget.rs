@@ -3,8 +3,9 @@
 
 use std::io::{Read, Write};
 
-use crate::common::{Data, Node, Redis, free_ports};
+use crate::common::{Data, Node, Redis, free_ports, url};
 use crate::log::start;
+use crate::nodes::run;
 
 /// Starts a node with a limit of 100 MiB. Also returns its Redis port, and a client.
 fn limited(data: &Data) -> (Node, u16, Redis) {
@@ -98,18 +99,112 @@ fn a_large_value_that_is_named_many_times_is_refused() {
 }
 
 #[test]
-fn writes_stop_near_the_limit_within_one_transaction() {
-    let commands = ["SETRANGE # 4000000 x", "SETBIT # 32000000 1", "BITFIELD # SET u8 32000000 1"];
-    for command in commands.into_iter().chain(["COPY text #", "SUNIONSTORE # set", "ZUNIONSTORE # 1 set"]) {
-        let data = Data::new("amplified");
-        let (node, _, mut client) = limited(&data);
-        client.ask("SETRANGE text 4000000 x");
-        client.ask(&format!("SADD set {}", "x".repeat(4_000_000)));
-        client.ask("MULTI");
-        (0..100).for_each(|n| _ = client.ask(&command.replace('#', &n.to_string())));
-        assert!(client.ask("EXEC").contains("-OOM "), "{command}");
-        assert!(peak(&node) < 300, "{command}");
+fn refused_answers_take_no_more_than_the_budget() {
+    let data = Data::new("refused");
+    let (node, _, mut client) = limited(&data);
+    client.ask("SETRANGE text 1000000 x");
+    client.ask(&format!("SADD set {}", "x".repeat(1 << 20)));
+    let before = peak(&node);
+    for command in [&format!("MGET{}", " text".repeat(1_000)), "SRANDMEMBER set -1000"].repeat(3) {
+        assert_refused(&client.ask(command));
     }
+    assert!(peak(&node) < before + 100, "{before}, {}", peak(&node));
+}
+
+#[test]
+fn a_transaction_that_would_write_too_much_writes_nothing() {
+    let data = Data::new("amplified");
+    let (node, _, mut client) = limited(&data);
+    let large = "x".repeat(1 << 20);
+    for command in ["SET text", "SADD set", "ZADD sorted 1", "RPUSH list text", "RPUSH names text; SET name"]
+    {
+        command.split("; ").for_each(|command| _ = client.ask(&format!("{command} {large}")));
+    }
+    client.ask("LTRIM names 0 0");
+    // Each transaction has the first commands once, and the last one many times.
+    let transactions = [
+        "SETRANGE # 1000000 x",
+        "SETBIT # 8000000 1",
+        "BITFIELD # GET u8 0 SET u8 8000000 1",
+        "APPEND text x",
+        "SETBIT text 0 1",
+        "COPY text #",
+        "BITOP NOT # text",
+        "SUNIONSTORE # set",
+        "ZINTERSTORE # 2 set sorted",
+        "ZRANGESTORE # sorted 0 -1",
+        "SORT list ALPHA STORE #",
+        "SORT names BY nosort GET * STORE #",
+        "LMOVE list list LEFT RIGHT",
+        "SETRANGE new 1000000 x; RENAME new other; COPY other #",
+        "COPY list new; RPOPLPUSH new new",
+    ];
+    let mut execute = |commands: &str, times: usize| {
+        let (once, repeated) = commands.rsplit_once("; ").unwrap_or(("PING", commands));
+        ["MULTI", "SET begun 1"]
+            .into_iter()
+            .chain(once.split("; "))
+            .for_each(|command| _ = client.ask(command));
+        (0..times).for_each(|n| _ = client.ask(&repeated.replace('#', &n.to_string())));
+        (client.ask("EXEC"), client.ask("DEL begun 0 1 new other"))
+    };
+    for commands in transactions {
+        let (answer, removed) = execute(commands, 300);
+        assert!(answer.starts_with("-EXECABORT") && removed == ":0", "{commands}: {answer:.100}");
+    }
+    assert!(peak(&node) < 100);
+    for commands in transactions {
+        assert!(execute(commands, 2).0.starts_with("[+OK"), "{commands}");
+    }
+}
+
+#[test]
+fn large_writes_stay_near_the_limit_until_they_are_stored() {
+    let (data, [port, redis]) = (Data::new("rewritten"), free_ports());
+    let node = start(&data, port, &["--memory", "100M", "--redis", &redis.to_string()]);
+    let mut client = Redis::connect(redis);
+    client.ask("SETRANGE text 1000000 x");
+    // A pipeline is stored as it goes, so nothing is refused.
+    client.0.get_mut().write_all("APPEND text x\n".repeat(60).as_bytes()).unwrap();
+    (0..60).for_each(|_| assert!(client.answer().starts_with(':')));
+    for count in [3_000, 100, 30, 20, 10] {
+        let transaction = format!("MULTI\n{}EXEC\n", "APPEND text x\n".repeat(count));
+        client.0.get_mut().write_all(transaction.as_bytes()).unwrap();
+        let answer = (0..count + 2).map(|_| client.answer()).last().unwrap();
+        assert!(answer.starts_with("-EXECABORT") || !answer.contains("OOM"), "{count}");
+    }
+    assert!(peak(&node) < 150, "{}", peak(&node));
+}
+
+#[test]
+fn watched_keys_share_the_budget() {
+    let data = Data::new("watched");
+    let (node, _, mut client) = limited(&data);
+    let key = "k".repeat(1 << 20);
+    assert_refused(&(0..300).map(|n| client.ask(&format!("WATCH {n}{key}"))).last().unwrap());
+    assert!(peak(&node) < 200, "{}", peak(&node));
+    // The last keys are not watched, so they may have changed.
+    assert_eq!(["MULTI", "GET a", "EXEC"].map(|command| client.ask(command))[2], "*-1");
+    assert_eq!(client.ask(&format!("WATCH {key}")), "+OK");
+}
+
+#[test]
+fn backups_that_are_not_read_share_the_budget() {
+    let (data, [port, redis]) = (Data::new("unread-backups"), free_ports());
+    let options =
+        ["--memory", "100M", "--shards", "1", "--durability", "none", "--redis", &redis.to_string()];
+    let (node, mut client) = (start(&data, port, &options), Redis::connect(redis));
+    (0..16).for_each(|n| _ = client.ask(&format!("SETRANGE {n} 1000000 x")));
+    let unread = [(); 20].map(|()| {
+        let mut stream = std::net::TcpStream::connect(("127.0.0.1", port)).unwrap();
+        stream.write_all(b"GET /v1/backup HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
+        assert!(stream.read(&mut [0; 10]).unwrap() > 0);
+        assert_eq!(client.ask("PING"), "+PONG");
+        stream
+    });
+    assert!(peak(&node) < 200, "{}", peak(&node));
+    drop(unread);
+    run(&["backup", &url(port), &data.at("backup")]);
 }
 
 #[test]

@@ -279,17 +279,20 @@ impl Connections {
         // Only the writes of this request need a confirmation.
         let had_written = std::mem::take(&mut session.has_written);
         commands::run(&mut Call { server, others: &mut self.clients, session, reply, args: &args });
-        let answer = reply.bytes.split_off(before);
         // An error confirms nothing, so it need not wait for the other nodes. A request that blocks is
         // confirmed when it has its answer.
-        let is_done = !answer.starts_with(b"-") && session.waiting.is_none();
+        let is_done = reply.bytes.get(before) != Some(&b'-') && session.waiting.is_none();
         let must_confirm = session.level != Level::One && session.has_written && is_done;
         // Earlier writes of this turn still need the disk.
         session.has_written |= had_written;
         if must_confirm {
-            confirm(server, session, &shards, answer);
-        } else {
+            confirm(server, session, &shards, reply.bytes.split_off(before));
+        } else if session.walk.is_some() {
+            let answer = reply.bytes.split_off(before);
             client.finish(&answer, server);
+        } else {
+            // The answer may be large, and stays where it is.
+            session.hold = Hold::default();
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use rejoin::Version;
+use rejoin::Codec;
 
 use super::commands::Command;
 use super::reader::Reader;
@@ -11,8 +11,9 @@ use super::reply::Reply;
 use super::stream::Stream;
 use super::walk::Walk;
 use crate::serve::agreement::Level;
-use crate::serve::budget::Lease;
+use crate::serve::budget::{ELEMENT_BYTES, Lease};
 use crate::serve::engine::Hold;
+use crate::serve::shards::Shards;
 use crate::serve::value::Blob;
 
 /// A connection.
@@ -64,9 +65,7 @@ pub(super) struct Session {
     pub(super) transaction: Option<Transaction>,
     /// True while the requests of a transaction are carried out.
     pub(super) is_in_transaction: bool,
-    /// The watched keys, each with its token when it was watched; `None` if it had no value. `EXEC`
-    /// fails if one has changed.
-    pub(super) watched: BTreeMap<Blob, Option<Version>>,
+    pub(super) watched: Watched,
     pub(super) channels: BTreeSet<Blob>,
     pub(super) patterns: BTreeSet<Blob>,
     pub(super) shard_channels: BTreeSet<Blob>,
@@ -132,6 +131,42 @@ pub(super) struct Transaction {
     lease: Lease,
     /// True if one of the requests cannot be carried out. Then none of them is.
     pub(super) is_spoilt: bool,
+}
+
+/// The keys of `WATCH`. `EXEC` fails if one has changed, or has found no memory.
+#[derive(Debug, Default)]
+pub(super) struct Watched {
+    /// The digest of each key's token when it was watched; `None` if it had no value.
+    tokens: BTreeMap<Blob, Option<u128>>,
+    lease: Lease,
+}
+
+impl Watched {
+    pub(super) fn insert(&mut self, shards: &Shards, key: &[u8]) -> Result<(), &'static str> {
+        // A key that is watched again keeps its first token, so a write in between is noticed.
+        if !self.tokens.contains_key(key) {
+            self.lease.add(key.len() + ELEMENT_BYTES)?;
+            self.tokens.insert(key.into(), token(shards, key));
+        }
+        Ok(())
+    }
+
+    pub(super) fn clear(&mut self) {
+        *self = Watched::default();
+    }
+
+    pub(super) fn keys(&self) -> impl Iterator<Item = &Blob> {
+        self.tokens.keys()
+    }
+
+    pub(super) fn is_unchanged(&self, shards: &Shards) -> bool {
+        !self.lease.is_short() && self.tokens.iter().all(|(key, before)| token(shards, key) == *before)
+    }
+}
+
+/// Returns the digest of a key's token, which also changes with the writes of other nodes.
+fn token(shards: &Shards, key: &[u8]) -> Option<u128> {
+    shards.has(key).then(|| shards.token(key).digest())
 }
 
 /// A request that waits for members of a key.

@@ -9,6 +9,7 @@ mod cluster;
 mod connection;
 mod dump;
 mod expiry;
+mod forecast;
 mod hashes;
 mod info;
 mod keys;
@@ -265,8 +266,7 @@ fn carry_out(call: &mut Call<'_>, command: &Command) -> Outcome {
     if would_reset(call.server, call.args) {
         return Err(BEHIND.into());
     }
-    // `EXEC` has claimed the memory for all of its requests.
-    if !call.session.is_in_transaction && call.server.node.memory.is_some() && command.adds_data() {
+    if call.server.node.memory.is_some() && command.adds_data() {
         call.server.claim(|_| size_of_all(call.args))?;
     }
     call.session.has_written |= command.kind == Kind::Write;

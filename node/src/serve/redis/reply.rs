@@ -5,6 +5,9 @@ use std::io::Write as _;
 use crate::serve::budget::{FREE_BYTES, Lease};
 use crate::serve::value::decimal::text_of;
 
+/// The size up to which a reply grows by doubling.
+const MAX_COPIED_BYTES: usize = 4 << 20;
+
 /// The bytes that are sent to a client. Commands append their answers.
 #[derive(Debug, Default)]
 pub(super) struct Reply {
@@ -40,6 +43,11 @@ impl Reply {
         self.is_too_long =
             self.is_too_long || !self.lease.cover(self.bytes.len() + bytes.len()) && !self.is_vital;
         if !self.is_too_long {
+            if self.bytes.len() + bytes.len() > self.bytes.capacity().max(MAX_COPIED_BYTES) {
+                // Each doubling would leave a copy that the allocator returns late. Capacity takes no
+                // memory until it is written.
+                _ = self.bytes.try_reserve_exact(self.lease.limit().saturating_sub(self.bytes.len()));
+            }
             self.bytes.extend_from_slice(bytes);
         }
     }

@@ -226,6 +226,13 @@ impl Field {
     }
 }
 
+/// Returns the length that a string needs for the writes of a `BITFIELD`.
+pub(super) fn written_len(args: &[&[u8]]) -> usize {
+    let writes = args.windows(3).filter(|words| !words[0].eq_ignore_ascii_case(b"get"));
+    let fields = writes.filter_map(|words| Field::read(words[1], words[2]).ok());
+    fields.map(|field| (field.at + field.bits).div_ceil(8)).max().unwrap_or(0)
+}
+
 fn field(call: &mut Call<'_>, may_write: bool) -> Outcome {
     enum Act {
         Get,

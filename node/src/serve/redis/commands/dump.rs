@@ -315,6 +315,12 @@ fn parse(bytes: &[u8], lease: &mut Lease) -> Outcome<Value> {
     Ok(value.ok_or(if lease.is_short() { TOO_LARGE } else { "ERR Bad data format" })?)
 }
 
+/// Returns the estimated memory for the value in a payload; 0 if it is refused.
+pub(super) fn restored_size(payload: &[u8]) -> usize {
+    let mut lease = Lease::default();
+    parse(payload, &mut lease).map_or(0, |_| lease.added())
+}
+
 fn restore(call: &mut Call<'_>) -> Outcome {
     let (key, mut replaces, mut unit) = (call.args[1], false, Unit::Millis);
     let mut rest = &call.args[4..];

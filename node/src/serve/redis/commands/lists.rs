@@ -338,6 +338,11 @@ fn move_(call: &mut Call<'_>, [from_end, to_end]: [End; 2], until: Option<u64>) 
         call.reply.bulk(&item);
         return Ok(());
     }
+    call.server.claim(|server| {
+        let mut items = server.keys.list(from).ok().flatten().into_iter().flat_map(|items| items.iter());
+        let next = if from_end == End::Left { items.next() } else { items.next_back() };
+        next.map_or(0, |(_, register)| item(register).len())
+    })?;
     let Some(item) = take(call, from, from_end, 1).pop() else { return Ok(()) };
     call.server.keys.update(to, |entry| entry.more.edit(|more| add(&mut more.list, to_end, &item)));
     call.notify(b'l', if to_end == End::Left { "lpush" } else { "rpush" }, to);

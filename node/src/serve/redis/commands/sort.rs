@@ -25,8 +25,8 @@ struct Options<'a> {
 }
 
 impl<'a> Options<'a> {
-    fn read(call: &Call<'a>, may_store: bool) -> Outcome<Self> {
-        let (mut options, mut rest) = (Options::default(), &call.args[2..]);
+    fn read(args: &[&'a [u8]], may_store: bool) -> Outcome<Self> {
+        let (mut options, mut rest) = (Options::default(), &args[2..]);
         while let [word, after @ ..] = rest {
             rest = match (word.to_ascii_lowercase().as_slice(), after) {
                 (b"asc", after) => {
@@ -86,7 +86,30 @@ fn look_up<'a>(call: &'a Call<'_>, pattern: &[u8], member: &'a [u8]) -> Option<C
 }
 
 fn sort(call: &mut Call<'_>, may_store: bool) -> Outcome {
-    let (key, options) = (call.args[1], Options::read(call, may_store)?);
+    let options = Options::read(call.args, may_store)?;
+    let (rows, lease) = rows(call, call.args[1], &options)?;
+    if let Some(to) = options.store {
+        call.server.claim(|_| lease.added())?;
+        let items: Vec<Vec<u8>> = rows.into_iter().map(Option::unwrap_or_default).collect();
+        call.put_list(to, &items, "sortstore");
+        call.reply.number(items.len());
+    } else {
+        // The reply has a lease of its own, and the rows are freed as it grows.
+        drop(lease);
+        call.reply.list(rows.len());
+        rows.into_iter().for_each(|text| call.reply.maybe(text.as_deref()));
+    }
+    Ok(())
+}
+
+/// Returns the estimated memory for the list that a request would store now; 0 if it would fail.
+pub(super) fn stored_size(call: &mut Call<'_>, args: &[&[u8]]) -> usize {
+    let rows = Options::read(args, true).and_then(|options| rows(call, args[1], &options));
+    rows.map_or(0, |(_, lease)| lease.added())
+}
+
+/// Returns the result, with the lease for it.
+fn rows(call: &mut Call<'_>, key: &[u8], options: &Options<'_>) -> Outcome<(Vec<Option<Vec<u8>>>, Lease)> {
     // A pattern without a star names the same key for all members. Redis then keeps their order.
     let is_sorted = options.by.is_none_or(|by| by.contains(&b'*'));
     let is_ranked = call.view(key).is_some_and(|view| view.sorted().is_some());
@@ -152,16 +175,5 @@ fn sort(call: &mut Call<'_>, may_store: bool) -> Outcome {
         lease.add(text.as_ref().map_or(0, |text| text.len()))?;
         copies.push(text.map(Cow::into_owned));
     }
-    if let Some(to) = options.store {
-        call.server.claim(|_| lease.added())?;
-        let items: Vec<Vec<u8>> = copies.into_iter().map(Option::unwrap_or_default).collect();
-        call.put_list(to, &items, "sortstore");
-        call.reply.number(len);
-    } else {
-        // The reply has a lease of its own, and the copies are freed as it grows.
-        drop(lease);
-        call.reply.list(len);
-        copies.into_iter().for_each(|text| call.reply.maybe(text.as_deref()));
-    }
-    Ok(())
+    Ok((copies, lease))
 }

@@ -2,8 +2,7 @@
 
 use smallvec::SmallVec;
 
-use super::{Call, Command, Kind, NONE, Outcome, carry_out, find, may_run};
-use crate::serve::budget::size_of_all;
+use super::{Call, Command, Kind, NONE, Outcome, carry_out, find, forecast, may_run};
 use crate::serve::redis::client::Transaction;
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -36,12 +35,7 @@ fn watch(call: &mut Call<'_>) -> Outcome {
     if call.session.transaction.is_some() {
         return Err("ERR WATCH inside MULTI is not allowed".into());
     }
-    for key in &call.args[1..] {
-        // The token also changes with writes that arrive from other nodes.
-        let token = || call.server.keys.has(key).then(|| call.server.keys.token(key));
-        // A key that is watched again keeps its first token, so a write in between is noticed.
-        call.session.watched.entry((*key).into()).or_insert_with(token);
-    }
+    call.args[1..].iter().try_for_each(|key| call.session.watched.insert(&call.server.keys, key))?;
     call.reply.ok();
     Ok(())
 }
@@ -61,14 +55,9 @@ fn exec(call: &mut Call<'_>) -> Outcome {
     }
     // If one write is refused now, none of them is carried out.
     let abort = |problem: &str| format!("EXECABORT Transaction discarded because of: {problem}");
-    let mut size = 0;
-    for request in &transaction.requests {
-        if let Some(command) = find(&request[0]) {
-            may_run(call.server, command).map_err(|problem| abort(&problem))?;
-            size += if command.adds_data() { size_of_all(&request[1..]) } else { 0 };
-        }
+    for command in transaction.requests.iter().filter_map(|request| find(&request[0])) {
+        may_run(call.server, command).map_err(|problem| abort(&problem))?;
     }
-    call.server.claim(|_| size).map_err(abort)?;
     if call.server.own_writers().is_some()
         && transaction
             .requests
@@ -77,11 +66,14 @@ fn exec(call: &mut Call<'_>) -> Outcome {
     {
         return Err(crate::serve::catch_up::BEHIND.into());
     }
-    let token = |key: &[u8]| call.server.keys.has(key).then(|| call.server.keys.token(key));
     // An empty answer tells the client that a watched key has changed.
-    if !watched.iter().all(|(key, before)| token(key) == *before) {
+    if !watched.is_unchanged(&call.server.keys) {
         call.reply.no_list();
         return Ok(());
+    }
+    if call.server.node.memory.is_some() {
+        let bytes = forecast::written_bytes(call, &transaction.requests);
+        call.server.claim_ahead(bytes).map_err(abort)?;
     }
     call.reply.list(transaction.requests.len());
     call.session.is_in_transaction = true;
@@ -106,5 +98,6 @@ fn exec(call: &mut Call<'_>) -> Outcome {
         }
     }
     call.session.is_in_transaction = false;
+    call.server.usage.end_transaction();
     Ok(())
 }
