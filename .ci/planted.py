@@ -375,6 +375,9 @@ EXPIRY = [
     ("DEL removes the deadline", "shards.rs", "keys.entry(key.into()).edit(delete)", "keys.entry(key.into()).edit(clear)"),
     ("a new value has no time of creation", "shards.rs", "Some(_) if is_new =>", "Some(_) if false =>"),
     ("a node follows its own clock", "expiry/clock.rs", "members.max(readings.len()) / 2 + 1", "members.min(1)"),
+    ("an older copy does not fetch the events in the replies", "catch_up/roll_call.rs", " && has_all_events;", " && (has_all_events || true);"),
+    ("an older copy calls only once", "catch_up/roll_call.rs", "runs == before", "true"),
+    ("a member that is connected to the predecessor counts", "catch_up/roll_call.rs", "(!is_connected || ", "(true || !is_connected || "),
     ("the reports of an older copy count", "links.rs", "!server.is_older_copy() && ", ""),
 ]
 

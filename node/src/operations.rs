@@ -31,7 +31,7 @@ pub(crate) enum Operation {
     Log(Past),
     Blame(Past),
     Backup(Backup),
-    Restore { file: PathBuf, data: PathBuf, shards: Option<Sharding> },
+    Restore { file: PathBuf, data: PathBuf, shards: Option<Sharding>, is_alone: bool },
 }
 
 /// Reads the arguments of a command. Returns `None` for `--help`.
@@ -75,7 +75,9 @@ impl Operation {
             Operation::Log(past) => history::log(&past),
             Operation::Blame(past) => history::blame(&past),
             Operation::Backup(backup) => backup::run(&backup),
-            Operation::Restore { file, data, shards } => restore::run(&file, &data, shards),
+            Operation::Restore { file, data, shards, is_alone } => {
+                restore::run(&file, &data, shards, is_alone)
+            }
         }
     }
 }
@@ -105,7 +107,8 @@ mod tests {
     #[test]
     fn arguments_are_read() {
         assert_eq!(parsed("check", "here"), Ok(Ok(Operation::Check { data: "here".into() })));
-        let restore = Operation::Restore { file: "a".into(), data: "b".into(), shards: None };
+        let restore =
+            Operation::Restore { file: "a".into(), data: "b".into(), shards: None, is_alone: false };
         assert_eq!(parsed("restore", "a b"), Ok(Ok(restore)));
         for (command, help) in [
             ("status", status::HELP),

@@ -197,6 +197,7 @@ fn open(options: &Serve, port: u16, password: Option<String>) -> Result<Opened, 
     private::new_files();
     if durability != Durability::None {
         private::directory(&data);
+        Identity::prepare(&data)?;
     }
     let begun = Instant::now();
     let (disk, mut keys) = Disk::open(&data, sharding, durability, options.keep_history, is_lazy)?;

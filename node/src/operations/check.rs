@@ -8,7 +8,7 @@ use rejoin::Folder;
 use rejoin::folder::{FileReport, FolderError};
 
 use super::{Operation, paths};
-use crate::serve::damage;
+use crate::serve::{backup, damage};
 use crate::stage::line;
 
 pub(super) const HELP: &str = "\
@@ -31,6 +31,10 @@ pub(super) fn parse(parser: Parser) -> Result<Option<Operation>, lexopt::Error> 
 }
 
 pub(super) fn run(data: &Path) -> Result<ExitCode, String> {
+    if let Err(problem) = backup::check_finished(data) {
+        line(&format!("DAMAGED: {problem}"));
+        return Ok(ExitCode::from(1));
+    }
     let (reports, own) = (read(data, "stop it first")?, damage::check(data));
     for FileReport { name, records, lost_bytes, is_damaged, .. } in &reports {
         let state = match (is_damaged, lost_bytes) {
@@ -54,6 +58,7 @@ pub(super) fn run(data: &Path) -> Result<ExitCode, String> {
 /// runs there.
 pub(super) fn read(data: &Path, advice: &str) -> Result<Vec<FileReport>, String> {
     let path = data.display();
+    backup::check_finished(data)?;
     // `Folder::check` would create a missing directory.
     if !["lock", "manifest"].iter().any(|file| data.join(file).is_file()) {
         return Err(format!(

@@ -14,10 +14,12 @@ use crate::stage::line;
 pub(super) const HELP: &str = "\
 Restores a backup into a new directory, for the first node of a new store.
 
-Usage: rejoin restore FILE DIR [--shards NUMBER]
+Usage: rejoin restore FILE DIR [--shards NUMBER] [--alone]
 
 If all nodes are lost: restore the backup for one node, and start it. Start the others with empty
-directories. They get everything from the first one.
+directories. They get everything from the first one. Until another node connects, the first one frees
+no expired keys and resets no counters, since the old store may still be running. If it is to stay the
+only node, restore with --alone. It must then never join the old store.
 
 If one node is lost: restore nothing. Start the node with an empty directory. It gets everything
 from the others, including writes that are newer than the backup.
@@ -33,21 +35,27 @@ Exit status: 0 if everything was restored, else 2.
 ";
 
 pub(super) fn parse(mut parser: Parser) -> Result<Option<Operation>, lexopt::Error> {
-    let (mut paths, mut shards) = (Vec::new(), None);
+    let (mut paths, mut shards, mut is_alone) = (Vec::new(), None, false);
     while let Some(arg) = parser.next()? {
         match arg {
             Arg::Short('h') | Arg::Long("help") => return Ok(None),
             Arg::Long("shards") => shards = Some(parser.value()?.parse()?),
+            Arg::Long("alone") => is_alone = true,
             Arg::Value(path) if paths.len() < 2 => paths.push(PathBuf::from(path)),
             other => return Err(other.unexpected()),
         }
     }
     let missing = "expected a backup and a new directory, as in `rejoin restore FILE DIR`";
     let [file, data] = paths.try_into().map_err(|_| missing)?;
-    Ok(Some(Operation::Restore { file, data, shards }))
+    Ok(Some(Operation::Restore { file, data, shards, is_alone }))
 }
 
-pub(super) fn run(file: &Path, data: &Path, shards: Option<Sharding>) -> Result<ExitCode, String> {
+pub(super) fn run(
+    file: &Path,
+    data: &Path,
+    shards: Option<Sharding>,
+    is_alone: bool,
+) -> Result<ExitCode, String> {
     let named = |error: String| format!("{}: {error}", file.display());
     let input = File::open(file).map_err(|error| named(error.to_string()))?;
     // A restored backup must not be mixed with the data of another node.
@@ -55,8 +63,11 @@ pub(super) fn run(file: &Path, data: &Path, shards: Option<Sharding>) -> Result<
         return Err(format!("{} is not empty: use a new directory", data.display()));
     }
     crate::private::directory(data);
-    let keys = backup::restore(input, data, shards).map_err(named)?;
+    let (keys, has_members) = backup::restore(input, data, shards, is_alone).map_err(named)?;
     let data = data.display();
     line(&format!("{data}: {keys} keys. Start the node with `rejoin serve --data {data}`"));
+    if has_members {
+        line("The store had several nodes. Add the addresses of the others, or restore with --alone.");
+    }
     Ok(ExitCode::SUCCESS)
 }

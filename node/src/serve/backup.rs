@@ -30,7 +30,7 @@ use super::value::{Blob, Keys};
 
 const HEAD: &str = "rejoin backup 2";
 /// The file that marks a directory during a restore. Some of the shards would look like a whole store.
-pub(super) const UNFINISHED: &str = "restoring";
+const UNFINISHED: &str = "restoring";
 /// The most bytes that are passed to the connection at a time.
 const CHUNK_BYTES: usize = 1 << 16;
 
@@ -79,6 +79,14 @@ fn head(sharding: Sharding, shard: usize, state: &Blob) -> Vec<u8> {
 /// Returns the part of a backup that contains a shard.
 fn part(sharding: Sharding, shard: usize, state: &[u8]) -> Vec<u8> {
     [&head(sharding, shard, &state.into()), state].concat()
+}
+
+/// Fails if a restore into a directory was interrupted.
+pub(crate) fn check_finished(data: &Path) -> Result<(), String> {
+    if data.join(UNFINISHED).exists() {
+        return Err(format!("the restore into {} did not finish: empty it, and repeat", data.display()));
+    }
+    Ok(())
 }
 
 /// Reads a backup. Returns the number of shards, and the encoded state of each and of the cluster.
@@ -141,12 +149,13 @@ pub(crate) fn write(data: &Path, output: &mut impl Write) -> Result<(), String> 
 }
 
 /// Restores a backup into an empty directory, with one shard in memory at a time. Returns the number
-/// of keys.
+/// of keys, and whether the node will wait for other members. With `is_alone`, it never does.
 pub(crate) fn restore(
     mut input: impl Read + Seek,
     data: &Path,
     wanted: Option<Sharding>,
-) -> Result<usize, String> {
+    is_alone: bool,
+) -> Result<(usize, bool), String> {
     let decoded = |state: Result<Vec<u8>, String>| {
         Causal::<Keys>::decode(&state?).map_err(|error| format!("the backup cannot be read: {error}"))
     };
@@ -168,6 +177,9 @@ pub(crate) fn restore(
             let mut backup = Shards::new(Sharding::default());
             backup.cluster.join(state);
             keys.restore_counters(&backup);
+            if !is_alone {
+                keys.restore_origin(&backup);
+            }
             disk.store(&mut keys).map_err(|error| error.to_string())?;
             break;
         }
@@ -182,7 +194,7 @@ pub(crate) fn restore(
     }
     disk.close().map_err(|error| error.to_string())?;
     std::fs::remove_file(data.join(UNFINISHED)).map_err(|error| error.to_string())?;
-    Ok(count)
+    Ok((count, keys.is_from_shared_store()))
 }
 
 #[cfg(test)]
@@ -207,9 +219,9 @@ mod tests {
     #[test]
     fn a_backup_is_restored_into_more_shards() {
         let data = std::env::temp_dir().join(format!("rejoin-more-shards-{}", std::process::id()));
-        let restored = |shards: &str| restore(io::Cursor::new(backup()), &data, shards.parse().ok());
+        let restored = |shards: &str| restore(io::Cursor::new(backup()), &data, shards.parse().ok(), false);
         assert!(restored("24").unwrap_err().contains("multiple") && !data.exists());
-        assert_eq!(restored("48"), Ok(100));
+        assert_eq!(restored("48"), Ok((100, false)));
         let mut again = Vec::new();
         write(&data, &mut again).unwrap();
         assert_eq!(parts(&again[..]).unwrap().1.flatten().count(), 49);

@@ -7,13 +7,16 @@
 //! **An older copy** of a directory, a backup or an empty directory lacks increments that the node has
 //! reported before. The others may have combined them with earlier ones since, and a reset that names only
 //! a part of such a sum is read differently on each node, forever. So the node resets no such counter,
-//! and its reports do not count for settling, until it is connected to all members, and all have
-//! answered a round that began after that.
+//! and its reports do not count for settling, until all members have answered its [`roll_call`].
+
+mod roll_call;
 
 use std::collections::BTreeSet;
 
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
+use self::roll_call::RollCall;
+use super::identity::NodeId;
 use super::server::Server;
 
 /// The longest time for which a request is held, in milliseconds.
@@ -33,9 +36,8 @@ pub(crate) struct CatchUp {
     pub(crate) is_starting: bool,
     /// True if this start is the first one from a copy or a backup.
     is_restored: bool,
-    /// The connections with all members, and the first round that began with them.
-    with_all: Option<(Vec<u64>, u64)>,
-    /// True once all members have answered such a round.
+    roll_call: RollCall,
+    /// True once all members have answered the roll call.
     is_done: bool,
     /// The Redis clients that are held: their slots and ids.
     pub(crate) held: Vec<(usize, u64)>,
@@ -56,6 +58,14 @@ impl Server {
             }
         }
         self.record_writers();
+        self.record_members();
+        if self.may_have_members(0) {
+            warn!(
+                "this data is from a store with other members, so no key is freed and no counter reset until one \
+                 connects: pass its address, or see --alone in `rejoin restore --help`"
+            );
+        }
+        self.resume_joining();
     }
 
     /// Returns true if this node may lack events that it has once reported.
@@ -72,26 +82,21 @@ impl Server {
     }
 
     /// Returns true for some time after a restored node has started without addresses of other nodes.
-    /// It may belong to a store whose members are about to connect to it. A node that has lost its list
-    /// of members waits for them without a limit.
+    /// It may belong to a store whose members are about to connect to it. A node that has had members,
+    /// and has lost their list to damage or in a backup, waits for them without a limit.
     pub(crate) fn may_have_members(&self, millis: u64) -> bool {
         let has_lost_list = || self.node.identity.has_had_members && self.cluster.retired.is_empty();
         self.cluster.members.is_empty()
+            && self.engine.is_none()
             && (self.catch_up.is_restored && self.expiry.uptime < millis || has_lost_list())
     }
 
-    pub(super) fn needs_rounds_to_catch_up(&self) -> bool {
-        self.engine.is_none() && (self.catch_up.is_starting || self.catch_up.with_all.is_some())
-    }
-
-    /// Ends the waits that are over. `connections` are those that have delivered the list of members,
-    /// and `has_all` is true if each member has one. It is called at each tick.
-    pub(super) fn update_catch_up(&mut self, connections: Vec<u64>, has_all: bool) {
-        let (rounds, shards) = (&self.expiry.rounds, self.keys.sharding.all());
-        let with_majority =
-            shards.clone().all(|at| rounds.get(&at).is_some_and(|of| of.last_with_majority > 0));
-        let with_all = shards.map(|at| rounds.get(&at).map_or(0, |of| of.last_with_all)).min().unwrap_or(0);
+    /// Ends the waits that are over. `connected` are the peers that have delivered their list of
+    /// members. It is called at each tick.
+    pub(super) fn update_catch_up(&mut self, connected: &BTreeSet<NodeId>) {
         if self.catch_up.is_starting {
+            let (rounds, mut shards) = (&self.expiry.rounds, self.keys.sharding.all());
+            let with_majority = shards.all(|at| rounds.get(&at).is_some_and(|of| of.last_with_majority > 0));
             let has_answers = self
                 .engine
                 .as_ref()
@@ -106,22 +111,17 @@ impl Server {
             // Held requests check again.
             self.news.send_replace(());
         }
-        if !self.node.identity.has_had_members && self.keys.listed().any(|id| id != self.id()) {
+        self.record_members();
+        self.record_writers();
+        self.catch_up.is_done = self.call_the_roll(connected);
+    }
+
+    fn record_members(&mut self) {
+        if !self.node.identity.has_had_members
+            && (self.keys.is_from_shared_store() || self.keys.listed().any(|id| id != self.id()))
+        {
             self.node.identity.has_had_members = true;
             self.store_identity();
-        }
-        self.record_writers();
-        if !has_all || connections.is_empty() || !self.is_older_copy() {
-            self.catch_up.with_all = None;
-            return;
-        }
-        match &self.catch_up.with_all {
-            Some((before, first)) if *before == connections => self.catch_up.is_done = with_all >= *first,
-            // A member that has restarted is asked again.
-            _ => {
-                self.catch_up.with_all = Some((connections, self.expiry.number + 1));
-                self.expiry.next_at = 0;
-            }
         }
     }
 
@@ -138,14 +138,18 @@ impl Server {
         }
     }
 
-    /// Removes the mark of an older copy that has caught up. It is called when the events that it has
-    /// fetched are on the disk.
+    /// Removes the marks of a node that has caught up. It is called when the events that it has fetched
+    /// are on the disk.
     pub(super) fn finish_catching_up(&mut self) {
+        if self.node.identity.is_joining != self.readiness.is_joining {
+            self.node.identity.is_joining = self.readiness.is_joining;
+            self.store_identity();
+        }
         if !std::mem::take(&mut self.catch_up.is_done) {
             return;
         }
         info!("caught up with all members");
-        (self.node.identity.copy_writers, self.catch_up.with_all) = (None, None);
+        self.node.identity.copy_writers = None;
         self.store_identity();
         self.ready.extend(self.awaited.keys().cloned());
         self.news.send_replace(());

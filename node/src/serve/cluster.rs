@@ -9,6 +9,8 @@
 //! terms    "id number"    the highest number counts: see `Term`
 //! nodes    "address"      of all members, also of those whose id is unknown
 //! aliases  "address"      former addresses of members, and other names for them
+//! backup   "shared"       if the data was restored from a store with several members
+//! calls    the roll calls of older copies, and `replies`: see `catch_up`
 //! =key     a bounded counter: see `bounded`, which has some sets of its own
 //! ~id      the checkpoints of tokens: see `http::seen`
 //! ```
@@ -29,6 +31,8 @@ const MEMBERS: &[u8] = b"members";
 const TERMS: &[u8] = b"terms";
 const NODES: &[u8] = b"nodes";
 const ALIASES: &[u8] = b"aliases";
+const BACKUP: &[u8] = b"backup";
+const SHARED: &str = "shared";
 
 /// The advice for a retired node.
 pub(super) const WAY_BACK: &str = "start it with an empty data directory, or see `rejoin admit --help`";
@@ -88,6 +92,17 @@ impl Shards {
     /// Returns true if this data has belonged to one of several nodes.
     pub(super) fn has_list(&self) -> bool {
         self.lines(NODES).next().is_some()
+    }
+
+    /// Returns true if this data was restored from a store with several members.
+    pub(super) fn is_from_shared_store(&self) -> bool {
+        self.has_line(BACKUP, SHARED)
+    }
+
+    /// Records whether the store of a backup has had several members. They may still be running.
+    pub(super) fn restore_origin(&mut self, backup: &Shards) {
+        let is_shared = backup.is_from_shared_store() || backup.listed().count() > 1;
+        self.set_line(BACKUP, SHARED, is_shared);
     }
 
     /// Returns the members that have added themselves to the list.

@@ -188,7 +188,7 @@ impl Server {
     }
 
     fn begin_rounds(&mut self) {
-        let asks_all = self.needs_rounds_to_catch_up();
+        let asks_all = self.engine.is_none() && self.catch_up.is_starting;
         let (expiry, keys) = (&mut self.expiry, &self.keys);
         (expiry.number, expiry.next_at) = (expiry.number + 1, expiry.uptime + INTERVAL);
         let is_needed = |shard: usize| keys.loaded.contains(shard) && (asks_all || keys.has_invisible(shard));

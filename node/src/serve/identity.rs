@@ -15,13 +15,14 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use std::{fs, io};
 
 use rejoin::folder::FolderError;
-use rejoin::{Codec, ReplicaId};
+use rejoin::{Codec, Folder, ReplicaId};
 use serde::{Deserialize, Serialize};
 use tracing::info;
 
 use super::{backup, damage};
 
 pub(super) const FILE: &str = "identity";
+const LOCK: &str = "lock";
 
 /// The id of a node. It is written as 16 hexadecimal digits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -66,6 +67,8 @@ pub(crate) struct Identity {
     pub(crate) copy_writers: Option<BTreeSet<u128>>,
     /// True once the list has had another member. Damage may destroy that entry.
     pub(crate) has_had_members: bool,
+    /// True until the node has had the data of a peer: see [`readiness`](super::readiness).
+    pub(crate) is_joining: bool,
     /// The data directory, if there is one.
     #[serde(skip)]
     directory: Option<PathBuf>,
@@ -73,6 +76,8 @@ pub(crate) struct Identity {
     address: String,
     /// The place of the directory on the disk. A copy has another one.
     place: String,
+    /// The time of the last change of the lock's inode. Each start changes it, and no copy can set it.
+    locked_at: i128,
 }
 
 impl Identity {
@@ -82,24 +87,40 @@ impl Identity {
         Identity { id, copy_writers, address: address.into(), ..Identity::default() }
     }
 
+    /// Prepares a data directory for opening. The folder recognises a copy by its place, and so misses
+    /// one that has overwritten the files there.
+    pub(super) fn prepare(data: &Path) -> Result<(), String> {
+        backup::check_finished(data)?;
+        let is_here = |stored: &Identity| places(data).is_ok_and(|place| place == stored.place);
+        // Opening reports a damaged file.
+        if Identity::read(data)
+            .ok()
+            .flatten()
+            .is_some_and(|stored| is_here(&stored) && !stored.is_unchanged(data))
+        {
+            info!("the files have changed since the last start, so they count as an older copy");
+            let renewed = Folder::open(data).and_then(|mut folder| folder.renew_ids());
+            renewed.map_err(|error| damage::explain(data, error))?;
+        }
+        Ok(())
+    }
+
+    fn is_unchanged(&self, data: &Path) -> bool {
+        changed_at(&data.join(LOCK)).is_ok_and(|time| time == self.locked_at)
+    }
+
     /// Reads the identity in an open data directory, or creates it.
     pub(super) fn open(
         data: &Path,
         address: &str,
         is_retired: impl Fn(NodeId) -> bool,
     ) -> Result<Self, String> {
-        if data.join(backup::UNFINISHED).exists() {
-            return Err(format!("the restore into {} did not finish: empty it, and repeat", data.display()));
-        }
         let path = data.join(FILE);
         let failed = |error: io::Error| format!("{}: {error}", path.display());
         let stored = Identity::read(data).map_err(|error| damage::explain(data, error))?;
-        // A copy may also be unpacked into the same directory. The node never replaces these files.
-        let places = ["lock", super::sharding::FILE].map(|name| place(&data.join(name)));
-        let place = places.into_iter().collect::<io::Result<Vec<_>>>().map_err(failed)?.join(" ");
-        // Otherwise `rsync` of an older copy into this directory would skip the file that gives it away.
-        let lock = fs::File::options().write(true).open(data.join("lock"));
-        _ = lock.and_then(|lock| lock.set_modified(SystemTime::now()));
+        let place = places(data).map_err(failed)?;
+        let is_unchanged = stored.as_ref().is_some_and(|stored| stored.is_unchanged(data));
+        let locked_at = touch_lock(data).map_err(failed)?;
         let (id, has_moved) = match &stored {
             Some(stored) if stored.address == address => (stored.id, stored.has_moved),
             // The data of a retired node must not return under another id.
@@ -117,22 +138,22 @@ impl Identity {
         let original = stored
             .as_ref()
             .and_then(|stored| if stored.id == id { stored.original } else { Some(stored.id) });
-        let same = stored.as_ref().filter(|stored| stored.place == place);
+        let same = stored.as_ref().filter(|stored| stored.place == place && is_unchanged);
         let copy_writers = same.map_or(Some(BTreeSet::new()), |same| same.copy_writers.clone());
         let has_had_members = stored.as_ref().is_some_and(|stored| stored.has_had_members);
         let identity = Identity {
             id,
             has_had_members,
+            is_joining: stored.as_ref().is_none_or(|stored| stored.is_joining),
             original,
             has_moved,
             copy_writers,
             directory: None,
             address: address.into(),
             place,
+            locked_at,
         };
-        if stored.as_ref() != Some(&identity) {
-            identity.store(data).map_err(failed)?;
-        }
+        identity.store(data).map_err(failed)?;
         Ok(Identity { directory: Some(data.into()), ..identity })
     }
 
@@ -155,6 +176,32 @@ impl Identity {
     fn store(&self, data: &Path) -> io::Result<()> {
         damage::write(data, FILE, &serde_json::to_string(self)?)
     }
+}
+
+/// Changes the lock, so that an identity from before this start no longer matches it.
+fn touch_lock(data: &Path) -> io::Result<i128> {
+    let lock = fs::File::options().write(true).open(data.join(LOCK))?;
+    // Only the owner may set the time. Without it, fewer copies are recognised.
+    _ = lock.set_modified(SystemTime::now());
+    lock.sync_all()?;
+    changed_at(&data.join(LOCK))
+}
+
+fn changed_at(file: &Path) -> io::Result<i128> {
+    let about = fs::metadata(file)?;
+    #[cfg(unix)]
+    {
+        use std::os::unix::fs::MetadataExt;
+        Ok(i128::from(about.ctime()) * 1_000_000_000 + i128::from(about.ctime_nsec()))
+    }
+    #[cfg(not(unix))]
+    Ok(about.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos().cast_signed())
+}
+
+/// Returns the places of the files that the node never replaces. A copy may be unpacked over them.
+fn places(data: &Path) -> io::Result<String> {
+    let places = [LOCK, super::sharding::FILE].map(|name| place(&data.join(name)));
+    Ok(places.into_iter().collect::<io::Result<Vec<_>>>()?.join(" "))
 }
 
 fn place(file: &Path) -> io::Result<String> {

@@ -553,10 +553,8 @@ impl Links {
         self.survey(server);
         server.pass_breakers(time);
         self.ping(server);
-        let listed = || self.all.iter().filter(|(_, open)| open.has_list);
-        let has_all =
-            server.cluster.members.keys().all(|id| listed().any(|(_, open)| open.connection.id == *id));
-        server.update_catch_up(listed().map(|(number, _)| *number).collect(), has_all);
+        let listed = self.all.values().filter(|open| open.has_list);
+        server.update_catch_up(&listed.map(|open| open.connection.id).collect());
     }
 
     /// Asks the peers for their clocks, and sends them the next digests.

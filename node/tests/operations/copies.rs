@@ -121,16 +121,33 @@ fn an_interrupted_restore_stops_the_start() {
     let words = ["-c", script, env!("CARGO_BIN_EXE_rejoin"), &backup, &restored];
     assert!(!std::process::Command::new("sh").args(words).output().unwrap().status.success());
     assert!(refusal(&restored, port).contains("did not finish"));
+    for (command, status) in
+        [(&["check", &restored][..], 1), (&["salvage", &restored], 2), (&["backup", &restored, &backup], 2)]
+    {
+        let (found, printed) = rejoin(command);
+        assert!(found == status && printed.contains("did not finish"), "{printed}");
+    }
 }
 
 #[test]
-fn each_start_changes_the_lock_so_that_rsync_replaces_it() {
-    let (data, [port]) = (Data::new("lock-time"), free_ports());
-    let [first, second] = [(); 2].map(|()| {
-        Node::start_in(&data.at("node"), port, &[], &[]).put("name", "1");
-        fs::metadata(data.at("node/lock")).unwrap().modified().unwrap()
-    });
-    assert_ne!(first, second);
+#[cfg(unix)]
+fn a_copy_that_overwrites_the_files_writes_under_new_ids_and_a_restart_does_not() {
+    let (data, [port]) = (Data::new("in-place"), free_ports());
+    let (directory, older) = (data.at("node"), data.at("older"));
+    let writer = || {
+        let node = Node::start_in(&directory, port, &[], &[]);
+        node.put("name", "1");
+        node.get("/v1/siblings/name").split_once("by").unwrap().1.to_owned()
+    };
+    let first = writer();
+    copy(&directory, &older);
+    assert_eq!(writer(), first);
+    let is_newer = |file: &PathBuf| !Path::new(&older).join(file.file_name().unwrap()).exists();
+    files(&directory).filter(is_newer).for_each(|file| fs::remove_file(file).unwrap());
+    files(&older).for_each(|file| _ = fs::copy(&file, Path::new(&directory).join(file.file_name().unwrap())));
+    // The start that recognises the copy writes nothing.
+    drop(Node::start_in(&directory, port, &[], &[]));
+    assert_ne!(writer(), first);
 }
 
 #[test]
@@ -155,7 +172,7 @@ fn backup_omits_bounded_counters() {
     drop((one, two));
     run(&["backup", &data.at(&a.to_string()), &data.at("offline")]);
 
-    run(&["restore", &data.at("online"), &data.at("alone")]);
+    run(&["restore", &data.at("online"), &data.at("alone"), "--alone"]);
     let alone = Node::start_in(&data.at("alone"), a, &[], &[]);
     assert_eq!(alone.get("/v1/bounded/tea"), r#"{"count": 100, "here": 100}"#);
     assert!(add(&alone, -100) && !add(&alone, -1));

@@ -1,7 +1,8 @@
 //! Nodes with stale data: they purge no key that others have prolonged, and reset no counter.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
 
@@ -198,7 +199,60 @@ fn expired_keys_stay_after_a_restart() {
 
 #[test]
 fn older_copy_revives_increments() {
-    let mut store = Store::new("older-copy", &[]);
+    older_copy_resets_nothing("older-copy", |older, directory| {
+        fs::remove_dir_all(directory).unwrap();
+        fs::rename(older, directory).unwrap();
+    });
+}
+
+#[test]
+#[cfg(unix)]
+fn an_older_copy_that_overwrites_the_files_is_recognised() {
+    older_copy_resets_nothing("overwritten", |older, directory| {
+        let is_newer = |file: &PathBuf| !Path::new(older).join(file.file_name().unwrap()).exists();
+        files(directory).filter(is_newer).for_each(|file| fs::remove_file(file).unwrap());
+        assert!(
+            Command::new("cp").args(["-a", &format!("{older}/."), directory]).status().unwrap().success()
+        );
+    });
+}
+
+#[test]
+fn a_new_node_resets_counters_without_a_connection_to_each_member() {
+    let mut store = Store::new("chain", &[]);
+    store.ask(0, "INCR n; WAIT 2 0");
+    store.stop(&[2]);
+    fs::remove_dir_all(store.directory(2)).unwrap();
+    store.start(2, &[1]);
+    store.expect_metric(2, "rejoin_catching_up 0");
+    assert_eq!(store.ask(2, "GETDEL n"), "1");
+}
+
+#[test]
+fn a_backup_of_several_nodes_waits_for_one_of_them_unless_it_is_restored_alone() {
+    let mut store = Store::new("restored-member", SHORT_PERIODS);
+    let (directory, backup) = (store.directory(0), store.data.at("backup"));
+    store.ask(0, "INCR n; SET login v EX 3; REJOIN.BOUNDED INCRBY tea 5");
+    run(&["backup", &url(store.ports[0]), &backup]);
+    store.stop(&[0, 1, 2]);
+    let mut restore = |options: &[&str]| {
+        store.stop(&[0]);
+        fs::remove_dir_all(&directory).unwrap();
+        run(&[&["restore", &backup, &directory], options].concat());
+        // A backup of the restored directory says the same.
+        run(&["backup", &directory, &backup]);
+        store.start(0, &[]);
+        let answer = store.ask(0, "GETDEL n");
+        sleep(Duration::from_secs(1));
+        let is_purged = store.ask(0, "INFO stats").contains("expired_keys:1");
+        (answer.split(' ').next().unwrap().to_owned(), is_purged, store.ask(0, "REJOIN.BOUNDED GET tea"))
+    };
+    assert_eq!(restore(&[]), ("TRYAGAIN".into(), false, "5 0".into()));
+    assert_eq!(restore(&["--alone"]), ("1".into(), true, "5 5".into()));
+}
+
+fn older_copy_resets_nothing(name: &str, put_back: impl Fn(&str, &str)) {
+    let mut store = Store::new(name, &[]);
     let (directory, older) = (store.directory(0), store.data.at("older"));
     store.stop(&[1, 2]);
     store.ask(0, &repeated(100, |_| "INCR n".into()));
@@ -214,8 +268,7 @@ fn older_copy_revives_increments() {
     });
 
     store.stop(&[0, 1, 2]);
-    fs::rename(&directory, store.data.at("newer")).unwrap();
-    fs::rename(&older, &directory).unwrap();
+    put_back(&older, &directory);
     store.start(0, &[]);
     assert_eq!(store.ask(0, "INCR own; GETDEL own"), "1");
     // Another restart does not end the wait.
@@ -226,6 +279,13 @@ fn older_copy_revives_increments() {
             let (status, _, body) = store.node(0).ask("DELETE", "/v1/keys/n", "", "");
             assert!(status == 503 && body.contains(r#""code":"behind""#), "{status} {body}");
         });
+        for ending in ["PEXPIRE n -1", "EXPIREAT n 1", "GETEX n PXAT 1"] {
+            let store = &store;
+            scope.spawn(move || {
+                let answer = store.ask(0, &format!("MULTI; {ending}; INCR n; EXEC"));
+                assert!(answer.starts_with("TRYAGAIN") && store.ask(0, "GET n") == "100", "{answer}");
+            });
+        }
         let answer = store.ask(0, "GETDEL n");
         assert!(answer.starts_with("TRYAGAIN nothing was done"), "{answer}");
     });
@@ -248,8 +308,8 @@ fn a_disk_that_was_rolled_back_fails_the_status_until_it_is_replaced() {
 
     // Node 0 writes twice with the same dot. Each time its only peer knows of no later write.
     for peer in [1, 2] {
-        // A file system that is rolled back keeps the files by which a node recognises a copy.
-        let is_data = |file: &Path| !file.ends_with("lock") && !file.ends_with("shards");
+        // After a rollback of the file system, the files by which a node recognises a copy still match.
+        let is_data = |file: &Path| !["lock", "shards", "identity"].iter().any(|name| file.ends_with(name));
         files(&directory).filter(|file| is_data(file)).for_each(|file| fs::remove_file(file).unwrap());
         for file in files(&snapshot).filter(|file| is_data(file)) {
             fs::copy(&file, Path::new(&directory).join(file.file_name().unwrap())).unwrap();

@@ -187,7 +187,7 @@ impl Server {
 
     /// Acknowledges the claims of others, and takes the next step to inherit. It runs at each tick.
     pub(in crate::serve) fn pass_on_rights(&mut self) {
-        if self.may_write().is_err() || self.is_alone() {
+        if self.may_write().is_err() || self.is_alone() || self.may_have_members(0) {
             return;
         }
         let me = self.id();

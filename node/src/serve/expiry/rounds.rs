@@ -62,7 +62,7 @@ pub(crate) struct Rounds {
     open: VecDeque<Round>,
     /// The numbers of the latest rounds that a majority, and that all members have answered; 0 if none.
     pub(crate) last_with_majority: u64,
-    pub(crate) last_with_all: u64,
+    last_with_all: u64,
     /// The monotonic time at which a majority has last answered.
     majority_at: u64,
     /// The permits that wait, each since a monotonic time.

@@ -297,3 +297,95 @@ fn different_data_at_equal_versions_is_noticed_until_it_is_overwritten() {
     pass_seconds(&mut sides, &mut ends);
     assert!(sides.iter().all(|side| side.server.differing().next().is_none()));
 }
+
+/// Lets the neighbours in a row exchange frames. `edges[n]` connects the sides `n` and `n + 1`.
+fn relay(sides: &mut [Side; 3], edges: &mut [[End; 2]]) {
+    for n in (0..edges.len()).cycle().take(12) {
+        exchange(sides[n..].first_chunk_mut().unwrap(), &mut edges[n]);
+    }
+}
+
+fn row(sides: &mut [Side; 3]) -> [[End; 2]; 2] {
+    [0, 1].map(|n| ends(sides[n..].first_chunk_mut().unwrap()))
+}
+
+#[test]
+fn an_older_copy_catches_up_with_a_member_that_it_is_not_connected_to() {
+    let mut sides = [Side::new("copy", &["b"]), Side::new("b", &["far"]), Side::new("far", &["b"])];
+    let mut edges = row(&mut sides);
+    relay(&mut sides, &mut edges);
+    sides[0].server.node.identity.copy_writers = Some([].into());
+    relay(&mut sides, &mut edges[..1]);
+    assert!(sides[0].server.is_older_copy(), "a member has not replied");
+
+    let [_, _, far] = &mut sides;
+    let (frames, _unread) = mpsc::channel(MOST_FRAMES);
+    let id = far.server.id_at("copy").unwrap();
+    let old = Connection { id, terms: Default::default(), name: "copy".into(), is_incoming: true, frames };
+    let old = far.links.connect(old, &mut far.server).unwrap().unwrap();
+    relay(&mut sides, &mut edges);
+    assert!(sides[0].server.is_older_copy(), "a member is still connected to the predecessor");
+
+    sides[2].links.disconnect(old);
+    relay(&mut sides, &mut edges);
+    assert!(!sides[0].server.is_older_copy());
+    assert!(sides.iter().all(|side| side.server.keys.lines(b"replies").next().is_none()));
+}
+
+#[test]
+fn an_older_copy_waits_for_the_events_in_the_second_replies() {
+    let mut sides = [Side::new("a", &["copy"]), Side::new("copy", &["a"])];
+    sides[1].server.node.identity.copy_writers = Some([].into());
+    let (mut ends, shard) = (ends(&mut sides), sides[0].server.keys.of(b"n") as u8);
+    let mut held = Vec::new();
+    for from in (0..2).cycle().take(100) {
+        sides[from].turn();
+        // An event of the predecessor may reach a member after its first reply.
+        if sides[0].server.keys.lines(b"replies").next().is_some() && !sides[0].server.keys.has(b"n") {
+            increment(&mut sides[0], b"n");
+        }
+        while let Ok(frame) = ends[from].1.try_recv() {
+            let Side { server, links } = &mut sides[1 - from];
+            if from == 0 && frame[0] == shard {
+                held.push(frame)
+            } else {
+                links.handle(ends[1 - from].0, &frame, server)
+            }
+        }
+    }
+    let Side { server, links } = &mut sides[1];
+    assert!(server.is_older_copy());
+    held.iter().for_each(|frame| links.handle(ends[1].0, frame, server));
+    exchange(&mut sides, &mut ends);
+    assert!(!sides[1].server.is_older_copy());
+}
+
+#[test]
+fn a_restart_does_not_end_a_join() {
+    let mut sides = [Side::new("a", &["new"]), Side::new("new", &["a"])];
+    (0..10).for_each(|_| increment(&mut sides[0], b"n"));
+    sides[1].server.node.identity.is_joining = true;
+    let restart = |side: &mut Side| {
+        let keys = std::mem::replace(&mut side.server.keys, Shards::new(Sharding::default()));
+        let server = Server::new(keys, side.server.node.clone());
+        *side = Side { server, links: Links::new("new".into()) };
+        side.server.read_list();
+        side.server.begin_catching_up();
+        // The breaker of the absent member opens.
+        for _ in 0..50 {
+            side.turn();
+            side.links.update_readiness(&mut side.server);
+        }
+        side.server.readiness.is_ready()
+    };
+    assert!(restart(&mut sides[1]), "a first start waits for nobody");
+    let list = sides[0].server.keys.cluster.state().clone();
+    sides[1].server.keys.cluster.join(list);
+    assert!(!restart(&mut sides[1]));
+    let mut ends = ends(&mut sides);
+    for _ in 0..3 {
+        exchange(&mut sides, &mut ends);
+        sides[1].links.update_readiness(&mut sides[1].server);
+    }
+    assert!(sides[1].server.readiness.is_ready() && restart(&mut sides[1]));
+}

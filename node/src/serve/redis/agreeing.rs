@@ -89,7 +89,7 @@ fn must_hold(server: &Server, session: &mut Session, args: &[&[u8]]) -> bool {
     let is_exec = args[0].eq_ignore_ascii_case(b"exec");
     let would_reset = match &session.transaction {
         Some(_) if !is_exec => return false,
-        Some(all) => all.requests.iter().any(|request| commands::would_reset(server, &borrowed(request))),
+        Some(all) => commands::would_any_reset(server, &all.requests),
         None => commands::would_reset(server, args),
     };
     if !would_reset {

@@ -31,6 +31,7 @@ use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::sync::LazyLock;
 
+use super::agreeing::borrowed;
 use super::client::{Clients, Session};
 use super::reply::Reply;
 use crate::serve::budget::{TOO_LARGE, size_of_all};
@@ -296,6 +297,18 @@ pub(in crate::serve) fn would_reset(server: &Server, args: &[&[u8]]) -> bool {
             // The script of a lock may remove its one key.
             ("evalsha", [_, _, _, key, ..]) => server.would_reset("del", args, &[key]),
             (name, _) => command.kind == Kind::Write && server.would_reset(name, args, &keys_of(args)),
+        })
+}
+
+/// Returns true if one of the requests of a transaction would. They are checked before the first one
+/// runs, so a deadline that has passed counts as a removal: the next write would replace the key.
+pub(super) fn would_any_reset(server: &Server, requests: &[Vec<Vec<u8>>]) -> bool {
+    server.own_writers().is_some()
+        && requests.iter().map(|request| borrowed(request)).any(|args| {
+            let name = find(args[0]).map_or("", |command| command.name);
+            would_reset(server, &args)
+                || expiry::ends_at_once(name, &args, server.keys.now)
+                    && would_reset(server, &[b"del", args[1]])
         })
 }
 

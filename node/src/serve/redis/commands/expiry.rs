@@ -70,6 +70,23 @@ pub(super) fn options(call: &Call<'_>, at: usize) -> Outcome<Option<u64>> {
     }
 }
 
+/// Returns true if a request sets a deadline that has passed.
+pub(super) fn ends_at_once(name: &str, args: &[&[u8]], now: u64) -> bool {
+    let (unit, time) = match (name, args) {
+        ("expire", [_, _, time, ..]) => (Some(Unit::Seconds), time),
+        ("pexpire", [_, _, time, ..]) => (Some(Unit::Millis), time),
+        ("expireat", [_, _, time, ..]) => (Some(Unit::SecondsAt), time),
+        ("pexpireat", [_, _, time, ..]) => (Some(Unit::MillisAt), time),
+        ("getex", [_, _, option, time]) => {
+            (Unit::named(&String::from_utf8_lossy(option).to_lowercase()), time)
+        }
+        _ => return false,
+    };
+    unit.zip(whole(time).ok()).is_some_and(|(unit, time)| {
+        time.saturating_mul(unit.millis()).saturating_add(unit.since(now)) <= now.cast_signed()
+    })
+}
+
 impl Call<'_> {
     /// Sets the expiry of a key, or removes it with [`NEVER`]. If the time has passed, the key is
     /// removed at once.

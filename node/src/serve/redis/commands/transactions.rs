@@ -2,7 +2,7 @@
 
 use smallvec::SmallVec;
 
-use super::{Call, Command, Kind, NONE, Outcome, carry_out, find, forecast, may_run};
+use super::{Call, Command, Kind, NONE, Outcome, carry_out, find, forecast, may_run, would_any_reset};
 use crate::serve::redis::client::Transaction;
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -58,12 +58,7 @@ fn exec(call: &mut Call<'_>) -> Outcome {
     for command in transaction.requests.iter().filter_map(|request| find(&request[0])) {
         may_run(call.server, command).map_err(|problem| abort(&problem))?;
     }
-    if call.server.own_writers().is_some()
-        && transaction
-            .requests
-            .iter()
-            .any(|request| super::would_reset(call.server, &crate::serve::redis::agreeing::borrowed(request)))
-    {
+    if would_any_reset(call.server, &transaction.requests) {
         return Err(crate::serve::catch_up::BEHIND.into());
     }
     // An empty answer tells the client that a watched key has changed.
