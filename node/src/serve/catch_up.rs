@@ -47,7 +47,8 @@ impl Server {
     /// Prepares the first iteration of the event loop.
     pub(super) fn begin_catching_up(&mut self) {
         let has_others = !self.cluster.members.is_empty() || self.engine.is_some();
-        self.catch_up.is_starting = has_others && self.keys.has_deadlines();
+        // A lazy node does not know whether its closed shards have deadlines.
+        self.catch_up.is_starting = has_others && self.keys.has_deadlines() || self.is_lazy();
         if self.is_older_copy() && self.node.identity.copy_writers.as_ref().is_some_and(BTreeSet::is_empty) {
             self.catch_up.is_restored = self.keys.stored() > 0;
             // The increments under the former ids may have been combined elsewhere, and their rights used.

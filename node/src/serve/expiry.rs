@@ -173,6 +173,10 @@ impl Server {
         };
         let rank = members.keys().filter(|id| **id < me).count();
         for (&shard, rounds) in &mut self.expiry.rounds {
+            // Other nodes can publish a prolongation as long as the stream works, whoever reads it.
+            if self.engine.as_ref().is_some_and(|places| places.is_closed_and_reachable(shard)) {
+                rounds.continue_grace(self.expiry.uptime);
+            }
             let delay = ((rank + shard) % (members.len() + 1)).min(2) as u64 * STAGGER;
             let periods = Periods { delay, ..self.node.periods };
             for permit in rounds.poll(self.expiry.uptime, self.keys.all[shard].version(), periods, judge) {
@@ -192,7 +196,7 @@ impl Server {
         let (expiry, keys) = (&mut self.expiry, &self.keys);
         (expiry.number, expiry.next_at) = (expiry.number + 1, expiry.uptime + INTERVAL);
         let is_needed = |shard: usize| keys.loaded.contains(shard) && (asks_all || keys.has_invisible(shard));
-        expiry.rounds.retain(|shard, _| is_needed(*shard));
+        expiry.rounds.retain(|shard, _| is_needed(*shard) || !keys.loaded.contains(*shard));
         expiry.at_engine.retain(|shard, _| is_needed(*shard));
         for shard in keys.loaded.members().iter().copied().filter(|root| *root < keys.all.len()) {
             if !is_needed(shard) || expiry.at_engine.contains_key(&shard) {
@@ -223,16 +227,24 @@ impl Server {
         });
     }
 
-    /// Drops the rounds of the shards that were closed. Their grace begins again when they are opened.
+    /// Returns true once a round from `first` on has purged in a shard what it permits.
+    pub(crate) fn has_purged(&self, shard: usize, first: u64) -> bool {
+        let Expiry { rounds, purges, .. } = &self.expiry;
+        !self.keys.has_invisible(shard)
+            || rounds.get(&shard).is_some_and(|rounds| rounds.last_with_majority >= first)
+                && purges.iter().all(|(other, ..)| *other != shard)
+    }
+
+    /// Drops the rounds of the shards that were closed. Their permits continue to wait.
     pub(super) fn drop_closed_rounds(&mut self) {
-        let Expiry { at_engine, rounds, purges, .. } = &mut self.expiry;
-        rounds.retain(|shard, _| self.keys.loaded.contains(*shard));
+        let Expiry { at_engine, purges, .. } = &mut self.expiry;
         at_engine.retain(|shard, _| self.keys.loaded.contains(*shard));
         purges.retain(|(shard, ..)| self.keys.loaded.contains(*shard));
     }
 
     /// Purges some entries: a few milliseconds of work.
     pub(crate) fn purge(&mut self) {
+        self.notify_expired();
         let Some((shard, permit, last)) = self.expiry.purges.pop_front() else { return };
         if self.may_write().is_err() {
             return;
@@ -242,9 +254,7 @@ impl Server {
         if last.is_some() {
             self.expiry.purges.push_back((shard, permit, last));
         }
-        for key in expired {
-            self.stats.expired += 1;
-            self.notify(b'x', "expired", &key);
-        }
+        self.keys.expired = expired;
+        self.notify_expired();
     }
 }

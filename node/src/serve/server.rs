@@ -238,6 +238,8 @@ impl Server {
 
     /// Publishes an event of a key, if its class is enabled.
     pub(crate) fn notify(&mut self, class: u8, event: &str, key: &[u8]) {
+        // The end of an old value precedes the event of the write that has replaced it.
+        self.notify_expired();
         // By default no class is enabled, and a write must not pay for the channels.
         if !self.events.contains(&class) {
             return;
@@ -251,6 +253,16 @@ impl Server {
         // The letters K and E in the setting enable these two kinds of channels.
         publish(b'K', "keyspace", key, event.as_bytes());
         publish(b'E', "keyevent", event.as_bytes(), key);
+    }
+
+    /// Counts the expired values that are gone, and publishes their events.
+    pub(crate) fn notify_expired(&mut self) {
+        if !self.keys.expired.is_empty() {
+            for key in std::mem::take(&mut self.keys.expired) {
+                self.stats.expired += 1;
+                self.notify(b'x', "expired", &key);
+            }
+        }
     }
 
     /// Queues a message for the other nodes, if there are any.
@@ -278,6 +290,12 @@ impl Server {
             return;
         }
         for (key, deadline) in touched {
+            // A value that has begun after the deadline has replaced an expired one.
+            if let Some(deadline) = deadline.filter(|deadline| *deadline != TOMBSTONE)
+                && self.keys.get(&key).is_some_and(|entry| entry.view().began() >= deadline)
+            {
+                self.notify(b'x', "expired", &key);
+            }
             // The delta shows which keys have changed, but not by which command. So the event is
             // that of the usual command for the type.
             let (class, event) = match self.keys.get(&key).and_then(|entry| entry.view().kind()) {

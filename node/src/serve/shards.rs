@@ -19,7 +19,7 @@ use rejoin::{EditError, Keyed, LwwRegister, OrSet, Rare, Replica, Version};
 
 use super::changes::Changes;
 use super::expiry::index::{Index, Slot, TOMBSTONE, deadline_of};
-use super::expiry::rounds::Permit;
+use super::expiry::rounds::{Periods, Permit};
 use super::ranks::Ranks;
 use super::sharding::{CLUSTER, Roots, Sharding};
 use super::value::{
@@ -70,6 +70,8 @@ pub(crate) struct Shards {
     /// True while clients listen for events of new keys, so that these are collected.
     pub(crate) tells_new: bool,
     pub(crate) new: Vec<Blob>,
+    /// The keys whose expired values a write has replaced, until clients are notified.
+    pub(crate) expired: Vec<Blob>,
     pub(crate) changes: Changes,
     /// An index for each shard. Every change of an entry updates it.
     indexes: Vec<Index>,
@@ -81,6 +83,8 @@ struct Flush {
     before: Vec<Version>,
     /// The position of the next keys to remove.
     next: Position,
+    /// The keys that were written since it began. No others are visible.
+    written: BTreeSet<Blob>,
 }
 
 impl Shards {
@@ -102,6 +106,7 @@ impl Shards {
             unheard: Roots::default(),
             tells_new: false,
             new: Vec::new(),
+            expired: Vec::new(),
             changes: Changes::default(),
             indexes: sharding.all().map(|_| Index::default()).collect(),
         }
@@ -260,7 +265,7 @@ impl Shards {
         if self.tells_new && !self.has(key) {
             self.new.push(key.into());
         }
-        self.changes.add(key);
+        self.record_write(key);
         let is_hidden = !self.hidden.is_empty() && self.hidden.remove(key) || self.is_flushed(key);
         let written = self.writer_of(shard).try_edit_at(now, |keys| {
             keys.entry(key.into()).edit(|entry| {
@@ -287,11 +292,19 @@ impl Shards {
                 if before != after {
                     self.indexes[shard].set(key, after);
                 }
+                if !is_hidden && before.is_some_and(|deadline| deadline != TOMBSTONE && deadline <= now) {
+                    self.expired.push(key.into());
+                }
                 value
             }
             Err(EditError::Failed(value)) => value,
             Err(_) => unreachable!("entries are flat, the time is in milliseconds, and there is no token"),
         }
+    }
+
+    fn record_write(&mut self, key: &[u8]) {
+        self.changes.add(key);
+        self.flush.iter_mut().for_each(|flush| _ = flush.written.insert(key.into()));
     }
 
     /// Writes to a key without changing its expiry. The expiry is written again beside the value:
@@ -334,7 +347,7 @@ impl Shards {
     ) -> Result<(), Cow<'static, str>> {
         let shard = self.of(key);
         self.ranks.remove(key);
-        self.changes.add(key);
+        self.record_write(key);
         let now = self.now;
         let written = self.writer_of(shard).try_edit_at(now, |keys| {
             keys.replacing(token, |keys| keys.entry(key.into()).edit(write));
@@ -432,7 +445,7 @@ impl Shards {
             return false;
         }
         let before = self.all.iter().map(|shard| shard.version().clone()).collect();
-        self.flush = Some(Flush { before, next: (0, None) });
+        self.flush = Some(Flush { before, next: (0, None), written: BTreeSet::new() });
         self.ranks.clear();
         self.changes.add_all();
         true
@@ -440,18 +453,18 @@ impl Shards {
 
     /// Removes some of the keys that were hidden together. Returns true if none is left.
     pub(crate) fn flush_some(&mut self) -> bool {
-        let Some(Flush { before, next: (shard, last) }) = self.flush.take() else { return true };
+        let Some(Flush { before, next: (shard, last), written }) = self.flush.take() else { return true };
         let keys = after(&self.all[shard], last.as_ref()).take(MOST_REMOVED);
         let keys: Vec<Blob> = keys.map(|(key, _)| key.clone()).collect();
         let is_old = |key: &&Blob| before[shard].covers(&self.token(key));
-        let (old, written): (Vec<&Blob>, Vec<&Blob>) = keys.iter().partition(is_old);
+        let (old, newer): (Vec<&Blob>, Vec<&Blob>) = keys.iter().partition(is_old);
         let now = self.now;
         if !old.is_empty() {
             self.writer_of(shard)
                 .edit_at(now, |keys| old.iter().for_each(|key| keys.entry((*key).clone()).edit(delete)));
             old.iter().for_each(|key| _ = self.index(shard, key));
         }
-        for key in written {
+        for key in newer {
             // Another node has written to the key since the flush began. That write stays, and the
             // older parts are removed. This fails for a number that was added to, which stays as a
             // whole.
@@ -461,7 +474,7 @@ impl Shards {
             Some(last) => (shard, Some(last.clone())),
             None => (shard + 1, None),
         };
-        self.flush = (next.0 < self.all.len()).then_some(Flush { before, next });
+        self.flush = (next.0 < self.all.len()).then_some(Flush { before, next, written });
         self.flush.is_none()
     }
 
@@ -482,8 +495,15 @@ impl Shards {
         self.count(self.sharding.all())
     }
 
-    /// Returns the number of visible keys in some shards. Those of a flush count until they are removed.
+    /// Returns the number of visible keys in some shards.
     pub(crate) fn count(&self, shards: Range<usize>) -> usize {
+        if let Some(flush) = &self.flush {
+            return flush
+                .written
+                .iter()
+                .filter(|key| shards.contains(&self.of(key)) && self.has(key))
+                .count();
+        }
         let is_counted = |key: &&Blob| {
             shards.contains(&self.of(key)) && self.view(key).is_some_and(|view| view.is_live(self.now))
         };
@@ -494,6 +514,10 @@ impl Shards {
 
     /// Returns the number of visible keys that have a deadline.
     pub(crate) fn expiring(&self) -> usize {
+        if let Some(flush) = &self.flush {
+            let entries = flush.written.iter().filter_map(|key| self.get(key));
+            return entries.filter(|entry| entry.view().until() != NEVER).count();
+        }
         self.indexes.iter().map(|index| index.len() - index.invisible(self.now)).sum()
     }
 
@@ -583,13 +607,17 @@ impl Shards {
             self.ranks.clear();
             self.changes.add_all();
             self.reindex(shard);
+            if self.flush.is_some() {
+                let visible: Vec<Blob> = self.iter(shard..shard + 1).map(|(key, _)| key.clone()).collect();
+                visible.iter().for_each(|key| self.record_write(key));
+            }
             return None;
         };
         let touch = |(key, _): (&Blob, _)| {
             if !self.ranks.is_empty() {
                 self.ranks.remove(key);
             }
-            self.changes.add(key);
+            self.record_write(key);
             (key.clone(), self.index(shard, key))
         };
         Some(delta.change().iter().map(touch).collect())
@@ -614,6 +642,16 @@ impl Shards {
 
     pub(crate) fn has_invisible(&self, shard: usize) -> bool {
         self.indexes[shard].invisible(self.now) > 0
+    }
+
+    /// Returns the time at which a round may next permit a purge in a shard, if it waits for the periods.
+    pub(crate) fn next_purge(&self, shard: usize, periods: Periods) -> Option<u64> {
+        let first = |from: u64| {
+            self.indexes[shard].due(Bound::Included(&(from, Blob::EMPTY)), NEVER).next().map(|slot| slot.0)
+        };
+        let value = first(TOMBSTONE + 1).map(|deadline| deadline.max(self.now + periods.grace));
+        let tombstone = (first(TOMBSTONE) == Some(TOMBSTONE)).then_some(self.now + periods.retention);
+        value.into_iter().chain(tombstone).min()
     }
 
     pub(crate) fn has_deadlines(&self) -> bool {
@@ -724,6 +762,28 @@ mod tests {
 
     fn shards() -> Shards {
         Shards::new(Sharding::default())
+    }
+
+    #[test]
+    fn keys_do_not_count_while_a_flush_removes_them() {
+        let (mut shards, mut other) = (shards(), shards());
+        let put = |shards: &mut Shards, n: usize, until| {
+            shards.write(&n.to_be_bytes(), |entry| set(entry, Text::new(&b"x"[..], until)));
+        };
+        let later = shards.now + 100_000;
+        (0..2 * MOST_REMOVED).for_each(|n| put(&mut shards, n, later));
+        assert!(shards.hide_all());
+        assert_eq!((shards.len(), shards.expiring()), (0, 0));
+        put(&mut shards, 1, later);
+        put(&mut other, 2, NEVER);
+        let shard = shards.of(&2_usize.to_be_bytes());
+        let before = shards.watch(shard);
+        shards.all[shard].join_ref(other.all[shard].state());
+        shards.touched(shard, &before);
+        while !shards.flush_some() {
+            assert_eq!(shards.len(), 2);
+        }
+        assert_eq!((shards.len(), shards.expiring()), (2, 1));
     }
 
     #[test]

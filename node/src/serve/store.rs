@@ -462,6 +462,8 @@ impl Turns {
         self.server.record_engine();
         let (before, time, after) = (self.uptime(), clock(), self.uptime());
         self.server.handle_system_clock(time, before, after);
+        // The held requests that this tick releases must see the corrected time.
+        self.server.set_time(after, || time);
         self.server.keys.changes.rest(self.server.keys.now, self.server.news.receiver_count() > 0);
         self.server.run_rounds();
         self.server.limit_memory(self.server.node.memory);

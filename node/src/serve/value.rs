@@ -367,7 +367,7 @@ impl<'a> View<'a> {
     }
 
     /// Returns the time at which the value began.
-    fn began(self) -> u64 {
+    pub(crate) fn began(self) -> u64 {
         match self.text.get() {
             Some(text) if text.terms != CONTINUED => self.text.written_at(),
             _ => self.more.and_then(|more| more.until.values().map(|until| until.seen).max()),

@@ -18,6 +18,7 @@ use super::places::{DiskCopy, Loaded, Phase, Places, unusable};
 use super::stream::Result;
 use crate::serve::agreement::MOST_WAITING;
 use crate::serve::disk::Disk;
+use crate::serve::expiry::rounds::Periods;
 use crate::serve::server::{Server, resident};
 use crate::serve::sharding::CLUSTER;
 use crate::serve::shards::Shards;
@@ -89,6 +90,15 @@ impl Server {
         }
     }
 
+    /// Returns the shard that has waited longest for a purge. If that fails, it is due again after the grace.
+    pub(super) fn poll_purge(&mut self) -> Option<usize> {
+        let (places, now) = (self.engine.as_mut()?, self.keys.now);
+        let all = self.keys.sharding.all().filter_map(|shard| Some((places.all[shard].purge_at?, shard)));
+        let (_, shard) = all.filter(|(at, shard)| *at <= now && places.problem_of(*shard).is_none()).min()?;
+        places.all[shard].purge_at = Some(now + self.node.periods.grace);
+        Some(shard)
+    }
+
     /// Returns the memory beyond the limit from which on writes are refused.
     pub(crate) fn reserve(&self) -> u64 {
         if self.is_lazy() { RESERVE } else { 0 }
@@ -107,6 +117,7 @@ impl Server {
             disk,
             problem: self.problem.as_ref(),
             limit,
+            periods: self.node.periods,
             is_blocked: false,
         };
         for mut wait in std::mem::take(&mut memory.places.waits) {
@@ -124,7 +135,7 @@ impl Server {
 }
 
 impl Places {
-    fn phase(&self, shard: usize) -> Option<Phase> {
+    pub(super) fn phase(&self, shard: usize) -> Option<Phase> {
         self.all[shard].loaded.as_ref().map(|loaded| loaded.phase)
     }
 
@@ -164,6 +175,7 @@ struct Memory<'a> {
     /// The error of the disk. No shard can be closed while it fails.
     problem: Option<&'a String>,
     limit: Option<u64>,
+    periods: Periods,
     /// True once no further shard may be loaded in this turn.
     is_blocked: bool,
 }
@@ -301,6 +313,9 @@ impl Memory<'_> {
         // If the disk fails here, the shard is still in memory.
         let failed = |error| format!("shard {shard} cannot be closed: {error}");
         self.disk.compact(shard, self.keys.replica(shard)).map_err(failed)?;
+        // A shard that clients open for moments must not postpone its purge each time.
+        let purge_at = &mut self.places.all[shard].purge_at;
+        *purge_at = self.keys.next_purge(shard, self.periods).map(|at| at.min(purge_at.unwrap_or(at)));
         let replica = self.keys.unload(shard);
         (self.places.all[shard].loaded, self.places.all[shard].copy) = (None, copy);
         self.places.counts.closed += 1;

@@ -82,6 +82,8 @@ pub(super) struct Place {
     pub(super) used: u64,
     /// True if clients could use the shard at some time in this run.
     pub(super) was_open: bool,
+    /// The time at which the shard is opened for a purge.
+    pub(super) purge_at: Option<u64>,
 }
 
 /// The copy of a closed shard on the disk.
@@ -186,10 +188,11 @@ impl Places {
         self.holds_all && self.problem().is_none() && loaded.any(|loaded| loaded.held.is_none())
     }
 
-    /// Returns true once the time follows the engine, and all open shards have read their streams.
+    /// Returns true once the time follows the engine, and all open shards have read their streams. A lazy
+    /// node reads each stream before it uses the shard.
     pub(crate) fn has_read_all(&self) -> bool {
         let mut loaded = self.all.iter().filter_map(|place| place.loaded.as_ref());
-        self.has_time && loaded.all(|loaded| loaded.held.is_some())
+        self.has_time && (!self.holds_all || loaded.all(|loaded| loaded.held.is_some()))
     }
 
     /// Returns true once the stream has a version of a replica, and was read to its end after that.
@@ -203,6 +206,10 @@ impl Places {
             *loaded.wake.borrow()
         });
         loaded.read >= *question
+    }
+
+    pub(crate) fn is_closed_and_reachable(&self, shard: usize) -> bool {
+        self.phase(shard) != Some(Phase::Open) && self.problem_of(shard).is_none()
     }
 
     pub(crate) fn waiting(&self) -> usize {

@@ -19,13 +19,15 @@ use crate::serve::expiry::clock::Reading;
 use crate::serve::options::Serve;
 use crate::serve::server::Server;
 use crate::serve::sharding::{CLUSTER, Sharding};
-use crate::serve::store::Store;
+use crate::serve::store::{Store, TICK};
 use crate::serve::value::Keys;
 
 /// The most announcements that wait for the engine.
 const MOST_ANNOUNCEMENTS: usize = 1_024;
 /// The pause between two shards that are opened for clients that watch all keys.
 const WATCHING: Duration = Duration::from_millis(100);
+/// The pause between two shards that are opened for a purge, and the longest time for one.
+const PURGING: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(30)];
 
 /// The pause before the clock of the engine is read again: after a failure, and otherwise.
 const CLOCK_INTERVALS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(60)];
@@ -105,6 +107,9 @@ async fn run<E: Engine>(
     tasks.spawn_local(follow_clock(breakers[stream_of(CLUSTER)].clone(), store.clone()));
     tasks.spawn_local(exchange_announcements(engine, store.clone(), announced));
     tasks.spawn_local(open_for_watchers(store.clone()));
+    if store.is_lazy {
+        tasks.spawn_local(open_for_purges(store.clone()));
+    }
     while let Some((root, wake)) = kept.recv().await {
         let (local, breaker) =
             (InStore { store: store.clone(), root, wake: wake.clone() }, breakers[stream_of(root)].clone());
@@ -191,6 +196,25 @@ async fn open_for_watchers(store: Store) {
         {
             _ = store.open_quietly(shard).await;
         }
+    }
+}
+
+/// Opens one shard after another whose expired entries may be purged, and holds it for a round.
+async fn open_for_purges(store: Store) {
+    loop {
+        sleep(PURGING[0]).await;
+        let purge = async {
+            let shard = store.run(Server::poll_purge).await.ok()??;
+            let _hold = store.open_quietly(shard).await.ok()?;
+            let first = store.run(|server| server.expiry.number + 1).await.ok()?;
+            while !store.run(move |server| server.has_purged(shard, first)).await.ok()? {
+                sleep(TICK).await;
+            }
+            // Closing the shard sets the next time.
+            let end = move |server: &mut Server| Some(server.engine.as_mut()?.place(shard).purge_at.take());
+            store.run(end).await.ok()
+        };
+        _ = timeout(PURGING[1], purge).await;
     }
 }
 

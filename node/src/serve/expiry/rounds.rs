@@ -113,6 +113,13 @@ impl Rounds {
         }
     }
 
+    /// Records that a majority could answer now, although none is asked.
+    pub(crate) fn continue_grace(&mut self, now: u64) {
+        if now <= self.majority_at + MAX_GAP {
+            self.majority_at = now;
+        }
+    }
+
     /// Counts the answers that `version` covers, and returns the permits that are due. `judge` returns
     /// whether the nodes that have answered are a majority, and whether they are all.
     pub(crate) fn poll(

@@ -407,3 +407,32 @@ fn a_node_that_has_lost_its_list_of_members_purges_nothing() {
     world.pass(20);
     assert_eq!(world.stored(), [1]);
 }
+
+#[test]
+fn a_write_that_replaces_an_expired_value_publishes_its_end_on_all_nodes() {
+    let mut world = World::new(2, HOUR, HOUR, 0);
+    (0..2).for_each(|at| world.keys(at).keep_logs());
+    for key in [b"replaced", b"extended"] {
+        increment(world.keys(0), key);
+        expire_in(world.keys(0), key, 5_000);
+    }
+    world.pass(3);
+    world.side = 1;
+    world.members.iter_mut().for_each(|member| member.server.events = b"Ex$".into());
+    let before = world.keys(1).all[0].version().clone();
+    expire_in(world.keys(0), b"extended", HOUR);
+    world.pass(5);
+    increment(world.keys(0), b"replaced");
+    world.members[0].server.notify(b'$', "incrby", b"replaced");
+    let delta = world.keys(0).all[0].since(&before).unwrap();
+    world.keys(1).all[0].apply(delta);
+    world.members[1].server.merged(0, &before);
+    let events = |at: usize| -> Vec<String> {
+        let messages = world.members[at].server.channels.messages.iter();
+        messages
+            .map(|event| [&event.channel[15..], b" ", &event.text].concat().escape_ascii().to_string())
+            .collect()
+    };
+    assert_eq!(events(0), ["expired replaced", "incrby replaced"]);
+    assert_eq!(events(1), ["set extended", "expired replaced", "set replaced"]);
+}

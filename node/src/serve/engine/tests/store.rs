@@ -11,11 +11,14 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use crate::serve::agreement::MOST_WAITING;
+use crate::serve::cluster::Standing;
 use crate::serve::disk::{Disk, Durability};
 use crate::serve::engine::opening::MOST_OPENING;
 use crate::serve::engine::places::Phase;
 use crate::serve::engine::simulated::{Connection, DELAY, Operation, Servers};
 use crate::serve::engine::{Opener, Places, Thread};
+use crate::serve::expiry::rounds::Periods;
+use crate::serve::identity::Identity;
 use crate::serve::options::Serve;
 use crate::serve::server::{self, Server};
 use crate::serve::sharding::{CLUSTER, Sharding};
@@ -34,7 +37,11 @@ struct Node {
 
 impl Node {
     fn start(is_lazy: bool, stalled: Option<Operation>) -> Self {
-        let (servers, disk) = (Servers::new(), SimulatedDisk::default());
+        Node::start_at(Servers::new(), is_lazy, stalled, server::Node::default())
+    }
+
+    fn start_at(servers: Servers, is_lazy: bool, stalled: Option<Operation>, node: server::Node) -> Self {
+        let disk = SimulatedDisk::default();
         let (connection, options) =
             (servers.connect(), Serve { nats_audit: NonZeroU32::MIN, ..Serve::default() });
         connection.line().stalled = stalled;
@@ -44,8 +51,7 @@ impl Node {
         let places = Places::new(thread.orders, &mut keys, folder.shards());
         keys.expect_nodes();
         let tls = Arc::new(Tls::new(&options).unwrap());
-        let (store, _) =
-            store::start(folder, keys, server::Node::default(), Some(places), None, tls).unwrap();
+        let (store, _) = store::start(folder, keys, node, Some(places), None, tls).unwrap();
         _ = thread.start.send(store.clone());
         Node { servers, connection, disk, store }
     }
@@ -56,10 +62,15 @@ impl Node {
 
     /// Writes to shard 0, and returns its version.
     async fn write(&self) -> Version {
+        self.write_for(NEVER).await
+    }
+
+    async fn write_for(&self, millis: u64) -> Version {
         let _hold = self.store.open(&[0]).await.unwrap();
         let key = (0..u32::MAX).map(u32::to_be_bytes).find(|key| self.store.sharding.of(key) == 0).unwrap();
         let written = self.run(move |server| {
-            server.keys.write(&key, |entry| set(entry, Text::new(&b"x"[..], NEVER)));
+            let text = Text::new(&b"x"[..], server.keys.now.saturating_add(millis));
+            server.keys.write(&key, |entry| set(entry, text));
             server.keys.all[0].version().clone()
         });
         written.await
@@ -221,4 +232,61 @@ async fn the_bulkhead_lets_few_shards_wait_for_a_slow_engine() {
         opened.unwrap();
         node.store.stop().await;
     }
+}
+
+#[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "memory is only measured on Linux")]
+async fn a_shard_that_is_never_open_for_the_grace_is_purged() {
+    let periods = Periods { grace: 7_000, retention: 7_000, delay: 0 };
+    let node = Node::start_at(Servers::new(), true, None, server::Node { periods, ..Default::default() });
+    until(async || !node.run(|server| server.catch_up.is_starting).await).await;
+    node.write_for(1).await;
+    let (begun, _other) = (Instant::now(), node.store.open(&[1]).await.unwrap());
+    // From now on, shard 0 is closed whenever nothing holds it.
+    node.run(|server| server.node.memory = Some(1)).await;
+    until(async || node.phase().await.is_none()).await;
+    until(async || node.run(|server| server.stats.expired == 1).await).await;
+    assert!(begun.elapsed() > Duration::from_secs(7));
+    node.store.stop().await;
+}
+
+#[tokio::test]
+async fn a_lazy_node_holds_its_clients_until_it_has_the_time_of_the_engine() {
+    let node = Node::start(true, Some(Operation::Append));
+    let state = async || node.run(|server| (server.catch_up.is_starting, server.keys.now)).await;
+    let (is_starting, system_time) = state().await;
+    assert!(is_starting);
+    node.connection.line().stalled = None;
+    until(async || !state().await.0).await;
+    // The clock of the simulated engine is years behind.
+    assert!(state().await.1 < system_time - 3_600_000);
+    node.store.stop().await;
+}
+
+#[tokio::test]
+async fn the_rights_of_a_retired_node_pass_through_the_engine_to_one_heir() {
+    let servers = Servers::new();
+    let [old, one, two] = ["old", "one", "two"].map(|name| {
+        let node = server::Node { name: name.into(), identity: Identity::new(name), ..Default::default() };
+        Node::start_at(servers.clone(), true, None, node)
+    });
+    let stock = async |node: &Node| node.run(|server| server.stock(b"tea")).await;
+    let id = old.run(|server| server.put(b"tea", 100).map(|_| server.id()).unwrap()).await;
+    until(async || stock(&one).await.count == 100 && stock(&two).await.count == 100).await;
+    // The others do not hear of the last sale before they read the stream.
+    [&one, &two].iter().for_each(|node| node.connection.line().is_deaf = true);
+    let sold = old.run(|server| server.take(b"tea", 30).map(|_| server.keys.cluster.version().clone())).await;
+    until(async || servers.version(CLUSTER).covers(sold.as_ref().unwrap())).await;
+    old.store.stop().await;
+    for node in [&one, &two] {
+        node.run(move |server| server.set_standing(id, Standing::Retired)).await;
+    }
+    let rights = async || stock(&one).await.here + stock(&two).await.here;
+    until(async || rights().await > 0).await;
+    assert_eq!(rights().await, 70);
+    [&one, &two].iter().for_each(|node| node.connection.line().is_deaf = false);
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(rights().await, 70);
+    one.store.stop().await;
+    two.store.stop().await;
 }
