@@ -73,10 +73,17 @@ fn main() -> ExitCode {
             Err(error) => failed(&dir, &error),
         },
         Err(message) => {
+            let message = without_passwords(&message);
             eprintln!("rejoin: {message}\nTry `rejoin --help`, or `--help` after a command.");
             ExitCode::from(2)
         }
     }
+}
+
+/// Removes users and passwords from the addresses that a message repeats. It may end up in a log.
+fn without_passwords(message: &str) -> String {
+    let words = message.split(' ').map(|word| word.rsplit_once('@').map_or(word, |(_, host)| host));
+    words.collect::<Vec<_>>().join(" ")
 }
 
 fn sim(options: &Sim) -> ExitCode {

@@ -23,7 +23,7 @@ mod heirs;
 
 use std::collections::BTreeMap;
 
-use rejoin::{Rare, ReplicaId};
+use rejoin::{Rare, ReplicaId, Version};
 
 pub(crate) use self::heirs::Claim;
 use super::identity::NodeId;
@@ -72,6 +72,11 @@ impl Shards {
             accounts.entry(holders).and_modify(|most| *most = total.max(*most)).or_insert(total);
             accounts
         })
+    }
+
+    /// Returns the events that a reader of a counter sees.
+    pub(crate) fn token_of_counter(&self, key: &[u8]) -> Version {
+        self.cluster.token(|keys| keys.get(&*place(key)))
     }
 
     fn set_total(&mut self, key: &[u8], field: &[u8], total: i64) {

@@ -34,7 +34,7 @@ mod watch;
 
 use std::ops::Deref;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use axum::Router;
 use axum::extract::{Extension, Request, State};
@@ -88,6 +88,8 @@ pub(super) struct Inner {
     /// The number of answers for each first digit of the status.
     answers: [AtomicU64; 5],
     demo: Option<Arc<Demo>>,
+    /// The addresses that have lately passed the handshake of nodes, and when.
+    authentic: Mutex<Vec<(Address, Instant)>>,
 }
 
 impl std::fmt::Debug for Node {
@@ -122,6 +124,7 @@ impl Node {
             waiting: Semaphore::new(MOST_WAITING),
             answers: Default::default(),
             demo,
+            authentic: Mutex::default(),
         }))
     }
 

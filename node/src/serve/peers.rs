@@ -171,7 +171,10 @@ impl Peers {
     pub(super) async fn is_authentic(&self, peer: &Address) -> bool {
         let handshake = async {
             let (mut reader, mut writer) = tokio::io::split(self.call(peer).await.ok()?);
-            self.agree(&mut reader, &mut writer, false).await.ok()
+            let keys = self.agree(&mut reader, &mut writer, false).await.ok()?;
+            // An empty greeting tells the other side that no link was wanted.
+            Half::new(writer, keys.clone()).write(&[]).await.ok()?;
+            Half::new(reader, keys).read().await.ok()
         };
         matches!(timeout(PATIENCE, handshake).await, Ok(Some(_)))
     }
@@ -256,7 +259,8 @@ impl Peers {
         let (mut input, mut output, hello) =
             timeout(PATIENCE, greet).await.map_err(|_| "it does not answer")??;
         let [version, shards, theirs @ ..] = &hello[..] else {
-            return Err("the other side speaks another protocol".into());
+            let is_check = is_incoming && hello.is_empty();
+            return if is_check { Ok(()) } else { Err("the other side speaks another protocol".into()) };
         };
         if *version == HAS_SECRET {
             return Err("it has a --secret or --password, and this node has neither".into());

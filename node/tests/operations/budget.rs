@@ -256,3 +256,17 @@ fn extreme_arguments() {
     }
     assert!(peak(&node) < 300);
 }
+
+#[test]
+fn long_keys_are_shown_only_within_the_budget() {
+    let data = Data::new("long-keys");
+    let (node, _, mut client) = limited(&data);
+    let mut watcher = std::net::TcpStream::connect(("127.0.0.1", node.port)).unwrap();
+    watcher.write_all(b"GET /v1/watch HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
+    let mut lines = std::io::BufRead::lines(std::io::BufReader::new(watcher)).map(Result::unwrap);
+    lines.find(|line| line == "event: ready");
+    // JSON has six bytes for each of these.
+    assert_eq!(client.ask(&format!("SET {} 1", "\x01".repeat(14 << 20))), "+OK");
+    assert_eq!(node.ask("GET", "/v1/nodes/here", "", "").0, 429);
+    assert!(lines.take_while(|line| !line.starts_with("data: {")).any(|line| line == "event: reset"));
+}

@@ -253,3 +253,20 @@ fn a_node_that_joins_is_ready_only_with_the_data() {
     two.expect("/health/ready", "ok");
     assert!(two.get("/metrics").contains("rejoin_keys 20\n"));
 }
+
+#[test]
+#[ignore = "it takes gigabytes: cargo test --release -p rejoin-node --test operations -- --ignored"]
+fn a_shard_above_256_mib_reaches_a_new_node() {
+    let (data, [a, b]) = (Data::new("large-shard"), free_ports());
+    let options = ["--shards", "1", "--durability", "none"].map(String::from);
+    let (one, mut file) = (Node::start_with(&data, a, &[], &options), vec![0; 1 << 20]);
+    for n in 0..280 {
+        fastrand::fill(&mut file);
+        assert_eq!(one.ask_bytes("PUT", &format!("/v1/keys/{n}"), "", &file).0, 204);
+    }
+    let two = Node::start_with(&data, b, &[a], &options);
+    run(&["status", &url(a), &url(b), "--wait", "300"]);
+    two.expect("/health/ready", "ok");
+    assert!(two.get("/metrics").contains("rejoin_keys 280\n"));
+    assert!(two.ask_bytes("GET", "/v1/keys/279", "", b"").2 == file);
+}

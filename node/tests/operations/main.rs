@@ -13,6 +13,7 @@ mod members;
 mod nodes;
 mod random;
 mod strangers;
+mod writes;
 
 use std::fs;
 use std::io::{Read, Write};

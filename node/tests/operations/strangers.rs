@@ -188,3 +188,49 @@ fn doors_are_shut() {
     assert_ends(client.0.into_inner());
     assert_eq!(node.ask("GET", "/v1/keys/forged", BEARER, "").0, 404);
 }
+
+#[test]
+fn a_member_cannot_direct_requests_to_another_program() {
+    let (data, [port]) = (Data::new("advertised"), free_ports());
+    let (node, ..) = guarded(&data);
+    let program = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let other = program.local_addr().unwrap().port();
+    let options = [&url(node.port), "--password", &file(&data, PASSWORD), "--advertise", &url(other)];
+    let _member = start(&data, port, &options);
+    logged(&data, &node, "peer connected");
+    let listening = std::thread::spawn(move || {
+        let mut request = [0; 2_000];
+        let len = program.accept().unwrap().0.read(&mut request).unwrap();
+        String::from_utf8_lossy(&request[..len]).into_owned()
+    });
+    assert_eq!(node.ask("GET", &format!("/v1/nodes/localhost:{other}/keys/a"), BEARER, "").0, 502);
+    assert!(listening.join().unwrap().starts_with("GET /v1/link "));
+}
+
+#[test]
+fn passwords_are_neither_logged_nor_shown() {
+    let (data, [port, redis]) = (Data::new("leaks"), free_ports());
+    fs::write(data.at("password"), "hunter2").unwrap();
+    let options = ["--password", &data.at("password"), "--redis", &redis.to_string(), "--log-level", "trace"];
+    let node = start(&data, port, &options);
+    let [mut monitor, mut client] = [(); 2].map(|()| Redis::connect(redis));
+    assert_eq!([monitor.ask("AUTH hunter2"), monitor.ask("MONITOR")], ["+OK"; 2]);
+    let commands = [
+        "AUTH hunter2",
+        "CONFIG SET slowlog-log-slower-than 0",
+        "AUTH default hunter2",
+        "AUTH hunter2x",
+        "HELLO 2 AUTH default hunter2",
+        "CONFIG SET requirepass hunter2",
+        "SLOWLOG GET",
+        "CONFIG GET *",
+        "INFO everything",
+        "ECHO end",
+    ];
+    let mut shown = commands.map(|command| client.ask(command)).concat();
+    shown.extend(std::iter::repeat_with(|| monitor.line()).take_while(|line| !line.contains("end")));
+    shown += &node.ask("GET", "/v1/status", "Authorization: Bearer hunter2\r\n", "").2;
+    shown += &crate::nodes::rejoin(&["serve", "nats://user:hunter2@localhost:4222"]).1;
+    shown += &logged(&data, &node, "listening");
+    assert!(!shown.contains("hunter2"), "{shown}");
+}

@@ -56,9 +56,13 @@ pub(super) async fn write(State(node): State<Node>, asked: Asked, headers: Heade
     let work = move |server: &mut Server| {
         may_run(server, b"set")?;
         let old = server.keys.get(key.as_bytes()).map(Entry::view);
-        let is_equal =
-            |view: View<'_>| view.is_json() == text.is_json() && view.read().as_deref() == Some(&*text.bytes);
+        let is_equal = |view: View<'_>| {
+            view.until() == NEVER
+                && view.is_json() == text.is_json()
+                && view.read().as_deref() == Some(&*text.bytes)
+        };
         if !old.is_some_and(is_equal) {
+            server.claim(|_| key.len() + text.bytes.len())?;
             server.keys.write(key.as_bytes(), |entry| set(entry, text));
             server.notify(b'$', "set", key.as_bytes());
         }

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::convert::Infallible;
+use std::sync::PoisonError;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -20,15 +21,16 @@ use hyper_util::rt::TokioIo;
 use percent_encoding::percent_decode_str;
 use rejoin::{Codec, Version};
 use serde_json::{Value, json};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::asked::{Asked, hex, unhex};
 use super::keys::{INERT, described, page, siblings_of};
 use super::seen::TOKEN;
 use super::watch::events;
 use super::{Answer, Node, Problem, json as json_answer};
+use crate::serve::budget::Lease;
 use crate::serve::options::Address;
-use crate::serve::redis::quoted;
+use crate::serve::redis::{quoted, quoted_len};
 use crate::serve::server::Server;
 use crate::serve::value::{Blob, Entry};
 
@@ -36,6 +38,8 @@ use crate::serve::value::{Blob, Entry};
 const PAUSE: Duration = Duration::from_millis(150);
 /// The timeout for the answer of a node.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// The time for which a handshake vouches for an address.
+const AUTHENTIC_FOR: Duration = Duration::from_secs(5);
 /// The largest value that is shown, in bytes.
 const LONGEST: usize = 2_000;
 
@@ -52,6 +56,9 @@ async fn look(node: &Node, asked: &Asked) -> Result<String, Problem> {
         // With an engine, the page shows the shards that clients use, and opens no others.
         let open: Vec<usize> = server.keys.sharding.all().filter(|shard| server.has_open(*shard)).collect();
         let page = page(server, &open, params.prefix.as_bytes(), after.as_ref(), most + 1);
+        // Redis clients can write keys of any length.
+        let mut lease = Lease::default();
+        lease.add(page.iter().map(|(key, _)| quoted_len(key)).sum()).map_err(|_| Problem::too_long())?;
         let key = |(key, entry): &(&Blob, &Entry)| {
             let key_and_value = described(key, Some(entry), server.keys.now, LONGEST);
             format!("{{{key_and_value}, \"siblings\": {}}}", siblings_of(server, key, LONGEST))
@@ -61,7 +68,7 @@ async fn look(node: &Node, asked: &Asked) -> Result<String, Problem> {
         let shards =
             shards.map(|shard| format!("[\"{}\", \"{}\"]", shard.id(), hex(&shard.version().encode())));
         let peers = server.peers.iter().map(|peer| quoted(short(&peer.name).as_bytes()));
-        format!(
+        Ok(format!(
             "{{\"node\": {}, \"id\": \"{}\", \"standing\": \"{}\", \"redis\": {}, \"count\": {}, \
              \"peers\": [{}], \"shards\": [{}], \"keys\": [{}], \"has_more\": {}}}",
             quoted(name.as_bytes()),
@@ -73,9 +80,9 @@ async fn look(node: &Node, asked: &Asked) -> Result<String, Problem> {
             shards.collect::<Vec<_>>().join(", "),
             keys.join(", "),
             page.len() > most
-        )
+        ))
     };
-    Ok(node.store().run(work).await?)
+    node.store().run(work).await?
 }
 
 /// An open page that shows all nodes.
@@ -234,13 +241,27 @@ impl Node {
         all.map(|address: Address| (short(&address.to_string()).to_owned(), address)).collect()
     }
 
-    /// Returns true if a request may be sent to an address, with the password of its client. Without
-    /// an authenticated link, any program may listen there.
+    /// Returns true if a request may be sent to an address, with the password of its client. A member
+    /// that has connected to this node may advertise the address of any program, so the program there
+    /// must pass the handshake as well.
     async fn may_ask(&self, address: &Address) -> bool {
         let name = address.to_string();
         let is_linked = move |server: &mut Server| server.peers.iter().any(|peer| peer.name == name);
         // The nodes of a demo are in this process, and the page writes to them while they are apart.
-        self.demo.is_some() || *address == self.name || self.store().run(is_linked).await.unwrap_or(false)
+        if self.demo.is_some() {
+            return true;
+        }
+        if *address != self.name && !self.store().run(is_linked).await.unwrap_or(false) {
+            return false;
+        }
+        let authentic = || self.authentic.lock().unwrap_or_else(PoisonError::into_inner);
+        authentic().retain(|(_, since)| since.elapsed() < AUTHENTIC_FOR);
+        if authentic().iter().any(|(known, _)| known == address) {
+            return true;
+        }
+        let is_authentic = timeout(PATIENCE, self.peers().is_authentic(address)).await.unwrap_or(false);
+        authentic().extend(is_authentic.then(|| (address.clone(), Instant::now())));
+        is_authentic
     }
 }
 

@@ -11,7 +11,7 @@
 //!
 //! The last name in a path may contain slashes. In an earlier name, a slash is written as `%2F`.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use rejoin::Version;
 
@@ -22,7 +22,7 @@ use super::values::text_of;
 use crate::serve::budget::{Lease, size_of_all};
 use crate::serve::redis;
 use crate::serve::server::Server;
-use crate::serve::value::decimal::{float, integer};
+use crate::serve::value::decimal::{Decimal, float, integer};
 use crate::serve::value::{Kind, Text, delete, set};
 
 #[derive(Debug)]
@@ -56,6 +56,7 @@ enum Shape {
 pub(super) type Outcome = Result<Option<String>, Problem>;
 
 const GET: &str = "GET";
+const NO_NUMBER: &str = "ERR the value is not a number";
 
 impl Request {
     /// Reads a request.
@@ -197,7 +198,7 @@ pub(super) fn carry_out(
     server.claim(|_| requests.iter().map(Request::added_bytes).sum()).map_err(Problem::of_command)?;
     // Transactions of several shards cannot be rolled back. So each request is checked against the
     // values that the earlier ones will have left, and only then is anything written.
-    let mut checked = Checked { server, values: HashMap::new() };
+    let mut checked = Checked { server, values: HashMap::new(), written: HashSet::new() };
     for (at, request) in requests.iter().enumerate() {
         let outcome = checked.check(request);
         outcome.map_err(|problem| {
@@ -226,6 +227,8 @@ pub(super) fn carry_out(
 struct Checked<'a> {
     server: &'a Server,
     values: HashMap<Vec<u8>, Option<Found>>,
+    /// The keys that these requests write to. No token from before the batch covers that.
+    written: HashSet<Vec<u8>>,
 }
 
 #[derive(Clone, Debug)]
@@ -234,14 +237,21 @@ enum Found {
     Other(Kind),
 }
 
+impl Found {
+    /// Returns a short text that is the same number, or none. The check needs no more.
+    fn text(text: &[u8]) -> Self {
+        let shortened = || float(text).map(|number| format!("{number:e}").into_bytes()).unwrap_or_default();
+        Found::Text(if text.len() <= 100 { text.to_vec() } else { shortened() })
+    }
+}
+
 impl Checked<'_> {
     fn value(&self, key: &[u8]) -> Option<Found> {
         if let Some(value) = self.values.get(key) {
             return value.clone();
         }
         let view = self.server.keys.get(key)?.view();
-        // The check needs only the type and numbers, which are short.
-        let text = view.read().map(|text| Found::Text(text.get(..100).unwrap_or(&text).to_vec()));
+        let text = view.read().map(|text| Found::text(&text));
         text.or_else(|| view.kind().map(Found::Other))
     }
 
@@ -249,35 +259,41 @@ impl Checked<'_> {
         let value = match &request.act {
             Act::Put(text, over) => {
                 self.check_token(&request.key, over.as_ref())?;
-                Some(Found::Text(text.bytes.get(..100).unwrap_or(&text.bytes).to_vec()))
+                Some(Found::text(&text.bytes))
             }
             Act::Delete(over) => {
                 self.check_token(&request.key, over.as_ref())?;
-                None
+                // A text that the token does not cover stays.
+                let is_stale = |over: &Version| !over.covers(&self.server.keys.token(&request.key));
+                self.value(&request.key)
+                    .filter(|_| over.as_ref().is_some_and(is_stale))
+                    .map(|_| Found::text(b""))
             }
             Act::Run(kind, args, _) => match (self.value(&request.key), kind) {
                 // A missing count is 0, so it becomes the number that is added. A read leaves it missing.
                 (None, Kind::Text) => args.get(2).cloned().map(Found::Text),
-                (Some(Found::Text(text)), Kind::Text) => {
-                    // This is a read, which changes nothing.
-                    let Some(more) = args.get(2) else { return Ok(()) };
-                    Some(Found::Text(sum(&text, more)?))
-                }
+                (Some(Found::Text(text)), Kind::Text) => match args.get(2) {
+                    Some(more) => Some(Found::Text(sum(&text, more)?)),
+                    None if float(&text).is_some_and(f64::is_finite) => Some(Found::Text(text)),
+                    None => return Err(Problem::of_command(NO_NUMBER)),
+                },
                 (None, kind) => Some(Found::Other(*kind)).filter(|_| creates(&args[0])),
-                (Some(Found::Other(found)), kind) if found == *kind => return Ok(()),
+                (Some(Found::Other(found)), kind) if found == *kind => Some(Found::Other(found)),
                 _ => return Err(Problem::of_command(crate::serve::shards::WRONG_TYPE)),
             },
         };
         self.values.insert(request.key.clone(), value);
+        self.written.extend((!redis::is_read(request.command())).then(|| request.key.clone()));
         Ok(())
     }
 
     /// Checks that a write with a token is possible. Of a number that was added to, no part can be
     /// replaced, so such a value must be unchanged.
     fn check_token(&self, key: &[u8], over: Option<&Version>) -> Result<(), Problem> {
-        let (Some(over), Some(entry)) = (over, self.server.keys.get(key)) else { return Ok(()) };
+        let Some(over) = over else { return Ok(()) };
         // Plain texts can always be replaced in part: a later text stays as a sibling.
-        if entry.more.get().is_none() || over.covers(&self.server.keys.token(key)) {
+        let is_plain = self.server.keys.get(key).is_none_or(|entry| entry.more.get().is_none());
+        if !self.written.contains(key) && (is_plain || over.covers(&self.server.keys.token(key))) {
             return Ok(());
         }
         Err(Problem::new(
@@ -306,7 +322,12 @@ fn sum(text: &[u8], more: &[u8]) -> Result<Vec<u8>, Problem> {
         };
     }
     match (float(text), float(more)) {
-        (Some(old), Some(more)) if (old + more).is_finite() => Ok((old + more).to_string().into()),
+        (Some(old), Some(more)) if (old + more).is_finite() => {
+            // The sum of decimal numbers is exact, and a float may round it to an integer.
+            let exact =
+                Decimal::parse(text).zip(Decimal::of(more)).and_then(|(old, more)| old.checked_add(more));
+            Ok(exact.map_or_else(|| format!("{:e}", old + more), |sum| sum.to_string()).into())
+        }
         (Some(_), _) => impossible("the sum would be too large"),
         _ => impossible("the value is not a number"),
     }
@@ -381,7 +402,7 @@ impl Request {
                         // The key may hold a text that is not a number.
                         float(text.as_bytes())
                             .filter(|number| number.is_finite())
-                            .ok_or_else(|| Problem::of_command("ERR the value is not a number"))?;
+                            .ok_or_else(|| Problem::of_command(NO_NUMBER))?;
                         Some(text.into())
                     }
                     Shape::Flag => Some((json == "1").to_string()),

@@ -127,6 +127,11 @@ impl Seen {
         }
     }
 
+    /// Adds events of the cluster's replica.
+    pub(super) fn add_of_cluster(&mut self, events: &Version) {
+        events.replicas().for_each(|id| self.add(CLUSTER, short(id), events.last(id)));
+    }
+
     /// Replaces the entries of the open shards by checkpoints.
     fn store_checkpoints(&mut self, server: &mut Server) {
         let open: Vec<usize> =

@@ -13,6 +13,9 @@ use tokio::sync::watch::Receiver;
 use super::asked::Asked;
 use super::keys::described;
 use super::{Answer, Node};
+use crate::serve::LONGEST_KEY;
+use crate::serve::budget::Lease;
+use crate::serve::redis::quoted_len;
 use crate::serve::server::Server;
 
 /// The most changes that are read in one turn.
@@ -33,6 +36,7 @@ struct Watcher {
     news: Option<Receiver<()>>,
     /// The events that are still to be sent.
     events: VecDeque<Event>,
+    lease: Lease,
 }
 
 /// Sends the keys that change from now on, or since the event in `Last-Event-ID`.
@@ -50,7 +54,8 @@ pub(super) async fn watch(State(node): State<Node>, asked: Asked, headers: Heade
         }
     }
     let prefix = asked.params.prefix.clone().into_bytes();
-    let watcher = Watcher { node, known, prefix, news: None, events: VecDeque::new() };
+    let watcher =
+        Watcher { node, known, prefix, news: None, events: VecDeque::new(), lease: Lease::default() };
     Ok(events(stream::unfold(watcher, |watcher| watcher.next())))
 }
 
@@ -66,6 +71,7 @@ impl Watcher {
     async fn next(mut self) -> Option<(Result<Event, Infallible>, Self)> {
         let mut closed = None;
         while self.events.is_empty() {
+            self.lease = Lease::default();
             let _hold = self.node.store().open(closed.as_slice()).await.ok()?;
             if let Some(news) = self.news.as_mut().filter(|_| closed.is_none()) {
                 // The sender is dropped when the node stops, and the stream ends.
@@ -77,12 +83,13 @@ impl Watcher {
                 // The receiver is created in the same turn as the first look, so no change is
                 // missed between them.
                 let news = is_new.then(|| server.news.subscribe());
-                let (events, known) = look(server, known, &prefix);
-                (events, known, next_closed(server, known.1), news)
+                let mut lease = Lease::default();
+                let (events, known) = look(server, known, &prefix, &mut lease);
+                (events, lease, known, next_closed(server, known.1), news)
             };
-            let (events, known, shard, news) = self.node.store().run(look).await.ok()?;
+            let (events, lease, known, shard, news) = self.node.store().run(look).await.ok()?;
             self.news = news.or(self.news);
-            (self.events, self.known, closed) = (events, Some(known), shard);
+            (self.events, self.lease, self.known, closed) = (events, lease, Some(known), shard);
         }
         let event = self.events.pop_front()?;
         Some((Ok(event), self))
@@ -90,7 +97,12 @@ impl Watcher {
 }
 
 /// Returns the events since the last change that a client has received, and its new position.
-fn look(server: &mut Server, known: Option<(u64, u64)>, prefix: &[u8]) -> (VecDeque<Event>, (u64, u64)) {
+fn look(
+    server: &mut Server,
+    known: Option<(u64, u64)>,
+    prefix: &[u8],
+    lease: &mut Lease,
+) -> (VecDeque<Event>, (u64, u64)) {
     // The numbers of changes begin anew with each start, so the id of an event also names the run.
     let (run, now) = (server.node.begun, server.keys.now);
     let last = server.keys.changes.now(now);
@@ -113,7 +125,11 @@ fn look(server: &mut Server, known: Option<(u64, u64)>, prefix: &[u8]) -> (VecDe
             break;
         }
         last = *next;
-        if key.starts_with(prefix) {
+        // Redis clients can write keys of any length.
+        if key.starts_with(prefix) && key.len() > LONGEST_KEY && lease.add(quoted_len(key)).is_err() {
+            events.push_back(missed().id(at(last)));
+            break;
+        } else if key.starts_with(prefix) {
             let text = described(key, server.keys.get(key), now, LONGEST);
             size += text.len();
             events.push_back(Event::default().id(at(last)).data(format!("{{{text}}}")));

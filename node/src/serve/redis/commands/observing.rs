@@ -123,6 +123,12 @@ fn without_secrets<'a>(command: &Command, args: &'a [&'a [u8]]) -> Cow<'a, [&'a 
             let word = args.iter().position(|argument| argument.eq_ignore_ascii_case(b"auth"));
             word.map_or(0..0, |word| word + 1..args.len().min(word + 3))
         }
+        // A node refuses these settings, but a tool for Redis may still send them.
+        "config" => {
+            let is_secret =
+                |name: &&[u8]| [&b"requirepass"[..], b"masterauth"].contains(&&*name.to_ascii_lowercase());
+            args.iter().position(is_secret).map_or(0..0, |name| name + 1..args.len())
+        }
         _ => return args.into(),
     };
     let mut args = args.to_vec();
