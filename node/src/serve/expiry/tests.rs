@@ -366,18 +366,45 @@ fn requests_that_change_nothing_leave_an_expired_key_to_the_rounds() {
 }
 
 #[test]
-fn a_flush_leaves_deadlines_for_concurrent_writes() {
-    let mut world = World::new(2, HOUR, HOUR, 0);
-    world.side = 1;
-    increment(world.keys(0), b"rate");
-    expire_in(world.keys(0), b"rate", 5_000);
-    increment(world.keys(0), b"other");
-    world.keys(0).clear(0..1);
-    assert_eq!((world.keys(0).len(), world.stored()[0]), (0, 1));
-    increment(world.keys(1), b"rate");
+fn a_removal_leaves_deadlines_for_concurrent_writes() {
+    for is_flush in [false, true] {
+        let mut world = World::new(2, HOUR, HOUR, 0);
+        world.side = 1;
+        increment(world.keys(0), b"rate");
+        expire_in(world.keys(0), b"rate", 5_000);
+        increment(world.keys(0), b"other");
+        if is_flush {
+            world.keys(0).clear(0..1);
+        } else {
+            assert!(world.keys(0).remove(b"rate") && world.keys(0).remove(b"other"));
+        }
+        assert_eq!((world.keys(0).len(), world.stored()[0]), (0, 1));
+        increment(world.keys(1), b"rate");
+        world.heal();
+        world.pass(15);
+        assert_eq!(world.stored(), [0, 0]);
+    }
+}
+
+#[test]
+fn a_round_purges_no_tombstone_that_was_written_after_its_question() {
+    let mut world = World::new(3, 2_000, 10_000, 0);
+    let leave_tombstone = |keys: &mut Shards, key: &[u8]| {
+        increment(keys, key);
+        expire_in(keys, key, 20_000);
+        keys.remove(key);
+    };
+    world.side = 1 << 2;
+    // The retention of the first tombstone ends soon after the second one is written.
+    leave_tombstone(world.keys(0), b"first");
+    world.pass(9);
+    leave_tombstone(world.keys(0), b"rate");
+    increment(world.keys(2), b"rate");
+    world.pass(7);
+    assert_eq!(world.stored(), [1; 3]);
     world.heal();
-    world.pass(15);
-    assert_eq!(world.stored(), [0, 0]);
+    world.pass(25);
+    assert_eq!(world.stored(), [0; 3]);
 }
 
 #[test]
