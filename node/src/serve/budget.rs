@@ -25,8 +25,9 @@ const MAX_LEASE_BYTES: usize = 512 << 20;
 /// The least size of the pool has room for the largest string.
 const MIN_POOL_BYTES: usize = 80 << 20;
 const MAX_POOL_BYTES: usize = 2 << 30;
-/// The copies of a write that exist until it is stored: in the shard, a record and a frame.
-const COPIES: u64 = 3;
+/// The copies of a write that exist until it is stored: in the shard, a record and a frame, and what
+/// their buffers leave behind as they grow.
+const COPIES: u64 = 4;
 /// The claims after which the memory is measured again.
 const MAX_UNMEASURED_BYTES: u64 = 1 << 20;
 /// The claims of a turn after which each further client has only one request in it.

@@ -71,7 +71,8 @@ fn restore_exhausts_memory() {
 fn a_large_value_that_is_named_many_times_is_refused() {
     let data = Data::new("repeated");
     let (node, _, mut client) = limited(&data);
-    let large = "x".repeat(1 << 20);
+    // JSON has six bytes for each of these, so the batch reaches the limit soon.
+    let large = "\x01".repeat(1 << 20);
     for command in ["SET text", "HSET hash field", "SADD set", "ZADD sorted 1"] {
         client.ask(&format!("{command} {large}"));
     }
@@ -167,13 +168,23 @@ fn large_writes_stay_near_the_limit_until_they_are_stored() {
     // A pipeline is stored as it goes, so nothing is refused.
     client.0.get_mut().write_all("APPEND text x\n".repeat(60).as_bytes()).unwrap();
     (0..60).for_each(|_| assert!(client.answer().starts_with(':')));
-    for count in [3_000, 100, 30, 20, 10] {
+    for count in [3_000, 50, 40, 35, 30, 25, 20, 10] {
         let transaction = format!("MULTI\n{}EXEC\n", "APPEND text x\n".repeat(count));
         client.0.get_mut().write_all(transaction.as_bytes()).unwrap();
         let answer = (0..count + 2).map(|_| client.answer()).last().unwrap();
         assert!(answer.starts_with("-EXECABORT") || !answer.contains("OOM"), "{count}");
     }
     assert!(peak(&node) < 150, "{}", peak(&node));
+}
+
+#[test]
+fn the_answer_to_a_batch_is_not_copied() {
+    let data = Data::new("long-batch");
+    let (node, _, mut client) = limited(&data);
+    client.ask(&format!("SADD set {}", "x".repeat(100_000)));
+    let (before, reads) = (peak(&node), [r#"{"method": "GET", "path": "/v1/sets/set"}"#; 400].join(", "));
+    assert!(node.ask("POST", "/v1/batch", "", &format!("[{reads}]")).2.len() > 40_000_000);
+    assert!(peak(&node) < before + 70, "{before}, {}", peak(&node));
 }
 
 #[test]

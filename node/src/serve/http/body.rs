@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::body::{Body, BodyDataStream, Bytes};
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderName, StatusCode};
+use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt, stream};
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
@@ -27,18 +28,34 @@ const DEEPEST: usize = 100;
 
 /// Returns the body of an answer, with its length. It keeps a lease until it is sent.
 pub(super) fn answer(value: Vec<u8>) -> ([(HeaderName, usize); 1], Body) {
+    answer_in_parts(vec![value])
+}
+
+/// Does the same for a JSON array or object, without copying its items. They are put between `start`
+/// and `end`.
+pub(super) fn joined(start: &str, items: impl IntoIterator<Item = String>, end: &str) -> Response {
+    let items = items.into_iter().flat_map(|item| [", ".into(), item]).skip(1);
+    let parts = [start.into()].into_iter().chain(items).chain([format!("{end}\n")]);
+    let (length, body) = answer_in_parts(parts.map(String::into_bytes).collect());
+    ([(CONTENT_TYPE, "application/json")], length, body).into_response()
+}
+
+fn answer_in_parts(parts: Vec<Vec<u8>>) -> ([(HeaderName, usize); 1], Body) {
     const CHUNK: usize = 1 << 16;
 
-    let length = [(CONTENT_LENGTH, value.len())];
-    if value.len() <= CHUNK {
-        return (length, value.into());
+    let len = parts.iter().map(Vec::len).sum();
+    let length = [(CONTENT_LENGTH, len)];
+    if len <= CHUNK {
+        return (length, parts.concat().into());
     }
     let mut lease = Lease::default();
-    lease.set(value.len());
+    lease.set(len);
+    let chunks = parts.into_iter().map(Bytes::from).flat_map(|part| {
+        (0..part.len()).step_by(CHUNK).map(move |at| part.slice(at..part.len().min(at + CHUNK)))
+    });
     // The stream owns the lease, and is dropped when the answer is sent or the client has left.
-    let chunks = stream::unfold((Bytes::from(value), lease), async |(mut rest, lease)| {
-        let chunk = rest.split_to(rest.len().min(CHUNK));
-        (!chunk.is_empty()).then_some((Ok::<_, Infallible>(chunk), (rest, lease)))
+    let chunks = stream::unfold((chunks, lease), async |(mut rest, lease)| {
+        Some((Ok::<_, Infallible>(rest.next()?), (rest, lease)))
     });
     (length, Body::from_stream(chunks))
 }

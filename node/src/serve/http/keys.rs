@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::asked::{Asked, Params, check, read_tag, tag};
-use super::body::{Content, answer, content, json as json_body};
+use super::body::{Content, answer, content, joined, json as json_body};
 use super::request::{Request, carry_out};
 use super::values::{Value, json_of, json_of_text, text_of};
 use super::{Answer, Node, Problem, json};
@@ -103,17 +103,14 @@ pub(super) async fn all(State(node): State<Node>, mut asked: Asked) -> Answer {
         }
     }
     pairs.sort_by(|(one, _), (other, _)| one.cmp(other));
-    let mut all = String::from("{");
-    for (key, value) in pairs {
-        let comma = if all.len() > 1 { ", " } else { "" };
+    let member = |(key, value): (Blob, Value)| {
         // JSON cannot hold a file that is not UTF-8.
         let is_text = !matches!(&value, Value::Text { bytes, .. } if std::str::from_utf8(bytes).is_err());
         let value = if is_text { value.json(&mut lease)? } else { "null".into() };
-        _ = write!(all, "{comma}{}: {value}", quoted(&key));
-    }
-    all.push_str("}\n");
-    let body = answer(all.into_bytes());
-    Ok((asked.seen, [(CONTENT_TYPE, "application/json")], body.0, body.1).into_response())
+        Ok([quoted(&key), value].join(": "))
+    };
+    let members: Vec<String> = pairs.into_iter().map(member).collect::<Result<_, Problem>>()?;
+    Ok((asked.seen, joined("{", members, "}")).into_response())
 }
 
 /// Returns the next keys of some shards with their values, as many as one turn may read.
@@ -189,10 +186,10 @@ pub(super) async fn list(State(node): State<Node>, mut asked: Asked) -> Answer {
         found.sort();
         found.truncate(most + 1);
     }
-    let keys: Vec<&str> = found.iter().take(most).map(|(_, text)| &**text).collect();
     let next = found.get(most).map(|_| format!(", \"next\": {}", quoted(&found[most - 1].0)));
-    let list = format!("{{\"keys\": [{}]{}}}", keys.join(", "), next.unwrap_or_default());
-    Ok((asked.seen, json(StatusCode::OK, list)).into_response())
+    let keys = found.into_iter().take(most).map(|(_, text)| text);
+    Ok((asked.seen, joined("{\"keys\": [", keys, &format!("]{}}}", next.unwrap_or_default())))
+        .into_response())
 }
 
 /// Returns a key as the members of a JSON object: its type, its value (or the size of a long one),
@@ -320,8 +317,7 @@ pub(super) async fn batch(State(node): State<Node>, asked: Asked, headers: Heade
     let work = move |server: &mut Server| (carry_out(server, &requests, &mut lease), lease);
     let ((outcomes, _lease), seen) = node.run(&asked, &shards, work).await?;
     let outcomes = outcomes?.into_iter().map(|outcome| outcome.unwrap_or_else(|| "null".into()));
-    let outcomes: Vec<String> = outcomes.collect();
-    Ok((seen, json(StatusCode::OK, format!("[{}]", outcomes.join(", ")))).into_response())
+    Ok((seen, joined("[", outcomes, "]")).into_response())
 }
 
 /// Returns the concurrent values of a key, the latest first.

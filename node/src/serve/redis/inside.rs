@@ -31,7 +31,8 @@ pub(in crate::serve) fn run(
     if lease.add(size).is_err() && command.kind == Kind::Read {
         return Err(TOO_LARGE.into());
     }
-    let mut json = String::new();
+    // Growing would leave copies that the allocator returns late.
+    let mut json = String::with_capacity(if reply.is_too_long { 0 } else { size });
     write(&mut &reply.bytes[..], &mut json).ok_or("ERR no answer")?;
     Ok(json)
 }
