@@ -1,4 +1,4 @@
-//! An upper bound for the data that a transaction writes. A write cannot be undone, so `EXEC` claims
+//! A forecast of the data that a transaction writes. A write cannot be undone, so `EXEC` claims
 //! this memory before the first one, and is executed as a whole or not at all.
 //!
 //! Most requests write their arguments. The others write a value again (`APPEND`), copy it (`COPY`,
@@ -12,7 +12,7 @@ use crate::serve::budget::{ELEMENT_BYTES, size_of_all, size_of_value};
 use crate::serve::redis::agreeing::borrowed;
 use crate::serve::shards::Shards;
 
-/// Returns the bytes that some requests write at most.
+/// Returns the bytes that some requests write at most. Only `SORT` and the moves of items can write more.
 pub(super) fn written_bytes(call: &mut Call<'_>, requests: &[Vec<Vec<u8>>]) -> usize {
     let mut forecast = Forecast { depth: requests.len(), ..Forecast::default() };
     let bytes = requests.iter().map(|request| forecast.add(call, &borrowed(request)));
