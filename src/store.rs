@@ -162,7 +162,7 @@ pub trait Store: Editable<Change: Change> + Clone {
 
     /// Returns true if both have the same facts under the same dots.
     #[doc(hidden)]
-    fn same(&self, other: &Self, naming: &Translation) -> bool;
+    fn same(&self, other: &Self, naming: &Translation<'_>) -> bool;
 
     /// Returns the wanted facts, as a change that adds them.
     #[doc(hidden)]

@@ -48,6 +48,12 @@ impl Dot {
         Dot::new(self.replica, self.counter + 1)
     }
 
+    /// Returns a later event of the same replica, whose counter is known to be in bounds.
+    #[inline]
+    pub(crate) fn plus(self, by: u64) -> Self {
+        Dot::trusted(self.replica, self.counter + by)
+    }
+
     /// Returns the replica that made the event.
     pub const fn replica(self) -> ReplicaId {
         self.replica

@@ -30,6 +30,14 @@ impl Tag {
         Tag(NonZeroU64::new(u64::from(slot) << COUNTER_BITS | counter).expect("counters begin at 1"))
     }
 
+    pub(crate) fn from_bits(bits: u64) -> Option<Self> {
+        NonZeroU64::new(bits).map(Tag)
+    }
+
+    pub(crate) fn bits(self) -> u64 {
+        self.0.get()
+    }
+
     pub(crate) fn slot(self) -> u32 {
         (self.0.get() >> COUNTER_BITS) as u32
     }
@@ -93,10 +101,12 @@ impl Names {
         self.place(id).ok().and_then(|place| self.sorted.get(place).copied())
     }
 
+    #[inline]
     pub(crate) fn dot(&self, tag: Tag) -> Dot {
         Dot::trusted(self.id(tag.slot()), tag.counter())
     }
 
+    #[inline]
     pub(crate) fn tag(&self, dot: Dot) -> Option<Tag> {
         self.slot(dot.replica()).map(|slot| Tag::new(slot, dot.counter()))
     }

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use super::digest::mix;
 use super::{Columns, Output};
 use crate::causality::{Names, Tag};
-use crate::{Causal, ReplicaId};
+use crate::{Causal, ReplicaId, Version};
 
 /// The live facts of a state, listed in one walk: their dots, and a hash of each value.
 ///
@@ -17,9 +17,16 @@ pub struct FactList {
     /// The replicas that the tags refer to, by slot.
     pub(crate) replicas: Vec<ReplicaId>,
     pub(crate) facts: Vec<(Tag, u64)>,
-    /// True if the state has sequences. Their elements are not in the list, so such states are
+    /// The number of visible elements in sequences, which are not in the list.
+    pub(crate) elements: u64,
+    /// The number of runs and deletions in sequences, which a walk through the state visits.
+    pub(crate) runs: u64,
+    /// True if a sequence has removed elements that no event accounts for. Such a state is
     /// exchanged as a whole.
     pub(crate) is_partial: bool,
+    /// The names and the horizon of the state, while it is being listed.
+    pub(super) names: Names,
+    pub(super) horizon: Version,
     bytes: Vec<u8>,
 }
 
@@ -44,8 +51,9 @@ impl<S: Columns> Causal<S> {
     /// Returns all live facts.
     pub(crate) fn list_facts(&self) -> FactList {
         let mut list = FactList::new(self.names());
+        (list.names, list.horizon) = (self.names().clone(), self.horizon().clone());
         S::list_facts(self, &mut list);
-        list
+        FactList { names: Names::new(), horizon: Version::new(), ..list }
     }
 }
 

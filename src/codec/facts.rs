@@ -43,6 +43,11 @@ impl<'a, 'o> FactWriter<'a, 'o> {
         self.table.binary_search(&dot.replica()).is_ok()
     }
 
+    /// Returns the names of the replicas as they are written.
+    pub(super) fn table(&self) -> Names {
+        Names::sorted(self.table.to_vec())
+    }
+
     /// Writes runs of consecutive dots: the first ones, and the lengths.
     pub(super) fn runs(&mut self, all: impl ExactSizeIterator<Item = (Dot, u64)> + Clone) {
         let dots: Few<(u32, u64)> = super::few(all.clone().map(|(first, _)| self.dot(first)));
@@ -131,6 +136,8 @@ pub struct FactReader<'a, 'i> {
     met: Few<Tag>,
     /// The same for runs of events.
     met_runs: Few<(Tag, u64)>,
+    /// The runs of elements that a state has deleted, and has not seen whole.
+    pub(super) early: Few<(Dot, u64)>,
 }
 
 /// The data about a replica while facts are read.
@@ -151,7 +158,8 @@ impl<'a, 'i> FactReader<'a, 'i> {
             let seen = seen.of(*id);
             Place { id: *id, seen, last: seen.first() - 1, is_named: false }
         };
-        FactReader { input, places: few(table.iter().map(place)), met: Few::new(), met_runs: Few::new() }
+        let places = few(table.iter().map(place));
+        FactReader { input, places, met: Few::new(), met_runs: Few::new(), early: Few::new() }
     }
 
     /// Reads `n` dots of any kind.
@@ -203,12 +211,37 @@ impl<'a, 'i> FactReader<'a, 'i> {
     pub(super) fn runs(&mut self, n: usize) -> Result<Few<(Dot, u64)>, DecodeError> {
         let all = self.any_runs(n)?;
         for (first, len) in &all {
-            let at = self.places.binary_search_by_key(&first.replica(), |place| place.id).unwrap_or_default();
-            let is_seen = self.places[at].seen.has_run(first.counter(), first.counter() + (len - 1));
-            self.input.check(is_seen, Wrong::NotSeen)?;
-            self.met_runs.push((Tag::new(place(at), first.counter()), *len));
+            self.claim(self.input.ok(self.tag(*first), Wrong::Replica)?, *len)?;
         }
         Ok(all)
+    }
+
+    /// Checks that a run of events was seen, and records that it has occurred.
+    #[inline]
+    pub(super) fn claim(&mut self, first: Tag, len: u64) -> Result<(), DecodeError> {
+        self.input.check(self.has_seen(first, len), Wrong::NotSeen)?;
+        match self.met_runs.last_mut() {
+            Some((last, before)) if last.bits() + *before == first.bits() => *before += len,
+            _ => self.met_runs.push((first, len)),
+        }
+        Ok(())
+    }
+
+    /// Records that a state has deleted a run of elements.
+    pub(super) fn note_victims(&mut self, first: Tag, len: u64) {
+        if !self.has_seen(first, len) {
+            self.early.push((self.full(first), len));
+        }
+    }
+
+    fn has_seen(&self, first: Tag, len: u64) -> bool {
+        self.places[first.slot() as usize].seen.has_run(first.counter(), first.counter() + (len - 1))
+    }
+
+    /// Returns the tag of a dot in the state that is read.
+    pub(super) fn tag(&self, dot: Dot) -> Option<Tag> {
+        let at = self.places.binary_search_by_key(&dot.replica(), |place| place.id).ok()?;
+        Some(Tag::new(place(at), dot.counter()))
     }
 
     /// Returns the names of the state that is read.
@@ -218,7 +251,7 @@ impl<'a, 'i> FactReader<'a, 'i> {
 
     /// Returns true if a dot of this replica can be read.
     pub(super) fn knows(&self, dot: Dot) -> bool {
-        self.places.binary_search_by_key(&dot.replica(), |place| place.id).is_ok()
+        self.tag(dot).is_some()
     }
 
     pub(super) fn full(&self, tag: Tag) -> Dot {

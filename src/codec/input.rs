@@ -8,12 +8,11 @@
 //! budget that grows with the bytes that have arrived; and a number, a text or a list has only one
 //! valid form.
 
-use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::fmt;
 
 use super::roster::Directory;
-use super::{DecodeError, Limits, Wrong, number};
+use super::{Codec, DecodeError, Limits, Wrong, number};
 
 /// The input of a reader.
 pub struct Input<'a> {
@@ -33,6 +32,8 @@ pub struct Input<'a> {
     pub(super) directory: Option<&'a mut Directory>,
     /// The base in milliseconds of the times in a delta in format 2.
     pub(super) base: Option<u64>,
+    /// True while a part of a state is read in the form of a delta.
+    pub(super) is_of_state: bool,
 }
 
 /// The bytes of memory that values may take for each byte of input. The buffers beside them take at
@@ -43,16 +44,6 @@ enum Window<'a> {
     All(&'a [u8]),
     /// The available bytes, and the source of more.
     Some(Vec<u8>, &'a mut dyn FnMut(&mut Vec<u8>)),
-    /// Unpacked bytes, and the window that they came from.
-    Unpacked(Vec<u8>, Box<Outer<'a>>),
-}
-
-/// Where reading goes on after unpacked bytes.
-struct Outer<'a> {
-    window: Window<'a>,
-    read: usize,
-    before: u64,
-    bytes_left: u64,
 }
 
 /// The number of bytes that are fetched at once.
@@ -78,7 +69,7 @@ impl<'a> Input<'a> {
         // A slice pays for memory with all its bytes at once, and a stream as they arrive.
         let at_hand = match &window {
             Window::All(bytes) => bytes.len() as u64,
-            _ => 0,
+            Window::Some(..) => 0,
         };
         Input {
             memory_left: limits.memory.saturating_add(at_hand.saturating_mul(MEMORY_PER_BYTE)),
@@ -91,6 +82,7 @@ impl<'a> Input<'a> {
             limits: limits.clone(),
             directory: None,
             base: None,
+            is_of_state: false,
         }
     }
 
@@ -115,7 +107,7 @@ impl<'a> Input<'a> {
         if is_sound { Ok(()) } else { Err(self.error(wrong)) }
     }
 
-    fn at(&self) -> u64 {
+    pub(super) fn at(&self) -> u64 {
         self.before + self.read as u64
     }
 
@@ -145,12 +137,7 @@ impl<'a> Input<'a> {
 
     /// Fetches more bytes, if there are any.
     fn more(&mut self) -> bool {
-        let mut window = &mut self.window;
-        // Packed bytes are complete. Only the source outside of them can have more.
-        while let Window::Unpacked(_, outer) = window {
-            window = &mut outer.window;
-        }
-        let Window::Some(bytes, more) = window else { return false };
+        let Window::Some(bytes, more) = &mut self.window else { return false };
         let before = bytes.len();
         more(bytes);
         let more = (bytes.len() - before) as u64;
@@ -161,29 +148,8 @@ impl<'a> Input<'a> {
     fn at_hand(&self) -> &[u8] {
         match &self.window {
             Window::All(bytes) => bytes,
-            Window::Some(bytes, _) | Window::Unpacked(bytes, _) => bytes,
+            Window::Some(bytes, _) => bytes,
         }
-    }
-
-    /// Reads from unpacked bytes until [`close`](Self::close).
-    pub(super) fn open(&mut self, bytes: Vec<u8>) {
-        let before = self.at();
-        let window = core::mem::replace(&mut self.window, Window::All(&[]));
-        let outer = Outer { window, read: self.read, before: self.before, bytes_left: self.bytes_left };
-        self.window = Window::Unpacked(bytes, Box::new(outer));
-        // The packed bytes have been counted, and the caller has charged the unpacked ones.
-        (self.read, self.before, self.bytes_left) = (0, before, u64::MAX);
-    }
-
-    /// Goes on after unpacked bytes, all of which must have been read.
-    pub(super) fn close(&mut self) -> Result<(), DecodeError> {
-        // Bytes that nothing reads would be a second form of the same value.
-        self.check(self.read == self.at_hand().len(), Wrong::Number)?;
-        if let Window::Unpacked(_, outer) = core::mem::replace(&mut self.window, Window::All(&[])) {
-            (self.window, self.read) = (outer.window, outer.read);
-            (self.before, self.bytes_left) = (outer.before, outer.bytes_left);
-        }
-        Ok(())
     }
 
     /// Returns the next byte if it is available and may be read.
@@ -409,6 +375,14 @@ impl<'a> Input<'a> {
     /// Leaves a nested level.
     pub fn leave(&mut self) {
         self.depth_left += 1;
+    }
+
+    /// Reads a part of a state in the form of a delta, which may have tombstones.
+    pub(crate) fn part_of_state<D: Codec>(&mut self) -> Result<D, DecodeError> {
+        self.is_of_state = true;
+        let part = D::read_part(self);
+        self.is_of_state = false;
+        part
     }
 
     /// Returns the number of available bytes that were read.

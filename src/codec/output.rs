@@ -114,18 +114,6 @@ impl<'a> Output<'a> {
         self.deepest
     }
 
-    /// Keeps the bytes that follow apart from the others, until [`close`](Self::close).
-    pub(super) fn open(&mut self) -> (Vec<u8>, Option<&'a mut Drain<'a>>) {
-        // These bytes are packed as a whole, so none of them may be passed on before.
-        (core::mem::take(&mut self.bytes), self.drain.take())
-    }
-
-    /// Returns the bytes since [`open`](Self::open), and goes on where it was called.
-    pub(super) fn close(&mut self, (bytes, drain): (Vec<u8>, Option<&'a mut Drain<'a>>)) -> Vec<u8> {
-        self.drain = drain;
-        core::mem::replace(&mut self.bytes, bytes)
-    }
-
     #[inline]
     fn drain_from(&mut self, enough: usize) {
         if self.bytes.len() >= enough {

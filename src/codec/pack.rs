@@ -11,7 +11,7 @@
 //! and refuses any others.
 
 use alloc::vec::Vec;
-use core::{array, iter};
+use core::{array, mem};
 
 use super::{DecodeError, Input, Output, Wrong};
 
@@ -20,7 +20,7 @@ use super::{DecodeError, Input, Output, Wrong};
 const FEW: usize = 128;
 
 /// The number of occurrences that makes a byte frequent.
-const MANY: usize = 128;
+const MANY: usize = 512;
 
 /// The bits of the longest code. The shortest has one, so hostile input cannot grow to more than 8
 /// times its length.
@@ -55,8 +55,8 @@ impl Book {
             counts_after.push([0; 256]);
             counts_after.len() - 1
         });
-        for (before, byte) in parts(bytes).flat_map(pairs) {
-            counts_after[places[before]][byte] += 1;
+        for part in parts(bytes) {
+            pairs(part).for_each(|(before, byte)| counts_after[places[before]][byte] += 1);
         }
         Book {
             bytes: (0..256).filter(|byte| counts[*byte] > 0).collect(),
@@ -107,7 +107,8 @@ fn parts(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
 /// Returns the bytes of a part, each after the one before. The first one counts as if it came after
 /// 0.
 fn pairs(part: &[u8]) -> impl Iterator<Item = (usize, usize)> {
-    iter::once(&0).chain(part).zip(part).map(|(before, byte)| (usize::from(*before), usize::from(*byte)))
+    let mut before = 0;
+    part.iter().map(move |byte| (mem::replace(&mut before, usize::from(*byte)), usize::from(*byte)))
 }
 
 /// Returns the lengths of Huffman's codes for bytes that occur so often. If one is too long, the
@@ -258,7 +259,7 @@ fn pack(bytes: &[u8]) -> [Vec<u8>; 1 + PARTS] {
             book.write(&mut out);
             return out.finish();
         }
-        for (before, byte) in parts.next().into_iter().flat_map(pairs) {
+        for (before, byte) in pairs(parts.next().unwrap_or_default()) {
             let (code, len) = tables[book.places[before]][byte];
             out.put(code, len);
         }

@@ -156,7 +156,10 @@ impl<S: Columns> Codec for Causal<S> {
         let mut reader = FactReader::new(input, &table, &seen);
         let mut store = None;
         S::read_column(1, &mut reader, &mut |read| store = Some(read))?;
+        // An element that a deletion names must arrive as a tombstone.
+        let early = Version::from_runs(core::mem::take(&mut reader.early));
         reader.finish()?;
+        input.check(ahead.covers(&early.difference(&seen)), Wrong::Ahead)?;
         let store = input.ok(store, Wrong::Truncated)?;
         input
             .ok(Causal::from_decoded(table.into_vec(), seen, ahead, horizon, store), Wrong::Limit("replicas"))

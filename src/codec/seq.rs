@@ -1,12 +1,14 @@
-//! Sequences: runs of elements and their places, in columns, and then all values in one row. The
-//! runs and the text of a state are packed.
+//! Sequences. A [state](state) has packed entries, and then all values in reading order. A change has
+//! columns of runs and deletions:
 //!
 //! ```text
 //! runs        number of runs, then for each block of them:
 //!             first dots, lengths, sorts, parents (of those that need one written)
-//! deletions   number of deletions, then for each block: dots, numbers of victims, first dots and lengths of these
 //! values      of all runs that are not deleted
+//! deletions   number of deletions, then for each block: dots, forms, first dots and lengths of the victims
 //! ```
+
+mod state;
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -20,7 +22,7 @@ use super::{
     BLOCK, Columns, DecodeError, Element, FactList, Few, Input, Output, Shape, Wrong, few, pack, shape,
 };
 use crate::Dot;
-use crate::store::seq::{MOST_ELEMENTS, give_values};
+use crate::store::seq::{Direction, MOST_ELEMENTS, Victims, give_values};
 use crate::store::{Chars, Deletion, Run, Seq, SeqChange, Values};
 
 /// Values that can be encoded together.
@@ -180,22 +182,25 @@ fn all_values<V: Stretch>(runs: &[Run<V>]) -> V {
     all
 }
 
-/// Reads the values of all runs that are not deleted, by `read`.
+/// Reads the values of some runs, by `read`.
 fn read_values<V: Stretch>(
-    runs: &[Run<V>],
+    lens: impl Iterator<Item = u64>,
     input: &mut Input<'_>,
     read: fn(usize, &mut Input<'_>) -> Result<V, DecodeError>,
 ) -> Result<V, DecodeError> {
-    let live = runs.iter().filter(|run| run.values.is_some());
-    let total = live.fold(0_u64, |sum, run| sum.saturating_add(run.len));
+    let total = lens.fold(0, u64::saturating_add);
     // A run can claim any length, so the elements are counted before memory is reserved.
     input.allow(total)?;
     read(usize::try_from(total).unwrap_or(usize::MAX), input)
 }
 
 impl<V: Stretch> Columns for Seq<V> {
+    /// A sequence keeps all its unsettled events, so two states with the same events agree on it.
     fn list_facts(&self, list: &mut FactList) {
-        list.is_partial |= !crate::store::Store::is_empty(self);
+        list.elements += self.len() as u64;
+        let saved = self.to_saved(&list.names, &list.names);
+        list.runs += (saved.chains.len() + saved.deletions.len()) as u64;
+        list.is_partial |= saved.has_stray_tombstones(&list.names, &list.horizon);
     }
 
     fn shape(shape: &mut Shape) {
@@ -203,14 +208,10 @@ impl<V: Stretch> Columns for Seq<V> {
     }
 
     fn write_column(stores: &[&Self], writer: &mut FactWriter<'_, '_>) {
+        let table = writer.table();
         for seq in stores {
-            let (runs, values) = seq.to_saved(writer.names());
-            // The runs are packed as a whole, so they are collected first.
-            let outer = writer.out.open();
-            write_all(&runs, writer);
-            let tree = writer.out.close(outer);
-            pack::write(&tree, writer.out);
-            values.save(writer.out);
+            state::write(&seq.to_saved(writer.names(), &table), &table, writer);
+            seq.saved_values().save(writer.out);
         }
     }
 
@@ -221,16 +222,11 @@ impl<V: Stretch> Columns for Seq<V> {
     ) -> Result<(), DecodeError> {
         let names = reader.names();
         for _ in 0..n {
-            let tree = pack::read(reader.input)?;
-            reader.input.open(tree);
-            let runs = read_all(reader)?;
-            reader.input.close()?;
-            let values = read_values(&runs, reader.input, V::load)?;
-            // For the tree while it is built.
-            let n = runs.len();
-            reader.input.room::<[Run<V>; 2]>(n)?;
-            take(Seq::of_saved(&names, runs, values));
-            reader.input.release::<[Run<V>; 2]>(n);
+            let (saved, entries) = state::read(&names, reader)?;
+            let lens = saved.chains.iter().filter(|chain| !chain.is_deleted).map(|chain| chain.len.into());
+            let values = read_values(lens, reader.input, V::load)?;
+            take(Seq::load(&names, saved, values));
+            reader.input.release::<state::EntryRoom>(entries);
         }
         Ok(())
     }
@@ -243,7 +239,7 @@ impl<V: Stretch> Columns for Seq<V> {
             for block in change.deletions.chunks(BLOCK) {
                 let dots = few(block.iter().map(|deletion| writer.dot(deletion.dot)));
                 writer.dots(&dots);
-                runs(block.iter().map(|deletion| deletion.victims.len() as u64), writer.out);
+                runs(block.iter().map(form), writer.out);
                 let victims: Few<_> = block.iter().flat_map(|deletion| &deletion.victims).copied().collect();
                 victims.chunks(BLOCK).for_each(|victims| writer.runs(victims.iter().copied()));
             }
@@ -258,8 +254,10 @@ impl<V: Stretch> Columns for Seq<V> {
         for _ in 0..n {
             let mut runs = read_all(reader)?;
             // A few bytes would stand for any number of dead elements.
-            reader.input.check(runs.iter().all(|run| run.values.is_some()), Wrong::Number)?;
-            let values = read_values(&runs, reader.input, V::read)?;
+            let is_of_state = reader.input.is_of_state;
+            reader.input.check(is_of_state || runs.iter().all(|run| run.values.is_some()), Wrong::Number)?;
+            let lens = runs.iter().filter(|run| run.values.is_some()).map(|run| run.len);
+            let values = read_values(lens, reader.input, V::read)?;
             // The values of all runs are in one row, and are cut at the lengths of the runs.
             give_values(&mut runs, values);
             let n = reader.input.count()?;
@@ -268,17 +266,30 @@ impl<V: Stretch> Columns for Seq<V> {
             while deletions.len() < n {
                 let count = BLOCK.min(n - deletions.len());
                 let dots: Few<Dot> = few(reader.events(count)?.into_iter().map(|tag| reader.full(tag)));
-                let sizes: Few<u64> = read_runs(count, reader.input)?;
+                let forms: Few<u64> = read_runs(count, reader.input)?;
+                let sizes = few(forms.iter().map(|form| form.saturating_sub(BACKWARDS).max(1)));
                 // The deleted elements may not have arrived yet, so these can be any dots.
                 let mut all = read_victims(&sizes, reader)?.into_iter();
-                for (dot, size) in dots.into_iter().zip(sizes) {
-                    reader.input.check(deletions.last().is_none_or(|last| last.dot < dot), Wrong::Order)?;
+                for ((dot, size), form) in dots.into_iter().zip(sizes).zip(forms) {
+                    reader
+                        .input
+                        .check(deletions.last().is_none_or(|last| last.last() < dot), Wrong::Order)?;
                     let mut victims = SmallVec::new();
                     for victim in all.by_ref().take(usize::try_from(size).unwrap_or(usize::MAX)) {
                         push_victim(victim, &mut victims, reader.input)?;
                     }
-                    reader.input.check(!victims.is_empty(), Wrong::Empty)?;
-                    deletions.push(Deletion { dot, victims });
+                    let direction = match form {
+                        FORWARDS => Direction::Forwards,
+                        BACKWARDS => Direction::Backwards,
+                        _ => Direction::Together,
+                    };
+                    if direction != Direction::Together {
+                        let more = victims[0].1 - 1;
+                        let next =
+                            dot.next().and_then(|next| reader.tag(next)).filter(|_| is_of_state && more > 0);
+                        reader.claim(reader.input.ok(next, Wrong::Number)?, more)?;
+                    }
+                    deletions.push(Deletion { dot, victims, direction });
                 }
             }
             take(SeqChange::of_parts(runs, deletions));
@@ -316,9 +327,11 @@ impl<V: Stretch> Columns for Seq<V> {
                 push_victim((first, len), &mut victims, input)?;
             }
             input.check(!victims.is_empty(), Wrong::Empty)?;
-            return Ok(SeqChange::of_parts(Vec::new(), Vec::from([Deletion { dot, victims }])));
+            return Ok(SeqChange::of_parts(Vec::new(), Vec::from([Deletion::new(dot, victims)])));
         }
-        let parent = match sort & !LEFT {
+        // A part of a state may be a single tombstone.
+        let is_deleted = input.is_of_state && sort & DELETED > 0;
+        let parent = match sort & !LEFT & if is_deleted { !DELETED } else { !0 } {
             0 => Some(Dot::read(input)?),
             TOP => None,
             // The first event of a replica has none before it, and 0 is refused as a counter.
@@ -330,7 +343,7 @@ impl<V: Stretch> Columns for Seq<V> {
             len: 1,
             parent,
             is_left: sort & LEFT > 0 && parent.is_some(),
-            values: Some(V::read(1, input)?),
+            values: if is_deleted { None } else { Some(V::read(1, input)?) },
         };
         input.check(sort == self::sort(&run, |_| true), Wrong::Number)?;
         Ok(SeqChange::of_parts(Vec::from([run]), Vec::new()))
@@ -338,9 +351,20 @@ impl<V: Stretch> Columns for Seq<V> {
 }
 
 /// The sort of an event that deletes elements.
-const DELETION: u8 = DELETED;
+const DELETION: u8 = UNKNOWN;
 
-type Victims = SmallVec<[(Dot, u64); 1]>;
+/// The forms of several deletions in a part of a state. Greater forms count the runs of victims of
+/// one event.
+const FORWARDS: u64 = 0;
+const BACKWARDS: u64 = 1;
+
+fn form(deletion: &Deletion) -> u64 {
+    match deletion.direction {
+        Direction::Forwards => FORWARDS,
+        Direction::Backwards => BACKWARDS,
+        Direction::Together => BACKWARDS + deletion.victims.len() as u64,
+    }
+}
 
 /// Reads the victims of several deletions.
 fn read_victims(sizes: &[u64], reader: &mut FactReader<'_, '_>) -> Result<Vec<(Dot, u64)>, DecodeError> {
@@ -363,14 +387,16 @@ fn push_victim(
 ) -> Result<(), DecodeError> {
     let end = first.counter().checked_add(len).filter(|end| len > 0 && *end <= Dot::MAX_COUNTER + 1);
     input.check(end.is_some(), Wrong::Number)?;
-    let is_apart = |(last, len): &(Dot, u64)| {
-        // Adjacent runs would be one run, so there is a gap between two of the same replica.
-        last.replica() < first.replica()
-            || last.replica() == first.replica() && last.counter() + len < first.counter()
-    };
-    input.check(victims.last().is_none_or(is_apart), Wrong::Order)?;
+    input.check(is_apart(victims, first), Wrong::Order)?;
     victims.push((first, len));
     Ok(())
+}
+
+/// Returns true if a run from `first` on can follow some victims. Adjacent runs would be one run.
+fn is_apart(victims: &Victims, first: Dot) -> bool {
+    victims
+        .last()
+        .is_none_or(|(last, len)| (last.replica(), last.counter() + len) < (first.replica(), first.counter()))
 }
 
 #[cfg(test)]

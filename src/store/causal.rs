@@ -224,7 +224,7 @@ impl<S: Store> Causal<S> {
             // more. But each side may have settled a part of a remove-wins place, which can be
             // dropped now.
             if let Some(settling) = &settling {
-                settling.settle(store, names);
+                settling.settle(store);
             }
         });
         self.context.assert_invariants();
@@ -237,6 +237,7 @@ impl<S: Store> Causal<S> {
     /// |---|---|
     /// | [`Counter`](crate::Counter) | becomes one increment for each replica (a few, if a sum does not fit 64 bits) |
     /// | [`RwSet`](crate::RwSet), [`DwFlag`](crate::DwFlag) | removals and disablings are forgotten |
+    /// | [`Text`](crate::Text), [`List`](crate::List), [`RichText`](crate::RichText) | deletions are forgotten, and so are the places of removed elements, unless others hang on them |
     /// | all others | stays as it is |
     ///
     /// **This loses data unless `horizon` is stable.** An event is stable here if every replica
@@ -287,7 +288,7 @@ impl<S: Store> Causal<S> {
         let before = Arc::clone(&self.context.horizon);
         Arc::make_mut(&mut self.context.horizon).union(&news);
         let settling = Settling::new(&self.context.names, &before, &self.context.horizon);
-        bury(&mut self.store, |store| settling.settle(store, &self.context.names));
+        bury(&mut self.store, |store| settling.settle(store));
         self.context.assert_invariants();
         true
     }

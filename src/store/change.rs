@@ -31,12 +31,18 @@ pub struct Step<'a> {
     pub kills: &'a [Dot],
     /// Other events that they refer to.
     pub names: &'a [Dot],
-    /// True if the facts are dead and only their places are left, as for deleted elements of a
-    /// sequence. Only states have such facts, never changes that are sent.
-    pub is_dead: bool,
+    /// True for a form that only states have: tombstones, and several deletions as one. A few bytes
+    /// of it stand for any number of events, so deltas must not have it.
+    pub is_of_state: bool,
 }
 
 impl Step<'_> {
+    /// Returns true if a state can keep the events: they add facts and kill none, or they delete
+    /// elements of a sequence.
+    pub(crate) fn can_be_kept(&self) -> bool {
+        self.kills.is_empty() && (self.adds || !self.names.is_empty())
+    }
+
     /// Adds the events to a version.
     pub(crate) fn insert_into(&self, version: &mut Version) {
         version.insert_run(self.dot.replica(), self.dot.counter(), self.dot.counter() + (self.len - 1));
@@ -276,7 +282,7 @@ impl<V: Clone> Change for DotsChange<V> {
 
     fn visit(&self, visit: &mut dyn FnMut(Step<'_>)) {
         for Event { dot, add, kills } in self.events.iter() {
-            visit(Step { dot: *dot, len: 1, adds: add.is_some(), kills, names: &[], is_dead: false });
+            visit(Step { dot: *dot, len: 1, adds: add.is_some(), kills, names: &[], is_of_state: false });
         }
     }
 }

@@ -214,15 +214,17 @@ fn place(bits: &[u64], counter: u64) -> (usize, u64) {
 
 /// The translation of tags from another state.
 #[derive(Debug)]
-pub struct Translation {
+pub struct Translation<'a> {
+    pub(super) mine: &'a Names,
+    pub(super) theirs: &'a Names,
     /// This state's slot for each slot of the other one; `None` if the name is missing here.
     slots: Vec<Option<u32>>,
 }
 
-impl Translation {
-    pub(super) fn new(mine: &Names, theirs: &Names) -> Self {
+impl<'a> Translation<'a> {
+    pub(super) fn new(mine: &'a Names, theirs: &'a Names) -> Self {
         // Replicas are looked up once for each state, and not once for each fact.
-        Translation { slots: theirs.ids().iter().map(|id| mine.slot(*id)).collect() }
+        Translation { mine, theirs, slots: theirs.ids().iter().map(|id| mine.slot(*id)).collect() }
     }
 
     /// Translates their tag.
@@ -243,7 +245,7 @@ pub struct Merging<'a> {
     pub(super) here: &'a Context,
     pub(super) there: &'a Context,
     pub(super) names: &'a Names,
-    naming: Translation,
+    naming: Translation<'a>,
     /// The events of each replica that the other state has seen, by this state's slot.
     seen_there: Vec<Counters<'a>>,
     /// The events of each replica that this state has seen, by slot.

@@ -203,10 +203,10 @@ impl<S: Store<Change: serde::Serialize>> serde::Serialize for Delta<S> {
 impl<'de, S: Store<Change: serde::Deserialize<'de>>> serde::Deserialize<'de> for Delta<S> {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let wire = Wire::<S::Change>::deserialize(deserializer)?;
-        let mut has_dead = false;
-        wire.change.visit(&mut |step| has_dead |= step.is_dead);
-        if has_dead {
-            return Err(serde::de::Error::custom("an event adds a dead fact"));
+        let mut is_of_state = false;
+        wire.change.visit(&mut |step| is_of_state |= step.is_of_state);
+        if is_of_state {
+            return Err(serde::de::Error::custom("an event has a form that only states have"));
         }
         Delta::from_parts(wire.events, wire.change, wire.sweeps).map_err(serde::de::Error::custom)
     }

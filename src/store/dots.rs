@@ -414,7 +414,7 @@ impl<V: Clone + Eq> Store for Dots<V> {
         self.merge_other(other, merging, dead);
     }
 
-    fn same(&self, other: &Self, naming: &Translation) -> bool {
+    fn same(&self, other: &Self, naming: &Translation<'_>) -> bool {
         // Facts are in the order of their dots, which is the same under other names.
         self.facts.len() == other.facts.len()
             && self

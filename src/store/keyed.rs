@@ -385,7 +385,7 @@ impl<K: Ord + Clone, S: Store> Store for Keyed<K, S> {
         };
     }
 
-    fn same(&self, other: &Self, naming: &Translation) -> bool {
+    fn same(&self, other: &Self, naming: &Translation<'_>) -> bool {
         self.children.len() == other.children.len()
             && self.children.iter().zip(&other.children).all(|((k, a), (q, b))| k == q && a.same(b, naming))
     }

@@ -76,6 +76,12 @@ pub trait Newtype: Default + Clone {
         self.inner_mut().settle(settling);
     }
 
+    /// Settles the inner store of a type whose own facts are [kept](Settled::Kept).
+    #[doc(hidden)]
+    fn settle_parts(&mut self, settling: &Settling) {
+        self.inner_mut().settle(settling);
+    }
+
     /// Updates the data that the type keeps beside its facts, after events of other replicas were
     /// applied here.
     #[doc(hidden)]
@@ -183,7 +189,7 @@ impl<T: Newtype> Store for T {
         self.inner_mut().merge(other, merging, dead);
     }
 
-    fn same(&self, other: &Self, naming: &Translation) -> bool {
+    fn same(&self, other: &Self, naming: &Translation<'_>) -> bool {
         self.inner().same(other.inner(), naming)
     }
 
@@ -198,7 +204,7 @@ impl<T: Newtype> Store for T {
     fn settle(&mut self, settling: &Settling) {
         match T::SETTLED {
             // The type may be made of others that settle their facts.
-            Settled::Kept => self.inner_mut().settle(settling),
+            Settled::Kept => self.settle_parts(settling),
             Settled::Combined | Settled::Dropped => self.settle_facts(settling),
         }
     }

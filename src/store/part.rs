@@ -44,8 +44,8 @@ impl<S: Store> Rest<Delta<S>> {
 }
 
 impl<S: Store> Causal<S> {
-    /// Returns those of the wanted facts that are live, as a delta that adds them and contains
-    /// nothing else about their events.
+    /// Returns what this state keeps of the wanted events: live facts, and the elements and
+    /// deletions of sequences.
     ///
     /// Do not apply it: it only serves to complete another state.
     pub(crate) fn facts_of(&self, wanted: &Version) -> Delta<S> {
@@ -66,9 +66,7 @@ impl<S: Store> Causal<S> {
         let Rest { horizon, seen, ahead, facts, .. } = rest;
         self.context.name_all(&seen, Names::FOR_OTHERS)?;
         // A fact is new only if its event is. Otherwise it is live here already, or was killed.
-        let mut fresh = facts.events.difference(&self.context.seen);
-        fresh.subtract(&self.context.ahead);
-        fresh = fresh.intersection(&seen);
+        let fresh = facts.events.difference(&self.context.seen).intersection(&seen);
         let (killed, taken_in) = (&mut Vec::new(), &mut SmallVec::new());
         let (context, runs) = (&self.context, &mut AppliedRuns::default());
         let mut applying = Applying { context, fresh: &fresh, killed, taken_in, runs, sweeping: Vec::new() };
@@ -79,6 +77,8 @@ impl<S: Store> Causal<S> {
         );
         gone = gone.intersection(&self.context.seen);
         self.context.see(&seen, &ahead);
+        // An honest peer has listed these as ahead.
+        self.context.see(Version::EMPTY, &runs.killed);
         // As in a join, a place that was settled here since may have become empty for a reader.
         self.bury(&gone, None, *self.context.horizon != horizon);
         Ok(())

@@ -181,7 +181,7 @@ impl<S: Store> Store for Rare<S> {
         self.free();
     }
 
-    fn same(&self, other: &Self, naming: &Translation) -> bool {
+    fn same(&self, other: &Self, naming: &Translation<'_>) -> bool {
         match (self.get(), other.get()) {
             (Some(a), Some(b)) => a.same(b, naming),
             // Settling can empty a content without freeing it.

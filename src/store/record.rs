@@ -504,7 +504,7 @@ macro_rules! __record {
                     }
                 }
 
-                fn same(&self, other: &Self, naming: &$crate::store::Translation) -> bool {
+                fn same(&self, other: &Self, naming: &$crate::store::Translation<'_>) -> bool {
                     let (fields, other) = (self.__fields(), other.__fields());
                     true $(&& $crate::store::Store::same(fields.$field, other.$field, naming))*
                 }

@@ -105,7 +105,7 @@ pub struct Reverting<'a> {
     /// The events of the transactions.
     events: &'a Version,
     /// These events, and those that stand for them now.
-    own: Version,
+    pub(super) own: Version,
     successors: &'a Successors,
     /// The facts that were put back: runs of events, and the first ones of those that stand for
     /// them now.
@@ -237,7 +237,7 @@ pub struct Successors {
 impl Successors {
     /// Adds some facts that were put back. That happens to each fact at most once, so the runs do
     /// not overlap.
-    pub(crate) fn extend(&mut self, put_back: Vec<(Dot, u64, Dot)>) {
+    pub(crate) fn extend(&mut self, put_back: impl IntoIterator<Item = (Dot, u64, Dot)>) {
         self.runs.extend(put_back.into_iter().map(|(first, len, new)| (first, (len, new))));
     }
 
@@ -254,7 +254,7 @@ impl Successors {
     fn next(&self, dot: Dot) -> Option<(Dot, u64)> {
         let (first, (len, new)) = self.runs.range(..=dot).next_back()?;
         let at = dot.counter().checked_sub(first.counter())?;
-        (first.replica() == dot.replica() && at < *len).then(|| (later(*new, at), len - at))
+        (first.replica() == dot.replica() && at < *len).then(|| (new.plus(at), len - at))
     }
 
     /// Returns the number of events from this one on that have no successors.
@@ -274,7 +274,7 @@ impl Successors {
             let next = self.next(first);
             let count = next.map_or_else(|| self.unchanged(first), |(_, known)| known).min(len);
             if count < len {
-                pending.push((later(first, count), len - count));
+                pending.push((first.plus(count), len - count));
             }
             match next {
                 Some((new, _)) => pending.push((new, count)),
@@ -291,7 +291,10 @@ impl Successors {
             let runs = events.intervals();
             needed
                 .extend(runs.map(|(replica, first, last)| (Dot::trusted(replica, first), last - first + 1)));
-            change.visit(&mut |step| needed.push((step.dot, step.len)));
+            change.visit(&mut |step| {
+                needed.push((step.dot, step.len));
+                needed.extend(step.names.iter().map(|dot| (*dot, 1)));
+            });
         }
         let needed = Version::from_runs(needed);
         let mut successors = Successors::default();
@@ -307,8 +310,4 @@ impl Successors {
         }
         successors
     }
-}
-
-fn later(dot: Dot, by: u64) -> Dot {
-    Dot::trusted(dot.replica(), dot.counter() + by)
 }

@@ -22,10 +22,14 @@
 //! The state is therefore a union of elements, of which some are deleted, and it does not depend on
 //! the order of arrival. An element waits until its parent has arrived, and cannot be read before.
 //!
+//! The events that have deleted elements are kept, too. So a state can give a peer exactly the
+//! events that it lacks, and knows when a tombstone is [settled](tombstones).
+//!
 //! ```text
 //! leaves    runs of elements in reading order, and the values of those that are not deleted
 //! order     the order of the leaves, with counts: position -> leaf
 //! index     dot -> leaf
+//! removed   the unsettled deletions, and the tombstones of a sequence that was emptied
 //! ```
 //!
 //! The tree is that of Fugue: Weidner and Kleppmann, *The Art of the Fugue* (2023).
@@ -33,32 +37,43 @@
 mod anchor;
 mod change;
 mod content;
+mod deletion;
 mod index;
 mod loading;
 mod order;
 mod placing;
+mod radix;
+mod removed;
 mod reverting;
+mod saved;
 mod splices;
+mod tombstones;
 mod values;
 mod waiting;
 mod writers;
 
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::fmt;
 use core::ops::Range;
 
-use smallvec::SmallVec;
+use smallvec::{SmallVec, smallvec};
 
 pub use self::anchor::Anchor;
 pub(crate) use self::change::MOST_ELEMENTS;
 pub(crate) use self::change::give_values;
-pub use self::change::{Deletion, Run, SeqChange};
 use self::change::{Lost, whole};
-use self::content::{Content, Span, later, small};
+pub use self::change::{Run, SeqChange};
+use self::content::{Content, later, small};
+pub use self::deletion::Deletion;
+pub(crate) use self::deletion::{Direction, Victims};
+use self::removed::{Entry, Removed};
+pub(crate) use self::saved::{Chain, Saved};
 pub use self::splices::Splice;
 pub use self::values::{Chars, Values};
+use super::context::Context;
 use super::{
     Applying, Capturing, Change, Comparison, Earlier, Edit, Editable, Merging, Pen, Reverting, Selection,
     Settled, Settling, Store, Translation,
@@ -66,11 +81,15 @@ use super::{
 use crate::causality::{Names, Tag};
 use crate::{Dot, Version};
 
+/// The length above which a deletion of a run is remembered.
+const LONG_RUN: u64 = 32;
+
 /// A store of elements in an order.
 #[derive(Clone)]
 pub struct Seq<V> {
-    /// `None` while nothing was ever inserted.
+    /// `None` if there are no elements, or only packed tombstones.
     content: Option<Box<Content<V>>>,
+    removed: Option<Box<Removed>>,
 }
 
 impl<V: Values> Seq<V> {
@@ -101,26 +120,50 @@ impl<V: Values> Seq<V> {
         Some((&content.leaves[leaf as usize].values, place))
     }
 
-    /// Returns all elements as runs without values, in the order of their dots and as long as
-    /// possible; and the values: first those that can be read, in order, and then those of the
-    /// elements that wait for their parents.
-    pub(crate) fn to_saved(&self, names: &Names) -> (Vec<Run<V>>, V) {
-        let (mut runs, mut values) = (Vec::new(), self.all());
-        if let Some(content) = &self.content {
-            let spans = content.leaves.iter().flat_map(|leaf| &leaf.spans);
-            // The values follow in one piece. An empty one marks the runs that have some.
-            runs.extend(spans.map(|span| span.run(names, (!span.is_deleted).then(V::default))));
-            for run in content.waiting.iter() {
-                run.values.iter().for_each(|waiting| values.append(waiting.clone()));
-                runs.push(Run { values: run.values.as_ref().map(|_| V::default()), ..*run });
-            }
-        }
-        (SeqChange::of_runs(runs).runs, values)
+    /// Returns the events that `version` has, or those that it lacks.
+    fn events(&self, names: &Names, version: &Version, has: bool) -> SeqChange<V> {
+        let mut runs =
+            self.content.as_ref().map(|content| content.runs(names, version, has)).unwrap_or_default();
+        let deletions = self.removed_events(names, version, has, |run| runs.push(run));
+        SeqChange::of_parts(SeqChange::of_runs(runs).runs, deletions)
     }
 
-    /// Creates a sequence from the result of [`to_saved`](Self::to_saved). `names` must be sorted.
-    pub(crate) fn of_saved(names: &Names, runs: Vec<Run<V>>, values: V) -> Self {
-        Seq { content: (!runs.is_empty()).then(|| Box::new(Content::load(names, runs, values))) }
+    /// Returns the deletions that `version` has or lacks, in order and as long as possible, and
+    /// passes on such tombstones that are packed.
+    fn removed_events(
+        &self,
+        names: &Names,
+        version: &Version,
+        has: bool,
+        mut take: impl FnMut(Run<V>),
+    ) -> Vec<Deletion> {
+        let mut deletions = Vec::new();
+        for entry in self.entries(names) {
+            match entry {
+                Entry::Tombstones(run) => {
+                    run.split_by(version, |run, is_in| _ = (is_in == has).then(|| take(run)))
+                }
+                Entry::Deletion(deletion) => deletion.split_by(version, |deletion, is_in| {
+                    _ = (is_in == has).then(|| deletion.push_to(&mut deletions));
+                }),
+            }
+        }
+        if !deletions.is_sorted_by_key(|deletion| deletion.dot) {
+            deletions.sort_unstable_by_key(|deletion| deletion.dot);
+            core::mem::take(&mut deletions).into_iter().for_each(|deletion| deletion.push_to(&mut deletions));
+        }
+        deletions
+    }
+
+    /// Returns the elements that are not deleted, also those that wait for their parents.
+    fn living(&self, names: &Names) -> Version {
+        let Some(content) = &self.content else { return Version::new() };
+        let visible = content.visible_spans().map(|span| (names.dot(span.first), span.len.into()));
+        Version::from_runs(visible.chain(content.waiting.living()))
+    }
+
+    fn is_empty_store(&self) -> bool {
+        self.content.is_none() && self.removed.is_none()
     }
 
     fn all(&self) -> V {
@@ -132,18 +175,11 @@ impl<V: Values> Seq<V> {
     fn content(&mut self) -> &mut Content<V> {
         self.content.get_or_insert_with(|| Box::new(Content::new()))
     }
-
-    /// Drops the content if it has no elements.
-    fn drop_empty(&mut self) {
-        if self.content.as_ref().is_some_and(|content| content.is_empty()) {
-            self.content = None;
-        }
-    }
 }
 
 impl<V> Default for Seq<V> {
     fn default() -> Self {
-        Seq { content: None }
+        Seq { content: None, removed: None }
     }
 }
 
@@ -193,13 +229,19 @@ impl<V: Values + Eq> Edit<'_, Seq<V>> {
         let first = self.pen.dot(tag);
         // Copying a value may panic. If the change has the run by then, the state is cleaned.
         // The usual case, a character after the last one, needs no search for its place.
-        if content.is_typing_at(at, tag, len) {
-            self.change.type_on(first, len, values);
-            return content.type_on(len, |all, at| all.insert_copy(at, values));
+        let mut place = (None, false);
+        let typing = content.typing_at(at, (tag, first), len).or_else(|| {
+            place = content.parent_for(at);
+            // After a leaf was split, only the search has counted the elements before it.
+            content.typing_at(at, (tag, first), len)
+        });
+        if let Some(parent) = typing {
+            self.change.insert(first, len, (Some(self.pen.dot(parent)), false), values);
+            return content.type_on(tag, len, |all, at| all.insert_copy(at, values));
         }
-        let (spot, is_left) = content.parent_for(at);
+        let (spot, is_left) = place;
         let parent = spot.map(|spot| names.dot(content.tag(spot)));
-        self.change.insert(first, parent, is_left, values);
+        self.change.insert(first, len, (parent, is_left), values);
         let run = Run { first, len: len as u64, parent, is_left, values: Some(V::default()) };
         content.put_copy(names, run, spot, values);
     }
@@ -229,14 +271,30 @@ impl<V: Values + Eq> Edit<'_, Seq<V>> {
         while left > 0 {
             content.order.go_to(range.start);
             let spot = content.visible(range.start);
-            let count = (content.span(spot.position).len - spot.offset).min(small(left));
+            let count = content.span(spot.position).consecutive(spot.offset).min(small(left));
             let victim = (content.tag(spot), u64::from(count));
             content.bury(spot, count, &mut self.change.lost().values);
             self.change.lost().runs.push(victim);
             victims.push(victim);
             left -= count as usize;
         }
-        self.change.delete(dot, &mut victims, self.pen);
+        self.state.write_deletion(dot, &mut victims, self.change, self.pen);
+    }
+
+    /// Deletes the tombstones among some elements once more, so that they stay until this
+    /// transaction is settled.
+    pub(crate) fn delete_again(&mut self, elements: impl IntoIterator<Item = Dot>) {
+        let names = self.pen.names();
+        let elements: BTreeSet<Tag> = elements.into_iter().filter_map(|dot| names.tag(dot)).collect();
+        if !elements.is_empty() {
+            self.state.unpack(names);
+        }
+        let Some(content) = &self.state.content else { return };
+        let is_tombstone = |tag: &Tag| content.find(*tag).is_some_and(|spot| !content.is_visible(spot));
+        let mut victims: Vec<_> = elements.into_iter().filter(is_tombstone).map(|tag| (tag, 1)).collect();
+        if !victims.is_empty() {
+            self.state.write_deletion(self.pen.dot(self.pen.mint()), &mut victims, self.change, self.pen);
+        }
     }
 }
 
@@ -259,18 +317,22 @@ impl<V: Values> Seq<V> {
         let lost = change.lost();
         lost.runs.extend_from_slice(&victims);
         lost.values.append(values);
-        change.delete(pen.dot(pen.mint()), &mut victims, pen);
+        self.write_deletion(pen.dot(pen.mint()), &mut victims, change, pen);
         true
     }
-}
 
-impl<V: Values> SeqChange<V> {
-    /// Adds the deletion of some elements by the running transaction.
-    fn delete(&mut self, dot: Dot, victims: &mut [(Tag, u64)], pen: &Pen<'_>) {
+    /// Records that an event of the running transaction has deleted some elements.
+    fn write_deletion(
+        &mut self,
+        dot: Dot,
+        victims: &mut [(Tag, u64)],
+        change: &mut SeqChange<V>,
+        pen: &Pen<'_>,
+    ) {
         pen.note_kill();
         // Victims come in reading order. Sorted by event, neighbours are one run.
         victims.sort_unstable_by_key(|(tag, _)| pen.names().dot(*tag));
-        let mut runs: SmallVec<[(Dot, u64); 1]> = SmallVec::new();
+        let mut runs = Victims::new();
         for (tag, len) in victims {
             let dot = pen.names().dot(*tag);
             match runs.last_mut() {
@@ -282,13 +344,77 @@ impl<V: Values> SeqChange<V> {
                 _ => runs.push((dot, *len)),
             }
         }
-        self.deletions.push(Deletion { dot, victims: runs });
+        let deletion = Deletion::new(dot, runs);
+        self.keep_deletion(pen.names(), &deletion);
+        change.deletions.push(deletion);
+        let lost = change.lost();
+        if let Some(emptied) = self.pack() {
+            lost.emptied.get_or_insert(emptied);
+        }
+    }
+
+    /// Adds a run of another replica.
+    fn add(&mut self, names: &Names, run: Run<V>) {
+        let has_place = |parent| self.content.as_ref()?.find(names.tag(parent)?);
+        if self.is_packed() && run.parent.is_some_and(|parent| has_place(parent).is_none()) {
+            self.unpack(names);
+        }
+        self.content().add(names, run);
+    }
+
+    /// Applies new deletions of another replica. The values move to `dead`, and victims that may
+    /// wait for their parents are added to `waiting`.
+    fn apply_deletion(
+        &mut self,
+        deletion: &Deletion,
+        applying: &mut Applying<'_>,
+        waiting: &mut Vec<(Dot, u64)>,
+        dead: &mut V,
+    ) {
+        let (Context { names, seen, .. }, fresh) = (applying.context, applying.fresh);
+        // A join removes its dead elements by deletions in the names of these, which are no events.
+        if !seen.contains(deletion.dot) {
+            self.keep_deletion(names, deletion);
+        }
+        for &(first, len) in &deletion.victims {
+            let (replica, last) = (first.replica(), first.counter() + (len - 1));
+            let mut parts = SmallVec::<[_; 1]>::from_buf([(first.counter(), last)]);
+            // Otherwise many deletions of a few bytes could each walk all spans.
+            if let Some(content) = self.content.as_mut().filter(|_| len > LONG_RUN) {
+                let new =
+                    content.emptied.parts(replica, first.counter(), last).filter(|(.., is_known)| !is_known);
+                parts = new.map(|(from, to, _)| (from, to)).collect();
+                content.emptied.insert_run(replica, first.counter(), last);
+            }
+            for (from, to) in parts {
+                // Victims that have not arrived yet will be deleted when they do.
+                for (from, to, _) in seen.parts(replica, from, to).filter(|(.., is_seen)| !is_seen) {
+                    let missing = fresh.parts(replica, from, to).filter(|(.., is_fresh)| !is_fresh);
+                    missing.for_each(|(from, to, _)| _ = applying.runs.killed.insert_run(replica, from, to));
+                }
+                let (first, len) = (Dot::trusted(replica, from), to - from + 1);
+                if let Some((content, tag)) = self.content.as_mut().zip(names.tag(first)) {
+                    content.delete(tag, len, dead);
+                    waiting.extend((!content.waiting.is_empty()).then_some((first, len)));
+                }
+            }
+        }
+        match deletion.direction {
+            Direction::Together => applying.taken_in.push(deletion.dot),
+            _ => {
+                _ = applying.runs.taken_in.insert_run(
+                    deletion.dot.replica(),
+                    deletion.dot.counter(),
+                    deletion.last().counter(),
+                )
+            }
+        }
     }
 }
 
 impl<V: Values + Eq> Store for Seq<V> {
     fn is_empty(&self) -> bool {
-        self.content.is_none()
+        self.is_empty_store()
     }
 
     fn is_present(&self) -> bool {
@@ -296,10 +422,8 @@ impl<V: Values + Eq> Store for Seq<V> {
     }
 
     fn clear(&mut self, change: &mut Self::Change, pen: &Pen<'_>) {
-        let spans = self.content.iter().flat_map(|content| &content.leaves).flat_map(|leaf| &leaf.spans);
-        let victims =
-            spans.filter(|span| !span.is_deleted).map(|span| (span.first, span.len.into())).collect();
-        self.delete(victims, change, pen);
+        let victims = self.content.as_ref().map(|content| content.elements(0..content.len));
+        self.delete(victims.unwrap_or_default(), change, pen);
     }
 
     fn apply(&mut self, change: Self::Change, applying: &mut Applying<'_>) {
@@ -310,7 +434,7 @@ impl<V: Values + Eq> Store for Seq<V> {
             // Usually the whole run is new. Splitting it would copy its values several times.
             if context.ahead.is_empty() && fresh.has_run(replica, first, last) {
                 applying.runs.taken_in.insert_run(replica, first, last);
-                self.content().add(names, run);
+                self.add(names, run);
                 continue;
             }
             run.split_by(fresh, |run, is_news| {
@@ -322,194 +446,113 @@ impl<V: Values + Eq> Store for Seq<V> {
                     if is_gone {
                         run.values.take().into_iter().for_each(|values| dead.append(values));
                     }
-                    self.content().add(names, run);
+                    self.add(names, run);
                 });
             });
         }
-        // The victims without a place, which may be among the elements that wait for their parents.
         let mut waiting = Vec::new();
-        for Deletion { dot, victims } in change.deletions {
-            if !fresh.contains(dot) {
-                continue;
-            }
-            // Nearly always all of them have arrived.
-            let is_known = |(first, len): &(Dot, u64)| {
-                let last = first.counter() + (len - 1);
-                context.seen.has_run(first.replica(), first.counter(), last)
-            };
-            if victims.iter().all(is_known)
-                && let Some(here) = self.content.as_mut().filter(|content| content.waiting.is_empty())
-            {
-                for (first, len) in victims {
-                    names.tag(first).into_iter().for_each(|tag| _ = here.delete(tag, len, &mut dead));
+        for deletion in change.deletions {
+            deletion.split_by(fresh, |deletion, is_news| {
+                if is_news {
+                    self.apply_deletion(&deletion, applying, &mut waiting, &mut dead);
                 }
-                applying.taken_in.push(dot);
-                continue;
-            }
-            let mut known = Version::from_runs(victims);
-            let mut unknown = known.difference(&context.seen);
-            unknown.subtract(fresh);
-            // These elements have not arrived yet. They will be deleted when they do.
-            if !unknown.is_empty() {
-                known.subtract(&unknown);
-                applying.runs.killed.union(&unknown);
-            }
-            for (replica, first, last) in known.intervals() {
-                let (Some(here), Some(tag)) = (&mut self.content, names.tag(Dot::trusted(replica, first)))
-                else {
-                    continue;
-                };
-                let len = last - first + 1;
-                if !here.waiting.is_empty() {
-                    here.parts(tag, len, |at, count, spot| {
-                        waiting.extend(spot.is_none().then(|| (names.dot(later(tag, at)), count)));
-                    });
-                }
-                here.delete(tag, len, &mut dead);
-            }
-            applying.taken_in.push(dot);
+            });
         }
         if let Some(content) = self.content.as_mut().filter(|_| !waiting.is_empty()) {
             content.waiting.delete(&Version::from_runs(waiting), &mut dead);
         }
+        self.pack();
         // Dropping a value may panic. By then everything is done here.
         drop(dead);
     }
 
     fn merge(&mut self, other: Cow<'_, Self>, merging: &Merging<'_>, dead: &mut Self::Change) {
-        let (here, names) = (merging.here, merging.names);
-        let (mut news, mut deleted) = (Vec::new(), Vec::new());
-        if let Some(theirs) = &other.content {
-            // Copying a value may panic, so that comes first.
-            news = theirs.runs(&merging.there.names, &here.seen, false);
-            for span in theirs.leaves.iter().flat_map(|leaf| &leaf.spans).filter(|span| span.is_deleted) {
-                deleted.push((merging.there.names.dot(span.first), u64::from(span.len)));
-            }
-            let waiting = theirs.waiting.iter().filter(|run| run.values.is_none());
-            deleted.extend(waiting.map(|run| (run.first, run.len)));
+        let Merging { here, there, names, .. } = *merging;
+        // Copying a value may panic, so that comes first.
+        let news = other.events(&there.names, &here.seen, false);
+        // An element is dead if the other state knows it and does not have it alive. It is dropped
+        // after the merge.
+        let missing = self.living(names).difference(&other.living(&there.names));
+        let mut gone = missing.intersection(&there.seen);
+        gone.union(&missing.intersection(&there.ahead));
+        for (replica, first, last) in gone.intervals() {
+            let (dot, len) = (Dot::trusted(replica, first), last - first + 1);
+            let tags = names.tag(dot).into_iter().flat_map(|tag| (0..len).map(move |at| later(tag, at)));
+            tags.for_each(|tag| _ = merging.notes_dead(tag));
+            dead.deletions.push(Deletion::new(dot, smallvec![(dot, len)]));
         }
-        // The other state has deleted these elements before they arrived there.
-        let early = merging.there.ahead.intervals();
-        deleted.extend(early.map(|(replica, first, last)| (Dot::trusted(replica, first), last - first + 1)));
-        if let Some(content) = &self.content {
-            for (dot, len) in deleted.iter().copied() {
-                let Some(tag) = names.tag(dot) else { continue };
-                // Elements that are visible here and deleted there are dead. They are dropped after
-                // the merge.
-                for (tag, len) in content.visible_among(tag, len) {
-                    (0..len).for_each(|at| _ = merging.notes_dead(later(tag, at)));
-                    let dot = names.dot(tag);
-                    dead.deletions.push(Deletion { dot, victims: SmallVec::from_iter([(dot, len)]) });
-                }
-            }
-            let waiting = content.waiting.events();
-            if !waiting.is_empty() {
-                // Elements without a place may have been deleted as well.
-                for dot in Version::from_runs(deleted).intersection(&waiting).dots() {
-                    names.tag(dot).into_iter().for_each(|tag| _ = merging.notes_dead(tag));
-                    dead.deletions.push(Deletion { dot, victims: SmallVec::from_iter([(dot, 1)]) });
-                }
-            }
-            dead.deletions.sort_unstable_by_key(|deletion| deletion.dot);
-        }
-        for run in news {
+        for run in news.runs {
             run.split_by(&here.ahead, |mut run, is_gone| {
                 // Elements that were deleted before they arrived only need their places.
                 run.values = run.values.filter(|_| !is_gone);
-                self.content().add(names, run);
+                self.add(names, run);
             });
         }
+        news.deletions.iter().for_each(|deletion| self.keep_deletion(names, deletion));
+        self.pack();
     }
 
-    fn same(&self, other: &Self, naming: &Translation) -> bool {
-        // Two replicas may have split their runs differently, so neighbouring spans are joined
-        // before they are compared.
-        let tree = |seq: &Self, translate: &dyn Fn(Tag) -> Option<Tag>| {
-            let spans = seq.content.iter().flat_map(|content| {
-                content.order.leaves().flat_map(|leaf| &content.leaves[leaf as usize].spans)
-            });
-            let mut tree: Vec<Span> = Vec::new();
-            for span in spans {
-                let (Some(first), parent) = (translate(span.first), span.parent.and_then(translate)) else {
-                    return None;
-                };
-                let span = Span { first, parent, ..*span };
-                match tree.last_mut() {
-                    Some(last) if last.continues(&span) => last.len += span.len,
-                    _ => tree.push(span),
-                }
-            }
-            Some(
-                tree.into_iter()
-                    .map(|span| (span.first, span.parent, span.len, span.is_left, span.is_deleted))
-                    .collect::<Vec<_>>(),
-            )
-        };
-        let waiting = |seq: &Self| {
-            let runs = seq.content.iter().flat_map(|content| content.waiting.iter());
-            SeqChange::of_runs(runs.cloned().collect())
-        };
-        tree(self, &Some) == tree(other, &|tag| naming.translate(tag))
-            && self == other
-            && waiting(self) == waiting(other)
+    fn same(&self, other: &Self, naming: &Translation<'_>) -> bool {
+        self.events(naming.mine, Version::EMPTY, false) == other.events(naming.theirs, Version::EMPTY, false)
     }
 
     fn export(&self, names: &Names, wanted: &Selection<'_>) -> Self::Change {
         let (events, has) = wanted.events().map_or((Version::EMPTY, false), |(_, events)| (events, true));
-        let runs = self.content.as_ref().map(|content| content.runs(names, events, has));
-        SeqChange::of_runs(runs.unwrap_or_default())
+        self.events(names, events, has)
     }
 
     fn prune(&mut self, gone: &Selection<'_>) {
-        let Some(content) = &mut self.content else { return };
         // Everything is gone.
-        let Some((names, events)) = gone.events() else { return self.content = None };
+        let Some((names, events)) = gone.events() else { return *self = Seq::default() };
+        if events.is_empty() {
+            return;
+        }
         let mut dead = V::default();
         if gone.is_undone() {
-            dead = content.take_back(names, events);
-            self.drop_empty();
-        } else if !events.is_empty() {
-            let mut victims = Vec::new();
-            for span in content.leaves.iter().flat_map(|leaf| &leaf.spans).filter(|span| !span.is_deleted) {
-                let (replica, slot) = (names.id(span.first.slot()), span.first.slot());
-                let parts = events.parts(replica, span.first.counter(), span.last().counter());
-                let parts = parts.filter(|(.., is_gone)| *is_gone);
-                victims.extend(parts.map(|(from, to, _)| (Tag::new(slot, from), to - from + 1)));
+            self.unpack_without(names, events);
+            self.content.iter_mut().for_each(|content| dead = content.take_back(names, events));
+        } else {
+            let victims = self.living(names).intersection(events);
+            if let Some(content) = &mut self.content {
+                for (replica, first, last) in victims.intervals() {
+                    let tag = names.tag(Dot::trusted(replica, first));
+                    tag.into_iter().for_each(|tag| _ = content.delete(tag, last - first + 1, &mut dead));
+                }
+                content.waiting.delete(&victims, &mut dead);
             }
-            for (tag, len) in victims {
-                content.delete(tag, len, &mut dead);
-            }
-            let waiting = events.intersection(&content.waiting.events());
-            content.waiting.delete(&waiting, &mut dead);
         }
+        self.pack();
         // Dropping a value may panic. By then everything is done here.
         drop(dead);
     }
 
-    /// Nothing is settled: deleted elements keep their places, because others hang on them.
-    fn settle(&mut self, _: &Settling) {}
+    fn settle(&mut self, settling: &Settling) {
+        self.settle_except(settling, []);
+    }
 
     fn keeps_rule(_: &Self::Change, _: &Pen<'_>, _: Settled) -> bool {
         true
     }
 
     fn undo(&mut self, change: &mut Self::Change, pen: &Pen<'_>) {
-        let Lost { runs: lost, mut values } = core::mem::take(change.lost());
-        let runs = core::mem::take(change).runs;
-        let mut dead = V::default();
+        let Lost { runs: lost, mut values, .. } = change.take_lost();
+        let SeqChange { runs, deletions, .. } = core::mem::take(change);
+        let (mut minted, mut dead) = (Version::new(), V::default());
+        pen.minted().into_iter().for_each(|(first, last)| _ = minted.insert_run(pen.replica(), first, last));
+        if !deletions.is_empty() {
+            self.unpack_without(pen.names(), &minted);
+        }
         if let Some(content) = &mut self.content {
             // The values were appended in this order, so the last ones are taken off first.
             for (tag, len) in lost.into_iter().rev() {
                 content.revive(tag, values.split_off(values.len() - whole(len)));
             }
             // A transaction that has only deleted leaves no elements to take back.
-            if let Some((first, last)) = pen.minted().filter(|_| !runs.is_empty()) {
-                let mut minted = Version::new();
-                minted.insert_run(pen.replica(), first, last);
+            if !runs.is_empty() {
                 dead = content.take_back(pen.names(), &minted);
             }
         }
-        self.drop_empty();
+        self.pack();
         // Dropping a value may panic. By then everything is done here.
         drop((runs, dead));
     }
@@ -526,7 +569,7 @@ impl<V: Values + Eq> Store for Seq<V> {
 
     fn capture(&self, change: &mut Self::Change, inverse: &mut Self::Change, capturing: Capturing<'_>) {
         if !change.is_empty() {
-            Self::capture_elements(change, inverse, capturing);
+            self.capture_elements(change, inverse, capturing);
         }
     }
 

@@ -63,6 +63,10 @@ pub enum Settled {
 /// A horizon that advances: the previously settled events, and the new ones.
 #[derive(Debug)]
 pub struct Settling {
+    pub(super) names: Names,
+    pub(super) horizon: Arc<Version>,
+    /// True after a join of states with different horizons, where any settled fact may be due.
+    pub(super) is_join: bool,
     /// The last previously settled counter, by slot.
     before: Vec<u64>,
     now: Vec<u64>,
@@ -73,10 +77,13 @@ pub struct Settling {
 }
 
 impl Settling {
-    pub(super) fn new(names: &Names, before: &Version, now: &Version) -> Self {
+    pub(super) fn new(names: &Names, before: &Version, now: &Arc<Version>) -> Self {
         // A horizon has no gaps, so one counter for each replica tells whether a fact is settled.
         let by_slot = |horizon: &Version| names.ids().iter().map(|id| horizon.last(*id)).collect();
         Settling {
+            names: names.clone(),
+            horizon: Arc::clone(now),
+            is_join: before == &**now,
             before: by_slot(before),
             now: by_slot(now),
             is_done: Cell::default(),
@@ -86,14 +93,14 @@ impl Settling {
 
     /// Settles a store, and then removes the places that became empty. Settled facts are combined
     /// only once, even if dropping a key panics and this is called again.
-    pub(super) fn settle<S: Store>(&self, store: &mut S, names: &Names) {
+    pub(super) fn settle<S: Store>(&self, store: &mut S) {
         if !self.is_done.get() {
             store.settle(self);
             self.is_done.set(true);
         }
         if self.has_dropped.get() {
             // Pruning nothing removes empty places.
-            store.prune(&Selection::new(names, Version::EMPTY));
+            store.prune(&Selection::new(&self.names, Version::EMPTY));
         }
     }
 

@@ -21,7 +21,8 @@
 //! **Versions come first.** A fact is *news* if the other side does not know its event, and is sent
 //! as it is. The fact of an event that both sides know may be live on one side only, because the
 //! other side has removed it. An [estimator](estimate) returns the approximate number of such
-//! facts, and a [sketch](super::sketch) of that size finds them.
+//! facts, and a [sketch](super::sketch) of that size finds them. Sequences keep their deletions, so
+//! all their differences are news.
 //!
 //! **One walk.** A [`Scan`] lists the facts of a state once, for all comparisons of that state;
 //! everything else is passes over that list. The state is not held: it may take in events during

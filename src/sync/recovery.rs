@@ -359,6 +359,6 @@ fn read_rest<D: PortableDelta>(input: &mut Input<'_>) -> Result<Rest<D>, DecodeE
         seen: Version::read(input)?,
         ahead: Version::read(input)?,
         gone: Version::read(input)?,
-        facts: D::read_part(input)?,
+        facts: input.part_of_state()?,
     })
 }

@@ -51,7 +51,7 @@ pub trait Portable: Root<Delta: PortableDelta> + Codec {
 
 /// A delta that can be sent.
 pub trait PortableDelta: Events + Codec {
-    /// Returns true if each of its events adds a fact and does nothing else: see
+    /// Returns true if each of its events adds a fact or an unsettled deletion to a state: see
     /// [`Portable::facts_of`].
     fn only_adds(&self) -> bool;
 
@@ -92,10 +92,10 @@ impl<S: Columns + 'static> Portable for Causal<S> {
 
 impl<S: Columns> PortableDelta for Delta<S> {
     fn only_adds(&self) -> bool {
-        // With as many facts as events, each event adds exactly one.
+        // With as many steps as events, each event has exactly one.
         let (mut only_adds, mut facts) = (self.sweeps().len() == 0, 0_u128);
         self.change().visit(&mut |step| {
-            only_adds &= step.adds && step.kills.is_empty() && !step.is_dead;
+            only_adds &= step.can_be_kept();
             facts += u128::from(step.len);
         });
         only_adds && facts == self.events().dot_count()

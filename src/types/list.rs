@@ -44,7 +44,7 @@ use crate::store::{Edit, Newtype, Seq, Value};
 ///
 /// Finding, inserting and removing take some hundred nanoseconds. An item takes its own size, and
 /// 80 bytes more if it was not inserted right after the one before it, by the same replica. Removed
-/// items leave their places behind: those that were next to each other take some 80 bytes together.
+/// items leave their places behind, as in a [`Text`](crate::Text).
 ///
 /// # Not for
 ///

@@ -12,15 +12,17 @@
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::cell::RefCell;
 use core::fmt;
 use core::ops::Range;
 
 use crate::causality::{Names, Ticks};
 use crate::store::observe::{Comparison, Observe, Shown, each_key};
 use crate::store::{
-    Chars, Dots, Edit, Editable, Key, Keyed, Newtype, Reverting, Rule, Seq, Splice, Store, Successors, Value,
+    Chars, Dots, Edit, Editable, Key, Keyed, Newtype, Pen, Reverting, Rule, Seq, Settling, Splice, Store,
+    Successors, Value,
 };
-use crate::{Anchor, Causal, Text, record};
+use crate::{Anchor, Causal, Dot, Text, record};
 
 /// A text that several people write at once, with marks: bold, colors, links, comments.
 ///
@@ -122,6 +124,17 @@ record! {
 /// name away.
 type Mark<V> = (Ticks, (Anchor, Anchor, Option<V>));
 
+/// Returns the characters to which a mark is attached. Their places stay as long as the mark.
+fn pins<V>((_, (from, to, _)): &Mark<V>) -> impl Iterator<Item = Dot> + use<V> {
+    [from.element(), to.element()].into_iter().flatten()
+}
+
+impl<K: Key, V: Value> Parts<K, V> {
+    fn pins(marks: &Keyed<K, Dots<Mark<V>>>) -> impl Iterator<Item = Dot> {
+        marks.iter().flat_map(|(_, marks)| marks.values()).flat_map(pins)
+    }
+}
+
 /// Returns an anchor at a position of a text, after the character before it or before the one after
 /// it.
 type Side = fn(&Seq<Chars>, &Names, usize) -> Option<Anchor>;
@@ -134,7 +147,7 @@ impl<K: Key, V: Value> RichText<K, V> {
 
     /// Returns the parts of the text between which marks change, each with its marks.
     fn spans(&self, names: &Names) -> impl Iterator<Item = (String, BTreeMap<K, V>)> {
-        let text = self.parts.text.inner();
+        let text = self.parts.text.inner().unpacked(names);
         // Where marks begin, each with its value, and where they end.
         let mut ends = Vec::new();
         for (name, marks) in &self.parts.marks {
@@ -267,9 +280,7 @@ impl<K: Key, V: Value> Edit<'_, RichText<K, V>> {
 
     /// Removes all characters and marks.
     pub fn clear(&mut self) {
-        let mut parts = self.inner();
-        parts.text.clear();
-        parts.marks.clear();
+        Store::clear(self.state, self.change, self.pen);
     }
 
     /// Returns the parts of the text with their marks, as [`Causal::spans`] does: to choose within
@@ -375,6 +386,7 @@ impl<K: Key, V: Value> Edit<'_, RichText<K, V>> {
             return;
         }
         let (names, mut parts) = (self.pen.names(), self.inner());
+        parts.text.inner().state.unpack(names);
         let text = Newtype::inner(&*parts.text);
         let ends = from(text, names, range.start).zip(to(text, names, range.end));
         let Some((from, to)) = ends else { return };
@@ -391,7 +403,11 @@ impl<K: Key, V: Value> Edit<'_, RichText<K, V>> {
         let mut marks = parts.marks.entry(name);
         let time = marks.next_time();
         // No character can read the covered marks any more, so they need not be kept.
-        marks.write_over((time, (from, to, value)), is_covered);
+        let released = RefCell::new(Vec::new());
+        marks.write_over((time, (from, to, value)), |mark| {
+            is_covered(mark).then(|| released.borrow_mut().extend(pins(mark))).is_some()
+        });
+        parts.text.inner().delete_again(released.take());
     }
 }
 
@@ -414,6 +430,18 @@ impl<K: Key, V: Value> Newtype for RichText<K, V> {
         !self.text().is_empty()
     }
 
+    fn settle_parts(&mut self, settling: &Settling) {
+        let Parts { text, marks } = &mut self.parts;
+        text.inner_mut().settle_except(settling, Parts::pins(marks));
+    }
+
+    fn clear_facts(&mut self, change: &mut <Parts<K, V> as Editable>::Change, pen: &Pen<'_>) {
+        let mut parts = self.parts.edit(change, pen);
+        parts.text.inner().delete_again(Parts::pins(&parts.marks));
+        parts.text.clear();
+        parts.marks.clear();
+    }
+
     const UNDONE: Option<Rule> = Some(Rule::Each);
 
     /// Characters that are put back have new events, and get the marks of the old ones.
@@ -423,27 +451,33 @@ impl<K: Key, V: Value> Newtype for RichText<K, V> {
         reverting: &mut Reverting<'_>,
     ) {
         let mut parts = edit.inner();
-        // The characters of an earlier mark may have been put back since.
-        let now = |anchor: &Anchor| anchor.map(|dot| reverting.now_since(dot));
+        let (names, before) = (parts.marks.pen.names(), reverting.put_back.len());
+        let marks = parts.marks.iter().flat_map(|(_, marks)| marks.with_dots(names));
+        let mut released: BTreeMap<Dot, _> = marks.map(|(dot, mark)| (dot, pins(mark))).collect();
+        reverting.anchors = Parts::pins(&parts.marks).collect();
+        Text::revert(&mut parts.text, inverse.text, reverting);
+        let (anchors, mut new) = (core::mem::take(&mut reverting.anchors), Successors::default());
+        new.extend(reverting.put_back[before..].iter().copied());
+        parts.text.inner().state.unpack(names);
+        // The characters of an earlier mark may have been put back since. Those that are still
+        // removed may be settled elsewhere, unless another mark is attached to them.
+        let now = |dot| new.now(reverting.now_since(dot));
+        let now = |anchor: Anchor| match anchor.element() {
+            Some(dot) if anchors.contains(&now(dot)) => Some(anchor.map(now)),
+            _ => Newtype::inner(&*parts.text).visible_anchor(names, anchor, now),
+        };
         inverse.marks.keys.for_each_value(|marks| {
             marks.events.for_each_mut(|event| {
                 if let Some((_, (from, to, _))) = &mut event.add {
-                    (*from, *to) = (now(from), now(to));
+                    (*from, *to) =
+                        now(*from).zip(now(*to)).unwrap_or((Anchor::Before(None), Anchor::Before(None)));
                 }
             });
         });
         Keyed::revert(&mut parts.marks, inverse.marks, reverting);
-        let ends = parts.marks.iter().flat_map(|(_, marks)| marks.values());
-        let ends = ends.flat_map(|(_, (from, to, _))| [from.element(), to.element()]);
-        reverting.anchors = ends.flatten().collect();
-        let before = reverting.put_back.len();
-        Text::revert(&mut parts.text, inverse.text, reverting);
-        reverting.anchors.clear();
-        let mut new = Successors::default();
-        new.extend(reverting.put_back[before..].to_vec());
         let follow = |anchor: &Anchor| match anchor {
             Anchor::After(_) => anchor.map(|dot| new.now(dot)),
-            // New characters are after the places of the old ones.
+            // New characters come after a tombstone to which a mark is attached.
             Anchor::Before(_) => *anchor,
         };
         let (pen, mut moved) = (parts.marks.pen, Vec::new());
@@ -466,6 +500,12 @@ impl<K: Key, V: Value> Newtype for RichText<K, V> {
                 marks.add(mark);
             }
         }
+        parts
+            .marks
+            .iter()
+            .flat_map(|(_, marks)| marks.with_dots(names))
+            .for_each(|(dot, _)| _ = released.remove(&dot));
+        parts.text.inner().delete_again(released.into_values().flatten());
     }
 
     fn was_visible(texts: Comparison<'_, Self>) -> bool {

@@ -49,8 +49,8 @@ use crate::store::{Chars, Edit, Newtype, Seq, Values};
 ///
 /// Reading takes `O(n)`, and a write some hundred nanoseconds, wherever it is. A run of characters
 /// that was typed at once takes its bytes and some 80 more. Removed characters leave their places
-/// behind: those that were next to each other take some 80 bytes together, and twice that if they
-/// were within a run.
+/// behind: 40 to 130 bytes for those that were next to each other, and some 5 once the whole text is
+/// empty. [Settling](crate::Causal::settle) drops the places on which nothing hangs.
 ///
 /// # Not for
 ///

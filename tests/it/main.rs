@@ -28,6 +28,7 @@ mod sequences;
 mod settle;
 mod sync;
 mod tokens;
+mod tombstones;
 mod undo;
 mod watchers;
 mod whole;

@@ -20,7 +20,7 @@ impl<S: Store> Causal<S> {
         }
         // A fact that is ahead was killed by an event that was seen.
         let mut sound = !seen.intersects(&ahead) && (ahead.is_empty() || !seen.is_empty());
-        facts.visit(&mut |step| sound &= step.adds && step.kills.is_empty());
+        facts.visit(&mut |step| sound &= step.can_be_kept());
         if !sound {
             return Err("a state has live facts only, and no event that it has seen is ahead of it");
         }
@@ -29,6 +29,9 @@ impl<S: Store> Causal<S> {
             // A state is read as a delta that an empty state takes in, with the checks of a delta.
             .apply_within(Delta::from_parts(seen, facts, Vec::new())?, Names::FOR_SAVED)
             .map_err(|_| "a state cannot name so many replicas")?;
+        if !ahead.covers(&state.context.ahead) {
+            return Err("a state has deleted elements that it has neither seen nor recorded as ahead");
+        }
         (state.context.ahead, state.context.horizon) = (ahead, horizon.into());
         Ok(state)
     }

@@ -1,6 +1,8 @@
 //! Positions in a sequence that stay valid while others write.
 
-use super::content::{Spot, later};
+use alloc::borrow::Cow;
+
+use super::removed::Entry;
 use super::{Seq, Values};
 use crate::causality::Names;
 use crate::store::Newtype;
@@ -10,7 +12,8 @@ use crate::{Causal, Dot};
 /// others write: a cursor, or the end of a selection.
 ///
 /// It is right after an element, or right before one. If the element is removed, the anchor is
-/// where the element was. It can be sent to other replicas.
+/// where the element was, at least until the removal is [settled](crate::Causal::settle). It can be
+/// sent to other replicas.
 ///
 /// ```
 /// use rejoin::{Replica, Text};
@@ -71,8 +74,7 @@ impl<V: Values> Seq<V> {
 
     fn element(&self, names: &Names, at: usize) -> Option<Dot> {
         let content = self.content.as_ref().filter(|content| at < content.len)?;
-        let Spot { position, offset } = content.visible(at);
-        Some(names.dot(later(content.span(position).first, offset.into())))
+        Some(names.dot(content.tag(content.visible(at))))
     }
 
     /// Returns the number of visible elements before an anchor.
@@ -80,15 +82,28 @@ impl<V: Values> Seq<V> {
         let (dot, has_passed) = match anchor {
             Anchor::After(None) => return Some(0),
             Anchor::Before(None) => return Some(self.len()),
-            Anchor::After(Some(dot)) => (*dot, 1),
-            Anchor::Before(Some(dot)) => (*dot, 0),
+            Anchor::After(Some(dot)) => (*dot, true),
+            Anchor::Before(Some(dot)) => (*dot, false),
         };
-        let content = self.content.as_ref()?;
-        // An element without a name or a place has not arrived yet.
-        let Spot { position, offset } = content.find(names.tag(dot)?)?;
-        // A deleted element takes no room, so both of its sides are the same position.
-        let within = if content.span(position).is_deleted { 0 } else { offset as usize + has_passed };
-        Some(content.order.before(position.leaf) + content.leaf(position).before(position.at) + within)
+        if let Some(content) = &self.content
+            && let Some(spot) = names.tag(dot).and_then(|tag| content.find(tag))
+        {
+            return Some(if has_passed { content.count_through(spot) } else { content.count_before(spot) });
+        }
+        let has_it =
+            |entry| matches!(entry, Entry::Tombstones(run) if (run.first..=run.last()).contains(&dot));
+        (self.is_packed() && self.entries(names).any(has_it))
+            .then(|| self.unpacked(names).position(names, anchor))?
+    }
+
+    /// Returns the sequence with all tombstones in its tree, for many calls of
+    /// [`position`](Self::position).
+    pub(crate) fn unpacked(&self, names: &Names) -> Cow<'_, Self> {
+        let mut seq = Cow::Borrowed(self);
+        if self.is_packed() {
+            seq.to_mut().unpack(names);
+        }
+        seq
     }
 }
 
@@ -113,8 +128,8 @@ impl<S> Causal<S> {
         place(self)?.inner().before(self.names(), at)
     }
 
-    /// Returns the present position of an [`Anchor`]; `None` if the element has not arrived yet, or
-    /// if `place` finds another sequence.
+    /// Returns the present position of an [`Anchor`]; `None` if the element has not arrived yet or was
+    /// dropped by settling, or if `place` finds another sequence.
     pub fn position<V: Values + 'static, T: Newtype<Inner = Seq<V>> + 'static>(
         &self,
         place: impl FnOnce(&S) -> Option<&T>,

@@ -3,10 +3,12 @@
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
+use core::fmt;
 
 use smallvec::SmallVec;
 
-use super::Values;
+use super::content::Content;
+use super::{Deletion, Direction, Values};
 use crate::causality::Tag;
 use crate::store::change::{Change, Step};
 use crate::{Dot, Version};
@@ -33,7 +35,7 @@ pub(crate) const MOST_ELEMENTS: u64 = u32::MAX as u64;
 impl<V: Values> Run<V> {
     /// Returns the dot of an element.
     pub(crate) fn dot(&self, at: u64) -> Dot {
-        Dot::trusted(self.first.replica(), self.first.counter() + at)
+        self.first.plus(at)
     }
 
     pub(crate) fn last(&self) -> Dot {
@@ -120,16 +122,6 @@ pub(super) fn whole(n: u64) -> usize {
     usize::try_from(n).unwrap_or(usize::MAX)
 }
 
-/// An event that deletes elements.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(deny_unknown_fields))]
-pub struct Deletion {
-    pub(crate) dot: Dot,
-    /// The first dots of runs of deleted elements, and their lengths: sorted, and apart from each
-    /// other.
-    pub(crate) victims: SmallVec<[(Dot, u64); 1]>,
-}
-
 /// The changes of a sequence: runs and deletions, each sorted by dot.
 #[derive(Clone, Debug)]
 pub struct SeqChange<V> {
@@ -140,11 +132,19 @@ pub struct SeqChange<V> {
 }
 
 /// Deleted elements, to restore them if the transaction fails.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(super) struct Lost<V> {
     /// The first elements and the lengths of runs.
     pub(super) runs: SmallVec<[(Tag, u64); 1]>,
     pub(super) values: V,
+    /// The tree with the places of all earlier elements, if the transaction has packed these.
+    pub(super) emptied: Option<Box<Content<V>>>,
+}
+
+impl<V> fmt::Debug for Lost<V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Lost").field("runs", &self.runs).finish_non_exhaustive()
+    }
 }
 
 impl<V: Default> Default for SeqChange<V> {
@@ -185,6 +185,11 @@ impl<V: Values> SeqChange<V> {
         self.lost.take().map(|lost| *lost).unwrap_or_default()
     }
 
+    /// Returns the tree as it was when the transaction packed it, if it did.
+    pub(super) fn emptied(&self) -> Option<&Content<V>> {
+        self.lost.as_ref()?.emptied.as_deref()
+    }
+
     /// Returns copies of the elements that the transaction has deleted, with their values.
     pub(super) fn lost_runs(&self) -> impl Iterator<Item = (Tag, V)> {
         let mut start = 0;
@@ -197,23 +202,19 @@ impl<V: Values> SeqChange<V> {
     }
 
     /// Adds elements that the running transaction inserts.
-    pub(super) fn insert(&mut self, first: Dot, parent: Option<Dot>, is_left: bool, values: &V::Slice) {
-        // Such an element continues the run of its parent, if the transaction has inserted that
-        // too.
-        if !is_left && parent.is_some_and(|parent| parent.next() == Some(first)) {
-            return self.type_on(first, V::count(values), values);
-        }
-        let mut all = V::default();
-        all.insert_copy(0, values);
-        self.runs.push(Run { first, len: V::count(values) as u64, parent, is_left, values: Some(all) });
-    }
-
-    /// Adds elements that the running transaction inserts after the event before them.
-    pub(super) fn type_on(&mut self, first: Dot, len: usize, values: &V::Slice) {
-        let parent = Dot::trusted(first.replica(), first.counter() - 1);
+    #[inline]
+    pub(super) fn insert(
+        &mut self,
+        first: Dot,
+        len: usize,
+        (parent, is_left): (Option<Dot>, bool),
+        values: &V::Slice,
+    ) {
         // Elements that follow the last run of this transaction become a part of it.
-        if let Some(Run { first, len: before, values: Some(all), .. }) = self.runs.last_mut()
-            && first.counter() + (*before - 1) == parent.counter()
+        if let Some(Run { first: start, len: before, values: Some(all), .. }) = self.runs.last_mut()
+            && start.counter() + *before == first.counter()
+            && !is_left
+            && parent.is_some_and(|parent| parent.next() == Some(first))
         {
             all.insert_copy(all.len(), values);
             *before += len as u64;
@@ -221,13 +222,7 @@ impl<V: Values> SeqChange<V> {
         }
         let mut all = V::default();
         all.insert_copy(0, values);
-        self.runs.push(Run {
-            first,
-            len: len as u64,
-            parent: Some(parent),
-            is_left: false,
-            values: Some(all),
-        });
+        self.runs.push(Run { first, len: len as u64, parent, is_left, values: Some(all) });
     }
 
     /// Adds a run that comes after all others. Elements that are there already are left out.
@@ -275,15 +270,17 @@ impl<V: Values> Change for SeqChange<V> {
         self.runs.is_empty() && self.deletions.is_empty()
     }
 
-    /// Deleted elements keep their places, so a sequence that was written to is never empty.
+    /// Deletions are kept, so a sequence that was written to is never empty.
     fn is_solid(&self) -> bool {
         !self.is_empty()
     }
 
     fn append(&mut self, mut other: Self) {
         if let Some(lost) = other.lost.take() {
-            self.lost().runs.extend(lost.runs);
-            self.lost().values.append(lost.values);
+            let mine = self.lost();
+            mine.runs.extend(lost.runs);
+            mine.values.append(lost.values);
+            mine.emptied = mine.emptied.take().or(lost.emptied);
         }
         self.union(other);
     }
@@ -313,8 +310,11 @@ impl<V: Values> Change for SeqChange<V> {
                 }
             });
         }
-        let deletions = self.deletions.iter().filter(|deletion| wanted.contains(deletion.dot));
-        selected.deletions = deletions.cloned().collect();
+        for deletion in self.deletions.iter().cloned() {
+            deletion.split_by(wanted, |deletion, is_wanted| {
+                selected.deletions.extend(is_wanted.then_some(deletion))
+            });
+        }
         selected
     }
 
@@ -326,14 +326,22 @@ impl<V: Values> Change for SeqChange<V> {
                 adds: true,
                 kills: &[],
                 names: run.parent.as_slice(),
-                is_dead: run.values.is_none(),
+                is_of_state: run.values.is_none(),
             });
         }
-        for Deletion { dot, victims } in &self.deletions {
+        for deletion @ Deletion { dot, victims, direction } in &self.deletions {
             // A run of victims may have four thousand million elements, so it is named by its first
             // one.
             let names: SmallVec<[Dot; 1]> = victims.iter().map(|(first, _)| *first).collect();
-            visit(Step { dot: *dot, len: 1, adds: false, kills: &[], names: &names, is_dead: false });
+            let is_of_state = *direction != Direction::Together;
+            visit(Step {
+                dot: *dot,
+                len: deletion.events(),
+                adds: false,
+                kills: &[],
+                names: &names,
+                is_of_state,
+            });
         }
     }
 }
@@ -345,7 +353,7 @@ mod wire {
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-    use super::{Deletion, MOST_ELEMENTS, Run, SeqChange, Values, whole};
+    use super::{Deletion, Direction, MOST_ELEMENTS, Run, SeqChange, Values, whole};
     use crate::Dot;
     use crate::store::fields::{ReadChange, read_whole};
 
@@ -384,9 +392,10 @@ mod wire {
             };
             // Equal changes must have one encoded form, so runs that could be one are refused.
             let is_sound = runs.iter().all(|run| fits(run.first, run.len) && elements(run));
-            let is_sorted =
+            let is_sorted = || {
                 runs.windows(2).all(|pair| pair[0].last() < pair[1].first && !pair[0].goes_on(&pair[1]))
-                    && deletions.windows(2).all(|pair| pair[0].dot < pair[1].dot);
+                    && deletions.windows(2).all(|pair| pair[0].last() < pair[1].dot)
+            };
             let has_victims = deletions.iter().all(|deletion| {
                 let victims = &deletion.victims;
                 let are_apart = |pair: &[(Dot, u64)]| {
@@ -396,8 +405,10 @@ mod wire {
                 !victims.is_empty()
                     && victims.iter().all(|(first, len)| fits(*first, *len))
                     && victims.windows(2).all(are_apart)
+                    && (deletion.direction == Direction::Together
+                        || matches!(victims[..], [(_, len @ 2..)] if fits(deletion.dot, len)))
             });
-            if !is_sound || !is_sorted || !has_victims {
+            if !is_sound || !has_victims || !is_sorted() {
                 return Err(D::Error::custom("these are not the changes of a sequence"));
             }
             Ok(SeqChange::of_parts(runs, deletions))

@@ -34,6 +34,16 @@ pub(super) struct Content<V> {
     /// The end of the last insertion; `None` if something else was written since. This span is
     /// added to the index only when writing goes on elsewhere.
     typing: Option<Typing>,
+    /// True if a span may have a stride.
+    has_strides: bool,
+    /// The long runs that deletions have named. None of their elements is visible, so a deletion
+    /// that names them again costs nothing.
+    pub(super) emptied: Version,
+    /// The last two neighbours with many tombstones between them, and whether the second is below
+    /// the first.
+    pub(super) neighbours: Option<([Tag; 2], bool)>,
+    /// True if the tombstones of this sequence were packed once, and needed again.
+    pub(super) was_unpacked: bool,
 }
 
 /// The end of an insertion. The next one is nearly always there, and needs no search.
@@ -45,13 +55,7 @@ struct Typing {
     /// The last element of the span, and the number of elements for which there is room.
     last: Tag,
     room: usize,
-}
-
-impl Typing {
-    /// Returns true if elements from `first` on can be added.
-    fn takes(&self, first: Tag, len: usize) -> bool {
-        is_next(self.last, first) && len <= self.room
-    }
+    stride: u8,
 }
 
 #[derive(Clone)]
@@ -61,17 +65,21 @@ pub(super) struct Leaf<V> {
     pub(super) values: V,
 }
 
-/// Neighbouring elements of one run.
+/// Neighbouring elements, each the right child of the one before.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Span {
     pub(super) first: Tag,
+    /// The difference between the dots of two neighbours. It is above 1 if the writer has written
+    /// something else after each of them, such as a cursor. Such a span is visible, and no other
+    /// element has a dot between its first and its last one.
+    pub(super) stride: u8,
     /// The parent of the first element; `None` at the top of the tree.
     pub(super) parent: Option<Tag>,
     pub(super) len: u32,
     /// The numbers of steps to the right and to the left on the way from the top of the tree to the
     /// first element. The subtree on one side of an element ends at the first element that has no
     /// more steps to that side.
-    pub(super) rights: u32,
+    pub(super) rights: u64,
     pub(super) lefts: u32,
     pub(super) is_left: bool,
     pub(super) is_deleted: bool,
@@ -114,8 +122,28 @@ fn add_run(runs: &mut Few<(Tag, u64)>, first: Tag, len: u64) {
 }
 
 impl Span {
+    /// Returns the element at an offset.
+    pub(super) fn at(&self, offset: u32) -> Tag {
+        later(self.first, u64::from(offset) * u64::from(self.stride))
+    }
+
     pub(super) fn last(&self) -> Tag {
-        later(self.first, u64::from(self.len) - 1)
+        self.at(self.len - 1)
+    }
+
+    /// Returns the number of elements with consecutive dots, from an offset on.
+    pub(super) fn consecutive(&self, offset: u32) -> u32 {
+        if self.stride == 1 { self.len - offset } else { 1 }
+    }
+
+    /// Returns the span in parts with consecutive dots.
+    pub(super) fn pieces(self) -> impl Iterator<Item = Span> {
+        let len = self.consecutive(0);
+        (0..self.len / len).map(move |at| Span {
+            len,
+            stride: 1,
+            ..if at == 0 { self } else { self.rest(at) }
+        })
     }
 
     pub(super) fn visible(&self) -> usize {
@@ -126,10 +154,10 @@ impl Span {
     /// Returns the elements from `at` on, which must not be 0.
     pub(super) fn rest(&self, at: u32) -> Self {
         Span {
-            first: later(self.first, at.into()),
-            parent: Some(later(self.first, u64::from(at) - 1)),
+            first: self.at(at),
+            parent: Some(self.at(at - 1)),
             len: self.len - at,
-            rights: self.rights.saturating_add(at),
+            rights: self.rights + u64::from(at),
             is_left: false,
             ..*self
         }
@@ -140,6 +168,7 @@ impl Span {
         next.parent == Some(self.last())
             && !next.is_left
             && self.is_deleted == next.is_deleted
+            && (self.stride, next.stride) == (1, 1)
             && is_next(self.last(), next.first)
     }
 
@@ -150,7 +179,7 @@ impl Span {
         self.continues(next) && self.len.checked_add(next.len).is_some_and(|len| len <= most)
     }
 
-    /// Returns the run that these elements are.
+    /// Returns the run that these elements are, which must be consecutive.
     pub(super) fn run<V>(&self, names: &Names, values: Option<V>) -> Run<V> {
         Run {
             first: names.dot(self.first),
@@ -162,9 +191,21 @@ impl Span {
     }
 
     pub(super) fn offset_of(&self, tag: Tag) -> Option<u32> {
-        let offset = tag.counter().checked_sub(self.first.counter())?;
-        let is_within = tag.slot() == self.first.slot() && offset < self.len.into();
-        is_within.then(|| small(offset))
+        let (distance, stride) = (tag.bits().wrapping_sub(self.first.bits()), u64::from(self.stride));
+        if distance >= u64::from(self.len) * stride {
+            return None;
+        }
+        if stride == 1 {
+            Some(small(distance))
+        } else {
+            (distance % stride == 0).then(|| small(distance / stride))
+        }
+    }
+
+    /// Returns the offset of the first element with a greater dot than `tag`.
+    fn offset_after(&self, tag: Tag) -> Option<u32> {
+        let after = |distance| small(distance / u64::from(self.stride) + 1);
+        (tag < self.last()).then(|| tag.bits().checked_sub(self.first.bits()).map_or(0, after))
     }
 }
 
@@ -174,12 +215,13 @@ impl<V: Values> Leaf<V> {
         self.spans[..at].iter().map(Span::visible).sum()
     }
 
-    /// Marks some elements of a span as deleted or visible, and merges them into the neighbouring
+    /// Marks consecutive elements of a span as deleted or visible, and merges them into the neighbouring
     /// spans if possible.
     fn mark(&mut self, at: usize, offset: u32, len: u32, is_deleted: bool) {
         let (span, end) = (self.spans[at], offset + len);
         let part = |from: u32, len| Span { len, ..if from > 0 { span.rest(from) } else { span } };
-        let (mut marked, mut from, mut to) = (Span { is_deleted, ..part(offset, len) }, at, at + 1);
+        let (mut marked, mut from, mut to) =
+            (Span { is_deleted, stride: 1, ..part(offset, len) }, at, at + 1);
         // The part may continue the span before it, and the span after it may continue the part.
         if offset == 0 && at > 0 && self.spans[at - 1].goes_on(&marked) {
             from = at - 1;
@@ -216,10 +258,24 @@ impl<V: Values> Content<V> {
             order: Order::of(&counts),
             index: Index::of(&leaves),
             len: counts.iter().sum(),
+            has_strides: leaves.iter().flat_map(|leaf| &leaf.spans).any(|span| span.stride > 1),
             leaves,
             waiting: Waiting::new(),
             typing: None,
+            emptied: Version::new(),
+            neighbours: None,
+            was_unpacked: false,
         }
+    }
+
+    /// Returns the spans, in reading order.
+    pub(super) fn spans(&self) -> impl Iterator<Item = &Span> {
+        self.order.leaves().flat_map(|leaf| &self.leaves[leaf as usize].spans)
+    }
+
+    /// Returns the visible elements in reading order, as spans with consecutive dots.
+    pub(super) fn visible_spans(&self) -> impl Iterator<Item = Span> {
+        self.spans().filter(|span| !span.is_deleted).flat_map(|span| span.pieces())
     }
 
     pub(super) fn leaf(&self, position: Position) -> &Leaf<V> {
@@ -231,7 +287,7 @@ impl<V: Values> Content<V> {
     }
 
     pub(super) fn tag(&self, spot: Spot) -> Tag {
-        later(self.span(spot.position).first, spot.offset.into())
+        self.span(spot.position).at(spot.offset)
     }
 
     /// Returns the position of the next span, from this position on.
@@ -289,7 +345,7 @@ impl<V: Values> Content<V> {
         let (mut elements, mut at) = (Vec::new(), range.start);
         while at < range.end {
             let spot = self.visible(at);
-            let len = ((self.span(spot.position).len - spot.offset) as usize).min(range.end - at);
+            let len = (self.span(spot.position).consecutive(spot.offset) as usize).min(range.end - at);
             elements.push((self.tag(spot), len as u64));
             at += len;
         }
@@ -352,22 +408,46 @@ impl<V: Values> Content<V> {
         between
     }
 
-    /// Returns true if the last insertion has ended before the visible element at `at`, and
-    /// elements from `first` on can be added to its span.
-    pub(super) fn is_typing_at(&self, at: usize, first: Tag, len: usize) -> bool {
-        self.typing.is_some_and(|typing| {
-            typing.takes(first, len) && self.order.is_at(at, typing.position.leaf, typing.end)
-        })
+    /// Returns the last element of the last insertion, if that has ended before the visible element
+    /// at `at`, and a run can be added to its span.
+    #[inline]
+    pub(super) fn typing_at(&self, at: usize, run: (Tag, Dot), len: usize) -> Option<Tag> {
+        let typing = self.typing.as_ref()?;
+        let is_there = self.order.is_at(at, typing.position.leaf, typing.end);
+        (is_there && self.takes(typing, run, len)).then_some(typing.last)
     }
 
-    /// Adds elements to the last insertion. `insert` puts their values among those of the leaf.
-    pub(super) fn type_on(&mut self, len: usize, insert: impl FnOnce(&mut V, usize)) {
-        let Some(Typing { position, end, last, room }) = &mut self.typing else { return };
+    /// Returns true if elements from `first` on can be added to the span of the last insertion.
+    #[inline]
+    fn takes(&self, typing: &Typing, (first, dot): (Tag, Dot), len: usize) -> bool {
+        let follows =
+            is_next(typing.last, first) && typing.stride == 1 || len == 1 && self.is_in_stride(typing, first);
+        // Elements that wait for the new ones need their places, too.
+        follows && len <= typing.room && !self.waiting.awaits(dot, len as u64)
+    }
+
+    /// Returns true if the span of the last insertion can go on with an element after a gap.
+    #[inline(never)]
+    fn is_in_stride(&self, typing: &Typing, next: Tag) -> bool {
+        let Ok(stride) = u8::try_from(next.bits().wrapping_sub(typing.last.bits())) else { return false };
+        next.slot() == typing.last.slot()
+            && (stride == typing.stride || self.span(typing.position).len == 1)
+            && self.next_element(typing.last).is_none_or(|other| other > next)
+    }
+
+    /// Adds elements from `first` on to the last insertion. `insert` puts their values among those
+    /// of the leaf.
+    #[inline]
+    pub(super) fn type_on(&mut self, first: Tag, len: usize, insert: impl FnOnce(&mut V, usize)) {
+        let Some(Typing { position, end, last, room, stride }) = &mut self.typing else { return };
         let leaf = &mut self.leaves[position.leaf as usize];
         insert(&mut leaf.values, *end);
-        leaf.spans[position.at].len += small(len);
+        let span = &mut leaf.spans[position.at];
+        *stride = (first.counter() - last.counter()).to_le_bytes()[0];
+        (span.len, span.stride) = (span.len + small(len), *stride);
+        self.has_strides |= *stride > 1;
         *end += len;
-        *last = later(*last, len as u64);
+        *last = later(first, len as u64 - 1);
         *room -= len;
         self.len += len;
         self.order.count(position.leaf, leaf.values.len());
@@ -386,7 +466,7 @@ impl<V: Values> Content<V> {
         if self.type_run(names, &mut run) {
             return;
         }
-        let spot = run.parent.and_then(|parent| self.find(names.tag(parent)?));
+        let spot = self.parent_of(names, &run);
         // The parent has not arrived yet.
         if let (Some(parent), None) = (run.parent, spot) {
             return self.waiting.add(parent, run);
@@ -396,15 +476,24 @@ impl<V: Values> Content<V> {
 
     /// Adds the values of a run and returns true, if it continues the last insertion.
     fn type_run(&mut self, names: &Names, run: &mut Run<V>) -> bool {
-        let Some(typing) = &self.typing else { return false };
+        let (Some(typing), Some(first)) = (&self.typing, names.tag(run.first)) else { return false };
         let continues = !run.is_left
-            && run.parent.is_some_and(|parent| parent.next() == Some(run.first))
-            // Elements that wait may have their parents in this run.
-            && self.waiting.is_empty()
-            && names.tag(run.first).is_some_and(|first| typing.takes(first, whole(run.len)));
+            && run.parent == Some(Dot::trusted(run.first.replica(), typing.last.counter()))
+            && self.takes(typing, (first, run.first), whole(run.len));
         let Some(values) = run.values.take_if(|_| continues) else { return false };
-        self.type_on(whole(run.len), |all, at| all.insert_all(at, values));
+        self.type_on(first, whole(run.len), |all, at| all.insert_all(at, values));
         true
+    }
+
+    /// Returns the spot of the parent of a new run. If the dots of the run are between those of a
+    /// span with a stride, that span is cut first.
+    fn parent_of(&mut self, names: &Names, run: &Run<V>) -> Option<Spot> {
+        if let Some(first) = names.tag(run.first).filter(|_| self.has_strides)
+            && let Some(next) = self.next_element(first).and_then(|next| self.find(next))
+        {
+            self.split(next);
+        }
+        self.find(names.tag(run.parent?)?)
     }
 
     /// Adds a run after its parent has arrived, and everything that has waited for its elements.
@@ -425,7 +514,7 @@ impl<V: Values> Content<V> {
             }
             let Some(run) = runs.pop() else { return };
             (first, last) = (run.first, run.last());
-            let parent = run.parent.and_then(|parent| self.find(names.tag(parent)?));
+            let parent = self.parent_of(names, &run);
             self.put_one(names, run, parent);
         }
     }
@@ -458,7 +547,7 @@ impl<V: Values> Content<V> {
         let (position, rights, lefts) = self.open(names, first, parent, run.is_left);
         let len = u32::try_from(run.len).expect("a sequence has at most 2³² elements");
         let (is_left, is_deleted) = (run.is_left, run.values.is_none());
-        (position, Span { first, parent: above, len, rights, lefts, is_left, is_deleted })
+        (position, Span { first, stride: 1, parent: above, len, rights, lefts, is_left, is_deleted })
     }
 
     fn put_one(&mut self, names: &Names, run: Run<V>, parent: Option<Spot>) {
@@ -523,7 +612,7 @@ impl<V: Values> Content<V> {
         // A leaf may have twice its values until writing goes on elsewhere, so typing does not
         // split it.
         let room = (MOST_VALUES - span.visible()).min((2 * MOST_VALUES).saturating_sub(leaf.values.len()));
-        self.typing = Some(Typing { position, end, last: span.last(), room });
+        self.typing = Some(Typing { position, end, last: span.last(), room, stride: span.stride });
     }
 
     /// Splits a run into parts that are visible, deleted or unknown here, each as a whole.
@@ -541,7 +630,7 @@ impl<V: Values> Content<V> {
     /// Returns the number of elements in the rest of a span, or without a place, from `tag` on.
     fn count_from(&self, tag: Tag, spot: Option<Spot>) -> u64 {
         match spot {
-            Some(spot) => u64::from(self.span(spot.position).len - spot.offset),
+            Some(spot) => self.span(spot.position).consecutive(spot.offset).into(),
             None => self.next_element(tag).map_or(u64::MAX, |next| next.counter() - tag.counter()),
         }
     }
@@ -570,14 +659,18 @@ impl<V: Values> Content<V> {
         deleted
     }
 
-    /// Returns the first element of the same replica after `tag`, which has no place.
+    /// Returns a later dot of the replica of `tag`, such that no element is between the two; `None`
+    /// if there is no later element.
     pub(super) fn next_element(&self, tag: Tag) -> Option<Tag> {
-        let noted = self.index.next(tag);
-        let typed = self.typing.map(|typing| self.span(typing.position).first).filter(|first| *first > tag);
-        noted.into_iter().chain(typed).min().filter(|next| next.slot() == tag.slot())
+        // The index has a leaf for a dot that is no element only within a span with a stride.
+        let leaf = self.has_strides.then(|| self.index.find(tag, &mut None)).flatten();
+        let spans = leaf.into_iter().flat_map(|leaf| self.leaves[leaf as usize].spans.iter().copied());
+        let spans = spans.chain(self.typing.map(|typing| self.span(typing.position)));
+        let next = spans.filter_map(|span| Some(span.at(span.offset_after(tag)?)));
+        next.chain(self.index.next(tag)).min().filter(|next| next.slot() == tag.slot())
     }
 
-    /// Deletes visible elements of one span, and moves their values to `dead`.
+    /// Deletes consecutive visible elements of one span, and moves their values to `dead`.
     pub(super) fn bury(&mut self, spot: Spot, len: u32, dead: &mut V) {
         let leaf = self.take_out(spot, len, dead);
         self.count(leaf);
@@ -601,6 +694,7 @@ impl<V: Values> Content<V> {
 
     /// Gives deleted elements their values back.
     pub(super) fn revive(&mut self, first: Tag, values: V) {
+        self.emptied = Version::new();
         let mut parts = Few::new();
         self.parts(first, values.len() as u64, |at, len, _| parts.push((later(first, at), len)));
         let lens = parts.iter().map(|(_, len)| whole(*len));
@@ -628,7 +722,7 @@ impl<V: Values> Content<V> {
         let mut runs = Vec::new();
         for leaf in self.order.leaves() {
             let (leaf, mut start) = (&self.leaves[leaf as usize], 0);
-            for span in &leaf.spans {
+            for span in leaf.spans.iter().flat_map(|span| span.pieces()) {
                 let (first, last) = (names.dot(span.first), span.last().counter());
                 let position = |counter: u64| start + whole(counter - first.counter());
                 for (from, to, _) in
@@ -689,9 +783,9 @@ impl<V: Values> Content<V> {
         };
         for leaf in order.leaves() {
             let Leaf { spans, values: rest } = &mut leaves[leaf as usize];
-            for span in spans {
-                let others = rest.split_off(span.visible());
-                let values = core::mem::replace(rest, others);
+            let spans = || spans.iter().flat_map(|span| span.pieces());
+            let values = core::mem::take(rest).into_parts(spans().map(|span| span.visible()));
+            for (span, values) in spans().zip(values) {
                 sort(span.run(names, (!span.is_deleted).then_some(values)));
             }
         }
@@ -701,21 +795,5 @@ impl<V: Values> Content<V> {
 
     pub(super) fn is_visible(&self, spot: Spot) -> bool {
         !self.span(spot.position).is_deleted
-    }
-
-    /// Returns the visible ones of some elements.
-    pub(super) fn visible_among(&self, first: Tag, len: u64) -> Few<(Tag, u64)> {
-        let mut visible = Few::new();
-        self.parts(first, len, |at, count, spot| {
-            if spot.is_some_and(|spot| self.is_visible(spot)) {
-                add_run(&mut visible, later(first, at), count);
-            }
-        });
-        visible
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        // Spans are never removed, so the first leaf has one as soon as there are elements.
-        self.leaves[0].spans.is_empty() && self.waiting.is_empty()
     }
 }

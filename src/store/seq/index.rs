@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use core::cmp::Ordering;
 
 use super::content::{Leaf, is_next, later};
+use super::radix;
 use crate::blocks::{Blocks, Few, Place};
 use crate::causality::Tag;
 
@@ -14,7 +15,7 @@ pub(super) struct Index {
     entries: Blocks<Entry>,
 }
 
-/// Some consecutive elements in one leaf.
+/// A range of dots. All elements with such dots are in one leaf.
 #[derive(Clone, Copy)]
 struct Entry {
     first: Tag,
@@ -55,7 +56,7 @@ impl Index {
         for (leaf, Leaf { spans, .. }) in (0..).zip(leaves) {
             entries.extend(spans.iter().map(|span| Entry { first: span.first, last: span.last(), leaf }));
         }
-        entries.sort_unstable_by_key(|entry| entry.first);
+        radix::sort(&mut entries, |entry| entry.first.bits());
         entries.dedup_by(|next, last| {
             let goes_on = last.leaf == next.leaf && is_next(last.last, next.first);
             if goes_on {
@@ -83,9 +84,10 @@ impl Index {
         self.entries.get(place).map(|entry| entry.leaf)
     }
 
-    /// Returns the first element after `tag`, which is in no leaf.
+    /// Returns the first dot of the first entry that begins after `tag`.
     pub(super) fn next(&self, tag: Tag) -> Option<Tag> {
-        let place = self.entries.find(|entry| entry.first.cmp(&tag)).unwrap_or_else(|place| place);
+        let place = self.entries.find(|entry| entry.first.cmp(&tag).then(Ordering::Less));
+        let place = place.unwrap_or_else(|place| place);
         self.entries.get(place).map(|entry| entry.first)
     }
 

@@ -7,18 +7,19 @@
 //! leaves      some spans in each, with their values
 //! ```
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use super::change::{Run, give_values};
 use super::content::{Content, Leaf, MOST_SPANS, MOST_VALUES, Span, small};
-use super::values::Values;
+use super::{Chain, Saved, Seq, Values, radix};
 use crate::causality::{Names, Tag};
 
 /// The spans of a new leaf, which has room for more.
 const SPANS: usize = MOST_SPANS * 3 / 4;
 
 /// A run at its parent.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy)]
 struct Child {
     parent: Option<Tag>,
     is_right: bool,
@@ -34,38 +35,26 @@ struct Visit {
 }
 
 /// Returns the spans of all runs that are connected to the top of the tree, in reading order.
-fn walk<V: Values>(names: &Names, runs: &[Run<V>]) -> Vec<Span> {
-    let child = |(run, Run { parent, is_left, .. }): (u32, &Run<V>)| {
-        // Without a name, no event of the parent's replica has arrived, so the run waits.
-        let parent = match parent {
-            Some(parent) => Some(names.tag(*parent)?),
-            None => None,
-        };
-        Some(Child { parent, is_right: !is_left, run })
-    };
-    let mut children: Vec<Child> = (0..).zip(runs).filter_map(child).collect();
-    children.sort_unstable();
+fn walk(runs: &[Chain]) -> Vec<Span> {
+    let child = |(run, chain): (u32, &Chain)| Child { parent: chain.parent, is_right: !chain.is_left, run };
+    let all = || (0..).zip(runs).map(child);
+    let mut children: Vec<Child> = Vec::with_capacity(runs.len());
+    // The sort is stable: left children come before right ones, each in the order of their dots.
+    children.extend(all().filter(|child| !child.is_right));
+    children.extend(all().filter(|child| child.is_right));
+    radix::sort(&mut children, |child| child.parent.map_or(0, Tag::bits));
     let mut next = 0;
-    let first_child = |run: &Run<V>| {
-        let first = names.tag(run.first);
+    let first_child = |run: &Chain| {
         // Runs and children are both in the order of events, so one walk finds the first child of
         // each run.
-        next += children[next..].iter().take_while(|child| child.parent < first).count();
+        next += children[next..].iter().take_while(|child| child.parent < Some(run.first)).count();
         next
     };
     let first_children: Vec<usize> = runs.iter().map(first_child).collect();
-    let visit = |child: &Child, rights, lefts| {
-        let Run { first, len, values, .. } = &runs[child.run as usize];
-        let rest = Span {
-            first: names.tag(*first).expect("the replicas of all events have names"),
-            parent: child.parent,
-            len: small(*len),
-            rights,
-            lefts,
-            is_left: !child.is_right,
-            is_deleted: values.is_none(),
-        };
-        Visit { run: child.run, rest, next: first_children[child.run as usize] }
+    let visit = |&Child { run, .. }: &Child, rights, lefts| Visit {
+        run,
+        rest: runs[run as usize].span(rights, lefts),
+        next: first_children[run as usize],
     };
 
     let mut spans = Vec::with_capacity(runs.len());
@@ -82,7 +71,11 @@ fn walk<V: Values>(names: &Names, runs: &[Run<V>]) -> Vec<Span> {
         let is_sibling = |other: &&Child| (other.parent, other.is_right) == (*parent, *is_right);
         let siblings = children[next..].iter().take_while(is_sibling).count();
         let siblings = &children[next..next + siblings];
-        let offset = parent.and_then(|parent| rest.offset_of(parent)).expect("the parent is there");
+        // A dot within a stride is no element, so its children wait.
+        let Some(offset) = parent.and_then(|parent| rest.offset_of(parent)) else {
+            visits.push(Visit { run, rest, next: next + siblings.len() });
+            continue;
+        };
         // Left children come before their parent, and right ones after it.
         let end = offset + u32::from(*is_right);
         if end > 0 {
@@ -92,9 +85,7 @@ fn walk<V: Values>(names: &Names, runs: &[Run<V>]) -> Vec<Span> {
             let rest = if end > 0 { rest.rest(end) } else { rest };
             Visit { run, rest, next: next + siblings.len() }
         });
-        let visit = |child| {
-            visit(child, rest.rights.saturating_add(end), rest.lefts.saturating_add(u32::from(!is_right)))
-        };
+        let visit = |child| visit(child, rest.rights + u64::from(end), rest.lefts + u32::from(!is_right));
         if *is_right {
             // The rest of the run is one of the siblings.
             // Right siblings are read in descending order, and the last visit is the next one.
@@ -111,7 +102,7 @@ fn walk<V: Values>(names: &Names, runs: &[Run<V>]) -> Vec<Span> {
 }
 
 /// Adds a span after the others, in parts that are not too long.
-fn add(spans: &mut Vec<Span>, span: Span) {
+pub(super) fn add(spans: &mut Vec<Span>, span: Span) {
     match spans.last_mut() {
         Some(last) if last.goes_on(&span) => last.len += span.len,
         _ => spans.push(span),
@@ -126,26 +117,26 @@ fn add(spans: &mut Vec<Span>, span: Span) {
     }
 }
 
-impl<V: Values> Content<V> {
-    /// Builds the content of some runs without their values, in the order of their dots. `values`
-    /// has first the values of the elements that have a place, in reading order, and then those of
-    /// the others. `names` must be sorted.
-    pub(super) fn load(names: &Names, runs: Vec<Run<V>>, mut values: V) -> Self {
-        let spans = walk(names, &runs);
+impl<V: Values> Seq<V> {
+    /// Builds a sequence. `values` has first the values of the elements that have a place, in
+    /// reading order, and then those of the others.
+    pub(crate) fn load(names: &Names, saved: Saved, mut values: V) -> Self {
+        let Saved { chains, unnamed, deletions } = saved;
+        let mut seq = Seq::default();
+        deletions.into_iter().for_each(|deletion| seq.keep_deletion(names, &deletion));
+        let spans = walk(&chains);
         let others = values.split_off(spans.iter().map(Span::visible).sum());
-        let mut leaves = leaves(&spans);
-        let lens: Vec<usize> = leaves.iter().map(|leaf| leaf.before(leaf.spans.len())).collect();
-        leaves
-            .iter_mut()
-            .zip(values.into_parts(lens.into_iter()))
-            .for_each(|(leaf, part)| leaf.values = part);
-        let mut content = Content::of(leaves);
+        let mut content = Content::of_spans(&spans, values);
         let placed: u64 = spans.iter().map(|span| u64::from(span.len)).sum();
         // Elements that the walk has not reached wait for their parents.
-        if placed < runs.iter().map(|run| run.len).sum() {
-            let is_waiting =
-                |run: &Run<V>| names.tag(run.first).and_then(|first| content.find(first)).is_none();
-            let mut waiting: Vec<Run<V>> = runs.into_iter().filter(is_waiting).collect();
+        if placed < chains.iter().map(|chain| u64::from(chain.len)).sum() {
+            let waiting = chains.iter().filter(|chain| content.find(chain.first).is_none());
+            let run = |span: Span| {
+                let run = span.run(names, (!span.is_deleted).then(V::default));
+                Run { parent: unnamed.get(&span.first).copied().or(run.parent), ..run }
+            };
+            let mut waiting: Vec<Run<V>> =
+                waiting.flat_map(|chain| chain.span(0, 0).pieces()).map(run).collect();
             give_values(&mut waiting, others);
             for run in waiting {
                 if let Some(parent) = run.parent {
@@ -153,7 +144,22 @@ impl<V: Values> Content<V> {
                 }
             }
         }
-        content
+        seq.content = Some(Box::new(content));
+        seq.pack();
+        seq
+    }
+}
+
+impl<V: Values> Content<V> {
+    /// Builds the content of some spans in reading order, with the values of the visible ones.
+    pub(super) fn of_spans(spans: &[Span], values: V) -> Self {
+        let mut leaves = leaves(spans);
+        let lens: Vec<usize> = leaves.iter().map(|leaf| leaf.before(leaf.spans.len())).collect();
+        leaves
+            .iter_mut()
+            .zip(values.into_parts(lens.into_iter()))
+            .for_each(|(leaf, part)| leaf.values = part);
+        Content::of(leaves)
     }
 }
 

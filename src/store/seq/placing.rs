@@ -1,6 +1,6 @@
 //! The place of a new element in the tree, and so in the reading order.
 
-use super::content::{Content, Position, Span, Spot, later};
+use super::content::{Content, Position, Span, Spot};
 use super::values::Values;
 use crate::causality::{Names, Tag};
 
@@ -19,32 +19,32 @@ impl<V: Values> Content<V> {
         tag: Tag,
         parent: Option<Spot>,
         is_left: bool,
-    ) -> (Position, u32, u32) {
+    ) -> (Position, u64, u32) {
         let Some(spot) = parent else {
             let first = Position { leaf: self.order.leaves().next().unwrap_or_default(), at: 0 };
             return (self.after_parent(names, tag, None, first, 0, false), 1, 0);
         };
         let span = self.span(spot.position);
-        let (rights, lefts) = (span.rights.saturating_add(spot.offset), span.lefts);
-        let parent = later(span.first, spot.offset.into());
+        let (rights, lefts) = (span.rights + u64::from(spot.offset), span.lefts);
+        let parent = span.at(spot.offset);
         if is_left {
             // An element within a run has no left children yet, or the run would end before it.
             let before = self.split(spot);
             let position =
                 if spot.offset > 0 { before } else { self.before_parent(names, tag, parent, before, lefts) };
-            return (position, rights, lefts.saturating_add(1));
+            return (position, rights, lefts + 1);
         }
         let next = spot.offset + 1;
         let after = Position { at: spot.position.at + 1, ..spot.position };
         let position = if next == span.len {
             self.after_parent(names, tag, Some(parent), after, rights, false)
-        } else if is_greater(names, tag, later(span.first, next.into())) {
+        } else if is_greater(names, tag, span.at(next)) {
             self.split(Spot { offset: next, ..spot })
         } else {
             // The run goes on with a greater sibling.
             self.after_parent(names, tag, Some(parent), after, rights, true)
         };
-        (position, rights.saturating_add(1), lefts)
+        (position, rights + 1, lefts)
     }
 
     /// Returns the position of a new right child, given the one after its parent: after the
@@ -56,7 +56,7 @@ impl<V: Values> Content<V> {
         tag: Tag,
         parent: Option<Tag>,
         from: Position,
-        rights: u32,
+        rights: u64,
         mut is_inside: bool,
     ) -> Position {
         // The end of the subtree of the last greater sibling.
@@ -169,17 +169,28 @@ impl<V: Values> Content<V> {
             return (Some(Spot { offset: before.offset + 1, ..before }), true);
         }
         // The next visible element is the parent if it is in the right subtree of the one before.
-        let mut position = Position { at: before.position.at + 1, ..before.position };
-        while let Some(next) = self.next(position) {
-            let other = self.span(next);
-            if other.rights <= span.rights.saturating_add(before.offset) {
-                break;
+        let rights = span.rights + u64::from(before.offset);
+        let (mut position, mut steps, mut neighbours) = (before.position, 0, None);
+        let below = loop {
+            let next = self.next(Position { at: position.at + 1, ..position });
+            let Some(next) = next.filter(|next| self.span(*next).rights > rights) else { break None };
+            if !self.span(next).is_deleted {
+                break Some(Spot { position: next, offset: 0 });
             }
-            if !other.is_deleted {
-                return (Some(Spot { position: next, offset: 0 }), true);
+            (position, steps) = (next, steps + 1);
+            // A place that is rewritten again and again has ever more tombstones, and the same two
+            // neighbours.
+            if steps == MANY {
+                let Some(after) = (at < self.len).then(|| self.visible(at)) else { break None };
+                neighbours = Some([self.tag(before), self.tag(after)]);
+                if let Some((_, is_below)) = self.neighbours.filter(|(known, _)| Some(*known) == neighbours) {
+                    break is_below.then_some(after);
+                }
             }
-            position = Position { at: next.at + 1, ..next };
+        };
+        if let Some(neighbours) = neighbours {
+            self.neighbours = Some((neighbours, below.is_some()));
         }
-        (Some(before), false)
+        (Some(below.unwrap_or(before)), below.is_some())
     }
 }

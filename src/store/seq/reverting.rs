@@ -1,36 +1,31 @@
 //! Undoing earlier transactions in a sequence, element by element.
 //!
 //! ```text
-//! deleted     a b c d                 the places of b and c stay
-//! undone      a b(b'c')c d            new elements, right after the place of the first one
-//! undone      a b(b')(x)c(c')d        if others have inserted x between the two
+//! deleted     a (b) (c) d             the places of b and c stay, until they are settled
+//! undone      a b' c' (b) (c) d       new elements, next to the same visible ones
+//! undone      a b' (b) x c' (c) d     if others have inserted x between the two
 //! ```
 //!
-//! In the inverse, runs are elements to be put back, each with its former event; deletions name
-//! elements that were there afterwards.
+//! In the inverse, runs are elements to be put back, each with its former event, and with its left
+//! neighbour as its parent. Deletions name elements that were there afterwards.
+//!
+//! Another replica may have dropped a tombstone already. So new elements hang only on *kept* ones:
+//! those that are visible, and those to which marks are attached.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use core::iter;
+use core::ops::Range;
 
-use smallvec::SmallVec;
-
-use super::change::{Deletion, Lost, Run, whole};
-use super::content::{Content, Position, Spot, later};
-use super::{Seq, SeqChange, Values};
+use super::change::{Lost, Run, whole};
+use super::content::{Content, Position, Spot, small};
+use super::{Anchor, Deletion, Seq, SeqChange, Values, Victims};
 use crate::causality::{Names, Tag};
-use crate::store::{Capturing, Edit, Reverting};
+use crate::store::{Capturing, Edit, Reverting, Successors};
 use crate::{Dot, Version};
 
-/// Neighbouring deleted elements that are to be put back.
-struct Part<V> {
-    first: Tag,
-    len: u64,
-    values: V,
-    /// The part after it, if nothing is between the two.
-    next: Option<usize>,
-    /// True if this is the next one of another part.
-    follows: bool,
-}
+/// The most removed elements on each side of an anchor among which one that was put back is sought.
+const MAX_ANCHOR_SEARCH: usize = 4_096;
 
 impl<V: Values> SeqChange<V> {
     fn victims(&self) -> impl Iterator<Item = (Dot, u64)> + '_ {
@@ -40,9 +35,9 @@ impl<V: Values> SeqChange<V> {
     /// Returns a change that names some elements.
     pub(super) fn naming(elements: &Version) -> Self {
         let runs = elements.intervals();
-        let victims: SmallVec<[(Dot, u64); 1]> =
+        let victims: Victims =
             runs.map(|(replica, first, last)| (Dot::trusted(replica, first), last - first + 1)).collect();
-        let deletion = victims.first().map(|(dot, _)| *dot).map(|dot| Deletion { dot, victims });
+        let deletion = victims.first().map(|(dot, _)| *dot).map(|dot| Deletion::new(dot, victims));
         SeqChange::of_parts(Vec::new(), deletion.into_iter().collect())
     }
 }
@@ -50,12 +45,13 @@ impl<V: Values> SeqChange<V> {
 impl<V: Values> Seq<V> {
     /// Adds the last transaction to an inverse.
     pub(super) fn capture_elements(
+        &self,
         change: &mut SeqChange<V>,
         inverse: &mut SeqChange<V>,
         capturing: Capturing<'_>,
     ) {
         let Capturing { names, all, .. } = capturing;
-        let Lost { runs: lost, values } = change.take_lost();
+        let Lost { runs: lost, values, emptied } = change.take_lost();
         let lost: Vec<(Dot, u64)> = lost.into_iter().map(|(tag, len)| (names.dot(tag), len)).collect();
         let inserted = change.runs.iter().map(|run| (run.first, run.len));
         let mut left = Version::from_runs(inverse.victims().chain(inserted));
@@ -63,24 +59,64 @@ impl<V: Values> Seq<V> {
         let mut runs = core::mem::take(&mut inverse.runs);
         let parts = values.into_parts(lost.iter().map(|(_, len)| whole(*len)));
         for ((first, len), values) in lost.iter().copied().zip(parts) {
-            // Each element names the event before it as its parent, so neighbours are one run.
-            let parent = first.counter().checked_sub(1).and_then(|before| Dot::new(first.replica(), before));
-            let run = Run { first, len, parent, is_left: false, values: Some(values) };
+            let run = Run { first, len, parent: None, is_left: false, values: Some(values) };
             run.split_by(all, |run, is_own| runs.extend(Some(run).filter(|_| !is_own)));
+        }
+        if let Some(content) = emptied.as_ref().or(self.content.as_ref()).filter(|_| !lost.is_empty()) {
+            runs = content.with_neighbours(names, runs);
         }
         *inverse =
             SeqChange::of_parts(SeqChange::of_runs(runs).runs, SeqChange::<V>::naming(&left).deletions);
     }
 
     pub(super) fn other_element(&self, names: &Names, own: &Version) -> Option<SeqChange<V>> {
-        let spans = self.content.iter().flat_map(|content| &content.leaves).flat_map(|leaf| &leaf.spans);
-        let mut others = spans.filter(|span| !span.is_deleted).filter_map(|span| {
+        let mut others = self.content.iter().flat_map(|content| content.visible_spans()).filter_map(|span| {
             let (first, last) = (names.dot(span.first), span.last().counter());
             let mut parts = own.parts(first.replica(), first.counter(), last);
             let (counter, ..) = parts.find(|(.., is_own)| !is_own)?;
             Some(Dot::trusted(first.replica(), counter))
         });
         others.next().map(|dot| SeqChange::naming(&Version::of_one(dot)))
+    }
+
+    /// Returns an anchor at a visible element, for one that may be at a removed element. `now`
+    /// returns the event that stands for an element.
+    pub(crate) fn visible_anchor(
+        &self,
+        names: &Names,
+        anchor: Anchor,
+        now: impl Fn(Dot) -> Dot,
+    ) -> Option<Anchor> {
+        let anchor = anchor.map(&now);
+        let (Some(dot), Some(content)) = (anchor.element(), &self.content) else {
+            return anchor.element().is_none().then_some(anchor);
+        };
+        let find = |dot| content.find(names.tag(dot)?);
+        let restored = |old| Some(now(old)).filter(|new| *new != old).and_then(find);
+        let at = match find(dot) {
+            Some(spot) if content.is_visible(spot) => return Some(anchor),
+            // The neighbours of the tombstone may have been put back on either side of it.
+            Some(spot) => {
+                let nearest = |step: fn(&Content<V>, Spot) -> Option<Spot>| {
+                    let all =
+                        iter::successors(Some(spot), |spot| step(content, *spot)).take(MAX_ANCHOR_SEARCH);
+                    all.take_while(|spot| !content.is_visible(*spot))
+                        .find_map(|spot| restored(names.dot(content.tag(spot))))
+                };
+                let after = nearest(Content::before).map(|left| content.count_through(left));
+                after.unwrap_or_else(|| content.count_before(nearest(Content::after).unwrap_or(spot)))
+            }
+            // The tombstone is settled. The elements that were typed before it are the best guess.
+            None => {
+                let earlier = (1..dot.counter()).rev().map(|counter| Dot::trusted(dot.replica(), counter));
+                content.count_through(earlier.take(MAX_ANCHOR_SEARCH).find_map(|dot| find(now(dot)))?)
+            }
+        };
+        // If the element is put back later, it is on the same side of the anchor as before.
+        match anchor {
+            Anchor::Before(_) => self.after(names, at),
+            Anchor::After(_) => self.before(names, at),
+        }
     }
 }
 
@@ -92,114 +128,210 @@ impl<V: Values> Edit<'_, Seq<V>> {
         // The inverse also names elements of others, as witnesses that an entry existed. Only own
         // ones are deleted.
         let own = reverting.made_among(&Version::from_runs(inverse.victims()));
-        let Some(content) = self.state.content.as_mut() else {
-            reverting.blocked += usize::from(!inverse.runs.is_empty() || !own.is_empty());
-            return;
-        };
         let mut elements = Vec::new();
         for (replica, first, last) in own.intervals() {
             reverting.each_now(Dot::trusted(replica, first), last - first + 1, |first, len| {
                 elements.extend(names.tag(first).map(|tag| (tag, len)));
             });
         }
-        let mut parts = content.parts_of(names, inverse.runs, &reverting.anchors);
-        // Others may have deleted all elements that the transactions had inserted.
-        if !self.state.delete(elements, self.change, self.pen) && parts.is_empty() {
-            reverting.blocked += usize::from(!own.is_empty());
-            return;
+        let has_restored = !inverse.runs.is_empty();
+        if has_restored {
+            self.restore(inverse.runs, reverting);
         }
-        for start in 0..parts.len() {
-            // It is put back together with the part before it.
-            if parts[start].follows {
-                continue;
-            }
-            let (mut values, mut elements, mut next) = (V::default(), Vec::new(), Some(start));
-            while let Some(at) = next {
-                let part = &mut parts[at];
-                values.append(core::mem::take(&mut part.values));
-                elements.push((part.first, part.len));
-                next = part.next;
-            }
-            let mut new = self.put_after(parts[start].first, values);
-            for (first, len) in elements {
-                reverting.put_back.push((names.dot(first), len, new));
-                new = Dot::trusted(new.replica(), new.counter() + len);
-            }
+        // Others may have deleted all elements that the transactions had inserted.
+        if !self.state.delete(elements, self.change, self.pen) && !has_restored {
+            reverting.blocked += usize::from(!own.is_empty());
         }
     }
 
-    /// Inserts elements right after the place of another one. Returns the event of the first.
-    fn put_after(&mut self, before: Tag, values: V) -> Dot {
-        let (names, content) = (self.pen.names(), self.state.content());
-        let len = values.len() as u64;
-        let first = self.pen.dot(self.pen.mint_many(len));
-        let place = content.find(before).map(|spot| content.parent_after(spot));
-        let (parent, is_left) = place.map_or((None, false), |(spot, is_left)| (Some(spot), is_left));
-        let parent_dot = parent.map(|spot| names.dot(content.tag(spot)));
-        let run = Run { first, len, parent: parent_dot, is_left, values: Some(values) };
-        // Copying a value may panic. If the change has the run by then, the state is cleaned.
-        self.change.push(run.clone());
-        content.put(names, run, parent);
-        first
+    /// Puts back deleted elements, each after its left neighbour.
+    fn restore(&mut self, runs: Vec<Run<V>>, reverting: &mut Reverting<'_>) {
+        let names = self.pen.names();
+        self.state.unpack(names);
+        let content = self.state.content();
+        let parts = runs.into_iter().flat_map(|run| content.cut(names, run, &reverting.anchors));
+        let mut parts: BTreeMap<Dot, Run<V>> = parts.map(|(part, _)| (part.first, part)).collect();
+        let (mut pending, mut new) = (Vec::new(), Successors::default());
+        while let Some(part) = pending.pop().or_else(|| Some(parts.pop_first()?.1)) {
+            let left = part
+                .parent
+                .and_then(|left| parts.range(..=left).next_back().filter(|(_, other)| other.last() >= left));
+            if let Some(left) = left.map(|(first, _)| *first).and_then(|first| parts.remove(&first)) {
+                pending.extend([part, left]);
+                continue;
+            }
+            let is_own = |tag| reverting.is_of_user(names.dot(tag), self.pen);
+            let restoring = Restoring { content, names, anchors: &reverting.anchors };
+            let left = restoring.restored_before(part.first, reverting);
+            let left = left.or(part.parent.map(|left| new.now(reverting.now(left))));
+            let (spot, is_left) = restoring.parent_after(restoring.kept_before(&part, left, is_own));
+            let first = self.pen.dot(self.pen.mint_many(part.len));
+            let put_back = (part.first, part.len, first);
+            let run = Run { first, parent: spot.map(|spot| names.dot(content.tag(spot))), is_left, ..part };
+            // Copying a value may panic. If the change has the run by then, the state is cleaned.
+            self.change.push(run.clone());
+            content.put(names, run, spot);
+            new.extend([put_back]);
+            reverting.put_back.push(put_back);
+        }
+    }
+}
+
+/// A sequence into which deleted elements are put back.
+struct Restoring<'a, V> {
+    content: &'a Content<V>,
+    names: &'a Names,
+    anchors: &'a BTreeSet<Dot>,
+}
+
+impl<V: Values> Restoring<'_, V> {
+    fn find(&self, dot: Dot) -> Option<Spot> {
+        self.content.find(self.names.tag(dot)?)
+    }
+
+    /// Returns the successor of the element that was typed right before a tombstone, if an earlier
+    /// step has deleted that one and was undone first.
+    fn restored_before(&self, dot: Dot, reverting: &Reverting<'_>) -> Option<Dot> {
+        let before = self.names.dot(self.content.tag(self.content.before(self.find(dot)?)?));
+        let new = reverting.now_since(before);
+        let is_back = self.find(new).is_some_and(|spot| self.content.is_visible(spot));
+        (before.next() == Some(dot) && new != before && is_back && !reverting.own.contains(new))
+            .then_some(new)
+    }
+
+    /// Returns the kept element after which a part returns; `None` for the beginning. `left` is its
+    /// left neighbour now.
+    fn kept_before(&self, part: &Run<V>, left: Option<Dot>, is_own: impl Fn(Tag) -> bool) -> Option<Spot> {
+        let (content, tombstone) = (self.content, self.find(part.first));
+        let left = match left.map(|left| self.find(left).ok_or(left)).transpose() {
+            Ok(left) => left,
+            Err(dropped) => return self.last_kept(tombstone.or_else(|| self.typed_before(dropped))?, None),
+        };
+        let is_later = |spot: &Spot| left.is_none_or(|left| content.rank(left) < content.rank(*spot));
+        let Some(tombstone) = tombstone.filter(is_later) else { return self.last_kept(left?, None) };
+        // The tombstone orders the part among the insertions of others. Own elements were put back
+        // without regard to it.
+        let from = left.map_or(0, |left| content.count_through(left));
+        let between = content.elements(from..content.count_before(tombstone));
+        let others = between.iter().take_while(|(first, _)| !is_own(*first));
+        match others.fold((0, 0), |(runs, sum), (_, len)| (runs + 1, sum + whole(*len))) {
+            (0, _) if between.is_empty() => {
+                let stop = part.parent.and_then(|old| self.find(old)).map(|old| old.position);
+                self.last_kept(tombstone, stop).or_else(|| self.last_kept(left?, None))
+            }
+            (0, _) => self.last_kept(left?, None),
+            (runs, _) if runs == between.len() => self.last_kept(tombstone, None),
+            (_, sum) => Some(content.visible(from + sum - 1)),
+        }
+    }
+
+    /// Returns the last element that the writer of `dot` has inserted before it.
+    fn typed_before(&self, dot: Dot) -> Option<Spot> {
+        let tag = self.names.tag(dot)?;
+        let lasts = self.content.spans().filter(|span| span.first < tag).map(|span| span.last());
+        self.content.find(lasts.max().filter(|last| last.slot() == tag.slot())?)
+    }
+
+    /// Returns the last kept element up to `spot`. The search ends after the span at `stop`.
+    fn last_kept(&self, Spot { mut position, offset }: Spot, stop: Option<Position>) -> Option<Spot> {
+        let mut end = offset + 1;
+        loop {
+            if let Some([_, last]) = self.kept(position, 0..end) {
+                return Some(last);
+            }
+            position = self.content.previous(position).filter(|_| Some(position) != stop)?;
+            end = self.content.span(position).len;
+        }
+    }
+
+    /// Returns the place of a new element right after a kept one, or at the beginning: its parent,
+    /// and whether it is a left child. This is the rule for typing, among the kept elements.
+    fn parent_after(&self, left: Option<Spot>) -> (Option<Spot>, bool) {
+        let content = self.content;
+        let rights = left.map_or(0, |left| content.span(left.position).rights + u64::from(left.offset));
+        let start = Position { leaf: content.order.leaves().next().unwrap_or_default(), at: 0 };
+        let mut next = left
+            .map_or(content.next(start).map(|position| Spot { position, offset: 0 }), |left| {
+                content.after(left)
+            });
+        while let Some(Spot { position, offset }) = next
+            && let span = content.span(position)
+            && span.rights + u64::from(offset) > rights
+        {
+            if let Some([first, _]) = self.kept(position, offset..span.len) {
+                return (Some(first), true);
+            }
+            next = content.after(Spot { position, offset: span.len - 1 });
+        }
+        (left, false)
+    }
+
+    /// Returns the first and the last kept element at some offsets of a span.
+    fn kept(&self, position: Position, offsets: Range<u32>) -> Option<[Spot; 2]> {
+        let (span, mut ends) = (self.content.span(position), [offsets.start, offsets.end - 1]);
+        if span.is_deleted {
+            let [first, last] = ends.map(|offset| self.names.dot(span.at(offset)));
+            let anchors =
+                self.anchors.range(first..=last).map(|dot| small(dot.counter() - span.first.counter()));
+            ends = [anchors.clone().next()?, anchors.into_iter().next_back()?];
+        }
+        Some(ends.map(|offset| Spot { position, offset }))
     }
 }
 
 impl<V: Values> Content<V> {
-    /// Cuts deleted elements where others are between them now, and before each anchor.
-    fn parts_of(&self, names: &Names, runs: Vec<Run<V>>, anchors: &BTreeSet<Dot>) -> Vec<Part<V>> {
-        let (mut parts, mut ends) = (Vec::new(), BTreeMap::new());
-        for run in runs {
-            let (Some(first), Some(values)) = (names.tag(run.first), run.values) else { continue };
-            let (mut spots, mut at) = (Vec::new(), 0);
-            while at < run.len
-                && let Some(spot) = self.find(later(first, at))
-            {
-                let dot = |at| Dot::trusted(run.first.replica(), run.first.counter() + at);
-                let len = u64::from(self.span(spot.position).len - spot.offset).min(run.len - at);
-                // A mark begins or ends at an anchor, so a part must begin there, too.
-                let anchor = anchors.range(dot(at + 1)..dot(at + len)).next();
-                let len = anchor.map_or(len, |anchor| anchor.counter() - dot(at).counter());
-                spots.push((spot, len, anchors.contains(&dot(at))));
-                at += len;
-            }
-            let values = values.into_parts(spots.iter().map(|(_, len, _)| whole(*len)));
-            for ((spot, len, is_anchored), values) in spots.iter().copied().zip(values) {
-                let first = self.tag(spot);
-                ends.insert(later(first, len - 1), parts.len());
-                parts.push((Part { first, len, values, next: None, follows: false }, spot, is_anchored));
-            }
+    /// Cuts deleted elements where their tombstones are apart, and before each anchor. Returns each
+    /// part with its first tombstone, unless that is settled.
+    fn cut(&self, names: &Names, run: Run<V>, anchors: &BTreeSet<Dot>) -> Vec<(Run<V>, Option<Spot>)> {
+        let mut starts = BTreeSet::from([0, run.len]);
+        names
+            .tag(run.first)
+            .into_iter()
+            .for_each(|first| self.parts(first, run.len, |at, _, _| _ = starts.insert(at)));
+        starts.extend(anchors.range(run.first..=run.last()).map(|dot| dot.counter() - run.first.counter()));
+        let parts = || starts.iter().zip(starts.iter().skip(1)).map(|(from, to)| (*from, to - from));
+        let values = run.values.unwrap_or_default().into_parts(parts().map(|(_, len)| whole(len)));
+        let part = |((at, len), values): ((u64, u64), V)| {
+            let (first, parent) =
+                (run.first.plus(at), if at == 0 { run.parent } else { Some(run.first.plus(at - 1)) });
+            (
+                Run { first, len, parent, is_left: false, values: Some(values) },
+                names.tag(first).and_then(|tag| self.find(tag)),
+            )
+        };
+        parts().zip(values).map(part).collect()
+    }
+
+    /// Gives deleted runs their left neighbours, among these runs and the visible elements.
+    fn with_neighbours(&self, names: &Names, runs: Vec<Run<V>>) -> Vec<Run<V>> {
+        let mut parts: Vec<_> =
+            runs.into_iter().flat_map(|run| self.cut(names, run, &BTreeSet::new())).collect();
+        parts.sort_by_cached_key(|(_, spot)| spot.map(|spot| self.rank(spot)));
+        let mut last = None;
+        for (part, spot) in &mut parts {
+            let Some(at) = spot.map(|spot| self.count_before(spot)) else { continue };
+            let deleted =
+                last.replace((at, part.last())).filter(|(before, _)| *before == at).map(|(_, dot)| dot);
+            part.parent = deleted.or_else(|| Some(names.dot(self.tag(self.visible(at.checked_sub(1)?)))));
         }
-        for at in 0..parts.len() {
-            let (_, spot, is_anchored) = parts[at];
-            // Parts that are still neighbours are put back as one run.
-            let before = self.before(spot).and_then(|before| ends.get(&before));
-            if let Some(before) = before.filter(|_| !is_anchored) {
-                parts[*before].0.next = Some(at);
-                parts[at].0.follows = true;
-            }
-        }
-        parts.into_iter().map(|(part, ..)| part).collect()
+        parts.into_iter().map(|(part, _)| part).collect()
     }
 
     /// Returns the element before another one, deleted or not.
-    fn before(&self, Spot { position, offset }: Spot) -> Option<Tag> {
+    fn before(&self, Spot { position, offset }: Spot) -> Option<Spot> {
         match offset.checked_sub(1) {
-            Some(offset) => Some(self.tag(Spot { position, offset })),
-            None => self.previous(position).map(|before| self.span(before).last()),
+            Some(offset) => Some(Spot { position, offset }),
+            None => {
+                self.previous(position).map(|position| Spot { position, offset: self.span(position).len - 1 })
+            }
         }
     }
 
-    /// Returns the place of a new element right after another one, deleted or not: its parent, and
-    /// whether it is a left child.
-    fn parent_after(&self, spot: Spot) -> (Spot, bool) {
-        let (span, next) = (self.span(spot.position), spot.offset + 1);
-        // As in Fugue: after an element with a right child, a new one becomes a left child of the
-        // element that follows.
-        if next < span.len {
-            return (Spot { offset: next, ..spot }, true);
+    /// Returns the element after another one, deleted or not.
+    fn after(&self, Spot { position, offset }: Spot) -> Option<Spot> {
+        if offset + 1 < self.span(position).len {
+            return Some(Spot { position, offset: offset + 1 });
         }
-        let next = self.next(Position { at: spot.position.at + 1, ..spot.position });
-        let is_below = |next: &Position| self.span(*next).rights > span.rights.saturating_add(spot.offset);
-        next.filter(is_below).map_or((spot, false), |position| (Spot { position, offset: 0 }, true))
+        self.next(Position { at: position.at + 1, ..position }).map(|position| Spot { position, offset: 0 })
     }
 }

@@ -92,7 +92,7 @@ impl<V: Values> Splice<V> {
 
 /// The order of an element among all that have a place: that of its leaf, its span and its offset.
 /// It is valid until the sequence changes.
-type Rank = ((usize, usize), usize, u32);
+pub(super) type Rank = ((usize, usize), usize, u32);
 
 /// Subtrees that do not overlap, each with its first and its last element, by the rank of the first.
 #[derive(Default)]
@@ -120,30 +120,35 @@ impl Subtrees {
 
     /// Returns the positions of the visible elements in each subtree, in order.
     fn visible<V: Values>(&self, content: &Content<V>) -> impl Iterator<Item = (Rank, Range<usize>)> {
-        let end = |last| content.count_before(last) + usize::from(content.is_visible(last));
-        let all =
-            self.0.iter().map(move |(rank, [first, last])| (*rank, content.count_before(*first)..end(*last)));
+        let all = self.0.iter().map(move |(rank, [first, last])| {
+            (*rank, content.count_before(*first)..content.count_through(*last))
+        });
         all.filter(|(_, range)| !range.is_empty())
     }
 }
 
 impl<V: Values> Content<V> {
-    fn rank(&self, Spot { position, offset }: Spot) -> Rank {
+    pub(super) fn rank(&self, Spot { position, offset }: Spot) -> Rank {
         (self.order.rank(position.leaf), position.at, offset)
     }
 
     /// Returns the number of visible elements before an element.
-    fn count_before(&self, spot: Spot) -> usize {
+    pub(super) fn count_before(&self, spot: Spot) -> usize {
         let Spot { position, offset } = spot;
         // A deleted span takes no room.
         let within = if self.is_visible(spot) { offset as usize } else { 0 };
         self.order.before(position.leaf) + self.leaf(position).before(position.at) + within
     }
 
+    /// Returns the number of visible elements up to an element, with that one.
+    pub(super) fn count_through(&self, spot: Spot) -> usize {
+        self.count_before(spot) + usize::from(self.is_visible(spot))
+    }
+
     /// Returns the number of steps from the top of the tree to an element.
     fn depth(&self, spot: Spot) -> u64 {
         let span = self.span(spot.position);
-        u64::from(span.lefts) + u64::from(span.rights) + u64::from(spot.offset)
+        u64::from(span.lefts) + span.rights + u64::from(spot.offset)
     }
 
     /// Returns the first and the last element of the subtree below an element.
@@ -158,11 +163,24 @@ impl<V: Values> Content<V> {
             first.position = position;
         }
         while let Some(position) = self.next(Position { at: last.at + 1, ..last })
-            && self.span(position).rights > span.rights.saturating_add(root.offset)
+            && self.span(position).rights > span.rights + u64::from(root.offset)
         {
             last = position;
         }
         [first, Spot { position: last, offset: self.span(last).len - 1 }]
+    }
+}
+
+/// Splits a run as [`Content::parts`] does. A run of a replica without a name has no place.
+fn locate<V: Values>(
+    content: Option<&Content<V>>,
+    first: Option<Tag>,
+    len: u64,
+    mut take: impl FnMut(u64, u64, Option<Spot>),
+) {
+    match content.zip(first) {
+        Some((content, first)) => content.parts(first, len, take),
+        None => take(0, len, None),
     }
 }
 
@@ -190,11 +208,11 @@ impl<V: Values> Comparison<'_, Seq<V>> {
     }
 
     /// Returns the elements that have got their places by a change.
-    fn placed(self, change: &SeqChange<V>) -> Subtrees {
-        let (Some(after), mut roots) = (&self.after.content, Vec::new()) else { return Subtrees::default() };
+    fn placed(self, change: &SeqChange<V>, after: &Content<V>) -> Subtrees {
+        let mut roots = Vec::new();
         for run in &change.runs {
             let Some(first) = self.names.after.tag(run.first) else { continue };
-            self.before.locate(Some(first), run.len, |at, count, spot| {
+            locate(self.before.content.as_deref(), Some(first), run.len, |at, count, spot| {
                 if spot.is_none() {
                     after.parts(later(first, at), count, |_, _, spot| roots.extend(spot));
                 }
@@ -205,54 +223,76 @@ impl<V: Values> Comparison<'_, Seq<V>> {
 
     /// Returns the differences that a change has made, in reading order.
     fn differences(self, change: &SeqChange<V>) -> impl Iterator<Item = Difference> {
-        let mut ranked = Vec::new();
-        if let Some(after) = &self.after.content {
-            let placed = self.placed(change);
-            for (rank, range) in placed.visible(after) {
-                ranked.push((rank, Difference { at: range.start, range, is_removed: false }));
-            }
-            self.before.each_visible_in(self.after, Some, |range, spot| {
-                // A transaction can delete elements that it has placed itself.
-                let is_removed = |spot: &Spot| !after.is_visible(*spot) && !placed.contains(after, *spot);
-                if let Some(spot) = spot.filter(is_removed) {
-                    let at = after.count_before(spot);
-                    ranked.push((after.rank(spot), Difference { at, range, is_removed: true }));
-                }
-            });
+        let (after, mut ranked) = (self.after.content.as_deref(), Vec::new());
+        let placed = after.map(|after| (after, self.placed(change, after)));
+        for (rank, range) in placed.iter().flat_map(|(after, placed)| placed.visible(after)) {
+            ranked.push((Some(rank), Difference { at: range.start, range, is_removed: false }));
         }
-        ranked.sort_unstable_by_key(|(rank, _)| *rank);
+        // If a transaction has emptied the sequence, the places of the earlier elements are in the
+        // tree that it has packed. Their removal comes before all insertions.
+        let emptied = change.emptied().map(|emptied| (emptied, self.placed(change, emptied)));
+        let tree = emptied.as_ref().or(placed.as_ref());
+        self.before.each_visible_in(tree.map(|(tree, _)| *tree), Some, |range, spot| match tree.zip(spot) {
+            // A transaction can delete elements that it has placed itself.
+            Some(((tree, placed), spot)) if tree.is_visible(spot) || placed.contains(tree, spot) => {}
+            Some(((tree, _), spot)) if emptied.is_none() => {
+                ranked.push((
+                    Some(tree.rank(spot)),
+                    Difference { at: tree.count_before(spot), range, is_removed: true },
+                ));
+            }
+            _ => ranked.push((None, Difference { at: 0, range, is_removed: true })),
+        });
+        ranked.sort_by_key(|(rank, _)| *rank);
         ranked.into_iter().map(|(_, difference)| difference)
     }
 }
 
 impl<V: Values> Seq<V> {
-    /// Returns the elements that a change names, as they were before it, in any order.
+    /// Returns the elements that a change names, as they were before it.
     pub(super) fn touched(&self, change: &SeqChange<V>, earlier: &Earlier<'_>) -> Self {
         let (names, mut touched) = (earlier.names, Seq::default());
-        let mut add = |first, len, values| {
-            let run = Run { first: names.dot(first), len, parent: None, is_left: false, values };
-            run.split_by(earlier.written, |run, is_written| {
-                if !is_written {
-                    touched.content().add(names, Run { parent: None, ..run });
-                }
-            });
+        let Some(content) = change.emptied().or(self.content.as_deref()).filter(|_| !change.is_empty())
+        else {
+            return touched;
+        };
+        let mut runs = Vec::new();
+        let mut add = |spot, len, values| {
+            let first = names.dot(content.tag(spot));
+            runs.push((content.rank(spot), Run { first, len, parent: None, is_left: false, values }));
         };
         if earlier.is_past() {
             // The transaction is done, but its change still has the values that it has deleted.
-            change.lost_runs().for_each(|(first, values)| add(first, values.len() as u64, Some(values)));
-        } else if let Some(content) = self.content.as_ref().filter(|_| !change.is_empty()) {
+            for (first, values) in change.lost_runs() {
+                content.parts(first, values.len() as u64, |at, len, spot| {
+                    spot.into_iter()
+                        .for_each(|spot| add(spot, len, Some(values.copy(whole(at)..whole(at + len)))));
+                });
+            }
+        } else {
             // Several deletions may name one element, which is copied once.
             let victims = change.deletions.iter().flat_map(|deletion| deletion.victims.iter().copied());
             let elements =
                 Version::from_runs(change.runs.iter().map(|run| (run.first, run.len)).chain(victims));
             for (replica, first, last) in elements.intervals() {
                 let Some(tag) = names.tag(Dot::trusted(replica, first)) else { continue };
-                content.parts(tag, last - first + 1, |at, count, spot| {
+                content.parts(tag, last - first + 1, |_, count, spot| {
                     let Some(spot) = spot else { return };
                     let start = content.is_visible(spot).then(|| content.count_before(spot));
-                    add(later(tag, at), count, start.map(|start| self.copy(start..start + whole(count))));
+                    add(spot, count, start.map(|start| self.copy(start..start + whole(count))));
                 });
             }
+        }
+        // Each run hangs on the one before, so the copy has the same order.
+        runs.sort_unstable_by_key(|(rank, _)| *rank);
+        let mut parent = None;
+        for (_, run) in runs {
+            run.split_by(earlier.written, |run, is_written| {
+                if !is_written {
+                    let parent = parent.replace(run.last());
+                    touched.content().add(names, Run { parent, ..run });
+                }
+            });
         }
         touched
     }
@@ -271,24 +311,16 @@ impl<V: Values> Seq<V> {
         values
     }
 
-    /// Splits a run as [`Content::parts`] does. A run of a replica without a name has no place.
-    fn locate(&self, first: Option<Tag>, len: u64, mut take: impl FnMut(u64, u64, Option<Spot>)) {
-        match self.content.as_ref().zip(first) {
-            Some((content, first)) => content.parts(first, len, take),
-            None => take(0, len, None),
-        }
-    }
-
     /// Visits the visible elements in order, with their positions here and their places in `other`.
     fn each_visible_in(
         &self,
-        other: &Self,
+        other: Option<&Content<V>>,
         translate: impl Fn(Tag) -> Option<Tag>,
         mut visit: impl FnMut(Range<usize>, Option<Spot>),
     ) {
         let mut start = 0;
         for (first, len) in self.content.iter().flat_map(|content| content.elements(0..content.len)) {
-            other.locate(translate(first), len, |at, count, spot| {
+            locate(other, translate(first), len, |at, count, spot| {
                 visit(start + whole(at)..start + whole(at + count), spot);
             });
             start += whole(len);
@@ -299,7 +331,7 @@ impl<V: Values> Seq<V> {
     fn missing_in(&self, names: &Names, other: &Self, other_names: &Names) -> Vec<Range<usize>> {
         let mut missing = Vec::new();
         let translate = |tag| other_names.tag(names.dot(tag));
-        self.each_visible_in(other, translate, |range, spot| {
+        self.each_visible_in(other.content.as_deref(), translate, |range, spot| {
             if !other.content.as_ref().zip(spot).is_some_and(|(other, spot)| other.is_visible(spot)) {
                 missing.push(range);
             }

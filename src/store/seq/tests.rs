@@ -8,7 +8,7 @@ use core::cell::Cell;
 
 use proptest::prelude::*;
 
-use super::content::{Leaf, MOST_SPANS};
+use super::content::{Leaf, MOST_SPANS, Span};
 use super::*;
 use crate::store::Newtype;
 use crate::{Causal, Codec, Crdt, Delta, Replica, ReplicaId, Text};
@@ -67,7 +67,7 @@ impl<V: Values + Eq + fmt::Debug> Content<V> {
             assert!(spans.len() <= MOST_SPANS + 1);
             for span in spans {
                 for at in [0, span.len - 1] {
-                    let spot = self.find(later(span.first, at.into())).expect("the index has it");
+                    let spot = self.find(span.at(at)).expect("the index has it");
                     assert_eq!((spot.position.leaf, self.span(spot.position).first), (leaf, span.first));
                 }
             }
@@ -232,7 +232,7 @@ fn strange(dot: Dot, len: u64, place: Option<(Dot, bool)>, victims: &[(Dot, u64)
             .intervals()
             .map(|(id, first, last)| (Dot::trusted(id, first), last - first + 1))
             .collect();
-        change.deletions.push(Deletion { dot, victims });
+        change.deletions.push(Deletion::new(dot, victims));
     }
     let len = if victims.is_empty() { len } else { 1 };
     Delta { events: Version::from_runs([(dot, len)]), change, ..Delta::default() }

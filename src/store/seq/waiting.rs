@@ -25,6 +25,12 @@ impl<V: Values> Waiting<V> {
         self.runs.is_empty()
     }
 
+    /// Returns true if a run waits for one of `len` elements from `first` on.
+    #[inline]
+    pub(super) fn awaits(&self, first: Dot, len: u64) -> bool {
+        !self.is_empty() && self.by_parent.range(first..=first.plus(len - 1)).next().is_some()
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = &Run<V>> {
         self.runs.values()
     }
@@ -73,8 +79,8 @@ impl<V: Values> Waiting<V> {
         }
     }
 
-    /// Returns the events of the elements that are not deleted.
-    pub(super) fn events(&self) -> Version {
-        Version::from_runs(self.iter().filter(|run| run.values.is_some()).map(|run| (run.first, run.len)))
+    /// Returns the elements that are not deleted.
+    pub(super) fn living(&self) -> impl Iterator<Item = (Dot, u64)> {
+        self.iter().filter(|run| run.values.is_some()).map(|run| (run.first, run.len))
     }
 }

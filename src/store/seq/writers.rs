@@ -32,10 +32,7 @@ impl<S> Causal<S> {
     ) -> Vec<(Range<usize>, Dot)> {
         let mut writers: Vec<(Range<usize>, Dot)> = Vec::new();
         let content = place(self).and_then(|place| place.inner().content.as_ref());
-        let leaves = content
-            .into_iter()
-            .flat_map(|content| content.order.leaves().flat_map(|leaf| &content.leaves[leaf as usize].spans));
-        for span in leaves.filter(|span| !span.is_deleted) {
+        for span in content.into_iter().flat_map(|content| content.visible_spans()) {
             let (dot, len) = (self.names().dot(span.first), span.len as usize);
             // Deleted elements between two ranges are invisible, so the ranges are one if their
             // dots are consecutive.

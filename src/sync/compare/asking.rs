@@ -47,7 +47,6 @@ pub(in crate::sync) struct Taking<D> {
 
 /// Asks a question: see [`Comparing::ask`].
 pub(super) fn ask<T: Portable>(scan: Arc<Scan>, state: &T, theirs: &Version, salt: u64) -> Step<T::Delta> {
-    // The elements of sequences are not listed, so states that have any are exchanged as a whole.
     let common = Common::new(&scan.seen, theirs, salt).filter(|_| !scan.facts.is_partial);
     let Some(common) = common else { return Step::Incomparable };
     let lacking = scan.seen.difference(theirs).dot_count() + theirs.difference(&scan.seen).dot_count();

@@ -67,6 +67,11 @@ impl Common {
         Some(Common { runs, total })
     }
 
+    /// Returns the number of events.
+    pub(super) fn total(&self) -> u64 {
+        self.total
+    }
+
     /// Returns the number of bytes that a number takes.
     pub(in crate::sync) fn width(&self) -> usize {
         // Numbers of common events are small, so a cell takes few bytes for them.

@@ -125,7 +125,7 @@ impl<D: Codec> Message<D> {
                 ahead: Version::read(input)?,
                 sum: u64::from_le_bytes(input.array()?),
                 cells: read_bytes(input)?,
-                facts: D::read_part(input)?,
+                facts: input.part_of_state()?,
             }),
             2 => Message::More,
             3 => Message::Cells(read_bytes(input)?),
@@ -133,7 +133,7 @@ impl<D: Codec> Message<D> {
             5 => Message::Solved(Solved {
                 gone: read_sorted(input)?,
                 sum: u64::from_le_bytes(input.array()?),
-                facts: D::read_part(input)?,
+                facts: input.part_of_state()?,
             }),
             _ => return Err(input.error(Wrong::Value("a message of a comparison"))),
         })

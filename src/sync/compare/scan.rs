@@ -42,7 +42,7 @@ impl Scan {
     /// message. That is two passes, for an estimate or a table and for its result, and a walk
     /// through the state for news and removals.
     pub(in crate::sync) fn cost(&self) -> u64 {
-        3 * self.facts.facts.len() as u64
+        3 * self.facts.facts.len() as u64 + self.facts.runs
     }
 
     /// Returns the missing part of a state that has nothing which this one lacks.

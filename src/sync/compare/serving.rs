@@ -51,7 +51,9 @@ pub(super) fn serve<T: Portable>(
     let common = Common::new(&scan.seen, theirs, salt).filter(|_| is_comparable);
     let Some(common) = common else { return Step::Incomparable };
     let mine = Estimator::new(&common, &scan.facts, estimator.len());
-    let most_cells = worth_of_state(mine.facts().min(estimator.facts()), fact_bytes, common.width());
+    // A whole state also repeats the common elements of sequences, at about a byte for each.
+    let most_cells = worth_of_state(mine.facts().min(estimator.facts()), fact_bytes, common.width())
+        .saturating_add(worth_of_state(scan.facts.elements.min(common.total()), 1, common.width()));
     // A table of this size usually leads to a solution in one round trip.
     let cells = usize::try_from(cells_for(mine.differing(&estimator))).unwrap_or(usize::MAX);
     if cells <= most_cells {
