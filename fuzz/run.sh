@@ -9,7 +9,7 @@ if [ $# -lt 1 ] || [ $# -gt 2 ] || ! [[ $1 =~ ^[0-9]+$ ]]; then
   exit 2
 fi
 seconds=$1
-targets=(histories decode hostile codec frames crossed costliest records)
+targets=(histories decode hostile codec frames crossed costliest records forgeries)
 if [ $# -eq 2 ]; then targets=("$2"); fi
 
 cargo fuzz --version >/dev/null 2>&1 || cargo install cargo-fuzz --locked --version 0.13.2
@@ -30,7 +30,7 @@ settings() {
     crossed) options+=(-max_len=600) flags=() ;;
     records) options+=(-max_len=600) flags=() ;;
     costliest) options+=(-max_len=400) flags=() ;;
-    hostile) options+=(-max_len=800 -len_control=0) flags=(--no-trace-compares) ;;
+    hostile | forgeries) options+=(-max_len=800 -len_control=0) flags=(--no-trace-compares) ;;
     *) echo "no such target: $1" >&2 && exit 2 ;;
   esac
 }

@@ -66,11 +66,13 @@
 //! | [`exhaust`] | every history up to a [`Scope`] |
 //! | [`lattice`] | sample values of a plain lattice, without any history |
 //! | [`check_mirror`], [`run_mirror`] | the same as `check` and `run` for a [`Mirror`]: the differences that watchers report |
+//! | [`accept`] | the bytes of one delta or state, which may be forged |
 
 mod event_set;
 mod exhaust;
 mod history;
 mod ids;
+mod input;
 mod mirror;
 mod story;
 mod subject;
@@ -85,6 +87,7 @@ pub use exhaust::{Explored, Scope, exhaust};
 #[cfg(feature = "std")]
 pub use history::check;
 pub use history::{History, check_with, run, states};
+pub use input::accept;
 #[cfg(feature = "std")]
 pub use mirror::check_mirror;
 pub use mirror::{Mirror, check_mirror_with, run_mirror};
@@ -126,6 +129,9 @@ pub enum Law {
     /// A plain copy that replays the differences of a watcher reads as the replica does: see
     /// [`Mirror`].
     Mirror,
+    /// After any accepted input and any later edits, a state reads as its own reload, and as a
+    /// second replica that has accepted the same: see [`accept`].
+    AcceptedInput,
 }
 
 impl fmt::Display for Law {
@@ -145,6 +151,7 @@ impl fmt::Display for Law {
             Law::RoundTrip => "a loaded state is equal to the saved one",
             Law::Specification => "a reading matches the specification",
             Law::Mirror => "a copy that replays the differences reads as its replica",
+            Law::AcceptedInput => "replicas that have accepted the same input read the same",
         })
     }
 }

@@ -6,6 +6,7 @@ pub mod costliest;
 pub mod crossed;
 pub mod decode;
 mod forge;
+pub mod forgeries;
 pub mod formats;
 pub mod frames;
 pub mod histories;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use rejoin_fuzz::decode::{FORGED, TYPES};
 use rejoin_fuzz::formats::Format;
-use rejoin_fuzz::{codec, costliest, crossed, decode, frames, histories, hostile, records};
+use rejoin_fuzz::{codec, costliest, crossed, decode, forgeries, frames, histories, hostile, records};
 
 fn seeds(target: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("seeds").join(target)
@@ -59,6 +59,11 @@ fn seeds_of_crossed() {
 #[test]
 fn seeds_of_costliest() {
     replay("costliest", costliest::run);
+}
+
+#[test]
+fn seeds_of_forgeries() {
+    replay("forgeries", forgeries::run);
 }
 
 #[test]

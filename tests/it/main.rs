@@ -7,6 +7,8 @@ mod costs;
 mod documented;
 mod folder;
 #[cfg(feature = "serde")]
+mod forgeries;
+#[cfg(feature = "serde")]
 mod formats;
 mod fuzz_regressions;
 mod history;

@@ -22,6 +22,11 @@ pub const LAWS: &[Row] = &[
         });
     })
     .at(256),
+    row("laws::accept", "a text of n characters", |order| {
+        let mut twins = [1, 2].map(|n| rejoin::Replica::<rejoin::Text>::with_id(rejoin::ReplicaId::from_u128(n)));
+        let bytes = rejoin::Codec::encode(&twins[0].edit_at(0, |text| text.push(&"a".repeat(order.len()))).delta);
+        measured(|| laws::accept(&mut twins, &bytes, |text| text.to_string()).expect("the law holds"));
+    }),
     row("laws::run_mirror check_mirror_with check_mirror", "n histories", |order| {
         measured(|| laws::check_mirror_with(&Counts, order.len() as u64 / 16, 7).expect("the law holds"));
     }),
