@@ -10,7 +10,7 @@
 //! | [`Map`] | the changed keys, each with an [`Entry`] |
 //! | [`LwwMap`], [`TtlMap`] | the changed keys, each with its value before and after |
 //! | [`Text`], [`List`] | [`Splice`]s, in order |
-//! | [`RichText`] | [`RichTextDiff`]: the same, and where marks have changed |
+//! | [`RichText`] | [`RichTextDiff`]: the same, and the marks that characters have gained and lost |
 //! | [`ListOf`] | [`ListDiff`]: the splices of the order, and the changes of items |
 //! | [`MovableTree`] | [`TreeDiff`] |
 //! | a `record!` that derives `Observe` | a struct with the difference of each field, under its name |
@@ -45,4 +45,4 @@ pub use crate::store::seq::Splice;
 pub use crate::sync::watcher::{Update, Watcher};
 pub use crate::types::list_of::ListDiff;
 pub use crate::types::movable_tree::TreeDiff;
-pub use crate::types::rich_text::RichTextDiff;
+pub use crate::types::rich_text::{Marked, RichTextDiff};

@@ -103,6 +103,17 @@ pub struct Applying<'a> {
     pub(super) sweeping: Vec<Sweeping<'a>>,
 }
 
+impl<'a> Applying<'a> {
+    pub(crate) fn names(&self) -> &'a Names {
+        &self.context.names
+    }
+
+    /// Returns true if an event of the delta is new here.
+    pub(crate) fn is_fresh(&self, dot: Dot) -> bool {
+        self.fresh.contains(dot)
+    }
+}
+
 /// See [`Applying`].
 #[derive(Debug, Default)]
 pub(super) struct AppliedRuns {
@@ -117,12 +128,18 @@ pub struct Earlier<'a> {
     /// The events of the transaction, if the change is one that still has the facts that it has
     /// killed. Otherwise empty.
     pub(super) written: &'a Version,
+    /// True if some events of the change that is still to be applied sweep.
+    pub(super) has_sweeps: bool,
 }
 
 impl<'a> Earlier<'a> {
     /// Returns the present moment of a state with these names.
     pub(super) fn of_state(names: &'a Names) -> Self {
-        Earlier { names, written: Version::EMPTY }
+        Earlier { names, written: Version::EMPTY, has_sweeps: false }
+    }
+
+    pub(crate) fn names(&self) -> &'a Names {
+        self.names
     }
 
     /// Returns true if the store has the change already.

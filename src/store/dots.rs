@@ -95,6 +95,12 @@ impl<V> Dots<V> {
         self.facts.iter().map(|(tag, value)| (names.dot(*tag), value))
     }
 
+    /// Returns the fact of an event, if it is live here.
+    pub(crate) fn get(&self, names: &Names, dot: Dot) -> Option<&V> {
+        let place = self.find(names, names.tag(dot)?).ok()?;
+        self.facts.get(place).map(|(_, value)| value)
+    }
+
     fn find(&self, names: &Names, tag: Tag) -> Result<Place, Place> {
         self.facts.find(|(fact, _)| by_dot(names, *fact, tag))
     }
@@ -235,20 +241,28 @@ impl<V: Clone + Eq> Edit<'_, Dots<V>> {
         self.state.replace(Some(value), self.change, self.pen);
     }
 
-    /// Adds a fact that replaces the live ones that `is_replaced` accepts. `is_replaced` must not
-    /// panic. It is not called for facts of the running transaction, which may write thousands of
-    /// them.
-    pub(crate) fn write_over(&mut self, value: V, is_replaced: impl Fn(&V) -> bool) {
-        let pen = self.pen;
-        self.exchange(Some(value), |fact, value| {
-            !pen.has_minted(fact) && pen.replaces(fact) && is_replaced(value)
-        });
+    /// Adds a fact that replaces some live ones, and returns its event. Facts of the running
+    /// transaction stay, and so do those that its token lacks. `visit` sees the others, and must not
+    /// panic.
+    pub(crate) fn write_over(&mut self, value: V, mut victims: Vec<Dot>, mut visit: impl FnMut(&V)) -> Dot {
+        let (pen, names) = (self.pen, self.pen.names());
+        victims.sort_unstable();
+        let tags = victims.into_iter().filter_map(|dot| names.tag(dot));
+        let tags = tags.filter(|tag| !pen.has_minted(*tag) && pen.replaces(*tag));
+        self.write_event(Some(value), |facts| {
+            tags.filter_map(|tag| facts.remove(names, tag)).inspect(|(_, value)| visit(value)).collect()
+        })
     }
 
     /// Adds an event that kills some facts, and may add one.
     pub(crate) fn exchange(&mut self, value: Option<V>, is_killed: impl Fn(Tag, &V) -> bool) {
+        self.write_event(value, |dots| dots.facts.take_out(|(fact, value)| is_killed(*fact, value)));
+    }
+
+    /// Adds an event that kills the facts that `take_out` returns in order, and may add one.
+    fn write_event(&mut self, value: Option<V>, take_out: impl FnOnce(&mut Dots<V>) -> Few<(Tag, V)>) -> Dot {
         let (tag, add, pen) = (self.pen.mint(), value.clone(), self.pen);
-        let killed = self.state.facts.take_out(|(fact, value)| is_killed(*fact, value));
+        let killed = take_out(self.state);
         if !self.state.is_empty() {
             pen.leave_facts(tag);
         }
@@ -258,6 +272,12 @@ impl<V: Clone + Eq> Edit<'_, Dots<V>> {
             self.state.insert(pen.names(), tag, value);
         }
         self.change.keep(killed.into(), pen);
+        pen.dot(tag)
+    }
+
+    /// Returns true unless there is a [token](Self::replacing) that lacks an event.
+    pub(crate) fn may_replace(&self, dot: Dot) -> bool {
+        self.pen.names().tag(dot).is_some_and(|tag| self.pen.replaces(tag))
     }
 
     /// Returns the facts that the next [`write`](Self::write) replaces: all, or those of the
@@ -325,6 +345,24 @@ impl<V: Clone + Eq> Dots<V> {
         {
             pen.sweep(tag);
         }
+    }
+
+    /// Returns copies of the facts that a change names, as they were before it.
+    pub(crate) fn named_by(&self, change: &DotsChange<V>, earlier: &Earlier<'_>) -> Self {
+        // A sweep removes facts that it does not name.
+        if earlier.has_sweeps {
+            return self.before(change, earlier);
+        }
+        let (names, mut copy) = (earlier.names, Dots::default());
+        change.lost().for_each(|(tag, value)| copy.insert(names, *tag, value.clone()));
+        for dot in change.events().flat_map(|event| event.kills.iter().chain([&event.dot])) {
+            if let Some(tag) = names.tag(*dot).filter(|tag| !earlier.has_written(*tag))
+                && let Some(value) = self.get(names, *dot)
+            {
+                copy.insert(names, tag, value.clone());
+            }
+        }
+        copy
     }
 
     /// Adds an event that kills all facts, or those of the token, unless there are none.

@@ -37,6 +37,9 @@ pub trait Newtype: Default + Clone {
 
     /// Returns true if a reader sees something here. By default that is so iff any fact is live;
     /// override it if some facts only record removals.
+    ///
+    /// Override it in a type over [`Dots`](crate::Dots), and build maps and records of that type.
+    /// Watchers ask only such leaves whether they were visible before a transaction.
     fn is_visible(&self) -> bool {
         self.inner().is_present()
     }
@@ -86,6 +89,19 @@ pub trait Newtype: Default + Clone {
     /// applied here.
     #[doc(hidden)]
     fn follow(&mut self) {}
+
+    /// Applies the part of a delta that belongs here.
+    #[doc(hidden)]
+    fn apply_facts(&mut self, change: <Self::Inner as Editable>::Change, applying: &mut Applying<'_>) {
+        self.inner_mut().apply(change, applying);
+        self.follow();
+    }
+
+    /// Drops the empty places that handles have left.
+    #[doc(hidden)]
+    fn tidy_facts(&mut self, change: &mut <Self::Inner as Editable>::Change, pen: &Pen<'_>) {
+        self.inner_mut().tidy(change, pen);
+    }
 
     /// Kills every live fact.
     fn clear_facts(&mut self, change: &mut <Self::Inner as Editable>::Change, pen: &Pen<'_>) {
@@ -176,8 +192,7 @@ impl<T: Newtype> Store for T {
     }
 
     fn apply(&mut self, change: Self::Change, applying: &mut Applying<'_>) {
-        self.inner_mut().apply(change, applying);
-        self.follow();
+        self.apply_facts(change, applying);
     }
 
     fn merge(&mut self, other: Cow<'_, Self>, merging: &Merging<'_>, dead: &mut Self::Change) {
@@ -227,7 +242,7 @@ impl<T: Newtype> Store for T {
     }
 
     fn tidy(&mut self, change: &mut Self::Change, pen: &Pen<'_>) {
-        self.inner_mut().tidy(change, pen);
+        self.tidy_facts(change, pen);
     }
 
     fn capture(&self, change: &mut Self::Change, inverse: &mut Self::Change, capturing: Capturing<'_>) {

@@ -54,7 +54,8 @@ pub trait Observe: Store + 'static {
         }
         let names = &applying.context.names;
         // Only the places that the change touches are copied, and not the whole store.
-        let before = self.before(&change, &Earlier::of_state(names));
+        let earlier = Earlier { has_sweeps: !applying.sweeping.is_empty(), ..Earlier::of_state(names) };
+        let before = self.before(&change, &earlier);
         self.apply(change.clone(), applying);
         let names = Between { before: names, after: names };
         Self::diff(Comparison { before: &before, after: self, change: Some(&change), names })

@@ -153,8 +153,12 @@ impl<V: Clone + Eq> Edit<'_, LwwRegister<V>> {
 impl<V: Clone + Eq> Edit<'_, Dots<(Ticks, V)>> {
     /// Returns the time of the next write, which is later than the writes that it may replace.
     pub(super) fn next_time(&self) -> Ticks {
-        let replaced = self.replaced().map(|(time, _)| *time).max();
-        let floor = replaced.map(|time| Stamp::new(time, self.replica()));
+        self.time_after(self.replaced().map(|(time, _)| *time).max())
+    }
+
+    /// Returns the time of the next write, which is later than a given one.
+    pub(super) fn time_after(&self, time: Option<Ticks>) -> Ticks {
+        let floor = time.map(|time| Stamp::new(time, self.replica()));
         // At the greatest possible time the write still replaces what it has seen.
         self.pen.stamp_above(floor).map_or(Ticks::MAX, Stamp::time)
     }

@@ -9,18 +9,23 @@
 //! A mark ends at an anchor. The side of the anchor tells whether text that is inserted there has
 //! the mark. Of several marks of one name over a character, the latest is read.
 
+mod diff;
+mod index;
+
+use alloc::borrow::Cow;
+use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::cell::RefCell;
 use core::fmt;
 use core::ops::Range;
 
+pub use self::diff::{Marked, RichTextDiff};
+use self::index::{Index, View};
 use crate::causality::{Names, Ticks};
-use crate::store::observe::{Comparison, Observe, Shown, each_key};
 use crate::store::{
-    Chars, Dots, Edit, Editable, Key, Keyed, Newtype, Pen, Reverting, Rule, Seq, Settling, Splice, Store,
-    Successors, Value,
+    Applying, Change, Chars, Comparison, Dots, Earlier, Edit, Editable, Key, Keyed, Newtype, Pen, Reverting,
+    Rule, Seq, Settling, Store, Successors, Value,
 };
 use crate::{Anchor, Causal, Dot, Text, record};
 
@@ -90,9 +95,10 @@ use crate::{Anchor, Causal, Dot, Text, record};
 ///
 /// # Cost
 ///
-/// The text costs as much as a [`Text`]. A mark takes some 100 bytes beside its value, until a
-/// transaction writes another one of its name that covers it. Writing a mark looks at all others of
-/// its name: 3 ms if there are ten thousand.
+/// The text costs as much as a [`Text`]. A mark takes some 200 bytes beside its name and value, until
+/// a transaction writes another one of its name that covers it. Among `m` marks, writing or watching
+/// one takes `O(log² m)`, and `O(log m)` for each that it overlaps. The first write after loading,
+/// joining, settling or undoing takes `O(m log m)`.
 ///
 /// # Not for
 ///
@@ -105,9 +111,12 @@ use crate::{Anchor, Causal, Dot, Text, record};
 /// Editing* (2022). There a counter decides which mark is the later one, and here a clock, as in an
 /// [`LwwRegister`](crate::LwwRegister). Marks that later ones cover are removed, because no
 /// character can have them any more.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone)]
 pub struct RichText<K: Key, V: Value> {
     parts: Parts<K, V>,
+    /// `None` without marks or characters, and after a change that the index cannot follow, such as
+    /// a join. The next write or delta makes a new one.
+    index: Option<Box<Index<K>>>,
 }
 
 record! {
@@ -135,6 +144,10 @@ impl<K: Key, V: Value> Parts<K, V> {
     }
 }
 
+/// The most marks of a name that a write looks at one by one. The index would also visit those of
+/// other names, such as all comments on a paragraph. It is small in tests, so that these use both.
+const MAX_SCANNED: usize = if cfg!(test) { 2 } else { 32 };
+
 /// Returns an anchor at a position of a text, after the character before it or before the one after
 /// it.
 type Side = fn(&Seq<Chars>, &Names, usize) -> Option<Anchor>;
@@ -143,6 +156,24 @@ impl<K: Key, V: Value> RichText<K, V> {
     /// Returns the text, without its marks.
     pub fn text(&self) -> &Text {
         &self.parts.text
+    }
+
+    /// Puts back an index that was taken out during a change, and updates it; or makes a new one.
+    fn reindex(
+        &mut self,
+        names: &Names,
+        mut index: Option<Box<Index<K>>>,
+        update: impl FnOnce(&mut Index<K>, &View<'_, K, V>),
+    ) {
+        if self.parts.marks.is_empty() || self.parts.text.is_empty() {
+            return;
+        }
+        self.parts.text.inner_mut().unpack(names);
+        let view = View { parts: &self.parts, names };
+        if let Some(index) = &mut index {
+            update(index, &view);
+        }
+        self.index = index.filter(|index| !index.is_stale()).or_else(|| Some(Box::new(Index::of(&view))));
     }
 
     /// Returns the parts of the text between which marks change, each with its marks.
@@ -231,12 +262,12 @@ impl<K: Key, V: Value> Edit<'_, RichText<K, V>> {
     ///
     /// If `at` is beyond the end. The transaction then has no effect.
     pub fn insert(&mut self, at: usize, text: &str) {
-        self.inner().text.insert(at, text);
+        self.write_text(|all| all.insert(at, text));
     }
 
     /// Adds a text at the end.
     pub fn push(&mut self, text: &str) {
-        self.inner().text.push(text);
+        self.write_text(|all| all.push(text));
     }
 
     /// Removes characters.
@@ -245,7 +276,7 @@ impl<K: Key, V: Value> Edit<'_, RichText<K, V>> {
     ///
     /// If the range ends beyond the end, or before it begins. The transaction then has no effect.
     pub fn remove(&mut self, range: Range<usize>) {
-        self.inner().text.remove(range);
+        self.write_text(|all| all.remove(range));
     }
 
     /// Removes characters, and inserts others in their place.
@@ -254,7 +285,7 @@ impl<K: Key, V: Value> Edit<'_, RichText<K, V>> {
     ///
     /// As [`remove`](Self::remove).
     pub fn replace(&mut self, range: Range<usize>, text: &str) {
-        self.inner().text.replace(range, text);
+        self.write_text(|all| all.replace(range, text));
     }
 
     /// Inserts like [`insert`](Self::insert). Returns false, and writes nothing, if `at` is beyond
@@ -346,9 +377,8 @@ impl<K: Key, V: Value> Edit<'_, RichText<K, V>> {
     pub fn unmark(&mut self, range: Range<usize>, name: impl Into<K>) {
         let name = name.into();
         // The rest of a link before these characters must not grow.
-        let marks = self.parts.marks.get(&name);
         let is_exact =
-            marks.is_some_and(|marks| marks.values().any(|(_, (_, to, _))| matches!(to, Anchor::After(_))));
+            self.marks_at(&range, &name).iter().any(|(_, (_, (_, to, _)))| matches!(to, Anchor::After(_)));
         self.write(range, [if is_exact { Seq::after } else { Seq::before }, Seq::before], name, None);
     }
 
@@ -385,14 +415,14 @@ impl<K: Key, V: Value> Edit<'_, RichText<K, V>> {
         if range.is_empty() {
             return;
         }
-        let (names, mut parts) = (self.pen.names(), self.inner());
-        parts.text.inner().state.unpack(names);
-        let text = Newtype::inner(&*parts.text);
+        let names = self.pen.names();
+        let near = self.marks_at(&range, &name);
+        let text = Newtype::inner(self.text());
         let ends = from(text, names, range.start).zip(to(text, names, range.end));
         let Some((from, to)) = ends else { return };
         // Between two characters, the anchor after the first one comes first, and the anchor before
         // the second one last.
-        let is_covered = |(_, (start, end, _)): &Mark<V>| {
+        let is_covered = |(_, (_, (start, end, _))): &(Dot, Mark<()>)| {
             let begins = |at| {
                 at > range.start || at == range.start && (*start == from || matches!(from, Anchor::After(_)))
             };
@@ -400,14 +430,55 @@ impl<K: Key, V: Value> Edit<'_, RichText<K, V>> {
                 |at| at < range.end || at == range.end && (*end == to || matches!(to, Anchor::Before(_)));
             text.position(names, start).is_some_and(begins) && text.position(names, end).is_some_and(ends)
         };
-        let mut marks = parts.marks.entry(name);
-        let time = marks.next_time();
         // No character can read the covered marks any more, so they need not be kept.
-        let released = RefCell::new(Vec::new());
-        marks.write_over((time, (from, to, value)), |mark| {
-            is_covered(mark).then(|| released.borrow_mut().extend(pins(mark))).is_some()
+        let covered: Vec<Dot> = near.iter().filter(|mark| is_covered(mark)).map(|(dot, _)| *dot).collect();
+        let index = self.state.index.take();
+        let mut parts = self.inner();
+        let mut marks = parts.marks.entry(name.clone());
+        let (mut released, mut removed) = (Vec::new(), 0);
+        // The new mark must be later than those under it. One that waits for its text may be there.
+        let has_waiting = index.as_ref().is_some_and(|index| index.has_waiting());
+        let latest = near.iter().filter(|(dot, _)| marks.may_replace(*dot)).map(|(_, (time, _))| *time).max();
+        let time = if has_waiting { marks.next_time() } else { marks.time_after(latest) };
+        let dot = marks.write_over((time, (from, to, value)), covered, |mark| {
+            released.extend(pins(mark));
+            removed += 1;
         });
-        parts.text.inner().delete_again(released.take());
+        parts.text.inner().delete_again(released);
+        self.state.reindex(names, index, |index, view| index.update(view, [(name, dot)], removed));
+    }
+
+    /// Returns the marks of a name that overlap or touch a range, without their values.
+    fn marks_at(&mut self, range: &Range<usize>, name: &K) -> Vec<(Dot, Mark<()>)> {
+        let (names, index, mut found) = (self.pen.names(), self.state.index.take(), Vec::new());
+        self.state.reindex(names, index, |_, _| {});
+        let (view, marks) = (View { parts: &self.parts, names }, self.parts.marks.get(name));
+        let mut add = |dot, (time, (from, to, _)): &Mark<V>| found.push((dot, (*time, (*from, *to, None))));
+        match (&self.index, marks) {
+            (Some(index), Some(marks)) if marks.len() > MAX_SCANNED => {
+                index.visit(&view, range, |other, dot, mark| {
+                    if other == name {
+                        add(dot, mark);
+                    }
+                });
+            }
+            _ => {
+                let touches = |at: Range<usize>| at.start <= range.end && range.start <= at.end;
+                let all = marks.into_iter().flat_map(|marks| marks.with_dots(names));
+                all.filter(|(_, mark)| view.range(mark).is_some_and(touches))
+                    .for_each(|(dot, mark)| add(dot, mark));
+            }
+        }
+        found
+    }
+
+    /// Writes to the text, and keeps the index of the marks.
+    fn write_text(&mut self, write: impl FnOnce(&mut Edit<'_, Text>)) {
+        let index = self.state.index.take();
+        write(&mut self.inner().text);
+        // A forged mark may wait for a character that is written here.
+        let inserted = self.change.text.runs.last().map(|run| run.first);
+        self.state.reindex(self.pen.names(), index, |index, view| index.wake(view, inserted));
     }
 }
 
@@ -419,6 +490,7 @@ impl<K: Key, V: Value> Newtype for RichText<K, V> {
     }
 
     fn inner_mut(&mut self) -> &mut Parts<K, V> {
+        self.index = None;
         &mut self.parts
     }
 
@@ -430,13 +502,56 @@ impl<K: Key, V: Value> Newtype for RichText<K, V> {
         !self.text().is_empty()
     }
 
+    fn apply_facts(&mut self, change: <Parts<K, V> as Editable>::Change, applying: &mut Applying<'_>) {
+        if change.is_empty() {
+            return;
+        }
+        let (mut added, mut removed) = (Vec::new(), 0);
+        for (name, marks) in change.marks.iter() {
+            for event in marks.events().filter(|event| applying.is_fresh(event.dot())) {
+                added.push((name.clone(), event.dot()));
+                removed += event.kills().len();
+            }
+        }
+        let index = self.index.take();
+        let runs =
+            change.text.runs.iter().filter(|_| index.as_ref().is_some_and(|index| index.has_waiting()));
+        let inserted: Vec<Dot> = runs.map(|run| run.first).collect();
+        self.parts.apply(change, applying);
+        self.reindex(applying.names(), index, |index, view| {
+            index.wake(view, inserted);
+            index.update(view, added, removed);
+        });
+    }
+
+    fn tidy_facts(&mut self, change: &mut <Parts<K, V> as Editable>::Change, pen: &Pen<'_>) {
+        // No mark comes or goes, so the index stays.
+        self.parts.tidy(change, pen);
+    }
+
+    /// Only the marks that the change names are copied, and not all of their names.
+    fn copy_before(&self, change: &<Parts<K, V> as Editable>::Change, earlier: &Earlier<'_>) -> Self {
+        let (mut before, nothing) = (RichText::default(), Dots::default());
+        let Parts { text, marks } = &self.parts;
+        // A tombstone with a mark must not seem new if the change has it again.
+        let is_marked = !marks.is_empty() && !text.is_empty() && !change.text.is_empty();
+        let text =
+            if is_marked { text.inner().unpacked(earlier.names()) } else { Cow::Borrowed(text.inner()) };
+        *before.parts.text.inner_mut() = Store::before(&*text, &change.text, earlier);
+        for (name, change) in change.marks.iter() {
+            let named = marks.get(name).unwrap_or(&nothing).named_by(change, earlier);
+            before.parts.marks.children.extend((!named.is_empty()).then(|| (name.clone(), named)));
+        }
+        before
+    }
+
     fn settle_parts(&mut self, settling: &Settling) {
-        let Parts { text, marks } = &mut self.parts;
+        let Parts { text, marks } = self.inner_mut();
         text.inner_mut().settle_except(settling, Parts::pins(marks));
     }
 
     fn clear_facts(&mut self, change: &mut <Parts<K, V> as Editable>::Change, pen: &Pen<'_>) {
-        let mut parts = self.parts.edit(change, pen);
+        let mut parts = self.inner_mut().edit(change, pen);
         parts.text.inner().delete_again(Parts::pins(&parts.marks));
         parts.text.clear();
         parts.marks.clear();
@@ -513,58 +628,21 @@ impl<K: Key, V: Value> Newtype for RichText<K, V> {
     }
 }
 
-/// The changes of a [`RichText`].
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub struct RichTextDiff {
-    /// The changes of the text.
-    pub text: Vec<Splice<String>>,
-    /// The characters of the present text whose marks may have changed, beside those that were
-    /// inserted. Ask for their [`spans`](crate::Causal::spans).
-    pub marked: Vec<Range<usize>>,
-}
-
-impl<K: Key + Shown, V: Value + Shown> Observe for RichText<K, V> {
-    type Diff = RichTextDiff;
-
-    fn diff(data: Comparison<'_, Self>) -> RichTextDiff {
-        let parts = data.inner();
-        let mut marked = Vec::new();
-        let marks = parts.part(|parts| &parts.marks, |change| &change.marks);
-        each_key(marks, |_, marks, _| {
-            let [before, after] =
-                marks.map(|marks| marks.into_iter().flat_map(Dots::values).collect::<Vec<_>>());
-            // Only characters under a mark that came or went can read differently.
-            let changed = before.iter().filter(|mark| !after.contains(mark));
-            for (_, (from, to, _)) in changed.chain(after.iter().filter(|mark| !before.contains(mark))) {
-                let ends =
-                    [from, to].map(|anchor| parts.after.text.inner().position(parts.names.after, anchor));
-                if let [Some(from), Some(to)] = ends
-                    && from < to
-                {
-                    marked.push(from..to);
-                }
-            }
-        });
-        marked.sort_unstable_by_key(|range| range.start);
-        marked.dedup_by(|next, last| {
-            // Stretches that touch are shown as one.
-            let touches = next.start <= last.end;
-            if touches {
-                last.end = last.end.max(next.end);
-            }
-            touches
-        });
-        RichTextDiff { text: parts.of(|parts| &parts.text, |change| &change.text), marked }
-    }
-}
-
 impl<K: Key, V: Value> Default for RichText<K, V> {
     fn default() -> Self {
-        RichText { parts: Parts::default() }
+        RichText { parts: Parts::default(), index: None }
     }
 }
 
+impl<K: Key, V: Value> PartialEq for RichText<K, V> {
+    fn eq(&self, other: &Self) -> bool {
+        self.parts == other.parts
+    }
+}
+
+impl<K: Key, V: Value> Eq for RichText<K, V> {}
+
+#[allow(clippy::missing_fields_in_debug, reason = "the index follows from the marks")]
 impl<K: Key + fmt::Debug, V: Value + fmt::Debug> fmt::Debug for RichText<K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Parts { text, marks } = &self.parts;

@@ -138,3 +138,47 @@ fn a_comparison_over_a_link_costs_its_difference() {
     let changes = changes.map(|(key, value)| (key, [value.before, value.after].map(|value| Some(value?.n))));
     assert_eq!(changes.collect::<Vec<_>>(), [(3, [Some(3), None]), (7, [Some(7), Some(0)])]);
 }
+
+type Rich = RichText<u8, Counted>;
+
+fn marked(diffs: Vec<Diff<Rich>>) -> Vec<(std::ops::Range<usize>, Option<u32>)> {
+    diffs
+        .into_iter()
+        .flat_map(|diff| diff.marked)
+        .map(|mark| (mark.range, mark.value.map(|value| value.n)))
+        .collect()
+}
+
+#[test]
+fn a_mark_that_arrives_before_its_text_is_reported_with_that() {
+    let [mut ada, mut ben] = [1, 2].map(new::<Rich>);
+    ben.apply(ada.edit(|note| note.push("world")).delta);
+    let parent = ada.edit(|note| note.insert(0, " ")).delta;
+    let hello = ada.edit(|note| note.insert(0, "hello")).delta;
+    let bold = ada.edit(|note| note.mark(0..11, 0, Counted { n: 1 })).delta;
+    let mut watcher = ben.watch();
+    for (delta, expected) in [(bold, vec![]), (hello, vec![]), (parent, vec![(0..11, Some(1))])] {
+        ben.apply(delta);
+        assert_eq!(marked(diffs(&mut watcher, &ben)), expected);
+    }
+}
+
+#[test]
+fn a_mark_among_many_is_reported_without_a_copy_of_the_others() {
+    let [mut ada, mut ben] = [1, 2].map(new::<Rich>);
+    ben.apply(ada.edit(|note| note.push(&"word ".repeat(300))).delta);
+    for word in (0..300).map(|n| n * 7 % 300) {
+        ben.apply(ada.edit(|note| note.mark(5 * word..5 * word + 4, 0, Counted { n: 1 })).delta);
+    }
+    let mut watchers = [ada.watch(), ben.watch()];
+    let work = || {
+        ben.apply(ada.edit(|note| note.mark(500..509, 0, Counted { n: 1 })).delta);
+        ben.apply(ada.edit(|note| note.insert(1_002, "x")).delta);
+        ben.apply(ada.edit(|note| note.unmark(0..7, 0)).delta);
+    };
+    assert!(clones(work) < 50);
+    for (watcher, replica) in watchers.iter_mut().zip([&ada, &ben]) {
+        let expected = [(504..505, Some(1)), (1_002..1_003, Some(1)), (0..4, None), (5..7, None)];
+        assert_eq!(marked(diffs(watcher, replica)), expected);
+    }
+}

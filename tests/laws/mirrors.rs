@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use rejoin::laws::{self, Law, Mirror};
-use rejoin::observe::{Changed, Comparison, Diff, Entry, SetDiff, Splice};
+use rejoin::observe::{Changed, Comparison, Diff, Entry, Marked, SetDiff, Splice};
 use rejoin::store::Handle;
 use rejoin::*;
 
@@ -34,6 +34,8 @@ mirrors! {
     ttl_map: TtlMap<u8, u8>, BTreeMap<u8, (u8, u64)>, write_ttl_map, read_ttl_map, values;
     text: Text, String, write_text, |text| text.to_string(), characters;
     list: List<u8>, Vec<u8>, write_list, |list| list.iter().copied().collect(), items;
+    rich_text: Rich, PlainRich, write_rich, |rich| read_rich(rich.spans(|rich| Some(rich))), marked;
+    map_of_rich_texts: Map<u8, Rich>, BTreeMap<u8, PlainRich>, |map, n| write_map::<Rich>(map, n, write_rich), |map| map.iter().map(|(key, _)| (*key, read_rich(map.spans(|map| map.get(key))))).collect(), |copy, diff| entries(copy, diff, marked);
     map_of_counters: Map<u8, Counter>, BTreeMap<u8, i128>, |map, n| write_map::<Counter>(map, n, write_counter), |map| read_map(map, Counter::get), |copy, diff| entries(copy, diff, value);
     map_of_rw_sets: Map<u8, RwSet<u8>>, BTreeMap<u8, BTreeSet<u8>>, |map, n| write_map::<RwSet<u8>>(map, n, write_rw_set), |map| read_map(map, |set| set.iter().copied().collect()), |copy, diff| entries(copy, diff, members);
     map_of_texts: Map<u8, Text>, BTreeMap<u8, String>, |map, n| write_map::<Text>(map, n, write_text), |map| read_map(map, Text::to_string), |copy, diff| entries(copy, diff, characters);
@@ -135,6 +137,8 @@ record! {
     }
 }
 
+type Rich = RichText<u8, u8>;
+type PlainRich = Vec<(char, BTreeMap<u8, u8>)>;
 type PlainNote = (String, String, i128);
 
 /// Returns up to three positions at the beginning, in the middle or at the end.
@@ -174,6 +178,27 @@ fn write_list(list: &mut Handle<'_, List<u8>>, n: u8) {
     let range = range(list.len(), n);
     list.remove_range(range.clone());
     list.insert_all(range.start, (0..n % 5).map(|k| n.wrapping_add(k)));
+}
+
+fn write_rich(rich: &mut Handle<'_, Rich>, n: u8) {
+    let (len, name) = (rich.text().len(), n / 32 % 2);
+    let (short, long) = (range(len, n), range(len, n).start / 2..range(len, n).end);
+    match n % 13 {
+        _ if len == 0 => rich.push("abcd"),
+        0..=2 => rich.insert(short.start, "é🦀"),
+        3 => rich.remove(short),
+        4 => rich.replace(long, "xyz"),
+        5 => rich.unmark(long, name),
+        6 => rich.mark(short, name, n % 3),
+        7..=9 => rich.mark(long, name, n % 3),
+        _ => rich.mark_exactly(long, name, n % 3),
+    }
+}
+
+fn read_rich(spans: impl Iterator<Item = (String, BTreeMap<u8, u8>)>) -> PlainRich {
+    spans
+        .flat_map(|(text, marks)| text.chars().map(|char| (char, marks.clone())).collect::<Vec<_>>())
+        .collect()
 }
 
 fn write_vote(vote: &mut Handle<'_, Vote>, n: u8) {
@@ -228,6 +253,23 @@ fn characters(copy: &mut String, splices: Vec<Splice<String>>) -> bool {
 
 fn items<T: Clone + PartialEq>(copy: &mut Vec<T>, splices: Vec<Splice<Vec<T>>>) -> bool {
     splices.into_iter().all(|splice| splice.apply_to(copy))
+}
+
+/// A mark that a character has already does not fit.
+fn marked(copy: &mut PlainRich, diff: Diff<Rich>) -> bool {
+    let is_spliced = diff.text.into_iter().all(|Splice { at, removed, inserted }| {
+        let inserted = inserted.chars().map(|char| (char, BTreeMap::new()));
+        let range = at..at + removed.chars().count();
+        range.end <= copy.len() && copy.splice(range, inserted).map(|(char, _)| char).eq(removed.chars())
+    });
+    let mut mark = |Marked { range, name, value }| {
+        let set = |(_, marks): &mut (char, BTreeMap<u8, u8>)| match value {
+            Some(new) => marks.insert(name, new) != value,
+            None => marks.remove(&name).is_some(),
+        };
+        copy.get_mut(range).is_some_and(|chars| !chars.is_empty() && chars.iter_mut().all(set))
+    };
+    is_spliced && diff.marked.into_iter().all(&mut mark)
 }
 
 fn entries<C: Default, D>(

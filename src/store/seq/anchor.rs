@@ -77,6 +77,16 @@ impl<V: Values> Seq<V> {
         Some(names.dot(content.tag(content.visible(at))))
     }
 
+    /// Returns a value that orders anchors, also those with no visible element between them. It is
+    /// valid until the sequence changes. The error is the element, if it is not in the tree.
+    pub(crate) fn rank(&self, names: &Names, anchor: &Anchor) -> Result<impl Ord + Copy + use<V>, Dot> {
+        let is_after = matches!(anchor, Anchor::After(_));
+        let Some(dot) = anchor.element() else { return Ok((!is_after, None, false)) };
+        let rank =
+            self.content.as_ref().and_then(|content| Some(content.rank(content.find(names.tag(dot)?)?)));
+        rank.map(|rank| (false, Some(rank), is_after)).ok_or(dot)
+    }
+
     /// Returns the number of visible elements before an anchor.
     pub(crate) fn position(&self, names: &Names, anchor: &Anchor) -> Option<usize> {
         let (dot, has_passed) = match anchor {

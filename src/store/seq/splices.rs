@@ -20,7 +20,7 @@
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::ops::Range;
+use core::ops::{Range, RangeInclusive};
 
 use super::change::{Run, whole};
 use super::content::{Content, Position, Spot, later};
@@ -118,12 +118,11 @@ impl Subtrees {
         self.0.range(..=rank).next_back().is_some_and(|(_, [_, last])| rank <= content.rank(*last))
     }
 
-    /// Returns the positions of the visible elements in each subtree, in order.
+    /// Returns the positions of the visible elements in each subtree, which may be none, in order.
     fn visible<V: Values>(&self, content: &Content<V>) -> impl Iterator<Item = (Rank, Range<usize>)> {
-        let all = self.0.iter().map(move |(rank, [first, last])| {
+        self.0.iter().map(move |(rank, [first, last])| {
             (*rank, content.count_before(*first)..content.count_through(*last))
-        });
-        all.filter(|(_, range)| !range.is_empty())
+        })
     }
 }
 
@@ -184,6 +183,26 @@ fn locate<V: Values>(
     }
 }
 
+/// The elements that have got their places by a change, visible or not.
+pub(crate) struct Arrivals<'a, V> {
+    placed: Option<(&'a Content<V>, Subtrees)>,
+    names: &'a Names,
+}
+
+impl<V: Values> Arrivals<'_, V> {
+    pub(crate) fn contains(&self, element: Dot) -> bool {
+        self.placed.as_ref().is_some_and(|(content, placed)| {
+            let spot = self.names.tag(element).and_then(|tag| content.find(tag));
+            spot.is_some_and(|spot| placed.contains(content, spot))
+        })
+    }
+
+    /// Returns their positions. Those of deleted elements are empty ranges.
+    pub(crate) fn ranges(&self) -> impl Iterator<Item = Range<usize>> {
+        self.placed.iter().flat_map(|(content, placed)| placed.visible(content)).map(|(_, range)| range)
+    }
+}
+
 /// Neighbouring elements that only one of two readings has.
 struct Difference {
     /// The number of elements before them in the later reading.
@@ -193,7 +212,13 @@ struct Difference {
     is_removed: bool,
 }
 
-impl<V: Values> Comparison<'_, Seq<V>> {
+impl<'a, V: Values> Comparison<'a, Seq<V>> {
+    /// Returns the elements that are new in the later sequence.
+    pub(crate) fn arrivals(self, change: &SeqChange<V>) -> Arrivals<'a, V> {
+        let placed = self.after.content.as_deref().map(|after| (after, self.placed(change, after)));
+        Arrivals { placed, names: self.names.after }
+    }
+
     /// Returns true if the earlier sequence had visible elements.
     pub(super) fn had_elements(self) -> bool {
         let Some(change) = self.change else { return !self.before.is_empty() };
@@ -226,7 +251,9 @@ impl<V: Values> Comparison<'_, Seq<V>> {
         let (after, mut ranked) = (self.after.content.as_deref(), Vec::new());
         let placed = after.map(|after| (after, self.placed(change, after)));
         for (rank, range) in placed.iter().flat_map(|(after, placed)| placed.visible(after)) {
-            ranked.push((Some(rank), Difference { at: range.start, range, is_removed: false }));
+            if !range.is_empty() {
+                ranked.push((Some(rank), Difference { at: range.start, range, is_removed: false }));
+            }
         }
         // If a transaction has emptied the sequence, the places of the earlier elements are in the
         // tree that it has packed. Their removal comes before all insertions.
@@ -295,6 +322,26 @@ impl<V: Values> Seq<V> {
             });
         }
         touched
+    }
+
+    /// Visits ranges of events that contain some elements and all those below them.
+    pub(crate) fn each_below(
+        &self,
+        names: &Names,
+        roots: impl IntoIterator<Item = Dot>,
+        mut visit: impl FnMut(RangeInclusive<Dot>),
+    ) {
+        let Some(content) = &self.content else { return };
+        let roots = roots.into_iter().filter_map(|root| content.find(names.tag(root)?));
+        for [mut first, last] in Subtrees::below(content, roots.collect()).0.into_values() {
+            loop {
+                let Spot { position, .. } = first;
+                visit(names.dot(content.tag(first))..=names.dot(content.span(position).last()));
+                let next = content.next(Position { at: position.at + 1, ..position });
+                let Some(position) = next.filter(|_| position != last.position) else { break };
+                first = Spot { position, offset: 0 };
+            }
+        }
     }
 
     /// Returns copies of the values at some positions.

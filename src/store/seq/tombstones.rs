@@ -36,7 +36,7 @@ impl<V: Values> Seq<V> {
         self.removed.get_or_insert_default().push_deletion(names, deletion);
     }
 
-    pub(super) fn is_packed(&self) -> bool {
+    pub(crate) fn is_packed(&self) -> bool {
         self.removed.as_ref().is_some_and(|removed| removed.has_tombstones)
     }
 

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use proptest::prelude::*;
 use smallvec::SmallVec;
 
-use super::Mark;
+use super::{Mark, View};
 use crate::causality::Ticks;
 use crate::store::{Change, DotsChange, Edit, Event, KeyedChange};
 use crate::{Anchor, Causal, Crdt, Delta, Dot, Replica, ReplicaId, RichText};
@@ -133,6 +133,41 @@ proptest! {
         prop_assert_eq!(read(&all), Oracle::new(deltas.iter()).read());
         replicas.iter_mut().for_each(|replica| _ = replica.join_ref(&all));
         prop_assert!(replicas.iter().all(|replica| *replica.state() == all));
+    }
+}
+
+proptest! {
+    /// Deltas arrive in any order, so that marks wait for their characters.
+    #[test]
+    fn the_index_finds_the_marks_that_a_scan_finds(
+        steps in prop::collection::vec((0..2_usize, any::<bool>(), any::<[u8; 4]>()), 1..200),
+    ) {
+        let mut replicas = [1, 2].map(|n| Replica::<Note>::with_id(ReplicaId::from_u128(n)));
+        let mut unsent = [Vec::new(), Vec::new()];
+        for (at, takes, choices) in steps {
+            let (replica, theirs) = (&mut replicas[at], unsent[1 - at].len());
+            if takes && theirs > 0 {
+                replica.apply(unsent[1 - at].remove(usize::from(choices[0]) % theirs));
+            } else {
+                unsent[at].push(replica.edit_at(0, |note| write(note, choices)).delta);
+            }
+            let view = View { parts: &replica.state().parts, names: replica.names() };
+            let Some(index) = &replica.state().index else {
+                prop_assert!(view.parts.marks.is_empty() || view.parts.text.is_empty());
+                continue;
+            };
+            let start = usize::from(choices[2]) % (view.text().len() + 1);
+            let (range, mut found) = (start..start + usize::from(choices[3] % 4), BTreeSet::new());
+            index.visit(&view, &range, |_, dot, _| assert!(found.insert(dot)));
+            for (_, dot, mark) in view.marks() {
+                let at = view.range(mark);
+                let touches = at.as_ref().is_some_and(|at| at.start <= range.end && range.start <= at.end);
+                // A mark that ends where it begins may be left out.
+                if at.is_none_or(|at| !at.is_empty()) {
+                    prop_assert_eq!(found.contains(&dot), touches);
+                }
+            }
+        }
     }
 }
 

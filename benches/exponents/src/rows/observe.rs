@@ -1,7 +1,7 @@
 //! Changes as watchers see them, and announcements.
 
 use rejoin::observe::{Splice, Watcher};
-use rejoin::{Counter, ListOf, LwwMap, LwwRegister, Map, Newtype, Observe, Replica, Text, record};
+use rejoin::{Counter, ListOf, LwwMap, LwwRegister, Map, Newtype, Observe, Replica, RichText, Text, record};
 
 use super::{Row, dot, each, id, times};
 
@@ -66,6 +66,16 @@ pub const ROWS: &[Row] = &[
         times(order, |_| {
             replica.edit_at(0, |counter| counter.add(1));
             watcher.poll(&replica)
+        });
+    }),
+    each("Watcher::poll, Observe::diff", "a mark and a letter in each of n words", |order| {
+        let (mut replica, mut watcher) =
+            watched::<RichText<u64, bool>>(|note| note.push(&"tea ".repeat(order.len())));
+        times(order, |n| {
+            let at = 4 * n as usize;
+            replica.edit_at(1, |note| note.mark(at..at + 3, 0_u64, true));
+            replica.edit_at(1, |note| note.replace(at + 1..at + 2, "x"));
+            (watcher.poll(&replica), watcher.poll(&replica))
         });
     }),
     each("Splice::apply_to", "at the end of n characters and items", |order| {
