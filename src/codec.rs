@@ -34,6 +34,7 @@
 //! hostile input, and later versions will read it. Use serde if something else determines the
 //! format, such as JSON for a browser, or a document that contains a state.
 
+mod arranged;
 mod causality;
 mod collection;
 mod columns;
@@ -50,7 +51,6 @@ mod input;
 mod number;
 mod output;
 mod pack;
-mod place;
 mod plain;
 mod rare;
 #[doc(hidden)]

@@ -12,7 +12,7 @@
 //! | [`Text`], [`List`] | [`Splice`]s, in order |
 //! | [`RichText`] | [`RichTextDiff`]: the same, and the marks that characters have gained and lost |
 //! | [`ListOf`] | [`ListDiff`]: the splices of the order, and the changes of items |
-//! | [`MovableTree`] | [`TreeDiff`] |
+//! | [`MovableTree`] | [`TreeDiff`]: the new parents and positions, and the changes of nodes |
 //! | a `record!` that derives `Observe` | a struct with the difference of each field, under its name |
 //! | [`Rare`] | the difference of its content |
 //! | [`Dots`], [`Keyed`] | the same as for an [`MvRegister`] and a [`Map`] |
@@ -44,5 +44,5 @@ pub use crate::store::observe::{Changed, Comparison, Diff, Entry, Observe, SetDi
 pub use crate::store::seq::Splice;
 pub use crate::sync::watcher::{Update, Watcher};
 pub use crate::types::list_of::ListDiff;
-pub use crate::types::movable_tree::TreeDiff;
+pub use crate::types::movable_tree::{Moved, TreeDiff};
 pub use crate::types::rich_text::{Marked, RichTextDiff};

@@ -38,6 +38,7 @@
 //! | [`Kept`], [`Draft`] | the same: how their transactions are undone, for small values and for large ones |
 //! | [`Key`], [`Value`] | generic functions over the keys and values of collections |
 
+pub(crate) mod arranged;
 pub(crate) mod causal;
 mod change;
 mod context;

@@ -139,7 +139,8 @@ pub struct Config {
     pub turn: u64,
     /// The work per second that a peer may cause here beyond reading its own bytes, counted in
     /// facts and version intervals that are visited: some 50 ns each. A peer's first request is
-    /// served at once, whatever it costs. Default: 200,000, a hundredth of a core.
+    /// served at once, whatever it costs. Default: 200,000, a hundredth of a core. Moves in trees
+    /// that the peer's late ones overtake count, too, apart from its requests.
     ///
     /// Lower it if thousands of unknown peers may call; raise it for few peers with large states.
     pub work: u64,

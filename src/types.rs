@@ -91,8 +91,8 @@
 //! | [`TtlMap`] | `O(log n)` | `O(log n)` | 62 bytes | live keys, and expired ones until they are purged |
 //! | [`Text`], [`List`] | `O(log n)` | `O(log n)` | some 50 bytes per run | runs ever inserted: elements with the same neighbour |
 //! | [`RichText`] | `O(log n)`; marks `O(m)` | `O(n + m log m)` | as a `Text`; 100 bytes per mark | marks `m` that no later one covers |
-//! | [`ListOf`] | `O(position)` | `O(position)` | 80 bytes more than in a `Map`; 270 more once it was moved | items; few that were moved and removed at once |
-//! | [`MovableTree`] | `O(log n)`; `O(n log n)` for where it is | `O(log n)`; `O(n log n)` at a position | 250 bytes | as a `ListOf` |
+//! | [`ListOf`] | `O(log n)` | `O(log n)` | 300 bytes beside the content | items; moves and removals, until they are settled |
+//! | [`MovableTree`] | `O(log n)` | `O(log n)`; a move also costs the depth | 550 bytes beside the content | as a `ListOf` |
 //! | [`GCounter`], [`PnCounter`] | `O(log r)` | `O(r)` | 49 bytes | replicas |
 //! | [`BoundedCounter`] | `O(r)` | `O(r)` | some 50 or 80 bytes | replicas, and pairs that ever transferred rights |
 //! | [`GSet`] | `O(log n)` | `O(log n)` | the tree's slack | members |
@@ -121,7 +121,6 @@ mod mv_register;
 mod observing;
 mod or_set;
 mod outside;
-pub(crate) mod place;
 mod plain;
 mod pn_counter;
 pub(crate) mod rich_text;
@@ -131,6 +130,9 @@ mod total;
 mod ttl_map;
 mod two_phase_set;
 
+use crate::store::arranged;
+
+pub use arranged::Place;
 pub use bounded_counter::{BoundedCounter, NotEnough};
 pub use counter::Counter;
 pub use dw_flag::DwFlag;
@@ -148,7 +150,6 @@ pub use map::Map;
 pub use movable_tree::MovableTree;
 pub use mv_register::MvRegister;
 pub use or_set::OrSet;
-pub use place::Place;
 pub use pn_counter::PnCounter;
 pub use rich_text::RichText;
 pub use rw_set::RwSet;

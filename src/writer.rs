@@ -146,6 +146,12 @@ impl<T: Root> Writer<T> {
         self.author.keep_lost(keeps_lost);
     }
 
+    /// Sets whether an undo log follows the transactions.
+    #[inline]
+    pub(crate) fn set_undoable(&mut self, is_undoable: bool) {
+        self.author.set_undoable(is_undoable);
+    }
+
     /// Runs a transaction. `admit` may refuse its delta as too deep.
     pub(crate) fn transact<R, E>(
         &mut self,

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use super::digest::mix;
 use super::{Columns, Output};
 use crate::causality::{Names, Tag};
-use crate::{Causal, ReplicaId, Version};
+use crate::{Causal, Dot, ReplicaId, Version};
 
 /// The live facts of a state, listed in one walk: their dots, and a hash of each value.
 ///
@@ -44,6 +44,13 @@ impl FactList {
         write(&mut out);
         self.bytes = out.finish();
         self.facts.push((tag, hash(&self.bytes)));
+    }
+
+    /// Adds a fact like [`push`](Self::push), by its full dot.
+    pub(super) fn push_dot(&mut self, dot: Dot, write: impl FnOnce(&mut Output<'_>)) {
+        if let Some(tag) = self.names.tag(dot) {
+            self.push(tag, write);
+        }
     }
 }
 

@@ -123,6 +123,8 @@ pub(super) const KEYED: u8 = 0x31;
 pub(super) const RECORD: u8 = 0x32;
 pub(super) const SEQ: u8 = 0x33;
 pub(super) const TEXT: u8 = 0x34;
+pub(super) const LIST_OF: u8 = 0x35;
+pub(super) const TREE: u8 = 0x36;
 
 #[cfg(test)]
 mod tests {

@@ -345,6 +345,7 @@ impl<S: Store> Causal<S> {
         );
         let (state, fresh, killed, _, runs) = &mut applied;
         state.context.take_in(fresh, killed, &runs.killed);
+        state.context.work += runs.work;
         Ok(Some(applied_by))
     }
 }
@@ -360,7 +361,13 @@ impl<S> Causal<S> {
         store: S,
     ) -> Option<Self> {
         (replicas.len() <= Names::FOR_SAVED as usize).then(|| Causal {
-            context: Context { names: Names::sorted(replicas), seen, ahead, horizon: horizon.into() },
+            context: Context {
+                names: Names::sorted(replicas),
+                seen,
+                ahead,
+                horizon: horizon.into(),
+                work: 0,
+            },
             store,
         })
     }

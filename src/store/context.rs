@@ -23,6 +23,8 @@ pub(crate) struct Context {
     pub(super) ahead: Version,
     /// The settled events: for each replica all up to some event, within `seen`. Deltas share it.
     pub(super) horizon: Arc<Version>,
+    /// See [`Root::work`](super::Root::work). It is no part of the state.
+    pub(super) work: u64,
 }
 
 impl Context {
@@ -68,7 +70,7 @@ impl Context {
     /// Checks the invariants that can be checked in `O(replicas)`. Decoding and tests check that
     /// each fact is in `seen`, in one place, and not killed.
     pub(super) fn assert_invariants(&self) {
-        let Context { names, seen, ahead, horizon } = self;
+        let Context { names, seen, ahead, horizon, .. } = self;
         debug_assert!(!ahead.intersects(seen), "no event that was seen is ahead");
         debug_assert!(horizon.is_prefix() && seen.covers(horizon), "settled events were seen");
         debug_assert!(
@@ -119,6 +121,8 @@ impl<'a> Applying<'a> {
 pub(super) struct AppliedRuns {
     pub(super) killed: Version,
     pub(super) taken_in: Version,
+    /// See [`Root::work`](super::Root::work).
+    pub(super) work: u64,
 }
 
 /// The moment before a change that is still to be applied, or that a transaction has written.
@@ -208,6 +212,11 @@ impl<'a> Selection<'a> {
             }
         }
         Selection { by_slot, bits, events: Some((names, events)), is_undone: false }
+    }
+
+    /// Returns true if an event is selected, given its full dot.
+    pub(super) fn contains(&self, dot: Dot) -> bool {
+        self.events.is_none_or(|(_, events)| events.contains(dot))
     }
 
     #[inline]

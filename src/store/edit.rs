@@ -124,11 +124,13 @@ pub struct Author {
     is_untold: bool,
     /// True if deltas keep the facts that their transactions have killed.
     keeps_lost: bool,
+    /// True if an undo log follows the transactions.
+    is_undoable: bool,
 }
 
 impl Author {
     pub(crate) fn new(clock: HybridClock) -> Self {
-        Author { clock, now: None, is_untold: false, keeps_lost: false }
+        Author { clock, now: None, is_untold: false, keeps_lost: false, is_undoable: false }
     }
 
     pub(crate) fn replica(&self) -> ReplicaId {
@@ -155,6 +157,11 @@ impl Author {
     /// Sets whether deltas keep the facts that their transactions have killed.
     pub(crate) fn keep_lost(&mut self, keeps_lost: bool) {
         self.keeps_lost = keeps_lost;
+    }
+
+    /// Sets whether an undo log follows the transactions.
+    pub(crate) fn set_undoable(&mut self, is_undoable: bool) {
+        self.is_undoable = is_undoable;
     }
 
     pub(super) fn keeps_lost(&self) -> bool {
@@ -223,6 +230,8 @@ pub struct Pen<'a> {
     rarely: OnceCell<Box<Rarely>>,
     /// True if changes hold facts that this transaction has killed.
     has_killed: Cell<bool>,
+    keeps_lost: bool,
+    is_undoable: bool,
 }
 
 impl<'a> Pen<'a> {
@@ -248,6 +257,8 @@ impl<'a> Pen<'a> {
             horizon,
             rarely: OnceCell::new(),
             has_killed: Cell::new(false),
+            keeps_lost: author.keeps_lost,
+            is_undoable: author.is_undoable,
         }
     }
 
@@ -326,6 +337,16 @@ impl<'a> Pen<'a> {
     /// Returns true if changes hold killed facts.
     pub(super) fn has_killed(&self) -> bool {
         self.has_killed.get()
+    }
+
+    /// Returns true if a watcher or an undo log reads the effects of this transaction from its change.
+    pub(super) fn keeps_lost(&self) -> bool {
+        self.keeps_lost
+    }
+
+    /// Returns true if an undo log follows this transaction.
+    pub(super) fn is_undoable(&self) -> bool {
+        self.is_undoable
     }
 
     /// Returns true if the fact is settled.

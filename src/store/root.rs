@@ -90,6 +90,13 @@ pub trait Root: Crdt<Delta: Events> + Deref<Target: Editable> + Clone + 'static 
     fn has_room(&self) -> bool {
         true
     }
+
+    /// Returns a counter of the steps that applying deltas has taken beyond their sizes: moves in
+    /// trees that were undone and done again, and nodes that were visited.
+    #[doc(hidden)]
+    fn work(&self) -> u64 {
+        0
+    }
 }
 
 /// A delta that lists its events.

@@ -46,6 +46,7 @@ mod radix;
 mod removed;
 mod reverting;
 mod saved;
+pub(crate) mod slots;
 mod splices;
 mod tombstones;
 mod values;

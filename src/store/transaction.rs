@@ -190,6 +190,10 @@ impl<S: Store + 'static> Root for Causal<S> {
         self.context.last_of(replica)
     }
 
+    fn work(&self) -> u64 {
+        self.context.work
+    }
+
     fn has_room(&self) -> bool {
         self.context.names.len() < Names::FOR_OTHERS as usize
     }

@@ -15,7 +15,7 @@ use crate::store::{self, Full};
 /// |---|---|---|
 /// | [`is_fault`](Self::is_fault) | `Malformed`, `Nonsense` | no honest replica of this version sends such a frame. A network may have damaged a frame once; close the link if it repeats |
 /// | [`is_fatal`](Self::is_fatal) | `OtherCarrier`, `OtherType`, `Full`, `HasLeft`, `Left` | close: this link carries nothing more as long as both sides are what they are |
-/// | [`should_wait`](Self::should_wait) | `Stranger`, `Outside`, `Behind`, `TooManyNames` | keep the link: it goes on once a member has admitted the replica, a state has arrived, or time has passed |
+/// | [`should_wait`](Self::should_wait) | `Stranger`, `Outside`, `Behind`, `TooManyNames`, `TooMuchWork` | keep the link: it goes on once a member has admitted the replica, a state has arrived, or time has passed |
 ///
 /// Each variant is in one of the three rows. [`is_ours`](Self::is_ours) returns true if the reason
 /// is this replica and not the peer: it has `Left`, or is `Outside`. Data that newer code has
@@ -35,6 +35,9 @@ pub enum LinkError {
     /// The peer brings more new replica ids than it may so far: see
     /// [`Config::names`](super::Config::names).
     TooManyNames,
+    /// The peer's moves in a tree have caused more work than it may so far: see
+    /// [`Config::work`](super::Config::work).
+    TooMuchWork,
     /// The message depends on events that the peer has settled and this replica has not seen: a
     /// state must come first.
     Behind,
@@ -79,7 +82,11 @@ impl LinkError {
     pub fn should_wait(&self) -> bool {
         matches!(
             self,
-            LinkError::Stranger(_) | LinkError::Outside | LinkError::Behind | LinkError::TooManyNames
+            LinkError::Stranger(_)
+                | LinkError::Outside
+                | LinkError::Behind
+                | LinkError::TooManyNames
+                | LinkError::TooMuchWork
         )
     }
 
@@ -99,6 +106,7 @@ impl fmt::Display for LinkError {
             LinkError::OtherType => f.write_str("the other replica's state is of another type"),
             LinkError::Full => Full.fmt(f),
             LinkError::TooManyNames => f.write_str("the peer brings more new replicas than it may so far"),
+            LinkError::TooMuchWork => f.write_str("the peer's moves cause more work than it may so far"),
             LinkError::Behind => store::ApplyError::Behind.fmt(f),
             LinkError::Stranger(id) => write!(f, "{id} is not in the group: a member must admit it"),
             LinkError::HasLeft(id) => write!(f, "{id} has left the group: it must take a new id"),
@@ -154,6 +162,7 @@ mod tests {
             (LinkError::Outside, [false, false, true]),
             (LinkError::Behind, [false, false, true]),
             (LinkError::TooManyNames, [false, false, true]),
+            (LinkError::TooMuchWork, [false, false, true]),
         ];
         for (refused, expected) in reasons {
             let asks = [refused.is_fault(), refused.is_fatal(), refused.should_wait()];

@@ -130,6 +130,9 @@ struct Here {
     peer: Peer,
     told: Told,
     allowance: Allowance,
+    /// The work that the peer's events have caused. Events do not wait for its requests, and so have
+    /// an allowance of their own.
+    applying: Allowance,
     /// The time since which the peer's request waits for room, if it does.
     waits_for_room: Option<u64>,
     introductions: Introductions,
@@ -204,6 +207,7 @@ impl<T: Replicated> Link<T> {
             here: Here {
                 peer: Peer::new(None),
                 waits_for_room: None,
+                applying: Allowance::default(),
                 introductions: Introductions::default(),
                 outdated: None,
                 reached: 0,

@@ -393,6 +393,7 @@ impl<D: Data> Replica<D> {
         let Replica { writer, log, observer, .. } = &mut *growing.replica;
         // Watchers compare the readings before and after, which takes the replaced facts.
         writer.keep_lost(keeps_lost || observer.is_some());
+        writer.set_undoable(keeps_lost);
         if !log.is_on() {
             let mut commit = writer.transact(now, write, |_| true)?;
             // Links cannot send this write from a log, so they compare states instead.

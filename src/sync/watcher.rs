@@ -67,9 +67,8 @@ const STATE_BYTES: usize = MOST_BYTES / 4;
 /// # Cost
 ///
 /// Nothing without watchers. Otherwise a change costs `O(log n)` for each place that it
-/// touches, and a joined state `O(n)`. Positions in a [`ListOf`](crate::ListOf) are counted: `O(n)`
-/// if items came, went or moved. Updates are kept until all watchers have returned them: at most
-/// 10,000, of deltas that take 16 MiB.
+/// touches, and a joined state `O(n)`. Updates are kept until all watchers have returned them: at
+/// most 10,000, of deltas that take 16 MiB.
 pub struct Watcher<D> {
     /// The number of the next update, which the replica reads to drop those before it.
     next: Arc<AtomicUsize>,

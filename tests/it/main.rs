@@ -20,6 +20,7 @@ mod join_result;
 mod large;
 mod listed;
 mod marks;
+mod moves;
 mod pitfalls;
 mod rare;
 mod reading;

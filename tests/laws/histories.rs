@@ -416,7 +416,7 @@ fn write_list_of(list: &mut Edit<'_, ListOf<LwwRegister<u8>>>, what: u8, value: 
 }
 
 fn write_tree(tree: &mut Edit<'_, MovableTree<LwwRegister<u8>>>, what: u8, value: u8) {
-    let nodes: Vec<Place> = tree.walk().map(|(_, place, _)| place.clone()).collect();
+    let nodes: Vec<Place> = tree.walk().map(|(_, place, _)| *place).collect();
     let node = nodes.get(usize::from(value) % (nodes.len() + 1));
     let parent = nodes.get(usize::from(value / 16) % (nodes.len() + 1));
     match (what % 8, node) {

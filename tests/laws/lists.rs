@@ -24,10 +24,10 @@ subjects! {
         known.live(|m| *m == Push(x), |_, later| *later == Remove(x) || *later == Clear).map(|_| x).collect::<Vec<_>>()
     }).collect();
 
-    tree: Causal<MovableTree<LwwRegister<u8>>>, reads Vec<u8>, does Do { Push(u8), Sink, Rise, Clear }
-    all [Push(1), Push(2), Sink, Rise, Clear]
+    tree: Causal<MovableTree<LwwRegister<u8>>>, reads Vec<u8>, does Do { Push(u8), Sink, Rise }
+    all [Push(1), Push(2), Sink, Rise]
     write |tree, what| {
-        let top: Vec<Place> = tree.children(None).cloned().collect();
+        let top: Vec<Place> = tree.children(None).copied().collect();
         match (*what, top.first(), top.last()) {
             (Push(x), ..) => {
                 let node = tree.push(None);
@@ -35,7 +35,6 @@ subjects! {
             }
             (Sink, Some(first), Some(last)) => _ = tree.move_to(first, Some(last), 0),
             (Rise, Some(first), Some(last)) => _ = tree.move_to(last, Some(first), 0),
-            (Clear, ..) => tree.clear(),
             _ => {}
         }
     };
@@ -45,6 +44,6 @@ subjects! {
         values
     };
     specify |known| (1..=2).flat_map(|x| {
-        known.live(|m| *m == Push(x), |_, later| *later == Clear).map(|_| x).collect::<Vec<_>>()
+        known.live(|m| *m == Push(x), |_, _| false).map(|_| x).collect::<Vec<_>>()
     }).collect();
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 use proptest::sample::Index;
-use rejoin::observe::{Changed, Diff, Entry, SetDiff, Splice, Update, Watcher};
+use rejoin::observe::{Changed, Diff, Entry, Moved, SetDiff, Splice, Update, Watcher};
 use rejoin::*;
 
 record! {
@@ -52,7 +52,7 @@ struct Plain {
     steps: Vec<u8>,
     order: Vec<Place>,
     items: BTreeMap<Place, PlainCard>,
-    tree: Vec<(usize, Place, Option<u8>)>,
+    tree: BTreeMap<Option<Place>, Vec<(Place, Option<u8>)>>,
     poll: PlainCard,
 }
 
@@ -93,22 +93,21 @@ impl Plain {
             bans: board.bans.iter().copied().collect(),
             texts: [board.text.to_string(), board.page.text().to_string()],
             steps: board.steps.iter().copied().collect(),
-            order: board.items.places().cloned().collect(),
+            order: board.items.places().copied().collect(),
             items: board
                 .items
                 .places()
-                .map(|place| (place.clone(), PlainCard::of(board.items.item(place).unwrap())))
+                .map(|place| (*place, PlainCard::of(board.items.item(place).unwrap())))
                 .collect(),
-            tree: board
-                .tree
-                .walk()
-                .map(|(depth, node, value)| (depth, node.clone(), value.get().copied()))
-                .collect(),
+            tree: board.tree.walk().fold(BTreeMap::new(), |mut tree, (_, node, value)| {
+                tree.entry(board.tree.parent(node).copied()).or_default().push((*node, value.get().copied()));
+                tree
+            }),
             poll: board.poll.get().map(PlainCard::of).unwrap_or_default(),
         }
     }
 
-    fn change(&mut self, diff: Diff<Board>, board: &Board) {
+    fn change(&mut self, diff: Diff<Board>) {
         change_cards(&mut self.cards, diff.cards);
         change_map(&mut self.names, diff.names);
         change_map(&mut self.offers, diff.offers);
@@ -133,19 +132,28 @@ impl Plain {
         }
         splice(&mut self.steps, diff.steps);
         splice(&mut self.order, diff.items.order);
-        self.items.retain(|place, _| self.order.contains(place));
+        self.items =
+            self.order.iter().map(|place| (*place, self.items.remove(place).unwrap_or_default())).collect();
         for (place, diff) in diff.items.items {
             self.items.entry(place).or_default().change(diff);
         }
-        if diff.tree.is_rearranged {
-            self.tree = Plain::of(board).tree;
-        } else {
-            for (node, entry) in diff.tree.nodes {
-                let Entry::Changed(Some(value)) = entry else {
-                    panic!("{entry:?}, and nothing was rearranged")
-                };
-                let node = self.tree.iter_mut().find(|(_, other, _)| *other == node);
-                change(&mut node.unwrap().2, Some(value));
+        let mut moved = BTreeMap::new();
+        for siblings in self.tree.values_mut() {
+            moved.extend(
+                siblings.extract_if(.., |(node, _)| diff.tree.moves.iter().any(|to| to.node == *node)),
+            );
+            siblings.retain(|(node, _)| !diff.tree.nodes.contains(&(*node, Entry::Removed)));
+        }
+        for Moved { node, parent, at } in diff.tree.moves {
+            self.tree.entry(parent).or_default().insert(at, (node, moved.get(&node).copied().flatten()));
+        }
+        self.tree.retain(|_, children| !children.is_empty());
+        for (node, entry) in diff.tree.nodes {
+            if let Entry::Added(value) | Entry::Changed(value) = entry {
+                change(
+                    &mut self.tree.values_mut().flatten().find(|(other, _)| *other == node).unwrap().1,
+                    value,
+                );
             }
         }
         self.poll.change(diff.poll);
@@ -252,12 +260,12 @@ fn write(board: &mut store::Handle<'_, Board>, (what, value, at): (u8, u8, Index
             write_card(&mut board.items.get_mut(at.index(board.items.len())).unwrap(), value, value);
         }
         35 => {
-            let nodes: Vec<Place> = board.tree.walk().map(|(_, node, _)| node.clone()).collect();
+            let nodes: Vec<Place> = board.tree.walk().map(|(_, node, _)| *node).collect();
             let node = board.tree.push(nodes.get(at.index(nodes.len() + 1)));
             board.tree.get_mut(&node).unwrap().set(value);
         }
         36..=38 if !board.tree.is_empty() => {
-            let nodes: Vec<Place> = board.tree.walk().map(|(_, node, _)| node.clone()).collect();
+            let nodes: Vec<Place> = board.tree.walk().map(|(_, node, _)| *node).collect();
             let node = at.get(&nodes);
             match what {
                 36 => board.tree.get_mut(node).unwrap().set(value),
@@ -309,9 +317,8 @@ impl Reader {
             let shown = format!("{diff:?}");
             // A character or a mark can be replaced by an equal one.
             let texts = [&diff.text, &diff.page.text].iter().any(|splices| !splices.is_empty());
-            let may_be_equal =
-                diff.tree.is_rearranged || !diff.page.marked.is_empty() || texts || !diff.steps.is_empty();
-            self.plain.change(diff, &self.replica);
+            let may_be_equal = !diff.page.marked.is_empty() || texts || !diff.steps.is_empty();
+            self.plain.change(diff);
             updates += 1;
             assert!(before != now || may_be_equal, "a change without a visible difference: {shown}");
         }

@@ -159,7 +159,7 @@ fn write(desk: &mut Handle<'_, Desk>, what: u8, a: u8, b: u8) {
             }
         }
         25 | 26 => {
-            let nodes: Vec<Place> = desk.tree.walk().map(|(_, place, _)| place.clone()).collect();
+            let nodes: Vec<Place> = desk.tree.walk().map(|(_, place, _)| *place).collect();
             let node = nodes.get(usize::from(a) % (nodes.len() + 1));
             let parent = nodes.get(usize::from(b / 8) % (nodes.len() + 1));
             match (b % 8, node) {

@@ -415,3 +415,27 @@ fn small_states_one_after_the_other_wait_until_the_last_is_paid_for() {
     assert!(victim.refused.is_empty(), "{:?}", victim.refused);
     assert_eq!(asked, 1, "one state is asked for, and the next once that is paid for");
 }
+
+/// Each of these moves is earlier than all others, which are undone and done again for it.
+#[test]
+fn late_moves_are_charged_to_the_peer_once_for_each_message() {
+    type Tree = crate::MovableTree<crate::Counter>;
+
+    let config = Config { work: 1_000, ..Config::default() };
+    let mut late = Replica::<Tree>::with_id(id(9));
+    let deltas: Vec<_> = (0..50).map(|now| late.edit_at(now, |tree| tree.push(None)).delta).collect();
+    let victim = || {
+        let mut tree = Replica::<Tree>::with_id(id(1));
+        tree.edit_at(1_000, |tree| (0..2_000).for_each(|_| _ = tree.push(None)));
+        Victim::new(tree, late.version(), &config)
+    };
+    let (mut one_by_one, mut at_once, mut all) = (victim(), victim(), Delta::default());
+    for delta in deltas {
+        all.join(delta.clone());
+        one_by_one.say(&Message::Events(delta));
+    }
+    assert_eq!(one_by_one.refused.first(), Some(&LinkError::TooMuchWork));
+    assert!(one_by_one.replica.len() < 2_020, "{}", one_by_one.replica.len());
+    at_once.say(&Message::Events(all));
+    assert_eq!((at_once.replica.len(), &at_once.refused[..]), (2_050, &[][..]));
+}

@@ -93,6 +93,15 @@ impl Here {
         has_room
     }
 
+    /// Checks that the peer's earlier events have not caused too much work. Concurrent moves come in
+    /// bursts, so the peer may owe the work of ten seconds.
+    pub(super) fn check_work(&mut self, now: u64) -> Result<(), LinkError> {
+        let rate = self.config.work;
+        let may_bring = self.applying.is_open(now, rate)
+            || self.applying.opens_at(rate).is_none_or(|at| at.saturating_sub(now) <= 10_000);
+        if may_bring { Ok(()) } else { Err(LinkError::TooMuchWork) }
+    }
+
     /// Checks that this many version intervals may be held beside those of both sides.
     pub(super) fn check_intervals(&self, intervals: usize) -> Result<(), LinkError> {
         if intervals > self.config.intervals {

@@ -115,8 +115,10 @@ impl<T: Replicated> Open<T> {
         if take == Take::Ignore {
             return Ok(false);
         }
-        let has_looked = self.push.is_at_end(replica);
+        here.check_work(now)?;
+        let (has_looked, work) = (self.push.is_at_end(replica), replica.state().work());
         let grew = replica.try_apply(delta)?;
+        here.applying.charge(replica.state().work() - work, now);
         if has_looked {
             // Events that came from the peer are not news to it.
             self.push.skip(replica);

@@ -134,7 +134,7 @@ fn items_that_are_moved() {
         n => (0..2).for_each(|_| list.insert(usize::from(n).min(list.len())).add(i64::from(n) + 1)),
     });
     causal::<MovableTree<LwwRegister<String>>>("movable_tree", |tree, n| {
-        let top: Vec<Place> = tree.children(None).cloned().collect();
+        let top: Vec<Place> = tree.children(None).copied().collect();
         match n {
             2 => assert!(tree.move_to(&top[0], Some(&top[1]), 0)),
             3 => tree.get_mut(&top[0]).unwrap().set(n.to_string()),

@@ -399,7 +399,7 @@ fn trees_are_as_nested_vecs() {
     type Tree = MovableTree<LwwRegister<char>>;
 
     fn first(tree: &Tree) -> Option<Place> {
-        tree.children(None).next().cloned()
+        tree.children(None).next().copied()
     }
 
     fn add(tree: &mut rejoin::store::Handle<'_, Tree>, parent: Option<&Place>, value: char) {

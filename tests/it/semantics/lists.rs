@@ -69,7 +69,7 @@ fn lists_of_letters() {
 }
 
 fn node(tree: &Handle<'_, Tree>, letter: char) -> Option<Place> {
-    tree.walk().find(|(.., value)| is(letter, value)).map(|(_, node, _)| node.clone())
+    tree.walk().find(|(.., value)| is(letter, value)).map(|(_, node, _)| *node)
 }
 
 fn push(tree: &mut Handle<'_, Tree>, letter: char, parent: Option<&Place>) {
@@ -113,19 +113,19 @@ fn trees_of_letters() {
         "
         | one does       | another does   | at once  | one first | another first |
         | x below y at 3 | x below y at 3 | y(x)z    |
-        | x below y at 3 | y below x at 4 | zy(x)    | y(x)z     | x(y)z         |
+        | x below y at 3 | y below x at 4 | y(x)z    | y(x)z     | x(y)z         |
         | x below y at 3 | x below z at 4 | yz(x)    | yz(x)     | y(x)z         |
-        | x below y at 3 | remove y       | zx       | z         | xz            |
+        | x below y at 3 | remove y at 5  | z        | z         | xz            |
         | x below y at 3 | y := Y         | Y(x)z    |
         | y below x at 4 | y below x at 4 | x(y)z    |
         | y below x at 4 | x below z at 4 | z(x(y))  |
-        | y below x at 4 | remove y       | xz       |
+        | y below x at 4 | remove y at 5  | xz       |
         | y below x at 4 | y := Y         | x(Y)z    |
         | x below z at 4 | x below z at 4 | yz(x)    |
-        | x below z at 4 | remove y       | z(x)     |
+        | x below z at 4 | remove y at 5  | z(x)     |
         | x below z at 4 | y := Y         | Yz(x)    |
-        | remove y       | remove y       | xz       |
-        | remove y       | y := Y         | xYz      | xz        | xz            |
+        | remove y at 5  | remove y at 5  | xz       |
+        | remove y at 5  | y := Y         | xz       |
         | y := Y         | y := Y         | xYz      |
         ",
     );
@@ -135,9 +135,9 @@ fn trees_of_letters() {
         | one does       | another does   | at once  | one first | another first |
         | y below x at 4 | y below x at 4 | x(y)z    |
         | y below x at 4 | a in y         | x(y(a))z |
-        | y below x at 4 | remove y       | xz       |
+        | y below x at 4 | remove y       | x(y)z    | xz        | xz            |
         | remove y       | remove y       | xz       |
-        | remove y       | a in y         | xza      | xz        | xz            |
+        | remove y       | a in y         | xz       |
         | a in y         | a in y         | xy(aa)z  |
         ",
     );

@@ -197,7 +197,7 @@ pub const ROWS: &[Row] = &[
                 order.iter().for_each(|n| _ = list.edit_at(0, |list| list.push().add(*n as i64)));
                 list
             });
-            let places: Vec<Place> = a.places().cloned().collect();
+            let places: Vec<Place> = a.places().copied().collect();
             measured(|| {
                 assert_eq!(*a, *b);
                 a.edit_at(0, |list| {
@@ -213,20 +213,19 @@ pub const ROWS: &[Row] = &[
             });
         },
     ),
-    row(
-        "Edit<ListOf>::insert get_mut move_to remove, ListOf::get place index_of len is_empty",
-        "once",
+    each(
+        "Edit<ListOf>::insert try_insert get_mut try_move_to remove try_remove, ListOf::get place index_of len is_empty",
+        "n times",
         |order| {
             let mut list = writer::<ListOf<Counter>>(0);
             order.iter().for_each(|n| _ = list.edit_at(0, |list| list.push().add(*n as i64)));
-            measured(|| {
+            times(order, |n| {
                 list.edit_at(0, |list| {
-                    // Finding a position in a list takes O(n), so each of these is called once.
-                    let (at, last) = (list.len() / 2, list.len() - 1);
+                    let (at, middle) = (n as usize, list.len() / 2);
                     list.insert(at).add(1);
                     list.get_mut(at).expect("an item").add(1);
-                    list.move_to(at, last);
-                    list.remove(at);
+                    assert!(list.try_insert(middle).is_some() && list.try_move_to(at, middle) && list.try_remove(at));
+                    list.remove(middle);
                     let place = list.place(at).expect("an item");
                     (list.index_of(place), list.get(at).map(Counter::get), list.is_empty())
                 })
@@ -266,20 +265,19 @@ pub const ROWS: &[Row] = &[
             });
         },
     ),
-    row(
-        "Edit<MovableTree>::insert move_to remove, MovableTree::parent children len is_empty",
-        "once",
+    each(
+        "Edit<MovableTree>::insert try_insert move_to try_move_to remove, MovableTree::parent index_of children len is_empty",
+        "n times",
         |order| {
             let mut tree = writer::<MovableTree<Counter>>(0);
-            let top = tree.edit_at(0, |tree| tree.push(None)).value;
-            order.iter().for_each(|_| _ = tree.edit_at(0, |tree| tree.push(Some(&top))));
-            measured(|| {
+            let nodes: Vec<Place> = order.iter().map(|_| tree.edit_at(0, |tree| tree.push(None)).value).collect();
+            times(order, |n| {
                 tree.edit_at(0, |tree| {
-                    let node = tree.insert(Some(&top), order.len() / 2);
-                    assert!(tree.move_to(&node, None, 0) && tree.move_to(&top, Some(&node), 0));
-                    let seen = (tree.parent(&top).is_some(), tree.children(Some(&top)).count(), tree.len());
-                    assert!(tree.remove(&node) && tree.is_empty());
-                    seen
+                    let (at, node) = (n as usize, &nodes[n as usize]);
+                    let new = tree.insert(None, at);
+                    assert!(tree.try_insert(Some(&new), 0).is_some() && tree.move_to(&new, Some(node), 0));
+                    assert!(tree.try_move_to(node, None, at) && tree.parent(&new) == Some(node) && tree.remove(&new));
+                    (tree.index_of(node), tree.children(None).nth(at).copied(), tree.len(), tree.is_empty())
                 })
             });
         },
@@ -287,7 +285,7 @@ pub const ROWS: &[Row] = &[
     row("Place::fmt serialize deserialize", "n in one list", |order| {
         let mut list = writer::<ListOf<Counter>>(0);
         order.iter().for_each(|n| _ = list.edit_at(0, |list| list.push().add(*n as i64)));
-        let places: Vec<Place> = list.places().cloned().collect();
+        let places: Vec<Place> = list.places().copied().collect();
         measured(|| {
             let json = serde_json::to_vec(&places).expect("places");
             (format!("{places:?}"), serde_json::from_slice::<Vec<Place>>(&json).expect("places"))

@@ -1,0 +1,453 @@
+//! Items that are arranged in lists, and moved: the store of [`ListOf`](crate::ListOf) and
+//! [`MovableTree`](crate::MovableTree).
+//!
+//! ```text
+//! facts      A1 insert at the top     A3 insert after A1     B1 move A3 before A1
+//! slots      B1 A1 A3                 a sequence with an element for each insertion and each move
+//! shown      A3 A1 -                  each item in one slot, which the rules choose
+//! contents   A1 = "tea"   A3 = "milk"
+//! ```
+//!
+//! Facts and contents are replicated. The slots and the items in them are an index, which follows
+//! from the facts alone. So a move and a write within the item are in different places, and both
+//! take effect; and no fact can put an item into two slots, or two items into one.
+//!
+//! No event kills a fact. Only settling drops facts, or reduces them to [their slots](Fact::Spent).
+//! It relies on one rule for writers: **a new slot hangs on a slot that shows an item to its
+//! writer**, so a slot that is hidden for good gets no more children.
+
+mod change;
+mod fact;
+mod layout;
+mod list;
+mod observing;
+mod place;
+mod reverting;
+mod tree;
+
+use alloc::borrow::Cow;
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+pub(crate) use self::change::ArrangedChange;
+pub(crate) use self::fact::{Act, At, Done, Fact, Origin};
+use self::layout::{Board, Layout, Trail};
+pub(crate) use self::list::ListRules;
+pub(crate) use self::observing::Rearranged;
+pub use self::place::Place;
+pub(crate) use self::tree::TreeRules;
+use super::seq::slots::{Iter, List, Slot};
+use super::{
+    Applying, Capturing, Change, Comparison, Earlier, Edit, Editable, Keyed, KeyedChange, Merging, Pen,
+    Reverting, Selection, Settled, Settling, Store, Translation,
+};
+use crate::causality::{Names, Ticks};
+use crate::{Dot, Stamp, Version};
+
+/// The steps that a fact may take without counting as [work](super::Root::work).
+const FREE_STEPS: u64 = 64;
+
+/// The meaning of the facts: the slot in which each item is shown.
+#[allow(private_interfaces, reason = "only this module implements and calls it")]
+pub trait Rules: Clone + Default + 'static {
+    /// True if items have lists of their own.
+    const HAS_PARENTS: bool;
+
+    /// Takes in a fact. `list` is that of its slot, if it has one.
+    fn add(&mut self, dot: Dot, fact: &Fact, list: Option<List>, board: &Board);
+
+    /// Takes note of a fact that waits for a slot. It is added once that is there.
+    fn expect(&mut self, _dot: Dot, _fact: &Fact) {}
+
+    /// Takes note that the content of an item may have come or gone; with `None`, that of any item.
+    fn touch(&mut self, _item: Option<&Place>, _board: &Board) {}
+
+    /// Shows and hides slots after `add` and `touch`. Returns the number of steps that this took
+    /// beyond one for each fact.
+    fn update(&mut self, board: &mut Board, has_content: &dyn Fn(&Place) -> bool, trail: &mut Trail) -> u64;
+
+    /// Returns the number of items that a reader sees.
+    fn len(&self, board: &Board) -> usize;
+
+    /// Returns the slot in which a reader sees an item.
+    fn slot(&self, item: &Place, board: &Board) -> Option<Slot>;
+
+    /// Returns the settled facts that have no effect, whichever events follow; and a fact whose
+    /// time must stay.
+    fn spare(&self, board: &Board, is_settled: &dyn Fn(Dot) -> bool) -> (BTreeSet<Dot>, Option<Dot>);
+
+    /// Returns true if the content of an item, whose insertion is settled, can still be read.
+    fn needs_content(&self, item: &Place) -> bool;
+
+    /// Returns the origin to which a removed item can return; `None` if the event `removal` cannot
+    /// be undone.
+    fn way_back(&self, item: &Place, removal: Dot, origin: Origin, board: &Board) -> Option<Origin>;
+
+    /// Moves or restores an item, to the position `at` among the other children of a parent.
+    /// Returns the event; `None` if the item would be below itself.
+    fn put<S: Store>(
+        edit: &mut Edit<'_, Arranged<Self, S>>,
+        item: Place,
+        to: (Option<&Place>, usize),
+        when: When,
+    ) -> Option<Dot>;
+
+    /// Removes an item that is shown. `act` is the name of this for an undo log.
+    fn remove<S: Store>(edit: &mut Edit<'_, Arranged<Self, S>>, item: Place, act: Act, when: When);
+
+    /// Prepares for writes within an item that is shown.
+    fn open<S: Store>(edit: &mut Edit<'_, Arranged<Self, S>>, item: Place, when: When);
+}
+
+/// The time of a move. It is later than the moves that it competes with, in any case.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum When {
+    /// The time of the transaction.
+    Now,
+    /// Just after a given time. An undo has no time of its own, so it loses against later moves
+    /// that have not arrived yet.
+    After(Ticks),
+}
+
+/// A store of items that are arranged by the rules `R`, each with an `S` as its content.
+#[derive(Clone)]
+#[allow(missing_debug_implementations, reason = "only the types around it are printed")]
+pub struct Arranged<R, S> {
+    /// `None` while there are no facts. The `S` is the content of all empty items.
+    layout: Option<Box<(Layout<R>, S)>>,
+    pub(crate) contents: Keyed<Place, S>,
+    /// True in a [copy](Store::before) of the contents that a transaction has changed. The earlier
+    /// order is in the journal of its change.
+    is_excerpt: bool,
+}
+
+impl<R: Rules, S: Store> Arranged<R, S> {
+    /// Creates a store from facts in the order of their dots.
+    pub(crate) fn of(facts: Vec<(Dot, Fact)>, contents: Keyed<Place, S>) -> Self {
+        let mut store = Arranged { layout: None, contents, is_excerpt: false };
+        store.rebuild(facts);
+        store
+    }
+
+    fn layout(&self) -> Option<&Layout<R>> {
+        self.layout.as_deref().map(|(layout, _)| layout)
+    }
+
+    fn layout_mut(&mut self) -> &mut Layout<R> {
+        &mut self.layout.get_or_insert_with(|| Box::new((Layout::of([]), S::default()))).0
+    }
+
+    /// Returns the facts, in the order of their dots.
+    pub(crate) fn facts(&self) -> impl Iterator<Item = (Dot, &Fact)> + Clone {
+        self.layout().into_iter().flat_map(|layout| layout.board.facts())
+    }
+
+    /// Returns the number of items.
+    pub(crate) fn len(&self) -> usize {
+        self.layout().map_or(0, |Layout { board, rules }| rules.len(board))
+    }
+
+    fn slot(&self, item: &Place) -> Option<Slot> {
+        self.layout().and_then(|Layout { board, rules }| rules.slot(item, board))
+    }
+
+    /// Returns true if a reader sees the item. `None` stands for the top, which always exists.
+    pub(crate) fn has(&self, item: Option<&Place>) -> bool {
+        item.is_none_or(|item| self.slot(item).is_some())
+    }
+
+    /// Returns the content of an item that is known to exist.
+    pub(crate) fn content(&self, item: &Place) -> Option<&S> {
+        self.contents.get(item).or(self.layout.as_deref().map(|(_, nothing)| nothing))
+    }
+
+    pub(crate) fn get(&self, item: &Place) -> Option<&S> {
+        self.slot(item).and_then(|_| self.content(item))
+    }
+
+    pub(crate) fn parent(&self, item: &Place) -> Option<&Place> {
+        self.layout()?.board.parent(self.slot(item)?.list)
+    }
+
+    /// Returns the position of an item among its siblings.
+    pub(crate) fn index_of(&self, item: &Place) -> Option<usize> {
+        Some(self.layout()?.board.slots.index(self.slot(item)?))
+    }
+
+    pub(crate) fn children(&self, parent: Option<&Place>) -> Iter<'_, Place> {
+        let layout = self.layout().filter(|_| self.has(parent));
+        layout.and_then(|layout| layout.board.children(parent)).unwrap_or_default()
+    }
+
+    /// Returns the items below a parent with their depths, each before those below it.
+    pub(crate) fn walk(
+        &self,
+        parent: Option<&Place>,
+    ) -> impl Iterator<Item = (usize, &Place)> + use<'_, R, S> {
+        // A stack and not recursion, since a tree may be as deep as it has nodes.
+        let mut path = Vec::from([self.children(parent)]);
+        core::iter::from_fn(move || {
+            loop {
+                let depth = path.len().checked_sub(1)?;
+                if let Some(item) = path[depth].next() {
+                    path.extend(self.layout()?.board.children(Some(item)));
+                    return Some((depth, item));
+                }
+                path.pop();
+            }
+        })
+    }
+
+    /// Brings the index up to date. Returns the work: see [`Rules::update`].
+    fn update(&mut self, trail: &mut Trail) -> u64 {
+        let Some((Layout { board, rules }, _)) = self.layout.as_deref_mut() else { return 0 };
+        rules.update(board, &|item| self.contents.get(item).is_some_and(S::is_present), trail)
+    }
+
+    /// Brings the index up to date after the contents of some items have changed.
+    fn touch<'a>(&mut self, items: impl IntoIterator<Item = Option<&'a Place>>, trail: &mut Trail) -> u64 {
+        if let Some((Layout { board, rules }, _)) = self.layout.as_deref_mut() {
+            items.into_iter().for_each(|item| rules.touch(item, board));
+        }
+        self.update(trail)
+    }
+
+    /// Replaces all facts. A sequence cannot give up an element, so the index is built anew.
+    fn rebuild(&mut self, facts: Vec<(Dot, Fact)>) {
+        self.layout = None;
+        self.layout = (!facts.is_empty()).then(|| Box::new((Layout::of(facts), S::default())));
+        self.update(&mut Trail::new());
+    }
+
+    /// Drops some facts. `O(n)`.
+    fn drop_facts(&mut self, is_gone: impl Fn(Dot) -> bool) {
+        if self.facts().any(|(dot, _)| is_gone(dot)) {
+            let facts = self.layout.take().into_iter().flat_map(|layout| layout.0.into_facts());
+            self.rebuild(facts.filter(|(dot, _)| !is_gone(*dot)).collect());
+        }
+    }
+
+    /// Applies a change, and `apply` its part within the items. All new facts are added before the
+    /// index is updated, so late moves take one pass.
+    fn apply_with<T>(
+        &mut self,
+        change: ArrangedChange<S::Change>,
+        applying: &mut Applying<'_>,
+        trail: &mut Trail,
+        apply: impl FnOnce(&mut Keyed<Place, S>, KeyedChange<Place, S::Change>, &mut Applying<'_>) -> T,
+    ) -> T {
+        let free = FREE_STEPS * change.facts.len() as u64;
+        for (dot, fact) in change.facts.into_few() {
+            if applying.fresh.contains(dot) && !matches!(fact, Fact::Undo(_)) {
+                self.layout_mut().add(dot, fact);
+                applying.taken_in.push(dot);
+            }
+        }
+        if let Some((Layout { board, rules }, _)) = self.layout.as_deref_mut() {
+            change.contents.iter().for_each(|(item, _)| rules.touch(Some(item), board));
+        }
+        // If this panics, the root prunes the store, which updates the index.
+        let applied = apply(&mut self.contents, change.contents, applying);
+        applying.runs.work += self.update(trail).saturating_sub(free);
+        applied
+    }
+}
+
+impl<R, S> Default for Arranged<R, S> {
+    fn default() -> Self {
+        Arranged { layout: None, contents: Keyed::default(), is_excerpt: false }
+    }
+}
+
+impl<R, S: Editable> Editable for Arranged<R, S> {
+    type Change = ArrangedChange<S::Change>;
+    type Edit<'a>
+        = Edit<'a, Self>
+    where
+        Self: 'a;
+
+    fn edit<'a>(&'a mut self, change: &'a mut Self::Change, pen: &'a Pen<'a>) -> Edit<'a, Self> {
+        Edit::new(self, change, pen)
+    }
+}
+
+impl<'a, R: Rules, S: Store> Edit<'a, Arranged<R, S>> {
+    /// Adds the fact of a new event.
+    fn add_fact(&mut self, fact: Fact) -> Dot {
+        let (dot, mut trail) = (self.pen.dot(self.pen.mint()), Trail::new());
+        self.change.insert(dot, fact.clone());
+        self.state.layout_mut().add(dot, fact);
+        self.state.update(&mut trail);
+        if self.pen.keeps_lost() {
+            self.pen.note_kill();
+            self.change.journal.get_or_insert_default().trails.push((dot, trail));
+        }
+        dot
+    }
+
+    /// Returns the time of a move that must be later than `latest`.
+    fn time(&self, when: When, latest: Ticks) -> Ticks {
+        // Only a forger reaches the greatest time. From then on, the dots decide.
+        let after = |time: Ticks| time.next().unwrap_or(time);
+        match when {
+            When::Now => self.pen.stamp_above(None).map_or(latest, Stamp::time).max(after(latest)),
+            When::After(time) => after(time.max(latest)),
+        }
+    }
+
+    /// Returns true if the token, if there is one, has the event.
+    fn replaces(&self, dot: Dot) -> bool {
+        self.pen.names().tag(dot).is_some_and(|tag| self.pen.replaces(tag))
+    }
+
+    fn contents(&mut self) -> Edit<'_, Keyed<Place, S>> {
+        Edit::new(&mut self.state.contents, &mut self.change.contents, self.pen)
+    }
+
+    /// Returns a handle to the content of an item that is known to exist.
+    pub(crate) fn into_content(mut self, item: Place) -> S::Edit<'a> {
+        R::open(&mut self, item, When::Now);
+        Edit::new(&mut self.state.contents, &mut self.change.contents, self.pen).into_entry(item)
+    }
+
+    /// Moves an item that exists, to the position `at` among the other children of a parent.
+    /// Returns false if it would be below itself.
+    pub(crate) fn move_item(&mut self, item: Place, parent: Option<&Place>, at: usize) -> bool {
+        self.put(item, (parent, at), Act::Move, When::Now).is_some()
+    }
+
+    /// Removes an item that exists.
+    pub(crate) fn remove_item(&mut self, item: Place) {
+        R::remove(self, item, Act::Trash, When::Now);
+    }
+}
+
+impl<R: Rules, S: Store> Store for Arranged<R, S> {
+    fn is_empty(&self) -> bool {
+        self.layout.is_none() && self.contents.is_empty() && !self.is_excerpt
+    }
+
+    fn is_present(&self) -> bool {
+        self.len() > 0
+    }
+
+    fn clear(&mut self, change: &mut Self::Change, pen: &Pen<'_>) {
+        let items: Vec<Place> = self.children(None).copied().collect();
+        let mut edit = self.edit(change, pen);
+        items.into_iter().for_each(|item| edit.remove_item(item));
+    }
+
+    fn apply(&mut self, change: Self::Change, applying: &mut Applying<'_>) {
+        // Records pass on the changes of all their fields.
+        if !change.is_empty() {
+            self.apply_with(change, applying, &mut Trail::new(), Keyed::apply);
+        }
+    }
+
+    fn merge(&mut self, other: Cow<'_, Self>, merging: &Merging<'_>, dead: &mut Self::Change) {
+        let theirs = |dot| other.layout().and_then(|layout| layout.board.fact(dot));
+        // The other state may have settled facts that this one still has. Then the root has a copy
+        // of this store, in case something panics.
+        let joined = |(dot, mine): (Dot, &Fact)| match theirs(dot) {
+            Some(theirs) if theirs.is_spent() && !mine.is_spent() => Some((dot, theirs.clone())),
+            None if merging.there.seen.contains(dot) => None,
+            _ => Some((dot, mine.clone())),
+        };
+        let news = other.facts().filter(|(dot, _)| !merging.here.seen.contains(*dot));
+        let news = news.map(|(dot, fact)| (dot, fact.clone()));
+        if self.facts().all(|mine| joined(mine).is_some_and(|(_, fact)| fact == *mine.1)) {
+            news.for_each(|(dot, fact)| self.layout_mut().add(dot, fact));
+        } else {
+            self.rebuild(self.facts().filter_map(joined).chain(news).collect());
+        }
+        let contents = match other {
+            Cow::Borrowed(other) => Cow::Borrowed(&other.contents),
+            Cow::Owned(other) => Cow::Owned(other.contents),
+        };
+        self.contents.merge(contents, merging, &mut dead.contents);
+        self.touch([None], &mut Trail::new());
+    }
+
+    fn same(&self, other: &Self, naming: &Translation) -> bool {
+        self.facts().eq(other.facts()) && self.contents.same(&other.contents, naming)
+    }
+
+    fn export(&self, names: &Names, wanted: &Selection<'_>) -> Self::Change {
+        let facts = self.facts().filter(|(dot, _)| wanted.contains(*dot));
+        let facts = facts.map(|(dot, fact)| (dot, fact.clone())).collect();
+        ArrangedChange::new(facts, self.contents.export(names, wanted))
+    }
+
+    fn prune(&mut self, gone: &Selection<'_>) {
+        self.drop_facts(|dot| gone.contains(dot));
+        self.contents.prune(gone);
+        self.touch([None], &mut Trail::new());
+    }
+
+    fn settle(&mut self, settling: &Settling) {
+        let is_settled = |dot| settling.horizon.contains(dot);
+        let rest = self.layout().and_then(|layout| {
+            let (spare, clock) = layout.rules.spare(&layout.board, &is_settled);
+            layout.without(&spare, clock)
+        });
+        if let Some(rest) = rest {
+            settling.note_drop();
+            self.rebuild(rest);
+        }
+        if let Some((Layout { rules, .. }, _)) = self.layout.as_deref() {
+            self.contents.children.retain(|item, _| !is_settled(item.0) || rules.needs_content(item));
+        }
+        self.contents.settle(settling);
+    }
+
+    fn keeps_rule(change: &Self::Change, pen: &Pen<'_>, settled: Settled) -> bool {
+        Keyed::<Place, S>::keeps_rule(&change.contents, pen, settled)
+    }
+
+    fn undo(&mut self, change: &mut Self::Change, pen: &Pen<'_>) {
+        let written: Version = core::mem::take(&mut change.facts).iter().map(|(dot, _)| *dot).collect();
+        if !written.is_empty() {
+            self.drop_facts(|dot| written.contains(dot));
+        }
+        let items: Vec<Place> = change.contents.keys.iter().map(|(item, _)| *item).collect();
+        self.contents.undo(&mut change.contents, pen);
+        self.touch(items.iter().map(Some), &mut Trail::new());
+    }
+
+    fn before(&self, change: &Self::Change, earlier: &Earlier<'_>) -> Self {
+        if change.is_empty() {
+            Arranged::default()
+        } else if !earlier.is_past() {
+            // The effects of a move are known only once it is applied.
+            self.clone()
+        } else {
+            Arranged {
+                layout: None,
+                contents: self.contents.before(&change.contents, earlier),
+                is_excerpt: true,
+            }
+        }
+    }
+
+    fn was_present(stores: Comparison<'_, Self>) -> bool {
+        stores.had_items()
+    }
+
+    fn tidy(&mut self, change: &mut Self::Change, pen: &Pen<'_>) {
+        self.contents.tidy(&mut change.contents, pen);
+    }
+
+    fn capture(&self, change: &mut Self::Change, inverse: &mut Self::Change, capturing: Capturing<'_>) {
+        reverting::capture(change, inverse, capturing);
+        self.contents.capture(&mut change.contents, &mut inverse.contents, capturing);
+    }
+
+    fn witness(&self, names: &Names, own: &Version) -> Option<Self::Change> {
+        self.walk(None).find_map(|(_, item)| self.witness_in(item, names, own))
+    }
+
+    fn revert(edit: &mut Edit<'_, Self>, inverse: Self::Change, reverting: &mut Reverting<'_>) {
+        edit.revert_items(inverse, reverting);
+    }
+}

@@ -1,0 +1,144 @@
+//! The facts of lists and trees. Each insertion, move and removal is one event that adds one.
+
+use alloc::boxed::Box;
+
+use super::Place;
+use crate::Dot;
+use crate::causality::Ticks;
+
+/// The place of a new slot in the tree of its sequence. A slot is in the list of the one that it
+/// hangs on, so only the first slots of a list name it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "lowercase"))]
+pub(crate) enum At {
+    /// In the list at the top, which was empty.
+    Top,
+    /// In the list of a node's children, which was empty.
+    Below(Place),
+    /// A left child of another slot.
+    Before(Dot),
+    /// A right child of another slot.
+    After(Dot),
+}
+
+/// A fact with an [`At`] makes a slot, which has the dot of its event. `of` is a node of a tree, or
+/// the fact that has inserted or restored an item of a list.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Serialize, serde::Deserialize),
+    serde(rename_all = "lowercase", deny_unknown_fields)
+)]
+pub(crate) enum Fact {
+    /// A new item, whose place is the dot of this event.
+    Insert {
+        time: Ticks,
+        at: At,
+    },
+    Move {
+        of: Dot,
+        time: Ticks,
+        at: At,
+    },
+    /// A removed item of a list is there again.
+    Restore {
+        item: Place,
+        time: Ticks,
+        at: At,
+    },
+    /// `is_kept` is true if an undo log may take the node out of the trash again.
+    Remove {
+        of: Dot,
+        time: Ticks,
+        is_kept: bool,
+    },
+    /// The rest of a settled fact without effect: its slot if others hang on it, and its time if
+    /// later moves must exceed it.
+    Spent {
+        time: Ticks,
+        at: Option<At>,
+    },
+    /// Only in an [inverse](crate::store::reverting): the way to undo this event, or `None` for a
+    /// fact of others that was there afterwards.
+    Undo(Option<Box<Done>>),
+}
+
+impl Fact {
+    pub(crate) fn time(&self) -> Ticks {
+        match self {
+            Fact::Insert { time, .. }
+            | Fact::Move { time, .. }
+            | Fact::Restore { time, .. }
+            | Fact::Remove { time, .. }
+            | Fact::Spent { time, .. } => *time,
+            Fact::Undo(_) => Ticks::default(),
+        }
+    }
+
+    pub(crate) fn at(&self) -> Option<At> {
+        match self {
+            Fact::Insert { at, .. } | Fact::Move { at, .. } | Fact::Restore { at, .. } => Some(*at),
+            Fact::Spent { at, .. } => *at,
+            Fact::Remove { .. } | Fact::Undo(_) => None,
+        }
+    }
+
+    /// Returns the slot on which the slot of this fact hangs.
+    pub(super) fn anchor(&self) -> Option<Dot> {
+        match self.at()? {
+            At::Before(anchor) | At::After(anchor) => Some(anchor),
+            At::Top | At::Below(_) => None,
+        }
+    }
+
+    /// Returns the item that the fact of the event `dot` is about.
+    pub(crate) fn subject(&self, dot: Dot) -> Option<Dot> {
+        match self {
+            Fact::Insert { .. } => Some(dot),
+            Fact::Move { of, .. } | Fact::Remove { of, .. } | Fact::Restore { item: Place(of), .. } => {
+                Some(*of)
+            }
+            Fact::Spent { .. } | Fact::Undo(_) => None,
+        }
+    }
+
+    pub(super) fn is_spent(&self) -> bool {
+        matches!(self, Fact::Spent { .. })
+    }
+}
+
+/// An operation that can be undone.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(deny_unknown_fields))]
+pub(crate) struct Done {
+    pub(crate) act: Act,
+    pub(crate) item: Place,
+    /// The position of the item before; `None` if it had none.
+    pub(crate) origin: Option<Origin>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "lowercase"))]
+pub(crate) enum Act {
+    Move,
+    /// The item has come without content. An undo withdraws it, unless others have added to it.
+    Insert,
+    /// The item has gone without content.
+    Withdraw,
+    /// The node has gone to the trash, with everything in it and below it.
+    Trash,
+    /// The node has come out of the trash.
+    Rescue,
+}
+
+/// A former position. Settling may drop its slot, so it names its neighbours and its index, too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(deny_unknown_fields))]
+pub(crate) struct Origin {
+    pub(crate) parent: Option<Place>,
+    pub(crate) slot: Dot,
+    pub(crate) time: Ticks,
+    pub(crate) before: Option<Dot>,
+    pub(crate) after: Option<Dot>,
+    pub(crate) index: u64,
+}

@@ -1,0 +1,347 @@
+//! The rules of a tree: all moves in the order of their times, except for those that would put a
+//! node below itself.
+//!
+//! ```text
+//! log     1 a -> top   2 b -> top   3 a -> b   5 b -> a (skipped)   6 a -> trash
+//! late                              4 a -> top: 6 and 5 are undone, then 4, 5 and 6 are done
+//! ```
+//!
+//! This is the algorithm of Kleppmann, Mulligan, Gomes and Beresford (2021). An insertion is the
+//! first move of a node, and a removal is a move to the trash.
+//!
+//! Each move is later than all that its writer has seen. So no move can arrive before the longest
+//! prefix of the log that is settled, and the tree after that prefix is final. Of the prefix,
+//! settling keeps the move that has put each node where it is in that tree, which never form a
+//! circle in any order; and the time of its last move. It drops the subtrees in the trash of that
+//! tree, unless a later move names one of their nodes, or an undo log may still need them.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use super::layout::{Board, Layout, Trail};
+use super::{Act, Arranged, Fact, List, Origin, Place, Rules, Slot, When};
+use crate::Dot;
+use crate::causality::Ticks;
+use crate::store::{Change, Edit, Selection, Store};
+
+/// The time for which a removal can be undone: 30 days.
+const UNDO_MILLIS: u64 = 30 * 24 * 3_600_000;
+
+/// The parent of the nodes at the top.
+const TOP: usize = usize::MAX;
+/// The parent of removed nodes, and of those whose insertion has not arrived.
+const TRASH: usize = usize::MAX - 1;
+
+/// The index of a tree. Nodes and moves refer to one another by their positions.
+#[derive(Clone, Debug, Default)]
+pub struct TreeRules {
+    nodes: Vec<Node>,
+    numbers: BTreeMap<Place, usize>,
+    /// Sorted by time and dot.
+    log: Vec<Move>,
+    /// The moves that are not in the log yet.
+    news: Vec<Move>,
+    /// The number of nodes that are shown.
+    len: usize,
+}
+
+#[derive(Clone, Debug)]
+struct Node {
+    place: Place,
+    parent: usize,
+    children: usize,
+    /// The move that has put the node where it is.
+    by: Option<usize>,
+    /// The visible slot of the node. Nodes below a removed one keep theirs.
+    slot: Option<Slot>,
+    /// True if the node is below the top.
+    is_shown: bool,
+}
+
+#[derive(Clone, Debug)]
+struct Move {
+    time: Ticks,
+    dot: Dot,
+    /// The list of its slot; `None` for a removal.
+    list: Option<List>,
+    node: usize,
+    parent: usize,
+    /// The move that this one has replaced.
+    replaced: Option<usize>,
+}
+
+impl Move {
+    fn key(&self) -> (Ticks, Dot) {
+        (self.time, self.dot)
+    }
+}
+
+impl Node {
+    fn shown(&self) -> Option<Slot> {
+        self.slot.filter(|_| self.is_shown)
+    }
+}
+
+/// Returns true if a removal can still be undone by a writer that has seen the time `now`.
+fn is_kept(removal: Option<&Fact>, now: Ticks) -> bool {
+    matches!(removal, Some(Fact::Remove { is_kept: true, time, .. }) if now.millis() <= time.millis() + UNDO_MILLIS)
+}
+
+impl TreeRules {
+    fn number(&mut self, place: Place) -> usize {
+        *self.numbers.entry(place).or_insert_with(|| {
+            self.nodes.push(Node {
+                place,
+                parent: TRASH,
+                children: 0,
+                by: None,
+                slot: None,
+                is_shown: false,
+            });
+            self.nodes.len() - 1
+        })
+    }
+
+    fn node(&self, place: &Place) -> Option<&Node> {
+        self.numbers.get(place).map(|node| &self.nodes[*node])
+    }
+
+    /// Returns true if `other` is the node itself or below it.
+    fn contains(&self, node: usize, mut other: usize, work: &mut u64) -> bool {
+        // Most nodes are leaves, and so is each new one.
+        if self.nodes[node].children == 0 {
+            return other == node;
+        }
+        while other != node
+            && let Some(below) = self.nodes.get(other)
+        {
+            other = below.parent;
+            *work += 1;
+        }
+        other == node
+    }
+
+    /// Puts a node where a move says.
+    fn set(&mut self, node: usize, by: Option<usize>) {
+        let parent = by.map_or(TRASH, |by| self.log[by].parent);
+        let old = core::mem::replace(&mut self.nodes[node].parent, parent);
+        self.nodes[node].by = by;
+        self.nodes.get_mut(old).into_iter().for_each(|old| old.children -= 1);
+        self.nodes.get_mut(parent).into_iter().for_each(|new| new.children += 1);
+    }
+
+    /// Undoes the moves that are later than a new one, and does them again with all new ones.
+    /// Returns the nodes of these moves.
+    fn replay(&mut self, work: &mut u64) -> Vec<usize> {
+        let mut news = core::mem::take(&mut self.news);
+        let Some(first) = news.iter().map(Move::key).min() else { return Vec::new() };
+        let start = self.log.len() - self.log.iter().rev().take_while(|old| old.key() > first).count();
+        for at in (start..self.log.len()).rev() {
+            let Move { node, replaced, .. } = self.log[at];
+            if self.nodes[node].by == Some(at) {
+                self.set(node, replaced);
+            }
+            *work += 1;
+        }
+        self.log.append(&mut news);
+        self.log[start..].sort_by_key(Move::key);
+        for at in start..self.log.len() {
+            let Move { node, parent, .. } = self.log[at];
+            if !self.contains(node, parent, work) {
+                self.log[at].replaced = self.nodes[node].by;
+                self.set(node, Some(at));
+            }
+        }
+        self.log[start..].iter().map(|moved| moved.node).collect()
+    }
+
+    /// Shows a node and those below it if its parent is shown, and hides them otherwise.
+    fn follow_parent(&mut self, node: usize, board: &Board, trail: &mut Trail, work: &mut u64) {
+        let parent = self.nodes[node].parent;
+        let is_shown = self.nodes.get(parent).map_or(parent == TOP, |parent| parent.is_shown);
+        let (mut next, mut below) = (Some(node), Vec::new());
+        while let Some(node) = next.take().or_else(|| below.pop()) {
+            let node = &mut self.nodes[node];
+            if node.is_shown == is_shown {
+                continue;
+            }
+            trail.push((node.place, node.shown()));
+            node.is_shown = is_shown;
+            self.len = if is_shown { self.len + 1 } else { self.len - 1 };
+            if node.children > 0 {
+                let children = board.children(Some(&node.place)).unwrap_or_default();
+                *work += children.len() as u64;
+                below.extend(children.filter_map(|child| self.numbers.get(child)));
+            }
+        }
+    }
+
+    /// Returns the move that has put each node where it is after the first `len` moves.
+    fn after(&self, len: usize) -> Vec<Option<&Move>> {
+        let by =
+            |node: &Node| core::iter::successors(node.by, |by| self.log[*by].replaced).find(|by| *by < len);
+        self.nodes.iter().map(|node| by(node).map(|by| &self.log[by])).collect()
+    }
+}
+
+/// Returns for each node the highest one above it, given the move that has put each where it is.
+fn roots(moves: &[Option<&Move>]) -> Vec<usize> {
+    let (mut roots, mut path) = (alloc::vec![TOP; moves.len()], Vec::new());
+    for mut node in 0..moves.len() {
+        while roots[node] == TOP {
+            match moves[node].filter(|by| by.parent < TRASH) {
+                Some(by) => path.push(core::mem::replace(&mut node, by.parent)),
+                None => roots[node] = node,
+            }
+        }
+        let root = roots[node];
+        path.drain(..).for_each(|below| roots[below] = root);
+    }
+    roots
+}
+
+#[allow(private_interfaces, reason = "only the kernel calls it")]
+impl Rules for TreeRules {
+    const HAS_PARENTS: bool = true;
+
+    fn add(&mut self, dot: Dot, fact: &Fact, list: Option<List>, board: &Board) {
+        let Some(node) = fact.subject(dot) else { return };
+        let parent = list.map_or(TRASH, |list| board.parent(list).map_or(TOP, |parent| self.number(*parent)));
+        let node = self.number(Place(node));
+        self.news.push(Move { time: fact.time(), dot, list, node, parent, replaced: None });
+    }
+
+    fn update(&mut self, board: &mut Board, _: &dyn Fn(&Place) -> bool, trail: &mut Trail) -> u64 {
+        let mut work = 0;
+        let mut moved = self.replay(&mut work);
+        // Most moves that were done again have the same effect as before, and change no slot.
+        moved.retain(|node| {
+            let node = &mut self.nodes[*node];
+            let by = node.by.map(|by| &self.log[by]);
+            let slot = by.and_then(|by| Some(Slot { dot: by.dot, list: by.list? }));
+            if slot == node.slot {
+                return false;
+            }
+            trail.push((node.place, node.shown()));
+            core::mem::replace(&mut node.slot, slot).into_iter().for_each(|old| board.slots.hide(old));
+            slot.into_iter().for_each(|new| board.slots.show(new, node.place));
+            true
+        });
+        // A parent may change after its child, and then passes that on to it.
+        moved.into_iter().for_each(|node| self.follow_parent(node, board, trail, &mut work));
+        work
+    }
+
+    fn len(&self, _: &Board) -> usize {
+        self.len
+    }
+
+    fn slot(&self, item: &Place, _: &Board) -> Option<Slot> {
+        self.node(item)?.shown()
+    }
+
+    fn spare(&self, board: &Board, is_settled: &dyn Fn(Dot) -> bool) -> (BTreeSet<Dot>, Option<Dot>) {
+        let keys = || board.facts().map(|(dot, fact)| (fact.time(), dot));
+        let end = keys().filter(|(_, dot)| !is_settled(*dot)).min();
+        let is_final = |key: &(Ticks, Dot)| end.is_none_or(|end| *key < end);
+        let Some((now, clock)) = keys().filter(is_final).max() else { return (BTreeSet::new(), None) };
+        let (prefix, later) = self.log.split_at(self.log.partition_point(|moved| is_final(&moved.key())));
+        let moves = self.after(prefix.len());
+        let roots = roots(&moves);
+        let waiting =
+            board.waiting().filter_map(|dot| self.numbers.get(&Place(board.fact(dot)?.subject(dot)?)));
+        let named = later.iter().flat_map(|moved| [&moved.node, &moved.parent]).chain(waiting);
+        let named: BTreeSet<usize> = named.filter_map(|node| roots.get(*node).copied()).collect();
+        let is_garbage = |root: usize| {
+            let removal = moves[root].filter(|by| by.parent == TRASH);
+            removal.is_some_and(|by| !named.contains(&root) && !is_kept(board.fact(by.dot), now))
+        };
+        let is_spare = |moved: &&Move| {
+            moves[moved.node].is_none_or(|by| by.dot != moved.dot) || is_garbage(roots[moved.node])
+        };
+        let spent =
+            board.facts().filter(|(dot, fact)| fact.is_spent() && is_settled(*dot)).map(|(dot, _)| dot);
+        (prefix.iter().filter(is_spare).map(|moved| moved.dot).chain(spent).collect(), Some(clock))
+    }
+
+    fn needs_content(&self, item: &Place) -> bool {
+        self.numbers.contains_key(item)
+    }
+
+    fn way_back(&self, item: &Place, removal: Dot, origin: Origin, board: &Board) -> Option<Origin> {
+        // A replica that has settled knows no later time than this one, so it still has the node.
+        let is_last = self.log[self.node(item)?.by?].dot == removal;
+        (is_last && is_kept(board.fact(removal), board.latest)).then_some(origin)
+    }
+
+    fn put<S: Store>(
+        edit: &mut Edit<'_, Arranged<Self, S>>,
+        item: Place,
+        (parent, at): (Option<&Place>, usize),
+        when: When,
+    ) -> Option<Dot> {
+        let Layout { board, rules } = edit.layout()?;
+        let node = *rules.numbers.get(&item)?;
+        if parent
+            .and_then(|parent| rules.numbers.get(parent))
+            .is_some_and(|to| rules.contains(node, *to, &mut 0))
+        {
+            return None;
+        }
+        let (time, at) = (edit.time(when, board.latest), board.at(parent, at, rules.nodes[node].slot));
+        Some(edit.add_fact(Fact::Move { of: item.0, time, at }))
+    }
+
+    fn remove<S: Store>(edit: &mut Edit<'_, Arranged<Self, S>>, item: Place, act: Act, when: When) {
+        let nodes = if edit.pen.has_token() { edit.read_subtrees(item) } else { Vec::from([item]) };
+        for node in nodes {
+            let (origin, latest) = (edit.origin(&node), edit.state.layout_mut().board.latest);
+            let (time, is_kept) = (edit.time(when, latest), edit.pen.is_undoable());
+            let removal = edit.add_fact(Fact::Remove { of: node.0, time, is_kept });
+            edit.note(removal, act, node, origin);
+        }
+    }
+
+    fn open<S: Store>(_: &mut Edit<'_, Arranged<Self, S>>, _: Place, _: When) {}
+}
+
+impl<S: Store> Edit<'_, Arranged<TreeRules, S>> {
+    /// Inserts an empty node at a position that exists.
+    pub(crate) fn insert_item(&mut self, parent: Option<&Place>, at: usize) -> Place {
+        let Layout { board, rules } = self.state.layout_mut();
+        // A forger may have moved or removed the nodes of the next events already.
+        while rules.numbers.contains_key(&Place(self.pen.next_dot())) {
+            self.pen.mint();
+        }
+        let (latest, at) = (board.latest, board.at(parent, at, None));
+        let dot = self.add_fact(Fact::Insert { time: self.time(When::Now, latest), at });
+        self.note(dot, Act::Insert, Place(dot), None);
+        Place(dot)
+    }
+
+    /// Returns the largest subtrees within that of `top` of which the token has every fact.
+    fn read_subtrees(&self, top: Place) -> Vec<Place> {
+        let is_read = |node: &Place| {
+            let mut is_read = self.slot(node).is_some_and(|slot| self.replaces(slot.dot));
+            let content =
+                self.contents.get(node).map(|content| content.export(self.pen.names(), &Selection::ALL));
+            content.unwrap_or_default().visit(&mut |step| {
+                let mut dots =
+                    (0..step.len).map(|at| Dot::trusted(step.dot.replica(), step.dot.counter() + at));
+                is_read &= step.is_of_state || dots.all(|dot| self.replaces(dot));
+            });
+            is_read
+        };
+        let all: Vec<&Place> =
+            [&top].into_iter().chain(self.walk(Some(&top)).map(|(_, node)| node)).collect();
+        let mut staying = BTreeSet::<&Place>::new();
+        for node in all.iter().copied().rev() {
+            if staying.contains(node) || !is_read(node) {
+                staying.extend([node].into_iter().chain(self.parent(node)));
+            }
+        }
+        let is_highest =
+            |node: &Place| *node == top || self.parent(node).is_some_and(|above| staying.contains(above));
+        all.iter().map(|node| **node).filter(|node| !staying.contains(node) && is_highest(node)).collect()
+    }
+}

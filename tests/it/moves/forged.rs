@@ -1,0 +1,56 @@
+//! Facts that no honest replica writes.
+
+use serde_json::json;
+
+use super::*;
+
+/// Facts of any kind about one another, and about events that honest replicas write later.
+fn forge<S: Subject<Change: serde::Serialize + serde::de::DeserializeOwned>>(seed: u64) {
+    let mut dice = Dice::new(seed);
+    let dot = |id, n| Dot::new(ReplicaId::from_u128(id), n as u64 + 1).unwrap();
+    let forged = (0..12).map(|n| {
+        let [of, other] = [(); 2].map(|()| dot([1, 9][dice.below(2)], dice.below(12)));
+        let at = [json!("top"), json!({"below": other}), json!({"before": other}), json!({"after": other})];
+        let times = [(0, 0), (5, 0), (u64::MAX >> 16, 0xFFFE)];
+        let (at, time) = (&at[dice.below(4)], times[dice.below(3)]);
+        let facts = [
+            json!({"insert": {"time": time, "at": at}}),
+            json!({"move": {"of": of, "time": time, "at": at}}),
+            json!({"restore": {"item": of, "time": time, "at": at}}),
+            json!({"remove": {"of": of, "time": time, "is_kept": n % 2 == 0}}),
+            json!({"spent": {"time": time, "at": at}}),
+            json!({"undo": null}),
+        ];
+        let events = Version::from_iter([dot(9, n)]);
+        let delta = json!({"events": events, "change": {"facts": [[dot(9, n), facts[dice.below(6)]]]}});
+        Delta::<S>::decode(&serde_json::from_value::<Delta<S>>(delta).unwrap().encode()).unwrap()
+    });
+    let (mut victim, mut deltas) = (User::<S>::new(1), Vec::new());
+    for (now, delta) in (0..).zip(forged.collect::<Vec<_>>()) {
+        victim.replica.apply(delta.clone());
+        let mut model = victim.replica.outline();
+        let written =
+            victim.undo.edit_at(&mut victim.replica, now, |edit| S::write(edit, &mut dice, &mut model));
+        deltas.extend([delta, written.delta]);
+        if dice.below(3) == 0 {
+            deltas.extend(victim.undo.undo(&mut victim.replica).map(|undone| undone.delta));
+        }
+        victim.check_mirror();
+    }
+    let (mut state, mut other) = (victim.replica.state().clone(), Causal::<S>::new());
+    deltas.into_iter().rev().for_each(|delta| _ = other.apply(delta));
+    assert_eq!((&other, other.outline()), (&state, state.outline()), "seed {seed}");
+    for _ in 0..2 {
+        let by_serde: Causal<S> = serde_json::from_value(json!(state)).unwrap();
+        for loaded in [Causal::<S>::decode(&state.encode()).unwrap(), by_serde] {
+            assert_eq!((&loaded, loaded.outline()), (&state, state.outline()), "seed {seed}");
+        }
+        state.settle(other.version());
+    }
+}
+
+#[test]
+fn forged_facts_read_the_same_everywhere() {
+    seeds().for_each(forge::<Rows>);
+    seeds().for_each(forge::<Tree>);
+}

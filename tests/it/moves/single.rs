@@ -1,0 +1,291 @@
+//! Single cases of lists and trees: conflicts, undo, settling and tokens.
+
+use super::*;
+
+fn rows(n: u32) -> Replica<Rows> {
+    let mut list = replica::<Rows>(1);
+    list.edit_at(0, |list| (0..n).for_each(|n| list.push().set(n)));
+    list
+}
+
+fn values(list: &Rows) -> Vec<u32> {
+    list.iter().filter_map(|row| row.get().copied()).collect()
+}
+
+/// Creates a tree from the parent of each node, whose value is its number.
+fn tree(parents: &[Option<usize>]) -> (Replica<Tree>, Vec<Place>) {
+    let (mut tree, mut nodes) = (replica::<Tree>(1), Vec::<Place>::new());
+    tree.edit_at(0, |tree| {
+        for (n, parent) in (0..).zip(parents) {
+            nodes.push(tree.push(parent.map(|parent| &nodes[parent])));
+            tree.get_mut(nodes.last().unwrap()).unwrap().set(n);
+        }
+    });
+    (tree, nodes)
+}
+
+fn show(tree: &Tree) -> String {
+    let nodes = tree.walk().map(|(depth, _, n)| format!("{}{}", "/".repeat(depth), n.get().unwrap()));
+    nodes.collect::<Vec<_>>().join(" ")
+}
+
+fn copy<S: Store + 'static>(id: u128, other: &Replica<S>) -> Replica<S> {
+    let mut copy = replica::<S>(id);
+    copy.join_ref(other.state());
+    copy
+}
+
+fn settle<S: Store + 'static>(replica: &mut Replica<S>) {
+    replica.settle(&replica.version().clone());
+}
+
+#[test]
+fn a_paragraph_exists_while_it_is_empty() {
+    let mut page = replica::<ListOf<Text>>(1);
+    page.edit_at(0, |page| ["a", "second"].map(|text| page.push().push(text)));
+    page.edit_at(1, |page| page.get_mut(0).unwrap().remove(0..1));
+    page.edit_at(2, |page| _ = page.push());
+    settle(&mut page);
+    assert!(page.iter().eq(&["", "second", ""]));
+}
+
+#[test]
+fn a_subtree_that_was_moved_to_safety_stays() {
+    let (mut ada, nodes) = tree(&[None, Some(0), Some(1), None]);
+    let mut ben = copy(2, &ada);
+    let removal = ada.edit_at(1, |tree| tree.remove(&nodes[0])).delta;
+    ben.edit_at(2, |tree| tree.move_to(&nodes[1], Some(&nodes[3]), 0));
+    ben.apply(removal);
+    // The removal is stable, and the move is not.
+    ben.settle(ada.version());
+    ada.join_ref(ben.state());
+    assert_eq!(show(&ada), "3 /1 //2");
+}
+
+#[test]
+fn an_undo_leaves_the_later_move_of_another_user() {
+    let ((mut ada, nodes), mut undo) = (tree(&[None, Some(0)]), UndoLog::new());
+    undo.edit_at(&mut ada, 1_000, |tree| tree.move_to(&nodes[1], None, 1));
+    ada.apply(copy(2, &ada).edit_at(2_000, |tree| tree.move_to(&nodes[0], Some(&nodes[1]), 0)).delta);
+    assert_eq!((undo.undo(&mut ada).unwrap().blocked, &*show(&ada)), (1, "1 /0"));
+
+    // Also if that arrives after the undo, or was made while the item was being removed.
+    let mut ada = rows(4);
+    let mut undo = UndoLog::new().with_window(0);
+    undo.edit_at(&mut ada, 1_000, |list| list.move_to(0, 1));
+    let later = copy(2, &ada).edit_at(2_000, |list| list.move_to(1, 3)).delta;
+    undo.undo(&mut ada);
+    ada.apply(later);
+    assert_eq!(values(&ada), [1, 2, 3, 0]);
+    let later = copy(3, &ada).edit_at(4_000, |list| list.move_to(0, 2)).delta;
+    undo.edit_at(&mut ada, 3_000, |list| list.remove(0));
+    ada.apply(later);
+    undo.undo(&mut ada);
+    assert_eq!(values(&ada), [2, 3, 1, 0]);
+}
+
+#[test]
+fn a_user_can_choose_to_undo_a_move_over_that_of_another() {
+    let (mut ada, mut undo) = (rows(3), UndoLog::new().undo_over_others());
+    undo.edit_at(&mut ada, 1, |list| list.move_to(0, 1));
+    ada.apply(copy(2, &ada).edit_at(2, |list| list.move_to(1, 2)).delta);
+    undo.undo(&mut ada);
+    assert_eq!(values(&ada), [0, 1, 2]);
+    undo.redo(&mut ada);
+    assert_eq!(values(&ada), [1, 2, 0]);
+}
+
+#[test]
+fn a_restored_item_waits_for_its_neighbour() {
+    let (mut ada, mut undo) = (rows(1), UndoLog::new());
+    let mut ben = copy(2, &ada);
+    ben.apply(undo.edit_at(&mut ada, 1, |list| list.remove(0)).delta);
+    let neighbour = ada.edit_at(2, |list| list.push().set(1)).delta;
+    ben.apply(undo.undo(&mut ada).unwrap().delta);
+    assert!(ben.is_empty());
+    ben.apply(neighbour);
+    assert_eq!((ben.len(), ben.state()), (2, ada.state()));
+}
+
+#[test]
+fn two_users_who_undo_end_where_both_were() {
+    let writes: [fn(&mut Handle<'_, Rows>, usize); 2] =
+        [|list, to| list.move_to(3, to), |list, _| list.remove(3)];
+    for write in writes {
+        let mut ada = rows(4);
+        ada.edit_at(1, |list| list.move_to(0, 3));
+        let mut ben = copy(2, &ada);
+        for (user, to) in [(&mut ada, 1), (&mut ben, 2)] {
+            let mut undo = UndoLog::new();
+            undo.edit_at(user, 2, |list| write(list, to));
+            undo.undo(user);
+        }
+        ada.join_ref(ben.state());
+        assert_eq!(values(&ada), [1, 2, 3, 0]);
+    }
+}
+
+#[test]
+fn an_item_that_a_write_has_brought_back_stays_where_it_was_inserted() {
+    let mut ada = rows(3);
+    ada.edit_at(1, |list| list.move_to(1, 2));
+    let write = copy(2, &ada).edit_at(2, |list| list.get_mut(2).unwrap().set(7)).delta;
+    ada.edit_at(2, |list| list.remove(2));
+    ada.apply(write);
+    let (mut early, horizon) = (copy(3, &ada), ada.version().clone());
+    early.settle(&horizon);
+    assert_eq!(values(&early), [0, 7, 2]);
+    // One replica settles before these writes, and the other one after them.
+    early.apply(ada.edit_at(3, |list| list.insert(2).set(8)).delta);
+    early.apply(ada.edit_at(4, |list| list.get_mut(1).unwrap().clear()).delta);
+    ada.settle(&horizon);
+    assert_eq!((ada.state(), values(&ada), ada.len()), (early.state(), vec![0, 8, 2], 4));
+}
+
+#[test]
+fn settling_drops_removed_items_and_their_key() {
+    let mut board = replica::<Map<String, Rows>>(1);
+    board.edit_at(0, |board| (0..100).for_each(|n| board.entry("to do".into()).push().set(n)));
+    board.edit_at(1, |board| (0..100).for_each(|n| board.entry("to do".into()).move_to(n, 99 - n)));
+    board.edit_at(2, |board| board.remove("to do"));
+    assert!(board.is_empty());
+    settle(&mut board);
+    assert!(Store::is_empty(&**board));
+}
+
+#[test]
+fn settling_drops_earlier_moves() {
+    let (mut tree, nodes) = tree(&[None, None, None]);
+    let size = tree.state().encode().len();
+    (1..=1_000).for_each(|n| {
+        _ = tree.edit_at(n, |tree| tree.move_to(&nodes[2], Some(&nodes[usize::from(n % 2 == 1)]), 0))
+    });
+    settle(&mut tree);
+    assert!(tree.state().encode().len() < size + 20);
+}
+
+#[test]
+fn the_trash_is_emptied_once_no_undo_log_needs_it() {
+    let has_secret = |tree: &Replica<MovableTree<LwwRegister<String>>>| {
+        tree.state().encode().windows(6).any(|bytes| bytes == b"secret")
+    };
+    for is_undoable in [false, true] {
+        let (mut tree, mut undo) = (replica::<MovableTree<LwwRegister<String>>>(1), UndoLog::new());
+        let top = tree.edit_at(0, |tree| tree.push(None)).value;
+        let below = tree.edit_at(0, |tree| tree.push(Some(&top))).value;
+        tree.edit_at(0, |tree| tree.get_mut(&below).unwrap().set("secret".into()));
+        if is_undoable {
+            undo.edit_at(&mut tree, 1, |tree| tree.remove(&top))
+        } else {
+            tree.edit_at(1, |tree| tree.remove(&top))
+        };
+        settle(&mut tree);
+        assert_eq!(has_secret(&tree), is_undoable);
+        tree.edit_at(31 * 24 * 3_600_000, |tree| tree.push(None));
+        assert_eq!(undo.undo(&mut tree).map(|undone| undone.blocked), is_undoable.then_some(1));
+        settle(&mut tree);
+        assert!(!has_secret(&tree));
+    }
+}
+
+#[test]
+fn a_removal_over_a_token_leaves_what_the_client_has_not_read() {
+    let mut list = rows(3);
+    let token = list.token(|list| Some(list));
+    list.edit_at(1, |list| {
+        list.get_mut(1).unwrap().set(7);
+        list.push().set(8);
+    });
+    list.edit_at(2, |list| list.replacing(&token, |list| list.clear()));
+    assert_eq!((values(&list), list.len()), (vec![7, 8], 2));
+
+    let (mut tree, nodes) = tree(&[None, Some(0), Some(0), Some(2), None]);
+    let token = tree.token(|tree| Some(tree));
+    tree.edit_at(1, |tree| tree.get_mut(&nodes[3]).unwrap().set(7));
+    tree.edit_at(2, |tree| tree.replacing(&token, |tree| tree.clear()));
+    assert_eq!(show(&tree), "0 /2 //7");
+}
+
+#[test]
+fn checked_forms_write_nothing() {
+    let mut list = rows(2);
+    let commit = list.edit_at(1, |list| {
+        [list.try_insert(3).is_some(), list.try_move_to(2, 0), list.try_move_to(0, 2), list.try_remove(2)]
+    });
+    assert!(commit.value == [false; 4] && commit.delta.is_empty());
+    let (mut tree, nodes) = tree(&[None, None]);
+    let commit = tree.edit_at(1, |tree| {
+        let node = &nodes[0];
+        [
+            tree.try_insert(None, 3).is_some(),
+            tree.try_move_to(node, None, 2),
+            tree.try_move_to(node, Some(&nodes[1]), 1),
+        ]
+    });
+    assert!(commit.value == [false; 3] && commit.delta.is_empty());
+}
+
+#[test]
+fn a_move_is_one_small_event_however_the_list_has_grown() {
+    let mut list = rows(0);
+    (0..2_000).for_each(|n| _ = list.edit_at(0, |list| _ = list.insert(n / 2)));
+    let moved = list.edit_at(1_700_000_000_000, |list| list.move_to(1_000, 999)).delta;
+    assert!(moved.events().dot_count() == 1 && moved.encode().len() < 40);
+}
+
+record! {
+    #[derive(Debug, PartialEq, Codec)]
+    struct Book {
+        outline: MovableTree<Text>,
+        pages: Map<u8, ListOf<Text>>,
+    }
+}
+
+fn write_book(book: &mut Handle<'_, Book>, dice: &mut Dice) {
+    let nodes: Vec<Place> = book.outline.walk().map(|(_, node, _)| *node).collect();
+    let [node, parent] = [(); 2].map(|()| nodes.get(dice.below(nodes.len() + 1)));
+    let (at, to) = (dice.below(3), dice.below(3));
+    match (dice.below(12), node) {
+        (0, Some(node)) => _ = book.outline.remove(node),
+        (1, Some(node)) => _ = book.outline.move_to(node, parent, 0),
+        (2 | 3, Some(node)) => book.outline.get_mut(node).unwrap().push("ab"),
+        (0..=4, _) => _ = book.outline.push(parent),
+        (5, _) if at == 0 => _ = book.pages.remove(&0),
+        (6, _) => _ = book.pages.entry(0).try_move_to(at, to),
+        (7, _) => _ = book.pages.entry(0).try_remove(at),
+        (8 | 9, _) => _ = book.pages.entry(0).get_mut(at).map(|mut text| text.push("cd")),
+        _ => book.pages.entry(0).push().push("ef"),
+    }
+}
+
+/// The replicas have no logs, so links compare their states.
+#[test]
+fn nested_lists_and_trees_of_texts_become_equal_over_links() {
+    for seed in seeds() {
+        let (mut dice, mut undo) = (Dice::new(seed), UndoLog::new().with_window(0));
+        let mut books = [1, 2].map(replica::<Book>);
+        for round in 0..6 {
+            for now in 100 * round..100 * round + 5 {
+                undo.edit_at(&mut books[0], now.into(), |book| write_book(book, &mut dice));
+                books[1].edit_at(now.into(), |book| write_book(book, &mut dice));
+            }
+            (0..dice.below(8)).for_each(|_| _ = undo.undo(&mut books[0]));
+            let mut expected = books[0].state().clone();
+            expected.join_ref(books[1].state());
+            books = books.map(|book| {
+                let (identity, state) = book.suspend();
+                Replica::resume(identity, state)
+            });
+            let mut links = [1, 2].map(|n| sync::Link::new(2 * round + n, sync::Config::default()));
+            for (now, from) in (0..).step_by(100).zip([0, 1].repeat(15)) {
+                while let Some(frame) = links[from].poll_frame(&mut books[from], now) {
+                    links[1 - from].handle_frame(&mut books[1 - from], now, &frame).unwrap();
+                }
+            }
+            assert!(books.iter().all(|book| ***book == *expected), "seed {seed}, round {round}");
+            books.iter_mut().filter(|_| dice.below(2) == 0).for_each(settle);
+        }
+        books.iter_mut().for_each(settle);
+        assert_eq!(books[0].state(), books[1].state(), "seed {seed}");
+    }
+}
