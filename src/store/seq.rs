@@ -173,6 +173,7 @@ impl<V: Values> Seq<V> {
         all
     }
 
+    #[inline]
     fn content(&mut self) -> &mut Content<V> {
         self.content.get_or_insert_with(|| Box::new(Content::new()))
     }

@@ -247,6 +247,7 @@ impl<V: Values> Leaf<V> {
 }
 
 impl<V: Values> Content<V> {
+    #[cold]
     pub(super) fn new() -> Self {
         Content::of(Vec::from([Leaf { spans: Vec::new(), values: V::default() }]))
     }

@@ -77,6 +77,7 @@ impl Order {
     }
 
     /// Changes the count of a leaf.
+    #[inline]
     pub(super) fn count(&mut self, leaf: u32, count: usize) {
         let (group, place) = self.place(leaf);
         if leaf != self.last.leaf {

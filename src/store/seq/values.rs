@@ -110,6 +110,7 @@ impl Chars {
     }
 
     /// Returns the place of a character in the string.
+    #[inline]
     fn byte(&self, at: usize) -> usize {
         // In ASCII, positions of characters and of bytes are equal.
         if self.text.len() == self.len {
@@ -144,11 +145,13 @@ impl fmt::Debug for Chars {
 impl Values for Chars {
     type Slice = str;
 
+    #[inline]
     fn count(text: &str) -> usize {
         // In ASCII, each character is one byte.
-        if text.is_ascii() { text.len() } else { text.chars().count() }
+        if text.len() == 1 || text.is_ascii() { text.len() } else { text.chars().count() }
     }
 
+    #[inline]
     fn len(&self) -> usize {
         self.len
     }
@@ -186,11 +189,14 @@ impl Values for Chars {
         self.len += other.len;
     }
 
+    #[inline]
     fn insert_copy(&mut self, at: usize, text: &str) {
-        if at == self.len {
-            self.text.push_str(text);
-        } else {
-            self.text.insert_str(self.byte(at), text);
+        match (text.as_bytes(), at == self.len) {
+            // A typed letter needs no call to copy it.
+            ([letter @ ..0x80], true) => self.text.push((*letter).into()),
+            ([letter @ ..0x80], false) => self.text.insert(self.byte(at), (*letter).into()),
+            (_, true) => self.text.push_str(text),
+            (_, false) => self.text.insert_str(self.byte(at), text),
         }
         self.len += Chars::count(text);
     }
