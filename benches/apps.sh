@@ -5,4 +5,4 @@
 #     benches/apps.sh
 set -eu
 cd "$(dirname "$0")"
-cargo run --quiet --release --no-default-features --features texts --bin apps ../docs/performance.md
+cargo run --quiet --release --bin apps ../docs/performance.md

@@ -31,7 +31,7 @@ rm -rf "$out"
 mkdir -p "$out" "$docs"
 [ -e "$docs/performance.md" ] || cp ../docs/performance.md "$docs/"
 
-cargo build --release --bins
+cargo build --release --bin memory --bin codec --bin pieces --bin report
 cargo bench --bench all --no-run
 began=$(date +%s)
 export CRITERION_HOME="$out/criterion"

@@ -9,5 +9,5 @@ pub mod draw;
 pub mod page;
 #[cfg(feature = "peers")]
 pub mod peers;
-#[cfg(feature = "texts")]
+#[cfg(feature = "peers")]
 pub mod texts;

@@ -102,7 +102,13 @@ pub trait Document: TextMap {
 
     fn version(&mut self) -> Self::Version;
 
+    /// Saves in the fastest format that can still merge every concurrent edit.
     fn save(&mut self) -> Vec<u8>;
+
+    /// Returns the size in the smallest such format.
+    fn smallest(&mut self) -> usize {
+        self.save().len()
+    }
 
     fn load(bytes: &[u8]) -> Self;
 

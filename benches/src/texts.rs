@@ -4,6 +4,7 @@ use std::io::Read;
 use std::ops::Range;
 
 use cpu_time::ProcessTime;
+use yrs::Text as _;
 
 /// A blog post of 137,993 edits.
 pub const BLOG: &[u8] = include_bytes!("../traces/seph-blog1.json.gz");
@@ -21,6 +22,18 @@ const LONG: f64 = 1_000.0;
 pub struct Edit {
     pub gone: Range<usize>,
     pub new: String,
+}
+
+impl Edit {
+    /// Writes the edit to a text of `yrs`, which searches for the position even to remove nothing.
+    pub fn write_in_yrs(&self, text: &yrs::TextRef, transaction: &mut yrs::TransactionMut<'_>) {
+        if !self.gone.is_empty() {
+            text.remove_range(transaction, self.gone.start as u32, self.gone.len() as u32);
+        }
+        if !self.new.is_empty() {
+            text.insert(transaction, self.gone.start as u32, &self.new);
+        }
+    }
 }
 
 /// Reads recorded edits.

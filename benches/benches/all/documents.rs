@@ -86,8 +86,11 @@ fn run<P: Document>(group: &mut BenchmarkGroup<'_, WallTime>, work: Work, n: usi
         }),
         Work::Apply => {
             let prepare = || {
-                let Story { here, then, bytes, .. } = &mut *story.borrow_mut();
-                (load::<P>(bytes, &a_key), here.difference(then))
+                let Story { here, then, bytes, first, .. } = &mut *story.borrow_mut();
+                let mut there = load::<P>(bytes, &a_key);
+                // `loro` puts off a part of loading until the first difference arrives.
+                there.apply_bytes(first);
+                (there, here.difference(then))
             };
             measure(group, P::NAME, n, n / 100, prepare, |(there, difference)| there.apply_bytes(difference));
         }
@@ -103,10 +106,12 @@ fn set_all<P: TextMap>(group: &mut BenchmarkGroup<'_, WallTime>, pairs: &[(Strin
     measure(group, P::NAME, n, n, prepare, |(document, pairs)| document.set_all(std::mem::take(pairs)));
 }
 
-/// A document that was loaded from a file, and then changed in one key of a hundred.
+/// A document that was loaded from a file, changed in one key, and then in one key of a hundred.
 struct Story<P: Document> {
     before: P,
     bytes: Vec<u8>,
+    /// The difference with the first change.
+    first: Vec<u8>,
     then: P::Version,
     here: P,
     now: P::Version,
@@ -118,10 +123,12 @@ impl<P: Document> Story<P> {
         before.set_all(pairs.to_vec());
         let bytes = before.save();
         let mut here = P::load(&bytes);
-        let then = here.version();
+        let loaded = here.version();
+        here.set_all(vec![(pairs[1].0.clone(), -1)]);
+        let (first, then) = (here.difference(&loaded), here.version());
         here.set_all(pairs.iter().step_by(100).map(|(key, value)| (key.clone(), value + 1)).collect());
         let now = here.version();
-        Story { before, bytes, then, here, now }
+        Story { before, bytes, first, then, here, now }
     }
 }
 

@@ -75,8 +75,9 @@ trait Document: Sized {
 
     fn text(&self) -> String;
 
-    /// Writes edits, each in a transaction. Returns how to read the text as it was after `half` of them.
-    fn edit(edits: &[Edit], half: usize) -> impl Fn() -> String;
+    /// Writes edits, each in a transaction. Returns how to go back to the present, which is not
+    /// timed, and how to read the text as it was after `half` of the edits.
+    fn edit(edits: &[Edit], half: usize) -> (impl Fn(), impl Fn() -> String);
 }
 
 record! {
@@ -154,7 +155,7 @@ impl Document for Ours {
         self.page.text.to_string()
     }
 
-    fn edit(edits: &[Edit], half: usize) -> impl Fn() -> String {
+    fn edit(edits: &[Edit], half: usize) -> (impl Fn(), impl Fn() -> String) {
         let (mut text, mut history, mut version) = (Replica::<Text>::new(), History::<Text>::new(), None);
         for (n, Edit { gone, new }) in edits.iter().enumerate() {
             if n == half {
@@ -166,7 +167,7 @@ impl Document for Ours {
             text.stored(record.mark);
         }
         let version = version.unwrap();
-        move || history.at(&version).unwrap().to_string()
+        (|| (), move || history.at(&version).unwrap().to_string())
     }
 }
 
@@ -254,26 +255,25 @@ impl Document for Yrs {
         self.text.get_string(&self.doc.transact())
     }
 
-    fn edit(edits: &[Edit], half: usize) -> impl Fn() -> String {
+    fn edit(edits: &[Edit], half: usize) -> (impl Fn(), impl Fn() -> String) {
         let options = yrs::Options { skip_gc: true, ..yrs::Options::with_client_id(yrs::block::ClientID::new(1)) };
         let doc = yrs::Doc::with_options(options);
         let (text, mut version) = (doc.get_or_insert_text("text"), None);
-        for (n, Edit { gone, new }) in edits.iter().enumerate() {
+        for (n, edit) in edits.iter().enumerate() {
             if n == half {
                 version = Some(doc.transact().snapshot());
             }
-            let mut transaction = doc.transact_mut();
-            text.remove_range(&mut transaction, gone.start as u32, gone.len() as u32);
-            text.insert(&mut transaction, gone.start as u32, new);
+            edit.write_in_yrs(&text, &mut doc.transact_mut());
         }
         let version = version.unwrap();
-        move || {
+        let read = move || {
             let mut encoder = EncoderV1::new();
             doc.transact().encode_state_from_snapshot(&version, &mut encoder).unwrap();
             let mut then = Yrs::new(2);
             then.apply(&encoder.to_vec());
             then.text()
-        }
+        };
+        (|| (), read)
     }
 }
 
@@ -370,7 +370,7 @@ impl Document for Loro {
         self.text.to_string()
     }
 
-    fn edit(edits: &[Edit], half: usize) -> impl Fn() -> String {
+    fn edit(edits: &[Edit], half: usize) -> (impl Fn(), impl Fn() -> String) {
         let (loro, mut version) = (Loro::new(1), None);
         for (n, Edit { gone, new }) in edits.iter().enumerate() {
             if n == half {
@@ -381,12 +381,13 @@ impl Document for Loro {
             loro.doc.commit();
         }
         let version = version.unwrap();
-        move || {
-            // A checkout of the present version is free, so the next one starts from there.
-            loro.doc.checkout_to_latest();
+        // Clones are handles of one document.
+        let doc = loro.doc.clone();
+        let read = move || {
             loro.doc.checkout(&version).unwrap();
             loro.text()
-        }
+        };
+        (move || doc.checkout_to_latest(), read)
     }
 }
 
@@ -463,7 +464,7 @@ impl Document for Automerge {
         self.doc.text(self.part("text")).unwrap()
     }
 
-    fn edit(edits: &[Edit], half: usize) -> impl Fn() -> String {
+    fn edit(edits: &[Edit], half: usize) -> (impl Fn(), impl Fn() -> String) {
         let (mut automerge, mut version) = (Automerge::new(1), None);
         let text = automerge.part("text");
         for (n, Edit { gone, new }) in edits.iter().enumerate() {
@@ -474,7 +475,7 @@ impl Document for Automerge {
             automerge.doc.commit();
         }
         let version = version.unwrap();
-        move || automerge.doc.text_at(&text, &version).unwrap()
+        (|| (), move || automerge.doc.text_at(&text, &version).unwrap())
     }
 }
 
@@ -525,9 +526,9 @@ fn measure<D: Document>(edits: &[Edit], half: usize, earlier: &str) -> String {
         doc.insert_each();
         assert!(doc.undo() && doc.sum() == KEYS as i64 && doc.text() == long, "{}", D::NAME);
     }
-    let read = D::edit(edits, half);
+    let (go_back, read) = D::edit(edits, half);
     assert_eq!(read(), earlier, "{}", D::NAME);
-    let earlier = time(|| (), |()| read());
+    let earlier = time(go_back, |()| read());
 
     let undone = |time: f64| if can_undo.get() { format!("{} ms", page::digits(time)) } else { "–".into() };
     let [map, text, earlier] = [map, text, earlier].map(|time| format!("{} ms", page::digits(time)));
@@ -547,9 +548,5 @@ fn main() {
     );
     let rows = [measure::<Ours>, measure::<Yrs>, measure::<Loro>, measure::<Automerge>];
     rows.into_iter().for_each(|measure| table += &measure(&edits, half, &earlier));
-    print!("{table}");
-    if let Some(path) = std::env::args().nth(1) {
-        let old = std::fs::read_to_string(&path).unwrap();
-        std::fs::write(&path, page::between_markers(&old, "apps", table.trim_end())).unwrap();
-    }
+    page::publish(std::env::args().nth(1), "apps", &table);
 }

@@ -101,7 +101,7 @@ fn document<P: Document>(n: usize) {
     });
     let mut document = P::new();
     line("document", P::NAME, n, "a message for each key", document.set_each(pairs(n)));
-    line("document", P::NAME, n, "saved", document.save().len());
+    line("document", P::NAME, n, "saved", document.smallest());
     let mut there = P::load(&document.save());
     let version = there.version();
     // The difference has the writes since the document was loaded, as in the benchmarks.

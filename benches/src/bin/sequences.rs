@@ -1,5 +1,7 @@
 //! Replays recorded edits of texts with each library, for `sequences.sh`. Given the path of a page,
 //! the program also updates the table there.
+//!
+//! Each library is used in the fastest way that its own benchmarks show.
 
 use std::fmt::Write;
 
@@ -11,9 +13,9 @@ use rejoin_benches::page;
 use rejoin_benches::texts::{self, Edit, edits, time};
 use serde::{Deserialize, Serialize};
 use yrs::updates::decoder::Decode;
-use yrs::{GetString, ReadTxn, Text as _, Transact};
+use yrs::{GetString, ReadTxn, Transact};
 
-/// The number of seconds after which writing or receiving one by one ends.
+/// The number of seconds after which receiving one by one ends.
 const MOST: u64 = 20;
 
 /// A text in one library.
@@ -23,7 +25,7 @@ trait Text: Sized {
     /// Creates a replica. The first one writes.
     fn new(number: u8) -> Self;
 
-    /// Writes everything in one transaction.
+    /// Writes everything: in one transaction, unless the library is faster with one for each edit.
     fn edit(&mut self, edits: &[Edit]);
 
     /// Writes one edit, and returns the message for other replicas.
@@ -32,6 +34,12 @@ trait Text: Sized {
     fn apply(&mut self, message: &[u8]);
 
     fn save(&mut self) -> Vec<u8>;
+
+    /// Saves without what only concurrent edits need, if the library can. Returns its word for that,
+    /// and the bytes.
+    fn save_stable(&mut self) -> Option<(&'static str, Vec<u8>)> {
+        None
+    }
 
     fn load(bytes: &[u8]) -> Self;
 
@@ -63,6 +71,11 @@ impl Text for Ours {
         self.0.state().encode()
     }
 
+    fn save_stable(&mut self) -> Option<(&'static str, Vec<u8>)> {
+        self.0.settle(&self.0.version().clone());
+        Some(("settled", self.save()))
+    }
+
     fn load(bytes: &[u8]) -> Self {
         let mut replica = Replica::<rejoin::Text>::new();
         replica.join(Causal::decode(bytes).unwrap());
@@ -89,15 +102,17 @@ impl Text for Diamond {
         Diamond { log, branch: diamond_types::list::Branch::new(), agent }
     }
 
+    /// As `apply_push` of its benchmarks: the text is brought up to date once, from the log.
     fn edit(&mut self, edits: &[Edit]) {
         for Edit { gone, new } in edits {
             if !gone.is_empty() {
-                self.branch.delete_without_content(&mut self.log, self.agent, gone.clone());
+                self.log.add_delete_without_content(self.agent, gone.clone());
             }
             if !new.is_empty() {
-                self.branch.insert(&mut self.log, self.agent, gone.start, new);
+                self.log.add_insert(self.agent, gone.start, new);
             }
         }
+        self.branch.merge(&self.log, self.log.local_version_ref());
     }
 
     fn edit_one(&mut self, edit: &Edit) -> Vec<u8> {
@@ -108,7 +123,7 @@ impl Text for Diamond {
 
     fn apply(&mut self, message: &[u8]) {
         self.log.decode_and_add(message).unwrap();
-        self.branch.merge(&self.log, &self.log.local_version());
+        self.branch.merge(&self.log, self.log.local_version_ref());
     }
 
     fn save(&mut self) -> Vec<u8> {
@@ -134,23 +149,21 @@ struct Cola {
 }
 
 #[derive(Serialize, Deserialize)]
-enum ColaEdit {
-    Insertion(cola::Insertion, String),
+enum ColaEdit<'a> {
+    Insertion(cola::Insertion, &'a str),
     Deletion(cola::Deletion),
 }
 
 impl Cola {
-    fn write(&mut self, Edit { gone, new }: &Edit) -> Vec<ColaEdit> {
-        let mut written = Vec::new();
+    fn write<'a>(&mut self, Edit { gone, new }: &'a Edit, mut send: impl FnMut(ColaEdit<'a>)) {
         if !gone.is_empty() {
-            written.push(ColaEdit::Deletion(self.places.deleted(gone.clone())));
+            send(ColaEdit::Deletion(self.places.deleted(gone.clone())));
             self.text.delete(gone.clone());
         }
         if !new.is_empty() {
-            written.push(ColaEdit::Insertion(self.places.inserted(gone.start, new.len()), new.clone()));
+            send(ColaEdit::Insertion(self.places.inserted(gone.start, new.len()), new));
             self.text.insert(gone.start, new);
         }
-        written
     }
 }
 
@@ -165,15 +178,19 @@ impl Text for Cola {
     }
 
     fn edit(&mut self, edits: &[Edit]) {
-        edits.iter().for_each(|edit| _ = self.write(edit));
+        edits.iter().for_each(|edit| self.write(edit, drop));
     }
 
     fn edit_one(&mut self, edit: &Edit) -> Vec<u8> {
-        bincode::serialize(&self.write(edit)).unwrap()
+        let mut message = Vec::new();
+        self.write(edit, |edit| _ = postcard::to_io(&edit, &mut message).unwrap());
+        message
     }
 
-    fn apply(&mut self, message: &[u8]) {
-        for edit in bincode::deserialize::<Vec<ColaEdit>>(message).unwrap() {
+    fn apply(&mut self, mut message: &[u8]) {
+        while !message.is_empty() {
+            let edit;
+            (edit, message) = postcard::take_from_bytes(message).unwrap();
             match edit {
                 ColaEdit::Insertion(insertion, new) => {
                     self.text.insert(self.places.integrate_insertion(&insertion).unwrap(), new);
@@ -188,13 +205,13 @@ impl Text for Cola {
     }
 
     fn save(&mut self) -> Vec<u8> {
-        bincode::serialize(&(self.places.encode().as_bytes(), self.text.to_string())).unwrap()
+        postcard::to_stdvec(&(self.places.encode().as_bytes(), self.text.to_string())).unwrap()
     }
 
     fn load(bytes: &[u8]) -> Self {
-        let (places, text): (Vec<u8>, String) = bincode::deserialize(bytes).unwrap();
-        let places = cola::Replica::decode(2, &cola::EncodedReplica::from_bytes(&places)).unwrap();
-        Cola { places, text: text.as_str().into() }
+        let (places, text): (&[u8], &str) = postcard::from_bytes(bytes).unwrap();
+        let places = cola::Replica::decode(2, &cola::EncodedReplica::from_bytes(places)).unwrap();
+        Cola { places, text: text.into() }
     }
 
     fn read(&self) -> String {
@@ -216,31 +233,30 @@ impl Text for Yrs {
         Yrs { doc, text }
     }
 
+    /// As B4 of its benchmarks. A commit merges adjacent items, so the next search has fewer to pass.
     fn edit(&mut self, edits: &[Edit]) {
-        let mut transaction = self.doc.transact_mut();
-        for Edit { gone, new } in edits {
-            self.text.remove_range(&mut transaction, gone.start as u32, gone.len() as u32);
-            self.text.insert(&mut transaction, gone.start as u32, new);
-        }
+        edits.iter().for_each(|edit| edit.write_in_yrs(&self.text, &mut self.doc.transact_mut()));
     }
 
     fn edit_one(&mut self, edit: &Edit) -> Vec<u8> {
-        let before = self.doc.transact().state_vector();
-        self.edit(std::slice::from_ref(edit));
-        self.doc.transact().encode_diff_v1(&before)
+        let mut transaction = self.doc.transact_mut();
+        edit.write_in_yrs(&self.text, &mut transaction);
+        // A difference to a state vector would have all deletions since the beginning.
+        transaction.encode_update_v1()
     }
 
     fn apply(&mut self, message: &[u8]) {
         self.doc.transact_mut().apply_update(yrs::Update::decode_v1(message).unwrap()).unwrap();
     }
 
+    /// The second format is smaller for documents, and the first for single edits.
     fn save(&mut self) -> Vec<u8> {
-        self.doc.transact().encode_state_as_update_v1(&yrs::StateVector::default())
+        self.doc.transact().encode_state_as_update_v2(&yrs::StateVector::default())
     }
 
     fn load(bytes: &[u8]) -> Self {
-        let mut loaded = Yrs::new(2);
-        loaded.apply(bytes);
+        let loaded = Yrs::new(2);
+        loaded.doc.transact_mut().apply_update(yrs::Update::decode_v2(bytes).unwrap()).unwrap();
         loaded
     }
 
@@ -284,6 +300,11 @@ impl Text for Loro {
 
     fn save(&mut self) -> Vec<u8> {
         self.doc.export(loro::ExportMode::Snapshot).unwrap()
+    }
+
+    fn save_stable(&mut self) -> Option<(&'static str, Vec<u8>)> {
+        let now = self.doc.oplog_frontiers();
+        Some(("shallow snapshot", self.doc.export(loro::ExportMode::shallow_snapshot(&now)).unwrap()))
     }
 
     fn load(bytes: &[u8]) -> Self {
@@ -366,24 +387,25 @@ fn measure<T: Text>(edits: &[Edit], expected: &str, table: &mut String) {
     let local = time(|| (), |()| write());
     let mut text = write();
     assert_eq!(text.read(), expected, "{}", T::NAME);
-    let saved = text.save();
-    let load = time(|| (), |()| T::load(&saved).read());
-    assert_eq!(T::load(&saved).read(), expected, "{}", T::NAME);
     let mut writer = T::new(1);
-    let mut messages = Vec::new();
-    let is_written = within_bounds(edits, |edit| messages.push(writer.edit_one(edit)));
-    let mut is_read = true;
+    let messages: Vec<Vec<u8>> = edits.iter().map(|edit| writer.edit_one(edit)).collect();
+    let mut received = None;
     let remote = time(
-        || (),
-        |()| {
-            let mut reader = T::new(2);
-            is_read = within_bounds(&messages, |message| reader.apply(message));
-            reader
-        },
+        || T::new(2),
+        |reader| received = within_bounds(&messages, |message| reader.apply(message)).then(|| reader.read()),
     );
-    let remote = if is_written && is_read { page::digits(remote) } else { format!("over {MOST},000") };
-    let (local, load, saved) = (page::digits(local), page::digits(load), page::count(saved.len()));
-    writeln!(table, "| {} | {local} ms | {remote} ms | {load} ms | {saved} |", T::NAME).unwrap();
+    assert!(received.as_ref().is_none_or(|text| text == expected), "{}", T::NAME);
+    let remote = if received.is_some() { page::digits(remote) } else { format!("over {MOST},000") };
+    let saved = |bytes: &[u8]| {
+        assert_eq!(T::load(bytes).read(), expected, "{}", T::NAME);
+        let load = time(|| (), |()| T::load(bytes).read());
+        format!("{} ms | {}", page::digits(load), page::count(bytes.len()))
+    };
+    let local = page::digits(local);
+    writeln!(table, "| {} | {local} ms | {remote} ms | {} |", T::NAME, saved(&text.save())).unwrap();
+    if let Some((how, bytes)) = text.save_stable() {
+        writeln!(table, "| {}, {how} | | | {} |", T::NAME, saved(&bytes)).unwrap();
+    }
 }
 
 fn main() {
@@ -409,9 +431,5 @@ fn main() {
         measure::<Automerge>(&edits, &expected, &mut table);
         table.push('\n');
     }
-    print!("{table}");
-    if let Some(path) = std::env::args().nth(1) {
-        let old = std::fs::read_to_string(&path).unwrap();
-        std::fs::write(&path, page::between_markers(&old, "sequences", table.trim_end())).unwrap();
-    }
+    page::publish(std::env::args().nth(1), "sequences", &table);
 }

@@ -1,7 +1,9 @@
 //! `automerge`: an `AutoCommit`, which ends its transaction before it saves or merges the document.
 
+use std::collections::HashMap;
+
 use automerge::transaction::Transactable;
-use automerge::{AutoCommit, ChangeHash, ROOT, ReadDoc, ScalarValue};
+use automerge::{AutoCommit, ChangeHash, ROOT, ReadDoc, ScalarValue, hydrate};
 
 use super::{Counter, Document, Replica, TextMap};
 
@@ -26,8 +28,12 @@ impl Replica for AutomergeDocument {
 
 impl TextMap for AutomergeDocument {
     fn set_all(&mut self, pairs: Vec<(String, i64)>) {
-        for (key, value) in pairs {
-            self.0.put(ROOT, key, value).unwrap();
+        if self.0.is_empty() {
+            // Its way to begin a large document takes a fifth of the time.
+            let pairs = pairs.into_iter().map(|(key, value)| (key, hydrate::Value::from(value)));
+            self.0.init_root_from_hydrate(&pairs.collect::<HashMap<_, _>>().into()).unwrap();
+        } else {
+            pairs.into_iter().for_each(|(key, value)| self.0.put(ROOT, key, value).unwrap());
         }
         self.0.commit();
     }

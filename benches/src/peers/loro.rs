@@ -72,6 +72,11 @@ impl Document for LoroDocument {
         self.document.export(ExportMode::Snapshot).unwrap()
     }
 
+    /// A snapshot has the state beside the history.
+    fn smallest(&mut self) -> usize {
+        self.document.export(ExportMode::all_updates()).unwrap().len()
+    }
+
     fn load(bytes: &[u8]) -> Self {
         let document = LoroDoc::new();
         document.import(bytes).unwrap();
@@ -87,31 +92,40 @@ impl Document for LoroDocument {
     }
 }
 
-pub struct LoroCounter(LoroDoc);
+pub struct LoroCounter {
+    document: LoroDoc,
+    counter: loro::LoroCounter,
+}
+
+impl LoroCounter {
+    fn over(document: LoroDoc) -> Self {
+        let counter = document.get_counter("count");
+        LoroCounter { document, counter }
+    }
+}
 
 impl Replica for LoroCounter {
     const NAME: &'static str = "loro";
 
     fn new() -> Self {
-        LoroCounter(LoroDoc::new())
+        LoroCounter::over(LoroDoc::new())
     }
 
     fn fork(&self) -> Self {
-        LoroCounter(self.0.fork())
+        LoroCounter::over(self.document.fork())
     }
 
     fn merge(&mut self, other: &mut Self) {
-        merge(&self.0, &other.0);
+        merge(&self.document, &other.document);
     }
 }
 
 impl Counter for LoroCounter {
     fn increment(&mut self, times: usize) {
-        let counter = self.0.get_counter("count");
         for _ in 0..times {
-            counter.increment(1.0).unwrap();
+            self.counter.increment(1.0).unwrap();
         }
-        self.0.commit();
+        self.document.commit();
     }
 
     fn increment_each(&mut self, times: usize) {
@@ -121,6 +135,6 @@ impl Counter for LoroCounter {
     /// The counters of `loro` are floating-point numbers.
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is a whole number here")]
     fn value(&self) -> u64 {
-        self.0.get_counter("count").get() as u64
+        self.counter.get() as u64
     }
 }

@@ -1,5 +1,6 @@
-//! `yrs`: one `transact_mut` per transaction, updates in its first format, state vectors as
-//! versions. It has no counters.
+//! `yrs`: one `transact_mut` per transaction, state vectors as versions. Its first format is smaller
+//! for single writes and faster for whole documents, and its second one is smaller for many writes.
+//! It has no counters.
 
 use yrs::updates::decoder::Decode;
 use yrs::{Any, Doc, Map, MapRef, ReadTxn, StateVector, Transact, Update};
@@ -22,9 +23,7 @@ impl Replica for YrsDocument {
 
     /// Sends everything to a new replica, because clones of a `Doc` share their content.
     fn fork(&self) -> Self {
-        let mut fork = YrsDocument::new();
-        fork.apply_bytes(&self.document.transact().encode_state_as_update_v1(&StateVector::default()));
-        fork
+        YrsDocument::load(&self.document.transact().encode_state_as_update_v1(&StateVector::default()))
     }
 
     fn merge(&mut self, other: &mut Self) {
@@ -64,21 +63,25 @@ impl Document for YrsDocument {
     }
 
     fn save(&mut self) -> Vec<u8> {
-        self.difference(&StateVector::default())
+        self.document.transact().encode_state_as_update_v1(&StateVector::default())
+    }
+
+    fn smallest(&mut self) -> usize {
+        self.difference(&StateVector::default()).len()
     }
 
     fn load(bytes: &[u8]) -> Self {
-        let mut document = YrsDocument::new();
-        document.apply_bytes(bytes);
-        document
+        let loaded = YrsDocument::new();
+        loaded.document.transact_mut().apply_update(Update::decode_v1(bytes).unwrap()).unwrap();
+        loaded
     }
 
     fn difference(&mut self, version: &StateVector) -> Vec<u8> {
-        self.document.transact().encode_state_as_update_v1(version)
+        self.document.transact().encode_diff_v2(version)
     }
 
     fn apply_bytes(&mut self, bytes: &[u8]) {
-        let update = Update::decode_v1(bytes).unwrap();
+        let update = Update::decode_v2(bytes).unwrap();
         self.document.transact_mut().apply_update(update).unwrap();
     }
 }
