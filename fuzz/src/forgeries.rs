@@ -50,7 +50,7 @@ fn write(document: &mut Handle<'_, Document>, source: &mut Source<'_>) {
         start..len.min(start + source.below(3))
     };
     let word = &"abc"[..usize::from(value % 4)];
-    let nodes: Vec<_> = document.tree.walk().map(|(_, node, _)| node.clone()).collect();
+    let nodes: Vec<_> = document.tree.walk().map(|(_, node, _)| *node).collect();
     match what {
         0..=2 => document.text.replace(range(document.text.len()), word),
         3 => word.split_inclusive(|_| true).for_each(|letter| {

@@ -429,9 +429,9 @@ fn late_moves_are_charged_to_the_peer_once_for_each_message() {
         tree.edit_at(1_000, |tree| (0..2_000).for_each(|_| _ = tree.push(None)));
         Victim::new(tree, late.version(), &config)
     };
-    let (mut one_by_one, mut at_once, mut all) = (victim(), victim(), Delta::default());
+    let (mut one_by_one, mut at_once, mut all) = (victim(), victim(), crate::Delta::default());
     for delta in deltas {
-        all.join(delta.clone());
+        crate::Lattice::join(&mut all, delta.clone());
         one_by_one.say(&Message::Events(delta));
     }
     assert_eq!(one_by_one.refused.first(), Some(&LinkError::TooMuchWork));
