@@ -40,6 +40,8 @@ mirrors! {
     map_of_rw_sets: Map<u8, RwSet<u8>>, BTreeMap<u8, BTreeSet<u8>>, |map, n| write_map::<RwSet<u8>>(map, n, write_rw_set), |map| read_map(map, |set| set.iter().copied().collect()), |copy, diff| entries(copy, diff, members);
     map_of_texts: Map<u8, Text>, BTreeMap<u8, String>, |map, n| write_map::<Text>(map, n, write_text), |map| read_map(map, Text::to_string), |copy, diff| entries(copy, diff, characters);
     map_of_records: Map<u8, Note>, BTreeMap<u8, PlainNote>, |map, n| write_map::<Note>(map, n, write_note), |map| read_map(map, read_note), |copy, diff| entries(copy, diff, note);
+    map_of_pages: Map<u8, Page>, BTreeMap<u8, PlainPage>, |map, n| write_map::<Page>(map, n, write_page), |map| read_map(map, read_page), |copy, diff| entries(copy, diff, paragraphs);
+    map_of_outlines: Map<u8, Outline>, BTreeMap<u8, PlainOutline>, |map, n| write_map::<Outline>(map, n, write_outline), |map| read_map(map, read_outline), |copy, diff| entries(copy, diff, nodes);
     map_of_newtypes: Map<u8, Vote>, BTreeMap<u8, bool>, |map, n| write_map::<Vote>(map, n, write_vote), |map| read_map(map, Vote::is_visible), |copy, diff| entries(copy, diff, value);
 }
 
@@ -272,9 +274,9 @@ fn marked(copy: &mut PlainRich, diff: Diff<Rich>) -> bool {
     is_spliced && diff.marked.into_iter().all(&mut mark)
 }
 
-fn entries<C: Default, D>(
-    copy: &mut BTreeMap<u8, C>,
-    diff: Vec<(u8, Entry<D>)>,
+fn entries<K: Ord, C: Default, D>(
+    copy: &mut BTreeMap<K, C>,
+    diff: Vec<(K, Entry<D>)>,
     replay: fn(&mut C, D) -> bool,
 ) -> bool {
     diff.into_iter().all(|(key, entry)| match entry {
@@ -286,6 +288,65 @@ fn entries<C: Default, D>(
 
 fn note((title, draft, likes): &mut PlainNote, diff: Diff<Note>) -> bool {
     characters(title, diff.title) && characters(draft, diff.draft) && value(likes, diff.likes)
+}
+
+type Page = ListOf<Text>;
+type PlainPage = (Vec<Place>, BTreeMap<Place, String>);
+
+fn write_page(page: &mut Handle<'_, Page>, n: u8) {
+    let [at, to] = [n / 8, n / 32].map(|n| usize::from(n) % (page.len() + 1));
+    match n % 8 {
+        0 | 1 => _ = page.try_move_to(at, to),
+        2 => _ = page.try_remove(at),
+        3..=5 => page.get_mut(at).iter_mut().for_each(|text| write_text(text, n)),
+        _ => write_text(&mut page.insert(at), n),
+    }
+}
+
+fn read_page(page: &Page) -> PlainPage {
+    (page.places().copied().collect(), page.places().copied().zip(page.iter().map(Text::to_string)).collect())
+}
+
+fn paragraphs((order, texts): &mut PlainPage, diff: Diff<Page>) -> bool {
+    let is_spliced = items(order, diff.order);
+    *texts = order.iter().map(|place| (*place, texts.remove(place).unwrap_or_default())).collect();
+    let mut changed = diff.items.into_iter();
+    is_spliced
+        && changed.all(|(place, diff)| texts.get_mut(&place).is_some_and(|text| characters(text, diff)))
+}
+
+type Outline = MovableTree<Text>;
+type PlainOutline = (BTreeMap<Option<Place>, Vec<Place>>, BTreeMap<Place, String>);
+
+fn write_outline(tree: &mut Handle<'_, Outline>, n: u8) {
+    let nodes: Vec<Place> = tree.walk().map(|(_, node, _)| *node).collect();
+    let [node, parent] = [n / 8, n / 32].map(|n| nodes.get(usize::from(n) % (nodes.len() + 1)));
+    match (n % 8, node) {
+        (0..=2, Some(node)) => _ = tree.try_move_to(node, parent, usize::from(n % 2)),
+        (3, Some(node)) => _ = tree.remove(node),
+        (4 | 5, Some(node)) => write_text(&mut tree.get_mut(node).unwrap(), n),
+        _ => _ = tree.push(parent),
+    }
+}
+
+fn read_outline(tree: &Outline) -> PlainOutline {
+    let (mut children, mut texts) = PlainOutline::default();
+    for (_, node, text) in tree.walk() {
+        children.entry(tree.parent(node).copied()).or_default().push(*node);
+        texts.insert(*node, text.to_string());
+    }
+    (children, texts)
+}
+
+fn nodes((children, texts): &mut PlainOutline, diff: Diff<Outline>) -> bool {
+    let fits = entries(texts, diff.nodes, characters);
+    let stays = |node: &Place| texts.contains_key(node) && diff.moves.iter().all(|moved| moved.node != *node);
+    children.values_mut().for_each(|children| children.retain(stays));
+    diff.moves
+        .iter()
+        .for_each(|moved| children.entry(moved.parent).or_default().insert(moved.at, moved.node));
+    children.retain(|_, children| !children.is_empty());
+    fits
 }
 
 newtype!(Broken(Text) {});
