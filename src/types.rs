@@ -92,7 +92,7 @@
 //! | [`Text`], [`List`] | `O(log n)` | `O(log n)` | some 50 bytes per run | runs ever inserted: elements with the same neighbour |
 //! | [`RichText`] | `O(log n)`; marks `O(m)` | `O(n + m log m)` | as a `Text`; 100 bytes per mark | marks `m` that no later one covers |
 //! | [`ListOf`] | `O(log n)` | `O(log n)` | 300 bytes beside the content | items; moves and removals, until they are settled |
-//! | [`MovableTree`] | `O(log n)` | `O(log n)`; a move also costs the depth | 550 bytes beside the content | as a `ListOf` |
+//! | [`MovableTree`] | `O(log n)` | `O(log n)`; a move also costs the depth | 700 bytes beside the content | as a `ListOf` |
 //! | [`GCounter`], [`PnCounter`] | `O(log r)` | `O(r)` | 49 bytes | replicas |
 //! | [`BoundedCounter`] | `O(r)` | `O(r)` | some 50 or 80 bytes | replicas, and pairs that ever transferred rights |
 //! | [`GSet`] | `O(log n)` | `O(log n)` | the tree's slack | members |
