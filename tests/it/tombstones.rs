@@ -161,7 +161,8 @@ fn replicas_that_settle_at_different_times_read_as_one_that_never_does() {
                 10 => {
                     let before = replica.state().clone();
                     let fail = |book: &mut Handle<'_, Book>| {
-                        Err::<(), _>((0..4).for_each(|_| write(book, &mut random)))
+                        (0..4).for_each(|_| write(book, &mut random));
+                        Err::<(), _>(())
                     };
                     assert!(replica.try_edit_at(now, fail).is_err());
                     assert_eq!(*replica.state(), before, "seed {seed}");
