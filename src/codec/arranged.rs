@@ -193,15 +193,16 @@ impl Context {
     }
 }
 
-fn write_done(Done { act, item, origin }: &Done, out: &mut Output<'_>) {
-    out.put(&[*act as u8]);
+fn write_done(Done { act, item, origin, has_emptied }: &Done, out: &mut Output<'_>) {
+    out.put(&[*act as u8 | u8::from(*has_emptied) << 7]);
     item.write(out);
     origin.map(|at| ((at.parent, at.slot, at.time), (at.before, at.after, at.index))).write(out);
 }
 
 fn read_done(input: &mut Input<'_>) -> Result<Box<Done>, DecodeError> {
     input.room::<Done>(1)?;
-    let act = ACTS.get(usize::from(input.byte()?));
+    let head = input.byte()?;
+    let act = ACTS.get(usize::from(head & 0x7F));
     let (act, item) = (*input.ok(act, Wrong::Number)?, Place::read(input)?);
     let origin = Option::read(input)?;
     let origin = origin.map(|((parent, slot, time), (before, after, index))| Origin {
@@ -212,7 +213,7 @@ fn read_done(input: &mut Input<'_>) -> Result<Box<Done>, DecodeError> {
         after,
         index,
     });
-    Ok(Box::new(Done { act, item, origin }))
+    Ok(Box::new(Done { act, item, origin, has_emptied: head >> 7 == 1 }))
 }
 
 /// Writes the number of facts of each list, and then the facts, each block after its events.

@@ -16,6 +16,7 @@
 //! It relies on one rule for writers: **a new slot hangs on a slot that shows an item to its
 //! writer**, so a slot that is hidden for good gets no more children.
 
+mod ancestry;
 mod change;
 mod fact;
 mod layout;
@@ -105,8 +106,8 @@ pub trait Rules: Clone + Default + 'static {
 pub(crate) enum When {
     /// The time of the transaction.
     Now,
-    /// Just after a given time. An undo has no time of its own, so it loses against later moves
-    /// that have not arrived yet.
+    /// Just after a given time. An undo has no time of its own, so it loses against moves that have
+    /// not arrived yet, unless they are earlier than one that it competes with.
     After(Ticks),
 }
 
@@ -275,15 +276,27 @@ impl<R, S: Editable> Editable for Arranged<R, S> {
 impl<'a, R: Rules, S: Store> Edit<'a, Arranged<R, S>> {
     /// Adds the fact of a new event.
     fn add_fact(&mut self, fact: Fact) -> Dot {
-        let (dot, mut trail) = (self.pen.dot(self.pen.mint()), Trail::new());
+        let dot = self.write_fact(fact);
+        self.show_facts(dot);
+        dot
+    }
+
+    /// Adds the fact of a new event, and leaves the index to [`show_facts`](Self::show_facts).
+    fn write_fact(&mut self, fact: Fact) -> Dot {
+        let dot = self.pen.dot(self.pen.mint());
         self.change.insert(dot, fact.clone());
         self.state.layout_mut().add(dot, fact);
+        dot
+    }
+
+    /// Brings the index up to date with the facts up to the event `dot`.
+    fn show_facts(&mut self, dot: Dot) {
+        let mut trail = Trail::new();
         self.state.update(&mut trail);
         if self.pen.keeps_lost() {
             self.pen.note_kill();
             self.change.journal.get_or_insert_default().trails.push((dot, trail));
         }
-        dot
     }
 
     /// Returns the time of a move that must be later than `latest`.
@@ -439,7 +452,7 @@ impl<R: Rules, S: Store> Store for Arranged<R, S> {
     }
 
     fn capture(&self, change: &mut Self::Change, inverse: &mut Self::Change, capturing: Capturing<'_>) {
-        reverting::capture(change, inverse, capturing);
+        reverting::capture(change, inverse, capturing, !self.is_present());
         self.contents.capture(&mut change.contents, &mut inverse.contents, capturing);
     }
 

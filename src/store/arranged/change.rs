@@ -128,11 +128,21 @@ impl<C: Change> Change for ArrangedChange<C> {
     }
 
     fn visit(&self, visit: &mut dyn FnMut(Step<'_>)) {
+        // An inverse names facts that were there afterwards, but an empty list or tree shows none of
+        // them. Otherwise a map would conclude that others have removed the entry.
+        let has_emptied = self.facts.iter().fold(false, |has_emptied, (_, fact)| match fact {
+            Fact::Undo(Some(done)) => done.has_emptied,
+            _ => has_emptied,
+        });
         for (dot, fact) in self.facts.iter() {
-            let adds = *fact != Fact::Undo(None);
+            let adds = has_emptied || *fact != Fact::Undo(None);
             visit(Step { dot: *dot, len: 1, adds, kills: &[], names: &[], is_of_state: false });
         }
-        self.contents.visit(visit);
+        if has_emptied {
+            self.contents.visit(&mut |step| visit(Step { adds: true, ..step }));
+        } else {
+            self.contents.visit(visit);
+        }
     }
 }
 

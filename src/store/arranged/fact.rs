@@ -115,6 +115,8 @@ pub(crate) struct Done {
     pub(crate) item: Place,
     /// The position of the item before; `None` if it had none.
     pub(crate) origin: Option<Origin>,
+    /// True if its transaction has left no item.
+    pub(crate) has_emptied: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -293,9 +293,10 @@ impl<S: Store> Edit<'_, Arranged<ListRules, S>> {
         let living = living.filter(|life| !heeds_token || self.replaces(*life));
         let mut last = None;
         for of in living.chain(remnant).collect::<SmallVec<[Dot; 1]>>() {
-            last = Some(self.add_fact(Fact::Remove { of, time: Ticks::default(), is_kept: false }));
+            last = Some(self.write_fact(Fact::Remove { of, time: Ticks::default(), is_kept: false }));
         }
-        last
+        // Each update reads all lives of the item, and a forger can give it many.
+        last.inspect(|last| self.show_facts(*last))
     }
 
     /// Begins a new life of an item, and ends the others.

@@ -22,13 +22,14 @@ pub(super) fn capture<C>(
     change: &mut ArrangedChange<C>,
     inverse: &mut ArrangedChange<C>,
     capturing: Capturing<'_>,
+    has_emptied: bool,
 ) {
     for (dot, done) in change.journal.take().into_iter().flat_map(|journal| journal.done) {
         let slots = done.origin.iter().flat_map(|origin| [Some(origin.slot), origin.before, origin.after]);
         for slot in slots.flatten().filter(|slot| !capturing.all.contains(*slot)) {
             inverse.insert(slot, Fact::Spent { time: Ticks::default(), at: None });
         }
-        inverse.insert(dot, Fact::Undo(Some(Box::new(done))));
+        inverse.insert(dot, Fact::Undo(Some(Box::new(Done { has_emptied, ..done }))));
     }
 }
 
@@ -86,7 +87,11 @@ impl<R: Rules, S: Store> Edit<'_, Arranged<R, S>> {
     /// Records an event for the undo log, if there is one.
     pub(super) fn note(&mut self, dot: Dot, act: Act, item: Place, origin: Option<Origin>) {
         if self.pen.is_undoable() {
-            self.change.journal.get_or_insert_default().done.push((dot, Done { act, item, origin }));
+            self.change
+                .journal
+                .get_or_insert_default()
+                .done
+                .push((dot, Done { act, item, origin, has_emptied: false }));
         }
     }
 

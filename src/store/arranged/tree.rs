@@ -18,8 +18,9 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
+use super::ancestry::Ancestry;
 use super::layout::{Board, Layout, Trail};
-use super::{Act, Arranged, Fact, List, Origin, Place, Rules, Slot, When};
+use super::{Act, Arranged, FREE_STEPS, Fact, List, Origin, Place, Rules, Slot, When};
 use crate::Dot;
 use crate::causality::Ticks;
 use crate::store::{Change, Edit, Selection, Store};
@@ -145,9 +146,18 @@ impl TreeRules {
         }
         self.log.append(&mut news);
         self.log[start..].sort_by_key(Move::key);
+        // Walking up is fastest in the trees that people make, and quadratic in deep ones.
+        let max_work = *work + self.nodes.len() as u64 + FREE_STEPS * (self.log.len() - start) as u64;
+        let mut ancestry = None;
         for at in start..self.log.len() {
             let Move { node, parent, .. } = self.log[at];
-            if !self.contains(node, parent, work) {
+            let is_done = if *work <= max_work {
+                !self.contains(node, parent, work)
+            } else {
+                let parents = || self.nodes.iter().map(|node| node.parent).collect();
+                ancestry.get_or_insert_with(|| Ancestry::of(parents())).try_move(node, parent)
+            };
+            if is_done {
                 self.log[at].replaced = self.nodes[node].by;
                 self.set(node, Some(at));
             }
@@ -155,10 +165,13 @@ impl TreeRules {
         self.log[start..].iter().map(|moved| moved.node).collect()
     }
 
-    /// Shows a node and those below it if its parent is shown, and hides them otherwise.
-    fn follow_parent(&mut self, node: usize, board: &Board, trail: &mut Trail, work: &mut u64) {
+    fn is_parent_shown(&self, node: usize) -> bool {
         let parent = self.nodes[node].parent;
-        let is_shown = self.nodes.get(parent).map_or(parent == TOP, |parent| parent.is_shown);
+        self.nodes.get(parent).map_or(parent == TOP, |parent| parent.is_shown)
+    }
+
+    /// Shows or hides a node and those below it.
+    fn show(&mut self, node: usize, is_shown: bool, board: &Board, trail: &mut Trail, work: &mut u64) {
         let (mut next, mut below) = (Some(node), Vec::new());
         while let Some(node) = next.take().or_else(|| below.pop()) {
             let node = &mut self.nodes[node];
@@ -227,8 +240,15 @@ impl Rules for TreeRules {
             slot.into_iter().for_each(|new| board.slots.show(new, node.place));
             true
         });
-        // A parent may change after its child, and then passes that on to it.
-        moved.into_iter().for_each(|node| self.follow_parent(node, board, trail, &mut work));
+        // A parent may change after its child, and then passes that on to it. All hiding comes first,
+        // so that a node changes at most twice, and not once for each node above it.
+        for is_shown in [false, true] {
+            for node in &moved {
+                if self.is_parent_shown(*node) == is_shown {
+                    self.show(*node, is_shown, board, trail, &mut work);
+                }
+            }
+        }
         work
     }
 

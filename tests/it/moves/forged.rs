@@ -54,3 +54,37 @@ fn forged_facts_read_the_same_everywhere() {
     seeds().for_each(forge::<Rows>);
     seeds().for_each(forge::<Tree>);
 }
+
+/// Returns a delta of a forger with one event for each fact.
+fn delta_of<S: Subject<Change: serde::de::DeserializeOwned>>(
+    facts: impl Iterator<Item = serde_json::Value>,
+) -> Delta<S> {
+    let facts: Vec<_> = (1..).map(|n| Dot::new(ReplicaId::from_u128(9), n).unwrap()).zip(facts).collect();
+    let events: Version = facts.iter().map(|(dot, _)| *dot).collect();
+    serde_json::from_value(json!({"events": events, "change": {"facts": facts}})).unwrap()
+}
+
+#[test]
+fn a_chain_of_shown_and_removed_nodes_takes_linear_memory() {
+    let mut tree = replica::<Tree>(1);
+    let nodes: Vec<_> = tree.edit_at(0, |tree| (0..2_000).map(|_| tree.push(None)).collect()).value;
+    tree.edit_at(1, |tree| nodes.iter().skip(1).step_by(2).for_each(|node| _ = tree.remove(node)));
+    let moves = nodes.windows(2).rev();
+    let delta = delta_of(
+        moves.map(|pair| json!({"move": {"of": pair[1], "time": (5, 0), "at": {"below": pair[0]}}})),
+    );
+    let memory = allocation_counter::measure(|| _ = tree.apply(delta));
+    assert_eq!(tree.len(), 2_000);
+    assert!(memory.bytes_total < 2_000 * 5_000, "{memory:?}");
+}
+
+#[test]
+fn an_item_with_many_lives_is_removed_in_one_pass() {
+    let mut list = replica::<Rows>(1);
+    list.edit_at(0, |list| list.push().set(1));
+    let restore = json!({"restore": {"item": list.place(0), "time": (5, 0), "at": "top"}});
+    list.apply(delta_of(std::iter::repeat_n(restore, 1_000)));
+    let memory = allocation_counter::measure(|| _ = list.edit_at(9, |list| list.remove(0)));
+    assert!(list.is_empty());
+    assert!(memory.bytes_total < 1_000 * 5_000, "{memory:?}");
+}

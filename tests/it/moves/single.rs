@@ -289,3 +289,44 @@ fn nested_lists_and_trees_of_texts_become_equal_over_links() {
         assert_eq!(books[0].state(), books[1].state(), "seed {seed}");
     }
 }
+
+#[test]
+fn an_undo_brings_back_an_entry_that_was_changed_and_removed_in_one_step() {
+    let (mut books, mut undo) = (replica::<Map<u8, Tree>>(1), UndoLog::new());
+    let node = books.edit_at(0, |books| books.entry(1).push(None)).value;
+    undo.edit_at(&mut books, 1, |books| books.entry(1).get_mut(&node).unwrap().set(7));
+    undo.edit_at(&mut books, 2, |books| books.remove(&1));
+    let mut undo = UndoLog::decode(&undo.encode()).unwrap();
+    assert_eq!(undo.undo(&mut books).unwrap().blocked, 0);
+    assert_eq!(books.get(&1).unwrap().get(&node).unwrap().get(), None);
+
+    let (mut board, mut undo) = (replica::<Map<u8, Rows>>(1), UndoLog::new());
+    board.edit_at(0, |board| (0..3).for_each(|n| board.entry(1).push().set(n)));
+    undo.edit_at(&mut board, 1, |board| board.entry(1).move_to(0, 2));
+    undo.edit_at(&mut board, 2, |board| board.remove(&1));
+    assert_eq!(undo.undo(&mut board).unwrap().blocked, 0);
+    assert_eq!(values(board.get(&1).unwrap()), [0, 1, 2]);
+}
+
+#[test]
+fn moves_in_a_deep_tree_have_the_same_effect_at_once_as_one_by_one() {
+    let (mut ada, nodes) = tree(&(0..1_000_usize).map(|n| n.checked_sub(1)).collect::<Vec<_>>());
+    let (mut at_once, mut all, mut dice) = (copy(2, &ada), Delta::default(), Dice::new(0));
+    // Each writer moves the lower end of the chain, so the tree stays deep and many moves are skipped.
+    let start = copy(3, &ada);
+    for writer in 4..24 {
+        let mut writer = copy(writer, &start);
+        for _ in 0..20 {
+            let [node, parent] = [(); 2].map(|()| nodes[950 + dice.below(50)]);
+            let delta = writer
+                .edit_at(writer.id().as_u128().try_into().unwrap(), |tree| {
+                    tree.move_to(&node, Some(&parent), 0)
+                })
+                .delta;
+            all.join(delta.clone());
+            ada.apply(delta);
+        }
+    }
+    at_once.apply(all);
+    assert_eq!(at_once.outline(), ada.outline());
+}
