@@ -14,7 +14,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use super::{Causal, Change, Delta, Pen, Settled, Store};
+use super::{Causal, Change, Delta, Pen, Selection, Settled, Store};
 use crate::causality::Names;
 use crate::{Dot, Version};
 
@@ -218,11 +218,28 @@ impl<'a> Reverting<'a> {
         }
         // The entry is absent. It returns only if the transactions have removed it, and not if
         // others did so later.
-        let Some(entry) = entry.filter(|entry| entry.is_present()) else { return !was_left };
+        let Some(entry) = entry.filter(|entry| entry.is_present()) else {
+            return !was_left || entry.is_some_and(|entry| self.is_as_left(part, entry, names));
+        };
         // If others have written to an entry that the transactions created, removing the user's
         // part would leave half of it.
         let is_new = !S::Change::IS_FLAT && !was_there;
         !is_new || entry.witness(names, &self.own).is_none()
+    }
+
+    /// Returns true if an entry still has all facts that the transactions have left there. It may
+    /// be absent all the same, as a text with marks and without characters is.
+    fn is_as_left<S: Store>(&self, part: &S::Change, entry: &S, names: &Names) -> bool {
+        let (mut left, mut live) = (Vec::new(), Vec::new());
+        part.visit(&mut |step| {
+            let facts = [&step.dot].into_iter().chain(step.names).filter(|_| !step.adds);
+            left.extend(facts.map(|dot| (self.now(*dot), 1)));
+        });
+        let left = Version::from_runs(left);
+        entry.export(names, &Selection::new(names, &left)).visit(&mut |step| {
+            live.extend((step.adds && !step.is_of_state).then_some((step.dot, step.len)));
+        });
+        Version::from_runs(live).covers(&left)
     }
 }
 

@@ -14,7 +14,7 @@ mod index;
 
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
@@ -96,9 +96,10 @@ use crate::{Anchor, Causal, Dot, Text, record};
 /// # Cost
 ///
 /// The text costs as much as a [`Text`]. A mark takes some 200 bytes beside its name and value, until
-/// a transaction writes another one of its name that covers it. Among `m` marks, writing or watching
-/// one takes `O(log² m)`, and `O(log m)` for each that it overlaps. The first write after loading,
-/// joining, settling or undoing takes `O(m log m)`.
+/// a transaction writes another one of its name that covers it. It then leaves up to two removed
+/// characters, until that is settled. Among `m` marks, writing or watching one takes `O(log² m)`, and
+/// `O(log m)` for each that it overlaps. The first write after loading, joining, settling or undoing
+/// takes `O(m log m)`.
 ///
 /// # Not for
 ///
@@ -136,6 +137,27 @@ type Mark<V> = (Ticks, (Anchor, Anchor, Option<V>));
 /// Returns the characters to which a mark is attached. Their places stay as long as the mark.
 fn pins<V>((_, (from, to, _)): &Mark<V>) -> impl Iterator<Item = Dot> + use<V> {
     [from.element(), to.element()].into_iter().flatten()
+}
+
+/// Keeps the places of characters that have lost a mark, until this transaction is settled. Others
+/// may still see the mark, and hang new characters on them.
+fn release(text: &mut Edit<'_, Text>, pins: impl IntoIterator<Item = Dot>) {
+    let (names, pins) = (text.pen.names(), BTreeSet::from_iter(pins));
+    text.inner().delete_again(pins.iter().copied());
+    if text.is_empty() {
+        return;
+    }
+    for pin in pins {
+        let ends = [Anchor::Before(Some(pin)), Anchor::After(Some(pin))];
+        // A visible character may have been deleted concurrently. It gets a tombstone as its
+        // descendant, which needs its place.
+        if let [Some(from), Some(to)] = ends.map(|end| Newtype::inner(&**text).position(names, &end))
+            && from < to
+        {
+            text.insert(to, " ");
+            text.remove(to..to + 1);
+        }
+    }
 }
 
 impl<K: Key, V: Value> Parts<K, V> {
@@ -444,7 +466,8 @@ impl<K: Key, V: Value> Edit<'_, RichText<K, V>> {
             released.extend(pins(mark));
             removed += 1;
         });
-        parts.text.inner().delete_again(released);
+        released.retain(|pin| ![from.element(), to.element()].contains(&Some(*pin)));
+        release(&mut parts.text, released);
         self.state.reindex(names, index, |index, view| index.update(view, [(name, dot)], removed));
     }
 
@@ -620,7 +643,7 @@ impl<K: Key, V: Value> Newtype for RichText<K, V> {
             .iter()
             .flat_map(|(_, marks)| marks.with_dots(names))
             .for_each(|(dot, _)| _ = released.remove(&dot));
-        parts.text.inner().delete_again(released.into_values().flatten());
+        release(&mut parts.text, released.into_values().flatten());
     }
 
     fn was_visible(texts: Comparison<'_, Self>) -> bool {

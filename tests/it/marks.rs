@@ -170,6 +170,7 @@ fn covered_marks_are_removed() {
         note.edit(|note| note.mark_exactly(2..6, "link", "x"));
         note.edit(|note| note.unmark(2..6, "link"));
         note.edit(|note| note.mark(2..6, "color", "blue"));
+        note.settle(&note.version().clone());
         sizes.push(note.state().encode().len());
     }
     assert!(sizes[19] <= sizes[0] + 8, "{sizes:?}");

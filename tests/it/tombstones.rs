@@ -325,3 +325,42 @@ fn an_anchor_keeps_its_place_in_an_emptied_text() {
     settle_all(&mut text);
     assert_eq!(text.position(|text| Some(text), &anchor), None);
 }
+
+#[test]
+fn an_undo_finds_a_place_whose_mark_was_removed_concurrently() {
+    let (mut ada, mut log) = (new::<Book>(1), UndoLog::new());
+    ada.edit_at(0, |book| book.page.push("abc"));
+    ada.edit_at(0, |book| book.page.mark(2..3, 0, 1));
+    let mut ben = over(2, ada.state());
+    log.edit_at(&mut ada, 1, |book| book.page.remove(2..3));
+    ben.edit_at(1, |book| book.page.mark(0..3, 0, 2));
+    // The removal is stable for Ben, while Ada still sees the first mark.
+    ben.join_ref(ada.state());
+    ben.settle(ada.version());
+    ben.apply(log.undo(&mut ada).unwrap().delta);
+    assert_eq!(*ben.page.text(), "abc");
+}
+
+#[test]
+fn the_undo_of_a_replacement_restores_a_mark_at_the_end() {
+    let (mut book, mut log) = (new::<Book>(1), UndoLog::new());
+    book.edit_at(0, |book| book.page.push("abc"));
+    book.edit_at(0, |book| book.page.mark(2..3, 0, 1));
+    let before = read(book.state());
+    log.edit_at(&mut book, 1, |book| book.page.replace(0..3, "xy"));
+    log.undo(&mut book);
+    assert_eq!(read(book.state()), before);
+}
+
+#[test]
+fn an_emptied_note_with_a_link_returns_after_a_redo() {
+    let (mut notes, mut log) = (new::<Map<u8, RichText<u8, u8>>>(1), UndoLog::new());
+    notes.edit_at(0, |notes| notes.entry(0).push("tea"));
+    notes.edit_at(0, |notes| notes.entry(0).mark_exactly(0..3, 0, 1));
+    log.edit_at(&mut notes, 1, |notes| notes.entry(0).remove(0..3));
+    log.undo(&mut notes);
+    log.redo(&mut notes);
+    log.undo(&mut notes);
+    let spans: Vec<_> = notes.spans(|notes| notes.get(&0)).collect();
+    assert_eq!(spans, [("tea".into(), BTreeMap::from([(0, 1)]))]);
+}

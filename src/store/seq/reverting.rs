@@ -160,7 +160,12 @@ impl<V: Values> Edit<'_, Seq<V>> {
                 pending.extend([part, left]);
                 continue;
             }
-            let is_own = |tag| reverting.is_of_user(names.dot(tag), self.pen);
+            let is_own = |first, len| {
+                let first = names.dot(first);
+                // Elements that this undo deletes must not keep a part from its marks.
+                let goes = reverting.own.has_run(first.replica(), first.counter(), first.counter() + len - 1);
+                reverting.is_of_user(first, self.pen) && !goes
+            };
             let restoring = Restoring { content, names, anchors: &reverting.anchors };
             let left = restoring.restored_before(part.first, reverting);
             let left = left.or(part.parent.map(|left| new.now(reverting.now(left))));
@@ -201,7 +206,12 @@ impl<V: Values> Restoring<'_, V> {
 
     /// Returns the kept element after which a part returns; `None` for the beginning. `left` is its
     /// left neighbour now.
-    fn kept_before(&self, part: &Run<V>, left: Option<Dot>, is_own: impl Fn(Tag) -> bool) -> Option<Spot> {
+    fn kept_before(
+        &self,
+        part: &Run<V>,
+        left: Option<Dot>,
+        is_own: impl Fn(Tag, u64) -> bool,
+    ) -> Option<Spot> {
         let (content, tombstone) = (self.content, self.find(part.first));
         let left = match left.map(|left| self.find(left).ok_or(left)).transpose() {
             Ok(left) => left,
@@ -213,7 +223,7 @@ impl<V: Values> Restoring<'_, V> {
         // without regard to it.
         let from = left.map_or(0, |left| content.count_through(left));
         let between = content.elements(from..content.count_before(tombstone));
-        let others = between.iter().take_while(|(first, _)| !is_own(*first));
+        let others = between.iter().take_while(|(first, len)| !is_own(*first, *len));
         match others.fold((0, 0), |(runs, sum), (_, len)| (runs + 1, sum + whole(*len))) {
             (0, _) if between.is_empty() => {
                 let stop = part.parent.and_then(|old| self.find(old)).map(|old| old.position);

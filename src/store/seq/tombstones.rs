@@ -76,9 +76,9 @@ impl<V: Values> Seq<V> {
 
     /// Drops the settled deletions, and the tombstones that nothing needs any more.
     ///
-    /// `pins` are elements that other facts refer to. A transaction that releases the pin of a
-    /// tombstone must [delete it again](crate::Edit::delete_again). Then all replicas drop it at
-    /// the same horizon.
+    /// `pins` are elements that other facts refer to. A transaction that releases a pin must
+    /// [delete the element again](crate::Edit::delete_again), or a descendant of it. Then the
+    /// element stays until that transaction is settled.
     pub(crate) fn settle_except(&mut self, settling: &Settling, pins: impl IntoIterator<Item = Dot>) {
         let (names, horizon) = (&settling.names, &*settling.horizon);
         if !self.may_drop(settling) {
