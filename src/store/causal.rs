@@ -238,6 +238,7 @@ impl<S: Store> Causal<S> {
     /// | [`Counter`](crate::Counter) | becomes one increment for each replica (a few, if a sum does not fit 64 bits) |
     /// | [`RwSet`](crate::RwSet), [`DwFlag`](crate::DwFlag) | removals and disablings are forgotten |
     /// | [`Text`](crate::Text), [`List`](crate::List), [`RichText`](crate::RichText) | deletions are forgotten, and so are the places of removed elements, unless others hang on them |
+    /// | [`ListOf`](crate::ListOf), [`MovableTree`](crate::MovableTree) | removed items and earlier moves are forgotten, except for positions that others hang on |
     /// | all others | stays as it is |
     ///
     /// **This loses data unless `horizon` is stable.** An event is stable here if every replica

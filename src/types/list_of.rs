@@ -68,7 +68,8 @@ use crate::store::{Applying, Edit, Newtype, Splice, Store};
 ///
 /// Each insertion, move and removal is one event, and `O(log n)`; so is reading by position or by
 /// [`Place`]. An item takes some 300 bytes of memory beside its content, and each move 400 more. A
-/// list with any items takes at least 3 kB.
+/// list with any items takes at least 3 kB. A write to an item also costs the number of times that an
+/// undo has restored it since the list was settled.
 ///
 /// [Settling](crate::Causal::settle) drops removed items and earlier moves, except for the positions
 /// of those next to which a remaining item was put.
@@ -271,7 +272,8 @@ impl<S: Store> Newtype for ListOf<S> {
 /// item.
 ///
 /// An item is identified by the place where it was inserted. A moved one is removed in one splice
-/// and inserted in another.
+/// and inserted in another, and its content is not reported again. So a view keeps the contents by
+/// place, and drops those that are not in the order after all splices.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct ListDiff<D> {
