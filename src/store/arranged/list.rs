@@ -151,7 +151,8 @@ impl Rules for ListRules {
         touched.dedup();
         for item in touched {
             let lives = self.lives(item, board);
-            work += lives.len().saturating_sub(1) as u64;
+            // The lives that wait for their slots were visited, too.
+            work += paired(&self.restored, item.0).count() as u64;
             // The content may belong to a life that waits for its slot.
             let is_complete = || paired(&self.restored, item.0).all(|life| board.placed(life).is_some());
             let remnant = Self::last_life(&lives).filter(|_| has_content(&item) && is_complete());

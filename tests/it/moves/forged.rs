@@ -88,3 +88,15 @@ fn an_item_with_many_lives_is_removed_in_one_pass() {
     assert!(list.is_empty());
     assert!(memory.bytes_total < 1_000 * 5_000, "{memory:?}");
 }
+
+#[test]
+fn lives_that_wait_count_as_work() {
+    let mut list = replica::<Rows>(1);
+    list.edit_at(0, |list| list.push().set(1));
+    let missing = Dot::new(ReplicaId::from_u128(8), 1);
+    let restore = json!({"restore": {"item": list.place(0), "time": (5, 0), "at": {"after": missing}}});
+    let all = delta_of::<Rows>(std::iter::repeat_n(restore, 500));
+    let mut state = list.into_state();
+    all.events().dots().for_each(|dot| _ = state.apply(all.only(&Version::from_iter([dot]))));
+    assert!(store::Root::work(&state) > 50_000);
+}
