@@ -225,7 +225,7 @@ impl<V: Stretch> Columns for Seq<V> {
             let (saved, entries) = state::read(&names, reader)?;
             let lens = saved.chains.iter().filter(|chain| !chain.is_deleted).map(|chain| chain.len.into());
             let values = read_values(lens, reader.input, V::load)?;
-            take(Seq::load(&names, saved, values));
+            take(reader.input.ok(Seq::load(&names, saved, values), Wrong::Order)?);
             reader.input.release::<state::EntryRoom>(entries);
         }
         Ok(())

@@ -364,3 +364,20 @@ fn an_emptied_note_with_a_link_returns_after_a_redo() {
     let spans: Vec<_> = notes.spans(|notes| notes.get(&0)).collect();
     assert_eq!(spans, [("tea".into(), BTreeMap::from([(0, 1)]))]);
 }
+
+/// A letter that waits takes hundreds of bytes, so a saved state has an entry for each.
+#[test]
+fn letters_that_wait_are_not_saved_as_a_stride() {
+    let (mut writer, mut late) = (new::<Book>(1), Causal::<Book>::default());
+    writer.edit_at(0, |book| book.notes.entry(0).push("a"));
+    for at in 0..2_000 {
+        let write = |book: &mut Handle<'_, Book>| {
+            book.notes.entry(0).push("a");
+            book.cursor.set(at);
+        };
+        late.apply(writer.edit_at(0, write).delta);
+    }
+    let bytes = late.encode();
+    assert!(bytes.len() > 2_000 && writer.state().encode().len() < 1_000, "{}", bytes.len());
+    assert_eq!(Causal::<Book>::decode(&bytes).unwrap(), late);
+}

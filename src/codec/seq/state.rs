@@ -64,7 +64,7 @@ struct Entry {
     stride: u8,
     /// The parent of the first element, or the first victim.
     target: Option<Tag>,
-    /// True if these are elements that no deletion names, and that are not settled tombstones.
+    /// True if these are elements that can be read. Others take too much memory to be in a stride.
     is_visible: bool,
 }
 
@@ -143,12 +143,18 @@ fn entries(saved: &Saved, table: &Names) -> Vec<Entry> {
         })
     });
     let (mut all, mut deletions) = (Vec::<Entry>::new(), deletions.peekable());
-    saved.cut(table, |Chain { first, parent, len, is_left, is_deleted, .. }, is_named| {
+    saved.cut(table, |Chain { first, parent, len, is_left, is_deleted, is_waiting, .. }, is_named| {
         all.extend(core::iter::from_fn(|| deletions.next_if(|deletion| deletion.first < first)));
         let sort = parent.map_or(TOP, |_| if is_left { LEFT } else { RIGHT });
         let kind = sort | if is_deleted && !is_named { DELETED } else { 0 };
-        let mut entry =
-            Entry { kind, first, len: len.into(), stride: 1, target: parent, is_visible: !is_deleted };
+        let mut entry = Entry {
+            kind,
+            first,
+            len: len.into(),
+            stride: 1,
+            target: parent,
+            is_visible: !is_deleted && !is_waiting,
+        };
         if let Some(last) = all.last_mut().filter(|last| entry.continues(last)) {
             let taken = entry.len.min(MAX_LEN - last.len);
             (last.len, entry.len) = (last.len + taken, entry.len - taken);
@@ -317,6 +323,7 @@ impl Reading<'_> {
                 stride,
                 is_left,
                 is_deleted,
+                is_waiting: false,
             });
             return Some(());
         }
@@ -349,10 +356,14 @@ impl Reading<'_> {
         let mut singles = singles.into_iter().peekable();
         saved.cut(table, |chain, is_named| {
             let is_single = singles.next_if_eq(&chain.first).is_some();
-            is_sound &= if is_named { !chain.is_deleted && chain.stride == 1 } else { !is_single };
+            is_sound &= !is_named || !chain.is_deleted && chain.stride == 1;
             // A forged stride is not cut into any number of parts.
             if is_sound {
-                chains.push(Chain { is_deleted: chain.is_deleted || is_named, ..chain });
+                chains.push(Chain {
+                    is_deleted: chain.is_deleted || is_named,
+                    is_waiting: is_single && !is_named,
+                    ..chain
+                });
             }
         });
         is_sound.then_some(Saved { chains, ..saved })

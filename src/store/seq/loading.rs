@@ -119,14 +119,21 @@ pub(super) fn add(spans: &mut Vec<Span>, span: Span) {
 
 impl<V: Values> Seq<V> {
     /// Builds a sequence. `values` has first the values of the elements that have a place, in
-    /// reading order, and then those of the others.
-    pub(crate) fn load(names: &Names, saved: Saved, mut values: V) -> Self {
+    /// reading order, and then those of the others. Returns `None` if a chain with a stride has no
+    /// place, or one that should wait has one.
+    pub(crate) fn load(names: &Names, saved: Saved, mut values: V) -> Option<Self> {
         let Saved { chains, unnamed, deletions } = saved;
         let mut seq = Seq::default();
         deletions.into_iter().for_each(|deletion| seq.keep_deletion(names, &deletion));
         let spans = walk(&chains);
         let others = values.split_off(spans.iter().map(Span::visible).sum());
         let mut content = Content::of_spans(&spans, values);
+        let is_sound = |chain: &Chain| {
+            chain.stride == 1 && !chain.is_waiting || content.find(chain.first).is_none() == chain.is_waiting
+        };
+        if !chains.iter().all(is_sound) {
+            return None;
+        }
         let placed: u64 = spans.iter().map(|span| u64::from(span.len)).sum();
         // Elements that the walk has not reached wait for their parents.
         if placed < chains.iter().map(|chain| u64::from(chain.len)).sum() {
@@ -135,8 +142,7 @@ impl<V: Values> Seq<V> {
                 let run = span.run(names, (!span.is_deleted).then(V::default));
                 Run { parent: unnamed.get(&span.first).copied().or(run.parent), ..run }
             };
-            let mut waiting: Vec<Run<V>> =
-                waiting.flat_map(|chain| chain.span(0, 0).pieces()).map(run).collect();
+            let mut waiting: Vec<Run<V>> = waiting.map(|chain| run(chain.span(0, 0))).collect();
             give_values(&mut waiting, others);
             for run in waiting {
                 if let Some(parent) = run.parent {
@@ -146,7 +152,7 @@ impl<V: Values> Seq<V> {
         }
         seq.content = Some(Box::new(content));
         seq.pack();
-        seq
+        Some(seq)
     }
 }
 

@@ -29,11 +29,13 @@ pub(crate) struct Chain {
     pub(crate) stride: u8,
     pub(crate) is_left: bool,
     pub(crate) is_deleted: bool,
+    /// True if the elements are known to wait for their parents.
+    pub(crate) is_waiting: bool,
 }
 
 impl Chain {
     pub(super) fn span(self, rights: u64, lefts: u32) -> Span {
-        let Chain { first, parent, len, stride, is_left, is_deleted } = self;
+        let Chain { first, parent, len, stride, is_left, is_deleted, .. } = self;
         Span { first, stride, parent, len, rights, lefts, is_left, is_deleted }
     }
 
@@ -98,7 +100,7 @@ impl<V: Values> Seq<V> {
     /// Returns the events, with tags of `table`. No chain has a stride.
     pub(crate) fn to_saved(&self, names: &Names, table: &Names) -> Saved {
         let (mut chains, mut unnamed) = (Vec::new(), BTreeMap::new());
-        let mut add = |run: Run<()>| {
+        let mut add = |run: Run<()>, is_waiting| {
             let first = table.tag(run.first).expect("the replicas of all events have names");
             let parent = run.parent.map(|parent| {
                 table.tag(parent).unwrap_or_else(|| {
@@ -113,19 +115,23 @@ impl<V: Values> Seq<V> {
                 stride: 1,
                 is_left: run.is_left,
                 is_deleted: run.values.is_none(),
+                is_waiting,
             });
         };
         if let Some(content) = &self.content {
             let spans = content.spans().flat_map(|span| span.pieces());
-            spans.for_each(|span| add(span.run(names, (!span.is_deleted).then_some(()))));
+            spans.for_each(|span| add(span.run(names, (!span.is_deleted).then_some(())), false));
             for Run { first, len, parent, is_left, values } in content.waiting.iter() {
-                add(Run {
-                    first: *first,
-                    len: *len,
-                    parent: *parent,
-                    is_left: *is_left,
-                    values: values.as_ref().map(|_| ()),
-                });
+                add(
+                    Run {
+                        first: *first,
+                        len: *len,
+                        parent: *parent,
+                        is_left: *is_left,
+                        values: values.as_ref().map(|_| ()),
+                    },
+                    true,
+                );
             }
         }
         let deletions = self.removed_events(
@@ -133,7 +139,7 @@ impl<V: Values> Seq<V> {
             Version::EMPTY,
             false,
             |Run { first, len, parent, is_left, .. }| {
-                add(Run { first, len, parent, is_left, values: None });
+                add(Run { first, len, parent, is_left, values: None }, false);
             },
         );
         radix::sort(&mut chains, |chain| chain.first.bits());
