@@ -15,10 +15,9 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::iter;
-use core::ops::Range;
 
 use super::change::{Lost, Run, whole};
-use super::content::{Content, Position, Spot, small};
+use super::content::{Content, Position, Spot};
 use super::{Anchor, Deletion, Seq, SeqChange, Values, Victims};
 use crate::causality::{Names, Tag};
 use crate::store::{Capturing, Edit, Reverting, Successors};
@@ -151,6 +150,10 @@ impl<V: Values> Edit<'_, Seq<V>> {
         let content = self.state.content();
         let parts = runs.into_iter().flat_map(|run| content.cut(names, run, &reverting.anchors));
         let mut parts: BTreeMap<Dot, Run<V>> = parts.map(|(part, _)| (part.first, part)).collect();
+        let anchors = reverting.anchors.iter().filter_map(|dot| content.find(names.tag(*dot)?));
+        let mut pinned: Vec<Spot> = anchors.filter(|spot| !content.is_visible(*spot)).collect();
+        pinned.sort_by_cached_key(|spot| content.rank(*spot));
+        let pinned: Vec<Tag> = pinned.into_iter().map(|spot| content.tag(spot)).collect();
         let (mut pending, mut new) = (Vec::new(), Successors::default());
         while let Some(part) = pending.pop().or_else(|| Some(parts.pop_first()?.1)) {
             let left = part
@@ -166,7 +169,7 @@ impl<V: Values> Edit<'_, Seq<V>> {
                 let goes = reverting.own.has_run(first.replica(), first.counter(), first.counter() + len - 1);
                 reverting.is_of_user(first, self.pen) && !goes
             };
-            let restoring = Restoring { content, names, anchors: &reverting.anchors };
+            let restoring = Restoring { content, names, pinned: &pinned };
             let left = restoring.restored_before(part.first, reverting);
             let left = left.or(part.parent.map(|left| new.now(reverting.now(left))));
             let (spot, is_left) = restoring.parent_after(restoring.kept_before(&part, left, is_own));
@@ -186,7 +189,8 @@ impl<V: Values> Edit<'_, Seq<V>> {
 struct Restoring<'a, V> {
     content: &'a Content<V>,
     names: &'a Names,
-    anchors: &'a BTreeSet<Dot>,
+    /// The tombstones to which marks are attached, in reading order.
+    pinned: &'a [Tag],
 }
 
 impl<V: Values> Restoring<'_, V> {
@@ -215,24 +219,23 @@ impl<V: Values> Restoring<'_, V> {
         let (content, tombstone) = (self.content, self.find(part.first));
         let left = match left.map(|left| self.find(left).ok_or(left)).transpose() {
             Ok(left) => left,
-            Err(dropped) => return self.last_kept(tombstone.or_else(|| self.typed_before(dropped))?, None),
+            Err(dropped) => return self.last_kept(tombstone.or_else(|| self.typed_before(dropped))?),
         };
         let is_later = |spot: &Spot| left.is_none_or(|left| content.rank(left) < content.rank(*spot));
-        let Some(tombstone) = tombstone.filter(is_later) else { return self.last_kept(left?, None) };
+        let Some(tombstone) = tombstone.filter(is_later) else { return self.last_kept(left?) };
         // The tombstone orders the part among the insertions of others. Own elements were put back
         // without regard to it.
         let from = left.map_or(0, |left| content.count_through(left));
-        let between = content.elements(from..content.count_before(tombstone));
-        let others = between.iter().take_while(|(first, len)| !is_own(*first, *len));
-        match others.fold((0, 0), |(runs, sum), (_, len)| (runs + 1, sum + whole(*len))) {
-            (0, _) if between.is_empty() => {
-                let stop = part.parent.and_then(|old| self.find(old)).map(|old| old.position);
-                self.last_kept(tombstone, stop).or_else(|| self.last_kept(left?, None))
+        let (mut at, end) = (from, content.count_before(tombstone));
+        while at < end {
+            let spot = content.visible(at);
+            let len = content.span(spot.position).consecutive(spot.offset);
+            if is_own(content.tag(spot), len.into()) {
+                return if at == from { self.last_kept(left?) } else { Some(content.visible(at - 1)) };
             }
-            (0, _) => self.last_kept(left?, None),
-            (runs, _) if runs == between.len() => self.last_kept(tombstone, None),
-            (_, sum) => Some(content.visible(from + sum - 1)),
+            at += len as usize;
         }
+        self.last_kept(tombstone)
     }
 
     /// Returns the last element that the writer of `dot` has inserted before it.
@@ -242,50 +245,33 @@ impl<V: Values> Restoring<'_, V> {
         self.content.find(lasts.max().filter(|last| last.slot() == tag.slot())?)
     }
 
-    /// Returns the last kept element up to `spot`. The search ends after the span at `stop`.
-    fn last_kept(&self, Spot { mut position, offset }: Spot, stop: Option<Position>) -> Option<Spot> {
-        let mut end = offset + 1;
-        loop {
-            if let Some([_, last]) = self.kept(position, 0..end) {
-                return Some(last);
-            }
-            position = self.content.previous(position).filter(|_| Some(position) != stop)?;
-            end = self.content.span(position).len;
-        }
+    /// Returns the number of pinned tombstones up to an element.
+    fn pinned_through(&self, spot: Spot) -> usize {
+        let rank = |tag: &Tag| self.content.find(*tag).map(|spot| self.content.rank(spot));
+        self.pinned.partition_point(|tag| rank(tag) <= Some(self.content.rank(spot)))
+    }
+
+    /// Returns the last kept element up to `spot`.
+    fn last_kept(&self, spot: Spot) -> Option<Spot> {
+        let content = self.content;
+        let visible = content.count_through(spot).checked_sub(1).map(|at| content.visible(at));
+        let pinned = self.pinned[..self.pinned_through(spot)].last().and_then(|tag| content.find(*tag));
+        visible.into_iter().chain(pinned).max_by_key(|spot| content.rank(*spot))
     }
 
     /// Returns the place of a new element right after a kept one, or at the beginning: its parent,
-    /// and whether it is a left child. This is the rule for typing, among the kept elements.
+    /// and whether it is a left child.
     fn parent_after(&self, left: Option<Spot>) -> (Option<Spot>, bool) {
         let content = self.content;
-        let rights = left.map_or(0, |left| content.span(left.position).rights + u64::from(left.offset));
-        let start = Position { leaf: content.order.leaves().next().unwrap_or_default(), at: 0 };
-        let mut next = left
-            .map_or(content.next(start).map(|position| Spot { position, offset: 0 }), |left| {
-                content.after(left)
-            });
-        while let Some(Spot { position, offset }) = next
-            && let span = content.span(position)
-            && span.rights + u64::from(offset) > rights
-        {
-            if let Some([first, _]) = self.kept(position, offset..span.len) {
-                return (Some(first), true);
-            }
-            next = content.after(Spot { position, offset: span.len - 1 });
-        }
-        (left, false)
-    }
-
-    /// Returns the first and the last kept element at some offsets of a span.
-    fn kept(&self, position: Position, offsets: Range<u32>) -> Option<[Spot; 2]> {
-        let (span, mut ends) = (self.content.span(position), [offsets.start, offsets.end - 1]);
-        if span.is_deleted {
-            let [first, last] = ends.map(|offset| self.names.dot(span.at(offset)));
-            let anchors =
-                self.anchors.range(first..=last).map(|dot| small(dot.counter() - span.first.counter()));
-            ends = [anchors.clone().next()?, anchors.into_iter().next_back()?];
-        }
-        Some(ends.map(|offset| Spot { position, offset }))
+        let (visible, pinned) =
+            left.map_or((0, 0), |left| (content.count_through(left), self.pinned_through(left)));
+        let visible = (visible < content.len).then(|| content.visible(visible));
+        let pinned = self.pinned.get(pinned).and_then(|tag| content.find(*tag));
+        let next = visible.into_iter().chain(pinned).min_by_key(|spot| content.rank(*spot));
+        // The next one has more steps to the right if it is below the left one, and has not if the left
+        // one is below it. If neither is below the other, both can be the parent.
+        let rights = |spot: Spot| content.span(spot.position).rights + u64::from(spot.offset);
+        if next.map(rights) > left.map(rights) { (next, true) } else { (left, false) }
     }
 }
 

@@ -25,7 +25,7 @@ fn records(order: &[u64]) -> (Replica<Books>, Vec<Vec<u8>>) {
 
 pub const ROWS: &[Row] = &[
     row(
-        "Replica::unstored stored, Recovery::new replay number state resume resume_with_ids renew renew_with_ids",
+        "Replica::unstored stored, Recovery::new replay number state resume resume_with_ids renew renew_with_ids fmt",
         "n records",
         |order| {
             let (_, records) = records(order);
@@ -36,6 +36,7 @@ pub const ROWS: &[Row] = &[
                 recovery
             };
             measured(|| (replay().resume(), replay().renew(), replay().renew_with_ids(|| id(1))));
+            measured(|| format!("{:?}", replay()));
         },
     ),
     row(
