@@ -230,6 +230,14 @@ fn read(state: &Causal<Desk>) -> String {
     )
 }
 
+fn is_tombstone_of_note(dot: Dot, deltas: &[Delta<Desk>]) -> bool {
+    let mut all = Causal::<Desk>::new();
+    deltas.iter().for_each(|delta| _ = all.apply(delta.clone()));
+    let ends = [Anchor::Before(Some(dot)), Anchor::After(Some(dot))];
+    let [from, to] = ends.map(|end| all.position(|desk| Some(desk.note.text()), &end));
+    from.is_some() && from == to
+}
+
 struct User {
     desk: Replica<Desk>,
     undo: UndoLog<Desk>,
@@ -246,6 +254,8 @@ impl User {
                 step.kills.iter().chain(deleted).filter(|dot| !self.ids.contains(&dot.replica())).copied(),
             );
         });
+        // An undo that drops a mark deletes the tombstones at its ends once more.
+        others.retain(|dot| !is_tombstone_of_note(*dot, deltas));
         prop_assert!(others.is_empty(), "facts of others were killed: {others:?}");
         if !undone.delta.is_empty() {
             deltas.push(undone.delta.clone());
