@@ -352,7 +352,8 @@ impl Reading<'_> {
         let mut is_sound = starts.is_empty()
             && [lengths, gaps, references].iter_mut().all(Input::is_at_end)
             && saved.deletions.windows(2).all(|pair| pair[0].continued_by(&pair[1]).is_none());
-        let mut chains = Vec::with_capacity(saved.chains.len() + saved.deletions.len());
+        let victims: usize = saved.deletions.iter().map(|deletion| deletion.victims.len()).sum();
+        let mut chains = Vec::with_capacity(saved.chains.len() + 2 * victims);
         let mut singles = singles.into_iter().peekable();
         saved.cut(table, |chain, is_named| {
             let is_single = singles.next_if_eq(&chain.first).is_some();

@@ -127,14 +127,14 @@ impl<V: Values> Seq<V> {
         deletions.into_iter().for_each(|deletion| seq.keep_deletion(names, &deletion));
         let spans = walk(&chains);
         let others = values.split_off(spans.iter().map(Span::visible).sum());
-        let mut content = Content::of_spans(&spans, values);
+        let placed: u64 = spans.iter().map(|span| u64::from(span.len)).sum();
+        let mut content = Content::of_spans(spans, values);
         let is_sound = |chain: &Chain| {
             chain.stride == 1 && !chain.is_waiting || content.find(chain.first).is_none() == chain.is_waiting
         };
         if !chains.iter().all(is_sound) {
             return None;
         }
-        let placed: u64 = spans.iter().map(|span| u64::from(span.len)).sum();
         // Elements that the walk has not reached wait for their parents.
         if placed < chains.iter().map(|chain| u64::from(chain.len)).sum() {
             let waiting = chains.iter().filter(|chain| content.find(chain.first).is_none());
@@ -158,8 +158,10 @@ impl<V: Values> Seq<V> {
 
 impl<V: Values> Content<V> {
     /// Builds the content of some spans in reading order, with the values of the visible ones.
-    pub(super) fn of_spans(spans: &[Span], values: V) -> Self {
-        let mut leaves = leaves(spans);
+    pub(super) fn of_spans(spans: Vec<Span>, values: V) -> Self {
+        let mut leaves = leaves(&spans);
+        // The index needs their memory.
+        drop(spans);
         let lens: Vec<usize> = leaves.iter().map(|leaf| leaf.before(leaf.spans.len())).collect();
         leaves
             .iter_mut()

@@ -140,6 +140,6 @@ impl<V: Values> Content<V> {
             stay.for_each(|(span, len)| super::loading::add(&mut spans, Span { len: *len, ..*span }));
             values.append(core::mem::take(&mut self.leaves[leaf].values));
         }
-        self.waiting = core::mem::replace(self, Content::of_spans(&spans, values)).waiting;
+        self.waiting = core::mem::replace(self, Content::of_spans(spans, values)).waiting;
     }
 }
