@@ -280,6 +280,7 @@ fn records_have_the_bytes_of_their_golden_files() {
     let berlin = series();
     let mut recovery = Recovery::<Group<Counter>>::new();
     for record in &berlin.records {
+        #[cfg(not(target_family = "wasm"))]
         crate::codec::golden::assert_file_has(&format!("records.{}", record.number), &record.bytes);
         recovery.replay(&record.bytes).unwrap();
     }
