@@ -1,7 +1,7 @@
 //! Structured forgeries of texts, lists and trees, between honest edits.
 //!
 //! Random bytes do not find these: a forgery is well-formed, and names events of the future, has
-//! extreme lengths and depths, or repeats its victims. Two replicas take in the same, and must keep
+//! extreme lengths and depths, or repeats its victims. Two replicas receive the same, and must keep
 //! [`laws::accept`].
 
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -14,7 +14,7 @@ use crate::{Causal, Codec, Delta, Replica};
 /// read the same, and each reads as its state does after it was saved and loaded. Returns false if
 /// the bytes were refused.
 ///
-/// The bytes may be forged in any way. The replicas must have taken in the same before. So after an
+/// The bytes may be forged in any way. The replicas must have received the same before. So after an
 /// edit on one of them, pass its delta, too.
 ///
 /// ```

@@ -131,7 +131,7 @@ impl Writer {
     }
 }
 
-/// The oracle is a state that takes in the same events, and never settles.
+/// The oracle is a state that applies the same events, and never settles.
 #[test]
 fn replicas_that_settle_at_different_times_read_as_one_that_never_does() {
     let mut dropped = 0;
