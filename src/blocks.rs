@@ -398,6 +398,7 @@ impl<T: fmt::Debug> fmt::Debug for Blocks<T> {
     }
 }
 
+#[derive(Clone)]
 pub(crate) struct Iter<'a, T> {
     block: SliceIter<'a, T>,
     blocks: SliceIter<'a, Vec<T>>,

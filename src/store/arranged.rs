@@ -18,12 +18,14 @@
 
 mod ancestry;
 mod change;
+mod dot_map;
 mod fact;
 mod layout;
 mod list;
 mod observing;
 mod place;
 mod reverting;
+mod slots;
 mod tree;
 
 use alloc::borrow::Cow;
@@ -37,8 +39,8 @@ use self::layout::{Board, Layout, Trail};
 pub(crate) use self::list::ListRules;
 pub(crate) use self::observing::Rearranged;
 pub use self::place::Place;
+use self::slots::{Iter, List, Slot};
 pub(crate) use self::tree::TreeRules;
-use super::seq::slots::{Iter, List, Slot};
 use super::{
     Applying, Capturing, Change, Comparison, Earlier, Edit, Editable, Keyed, KeyedChange, Merging, Pen,
     Reverting, Selection, Settled, Settling, Store, Translation,
@@ -55,8 +57,15 @@ pub trait Rules: Clone + Default + 'static {
     /// True if items have lists of their own.
     const HAS_PARENTS: bool;
 
-    /// Takes in a fact. `list` is that of its slot, if it has one.
-    fn add(&mut self, dot: Dot, fact: &Fact, list: Option<List>, board: &Board);
+    /// Takes in a fact. Its slot is there, if it has one.
+    fn add(&mut self, dot: Dot, fact: &Fact, slot: Option<Slot>, board: &mut Board);
+
+    /// Takes note that the facts so far will not be rolled back.
+    fn commit(&mut self) {}
+
+    /// Takes back all facts since the last `commit`, which are sorted by dot. The board drops them
+    /// next, and keeps only its first `items`.
+    fn roll_back(&mut self, facts: &[(Dot, Fact)], items: usize, board: &mut Board);
 
     /// Takes note of a fact that waits for a slot. It is added once that is there.
     fn expect(&mut self, _dot: Dot, _fact: &Fact) {}
@@ -79,7 +88,7 @@ pub trait Rules: Clone + Default + 'static {
     fn spare(&self, board: &Board, is_settled: &dyn Fn(Dot) -> bool) -> (BTreeSet<Dot>, Option<Dot>);
 
     /// Returns true if the content of an item, whose insertion is settled, can still be read.
-    fn needs_content(&self, item: &Place) -> bool;
+    fn needs_content(&self, item: &Place, board: &Board) -> bool;
 
     /// Returns the origin to which a removed item can return; `None` if the event `removal` cannot
     /// be undone.
@@ -136,7 +145,7 @@ impl<R: Rules, S: Store> Arranged<R, S> {
     }
 
     fn layout_mut(&mut self) -> &mut Layout<R> {
-        &mut self.layout.get_or_insert_with(|| Box::new((Layout::of([]), S::default()))).0
+        &mut self.layout.get_or_insert_with(|| Box::new((Layout::of(Vec::new()), S::default()))).0
     }
 
     /// Returns the facts, in the order of their dots.
@@ -176,7 +185,7 @@ impl<R: Rules, S: Store> Arranged<R, S> {
         Some(self.layout()?.board.slots.index(self.slot(item)?))
     }
 
-    pub(crate) fn children(&self, parent: Option<&Place>) -> Iter<'_, Place> {
+    pub(crate) fn children(&self, parent: Option<&Place>) -> Iter<'_> {
         let layout = self.layout().filter(|_| self.has(parent));
         layout.and_then(|layout| layout.board.children(parent)).unwrap_or_default()
     }
@@ -214,7 +223,7 @@ impl<R: Rules, S: Store> Arranged<R, S> {
         self.update(trail)
     }
 
-    /// Replaces all facts. A sequence cannot give up an element, so the index is built anew.
+    /// Replaces all facts, and builds the index anew.
     fn rebuild(&mut self, facts: Vec<(Dot, Fact)>) {
         self.layout = None;
         self.layout = (!facts.is_empty()).then(|| Box::new((Layout::of(facts), S::default())));
@@ -285,7 +294,8 @@ impl<'a, R: Rules, S: Store> Edit<'a, Arranged<R, S>> {
     fn write_fact(&mut self, fact: Fact) -> Dot {
         let dot = self.pen.dot(self.pen.mint());
         self.change.insert(dot, fact.clone());
-        self.state.layout_mut().add(dot, fact);
+        let transaction = self.pen.minted().map_or(dot, |(first, _)| Dot::trusted(dot.replica(), first));
+        self.state.layout_mut().write(transaction, dot, fact);
         dot
     }
 
@@ -408,8 +418,8 @@ impl<R: Rules, S: Store> Store for Arranged<R, S> {
             settling.note_drop();
             self.rebuild(rest);
         }
-        if let Some((Layout { rules, .. }, _)) = self.layout.as_deref() {
-            self.contents.children.retain(|item, _| !is_settled(item.0) || rules.needs_content(item));
+        if let Some((Layout { board, rules }, _)) = self.layout.as_deref() {
+            self.contents.children.retain(|item, _| !is_settled(item.0) || rules.needs_content(item, board));
         }
         self.contents.settle(settling);
     }
@@ -419,10 +429,11 @@ impl<R: Rules, S: Store> Store for Arranged<R, S> {
     }
 
     fn undo(&mut self, change: &mut Self::Change, pen: &Pen<'_>) {
-        let written: Version = core::mem::take(&mut change.facts).iter().map(|(dot, _)| *dot).collect();
-        if !written.is_empty() {
-            self.drop_facts(|dot| written.contains(dot));
+        let written = core::mem::take(&mut change.facts).into_few();
+        if !written.is_empty() && !self.layout_mut().roll_back(&written) {
+            self.drop_facts(|dot| written.binary_search_by_key(&dot, |(dot, _)| *dot).is_ok());
         }
+        self.layout.take_if(|layout| layout.0.board.facts().next().is_none());
         let items: Vec<Place> = change.contents.keys.iter().map(|(item, _)| *item).collect();
         self.contents.undo(&mut change.contents, pen);
         self.touch(items.iter().map(Some), &mut Trail::new());

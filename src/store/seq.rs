@@ -46,7 +46,6 @@ mod radix;
 mod removed;
 mod reverting;
 mod saved;
-pub(crate) mod slots;
 mod splices;
 mod tombstones;
 mod values;

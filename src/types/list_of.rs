@@ -67,9 +67,8 @@ use crate::store::{Applying, Edit, Newtype, Splice, Store};
 /// # Cost
 ///
 /// Each insertion, move and removal is one event, and `O(log n)`; so is reading by position or by
-/// [`Place`]. An item takes some 300 bytes of memory beside its content, and each move 400 more. A
-/// list with any items takes at least 3 kB. A write to an item also costs the number of times that an
-/// undo has restored it since the list was settled.
+/// [`Place`]. An item takes some 200 bytes of memory beside its content, and each move as much. A
+/// list with any items takes about 1 kB more.
 ///
 /// [Settling](crate::Causal::settle) drops removed items and earlier moves, except for the positions
 /// of those next to which a remaining item was put.

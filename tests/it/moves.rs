@@ -9,6 +9,7 @@ use rejoin::observe::{Changed, Diff, Entry, Update, Watcher};
 use rejoin::store::Handle;
 use rejoin::*;
 
+mod costs;
 #[cfg(feature = "serde")]
 mod forged;
 mod single;
@@ -249,8 +250,7 @@ fn facts<S: Subject>(state: &Causal<S>) -> Version {
 /// replica is compared with one that gets its events at once, and then settles; or only at the end.
 fn history<S: Subject>(mut dice: Dice, is_each_step_compared: bool) {
     let (seed, undoes) = (dice.state >> 20, dice.below(2) == 0);
-    // The last id is the one with which the index names the heads of its lists.
-    let mut users = [1, 2, u128::MAX / 3].map(User::<S>::new);
+    let mut users = [1, 2, 3].map(User::<S>::new);
     // The deltas so far, and events that are stable for a replica that has some others.
     let (mut deltas, mut stable) = (Vec::<Delta<S>>::new(), Vec::<(Version, Version)>::new());
     let mut all = Delta::default();
@@ -320,6 +320,36 @@ fn lists_with_writes_within_removed_items_become_equal() {
 #[test]
 fn a_tree_is_a_function_of_its_version_and_its_horizon() {
     seeds().for_each(|seed| history::<Tree>(Dice::new(seed), true));
+}
+
+/// Of two users with one id, one begins transactions that fail. Both write the same bytes.
+fn twins<S: Subject>(seed: u64) {
+    let (mut dice, mut twins, mut other) = (Dice::new(seed), [1, 1].map(User::<S>::new), User::<S>::new(2));
+    for now in 1..60 {
+        let mut model = twins[0].replica.outline();
+        let failed = twins[0].replica.try_edit_at(now, |edit| {
+            (0..dice.below(8)).for_each(|_| S::write(edit, &mut dice, &mut model));
+            Err::<(), ()>(())
+        });
+        assert!(failed.is_err() && twins[0].replica.outline() == twins[1].replica.outline());
+        let (is_undo, next) = (dice.below(4) == 0, dice.value().into());
+        let written = twins.each_mut().map(|twin| {
+            let undone = is_undo.then(|| twin.undo.undo(&mut twin.replica)).flatten();
+            undone.map_or_else(|| twin.write(now, &mut Dice::new(next), true), |undone| undone.delta)
+        });
+        assert_eq!(written[0], written[1], "seed {seed}, step {now}");
+        other.write(now, &mut dice, false);
+        if dice.below(3) == 0 {
+            twins.iter_mut().for_each(|twin| _ = twin.replica.join(other.replica.state().clone()));
+            other.replica.join(twins[0].replica.state().clone());
+        }
+    }
+}
+
+#[test]
+fn a_failed_transaction_leaves_no_trace_in_the_index() {
+    seeds().for_each(twins::<Rows>);
+    seeds().for_each(twins::<Tree>);
 }
 
 /// One user goes back and forth, settles everything now and then, and saves the undo log.

@@ -5,12 +5,13 @@
 //! rules    the slot in which each item is shown: those of a list, or those of a tree
 //! ```
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
+use super::dot_map::{DotMap, push};
+use super::slots::{Hook, Iter, LEFT, List, Order, RIGHT, Slot, Slots, small};
 use super::{At, Fact, Place, Rules};
 use crate::causality::Ticks;
-use crate::store::seq::slots::{Iter, List, Slot, Slots};
 use crate::{Dot, ReplicaId};
 
 /// Items whose slots have changed, each with the slot in which it was shown before.
@@ -22,26 +23,28 @@ pub(super) struct Layout<R> {
     pub(super) rules: R,
 }
 
-#[derive(Clone)]
-#[allow(missing_debug_implementations, reason = "only the rules see it")]
-pub struct Board {
-    facts: BTreeMap<Dot, Held>,
-    /// The slots that are missing, each with a fact that hangs on it.
-    waiting: BTreeSet<(Dot, Dot)>,
-    pub(super) slots: Slots<Place>,
-    /// The list of each node that has had children.
-    lists: BTreeMap<Place, List>,
-    /// The parent of each list.
-    parents: Vec<Option<Place>>,
-    /// The greatest time of a fact.
-    pub(super) latest: Ticks,
+/// A board before the latest transaction that has added facts to it.
+#[derive(Clone, Copy)]
+struct Savepoint {
+    /// The first event of the transaction.
+    transaction: Dot,
+    facts: usize,
+    items: usize,
+    latest: Ticks,
 }
 
 #[derive(Clone)]
-struct Held {
-    fact: Fact,
-    /// The list of its slot; `None` if it has no slot, or waits.
-    list: Option<List>,
+#[allow(missing_debug_implementations, reason = "only the rules see it")]
+pub struct Board {
+    /// In the order of their arrival, which gives them their numbers.
+    facts: Vec<(Dot, Fact)>,
+    numbers: DotMap<u32>,
+    /// The slots that are missing, each with a fact that hangs on it.
+    waiting: BTreeSet<(Dot, Dot)>,
+    pub(super) slots: Slots,
+    /// The greatest time of a fact.
+    pub(super) latest: Ticks,
+    savepoint: Option<Savepoint>,
 }
 
 /// Returns the dots that are paired with `key`.
@@ -50,20 +53,55 @@ pub(super) fn paired(pairs: &BTreeSet<(Dot, Dot)>, key: Dot) -> impl Iterator<It
     pairs.range((key, least)..).take_while(move |(other, _)| *other == key).map(|(_, dot)| *dot)
 }
 
+fn by_dots(facts: &[(Dot, Fact)]) -> impl Order {
+    |a: u32, b: u32| facts[a as usize].0.cmp(&facts[b as usize].0)
+}
+
+/// Returns the place where the slot of a fact hangs; `None` if it has no slot, or the fact of its
+/// parent is missing.
+fn hook<R: Rules>(fact: &Fact, numbers: &DotMap<u32>, slots: &mut Slots) -> Option<Hook> {
+    Some(match fact.at()? {
+        At::Below(parent) if R::HAS_PARENTS => Hook::Head(List::below(slots.intern(parent))),
+        At::Top | At::Below(_) => Hook::Head(List::TOP),
+        At::Before(anchor) => Hook::Slot(*numbers.get(anchor)?, LEFT),
+        At::After(anchor) => Hook::Slot(*numbers.get(anchor)?, RIGHT),
+    })
+}
+
 impl Board {
     /// Returns the facts, in the order of their dots.
-    pub(super) fn facts(&self) -> impl ExactSizeIterator<Item = (Dot, &Fact)> + Clone {
-        self.facts.iter().map(|(dot, held)| (*dot, &held.fact))
+    pub(super) fn facts(&self) -> impl Iterator<Item = (Dot, &Fact)> + Clone {
+        self.numbers.values().map(|number| &self.facts[*number as usize]).map(|(dot, fact)| (*dot, fact))
     }
 
     pub(super) fn fact(&self, dot: Dot) -> Option<&Fact> {
-        self.facts.get(&dot).map(|held| &held.fact)
+        self.numbers.get(dot).map(|number| &self.facts[*number as usize].1)
     }
 
     /// Returns a fact that has its slot.
     pub(super) fn placed(&self, dot: Dot) -> Option<(&Fact, Slot)> {
-        let held = self.facts.get(&dot)?;
-        Some((&held.fact, Slot { dot, list: held.list? }))
+        let number = *self.numbers.get(dot)?;
+        Some((&self.facts[number as usize].1, Slot { dot, list: self.slots.list(number)?, number }))
+    }
+
+    fn slot(&self, number: u32) -> Option<Slot> {
+        Some(Slot { dot: self.facts[number as usize].0, list: self.slots.list(number)?, number })
+    }
+
+    /// Returns the slot of an item, whether or not its parent is shown.
+    #[inline]
+    pub(super) fn slot_of(&self, item: usize) -> Option<Slot> {
+        self.slot(self.slots.slot_of(item)?)
+    }
+
+    /// Returns the shown slot at a position.
+    pub(super) fn slot_at(&self, list: List, at: usize) -> Option<Dot> {
+        self.slots.at(list, at).map(|number| self.facts[number as usize].0)
+    }
+
+    /// Returns true if the slot of an event shows an item.
+    pub(super) fn is_shown(&self, slot: Dot) -> bool {
+        self.numbers.get(slot).is_some_and(|number| self.slots.item_in(*number).is_some())
     }
 
     /// Returns the facts that wait.
@@ -72,31 +110,24 @@ impl Board {
     }
 
     /// Returns the list of the children of a node, or that at the top.
-    pub(super) fn list(&self, parent: Option<&Place>) -> Option<List> {
-        parent.map_or(Some(List::FIRST), |parent| self.lists.get(parent).copied())
+    fn list(&self, parent: Option<&Place>) -> Option<List> {
+        parent.map_or(Some(List::TOP), |parent| self.slots.item(parent).map(List::below))
     }
 
     pub(super) fn parent(&self, list: List) -> Option<&Place> {
-        self.parents[list.index()].as_ref()
-    }
-
-    fn add_list(&mut self, parent: Place) -> List {
-        *self.lists.entry(parent).or_insert_with(|| {
-            self.parents.push(Some(parent));
-            self.slots.add_list()
-        })
+        list.parent().map(|item| self.slots.place(item))
     }
 
     /// Returns the children of a node, whether or not it is shown.
-    pub(super) fn children(&self, parent: Option<&Place>) -> Option<Iter<'_, Place>> {
+    pub(super) fn children(&self, parent: Option<&Place>) -> Option<Iter<'_>> {
         self.list(parent).map(|list| self.slots.iter(list))
     }
 
     /// Returns the place of a new slot between the children at two positions.
     pub(super) fn between(&self, parent: Option<&Place>, before: Option<usize>, after: usize) -> At {
         match self.list(parent).and_then(|list| self.slots.between(list, before, after)) {
-            Some((anchor, true)) => At::Before(anchor),
-            Some((anchor, false)) => At::After(anchor),
+            Some((anchor, LEFT)) => At::Before(self.facts[anchor as usize].0),
+            Some((anchor, _)) => At::After(self.facts[anchor as usize].0),
             None => parent.copied().map_or(At::Top, At::Below),
         }
     }
@@ -112,61 +143,99 @@ impl Board {
 impl<R: Rules> Layout<R> {
     /// Builds the index of some facts. The result shows nothing before it is
     /// [updated](Rules::update).
-    pub(super) fn of(facts: impl IntoIterator<Item = (Dot, Fact)>) -> Self {
-        let board = Board {
-            facts: facts.into_iter().map(|(dot, fact)| (dot, Held { fact, list: None })).collect(),
-            waiting: BTreeSet::new(),
-            slots: Slots::new(),
-            lists: BTreeMap::new(),
-            parents: Vec::from([None]),
-            latest: Ticks::default(),
-        };
-        let dots: Vec<Dot> = board.facts.keys().copied().collect();
+    pub(super) fn of(mut facts: Vec<(Dot, Fact)>) -> Self {
+        if !facts.is_sorted_by(|(a, _), (b, _)| a < b) {
+            facts.sort_by_key(|(dot, _)| *dot);
+            facts.dedup_by_key(|(dot, _)| *dot);
+        }
+        facts.shrink_to_fit();
+        let numbers = DotMap::of(facts.iter().map(|(dot, _)| *dot).zip(0..));
+        let mut slots = Slots::new(facts.len());
+        slots.add_all(|number, slots| hook::<R>(&facts[number as usize].1, &numbers, slots));
+        let (waiting, latest) = Default::default();
+        let board = Board { facts, numbers, waiting, slots, latest, savepoint: None };
         let mut layout = Layout { board, rules: R::default() };
-        dots.into_iter().for_each(|dot| layout.place(dot));
+        for number in 0..small(layout.board.facts.len()) {
+            layout.pass_on(number);
+            layout.rules.commit();
+        }
         layout
     }
 
-    pub(super) fn into_facts(self) -> impl Iterator<Item = (Dot, Fact)> {
-        self.board.facts.into_iter().map(|(dot, held)| (dot, held.fact))
+    pub(super) fn into_facts(self) -> Vec<(Dot, Fact)> {
+        self.board.facts
     }
 
-    /// Adds the fact of a new event.
+    /// Adds the fact of an event that was received.
     pub(super) fn add(&mut self, dot: Dot, fact: Fact) {
-        self.board.facts.insert(dot, Held { fact, list: None });
-        self.place(dot);
+        self.insert(dot, fact);
+        self.board.savepoint = None;
+        self.rules.commit();
     }
 
-    /// Passes a fact on to the rules, and then all that have waited for its slot; or lets it wait.
-    fn place(&mut self, first: Dot) {
-        let (Layout { board, rules }, mut next, mut ready) = (self, Some(first), Vec::new());
-        while let Some(dot) = next.take().or_else(|| ready.pop()) {
-            let Some(fact) = board.fact(dot).cloned() else { continue };
-            board.latest = board.latest.max(fact.time());
-            let list = match fact.at() {
-                None => None,
-                Some(At::Below(parent)) if R::HAS_PARENTS => Some(board.add_list(parent)),
-                Some(At::Top | At::Below(_)) => Some(List::FIRST),
-                Some(At::Before(anchor) | At::After(anchor)) => {
-                    // Forged slots that hang on one another in a circle wait for ever.
-                    let Some((_, slot)) = board.placed(anchor) else {
-                        board.waiting.insert((anchor, dot));
-                        rules.expect(dot, &fact);
-                        continue;
-                    };
-                    Some(slot.list)
+    /// Adds a fact of the transaction that has begun with the event `transaction`.
+    pub(super) fn write(&mut self, transaction: Dot, dot: Dot, fact: Fact) {
+        let Board { facts, slots, latest, savepoint, .. } = &mut self.board;
+        if savepoint.is_none_or(|savepoint| savepoint.transaction != transaction) {
+            *savepoint =
+                Some(Savepoint { transaction, facts: facts.len(), items: slots.items(), latest: *latest });
+            self.rules.commit();
+        }
+        self.insert(dot, fact);
+    }
+
+    /// Drops the facts of the open transaction, which are sorted by dot, in `O(log n)` each. Returns
+    /// false, and does nothing, if a forged fact has waited for one of them.
+    pub(super) fn roll_back(&mut self, written: &[(Dot, Fact)]) -> bool {
+        let Layout { board, rules } = self;
+        let savepoint = board.savepoint.take().filter(|savepoint| board.facts[savepoint.facts..] == *written);
+        let Some(Savepoint { facts, items, latest, .. }) = savepoint else { return false };
+        rules.roll_back(written, items, board);
+        board.slots.truncate(facts, items, by_dots(&board.facts));
+        board.facts.drain(facts..).for_each(|(dot, _)| board.numbers.remove(dot));
+        board.latest = latest;
+        true
+    }
+
+    /// Adds a fact and its slot, and then the slots that have waited for that.
+    fn insert(&mut self, dot: Dot, fact: Fact) {
+        let first = small(self.board.facts.len());
+        if *self.board.numbers.get_or(dot, first) != first {
+            return;
+        }
+        push(&mut self.board.facts, (dot, fact));
+        self.board.slots.grow();
+        let (mut next, mut ready) = (Some(first), Vec::new());
+        while let Some(number) = next.take().or_else(|| ready.pop()) {
+            let Board { facts, numbers, waiting, slots, savepoint, .. } = &mut self.board;
+            let (dot, fact) = &facts[number as usize];
+            match hook::<R>(fact, numbers, slots) {
+                // Forged slots that hang on one another in a circle wait for ever.
+                Some(Hook::Slot(parent, _)) if slots.list(parent).is_none() => {}
+                Some(hook) => {
+                    slots.add(number, hook, by_dots(facts));
+                    for child in paired(waiting, *dot).collect::<Vec<_>>() {
+                        waiting.remove(&(*dot, child));
+                        ready.extend(numbers.get(child));
+                        *savepoint = None;
+                    }
                 }
-            };
-            if let Some(list) = list {
-                board.slots.add(Slot { dot, list }, fact.anchor(), matches!(fact.at(), Some(At::Before(_))));
-                board.facts.entry(dot).and_modify(|held| held.list = Some(list));
-                let start = ready.len();
-                ready.extend(paired(&board.waiting, dot));
-                ready[start..].iter().for_each(|child| _ = board.waiting.remove(&(dot, *child)));
-                // The least sibling comes first, so that the others find their places without a search.
-                ready[start..].reverse();
+                None => {}
             }
-            rules.add(dot, &fact, list, board);
+            self.pass_on(number);
+        }
+    }
+
+    /// Passes a fact on to the rules; or lets it wait, if its slot is missing.
+    fn pass_on(&mut self, number: u32) {
+        let Layout { board, rules } = self;
+        let ((dot, fact), slot) = (board.facts[number as usize].clone(), board.slot(number));
+        board.latest = board.latest.max(fact.time());
+        if let Some(anchor) = fact.anchor().filter(|_| slot.is_none()) {
+            board.waiting.insert((anchor, dot));
+            rules.expect(dot, &fact);
+        } else {
+            rules.add(dot, &fact, slot, board);
         }
     }
 

@@ -19,6 +19,7 @@ use alloc::vec::Vec;
 
 use smallvec::SmallVec;
 
+use super::dot_map::{DotMap, push};
 use super::layout::{Board, Layout, Trail, paired};
 use super::{Act, Arranged, At, Fact, List, Origin, Place, Rules, Slot, When};
 use crate::Dot;
@@ -29,14 +30,16 @@ use crate::store::{Edit, Store};
 #[derive(Clone, Debug, Default)]
 pub struct ListRules {
     /// The lives that were moved or removed.
-    fates: BTreeMap<Dot, Fate>,
-    /// Items, each with a life that is not its first.
+    fates: DotMap<Fate>,
+    /// Items, each with a life that is not its first, and not [retired](Self::retire).
     restored: BTreeSet<(Dot, Dot)>,
-    /// The slots of the items that are shown elsewhere than where they were inserted.
-    moved: BTreeMap<Place, Dot>,
     remnants: BTreeSet<Place>,
     /// The items whose slots may be out of date.
     touched: Vec<Place>,
+    /// The lives whose items are to be touched.
+    changed: Vec<Dot>,
+    /// The earlier fates of the lives that have changed since the last commit.
+    former: Vec<(Dot, Fate)>,
 }
 
 /// A slot with the time of its fact. The greatest one wins.
@@ -46,6 +49,8 @@ type Timed = (Ticks, Dot);
 struct Fate {
     latest_move: Option<Timed>,
     is_removed: bool,
+    /// True if the life is among the changed ones.
+    is_changed: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -53,10 +58,6 @@ struct Life {
     first: Timed,
     latest: Timed,
     is_removed: bool,
-}
-
-fn slot(dot: Dot) -> Slot {
-    Slot { dot, list: List::FIRST }
 }
 
 /// Returns the item of a life, and the time at which that began.
@@ -69,15 +70,41 @@ fn birth(life: Dot, board: &Board) -> Option<(Place, Ticks)> {
 }
 
 impl ListRules {
+    fn change(&mut self, life: Dot, change: impl FnOnce(&mut Fate)) {
+        let fate = self.fates.get_or(life, Fate::default());
+        push(&mut self.former, (life, *fate));
+        if !fate.is_changed {
+            self.changed.push(life);
+        }
+        change(fate);
+        fate.is_changed = true;
+    }
+
     fn lives(&self, item: Place, board: &Board) -> SmallVec<[Life; 2]> {
         let life = |dot| {
             let (_, time) = birth(dot, board).filter(|(of, _)| *of == item)?;
-            let Fate { latest_move, is_removed } = self.fates.get(&dot).copied().unwrap_or_default();
+            let Fate { latest_move, is_removed, .. } = self.fates.get(dot).copied().unwrap_or_default();
             let first = (time, dot);
             Some(Life { first, latest: latest_move.map_or(first, |moved| moved.max(first)), is_removed })
         };
         let later = paired(&self.restored, item.0).filter(|dot| *dot != item.0);
         [item.0].into_iter().chain(later).filter_map(life).collect()
+    }
+
+    /// Stops visiting the removed lives that are neither the last to begin nor the last to be moved,
+    /// until they change. Each undo of a removal would otherwise make the item slower.
+    fn retire(&mut self, item: Place, lives: &[Life]) {
+        let (first, latest) =
+            (lives.iter().map(|life| life.first).max(), lives.iter().map(|life| life.latest).max());
+        for life in lives
+            .iter()
+            .filter(|life| life.is_removed && Some(life.first) < first && Some(life.latest) < latest)
+        {
+            if self.restored.remove(&(item.0, life.first.1)) {
+                // A rollback brings it back like any life that has changed.
+                self.former.extend(self.fates.get(life.first.1).map(|fate| (life.first.1, *fate)));
+            }
+        }
     }
 
     /// Returns the life that a remnant of the item is shown by; `None` if the item is not removed.
@@ -105,25 +132,37 @@ impl ListRules {
 impl Rules for ListRules {
     const HAS_PARENTS: bool = false;
 
-    fn add(&mut self, dot: Dot, fact: &Fact, _: Option<List>, board: &Board) {
-        let life = match *fact {
-            Fact::Insert { .. } => return self.touched.push(Place(dot)),
-            Fact::Restore { item, .. } => {
-                self.restored.insert((item.0, dot));
-                dot
-            }
+    fn add(&mut self, dot: Dot, fact: &Fact, _: Option<Slot>, _: &mut Board) {
+        match *fact {
+            Fact::Insert { .. } => self.touched.push(Place(dot)),
+            Fact::Restore { .. } => self.expect(dot, fact),
             Fact::Move { of, time, .. } => {
-                let fate = self.fates.entry(of).or_default();
-                fate.latest_move = fate.latest_move.max(Some((time, dot)));
-                of
+                self.change(of, |fate| fate.latest_move = fate.latest_move.max(Some((time, dot))));
             }
-            Fact::Remove { of, .. } => {
-                self.fates.entry(of).or_default().is_removed = true;
-                of
-            }
-            Fact::Spent { .. } | Fact::Undo(_) => return,
-        };
-        self.touched.extend(birth(life, board).map(|(item, _)| item));
+            Fact::Remove { of, .. } => self.change(of, |fate| fate.is_removed = true),
+            Fact::Spent { .. } | Fact::Undo(_) => {}
+        }
+    }
+
+    fn commit(&mut self) {
+        self.former.clear();
+        self.former.shrink_to(4);
+    }
+
+    fn roll_back(&mut self, facts: &[(Dot, Fact)], _: usize, _: &mut Board) {
+        for (life, former) in core::mem::take(&mut self.former).into_iter().rev() {
+            self.change(life, |fate| *fate = former);
+        }
+        for (dot, fact) in facts {
+            let item = match *fact {
+                Fact::Insert { .. } => Place(*dot),
+                Fact::Restore { item, .. } => item,
+                _ => continue,
+            };
+            self.fates.remove(*dot);
+            self.restored.remove(&(item.0, *dot));
+            self.touched.push(item);
+        }
     }
 
     fn expect(&mut self, dot: Dot, fact: &Fact) {
@@ -137,9 +176,9 @@ impl Rules for ListRules {
         // The content decides only about removed items.
         let Some(item) = item else {
             let removed = self.fates.iter().filter(|(_, fate)| fate.is_removed);
-            return self.touched.extend(removed.filter_map(|(life, _)| Some(birth(*life, board)?.0)));
+            return self.touched.extend(removed.filter_map(|(life, _)| Some(birth(life, board)?.0)));
         };
-        let is_removed = self.fates.get(&item.0).is_some_and(|fate| fate.is_removed);
+        let is_removed = self.fates.get(item.0).is_some_and(|fate| fate.is_removed);
         if is_removed || paired(&self.restored, item.0).next().is_some() {
             self.touched.push(*item);
         }
@@ -147,39 +186,42 @@ impl Rules for ListRules {
 
     fn update(&mut self, board: &mut Board, has_content: &dyn Fn(&Place) -> bool, trail: &mut Trail) -> u64 {
         let (mut touched, mut work) = (core::mem::take(&mut self.touched), 0);
+        for life in core::mem::take(&mut self.changed) {
+            self.fates.get_mut(life).into_iter().for_each(|fate| fate.is_changed = false);
+            let Some((item, _)) = birth(life, board) else { continue };
+            self.restored.extend((item.0 != life).then_some((item.0, life)));
+            touched.push(item);
+        }
         touched.sort_unstable();
         touched.dedup();
         for item in touched {
             let lives = self.lives(item, board);
             // The lives that wait for their slots were visited, too.
             work += paired(&self.restored, item.0).count() as u64;
+            self.retire(item, &lives);
             // The content may belong to a life that waits for its slot.
             let is_complete = || paired(&self.restored, item.0).all(|life| board.placed(life).is_some());
             let remnant = Self::last_life(&lives).filter(|_| has_content(&item) && is_complete());
             let living = lives.iter().filter(|life| !life.is_removed).map(|life| life.latest).max();
-            let (old, new) = (self.slot(&item, board), living.map(|(_, dot)| dot).or(remnant).map(slot));
+            let new = living.map(|(_, dot)| dot).or(remnant).and_then(|dot| Some(board.placed(dot)?.1));
+            let old = self.slot(&item, board);
             _ = if remnant.is_some() { self.remnants.insert(item) } else { self.remnants.remove(&item) };
             if old == new {
                 continue;
             }
             trail.push((item, old));
-            old.into_iter().for_each(|old| board.slots.hide(old));
-            new.into_iter().for_each(|new| board.slots.show(new, item));
-            match new.filter(|new| new.dot != item.0) {
-                Some(new) => self.moved.insert(item, new.dot),
-                None => self.moved.remove(&item),
-            };
+            let item = board.slots.intern(item);
+            board.slots.show(item, new.map(|new| new.number));
         }
         work
     }
 
     fn len(&self, board: &Board) -> usize {
-        board.slots.len(List::FIRST)
+        board.slots.len(List::TOP)
     }
 
     fn slot(&self, item: &Place, board: &Board) -> Option<Slot> {
-        let inserted = || (board.slots.value(item.0) == Some(item)).then_some(item.0);
-        self.moved.get(item).copied().or_else(inserted).map(slot)
+        board.slot_of(board.slots.item(item)?)
     }
 
     fn spare(&self, board: &Board, is_settled: &dyn Fn(Dot) -> bool) -> (BTreeSet<Dot>, Option<Dot>) {
@@ -201,7 +243,7 @@ impl Rules for ListRules {
         let is_dropped = |life: Dot| board.fact(life).is_none_or(Fact::is_spent);
         // A removed life is visible only as a remnant.
         let is_over = |life: Dot| {
-            let is_hidden = board.slots.value(life).is_none();
+            let is_hidden = !board.is_shown(life);
             is_settled(life) && fate(life).is_removed && !contested.contains(&life) && is_hidden
         };
         let spare = board.facts().filter(|(dot, _)| is_settled(*dot)).filter(|(dot, fact)| match **fact {
@@ -216,7 +258,7 @@ impl Rules for ListRules {
     }
 
     /// A removal kills the content that it has seen, and the rest is a remnant.
-    fn needs_content(&self, _: &Place) -> bool {
+    fn needs_content(&self, _: &Place, _: &Board) -> bool {
         true
     }
 
@@ -277,7 +319,7 @@ impl<S: Store> Edit<'_, Arranged<ListRules, S>> {
 
     fn begin_life(&mut self, fact: Fact) -> Dot {
         // A forger may have moved or removed the lives of the next events already.
-        while self.state.layout_mut().rules.fates.contains_key(&self.pen.next_dot()) {
+        while self.state.layout_mut().rules.fates.get(self.pen.next_dot()).is_some() {
             self.pen.mint();
         }
         self.add_fact(fact)

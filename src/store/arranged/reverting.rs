@@ -60,7 +60,7 @@ impl<R: Rules, S: Store> Arranged<R, S> {
         // The position before a slot, and whether that is visible.
         let find = |dot: Dot| {
             let at = board.slots.index(board.placed(dot).map(|(_, slot)| slot).filter(is_there)?);
-            Some((at - usize::from(own.is_some_and(|own| own < at)), board.slots.value(dot).is_some()))
+            Some((at - usize::from(own.is_some_and(|own| own < at)), board.is_shown(dot)))
         };
         let [before, after] = [origin.before, origin.after].map(|slot| find(now(slot?)));
         let known = find(origin.slot).or(before).or(after).map(|(at, _)| at);
@@ -78,8 +78,7 @@ impl<R: Rules, S: Store> Edit<'_, Arranged<R, S>> {
         let board = &self.layout().filter(|_| self.pen.is_undoable())?.board;
         let slot = self.slot(item)?;
         let index = board.slots.index(slot);
-        let [before, after] =
-            [index.checked_sub(1), Some(index + 1)].map(|at| board.slots.at(slot.list, at?));
+        let [before, after] = [index.checked_sub(1), Some(index + 1)].map(|at| board.slot_at(slot.list, at?));
         let (parent, time) = (board.parent(slot.list).copied(), board.fact(slot.dot)?.time());
         Some(Origin { parent, slot: slot.dot, time, before, after, index: index as u64 })
     }

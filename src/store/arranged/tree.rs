@@ -15,10 +15,11 @@
 //! circle in any order; and the time of its last move. It drops the subtrees in the trash of that
 //! tree, unless a later move names one of their nodes, or an undo log may still need them.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use super::ancestry::Ancestry;
+use super::dot_map::push;
 use super::layout::{Board, Layout, Trail};
 use super::{Act, Arranged, FREE_STEPS, Fact, List, Origin, Place, Rules, Slot, When};
 use crate::Dot;
@@ -36,26 +37,24 @@ const TRASH: usize = usize::MAX - 1;
 /// The index of a tree. Nodes and moves refer to one another by their positions.
 #[derive(Clone, Debug, Default)]
 pub struct TreeRules {
+    /// One for each item of the board, except for the last ones, if no move names them.
     nodes: Vec<Node>,
-    numbers: BTreeMap<Place, usize>,
-    /// Sorted by time and dot.
+    /// The parent of each node. The check for circles reads nothing else.
+    parents: Vec<usize>,
+    /// Sorted by time and dot, as far as it is done.
     log: Vec<Move>,
-    /// The moves that are not in the log yet.
-    news: Vec<Move>,
+    /// The number of moves that are done or skipped. The others are new.
+    done: usize,
     /// The number of nodes that are shown.
     len: usize,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct Node {
-    place: Place,
-    parent: usize,
     children: usize,
     /// The move that has put the node where it is.
     by: Option<usize>,
-    /// The visible slot of the node. Nodes below a removed one keep theirs.
-    slot: Option<Slot>,
-    /// True if the node is below the top.
+    /// True if the node is below the top. Nodes below a removed one keep their slots.
     is_shown: bool,
 }
 
@@ -63,8 +62,8 @@ struct Node {
 struct Move {
     time: Ticks,
     dot: Dot,
-    /// The list of its slot; `None` for a removal.
-    list: Option<List>,
+    /// The number of its slot; `None` for a removal.
+    slot: Option<u32>,
     node: usize,
     parent: usize,
     /// The move that this one has replaced.
@@ -77,34 +76,20 @@ impl Move {
     }
 }
 
-impl Node {
-    fn shown(&self) -> Option<Slot> {
-        self.slot.filter(|_| self.is_shown)
-    }
-}
-
 /// Returns true if a removal can still be undone by a writer that has seen the time `now`.
 fn is_kept(removal: Option<&Fact>, now: Ticks) -> bool {
     matches!(removal, Some(Fact::Remove { is_kept: true, time, .. }) if now.millis() <= time.millis() + UNDO_MILLIS)
 }
 
 impl TreeRules {
-    fn number(&mut self, place: Place) -> usize {
-        *self.numbers.entry(place).or_insert_with(|| {
-            self.nodes.push(Node {
-                place,
-                parent: TRASH,
-                children: 0,
-                by: None,
-                slot: None,
-                is_shown: false,
-            });
-            self.nodes.len() - 1
-        })
+    fn node(&self, place: &Place, board: &Board) -> Option<usize> {
+        board.slots.item(place).filter(|node| *node < self.nodes.len())
     }
 
-    fn node(&self, place: &Place) -> Option<&Node> {
-        self.numbers.get(place).map(|node| &self.nodes[*node])
+    /// Returns the slot in which a reader sees a node.
+    #[inline]
+    fn shown(&self, node: usize, board: &Board) -> Option<Slot> {
+        self.nodes[node].is_shown.then(|| board.slot_of(node))?
     }
 
     /// Returns true if `other` is the node itself or below it.
@@ -114,9 +99,9 @@ impl TreeRules {
             return other == node;
         }
         while other != node
-            && let Some(below) = self.nodes.get(other)
+            && let Some(parent) = self.parents.get(other)
         {
-            other = below.parent;
+            other = *parent;
             *work += 1;
         }
         other == node
@@ -125,26 +110,31 @@ impl TreeRules {
     /// Puts a node where a move says.
     fn set(&mut self, node: usize, by: Option<usize>) {
         let parent = by.map_or(TRASH, |by| self.log[by].parent);
-        let old = core::mem::replace(&mut self.nodes[node].parent, parent);
+        let old = core::mem::replace(&mut self.parents[node], parent);
         self.nodes[node].by = by;
         self.nodes.get_mut(old).into_iter().for_each(|old| old.children -= 1);
         self.nodes.get_mut(parent).into_iter().for_each(|new| new.children += 1);
     }
 
-    /// Undoes the moves that are later than a new one, and does them again with all new ones.
-    /// Returns the nodes of these moves.
-    fn replay(&mut self, work: &mut u64) -> Vec<usize> {
-        let mut news = core::mem::take(&mut self.news);
-        let Some(first) = news.iter().map(Move::key).min() else { return Vec::new() };
-        let start = self.log.len() - self.log.iter().rev().take_while(|old| old.key() > first).count();
-        for at in (start..self.log.len()).rev() {
-            let Move { node, replaced, .. } = self.log[at];
-            if self.nodes[node].by == Some(at) {
+    /// Undoes the moves from a time and dot on.
+    fn rewind(&mut self, first: (Ticks, Dot), work: &mut u64) {
+        while let Some(&Move { node, replaced, .. }) =
+            self.log[..self.done].last().filter(|last| last.key() >= first)
+        {
+            self.done -= 1;
+            if self.nodes[node].by == Some(self.done) {
                 self.set(node, replaced);
             }
             *work += 1;
         }
-        self.log.append(&mut news);
+    }
+
+    /// Undoes the moves that are later than a new one, and does them again with all new ones.
+    /// Returns the nodes of these moves.
+    fn replay(&mut self, work: &mut u64) -> Vec<usize> {
+        let Some(first) = self.log[self.done..].iter().map(Move::key).min() else { return Vec::new() };
+        self.rewind(first, work);
+        let start = core::mem::replace(&mut self.done, self.log.len());
         self.log[start..].sort_by_key(Move::key);
         // Walking up is fastest in the trees that people make, and quadratic in deep ones.
         let max_work = *work + self.nodes.len() as u64 + FREE_STEPS * (self.log.len() - start) as u64;
@@ -154,8 +144,7 @@ impl TreeRules {
             let is_done = if *work <= max_work {
                 !self.contains(node, parent, work)
             } else {
-                let parents = || self.nodes.iter().map(|node| node.parent).collect();
-                ancestry.get_or_insert_with(|| Ancestry::of(parents())).try_move(node, parent)
+                ancestry.get_or_insert_with(|| Ancestry::of(self.parents.clone())).try_move(node, parent)
             };
             if is_done {
                 self.log[at].replaced = self.nodes[node].by;
@@ -166,7 +155,7 @@ impl TreeRules {
     }
 
     fn is_parent_shown(&self, node: usize) -> bool {
-        let parent = self.nodes[node].parent;
+        let parent = self.parents[node];
         self.nodes.get(parent).map_or(parent == TOP, |parent| parent.is_shown)
     }
 
@@ -174,17 +163,39 @@ impl TreeRules {
     fn show(&mut self, node: usize, is_shown: bool, board: &Board, trail: &mut Trail, work: &mut u64) {
         let (mut next, mut below) = (Some(node), Vec::new());
         while let Some(node) = next.take().or_else(|| below.pop()) {
-            let node = &mut self.nodes[node];
-            if node.is_shown == is_shown {
+            if self.nodes[node].is_shown == is_shown {
                 continue;
             }
-            trail.push((node.place, node.shown()));
-            node.is_shown = is_shown;
+            trail.push((*board.slots.place(node), self.shown(node, board)));
+            self.nodes[node].is_shown = is_shown;
             self.len = if is_shown { self.len + 1 } else { self.len - 1 };
-            if node.children > 0 {
-                let children = board.children(Some(&node.place)).unwrap_or_default();
+            if self.nodes[node].children > 0 {
+                let mut children = board.slots.iter(List::below(node));
                 *work += children.len() as u64;
-                below.extend(children.filter_map(|child| self.numbers.get(child)));
+                below.extend(core::iter::from_fn(|| children.next_item()));
+            }
+        }
+    }
+
+    /// Brings the slots of some nodes up to date, and shows or hides them.
+    fn arrange(&mut self, mut moved: Vec<usize>, board: &mut Board, trail: &mut Trail, work: &mut u64) {
+        // Most moves that were done again have the same effect as before, and change no slot.
+        moved.retain(|&node| {
+            let slot = self.nodes[node].by.and_then(|by| self.log[by].slot);
+            if slot == board.slots.slot_of(node) {
+                return false;
+            }
+            trail.push((*board.slots.place(node), self.shown(node, board)));
+            board.slots.show(node, slot);
+            true
+        });
+        // A parent may change after its child, and then passes that on to it. All hiding comes first,
+        // so that a node changes at most twice, and not once for each node above it.
+        for is_shown in [false, true] {
+            for node in &moved {
+                if self.is_parent_shown(*node) == is_shown {
+                    self.show(*node, is_shown, board, trail, work);
+                }
             }
         }
     }
@@ -217,38 +228,34 @@ fn roots(moves: &[Option<&Move>]) -> Vec<usize> {
 impl Rules for TreeRules {
     const HAS_PARENTS: bool = true;
 
-    fn add(&mut self, dot: Dot, fact: &Fact, list: Option<List>, board: &Board) {
+    fn add(&mut self, dot: Dot, fact: &Fact, slot: Option<Slot>, board: &mut Board) {
         let Some(node) = fact.subject(dot) else { return };
-        let parent = list.map_or(TRASH, |list| board.parent(list).map_or(TOP, |parent| self.number(*parent)));
-        let node = self.number(Place(node));
-        self.news.push(Move { time: fact.time(), dot, list, node, parent, replaced: None });
+        let node = board.slots.intern(Place(node));
+        while self.nodes.len() < board.slots.items() {
+            push(&mut self.nodes, Node::default());
+            push(&mut self.parents, TRASH);
+        }
+        let parent = slot.map_or(TRASH, |slot| slot.list.parent().unwrap_or(TOP));
+        let slot = slot.map(|slot| slot.number);
+        push(&mut self.log, Move { time: fact.time(), dot, slot, node, parent, replaced: None });
+    }
+
+    fn roll_back(&mut self, facts: &[(Dot, Fact)], items: usize, board: &mut Board) {
+        let keys = facts.iter().map(|(dot, fact)| (fact.time(), *dot));
+        keys.min().into_iter().for_each(|first| self.rewind(first, &mut 0));
+        let is_written = |moved: &mut Move| facts.binary_search_by_key(&moved.dot, |(dot, _)| *dot).is_ok();
+        let mut moved: Vec<usize> =
+            self.log.extract_if(self.done.., is_written).map(|moved| moved.node).collect();
+        moved.extend(self.replay(&mut 0));
+        self.arrange(moved, board, &mut Trail::new(), &mut 0);
+        self.nodes.truncate(items);
+        self.parents.truncate(items);
     }
 
     fn update(&mut self, board: &mut Board, _: &dyn Fn(&Place) -> bool, trail: &mut Trail) -> u64 {
         let mut work = 0;
-        let mut moved = self.replay(&mut work);
-        // Most moves that were done again have the same effect as before, and change no slot.
-        moved.retain(|node| {
-            let node = &mut self.nodes[*node];
-            let by = node.by.map(|by| &self.log[by]);
-            let slot = by.and_then(|by| Some(Slot { dot: by.dot, list: by.list? }));
-            if slot == node.slot {
-                return false;
-            }
-            trail.push((node.place, node.shown()));
-            core::mem::replace(&mut node.slot, slot).into_iter().for_each(|old| board.slots.hide(old));
-            slot.into_iter().for_each(|new| board.slots.show(new, node.place));
-            true
-        });
-        // A parent may change after its child, and then passes that on to it. All hiding comes first,
-        // so that a node changes at most twice, and not once for each node above it.
-        for is_shown in [false, true] {
-            for node in &moved {
-                if self.is_parent_shown(*node) == is_shown {
-                    self.show(*node, is_shown, board, trail, &mut work);
-                }
-            }
-        }
+        let moved = self.replay(&mut work);
+        self.arrange(moved, board, trail, &mut work);
         work
     }
 
@@ -256,8 +263,9 @@ impl Rules for TreeRules {
         self.len
     }
 
-    fn slot(&self, item: &Place, _: &Board) -> Option<Slot> {
-        self.node(item)?.shown()
+    #[inline]
+    fn slot(&self, item: &Place, board: &Board) -> Option<Slot> {
+        self.shown(self.node(item, board)?, board)
     }
 
     fn spare(&self, board: &Board, is_settled: &dyn Fn(Dot) -> bool) -> (BTreeSet<Dot>, Option<Dot>) {
@@ -269,9 +277,9 @@ impl Rules for TreeRules {
         let moves = self.after(prefix.len());
         let roots = roots(&moves);
         let waiting =
-            board.waiting().filter_map(|dot| self.numbers.get(&Place(board.fact(dot)?.subject(dot)?)));
-        let named = later.iter().flat_map(|moved| [&moved.node, &moved.parent]).chain(waiting);
-        let named: BTreeSet<usize> = named.filter_map(|node| roots.get(*node).copied()).collect();
+            board.waiting().filter_map(|dot| self.node(&Place(board.fact(dot)?.subject(dot)?), board));
+        let named = later.iter().flat_map(|moved| [moved.node, moved.parent]).chain(waiting);
+        let named: BTreeSet<usize> = named.filter_map(|node| roots.get(node).copied()).collect();
         let is_garbage = |root: usize| {
             let removal = moves[root].filter(|by| by.parent == TRASH);
             removal.is_some_and(|by| !named.contains(&root) && !is_kept(board.fact(by.dot), now))
@@ -284,13 +292,13 @@ impl Rules for TreeRules {
         (prefix.iter().filter(is_spare).map(|moved| moved.dot).chain(spent).collect(), Some(clock))
     }
 
-    fn needs_content(&self, item: &Place) -> bool {
-        self.numbers.contains_key(item)
+    fn needs_content(&self, item: &Place, board: &Board) -> bool {
+        board.slots.item(item).is_some()
     }
 
     fn way_back(&self, item: &Place, removal: Dot, origin: Origin, board: &Board) -> Option<Origin> {
         // A replica that has settled knows no later time than this one, so it still has the node.
-        let is_last = self.log[self.node(item)?.by?].dot == removal;
+        let is_last = self.log[self.nodes[self.node(item, board)?].by?].dot == removal;
         (is_last && is_kept(board.fact(removal), board.latest)).then_some(origin)
     }
 
@@ -301,14 +309,14 @@ impl Rules for TreeRules {
         when: When,
     ) -> Option<Dot> {
         let Layout { board, rules } = edit.layout()?;
-        let node = *rules.numbers.get(&item)?;
+        let node = rules.node(&item, board)?;
         if parent
-            .and_then(|parent| rules.numbers.get(parent))
-            .is_some_and(|to| rules.contains(node, *to, &mut 0))
+            .and_then(|parent| rules.node(parent, board))
+            .is_some_and(|to| rules.contains(node, to, &mut 0))
         {
             return None;
         }
-        let (time, at) = (edit.time(when, board.latest), board.at(parent, at, rules.nodes[node].slot));
+        let (time, at) = (edit.time(when, board.latest), board.at(parent, at, board.slot_of(node)));
         Some(edit.add_fact(Fact::Move { of: item.0, time, at }))
     }
 
@@ -328,9 +336,9 @@ impl Rules for TreeRules {
 impl<S: Store> Edit<'_, Arranged<TreeRules, S>> {
     /// Inserts an empty node at a position that exists.
     pub(crate) fn insert_item(&mut self, parent: Option<&Place>, at: usize) -> Place {
-        let Layout { board, rules } = self.state.layout_mut();
+        let board = &self.state.layout_mut().board;
         // A forger may have moved or removed the nodes of the next events already.
-        while rules.numbers.contains_key(&Place(self.pen.next_dot())) {
+        while board.slots.item(&Place(self.pen.next_dot())).is_some() {
             self.pen.mint();
         }
         let (latest, at) = (board.latest, board.at(parent, at, None));
