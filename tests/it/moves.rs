@@ -322,7 +322,7 @@ fn a_tree_is_a_function_of_its_version_and_its_horizon() {
     seeds().for_each(|seed| history::<Tree>(Dice::new(seed), true));
 }
 
-/// Of two users with one id, one begins transactions that fail. Both write the same bytes.
+/// Two users with one id write the same deltas, although one also begins transactions that fail.
 fn twins<S: Subject>(seed: u64) {
     let (mut dice, mut twins, mut other) = (Dice::new(seed), [1, 1].map(User::<S>::new), User::<S>::new(2));
     for now in 1..60 {
