@@ -1,8 +1,6 @@
 //! Counters: incrementing, and merging two that were incremented independently. `yrs` has no
 //! counters.
 
-use std::cell::LazyCell;
-
 use criterion::measurement::WallTime;
 use criterion::{BenchmarkGroup, Criterion};
 use rejoin_benches::data::is_quick;
@@ -17,17 +15,17 @@ enum Work {
     Merge,
 }
 
-const WORKS: [(Work, &str); 3] = [
-    (Work::Count, "increments in one transaction"),
-    (Work::CountEach, "increments"),
-    (Work::Merge, "merge after increments on each side"),
+/// Each work with its name, and its greater number of increments.
+const WORKS: [(Work, &str, usize); 3] = [
+    (Work::Count, "increments in one transaction", 1_000_000),
+    (Work::CountEach, "increments", 1_000_000),
+    (Work::Merge, "merge after increments on each side", 100_000),
 ];
 
 pub(crate) fn all(criterion: &mut Criterion) {
-    let counts: &[usize] = if is_quick() { &[1_000, 10_000] } else { &[1_000, 1_000_000] };
-    for (work, name) in WORKS {
+    for (work, name, many) in WORKS {
         let mut group = group(criterion, &format!("counter: {name}"));
-        for &times in counts {
+        for times in [1_000, if is_quick() { 10_000 } else { many }] {
             run::<OurCounter>(&mut group, work, times);
             run::<StdCounter>(&mut group, work, times);
             run::<CrdtsCounter>(&mut group, work, times);
@@ -47,15 +45,16 @@ fn run<P: Counter>(group: &mut BenchmarkGroup<'_, WallTime>, work: Work, times: 
             measure(group, P::NAME, times, times, P::new, |counter| counter.increment_each(times))
         }
         Work::Merge => {
-            let pair = LazyCell::new(|| {
+            // Each pair is written anew: a fork of `loro` is a snapshot, which a merge would have to
+            // decode first. Each increment is a transaction, or `rejoin` would combine them all.
+            let prepare = || {
                 let mut base = P::new();
                 base.increment(1);
-                let (mut a, mut b) = (base.fork(), base.fork());
-                a.increment(times);
-                b.increment(times);
-                (a, b)
-            });
-            measure(group, P::NAME, times, 1, || (pair.0.fork(), pair.1.fork()), |(a, b)| a.merge(b));
+                let mut pair = [base.fork(), base.fork()];
+                pair.iter_mut().for_each(|side| side.increment_each(times));
+                pair
+            };
+            measure(group, P::NAME, times, 1, prepare, |[a, b]| a.merge(b));
         }
     }
 }
