@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! fact    kind | at << 3 | time << 6      time?   item?   slot or parent?
-//! time    0: none    1: one tick after that of the previous fact    2: it follows
+//! time    0: none    1: one tick after that of the previous fact    2: ticks follow    3: round and ticks follow
 //! dot     distance to the fact's own event << 1,   or   number of another replica << 1 | 1   id?   counter
 //! ```
 //!
@@ -19,7 +19,7 @@ use super::{
 };
 use crate::blocks::Blocks;
 use crate::causality::Ticks;
-use crate::store::arranged::{Act, Arranged, ArrangedChange, At, Done, Fact, Origin, Place, Rules};
+use crate::store::arranged::{Act, Arranged, ArrangedChange, At, Done, Fact, Origin, Place, Rules, Time};
 use crate::store::{Keyed, KeyedChange};
 use crate::{Dot, ReplicaId};
 
@@ -80,7 +80,7 @@ struct Context {
     numbers: BTreeMap<ReplicaId, u64>,
     /// The replicas by number; only for reading.
     replicas: Vec<ReplicaId>,
-    time: Option<Ticks>,
+    time: Option<Time>,
 }
 
 impl Context {
@@ -103,8 +103,9 @@ impl Context {
             Some(At::After(_)) => 4,
         };
         let time = match fact.time() {
-            time if time == Ticks::default() => 0,
-            time if Some(time) == self.time.and_then(Ticks::next) => 1,
+            time if time == Time::default() => 0,
+            time if time.round != self.time.unwrap_or_default().round => 3,
+            time if Some(time.ticks) == self.time.and_then(|before| before.ticks.next()) => 1,
             _ => 2,
         };
         kind | at << 3 | time << 6
@@ -113,9 +114,12 @@ impl Context {
     fn write(&mut self, own: Dot, fact: &Fact, out: &mut Output<'_>) {
         let head = self.head(fact);
         out.put(&[head]);
+        if head >> 6 == 3 {
+            out.number(fact.time().round);
+        }
         match (head >> 6, self.time) {
-            (2, Some(before)) => time::write(fact.time(), before.millis(), out),
-            (2, None) => fact.time().write(out),
+            (2 | 3, Some(before)) => time::write(fact.time().ticks, before.ticks.millis(), out),
+            (2 | 3, None) => fact.time().ticks.write(out),
             _ => {}
         }
         self.time = Some(fact.time()).filter(|_| head >> 6 > 0).or(self.time);
@@ -131,12 +135,18 @@ impl Context {
     }
 
     fn read(&mut self, head: u8, own: Dot, input: &mut Input<'_>) -> Result<Fact, DecodeError> {
-        let time = match (head >> 6, self.time) {
-            (2, Some(before)) => time::read(before.millis(), input)?,
-            (2, None) => Ticks::read(input)?,
+        let round = match head >> 6 {
+            0 => 0,
+            3 => input.number()?,
+            _ => self.time.unwrap_or_default().round,
+        };
+        let ticks = match (head >> 6, self.time.map(|before| before.ticks)) {
+            (2 | 3, Some(before)) => time::read(before.millis(), input)?,
+            (2 | 3, None) => Ticks::read(input)?,
             (1, before) => input.ok(before.and_then(Ticks::next), Wrong::Value("a time"))?,
             _ => Ticks::default(),
         };
+        let time = Time { round, ticks };
         let of = if (MOVE..SPENT).contains(&(head & 7)) { self.read_dot(own, input)? } else { own };
         let at = match head >> 3 & 7 {
             1 => Some(At::Top),

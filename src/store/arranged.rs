@@ -30,12 +30,12 @@ mod tree;
 
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 pub(crate) use self::change::ArrangedChange;
-pub(crate) use self::fact::{Act, At, Done, Fact, Origin};
-use self::layout::{Board, Layout, Trail};
+pub(crate) use self::fact::{Act, At, Done, Fact, Origin, Time};
+use self::layout::{Board, Layout, Trail, reattach};
 pub(crate) use self::list::ListRules;
 pub(crate) use self::observing::Rearranged;
 pub use self::place::Place;
@@ -87,9 +87,6 @@ pub trait Rules: Clone + Default + 'static {
     /// time must stay.
     fn spare(&self, board: &Board, is_settled: &dyn Fn(Dot) -> bool) -> (BTreeSet<Dot>, Option<Dot>);
 
-    /// Returns true if the content of an item, whose insertion is settled, can still be read.
-    fn needs_content(&self, item: &Place, board: &Board) -> bool;
-
     /// Returns the origin to which a removed item can return; `None` if the event `removal` cannot
     /// be undone.
     fn way_back(&self, item: &Place, removal: Dot, origin: Origin, board: &Board) -> Option<Origin>;
@@ -110,13 +107,13 @@ pub trait Rules: Clone + Default + 'static {
     fn open<S: Store>(edit: &mut Edit<'_, Arranged<Self, S>>, item: Place, when: When);
 }
 
-/// The time of a move. It is later than the moves that it competes with, in any case.
+/// The time of a move. It wins over the moves that its writer has seen, in any case.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum When {
     /// The time of the transaction.
     Now,
-    /// Just after a given time. An undo has no time of its own, so it loses against moves that have
-    /// not arrived yet, unless they are earlier than one that it competes with.
+    /// Just after a given time. An undo has no time of its own, so it loses against later moves of
+    /// its item that have not arrived yet.
     After(Ticks),
 }
 
@@ -151,6 +148,13 @@ impl<R: Rules, S: Store> Arranged<R, S> {
     /// Returns the facts, in the order of their dots.
     pub(crate) fn facts(&self) -> impl Iterator<Item = (Dot, &Fact)> + Clone {
         self.layout().into_iter().flat_map(|layout| layout.board.facts())
+    }
+
+    /// Returns the slots that another store has seen and dropped, each with the one that it hangs on.
+    fn dropped_by(&self, other: &Self, seen: &Version) -> impl Iterator<Item = (Dot, Dot)> {
+        let has_slot = |dot| other.layout().and_then(|layout| layout.board.fact(dot)?.at()).is_some();
+        let slots = self.facts().filter_map(|(dot, fact)| Some((dot, fact.anchor()?)));
+        slots.filter(move |(dot, _)| seen.contains(*dot) && !has_slot(*dot))
     }
 
     /// Returns the number of items.
@@ -309,14 +313,9 @@ impl<'a, R: Rules, S: Store> Edit<'a, Arranged<R, S>> {
         }
     }
 
-    /// Returns the time of a move that must be later than `latest`.
-    fn time(&self, when: When, latest: Ticks) -> Ticks {
-        // Only a forger reaches the greatest time. From then on, the dots decide.
-        let after = |time: Ticks| time.next().unwrap_or(time);
-        match when {
-            When::Now => self.pen.stamp_above(None).map_or(latest, Stamp::time).max(after(latest)),
-            When::After(time) => after(time.max(latest)),
-        }
+    /// Returns the time of the transaction.
+    fn now(&self) -> Ticks {
+        self.pen.stamp_above(None).map_or(Ticks::MAX, Stamp::time)
     }
 
     /// Returns true if the token, if there is one, has the event.
@@ -379,10 +378,15 @@ impl<R: Rules, S: Store> Store for Arranged<R, S> {
         };
         let news = other.facts().filter(|(dot, _)| !merging.here.seen.contains(*dot));
         let news = news.map(|(dot, fact)| (dot, fact.clone()));
-        if self.facts().all(|mine| joined(mine).is_some_and(|(_, fact)| fact == *mine.1)) {
+        let dropped = other.dropped_by(self, &merging.here.seen);
+        let dropped: BTreeMap<_, _> = dropped.chain(self.dropped_by(&other, &merging.there.seen)).collect();
+        let is_kept = |mine: (Dot, &Fact)| joined(mine).is_some_and(|(_, fact)| fact == *mine.1);
+        if dropped.is_empty() && self.facts().all(is_kept) {
             news.for_each(|(dot, fact)| self.layout_mut().add(dot, fact));
         } else {
-            self.rebuild(self.facts().filter_map(joined).chain(news).collect());
+            let mut facts: Vec<_> = self.facts().filter_map(joined).chain(news).collect();
+            reattach(&mut facts, dropped);
+            self.rebuild(facts);
         }
         let contents = match other {
             Cow::Borrowed(other) => Cow::Borrowed(&other.contents),
@@ -412,15 +416,19 @@ impl<R: Rules, S: Store> Store for Arranged<R, S> {
         let is_settled = |dot| settling.horizon.contains(dot);
         let rest = self.layout().and_then(|layout| {
             let (spare, clock) = layout.rules.spare(&layout.board, &is_settled);
-            layout.without(&spare, clock)
+            layout.without(&spare, clock, &is_settled)
         });
         if let Some(rest) = rest {
             settling.note_drop();
             self.rebuild(rest);
         }
-        if let Some((Layout { board, rules }, _)) = self.layout.as_deref() {
-            self.contents.children.retain(|item, _| !is_settled(item.0) || rules.needs_content(item, board));
-        }
+        // A tree drops the contents of the nodes that it has dropped. In a list, a removal kills the
+        // content that it has seen, and the rest is a remnant.
+        let layout = self.layout.as_deref().map(|(layout, _)| layout);
+        let is_needed = |item: &Place| {
+            !R::HAS_PARENTS || layout.is_some_and(|layout| layout.board.slots.item(item).is_some())
+        };
+        self.contents.children.retain(|item, _| !is_settled(item.0) || is_needed(item));
         self.contents.settle(settling);
     }
 

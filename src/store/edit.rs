@@ -224,6 +224,8 @@ pub struct Pen<'a> {
     now: Cell<Option<u64>>,
     /// The last stamp of this transaction.
     stamp: Cell<Option<Stamp>>,
+    /// The events of the state before the transaction.
+    seen: &'a Version,
     /// The settled events of the state; `None` if there are none.
     horizon: Option<&'a Arc<Version>>,
     /// Nearly always empty.
@@ -240,7 +242,7 @@ impl<'a> Pen<'a> {
     pub(super) fn new(
         author: &Author,
         names: &'a Names,
-        horizon: Option<&'a Arc<Version>>,
+        (seen, horizon): (&'a Version, Option<&'a Arc<Version>>),
         slot: u32,
         first: u64,
     ) -> Self {
@@ -254,6 +256,7 @@ impl<'a> Pen<'a> {
             clock: RefCell::new(author.clock.duplicate()),
             now: Cell::new(author.now),
             stamp: Cell::new(None),
+            seen,
             horizon,
             rarely: OnceCell::new(),
             has_killed: Cell::new(false),
@@ -266,7 +269,7 @@ impl<'a> Pen<'a> {
     pub(super) fn plain(author: &Author) -> Self {
         // A plain lattice has no facts, so there is nothing to name.
         static NOBODY: Names = Names::new();
-        Pen::new(author, &NOBODY, None, 0, 1)
+        Pen::new(author, &NOBODY, (Version::EMPTY, None), 0, 1)
     }
 
     /// Returns the clock to the author.
@@ -352,6 +355,12 @@ impl<'a> Pen<'a> {
     /// Returns true if the fact is settled.
     pub(super) fn has_settled(&self, tag: Tag) -> bool {
         self.horizon.is_some_and(|horizon| horizon.contains(self.names.dot(tag)))
+    }
+
+    /// Returns a Lamport time that is later than every settled event: it exceeds the number of
+    /// events that any of them has followed. Zero if nothing is settled. `O(replicas)`.
+    pub(super) fn after_horizon(&self) -> u64 {
+        self.horizon.map_or(0, |_| u64::try_from(self.seen.dot_count() + 1).unwrap_or(u64::MAX))
     }
 
     /// Makes an event of this transaction replace everything that is settled in its place, if

@@ -24,7 +24,6 @@ use crate::{ReplicaId, Version};
 struct Transaction<'a, S: Store> {
     author: &'a mut Author,
     store: &'a mut S,
-    seen: &'a mut Version,
     delta: &'a mut Delta<S>,
     pen: Pen<'a>,
 }
@@ -101,19 +100,11 @@ impl<S: Store> Transaction<'_, S> {
         self.undo();
     }
 
-    /// Lets the writes take effect, and drops the facts that were kept for undoing them.
+    /// Returns the first and the last dot, and whether the delta holds killed facts.
     #[inline]
-    fn close(self) {
-        if let Some((first, last)) = self.pen.minted() {
-            self.seen.insert_run(self.pen.replica(), first, last);
-        }
+    fn close(self) -> (Option<(u64, u64)>, bool) {
         self.pen.put_down(self.author);
-        if self.pen.has_killed() && !self.author.keeps_lost() {
-            // Dropping a value may panic. Then this stays true, because no delta has the events.
-            self.author.set_untold(true);
-            self.delta.change.forget();
-            self.author.set_untold(false);
-        }
+        (self.pen.minted(), self.pen.has_killed())
     }
 }
 
@@ -160,12 +151,21 @@ impl<S: Store + 'static> Root for Causal<S> {
         let named = Named::new(self, author.replica()).ok_or(EditError::Full)?;
         let Causal { context: Context { names, seen, horizon, .. }, store } = &mut *named.state;
         let horizon = Some(&*horizon).filter(|horizon| !horizon.is_empty());
-        let pen = Pen::new(author, names, horizon, named.slot, first);
+        let pen = Pen::new(author, names, (seen, horizon), named.slot, first);
         let mut delta = Delta::default();
-        let mut transaction = Transaction { author, store, seen, delta: &mut delta, pen };
+        let mut transaction = Transaction { author, store, delta: &mut delta, pen };
         let run = |transaction: &mut Transaction<'_, S>| transaction.run(write, admit);
         let value = guarded(&mut transaction, run, Transaction::undo_after_panic)?;
-        transaction.close();
+        let (minted, has_killed) = transaction.close();
+        if let Some((first, last)) = minted {
+            seen.insert_run(author.replica(), first, last);
+        }
+        if has_killed && !author.keeps_lost() {
+            // Dropping a value may panic. Then this stays true, because no delta has the events.
+            author.set_untold(true);
+            delta.change.forget();
+            author.set_untold(false);
+        }
         Ok(Commit { value, delta })
     }
 

@@ -23,7 +23,7 @@ use crate::store::{Applying, Edit, Newtype, Splice, Store};
 /// | moves an item to 2 | moves the same item to 5 | the item, once, where the later move has put it |
 /// | moves an item | writes within it | the item with that write, in its new place |
 /// | moves an item | removes it | no such item |
-/// | writes within an item | removes it | the item with that write alone, where it was inserted |
+/// | writes within an item | removes it | the item with that write alone, where it was |
 /// | `clear()` | inserts | what was inserted |
 ///
 /// # Writing
@@ -70,8 +70,8 @@ use crate::store::{Applying, Edit, Newtype, Splice, Store};
 /// [`Place`]. An item takes some 200 bytes of memory beside its content, and each move as much. A
 /// list with any items takes about 1 kB more.
 ///
-/// [Settling](crate::Causal::settle) drops removed items and earlier moves, except for the positions
-/// of those next to which a remaining item was put.
+/// [Settling](crate::Causal::settle) drops removed items and earlier moves. A few of their positions
+/// stay for each remaining item.
 ///
 /// # Not for
 ///

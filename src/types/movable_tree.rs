@@ -29,7 +29,8 @@ use crate::store::{Applying, Edit, Newtype, Store};
 /// | writes within `x` | removes `x` | no `x` |
 ///
 /// The time of a move is that of its transaction, or just after the latest move that its writer has
-/// seen, if that is later.
+/// seen, if that is later. An [undo](crate::UndoLog) yields to later moves of its node, and to
+/// concurrent moves with which it would make a circle.
 ///
 /// # Writing
 ///
@@ -72,9 +73,9 @@ use crate::store::{Applying, Edit, Newtype, Store};
 /// some 320 bytes of memory beside its content, and each move 250 more.
 ///
 /// [Settling](crate::Causal::settle) drops the nodes in the trash with their contents, and earlier
-/// moves, except for the positions of those next to which a remaining node was put. A removal
-/// through an [`UndoLog`](crate::UndoLog) can be undone until the tree has a move that is 30 days
-/// later, and its nodes stay until that move is settled. The time of the last move always stays.
+/// moves. A few of their positions stay for each remaining node. A removal through an
+/// [`UndoLog`](crate::UndoLog) can be undone for 30 days: its nodes stay in the trash until a later
+/// insertion, move or removal in the tree is settled.
 ///
 /// # Not for
 ///

@@ -69,12 +69,6 @@ impl<V: Clone> DotMap<V> {
         page.values.get(page.find(bit).ok()?)
     }
 
-    pub(super) fn get_mut(&mut self, dot: Dot) -> Option<&mut V> {
-        let (key, bit) = split(dot);
-        let page = self.0.get_mut(self.0.find(|page| page.key.cmp(&key)).ok()?)?;
-        page.find(bit).ok().map(|at| &mut page.values[at])
-    }
-
     /// Returns the value of a dot, which is `new` if it had none.
     pub(super) fn get_or(&mut self, dot: Dot, new: V) -> &mut V {
         let (key, bit) = split(dot);

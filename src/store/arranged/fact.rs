@@ -21,8 +21,17 @@ pub(crate) enum At {
     After(Dot),
 }
 
-/// A fact with an [`At`] makes a slot, which has the dot of its event. `of` is a node of a tree, or
-/// the fact that has inserted or restored an item of a list.
+/// The time of a fact. Between the moves of one item, the ticks decide. The round is a Lamport clock
+/// that few facts advance: the rules of [lists](super::list) and [trees](super::tree) say which.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(deny_unknown_fields))]
+pub(crate) struct Time {
+    pub(crate) round: u64,
+    pub(crate) ticks: Ticks,
+}
+
+/// A fact with an [`At`] makes a slot, which has the dot of its event. `of` is an item. In the
+/// removal from a list, it is the fact that has inserted or restored the item.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(
     feature = "serde",
@@ -32,30 +41,30 @@ pub(crate) enum At {
 pub(crate) enum Fact {
     /// A new item, whose place is the dot of this event.
     Insert {
-        time: Ticks,
+        time: Time,
         at: At,
     },
     Move {
         of: Dot,
-        time: Ticks,
+        time: Time,
         at: At,
     },
     /// A removed item of a list is there again.
     Restore {
         item: Place,
-        time: Ticks,
+        time: Time,
         at: At,
     },
     /// `is_kept` is true if an undo log may take the node out of the trash again.
     Remove {
         of: Dot,
-        time: Ticks,
+        time: Time,
         is_kept: bool,
     },
     /// The rest of a settled fact without effect: its slot if others hang on it, and its time if
     /// later moves must exceed it.
     Spent {
-        time: Ticks,
+        time: Time,
         at: Option<At>,
     },
     /// Only in an [inverse](crate::store::reverting): the way to undo this event, or `None` for a
@@ -64,14 +73,14 @@ pub(crate) enum Fact {
 }
 
 impl Fact {
-    pub(crate) fn time(&self) -> Ticks {
+    pub(crate) fn time(&self) -> Time {
         match self {
             Fact::Insert { time, .. }
             | Fact::Move { time, .. }
             | Fact::Restore { time, .. }
             | Fact::Remove { time, .. }
             | Fact::Spent { time, .. } => *time,
-            Fact::Undo(_) => Ticks::default(),
+            Fact::Undo(_) => Time::default(),
         }
     }
 
@@ -88,6 +97,20 @@ impl Fact {
         match self.at()? {
             At::Before(anchor) | At::After(anchor) => Some(anchor),
             At::Top | At::Below(_) => None,
+        }
+    }
+
+    /// Hangs the slot of this fact on another one, on the same side.
+    pub(super) fn set_anchor(&mut self, new: Dot) {
+        let (Fact::Insert { at, .. }
+        | Fact::Move { at, .. }
+        | Fact::Restore { at, .. }
+        | Fact::Spent { at: Some(at), .. }) = self
+        else {
+            return;
+        };
+        if let At::Before(anchor) | At::After(anchor) = at {
+            *anchor = new;
         }
     }
 

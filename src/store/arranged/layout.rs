@@ -5,13 +5,12 @@
 //! rules    the slot in which each item is shown: those of a list, or those of a tree
 //! ```
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use super::dot_map::{DotMap, push};
 use super::slots::{Hook, Iter, LEFT, List, Order, RIGHT, Slot, Slots, small};
-use super::{At, Fact, Place, Rules};
-use crate::causality::Ticks;
+use super::{At, Fact, Place, Rules, Time};
 use crate::{Dot, ReplicaId};
 
 /// Items whose slots have changed, each with the slot in which it was shown before.
@@ -30,7 +29,7 @@ struct Savepoint {
     transaction: Dot,
     facts: usize,
     items: usize,
-    latest: Ticks,
+    latest: Time,
 }
 
 #[derive(Clone)]
@@ -43,7 +42,7 @@ pub struct Board {
     waiting: BTreeSet<(Dot, Dot)>,
     pub(super) slots: Slots,
     /// The greatest time of a fact.
-    pub(super) latest: Ticks,
+    pub(super) latest: Time,
     savepoint: Option<Savepoint>,
 }
 
@@ -66,6 +65,20 @@ fn hook<R: Rules>(fact: &Fact, numbers: &DotMap<u32>, slots: &mut Slots) -> Opti
         At::Before(anchor) => Hook::Slot(*numbers.get(anchor)?, LEFT),
         At::After(anchor) => Hook::Slot(*numbers.get(anchor)?, RIGHT),
     })
+}
+
+/// Moves the slots that hang on dropped ones to the nearest slot above that stays. `dropped` has the
+/// slot on which each of these hangs.
+pub(super) fn reattach(facts: &mut [(Dot, Fact)], mut dropped: BTreeMap<Dot, Dot>) {
+    for (_, fact) in facts {
+        let (Some(mut anchor), mut path) = (fact.anchor(), Vec::new()) else { continue };
+        // Taking the entries out ends a forged circle, too.
+        while let Some(above) = dropped.remove(&anchor) {
+            path.push(core::mem::replace(&mut anchor, above));
+        }
+        dropped.extend(path.into_iter().map(|dot| (dot, anchor)));
+        fact.set_anchor(anchor);
+    }
 }
 
 impl Board {
@@ -241,24 +254,47 @@ impl<R: Rules> Layout<R> {
 
     /// Returns the facts that stay when those in `spare` have no effect any more; `None` if that
     /// changes nothing. `clock` is the fact whose time must stay.
-    pub(super) fn without(&self, spare: &BTreeSet<Dot>, clock: Option<Dot>) -> Option<Vec<(Dot, Fact)>> {
-        let (board, mut anchors) = (&self.board, BTreeSet::new());
-        for (_, fact) in board.facts().filter(|(dot, _)| !spare.contains(dot)) {
-            let mut anchor = fact.anchor();
-            while let Some(dot) = anchor.filter(|dot| spare.contains(dot) && anchors.insert(*dot)) {
-                anchor = board.fact(dot).and_then(Fact::anchor);
+    ///
+    /// A spare slot stays while others hang on it. But it gets no more children, so one that is the
+    /// only child of another can pass its children on to that (path compression):
+    ///
+    /// ```text
+    /// a - (b) - (c) - (d) - e        a - (b) - e        at most two spare slots stay for each other one
+    /// ```
+    pub(super) fn without(
+        &self,
+        spare: &BTreeSet<Dot>,
+        clock: Option<Dot>,
+        is_settled: &dyn Fn(Dot) -> bool,
+    ) -> Option<Vec<(Dot, Fact)>> {
+        // The number of children that stay of each spare slot, and whether all of them are settled.
+        let (board, mut children) = (&self.board, BTreeMap::<Dot, (usize, bool)>::new());
+        let anchor = |dot| board.fact(dot)?.anchor().filter(|anchor| spare.contains(anchor));
+        for (mut child, _) in board.facts().filter(|(dot, _)| !spare.contains(dot)) {
+            while let Some(dot) = anchor(child) {
+                let (count, are_settled) = children.entry(dot).or_insert((0, true));
+                (*count, *are_settled, child) = (*count + 1, *are_settled && is_settled(child), dot);
+                if *count > 1 {
+                    break;
+                }
             }
         }
+        // A child that is not settled may still be sent, and must then be as its writer made it.
+        let passing =
+            children.iter().filter(|(dot, (_, are_settled))| *are_settled && board.placed(**dot).is_some());
+        let passing = passing.filter_map(|(dot, _)| Some((*dot, anchor(*dot)?)));
+        let dropped: BTreeMap<Dot, Dot> = passing.filter(|(_, above)| children[above].0 == 1).collect();
         let rest = board.facts().filter_map(|(dot, fact)| {
             if !spare.contains(&dot) {
                 return Some((dot, fact.clone()));
             }
             let time = Some(fact.time()).filter(|_| clock == Some(dot));
-            let at = fact.at().filter(|_| anchors.contains(&dot));
+            let at = fact.at().filter(|_| children.contains_key(&dot) && !dropped.contains_key(&dot));
             (time.is_some() || at.is_some())
                 .then(|| (dot, Fact::Spent { time: time.unwrap_or_default(), at }))
         });
-        let rest: Vec<_> = rest.collect();
+        let mut rest: Vec<_> = rest.collect();
+        reattach(&mut rest, dropped);
         (!board.facts().eq(rest.iter().map(|(dot, fact)| (*dot, fact)))).then_some(rest)
     }
 }

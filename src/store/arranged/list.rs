@@ -1,16 +1,17 @@
 //! The rules of a list: each item is in the slot of its latest move, until it is removed.
 //!
-//! An insertion begins a *life* of an item, and so does the undo of a removal. Moves and removals
-//! name a life. So a restored item does not depend on earlier facts, which other replicas may have
-//! settled and dropped.
+//! An insertion begins a *life* of an item, and so does the undo of a removal. A removal names a
+//! life, and a move counts for the lives of its round. A restored item continues the round that its
+//! writer has, so it follows a later move that arrives afterwards. If settling has left no life, it
+//! begins a new round, in which the dropped moves do not count on any replica.
 //!
 //! | lives of the item | content | the item is |
 //! |---|---|---|
 //! | some are not removed | any | in the latest slot of these |
-//! | all are removed | present, by a concurrent write | a *remnant*, where its last life began |
+//! | all are removed | present, by a concurrent write | a *remnant*, in the latest slot of its last life |
 //! | all are removed | absent | not there |
 //!
-//! Settling drops the slot of a removed life unless it shows a remnant, and a replica that lacks a
+//! Settling drops the slots of a removed life unless it shows a remnant, and a replica that lacks a
 //! later write may see a remnant where others see none. So no slot hangs on a remnant: a writer
 //! that touches one, or inserts next to it, first gives it a new life.
 
@@ -21,7 +22,7 @@ use smallvec::SmallVec;
 
 use super::dot_map::{DotMap, push};
 use super::layout::{Board, Layout, Trail, paired};
-use super::{Act, Arranged, At, Fact, List, Origin, Place, Rules, Slot, When};
+use super::{Act, Arranged, At, Fact, List, Origin, Place, Rules, Slot, Time, When};
 use crate::Dot;
 use crate::causality::Ticks;
 use crate::store::{Edit, Store};
@@ -29,70 +30,80 @@ use crate::store::{Edit, Store};
 /// The index of a list. An item that was only inserted has no entry in it.
 #[derive(Clone, Debug, Default)]
 pub struct ListRules {
-    /// The lives that were moved or removed.
-    fates: DotMap<Fate>,
+    /// For each round, the latest move of each item.
+    moves: BTreeMap<u64, DotMap<Option<Timed>>>,
+    /// The number of removals of each life.
+    removals: DotMap<usize>,
     /// Items, each with a life that is not its first, and not [retired](Self::retire).
     restored: BTreeSet<(Dot, Dot)>,
     remnants: BTreeSet<Place>,
     /// The items whose slots may be out of date.
-    touched: Vec<Place>,
-    /// The lives whose items are to be touched.
-    changed: Vec<Dot>,
-    /// The earlier fates of the lives that have changed since the last commit.
-    former: Vec<(Dot, Fate)>,
+    touched: DotMap<()>,
+    /// The entries that were replaced since the last commit.
+    former: Vec<Former>,
+}
+
+#[derive(Clone, Debug)]
+enum Former {
+    /// The latest move of an item in a round.
+    Move(Dot, u64, Option<Timed>),
+    /// A retired life of an item.
+    Life(Dot, Dot),
 }
 
 /// A slot with the time of its fact. The greatest one wins.
 type Timed = (Ticks, Dot);
 
-#[derive(Clone, Copy, Debug, Default)]
-struct Fate {
-    latest_move: Option<Timed>,
-    is_removed: bool,
-    /// True if the life is among the changed ones.
-    is_changed: bool,
-}
-
 #[derive(Clone, Copy)]
 struct Life {
+    round: u64,
     first: Timed,
     latest: Timed,
     is_removed: bool,
 }
 
-/// Returns the item of a life, and the time at which that began.
-fn birth(life: Dot, board: &Board) -> Option<(Place, Ticks)> {
-    match board.placed(life)?.0 {
+/// Returns the item of a life and the time at which that began; `None` for other facts.
+fn birth(life: Dot, fact: &Fact) -> Option<(Place, Time)> {
+    match fact {
         Fact::Insert { time, .. } => Some((Place(life), *time)),
         Fact::Restore { item, time, .. } => Some((*item, *time)),
         _ => None,
     }
 }
 
+/// Returns the item of a life that has its slot.
+fn item_of(life: Dot, board: &Board) -> Option<Place> {
+    birth(life, board.placed(life)?.0).map(|(item, _)| item)
+}
+
 impl ListRules {
-    fn change(&mut self, life: Dot, change: impl FnOnce(&mut Fate)) {
-        let fate = self.fates.get_or(life, Fate::default());
-        push(&mut self.former, (life, *fate));
-        if !fate.is_changed {
-            self.changed.push(life);
-        }
-        change(fate);
-        fate.is_changed = true;
+    fn latest(&self, item: Dot, round: u64) -> Option<Timed> {
+        *self.moves.get(&round)?.get(item)?
+    }
+
+    fn is_removed(&self, life: Dot) -> bool {
+        self.removals.get(life).is_some_and(|count| *count > 0)
+    }
+
+    /// Leaves an item to the next update.
+    fn mark(&mut self, item: Place) {
+        self.touched.get_or(item.0, ());
     }
 
     fn lives(&self, item: Place, board: &Board) -> SmallVec<[Life; 2]> {
         let life = |dot| {
-            let (_, time) = birth(dot, board).filter(|(of, _)| *of == item)?;
-            let Fate { latest_move, is_removed, .. } = self.fates.get(dot).copied().unwrap_or_default();
-            let first = (time, dot);
-            Some(Life { first, latest: latest_move.map_or(first, |moved| moved.max(first)), is_removed })
+            let (_, Time { round, ticks }) =
+                birth(dot, board.placed(dot)?.0).filter(|(of, _)| *of == item)?;
+            let first = (ticks, dot);
+            let latest = self.latest(item.0, round).map_or(first, |moved| first.max(moved));
+            Some(Life { round, first, latest, is_removed: self.is_removed(dot) })
         };
         let later = paired(&self.restored, item.0).filter(|dot| *dot != item.0);
         [item.0].into_iter().chain(later).filter_map(life).collect()
     }
 
-    /// Stops visiting the removed lives that are neither the last to begin nor the last to be moved,
-    /// until they change. Each undo of a removal would otherwise make the item slower.
+    /// Stops visiting the removed lives that are neither the last to begin nor the last to be moved.
+    /// Each undo of a removal would otherwise make the item slower.
     fn retire(&mut self, item: Place, lives: &[Life]) {
         let (first, latest) =
             (lives.iter().map(|life| life.first).max(), lives.iter().map(|life| life.latest).max());
@@ -101,15 +112,14 @@ impl ListRules {
             .filter(|life| life.is_removed && Some(life.first) < first && Some(life.latest) < latest)
         {
             if self.restored.remove(&(item.0, life.first.1)) {
-                // A rollback brings it back like any life that has changed.
-                self.former.extend(self.fates.get(life.first.1).map(|fate| (life.first.1, *fate)));
+                self.former.push(Former::Life(item.0, life.first.1));
             }
         }
     }
 
     /// Returns the life that a remnant of the item is shown by; `None` if the item is not removed.
-    fn last_life(lives: &[Life]) -> Option<Dot> {
-        let last = lives.iter().map(|life| life.first).max().map(|(_, dot)| dot);
+    fn last_life(lives: &[Life]) -> Option<&Life> {
+        let last = lives.iter().max_by_key(|life| life.first);
         last.filter(|_| lives.iter().all(|life| life.is_removed))
     }
 
@@ -132,14 +142,20 @@ impl ListRules {
 impl Rules for ListRules {
     const HAS_PARENTS: bool = false;
 
-    fn add(&mut self, dot: Dot, fact: &Fact, _: Option<Slot>, _: &mut Board) {
+    fn add(&mut self, dot: Dot, fact: &Fact, _: Option<Slot>, board: &mut Board) {
         match *fact {
-            Fact::Insert { .. } => self.touched.push(Place(dot)),
+            Fact::Insert { .. } => self.mark(Place(dot)),
             Fact::Restore { .. } => self.expect(dot, fact),
             Fact::Move { of, time, .. } => {
-                self.change(of, |fate| fate.latest_move = fate.latest_move.max(Some((time, dot))));
+                let latest = self.moves.entry(time.round).or_default().get_or(of, None);
+                push(&mut self.former, Former::Move(of, time.round, *latest));
+                *latest = Some((time.ticks, dot)).max(*latest);
+                self.mark(Place(of));
             }
-            Fact::Remove { of, .. } => self.change(of, |fate| fate.is_removed = true),
+            Fact::Remove { of, .. } => {
+                *self.removals.get_or(of, 0) += 1;
+                item_of(of, board).into_iter().for_each(|item| self.mark(item));
+            }
             Fact::Spent { .. } | Fact::Undo(_) => {}
         }
     }
@@ -149,52 +165,51 @@ impl Rules for ListRules {
         self.former.shrink_to(4);
     }
 
-    fn roll_back(&mut self, facts: &[(Dot, Fact)], _: usize, _: &mut Board) {
-        for (life, former) in core::mem::take(&mut self.former).into_iter().rev() {
-            self.change(life, |fate| *fate = former);
+    fn roll_back(&mut self, facts: &[(Dot, Fact)], _: usize, board: &mut Board) {
+        for former in core::mem::take(&mut self.former).into_iter().rev() {
+            match former {
+                Former::Move(item, round, latest) => {
+                    *self.moves.entry(round).or_default().get_or(item, None) = latest
+                }
+                Former::Life(item, life) => _ = self.restored.insert((item, life)),
+            }
         }
         for (dot, fact) in facts {
             let item = match *fact {
-                Fact::Insert { .. } => Place(*dot),
-                Fact::Restore { item, .. } => item,
-                _ => continue,
+                Fact::Remove { of, .. } => {
+                    *self.removals.get_or(of, 1) -= 1;
+                    item_of(of, board)
+                }
+                _ => fact.subject(*dot).map(Place),
             };
-            self.fates.remove(*dot);
-            self.restored.remove(&(item.0, *dot));
-            self.touched.push(item);
+            if let Some(item) = item {
+                self.restored.remove(&(item.0, *dot));
+                self.mark(item);
+            }
         }
     }
 
     fn expect(&mut self, dot: Dot, fact: &Fact) {
         if let Fact::Restore { item, .. } = *fact {
             self.restored.insert((item.0, dot));
-            self.touched.push(item);
+            self.mark(item);
         }
     }
 
     fn touch(&mut self, item: Option<&Place>, board: &Board) {
         // The content decides only about removed items.
         let Some(item) = item else {
-            let removed = self.fates.iter().filter(|(_, fate)| fate.is_removed);
-            return self.touched.extend(removed.filter_map(|(life, _)| Some(birth(life, board)?.0)));
+            let removed = self.removals.iter().filter_map(|(life, _)| item_of(life, board));
+            return removed.for_each(|item| _ = self.touched.get_or(item.0, ()));
         };
-        let is_removed = self.fates.get(item.0).is_some_and(|fate| fate.is_removed);
-        if is_removed || paired(&self.restored, item.0).next().is_some() {
-            self.touched.push(*item);
+        if self.is_removed(item.0) || paired(&self.restored, item.0).next().is_some() {
+            self.mark(*item);
         }
     }
 
     fn update(&mut self, board: &mut Board, has_content: &dyn Fn(&Place) -> bool, trail: &mut Trail) -> u64 {
-        let (mut touched, mut work) = (core::mem::take(&mut self.touched), 0);
-        for life in core::mem::take(&mut self.changed) {
-            self.fates.get_mut(life).into_iter().for_each(|fate| fate.is_changed = false);
-            let Some((item, _)) = birth(life, board) else { continue };
-            self.restored.extend((item.0 != life).then_some((item.0, life)));
-            touched.push(item);
-        }
-        touched.sort_unstable();
-        touched.dedup();
-        for item in touched {
+        let mut work = 0;
+        for item in core::mem::take(&mut self.touched).iter().map(|(item, ())| Place(item)) {
             let lives = self.lives(item, board);
             // The lives that wait for their slots were visited, too.
             work += paired(&self.restored, item.0).count() as u64;
@@ -203,7 +218,8 @@ impl Rules for ListRules {
             let is_complete = || paired(&self.restored, item.0).all(|life| board.placed(life).is_some());
             let remnant = Self::last_life(&lives).filter(|_| has_content(&item) && is_complete());
             let living = lives.iter().filter(|life| !life.is_removed).map(|life| life.latest).max();
-            let new = living.map(|(_, dot)| dot).or(remnant).and_then(|dot| Some(board.placed(dot)?.1));
+            let new =
+                living.or(remnant.map(|life| life.latest)).and_then(|(_, dot)| Some(board.placed(dot)?.1));
             let old = self.slot(&item, board);
             _ = if remnant.is_some() { self.remnants.insert(item) } else { self.remnants.remove(&item) };
             if old == new {
@@ -227,39 +243,46 @@ impl Rules for ListRules {
     fn spare(&self, board: &Board, is_settled: &dyn Fn(Dot) -> bool) -> (BTreeSet<Dot>, Option<Dot>) {
         let unsure = Self::unsure(board, is_settled);
         // The moves and removals that every later writer sees, and the lives with other removals.
-        let (mut sure, mut contested) = (BTreeMap::<Dot, Fate>::new(), BTreeSet::new());
+        let (mut latest, mut removed, mut contested) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
         for (dot, fact) in board.facts() {
             match *fact {
                 Fact::Remove { of, .. } if unsure.contains(&dot) => _ = contested.insert(of),
-                Fact::Remove { of, .. } => sure.entry(of).or_default().is_removed = true,
+                Fact::Remove { of, .. } => _ = removed.insert(of),
                 Fact::Move { of, time, .. } if !unsure.contains(&dot) => {
-                    let fate = sure.entry(of).or_default();
-                    fate.latest_move = fate.latest_move.max(Some((time, dot)));
+                    let latest: &mut Option<Timed> = latest.entry((of, time.round)).or_default();
+                    *latest = Some((time.ticks, dot)).max(*latest);
                 }
                 _ => {}
             }
         }
-        let fate = |life: Dot| sure.get(&life).copied().unwrap_or_default();
-        let is_dropped = |life: Dot| board.fact(life).is_none_or(Fact::is_spent);
         // A removed life is visible only as a remnant.
+        let last_life = |item: &Place| Self::last_life(&self.lives(*item, board)).map(|life| life.first.1);
+        let shown: BTreeSet<Dot> = self.remnants.iter().filter_map(last_life).collect();
         let is_over = |life: Dot| {
-            let is_hidden = !board.is_shown(life);
-            is_settled(life) && fate(life).is_removed && !contested.contains(&life) && is_hidden
+            is_settled(life)
+                && removed.contains(&life)
+                && !contested.contains(&life)
+                && !shown.contains(&life)
         };
+        // The earliest life that stays of each item in each round. No earlier move counts for any.
+        let mut first = BTreeMap::new();
+        for (life, fact) in board.facts().filter(|(life, _)| !is_over(*life)) {
+            if let Some((Place(item), time)) = birth(life, fact) {
+                let first = first.entry((item, time.round)).or_insert((time.ticks, life));
+                *first = (time.ticks, life).min(*first);
+            }
+        }
         let spare = board.facts().filter(|(dot, _)| is_settled(*dot)).filter(|(dot, fact)| match **fact {
             Fact::Insert { .. } | Fact::Restore { .. } => is_over(*dot),
-            Fact::Remove { of, .. } => is_dropped(of) || is_over(of),
+            Fact::Remove { of, .. } => board.fact(of).is_none_or(Fact::is_spent) || is_over(of),
             Fact::Move { of, time, .. } => {
-                is_dropped(of) || fate(of).is_removed || fate(of).latest_move > Some((time, *dot))
+                let (key, timed) = ((of, time.round), (time.ticks, *dot));
+                let is_idle = !unsure.contains(dot) && first.get(&key).is_none_or(|first| *first > timed);
+                is_idle || latest.get(&key).is_some_and(|latest| *latest > Some(timed))
             }
             Fact::Spent { .. } | Fact::Undo(_) => true,
         });
         (spare.map(|(dot, _)| dot).collect(), None)
-    }
-
-    /// A removal kills the content that it has seen, and the rest is a remnant.
-    fn needs_content(&self, _: &Place, _: &Board) -> bool {
-        true
     }
 
     fn way_back(&self, item: &Place, _: Dot, origin: Origin, board: &Board) -> Option<Origin> {
@@ -281,11 +304,13 @@ impl Rules for ListRules {
         (at.saturating_sub(1)..at + 2).for_each(|at| edit.adopt(at, when));
         let Layout { board, rules } = edit.state.layout_mut();
         let (at, lives) = (board.at(None, at, rules.slot(&item, board)), rules.lives(item, board));
-        let latest = lives.iter().map(|life| life.latest.0).max().unwrap_or_default();
         let living = lives.iter().filter(|life| !life.is_removed).max_by_key(|life| life.latest);
-        // A forger may have used up the times of a life.
-        Some(match living.filter(|_| latest < Ticks::MAX) {
-            Some(life) => edit.add_fact(Fact::Move { of: life.first.1, time: edit.time(when, latest), at }),
+        // A forger may have used up the ticks of a round.
+        Some(match living.filter(|_| lives.iter().all(|life| life.latest.0 < Ticks::MAX)) {
+            Some(life) => {
+                let time = Time { round: life.round, ticks: edit.ticks(when, &lives) };
+                edit.add_fact(Fact::Move { of: item.0, time, at })
+            }
             None => edit.renew(item, at, when),
         })
     }
@@ -312,14 +337,35 @@ impl<S: Store> Edit<'_, Arranged<ListRules, S>> {
         (at.saturating_sub(1)..=at).for_each(|at| self.adopt(at, When::Now));
         let at = self.state.layout_mut().board.at(None, at, None);
         // No other fact about the item is older, so it needs no time.
-        let dot = self.begin_life(Fact::Insert { time: Ticks::default(), at });
+        let dot = self.begin_life(Fact::Insert { time: Time::default(), at });
         self.note(dot, Act::Insert, Place(dot), None);
         Place(dot)
     }
 
+    /// Returns the ticks of the next slot of an item, whose lives have not used them up.
+    fn ticks(&self, when: When, lives: &[Life]) -> Ticks {
+        let latest = lives.iter().map(|life| life.latest).max();
+        let after = |ticks: Ticks| ticks.next().unwrap_or(ticks);
+        match (when, latest) {
+            (When::After(ticks), _) => after(latest.map_or(ticks, |(latest, _)| latest.max(ticks))),
+            (When::Now, None) => self.now(),
+            // The rest of that millisecond is left to the other user's undo and redo, which must lose.
+            (When::Now, Some((latest, slot))) if slot.replica() != self.pen.replica() => {
+                self.now().max(Ticks::of_parts(latest.millis() + 1, 0).unwrap_or(after(latest)))
+            }
+            (When::Now, Some((latest, _))) => self.now().max(after(latest)),
+        }
+    }
+
     fn begin_life(&mut self, fact: Fact) -> Dot {
         // A forger may have moved or removed the lives of the next events already.
-        while self.state.layout_mut().rules.fates.get(self.pen.next_dot()).is_some() {
+        let rules = &self.state.layout_mut().rules;
+        let is_named = |dot| {
+            rules.is_removed(dot)
+                || rules.latest(dot, 0).is_some()
+                || paired(&rules.restored, dot).next().is_some()
+        };
+        while is_named(self.pen.next_dot()) {
             self.pen.mint();
         }
         self.add_fact(fact)
@@ -332,11 +378,12 @@ impl<S: Store> Edit<'_, Arranged<ListRules, S>> {
         // The life of a remnant is removed once more. Replicas that have settled while they saw the
         // remnant have kept that life, and this event makes those that settle later keep it, too.
         let remnant = ListRules::last_life(&lives).filter(|_| rules.remnants.contains(&item));
+        let remnant = remnant.map(|life| life.first.1);
         let living = lives.iter().filter(|life| !life.is_removed).map(|life| life.first.1);
         let living = living.filter(|life| !heeds_token || self.replaces(*life));
         let mut last = None;
         for of in living.chain(remnant).collect::<SmallVec<[Dot; 1]>>() {
-            last = Some(self.write_fact(Fact::Remove { of, time: Ticks::default(), is_kept: false }));
+            last = Some(self.write_fact(Fact::Remove { of, time: Time::default(), is_kept: false }));
         }
         // Each update reads all lives of the item, and a forger can give it many.
         last.inspect(|last| self.show_facts(*last))
@@ -345,8 +392,17 @@ impl<S: Store> Edit<'_, Arranged<ListRules, S>> {
     /// Begins a new life of an item, and ends the others.
     fn renew(&mut self, item: Place, at: At, when: When) -> Dot {
         let Layout { board, rules } = self.state.layout_mut();
-        let times = rules.lives(item, board).into_iter().map(|life| life.latest.0);
-        let time = self.time(when, times.filter(|time| *time < Ticks::MAX).max().unwrap_or_default());
+        let mut lives = rules.lives(item, board);
+        lives.retain(|life| life.latest.0 < Ticks::MAX);
+        let round = lives.iter().max_by_key(|life| life.latest).map_or_else(
+            || {
+                (self.pen.after_horizon()..u64::MAX)
+                    .find(|round| rules.latest(item.0, *round).is_none())
+                    .unwrap_or(u64::MAX)
+            },
+            |life| life.round,
+        );
+        let time = Time { round, ticks: self.ticks(when, &lives) };
         self.end_lives(item, false);
         self.begin_life(Fact::Restore { item, time, at })
     }

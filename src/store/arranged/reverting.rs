@@ -8,7 +8,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use super::layout::Layout;
-use super::{Act, Arranged, ArrangedChange, Done, Fact, Origin, Place, Rules, When};
+use super::{Act, Arranged, ArrangedChange, Done, Fact, Origin, Place, Rules, Time, When};
 use crate::blocks::Blocks;
 use crate::causality::{Names, Ticks};
 use crate::store::{Capturing, Edit, KeyedChange, Reverting, Store};
@@ -27,7 +27,7 @@ pub(super) fn capture<C>(
     for (dot, done) in change.journal.take().into_iter().flat_map(|journal| journal.done) {
         let slots = done.origin.iter().flat_map(|origin| [Some(origin.slot), origin.before, origin.after]);
         for slot in slots.flatten().filter(|slot| !capturing.all.contains(*slot)) {
-            inverse.insert(slot, Fact::Spent { time: Ticks::default(), at: None });
+            inverse.insert(slot, Fact::Spent { time: Time::default(), at: None });
         }
         inverse.insert(dot, Fact::Undo(Some(Box::new(Done { has_emptied, ..done }))));
     }
@@ -79,7 +79,7 @@ impl<R: Rules, S: Store> Edit<'_, Arranged<R, S>> {
         let slot = self.slot(item)?;
         let index = board.slots.index(slot);
         let [before, after] = [index.checked_sub(1), Some(index + 1)].map(|at| board.slot_at(slot.list, at?));
-        let (parent, time) = (board.parent(slot.list).copied(), board.fact(slot.dot)?.time());
+        let (parent, time) = (board.parent(slot.list).copied(), board.fact(slot.dot)?.time().ticks);
         Some(Origin { parent, slot: slot.dot, time, before, after, index: index as u64 })
     }
 

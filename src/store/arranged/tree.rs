@@ -9,11 +9,17 @@
 //! This is the algorithm of Kleppmann, Mulligan, Gomes and Beresford (2021). An insertion is the
 //! first move of a node, and a removal is a move to the trash.
 //!
+//! An undo must not revert a later move that has not arrived yet. So it has the ticks of the move
+//! that it undoes, and a move is also skipped if its node is where one with greater ticks has put
+//! it. And it begins a new round, so that it is the one to be skipped if the two make a circle.
+//! Without undos, the log is in the order of ticks, and the first rule never applies.
+//!
 //! Each move is later than all that its writer has seen. So no move can arrive before the longest
 //! prefix of the log that is settled, and the tree after that prefix is final. Of the prefix,
 //! settling keeps the move that has put each node where it is in that tree, which never form a
-//! circle in any order; and the time of its last move. It drops the subtrees in the trash of that
-//! tree, unless a later move names one of their nodes, or an undo log may still need them.
+//! circle in any order; and the time of its last move, unless no node stays. It drops the subtrees
+//! in the trash of that tree, unless a later move names one of their nodes, or an undo log may still
+//! need them.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -21,7 +27,7 @@ use alloc::vec::Vec;
 use super::ancestry::Ancestry;
 use super::dot_map::push;
 use super::layout::{Board, Layout, Trail};
-use super::{Act, Arranged, FREE_STEPS, Fact, List, Origin, Place, Rules, Slot, When};
+use super::{Act, Arranged, FREE_STEPS, Fact, List, Origin, Place, Rules, Slot, Time, When};
 use crate::Dot;
 use crate::causality::Ticks;
 use crate::store::{Change, Edit, Selection, Store};
@@ -45,6 +51,8 @@ pub struct TreeRules {
     log: Vec<Move>,
     /// The number of moves that are done or skipped. The others are new.
     done: usize,
+    /// The removals that an undo log may take back, with their ticks.
+    kept: BTreeSet<(Ticks, Dot)>,
     /// The number of nodes that are shown.
     len: usize,
 }
@@ -60,7 +68,7 @@ struct Node {
 
 #[derive(Clone, Debug)]
 struct Move {
-    time: Ticks,
+    time: Time,
     dot: Dot,
     /// The number of its slot; `None` for a removal.
     slot: Option<u32>,
@@ -71,14 +79,14 @@ struct Move {
 }
 
 impl Move {
-    fn key(&self) -> (Ticks, Dot) {
+    fn key(&self) -> (Time, Dot) {
         (self.time, self.dot)
     }
 }
 
-/// Returns true if a removal can still be undone by a writer that has seen the time `now`.
-fn is_kept(removal: Option<&Fact>, now: Ticks) -> bool {
-    matches!(removal, Some(Fact::Remove { is_kept: true, time, .. }) if now.millis() <= time.millis() + UNDO_MILLIS)
+/// Returns true if an undo log may take back a removal.
+fn is_kept(removal: Option<&Fact>) -> bool {
+    matches!(removal, Some(Fact::Remove { is_kept: true, .. }))
 }
 
 impl TreeRules {
@@ -90,6 +98,16 @@ impl TreeRules {
     #[inline]
     fn shown(&self, node: usize, board: &Board) -> Option<Slot> {
         self.nodes[node].is_shown.then(|| board.slot_of(node))?
+    }
+
+    /// Returns the move that has put a node where it is.
+    fn by(&self, node: usize) -> Option<&Move> {
+        self.nodes[node].by.map(|by| &self.log[by])
+    }
+
+    /// Returns true if the event `dot` has put a node where it is.
+    fn is_by(&self, place: &Place, dot: Dot, board: &Board) -> bool {
+        self.node(place, board).and_then(|node| self.by(node)).is_some_and(|by| by.dot == dot)
     }
 
     /// Returns true if `other` is the node itself or below it.
@@ -117,7 +135,7 @@ impl TreeRules {
     }
 
     /// Undoes the moves from a time and dot on.
-    fn rewind(&mut self, first: (Ticks, Dot), work: &mut u64) {
+    fn rewind(&mut self, first: (Time, Dot), work: &mut u64) {
         while let Some(&Move { node, replaced, .. }) =
             self.log[..self.done].last().filter(|last| last.key() >= first)
         {
@@ -140,8 +158,10 @@ impl TreeRules {
         let max_work = *work + self.nodes.len() as u64 + FREE_STEPS * (self.log.len() - start) as u64;
         let mut ancestry = None;
         for at in start..self.log.len() {
-            let Move { node, parent, .. } = self.log[at];
-            let is_done = if *work <= max_work {
+            let Move { node, parent, time, .. } = self.log[at];
+            let is_done = if self.by(node).is_some_and(|by| by.time.ticks > time.ticks) {
+                false
+            } else if *work <= max_work {
                 !self.contains(node, parent, work)
             } else {
                 ancestry.get_or_insert_with(|| Ancestry::of(self.parents.clone())).try_move(node, parent)
@@ -237,6 +257,7 @@ impl Rules for TreeRules {
         }
         let parent = slot.map_or(TRASH, |slot| slot.list.parent().unwrap_or(TOP));
         let slot = slot.map(|slot| slot.number);
+        self.kept.extend(is_kept(Some(fact)).then(|| (fact.time().ticks, dot)));
         push(&mut self.log, Move { time: fact.time(), dot, slot, node, parent, replaced: None });
     }
 
@@ -247,6 +268,10 @@ impl Rules for TreeRules {
         let mut moved: Vec<usize> =
             self.log.extract_if(self.done.., is_written).map(|moved| moved.node).collect();
         moved.extend(self.replay(&mut 0));
+        // The transaction may have emptied the trash.
+        let kept = moved.iter().filter_map(|node| self.by(*node)).filter(|by| is_kept(board.fact(by.dot)));
+        let kept: Vec<_> = kept.map(|by| (by.time.ticks, by.dot)).collect();
+        self.kept.extend(kept);
         self.arrange(moved, board, &mut Trail::new(), &mut 0);
         self.nodes.truncate(items);
         self.parents.truncate(items);
@@ -271,8 +296,8 @@ impl Rules for TreeRules {
     fn spare(&self, board: &Board, is_settled: &dyn Fn(Dot) -> bool) -> (BTreeSet<Dot>, Option<Dot>) {
         let keys = || board.facts().map(|(dot, fact)| (fact.time(), dot));
         let end = keys().filter(|(_, dot)| !is_settled(*dot)).min();
-        let is_final = |key: &(Ticks, Dot)| end.is_none_or(|end| *key < end);
-        let Some((now, clock)) = keys().filter(is_final).max() else { return (BTreeSet::new(), None) };
+        let is_final = |key: &(Time, Dot)| end.is_none_or(|end| *key < end);
+        let Some((_, clock)) = keys().filter(is_final).max() else { return (BTreeSet::new(), None) };
         let (prefix, later) = self.log.split_at(self.log.partition_point(|moved| is_final(&moved.key())));
         let moves = self.after(prefix.len());
         let roots = roots(&moves);
@@ -282,24 +307,23 @@ impl Rules for TreeRules {
         let named: BTreeSet<usize> = named.filter_map(|node| roots.get(node).copied()).collect();
         let is_garbage = |root: usize| {
             let removal = moves[root].filter(|by| by.parent == TRASH);
-            removal.is_some_and(|by| !named.contains(&root) && !is_kept(board.fact(by.dot), now))
+            removal.is_some_and(|by| !named.contains(&root) && !is_kept(board.fact(by.dot)))
         };
         let is_spare = |moved: &&Move| {
             moves[moved.node].is_none_or(|by| by.dot != moved.dot) || is_garbage(roots[moved.node])
         };
         let spent =
             board.facts().filter(|(dot, fact)| fact.is_spent() && is_settled(*dot)).map(|(dot, _)| dot);
-        (prefix.iter().filter(is_spare).map(|moved| moved.dot).chain(spent).collect(), Some(clock))
-    }
-
-    fn needs_content(&self, item: &Place, board: &Board) -> bool {
-        board.slots.item(item).is_some()
+        let spare: BTreeSet<Dot> =
+            prefix.iter().filter(is_spare).map(|moved| moved.dot).chain(spent).collect();
+        // The first move of an empty tree takes its round from the horizon.
+        let has_nodes = prefix.iter().any(|moved| !spare.contains(&moved.dot));
+        (spare, has_nodes.then_some(clock))
     }
 
     fn way_back(&self, item: &Place, removal: Dot, origin: Origin, board: &Board) -> Option<Origin> {
-        // A replica that has settled knows no later time than this one, so it still has the node.
-        let is_last = self.log[self.nodes[self.node(item, board)?].by?].dot == removal;
-        (is_last && is_kept(board.fact(removal), board.latest)).then_some(origin)
+        // No replica drops the node before a second removal is settled, which this one would have.
+        (self.is_by(item, removal, board) && is_kept(board.fact(removal))).then_some(origin)
     }
 
     fn put<S: Store>(
@@ -316,15 +340,16 @@ impl Rules for TreeRules {
         {
             return None;
         }
-        let (time, at) = (edit.time(when, board.latest), board.at(parent, at, board.slot_of(node)));
+        let at = board.at(parent, at, board.slot_of(node));
+        let time = edit.time(when, Some(item));
         Some(edit.add_fact(Fact::Move { of: item.0, time, at }))
     }
 
     fn remove<S: Store>(edit: &mut Edit<'_, Arranged<Self, S>>, item: Place, act: Act, when: When) {
         let nodes = if edit.pen.has_token() { edit.read_subtrees(item) } else { Vec::from([item]) };
         for node in nodes {
-            let (origin, latest) = (edit.origin(&node), edit.state.layout_mut().board.latest);
-            let (time, is_kept) = (edit.time(when, latest), edit.pen.is_undoable());
+            let origin = edit.origin(&node);
+            let (time, is_kept) = (edit.time(when, Some(node)), edit.pen.is_undoable());
             let removal = edit.add_fact(Fact::Remove { of: node.0, time, is_kept });
             edit.note(removal, act, node, origin);
         }
@@ -336,15 +361,54 @@ impl Rules for TreeRules {
 impl<S: Store> Edit<'_, Arranged<TreeRules, S>> {
     /// Inserts an empty node at a position that exists.
     pub(crate) fn insert_item(&mut self, parent: Option<&Place>, at: usize) -> Place {
+        let time = self.time(When::Now, None);
         let board = &self.state.layout_mut().board;
         // A forger may have moved or removed the nodes of the next events already.
         while board.slots.item(&Place(self.pen.next_dot())).is_some() {
             self.pen.mint();
         }
-        let (latest, at) = (board.latest, board.at(parent, at, None));
-        let dot = self.add_fact(Fact::Insert { time: self.time(When::Now, latest), at });
+        let at = board.at(parent, at, None);
+        let dot = self.add_fact(Fact::Insert { time, at });
         self.note(dot, Act::Insert, Place(dot), None);
         Place(dot)
+    }
+
+    /// Returns the time of the next move of a node. A move that is no undo first empties the trash.
+    fn time(&mut self, when: When, node: Option<Place>) -> Time {
+        let now = matches!(when, When::Now).then(|| self.now());
+        now.into_iter().for_each(|now| self.empty_trash(now));
+        let Some(Layout { board, rules }) = self.layout() else {
+            return Time { round: self.pen.after_horizon(), ticks: now.unwrap_or_default() };
+        };
+        let own = node
+            .and_then(|node| rules.by(rules.node(&node, board)?))
+            .map(|by| by.time.ticks)
+            .unwrap_or_default();
+        let latest = board.latest;
+        let next_tick = latest.ticks.next().map(|ticks| Time { ticks, ..latest });
+        let next_round = latest.round.checked_add(1).map(|round| Time { round, ticks: Ticks::default() });
+        // Only a forger reaches the greatest ticks or rounds.
+        let (next, ticks) = match now {
+            Some(now) => (next_tick.or(next_round), now.max(own.next().unwrap_or(own))),
+            None => (next_round.or(next_tick), own),
+        };
+        let next = next.unwrap_or(latest);
+        Time { ticks: next.ticks.max(ticks), ..next }
+    }
+
+    /// Removes the nodes once more that an undo log has removed too long ago, so that settling drops
+    /// them. That takes an event: replicas must agree whether an undo has come in time.
+    fn empty_trash(&mut self, now: Ticks) {
+        while let Some((Layout { board, rules }, _)) = self.state.layout.as_deref_mut()
+            && rules.kept.first().is_some_and(|(ticks, _)| ticks.millis() + UNDO_MILLIS < now.millis())
+            && let Some((ticks, removal)) = rules.kept.pop_first()
+        {
+            let Some(&Fact::Remove { of, is_kept: true, time }) = board.fact(removal) else { continue };
+            if time.ticks == ticks && rules.is_by(&Place(of), removal, board) {
+                let time = self.time(When::After(ticks), Some(Place(of)));
+                self.add_fact(Fact::Remove { of, time, is_kept: false });
+            }
+        }
     }
 
     /// Returns the largest subtrees within that of `top` of which the token has every fact.

@@ -12,7 +12,8 @@ fn forge<S: Subject<Change: serde::Serialize + serde::de::DeserializeOwned>>(see
         let [of, other] = [(); 2].map(|()| dot([1, 9][dice.below(2)], dice.below(12)));
         let at = [json!("top"), json!({"below": other}), json!({"before": other}), json!({"after": other})];
         let times = [(0, 0), (5, 0), (u64::MAX >> 16, 0xFFFE)];
-        let (at, time) = (&at[dice.below(4)], times[dice.below(3)]);
+        let (at, round) = (&at[dice.below(4)], [0, 0, 1, u64::MAX][dice.below(4)]);
+        let time = json!({"round": round, "ticks": times[dice.below(3)]});
         let facts = [
             json!({"insert": {"time": time, "at": at}}),
             json!({"move": {"of": of, "time": time, "at": at}}),
@@ -71,7 +72,7 @@ fn a_chain_of_shown_and_removed_nodes_takes_linear_memory() {
     tree.edit_at(1, |tree| nodes.iter().skip(1).step_by(2).for_each(|node| _ = tree.remove(node)));
     let moves = nodes.windows(2).rev();
     let delta = delta_of(
-        moves.map(|pair| json!({"move": {"of": pair[1], "time": (5, 0), "at": {"below": pair[0]}}})),
+        moves.map(|pair| json!({"move": {"of": pair[1], "time": {"round": 0, "ticks": (5, 0)}, "at": {"below": pair[0]}}})),
     );
     let memory = allocation_counter::measure(|| _ = tree.apply(delta));
     assert_eq!(tree.len(), 2_000);
@@ -82,7 +83,8 @@ fn a_chain_of_shown_and_removed_nodes_takes_linear_memory() {
 fn an_item_with_many_lives_is_removed_in_one_pass() {
     let mut list = replica::<Rows>(1);
     list.edit_at(0, |list| list.push().set(1));
-    let restore = json!({"restore": {"item": list.place(0), "time": (5, 0), "at": "top"}});
+    let restore =
+        json!({"restore": {"item": list.place(0), "time": {"round": 0, "ticks": (5, 0)}, "at": "top"}});
     list.apply(delta_of(std::iter::repeat_n(restore, 1_000)));
     let memory = allocation_counter::measure(|| _ = list.edit_at(9, |list| list.remove(0)));
     assert!(list.is_empty());
@@ -94,7 +96,7 @@ fn lives_that_wait_count_as_work() {
     let mut list = replica::<Rows>(1);
     list.edit_at(0, |list| list.push().set(1));
     let missing = Dot::new(ReplicaId::from_u128(8), 1);
-    let restore = json!({"restore": {"item": list.place(0), "time": (5, 0), "at": {"after": missing}}});
+    let restore = json!({"restore": {"item": list.place(0), "time": {"round": 0, "ticks": (5, 0)}, "at": {"after": missing}}});
     let all = delta_of::<Rows>(std::iter::repeat_n(restore, 500));
     let mut state = list.into_state();
     all.events().dots().for_each(|dot| _ = state.apply(all.only(&Version::from_iter([dot]))));

@@ -84,6 +84,32 @@ fn an_undo_leaves_the_later_move_of_another_user() {
     assert_eq!(values(&ada), [2, 3, 1, 0]);
 }
 
+/// Ben's move is the later one by its time, or only because he has seen Ada's.
+#[test]
+fn an_undo_leaves_a_later_move_that_has_not_arrived() {
+    for (now, is_circle) in [(2_000, false), (0, false), (2_000, true), (0, true)] {
+        let ((mut ada, nodes), mut undo) = (tree(&[None, Some(0), None, None]), UndoLog::new());
+        undo.edit_at(&mut ada, 1_000, |tree| tree.move_to(&nodes[1], None, 0));
+        let [node, parent] = if is_circle { [0, 1] } else { [1, 2] }.map(|n| nodes[n]);
+        let later = copy(0, &ada).edit_at(now, |tree| tree.move_to(&node, Some(&parent), 0)).delta;
+        ada.edit_at(3_000, |tree| tree.move_to(&nodes[3], None, 3));
+        undo.undo(&mut ada);
+        ada.apply(later);
+        assert_eq!(show(&ada), if is_circle { "1 /0 2 3" } else { "0 2 /1 3" });
+    }
+    for (now, removes) in [(2_000, false), (0, false), (2_000, true), (0, true)] {
+        let (mut ada, mut undo) = (rows(4), UndoLog::new().with_window(0));
+        undo.edit_at(&mut ada, 1_000, |list| list.move_to(0, 1));
+        let later = copy(0, &ada).edit_at(now, |list| list.move_to(1, 3)).delta;
+        if removes {
+            undo.edit_at(&mut ada, 3_000, |list| list.remove(1));
+        }
+        (undo.undo(&mut ada), undo.redo(&mut ada), undo.undo(&mut ada)).2.unwrap();
+        ada.apply(later);
+        assert_eq!(values(&ada), [1, 2, 3, 0]);
+    }
+}
+
 #[test]
 fn a_user_can_choose_to_undo_a_move_over_that_of_another() {
     let (mut ada, mut undo) = (rows(3), UndoLog::new().undo_over_others());
@@ -126,7 +152,7 @@ fn two_users_who_undo_end_where_both_were() {
 }
 
 #[test]
-fn an_item_that_a_write_has_brought_back_stays_where_it_was_inserted() {
+fn an_item_that_a_write_has_brought_back_stays_where_it_was() {
     let mut ada = rows(3);
     ada.edit_at(1, |list| list.move_to(1, 2));
     let write = copy(2, &ada).edit_at(2, |list| list.get_mut(2).unwrap().set(7)).delta;
@@ -134,12 +160,12 @@ fn an_item_that_a_write_has_brought_back_stays_where_it_was_inserted() {
     ada.apply(write);
     let (mut early, horizon) = (copy(3, &ada), ada.version().clone());
     early.settle(&horizon);
-    assert_eq!(values(&early), [0, 7, 2]);
+    assert_eq!(values(&early), [0, 2, 7]);
     // One replica settles before these writes, and the other one after them.
     early.apply(ada.edit_at(3, |list| list.insert(2).set(8)).delta);
-    early.apply(ada.edit_at(4, |list| list.get_mut(1).unwrap().clear()).delta);
+    early.apply(ada.edit_at(4, |list| list.get_mut(3).unwrap().clear()).delta);
     ada.settle(&horizon);
-    assert_eq!((ada.state(), values(&ada), ada.len()), (early.state(), vec![0, 8, 2], 4));
+    assert_eq!((ada.state(), values(&ada), ada.len()), (early.state(), vec![0, 2, 8], 4));
 }
 
 #[test]
@@ -151,6 +177,35 @@ fn settling_drops_removed_items_and_their_key() {
     assert!(board.is_empty());
     settle(&mut board);
     assert!(Store::is_empty(&**board));
+}
+
+#[test]
+fn settling_drops_a_removed_tree_and_its_key() {
+    let mut ada = replica::<Map<u8, Tree>>(1);
+    ada.edit_at(9_000, |trees| trees.entry(1).push(None));
+    ada.edit_at(9_000, |trees| trees.remove(&1));
+    let (mut ben, horizon) = (copy(2, &ada), ada.version().clone());
+    ada.settle(&horizon);
+    assert!(Store::is_empty(&**ada));
+    // The clock has gone back, and Ben still has the earlier moves.
+    let mut eve = copy(3, &ada);
+    ben.apply(eve.edit_at(5, |trees| trees.entry(1).push(None)).delta);
+    ben.settle(&horizon);
+    assert_eq!(ben.state(), eve.state());
+}
+
+#[test]
+fn a_queue_does_not_grow() {
+    let size = |items: u32| {
+        let mut queue = rows(3);
+        for n in 0..items {
+            queue.edit_at(0, |queue| (queue.push().set(0), queue.remove(0)));
+            (n % 7 == 0).then(|| settle(&mut queue));
+        }
+        settle(&mut queue);
+        queue.state().encode().len()
+    };
+    assert!(size(1_000) < size(100) + 10);
 }
 
 #[test]
