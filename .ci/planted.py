@@ -84,8 +84,8 @@ MISTAKES = [
     (
         "a transaction claims its first event only",
         "store/transaction.rs",
-        "self.seen.insert_run(self.pen.replica(), first, last);",
-        "{ let _ = last; self.seen.insert_run(self.pen.replica(), first, first); }",
+        "seen.insert_run(author.replica(), first, last);",
+        "{ let _ = last; seen.insert_run(author.replica(), first, first); }",
     ),
     (
         "a state with more events counts as one with all events",

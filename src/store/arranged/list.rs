@@ -199,8 +199,8 @@ impl Rules for ListRules {
     fn touch(&mut self, item: Option<&Place>, board: &Board) {
         // The content decides only about removed items.
         let Some(item) = item else {
-            let removed = self.removals.iter().filter_map(|(life, _)| item_of(life, board));
-            return removed.for_each(|item| _ = self.touched.get_or(item.0, ()));
+            let removed: Vec<_> = self.removals.iter().filter_map(|(life, _)| item_of(life, board)).collect();
+            return removed.into_iter().for_each(|item| self.mark(item));
         };
         if self.is_removed(item.0) || paired(&self.restored, item.0).next().is_some() {
             self.mark(*item);
