@@ -26,6 +26,9 @@ const MANY: usize = 512;
 /// times its length.
 const LONGEST: usize = 11;
 
+/// The number of codes that are read from one word.
+const IN_WORD: usize = 57 / LONGEST;
+
 /// The number of parts that are unpacked side by side.
 const PARTS: usize = 4;
 
@@ -191,53 +194,33 @@ impl BitWriter {
 /// Reads bits, and zeroes after the last one.
 struct BitReader<'a> {
     bytes: &'a [u8],
-    /// The next bits, from the highest on, and their number.
-    next: u64,
-    count: usize,
-    /// The number of all bits that are left.
-    left: usize,
+    /// The number of bits that were read.
+    at: usize,
 }
 
 impl<'a> BitReader<'a> {
     fn new(bytes: &'a [u8]) -> Self {
-        BitReader { bytes, next: 0, count: 0, left: 8 * bytes.len() }
+        BitReader { bytes, at: 0 }
     }
 
-    /// Returns the next bits, at most 32.
+    /// Returns at least 57 next bits, from the highest on.
     #[inline]
-    #[allow(clippy::cast_possible_truncation, reason = "at most 32 bits")]
-    fn peek(&mut self, count: usize) -> usize {
-        if self.count < 32 {
-            let mut word = [0; 4];
-            if let Some((first, rest)) = self.bytes.split_first_chunk() {
-                (word, self.bytes) = (*first, rest);
-            } else {
-                word[..self.bytes.len()].copy_from_slice(self.bytes);
-                self.bytes = &[];
-            }
-            self.next |= u64::from(u32::from_be_bytes(word)) << (32 - self.count);
-            self.count += 32;
-        }
-        (self.next >> (64 - count)) as usize
-    }
-
-    #[inline]
-    fn skip(&mut self, count: u8) {
-        self.next <<= count;
-        self.count -= usize::from(count);
-        // After the last bit this wraps to a large number, with which `is_at_end` returns false.
-        self.left = self.left.wrapping_sub(count.into());
+    fn peek(&self) -> u64 {
+        let rest = self.bytes.get(self.at / 8..).unwrap_or_default();
+        let word = rest.first_chunk().copied();
+        let word = word.unwrap_or_else(|| array::from_fn(|at| rest.get(at).copied().unwrap_or(0)));
+        u64::from_be_bytes(word) << (self.at % 8)
     }
 
     fn take(&mut self, count: u8) -> u8 {
-        let bits = self.peek(count.into());
-        self.skip(count);
+        let bits = self.peek() >> (64 - count);
+        self.at += usize::from(count);
         bits.to_le_bytes()[0]
     }
 
     /// Returns true if nothing is left but zeroes that fill the last byte.
     fn is_at_end(&self) -> bool {
-        self.left < 8 && self.next == 0
+        self.at.div_ceil(8) == self.bytes.len() && self.peek() == 0
     }
 }
 
@@ -252,17 +235,21 @@ fn pack(bytes: &[u8]) -> [Vec<u8>; 1 + PARTS] {
         table
     };
     let tables: Vec<_> = book.lengths.iter().map(table).collect();
-    let mut parts = parts(bytes);
+    let (after, mut parts) = (book.places.map(|place| &tables[place]), parts(bytes));
     array::from_fn(|at| {
         let mut out = BitWriter::default();
         if at == 0 {
             book.write(&mut out);
             return out.finish();
         }
-        for (before, byte) in pairs(parts.next().unwrap_or_default()) {
-            let (code, len) = tables[book.places[before]][byte];
-            out.put(code, len);
+        let (part, mut before) = (parts.next().unwrap_or_default(), 0);
+        let mut code = |byte: u8| after[mem::replace(&mut before, usize::from(byte))][usize::from(byte)];
+        let (twos, last) = part.as_chunks();
+        out.bytes.reserve(part.len() / 2);
+        for [(first, first_len), (second, len)] in twos.iter().map(|two| two.map(&mut code)) {
+            out.put(first << len | second, first_len + len);
         }
+        last.iter().map(|byte| code(*byte)).for_each(|(code, len)| out.put(code, len));
         out.finish()
     })
 }
@@ -272,29 +259,36 @@ fn unpack(n: usize, packed: &[Vec<u8>; 1 + PARTS]) -> Option<Vec<u8>> {
     let [mut head, mut parts @ ..] = packed.each_ref().map(|packed| BitReader::new(packed));
     let book = Book::read(n / MANY, &mut head)?;
     let table = |lengths: &Lengths| {
-        let mut table = [(0, 0); 1 << LONGEST];
+        let mut table = [[0; 2]; 1 << LONGEST];
         for (byte, len, code) in codes(lengths) {
-            let with_code = table.iter_mut().skip(code).take((1 << LONGEST) >> len);
-            with_code.for_each(|entry| *entry = (byte, len));
+            table.get_mut(code..code + ((1 << LONGEST) >> len)).unwrap_or_default().fill([byte, len]);
         }
         table
     };
     // Each entry is for some next bits: the byte with the code that these begin with, and the
     // length of the code.
     let tables: Vec<_> = book.lengths.iter().map(table).collect();
+    let after = book.places.map(|place| &tables[place]);
     let mut bytes = alloc::vec![0; n];
     let size = n.div_ceil(PARTS);
     let mut rows = bytes.chunks_mut(size);
     let mut rows: [&mut [u8]; PARTS] = array::from_fn(|_| rows.next().unwrap_or_default());
     let (mut before, mut is_sound) = ([0_u8; PARTS], true);
+    let mut unpack = |some: &mut [u8], bits: &mut BitReader<'_>, before: &mut u8| {
+        let mut word = bits.peek();
+        for next in some {
+            let [byte, len] = after[usize::from(*before)][(word >> (64 - LONGEST)) as usize];
+            (word, bits.at) = (word << len, bits.at + usize::from(len));
+            is_sound &= len > 0;
+            (*before, *next) = (byte, byte);
+        }
+    };
     // Side by side, because each code has to wait for the one before.
-    for at in 0..size {
+    for _ in 0..size.div_ceil(IN_WORD) {
         for ((row, bits), before) in rows.iter_mut().zip(&mut parts).zip(&mut before) {
-            if let Some(next) = row.get_mut(at) {
-                let (byte, len) = tables[book.places[usize::from(*before)]][bits.peek(LONGEST)];
-                bits.skip(len);
-                is_sound &= len > 0;
-                (*before, *next) = (byte, byte);
+            match row.split_off_mut(..IN_WORD) {
+                Some(some) => unpack(some, bits, before),
+                None => unpack(mem::take(row), bits, before),
             }
         }
     }
