@@ -22,7 +22,7 @@ use super::{
     BLOCK, Columns, DecodeError, Element, FactList, Few, Input, Output, Shape, Wrong, few, pack, shape,
 };
 use crate::Dot;
-use crate::store::seq::{Direction, MOST_ELEMENTS, Victims, give_values};
+use crate::store::seq::{Chain, Direction, MOST_ELEMENTS, Victims, give_values};
 use crate::store::{Chars, Deletion, Run, Seq, SeqChange, Values};
 
 /// Values that can be encoded together.
@@ -194,6 +194,19 @@ fn read_values<V: Stretch>(
     read(usize::try_from(total).unwrap_or(usize::MAX), input)
 }
 
+/// The bytes after the values for each run that waits for its parent. A reader grants memory for
+/// each byte, and such a run needs more than its entry pays for.
+const WAITING_PADDING: [u8; 2] = [0; 2];
+
+/// Reads the padding of some waiting runs, and charges their memory.
+fn afford_waiting(runs: usize, input: &mut Input<'_>) -> Result<(), DecodeError> {
+    for _ in 0..runs {
+        let padding = [input.byte()?, input.byte()?];
+        input.check(padding == WAITING_PADDING, Wrong::Number)?;
+    }
+    input.room::<[u8; 400]>(runs)
+}
+
 impl<V: Stretch> Columns for Seq<V> {
     /// A sequence keeps all its unsettled events, so two states with the same events agree on it.
     fn list_facts(&self, list: &mut FactList) {
@@ -210,8 +223,11 @@ impl<V: Stretch> Columns for Seq<V> {
     fn write_column(stores: &[&Self], writer: &mut FactWriter<'_, '_>) {
         let table = writer.table();
         for seq in stores {
-            state::write(&seq.to_saved(writer.names(), &table), &table, writer);
+            let saved = seq.to_saved(writer.names(), &table);
+            state::write(&saved, &table, writer);
             seq.saved_values().save(writer.out);
+            let waiting = Chain::count_runs(saved.chains.iter().filter(|chain| chain.is_waiting));
+            (0..waiting).for_each(|_| writer.out.put(&WAITING_PADDING));
         }
     }
 
@@ -225,7 +241,13 @@ impl<V: Stretch> Columns for Seq<V> {
             let (saved, entries) = state::read(&names, reader)?;
             let lens = saved.chains.iter().filter(|chain| !chain.is_deleted).map(|chain| chain.len.into());
             let values = read_values(lens, reader.input, V::load)?;
-            take(reader.input.ok(Seq::load(&names, saved, values), Wrong::Order)?);
+            let mut afforded = Ok(());
+            let seq = Seq::load(&names, saved, values, |waiting| {
+                afforded = afford_waiting(waiting, reader.input);
+                afforded.is_ok()
+            });
+            afforded?;
+            take(reader.input.ok(seq, Wrong::Order)?);
             reader.input.release::<state::EntryRoom>(entries);
         }
         Ok(())

@@ -154,7 +154,7 @@ impl<V> DotsChange<V> {
 
     /// Adds an event, unless it exists already.
     #[inline]
-    pub(super) fn insert(&mut self, event: Event<V>) {
+    pub(crate) fn insert(&mut self, event: Event<V>) {
         if self.events.is_empty() {
             self.events = Blocks::one(event);
         } else if let Err(place) = self.events.find(|other| other.dot.cmp(&event.dot)) {
@@ -163,11 +163,9 @@ impl<V> DotsChange<V> {
         }
     }
 
-    /// Removes an event.
-    pub(super) fn remove(&mut self, dot: Dot) {
-        if let Ok(place) = self.events.find(|other| other.dot.cmp(&dot)) {
-            self.events.remove(place);
-        }
+    /// Removes and returns an event.
+    pub(crate) fn remove(&mut self, dot: Dot) -> Option<Event<V>> {
+        self.events.remove(self.events.find(|other| other.dot.cmp(&dot)).ok()?)
     }
 
     /// Keeps facts that the transaction has killed, except for those that it wrote itself. The
@@ -197,7 +195,7 @@ impl<V> DotsChange<V> {
     }
 
     /// Returns the kept facts.
-    pub(super) fn lost(&self) -> impl Iterator<Item = &(Tag, V)> {
+    pub(crate) fn lost(&self) -> impl Iterator<Item = &(Tag, V)> {
         self.lost.iter()
     }
 

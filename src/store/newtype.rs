@@ -118,6 +118,17 @@ pub trait Newtype: Default + Clone {
         self.inner().witness(names, own)
     }
 
+    /// Adds the last transaction to an inverse. By default, the inner store does.
+    #[doc(hidden)]
+    fn capture_facts(
+        &self,
+        change: &mut <Self::Inner as Editable>::Change,
+        inverse: &mut <Self::Inner as Editable>::Change,
+        capturing: Capturing<'_>,
+    ) {
+        self.inner().capture(change, inverse, capturing);
+    }
+
     /// Undoes earlier transactions. By default, the inner store does.
     #[doc(hidden)]
     fn revert_facts(
@@ -246,7 +257,7 @@ impl<T: Newtype> Store for T {
     }
 
     fn capture(&self, change: &mut Self::Change, inverse: &mut Self::Change, capturing: Capturing<'_>) {
-        self.inner().capture(change, inverse, capturing.within(T::UNDONE));
+        self.capture_facts(change, inverse, capturing.within(T::UNDONE));
     }
 
     fn witness(&self, names: &Names, own: &Version) -> Option<Self::Change> {

@@ -9,9 +9,10 @@
 //!
 //! An inverse is a change, of which each event stands for a fact. If the event adds something, the
 //! transaction has killed that fact; where settling combines or drops facts, it may also have added
-//! it. Other events name facts that were there afterwards.
+//! it. Other events name facts that were there afterwards. The kills of an event are elements to which
+//! its fact refers.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use super::{Causal, Change, Delta, Pen, Selection, Settled, Store};
@@ -60,11 +61,13 @@ impl<S: Store> Default for Inverse<S> {
 /// A transaction that has taken effect, while its inverse is being made.
 #[derive(Clone, Copy, Debug)]
 pub struct Capturing<'a> {
-    pub(super) names: &'a Names,
+    pub(crate) names: &'a Names,
     /// The events of the transaction.
     pub(super) events: &'a Version,
     /// These events, and those of the transactions that are undone together with it.
-    pub(super) all: &'a Version,
+    pub(crate) all: &'a Version,
+    /// True if some of these are settled.
+    pub(super) has_settled: bool,
     pub(super) rule: Rule,
 }
 
@@ -94,7 +97,8 @@ impl<S: Store> Causal<S> {
     pub(crate) fn capture(&self, delta: &mut Delta<S>, inverse: &mut Inverse<S>) {
         inverse.events.union(&delta.events);
         let (names, events, all) = (self.names(), &delta.events, &inverse.events);
-        let capturing = Capturing { names, events, all, rule: Rule::Leaf };
+        let has_settled = self.context.horizon.intersects(all);
+        let capturing = Capturing { names, events, all, has_settled, rule: Rule::Leaf };
         self.store.capture(&mut delta.change, &mut inverse.change, capturing);
     }
 }
@@ -115,8 +119,6 @@ pub struct Reverting<'a> {
     pub(super) rule: Rule,
     /// True if registers return to their earlier values even if others have written there since.
     pub(super) goes_over_others: bool,
-    /// The elements of a text to which marks are attached.
-    pub(crate) anchors: BTreeSet<Dot>,
 }
 
 impl<'a> Reverting<'a> {
@@ -135,7 +137,6 @@ impl<'a> Reverting<'a> {
             blocked: 0,
             rule: Rule::Leaf,
             goes_over_others,
-            anchors: BTreeSet::new(),
         }
     }
 
@@ -150,7 +151,8 @@ impl<'a> Reverting<'a> {
 
     /// Notes that a fact was put back by an event.
     pub(crate) fn note(&mut self, fact: Option<Dot>, new: Option<Dot>) {
-        let Some((fact, new)) = fact.zip(new) else { return };
+        // A mark that an undo has moved has a successor already, which a redo replaces in turn.
+        let Some((fact, new)) = fact.map(|fact| self.now(fact)).zip(new) else { return };
         // Facts that were written in a row are mostly put back in a row, as one run.
         let follows = |dot: Dot, first: Dot, len: u64| {
             dot.replica() == first.replica() && dot.counter() == first.counter() + len
@@ -310,7 +312,7 @@ impl Successors {
                 .extend(runs.map(|(replica, first, last)| (Dot::trusted(replica, first), last - first + 1)));
             change.visit(&mut |step| {
                 needed.push((step.dot, step.len));
-                needed.extend(step.names.iter().map(|dot| (*dot, 1)));
+                needed.extend(step.names.iter().chain(step.kills).map(|dot| (*dot, 1)));
             });
         }
         let needed = Version::from_runs(needed);

@@ -35,6 +35,7 @@
 //! The tree is that of Fugue: Weidner and Kleppmann, *The Art of the Fugue* (2023).
 
 mod anchor;
+mod capturing;
 mod change;
 mod content;
 mod deletion;
@@ -46,6 +47,7 @@ mod radix;
 mod removed;
 mod reverting;
 mod saved;
+mod span;
 mod splices;
 mod tombstones;
 mod values;
@@ -70,6 +72,7 @@ use self::content::{Content, later, small};
 pub use self::deletion::Deletion;
 pub(crate) use self::deletion::{Direction, Victims};
 use self::removed::{Entry, Removed};
+pub(crate) use self::reverting::Pins;
 pub(crate) use self::saved::{Chain, Saved};
 pub use self::splices::Splice;
 pub use self::values::{Chars, Values};
@@ -580,7 +583,7 @@ impl<V: Values + Eq> Store for Seq<V> {
 
     fn revert(edit: &mut Edit<'_, Self>, inverse: Self::Change, reverting: &mut Reverting<'_>) {
         if !inverse.is_empty() {
-            edit.revert_elements(inverse, reverting);
+            edit.revert_elements(inverse, &Pins::default(), reverting);
         }
     }
 }

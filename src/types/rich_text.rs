@@ -11,6 +11,7 @@
 
 mod diff;
 mod index;
+mod reverting;
 
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
@@ -24,10 +25,10 @@ pub use self::diff::{Marked, RichTextDiff};
 use self::index::{Index, View};
 use crate::causality::{Names, Ticks};
 use crate::store::{
-    Applying, Change, Chars, Comparison, Dots, Earlier, Edit, Editable, Key, Keyed, Newtype, Pen, Reverting,
-    Rule, Seq, Settling, Store, Successors, Value,
+    Applying, Capturing, Change, Chars, Comparison, Dots, Earlier, Edit, Editable, Key, Keyed, Newtype, Pen,
+    Reverting, Rule, Seq, Settling, Store, Value,
 };
-use crate::{Anchor, Causal, Dot, Text, record};
+use crate::{Anchor, Causal, Dot, Text, Version, record};
 
 /// A text that several people write at once, with marks: bold, colors, links, comments.
 ///
@@ -98,8 +99,8 @@ use crate::{Anchor, Causal, Dot, Text, record};
 /// The text costs as much as a [`Text`]. A mark takes some 200 bytes beside its name and value, until
 /// a transaction writes another one of its name that covers it. It then leaves up to two removed
 /// characters, until that is settled. Among `m` marks, writing or watching one takes `O(log² m)`, and
-/// `O(log m)` for each that it overlaps. The first write after loading, joining, settling or undoing
-/// takes `O(m log m)`.
+/// `O(log m)` for each that it overlaps. The first write after loading, joining or undoing, or after settling
+/// removed marks, takes `O(m log m)`.
 ///
 /// # Not for
 ///
@@ -129,6 +130,8 @@ record! {
         marks: Keyed<K, Dots<Mark<V>>>,
     }
 }
+
+type Changes<K, V> = <Parts<K, V> as Editable>::Change;
 
 /// The time of a mark; where it begins and ends, and its value, or `None` if it takes marks of its
 /// name away.
@@ -314,21 +317,21 @@ impl<K: Key, V: Value> Edit<'_, RichText<K, V>> {
     /// the end.
     #[must_use]
     pub fn try_insert(&mut self, at: usize, text: &str) -> bool {
-        self.try_replace(at..at, text)
+        self.write_text(|all| all.try_insert(at, text))
     }
 
     /// Removes like [`remove`](Self::remove). Returns false, and writes nothing, if the text does
     /// not have the range.
     #[must_use]
     pub fn try_remove(&mut self, range: Range<usize>) -> bool {
-        self.try_replace(range, "")
+        self.write_text(|all| all.try_remove(range))
     }
 
     /// Replaces like [`replace`](Self::replace). Returns false, and writes nothing, if the text does
     /// not have the range.
     #[must_use]
     pub fn try_replace(&mut self, range: Range<usize>, text: &str) -> bool {
-        self.text().has(&range).then(|| self.replace(range, text)).is_some()
+        self.write_text(|all| all.try_replace(range, text))
     }
 
     /// Removes all characters and marks.
@@ -496,12 +499,13 @@ impl<K: Key, V: Value> Edit<'_, RichText<K, V>> {
     }
 
     /// Writes to the text, and keeps the index of the marks.
-    fn write_text(&mut self, write: impl FnOnce(&mut Edit<'_, Text>)) {
+    fn write_text<R>(&mut self, write: impl FnOnce(&mut Edit<'_, Text>) -> R) -> R {
         let index = self.state.index.take();
-        write(&mut self.inner().text);
+        let result = write(&mut self.inner().text);
         // A forged mark may wait for a character that is written here.
         let inserted = self.change.text.runs.last().map(|run| run.first);
         self.state.reindex(self.pen.names(), index, |index, view| index.wake(view, inserted));
+        result
     }
 }
 
@@ -525,7 +529,7 @@ impl<K: Key, V: Value> Newtype for RichText<K, V> {
         !self.text().is_empty()
     }
 
-    fn apply_facts(&mut self, change: <Parts<K, V> as Editable>::Change, applying: &mut Applying<'_>) {
+    fn apply_facts(&mut self, change: Changes<K, V>, applying: &mut Applying<'_>) {
         if change.is_empty() {
             return;
         }
@@ -547,13 +551,13 @@ impl<K: Key, V: Value> Newtype for RichText<K, V> {
         });
     }
 
-    fn tidy_facts(&mut self, change: &mut <Parts<K, V> as Editable>::Change, pen: &Pen<'_>) {
+    fn tidy_facts(&mut self, change: &mut Changes<K, V>, pen: &Pen<'_>) {
         // No mark comes or goes, so the index stays.
         self.parts.tidy(change, pen);
     }
 
     /// Only the marks that the change names are copied, and not all of their names.
-    fn copy_before(&self, change: &<Parts<K, V> as Editable>::Change, earlier: &Earlier<'_>) -> Self {
+    fn copy_before(&self, change: &Changes<K, V>, earlier: &Earlier<'_>) -> Self {
         let (mut before, nothing) = (RichText::default(), Dots::default());
         let Parts { text, marks } = &self.parts;
         // A tombstone with a mark must not seem new if the change has it again.
@@ -569,11 +573,13 @@ impl<K: Key, V: Value> Newtype for RichText<K, V> {
     }
 
     fn settle_parts(&mut self, settling: &Settling) {
-        let Parts { text, marks } = self.inner_mut();
+        // The places of removed marks may be dropped.
+        self.index.take_if(|index| index.has_removed());
+        let Parts { text, marks } = &mut self.parts;
         text.inner_mut().settle_except(settling, Parts::pins(marks));
     }
 
-    fn clear_facts(&mut self, change: &mut <Parts<K, V> as Editable>::Change, pen: &Pen<'_>) {
+    fn clear_facts(&mut self, change: &mut Changes<K, V>, pen: &Pen<'_>) {
         let mut parts = self.inner_mut().edit(change, pen);
         parts.text.inner().delete_again(Parts::pins(&parts.marks));
         parts.text.clear();
@@ -582,68 +588,24 @@ impl<K: Key, V: Value> Newtype for RichText<K, V> {
 
     const UNDONE: Option<Rule> = Some(Rule::Each);
 
-    /// Characters that are put back have new events, and get the marks of the old ones.
-    fn revert_facts(
-        edit: &mut Edit<'_, Self>,
-        mut inverse: <Parts<K, V> as Editable>::Change,
-        reverting: &mut Reverting<'_>,
+    /// Marks are no witnesses, since a text without characters reads as absent.
+    fn find_witness(&self, names: &Names, own: &Version) -> Option<Changes<K, V>> {
+        let mut witness = Changes::<K, V>::default();
+        witness.text = self.text().witness(names, own)?;
+        Some(witness)
+    }
+
+    fn capture_facts(
+        &self,
+        change: &mut Changes<K, V>,
+        inverse: &mut Changes<K, V>,
+        capturing: Capturing<'_>,
     ) {
-        let mut parts = edit.inner();
-        let (names, before) = (parts.marks.pen.names(), reverting.put_back.len());
-        let marks = parts.marks.iter().flat_map(|(_, marks)| marks.with_dots(names));
-        let mut released: BTreeMap<Dot, _> = marks.map(|(dot, mark)| (dot, pins(mark))).collect();
-        reverting.anchors = Parts::pins(&parts.marks).collect();
-        Text::revert(&mut parts.text, inverse.text, reverting);
-        let (anchors, mut new) = (core::mem::take(&mut reverting.anchors), Successors::default());
-        new.extend(reverting.put_back[before..].iter().copied());
-        parts.text.inner().state.unpack(names);
-        // The characters of an earlier mark may have been put back since. Those that are still
-        // removed may be settled elsewhere, unless another mark is attached to them.
-        let now = |dot| new.now(reverting.now_since(dot));
-        let now = |anchor: Anchor| match anchor.element() {
-            Some(dot) if anchors.contains(&now(dot)) => Some(anchor.map(now)),
-            _ => Newtype::inner(&*parts.text).visible_anchor(names, anchor, now),
-        };
-        inverse.marks.keys.for_each_value(|marks| {
-            marks.events.for_each_mut(|event| {
-                if let Some((_, (from, to, _))) = &mut event.add {
-                    (*from, *to) =
-                        now(*from).zip(now(*to)).unwrap_or((Anchor::Before(None), Anchor::Before(None)));
-                }
-            });
-        });
-        Keyed::revert(&mut parts.marks, inverse.marks, reverting);
-        let follow = |anchor: &Anchor| match anchor {
-            Anchor::After(_) => anchor.map(|dot| new.now(dot)),
-            // New characters come after a tombstone to which a mark is attached.
-            Anchor::Before(_) => *anchor,
-        };
-        let (pen, mut moved) = (parts.marks.pen, Vec::new());
-        for (name, marks) in &*parts.marks {
-            for (dot, (time, (from, to, value))) in marks.with_dots(pen.names()) {
-                let ends = (follow(from), follow(to));
-                if ends != (*from, *to) {
-                    moved.push((name.clone(), dot, (*time, (ends.0, ends.1, value.clone()))));
-                }
-            }
-        }
-        for (name, dot, mark) in moved {
-            let mut marks = parts.marks.entry(name);
-            // An undo removes nothing that others have written. So their marks stay, and get a copy
-            // over the new characters.
-            if reverting.is_of_user(dot, pen) {
-                marks.exchange(Some(mark), |tag, _| pen.names().dot(tag) == dot);
-                reverting.note(Some(dot), marks.last_event());
-            } else {
-                marks.add(mark);
-            }
-        }
-        parts
-            .marks
-            .iter()
-            .flat_map(|(_, marks)| marks.with_dots(names))
-            .for_each(|(dot, _)| _ = released.remove(&dot));
-        release(&mut parts.text, released.into_values().flatten());
+        reverting::capture(self, change, inverse, capturing);
+    }
+
+    fn revert_facts(edit: &mut Edit<'_, Self>, inverse: Changes<K, V>, reverting: &mut Reverting<'_>) {
+        reverting::revert(edit, inverse, reverting);
     }
 
     fn was_visible(texts: Comparison<'_, Self>) -> bool {

@@ -26,6 +26,7 @@ mod rare;
 mod reading;
 mod record;
 mod records;
+mod scattered;
 mod semantics;
 mod sequences;
 mod settle;
@@ -33,6 +34,7 @@ mod sync;
 mod tokens;
 mod tombstones;
 mod undo;
+mod undo_marks;
 mod watchers;
 mod whole;
 

@@ -32,7 +32,7 @@ impl<V: Clone + Eq> Dots<V> {
         inverse: &mut DotsChange<V>,
         capturing: Capturing<'_>,
     ) {
-        let Capturing { names, events, all, rule } = capturing;
+        let Capturing { names, events, all, rule, .. } = capturing;
         let lost = change.take_lost().into_few().into_iter().map(|(tag, value)| (names.dot(tag), value));
         if rule == Rule::Sum {
             // There may be a million facts, so only those of the transaction are looked at.

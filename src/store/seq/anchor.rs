@@ -1,7 +1,9 @@
 //! Positions in a sequence that stay valid while others write.
 
 use alloc::borrow::Cow;
+use alloc::collections::BTreeMap;
 
+use super::content::Position;
 use super::removed::Entry;
 use super::{Seq, Values};
 use crate::causality::Names;
@@ -100,10 +102,28 @@ impl<V: Values> Seq<V> {
         {
             return Some(if has_passed { content.count_through(spot) } else { content.count_before(spot) });
         }
-        let has_it =
-            |entry| matches!(entry, Entry::Tombstones(run) if (run.first..=run.last()).contains(&dot));
-        (self.is_packed() && self.entries(names).any(has_it))
-            .then(|| self.unpacked(names).position(names, anchor))?
+        self.packed_position(names, dot)
+    }
+
+    /// Returns the number of visible elements before a packed tombstone.
+    fn packed_position(&self, names: &Names, dot: Dot) -> Option<usize> {
+        let entries = self.is_packed().then(|| self.entries(names))?;
+        let mut runs = entries.filter_map(|entry| match entry {
+            Entry::Tombstones(run) => Some((run.first, (run.last(), run.parent))),
+            Entry::Deletion(_) => None,
+        });
+        let Some(content) = self.content.as_ref().filter(|content| content.len > 0) else {
+            return runs.any(|(first, (last, _))| (first..=last).contains(&dot)).then_some(0);
+        };
+        // Only whole trees are packed, so the root of one orders it among the visible elements.
+        let (runs, mut next, mut root) = (runs.collect::<BTreeMap<_, _>>(), Some(dot), dot);
+        while let Some(dot) = next {
+            let (first, (_, parent)) =
+                runs.range(..=dot).next_back().filter(|(_, (last, _))| dot <= *last)?;
+            (root, next) = (*first, *parent);
+        }
+        let Position { leaf, at } = content.at_top(names, names.tag(root)?);
+        Some(content.order.before(leaf) + content.leaves[leaf as usize].before(at))
     }
 
     /// Returns the sequence with all tombstones in its tree, for many calls of

@@ -165,6 +165,9 @@ impl<V: Values> SeqChange<V> {
     /// Creates the change that adds some runs, in any order.
     pub(crate) fn of_runs(mut runs: Vec<Run<V>>) -> Self {
         runs.sort_unstable_by_key(|run| run.first);
+        if runs.windows(2).all(|pair| pair[0].last() < pair[1].first && !pair[0].goes_on(&pair[1])) {
+            return SeqChange::of_parts(runs, Vec::new());
+        }
         let mut change = SeqChange::default();
         runs.into_iter().for_each(|run| change.push(run));
         change

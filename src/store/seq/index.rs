@@ -91,6 +91,17 @@ impl Index {
         self.entries.get(place).map(|entry| entry.first)
     }
 
+    /// Returns the last dot of the last entry that ends before `tag`.
+    pub(super) fn previous(&self, tag: Tag) -> Option<Tag> {
+        let mut last = None;
+        // A binary search compares with both neighbours of the place that it finds.
+        _ = self.entries.find(|entry| {
+            last = last.max(Some(entry.last).filter(|last| *last < tag));
+            entry.last.cmp(&tag).then(Ordering::Greater)
+        });
+        last
+    }
+
     /// Records the leaf of some elements, wherever they were before.
     pub(super) fn note(&mut self, first: Tag, last: Tag, leaf: u32) {
         let mut new = Entry { first, last, leaf };

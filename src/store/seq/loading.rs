@@ -10,8 +10,9 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use super::change::{Run, give_values};
-use super::content::{Content, Leaf, MOST_SPANS, MOST_VALUES, Span, small};
+use super::change::Run;
+use super::content::{Content, Leaf, MOST_SPANS, MOST_VALUES, small};
+use super::span::Span;
 use super::{Chain, Saved, Seq, Values, radix};
 use crate::causality::{Names, Tag};
 
@@ -120,9 +121,14 @@ pub(super) fn add(spans: &mut Vec<Span>, span: Span) {
 impl<V: Values> Seq<V> {
     /// Builds a sequence. `values` has first the values of the elements that have a place, in
     /// reading order, and then those of the others. Returns `None` if a chain with a stride has no
-    /// place, or one that should wait has one.
-    pub(crate) fn load(names: &Names, saved: Saved, mut values: V) -> Option<Self> {
-        let Saved { chains, unnamed, deletions } = saved;
+    /// place, or one that should wait has one, or if `afford` refuses the number of waiting runs.
+    pub(crate) fn load(
+        names: &Names,
+        saved: Saved,
+        mut values: V,
+        afford: impl FnOnce(usize) -> bool,
+    ) -> Option<Self> {
+        let Saved { mut chains, unnamed, deletions } = saved;
         let mut seq = Seq::default();
         deletions.into_iter().for_each(|deletion| seq.keep_deletion(names, &deletion));
         let spans = walk(&chains);
@@ -137,17 +143,17 @@ impl<V: Values> Seq<V> {
         }
         // Elements that the walk has not reached wait for their parents.
         if placed < chains.iter().map(|chain| u64::from(chain.len)).sum() {
-            let waiting = chains.iter().filter(|chain| content.find(chain.first).is_none());
-            let run = |span: Span| {
-                let run = span.run(names, (!span.is_deleted).then(V::default));
-                Run { parent: unnamed.get(&span.first).copied().or(run.parent), ..run }
-            };
-            let mut waiting: Vec<Run<V>> = waiting.map(|chain| run(chain.span(0, 0))).collect();
-            give_values(&mut waiting, others);
-            for run in waiting {
-                if let Some(parent) = run.parent {
-                    content.waiting.add(parent, run);
-                }
+            chains.retain(|chain| content.find(chain.first).is_none());
+            afford(Chain::count_runs(&chains)).then_some(())?;
+            chains.dedup_by(|next, last| {
+                let len = last.len.checked_add(next.len).filter(|_| last.continues(*next));
+                len.map(|len| last.len = len).is_some()
+            });
+            let values = others.into_parts(chains.iter().map(|chain| chain.span(0, 0).visible()));
+            for (chain, values) in chains.iter().zip(values) {
+                let run = chain.span(0, 0).run(names, (!chain.is_deleted).then_some(values));
+                let parent = unnamed.get(&chain.first).copied().or(run.parent);
+                content.waiting.add(parent?, Run { parent, ..run });
             }
         }
         seq.content = Some(Box::new(content));

@@ -1,6 +1,7 @@
 //! The place of a new element in the tree, and so in the reading order.
 
-use super::content::{Content, Position, Span, Spot};
+use super::content::{Content, Position, Spot};
+use super::span::Span;
 use super::values::Values;
 use crate::causality::{Names, Tag};
 
@@ -20,10 +21,7 @@ impl<V: Values> Content<V> {
         parent: Option<Spot>,
         is_left: bool,
     ) -> (Position, u64, u32) {
-        let Some(spot) = parent else {
-            let first = Position { leaf: self.order.leaves().next().unwrap_or_default(), at: 0 };
-            return (self.after_parent(names, tag, None, first, 0, false), 1, 0);
-        };
+        let Some(spot) = parent else { return (self.at_top(names, tag), 1, 0) };
         let span = self.span(spot.position);
         let (rights, lefts) = (span.rights + u64::from(spot.offset), span.lefts);
         let parent = span.at(spot.offset);
@@ -45,6 +43,12 @@ impl<V: Values> Content<V> {
             self.after_parent(names, tag, Some(parent), after, rights, true)
         };
         (position, rights + 1, lefts)
+    }
+
+    /// Returns the position of a new element without a parent.
+    pub(super) fn at_top(&self, names: &Names, tag: Tag) -> Position {
+        let first = Position { leaf: self.order.leaves().next().unwrap_or_default(), at: 0 };
+        self.after_parent(names, tag, None, first, 0, false)
     }
 
     /// Returns the position of a new right child, given the one after its parent: after the

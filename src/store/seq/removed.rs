@@ -11,8 +11,8 @@
 use smallvec::SmallVec;
 
 use super::change::Run;
-use super::content::Span;
 use super::deletion::{Deletion, Direction, Victims};
+use super::span::Span;
 use crate::causality::{Names, Tag};
 use crate::{Dot, ReplicaId};
 

@@ -6,115 +6,39 @@
 //! undone      a b' (b) x c' (c) d     if others have inserted x between the two
 //! ```
 //!
-//! In the inverse, runs are elements to be put back, each with its former event, and with its left
-//! neighbour as its parent. Deletions name elements that were there afterwards.
-//!
 //! Another replica may have dropped a tombstone already. So new elements hang only on *kept* ones:
 //! those that are visible, and those to which marks are attached.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use core::iter;
 
-use super::change::{Lost, Run, whole};
+use super::change::{Run, whole};
 use super::content::{Content, Position, Spot};
-use super::{Anchor, Deletion, Seq, SeqChange, Values, Victims};
+use super::{Anchor, Seq, SeqChange, Values};
 use crate::causality::{Names, Tag};
-use crate::store::{Capturing, Edit, Reverting, Successors};
+use crate::store::{Edit, Reverting, Successors};
 use crate::{Dot, Version};
 
-/// The most removed elements on each side of an anchor among which one that was put back is sought.
-const MAX_ANCHOR_SEARCH: usize = 4_096;
-
-impl<V: Values> SeqChange<V> {
-    fn victims(&self) -> impl Iterator<Item = (Dot, u64)> + '_ {
-        self.deletions.iter().flat_map(|deletion| deletion.victims.iter().copied())
-    }
-
-    /// Returns a change that names some elements.
-    pub(super) fn naming(elements: &Version) -> Self {
-        let runs = elements.intervals();
-        let victims: Victims =
-            runs.map(|(replica, first, last)| (Dot::trusted(replica, first), last - first + 1)).collect();
-        let deletion = victims.first().map(|(dot, _)| *dot).map(|dot| Deletion::new(dot, victims));
-        SeqChange::of_parts(Vec::new(), deletion.into_iter().collect())
-    }
+/// The marks of a text, as far as an undo of its characters needs them.
+#[derive(Default)]
+pub(crate) struct Pins {
+    /// The elements to which marks are attached.
+    pub(crate) elements: BTreeSet<Dot>,
+    /// Such elements, each with the anchor that was at its position before the transactions.
+    pub(crate) former: Vec<(Dot, Anchor)>,
 }
 
 impl<V: Values> Seq<V> {
-    /// Adds the last transaction to an inverse.
-    pub(super) fn capture_elements(
-        &self,
-        change: &mut SeqChange<V>,
-        inverse: &mut SeqChange<V>,
-        capturing: Capturing<'_>,
-    ) {
-        let Capturing { names, all, .. } = capturing;
-        let Lost { runs: lost, values, emptied } = change.take_lost();
-        let lost: Vec<(Dot, u64)> = lost.into_iter().map(|(tag, len)| (names.dot(tag), len)).collect();
-        let inserted = change.runs.iter().map(|run| (run.first, run.len));
-        let mut left = Version::from_runs(inverse.victims().chain(inserted));
-        left.subtract(&Version::from_runs(lost.iter().copied()));
-        let mut runs = core::mem::take(&mut inverse.runs);
-        let parts = values.into_parts(lost.iter().map(|(_, len)| whole(*len)));
-        for ((first, len), values) in lost.iter().copied().zip(parts) {
-            let run = Run { first, len, parent: None, is_left: false, values: Some(values) };
-            run.split_by(all, |run, is_own| runs.extend(Some(run).filter(|_| !is_own)));
-        }
-        if let Some(content) = emptied.as_ref().or(self.content.as_ref()).filter(|_| !lost.is_empty()) {
-            runs = content.with_neighbours(names, runs);
-        }
-        *inverse =
-            SeqChange::of_parts(SeqChange::of_runs(runs).runs, SeqChange::<V>::naming(&left).deletions);
-    }
-
-    pub(super) fn other_element(&self, names: &Names, own: &Version) -> Option<SeqChange<V>> {
-        let mut others = self.content.iter().flat_map(|content| content.visible_spans()).filter_map(|span| {
-            let (first, last) = (names.dot(span.first), span.last().counter());
-            let mut parts = own.parts(first.replica(), first.counter(), last);
-            let (counter, ..) = parts.find(|(.., is_own)| !is_own)?;
-            Some(Dot::trusted(first.replica(), counter))
-        });
-        others.next().map(|dot| SeqChange::naming(&Version::of_one(dot)))
-    }
-
-    /// Returns an anchor at a visible element, for one that may be at a removed element. `now`
-    /// returns the event that stands for an element.
-    pub(crate) fn visible_anchor(
-        &self,
-        names: &Names,
-        anchor: Anchor,
-        now: impl Fn(Dot) -> Dot,
-    ) -> Option<Anchor> {
-        let anchor = anchor.map(&now);
-        let (Some(dot), Some(content)) = (anchor.element(), &self.content) else {
-            return anchor.element().is_none().then_some(anchor);
+    /// Returns an anchor at a visible element, for one that may be at a removed element.
+    pub(crate) fn visible_anchor(&self, names: &Names, anchor: Anchor) -> Option<Anchor> {
+        let guess = || {
+            let content = self.content.as_ref()?;
+            Some(content.count_through(content.typed_before(names.tag(anchor.element()?)?)?))
         };
-        let find = |dot| content.find(names.tag(dot)?);
-        let restored = |old| Some(now(old)).filter(|new| *new != old).and_then(find);
-        let at = match find(dot) {
-            Some(spot) if content.is_visible(spot) => return Some(anchor),
-            // The neighbours of the tombstone may have been put back on either side of it.
-            Some(spot) => {
-                let nearest = |step: fn(&Content<V>, Spot) -> Option<Spot>| {
-                    let all =
-                        iter::successors(Some(spot), |spot| step(content, *spot)).take(MAX_ANCHOR_SEARCH);
-                    all.take_while(|spot| !content.is_visible(*spot))
-                        .find_map(|spot| restored(names.dot(content.tag(spot))))
-                };
-                let after = nearest(Content::before).map(|left| content.count_through(left));
-                after.unwrap_or_else(|| content.count_before(nearest(Content::after).unwrap_or(spot)))
-            }
-            // The tombstone is settled. The elements that were typed before it are the best guess.
-            None => {
-                let earlier = (1..dot.counter()).rev().map(|counter| Dot::trusted(dot.replica(), counter));
-                content.count_through(earlier.take(MAX_ANCHOR_SEARCH).find_map(|dot| find(now(dot)))?)
-            }
-        };
-        // If the element is put back later, it is on the same side of the anchor as before.
+        let at = self.position(names, &anchor).or_else(guess)?;
         match anchor {
-            Anchor::Before(_) => self.after(names, at),
-            Anchor::After(_) => self.before(names, at),
+            Anchor::Before(_) => self.before(names, at),
+            Anchor::After(_) => self.after(names, at),
         }
     }
 }
@@ -122,7 +46,12 @@ impl<V: Values> Seq<V> {
 impl<V: Values> Edit<'_, Seq<V>> {
     /// Deletes the elements that the transactions have inserted, and puts back those that they have
     /// deleted.
-    pub(super) fn revert_elements(&mut self, inverse: SeqChange<V>, reverting: &mut Reverting<'_>) {
+    pub(crate) fn revert_elements(
+        &mut self,
+        inverse: SeqChange<V>,
+        pins: &Pins,
+        reverting: &mut Reverting<'_>,
+    ) {
         let names = self.pen.names();
         // The inverse also names elements of others, as witnesses that an entry existed. Only own
         // ones are deleted.
@@ -135,7 +64,7 @@ impl<V: Values> Edit<'_, Seq<V>> {
         }
         let has_restored = !inverse.runs.is_empty();
         if has_restored {
-            self.restore(inverse.runs, reverting);
+            self.restore(inverse.runs, pins, reverting);
         }
         // Others may have deleted all elements that the transactions had inserted.
         if !self.state.delete(elements, self.change, self.pen) && !has_restored {
@@ -144,14 +73,21 @@ impl<V: Values> Edit<'_, Seq<V>> {
     }
 
     /// Puts back deleted elements, each after its left neighbour.
-    fn restore(&mut self, runs: Vec<Run<V>>, reverting: &mut Reverting<'_>) {
+    fn restore(&mut self, runs: Vec<Run<V>>, pins: &Pins, reverting: &mut Reverting<'_>) {
         let names = self.pen.names();
         self.state.unpack(names);
         let content = self.state.content();
-        let parts = runs.into_iter().flat_map(|run| content.cut(names, run, &reverting.anchors));
-        let mut parts: BTreeMap<Dot, Run<V>> = parts.map(|(part, _)| (part.first, part)).collect();
-        let anchors = reverting.anchors.iter().filter_map(|dot| content.find(names.tag(*dot)?));
-        let mut pinned: Vec<Spot> = anchors.filter(|spot| !content.is_visible(*spot)).collect();
+        let find = |dot: &Dot| content.find(names.tag(*dot)?).filter(|spot| !content.is_visible(*spot));
+        // The pinned tombstones that were right before an element, or right after one.
+        let (mut gaps, mut cuts) = (BTreeMap::<_, Vec<Dot>>::new(), pins.elements.clone());
+        for (pin, anchor) in pins.former.iter().filter(|(pin, _)| find(pin).is_some()) {
+            let (element, is_after) = (anchor.element(), matches!(anchor, Anchor::After(_)));
+            gaps.entry((element, is_after)).or_default().push(*pin);
+            cuts.extend(element.and_then(|dot| if is_after { dot.next() } else { Some(dot) }));
+        }
+        let parts = runs.into_iter().flat_map(|run| content.cut(names, run, &cuts));
+        let mut parts: BTreeMap<Dot, Run<V>> = parts.map(|part| (part.first, part)).collect();
+        let mut pinned: Vec<Spot> = pins.elements.iter().filter_map(find).collect();
         pinned.sort_by_cached_key(|spot| content.rank(*spot));
         let pinned: Vec<Tag> = pinned.into_iter().map(|spot| content.tag(spot)).collect();
         let (mut pending, mut new) = (Vec::new(), Successors::default());
@@ -170,9 +106,14 @@ impl<V: Values> Edit<'_, Seq<V>> {
                 reverting.is_of_user(first, self.pen) && !goes
             };
             let restoring = Restoring { content, names, pinned: &pinned };
-            let left = restoring.restored_before(part.first, reverting);
-            let left = left.or(part.parent.map(|left| new.now(reverting.now(left))));
-            let (spot, is_left) = restoring.parent_after(restoring.kept_before(&part, left, is_own));
+            let left = part.parent.map(|left| new.now(reverting.now(left)));
+            let left = left.into_iter().chain(restoring.restored_before(part.first, reverting));
+            let left = left.max_by_key(|left| restoring.find(*left).map(|spot| content.rank(spot)));
+            // Without its own tombstone, a part would come before the ends of marks that it has followed.
+            let passed = [(Some(part.first), false), (part.parent, true)].map(|gap| gaps.get(&gap));
+            let passed = passed.into_iter().flatten().flatten().filter_map(|pin| restoring.find(*pin));
+            let kept = passed.chain(restoring.kept_before(&part, left, is_own));
+            let (spot, is_left) = restoring.parent_after(kept.max_by_key(|spot| content.rank(*spot)));
             let first = self.pen.dot(self.pen.mint_many(part.len));
             let put_back = (part.first, part.len, first);
             let run = Run { first, parent: spot.map(|spot| names.dot(content.tag(spot))), is_left, ..part };
@@ -219,7 +160,9 @@ impl<V: Values> Restoring<'_, V> {
         let (content, tombstone) = (self.content, self.find(part.first));
         let left = match left.map(|left| self.find(left).ok_or(left)).transpose() {
             Ok(left) => left,
-            Err(dropped) => return self.last_kept(tombstone.or_else(|| self.typed_before(dropped))?),
+            Err(dropped) => {
+                return self.last_kept(tombstone.or_else(|| content.typed_before(self.names.tag(dropped)?))?);
+            }
         };
         let is_later = |spot: &Spot| left.is_none_or(|left| content.rank(left) < content.rank(*spot));
         let Some(tombstone) = tombstone.filter(is_later) else { return self.last_kept(left?) };
@@ -236,13 +179,6 @@ impl<V: Values> Restoring<'_, V> {
             at += len as usize;
         }
         self.last_kept(tombstone)
-    }
-
-    /// Returns the last element that the writer of `dot` has inserted before it.
-    fn typed_before(&self, dot: Dot) -> Option<Spot> {
-        let tag = self.names.tag(dot)?;
-        let lasts = self.content.spans().filter(|span| span.first < tag).map(|span| span.last());
-        self.content.find(lasts.max().filter(|last| last.slot() == tag.slot())?)
     }
 
     /// Returns the number of pinned tombstones up to an element.
@@ -276,9 +212,8 @@ impl<V: Values> Restoring<'_, V> {
 }
 
 impl<V: Values> Content<V> {
-    /// Cuts deleted elements where their tombstones are apart, and before each anchor. Returns each
-    /// part with its first tombstone, unless that is settled.
-    fn cut(&self, names: &Names, run: Run<V>, anchors: &BTreeSet<Dot>) -> Vec<(Run<V>, Option<Spot>)> {
+    /// Cuts deleted elements where their tombstones are apart, and before each of `anchors`.
+    fn cut(&self, names: &Names, run: Run<V>, anchors: &BTreeSet<Dot>) -> Vec<Run<V>> {
         let mut starts = BTreeSet::from([0, run.len]);
         names
             .tag(run.first)
@@ -290,31 +225,13 @@ impl<V: Values> Content<V> {
         let part = |((at, len), values): ((u64, u64), V)| {
             let (first, parent) =
                 (run.first.plus(at), if at == 0 { run.parent } else { Some(run.first.plus(at - 1)) });
-            (
-                Run { first, len, parent, is_left: false, values: Some(values) },
-                names.tag(first).and_then(|tag| self.find(tag)),
-            )
+            Run { first, len, parent, is_left: false, values: Some(values) }
         };
         parts().zip(values).map(part).collect()
     }
 
-    /// Gives deleted runs their left neighbours, among these runs and the visible elements.
-    fn with_neighbours(&self, names: &Names, runs: Vec<Run<V>>) -> Vec<Run<V>> {
-        let mut parts: Vec<_> =
-            runs.into_iter().flat_map(|run| self.cut(names, run, &BTreeSet::new())).collect();
-        parts.sort_by_cached_key(|(_, spot)| spot.map(|spot| self.rank(spot)));
-        let mut last = None;
-        for (part, spot) in &mut parts {
-            let Some(at) = spot.map(|spot| self.count_before(spot)) else { continue };
-            let deleted =
-                last.replace((at, part.last())).filter(|(before, _)| *before == at).map(|(_, dot)| dot);
-            part.parent = deleted.or_else(|| Some(names.dot(self.tag(self.visible(at.checked_sub(1)?)))));
-        }
-        parts.into_iter().map(|(part, _)| part).collect()
-    }
-
     /// Returns the element before another one, deleted or not.
-    fn before(&self, Spot { position, offset }: Spot) -> Option<Spot> {
+    pub(super) fn before(&self, Spot { position, offset }: Spot) -> Option<Spot> {
         match offset.checked_sub(1) {
             Some(offset) => Some(Spot { position, offset }),
             None => {
@@ -324,7 +241,7 @@ impl<V: Values> Content<V> {
     }
 
     /// Returns the element after another one, deleted or not.
-    fn after(&self, Spot { position, offset }: Spot) -> Option<Spot> {
+    pub(super) fn after(&self, Spot { position, offset }: Spot) -> Option<Spot> {
         if offset + 1 < self.span(position).len {
             return Some(Spot { position, offset: offset + 1 });
         }

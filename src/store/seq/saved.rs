@@ -5,7 +5,8 @@ use alloc::vec::Vec;
 use core::ops::Range;
 
 use super::change::Run;
-use super::content::{Span, small};
+use super::content::small;
+use super::span::Span;
 use super::{Deletion, Seq, Values, radix};
 use crate::causality::{Names, Tag};
 use crate::{Dot, Version};
@@ -41,6 +42,20 @@ impl Chain {
 
     pub(crate) fn last(self) -> Tag {
         self.span(0, 0).last()
+    }
+
+    /// Returns true if `next` belongs to the same run.
+    pub(super) fn continues(self, next: Self) -> bool {
+        self.span(0, 0).continues(&next.span(0, 0))
+    }
+
+    /// Returns the number of runs that some sorted chains are, wherever they were cut.
+    pub(crate) fn count_runs<'a>(chains: impl IntoIterator<Item = &'a Chain>) -> usize {
+        let mut last = None;
+        chains
+            .into_iter()
+            .filter(|next| !last.replace(**next).is_some_and(|last| last.continues(**next)))
+            .count()
     }
 
     /// Returns the elements at some offsets, if there are any.

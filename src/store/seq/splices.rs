@@ -17,7 +17,6 @@
 //! Only the elements that the change names are copied before it is applied. Two whole states are
 //! compared by their visible elements alone.
 
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::{Range, RangeInclusive};
@@ -94,34 +93,56 @@ impl<V: Values> Splice<V> {
 /// It is valid until the sequence changes.
 pub(super) type Rank = ((usize, usize), usize, u32);
 
-/// Subtrees that do not overlap, each with its first and its last element, by the rank of the first.
-#[derive(Default)]
-struct Subtrees(BTreeMap<Rank, [Spot; 2]>);
+/// Subtrees that do not overlap, in reading order, each with its first and its last element.
+struct Subtrees(Vec<[Spot; 2]>);
 
 impl Subtrees {
     /// Returns the subtrees below some elements, in time proportional to their spans.
     fn below<V: Values>(content: &Content<V>, mut roots: Vec<Spot>) -> Self {
-        // Outer subtrees come first, so that none is walked twice.
-        roots.sort_unstable_by_key(|root| content.depth(*root));
-        let mut subtrees = Subtrees::default();
-        for root in roots {
-            if !subtrees.contains(content, root) {
-                let ends = content.subtree(root);
-                subtrees.0.insert(content.rank(ends[0]), ends);
+        roots.sort_by_cached_key(|root| content.rank(*root));
+        let mut subtrees: Vec<[Spot; 2]> = Vec::with_capacity(roots.len());
+        let mut roots = roots.into_iter().peekable();
+        while let Some(root) = roots.next() {
+            let (span, mut first, mut last) = (content.span(root.position), root, root.position);
+            // An element within a span has no left children.
+            while first.offset == 0
+                && let Some(position) = content.previous(first.position)
+                && content.span(position).lefts > span.lefts
+            {
+                // A subtree within this one is not walked again.
+                let inner = subtrees.pop_if(|[_, last]| last.position == position);
+                first.position = inner.map_or(position, |[first, _]| first.position);
             }
+            loop {
+                while roots.next_if(|inner| inner.position == last).is_some() {}
+                let next = content.next(Position { at: last.at + 1, ..last });
+                let is_below =
+                    |next: &Position| content.span(*next).rights > span.rights + u64::from(root.offset);
+                let Some(next) = next.filter(is_below) else { break };
+                last = next;
+            }
+            subtrees.push([first, Spot { position: last, offset: content.span(last).len - 1 }]);
         }
-        subtrees
+        Subtrees(subtrees)
     }
 
     fn contains<V: Values>(&self, content: &Content<V>, spot: Spot) -> bool {
         let rank = content.rank(spot);
-        self.0.range(..=rank).next_back().is_some_and(|(_, [_, last])| rank <= content.rank(*last))
+        let before = &self.0[..self.0.partition_point(|[first, _]| content.rank(*first) <= rank)];
+        before.last().is_some_and(|[_, last]| rank <= content.rank(*last))
     }
 
-    /// Returns the positions of the visible elements in each subtree, which may be none, in order.
-    fn visible<V: Values>(&self, content: &Content<V>) -> impl Iterator<Item = (Rank, Range<usize>)> {
-        self.0.iter().map(move |(rank, [first, last])| {
-            (*rank, content.count_before(*first)..content.count_through(*last))
+    /// Returns the first element of each subtree, and the positions of its visible ones, if any.
+    fn visible<V: Values>(&self, content: &Content<V>) -> impl Iterator<Item = (Spot, Range<usize>)> {
+        // Many subtrees are in one leaf, before which the elements are counted once.
+        let mut known = None;
+        let mut count_before = move |spot: Spot| {
+            let leaf = spot.position.leaf;
+            known.take_if(|(known, _)| *known != leaf);
+            known.get_or_insert_with(|| (leaf, content.order.before(leaf))).1 + content.count_in_leaf(spot)
+        };
+        self.0.iter().map(move |&[first, last]| {
+            (first, count_before(first)..count_before(last) + usize::from(content.is_visible(last)))
         })
     }
 }
@@ -133,40 +154,19 @@ impl<V: Values> Content<V> {
 
     /// Returns the number of visible elements before an element.
     pub(super) fn count_before(&self, spot: Spot) -> usize {
-        let Spot { position, offset } = spot;
+        self.order.before(spot.position.leaf) + self.count_in_leaf(spot)
+    }
+
+    /// Returns the number of visible elements before an element in its leaf.
+    fn count_in_leaf(&self, spot: Spot) -> usize {
         // A deleted span takes no room.
-        let within = if self.is_visible(spot) { offset as usize } else { 0 };
-        self.order.before(position.leaf) + self.leaf(position).before(position.at) + within
+        let within = if self.is_visible(spot) { spot.offset as usize } else { 0 };
+        self.leaf(spot.position).before(spot.position.at) + within
     }
 
     /// Returns the number of visible elements up to an element, with that one.
     pub(super) fn count_through(&self, spot: Spot) -> usize {
         self.count_before(spot) + usize::from(self.is_visible(spot))
-    }
-
-    /// Returns the number of steps from the top of the tree to an element.
-    fn depth(&self, spot: Spot) -> u64 {
-        let span = self.span(spot.position);
-        u64::from(span.lefts) + span.rights + u64::from(spot.offset)
-    }
-
-    /// Returns the first and the last element of the subtree below an element.
-    fn subtree(&self, root: Spot) -> [Spot; 2] {
-        let span = self.span(root.position);
-        let (mut first, mut last) = (root, root.position);
-        // An element within a span has no left children.
-        while first.offset == 0
-            && let Some(position) = self.previous(first.position)
-            && self.span(position).lefts > span.lefts
-        {
-            first.position = position;
-        }
-        while let Some(position) = self.next(Position { at: last.at + 1, ..last })
-            && self.span(position).rights > span.rights + u64::from(root.offset)
-        {
-            last = position;
-        }
-        [first, Spot { position: last, offset: self.span(last).len - 1 }]
     }
 }
 
@@ -210,6 +210,8 @@ struct Difference {
     /// Their positions in the sequence that has them.
     range: Range<usize>,
     is_removed: bool,
+    /// The place of the first one in the later sequence, if it has one.
+    spot: Option<Spot>,
 }
 
 impl<'a, V: Values> Comparison<'a, Seq<V>> {
@@ -247,14 +249,15 @@ impl<'a, V: Values> Comparison<'a, Seq<V>> {
     }
 
     /// Returns the differences that a change has made, in reading order.
-    fn differences(self, change: &SeqChange<V>) -> impl Iterator<Item = Difference> {
-        let (after, mut ranked) = (self.after.content.as_deref(), Vec::new());
+    fn differences(self, change: &SeqChange<V>) -> Vec<Difference> {
+        let (after, mut all) = (self.after.content.as_deref(), Vec::new());
         let placed = after.map(|after| (after, self.placed(change, after)));
-        for (rank, range) in placed.iter().flat_map(|(after, placed)| placed.visible(after)) {
+        for (first, range) in placed.iter().flat_map(|(after, placed)| placed.visible(after)) {
             if !range.is_empty() {
-                ranked.push((Some(rank), Difference { at: range.start, range, is_removed: false }));
+                all.push(Difference { at: range.start, range, is_removed: false, spot: Some(first) });
             }
         }
+        let inserted = all.len();
         // If a transaction has emptied the sequence, the places of the earlier elements are in the
         // tree that it has packed. Their removal comes before all insertions.
         let emptied = change.emptied().map(|emptied| (emptied, self.placed(change, emptied)));
@@ -263,15 +266,21 @@ impl<'a, V: Values> Comparison<'a, Seq<V>> {
             // A transaction can delete elements that it has placed itself.
             Some(((tree, placed), spot)) if tree.is_visible(spot) || placed.contains(tree, spot) => {}
             Some(((tree, _), spot)) if emptied.is_none() => {
-                ranked.push((
-                    Some(tree.rank(spot)),
-                    Difference { at: tree.count_before(spot), range, is_removed: true },
-                ));
+                all.push(Difference {
+                    at: tree.count_before(spot),
+                    range,
+                    is_removed: true,
+                    spot: Some(spot),
+                });
             }
-            _ => ranked.push((None, Difference { at: 0, range, is_removed: true })),
+            _ => all.push(Difference { at: 0, range, is_removed: true, spot: None }),
         });
-        ranked.sort_by_key(|(rank, _)| *rank);
-        ranked.into_iter().map(|(_, difference)| difference)
+        if all.len() > inserted {
+            all.sort_by_cached_key(|difference| {
+                after.zip(difference.spot).map(|(after, spot)| after.rank(spot))
+            });
+        }
+        all
     }
 }
 
@@ -324,6 +333,20 @@ impl<V: Values> Seq<V> {
         touched
     }
 
+    /// Returns the positions at which a transaction has inserted and deleted elements.
+    pub(crate) fn places(&self, names: &Names, change: &SeqChange<V>) -> Vec<Range<usize>> {
+        let (content, mut places) = (self.content.as_deref(), Vec::new());
+        for (first, len) in change.runs.iter().map(|run| (run.first, run.len)).chain(change.victims()) {
+            locate(content, names.tag(first), len, |_, len, spot| {
+                places.extend(content.zip(spot).map(|(content, spot)| {
+                    let at = content.count_before(spot);
+                    at..at + if content.is_visible(spot) { whole(len) } else { 0 }
+                }));
+            });
+        }
+        places
+    }
+
     /// Visits ranges of events that contain some elements and all those below them.
     pub(crate) fn each_below(
         &self,
@@ -333,7 +356,7 @@ impl<V: Values> Seq<V> {
     ) {
         let Some(content) = &self.content else { return };
         let roots = roots.into_iter().filter_map(|root| content.find(names.tag(root)?));
-        for [mut first, last] in Subtrees::below(content, roots.collect()).0.into_values() {
+        for [mut first, last] in Subtrees::below(content, roots.collect()).0 {
             loop {
                 let Spot { position, .. } = first;
                 visit(names.dot(content.tag(first))..=names.dot(content.span(position).last()));
@@ -397,8 +420,15 @@ impl<V: Values + Eq> Seq<V> {
     ) -> Vec<Splice<V>> {
         let Some(change) = change else { return Seq::compare(before, after, names) };
         let (seqs, mut splices) = (Comparison { before, after, change: Some(change), names }, Vec::new());
-        for Difference { at, range, is_removed } in seqs.differences(change) {
-            Splice::add(&mut splices, at, is_removed, if is_removed { before } else { after }.copy(range));
+        for Difference { at, range, is_removed, spot } in seqs.differences(change) {
+            // Inserted values are mostly in one leaf, which needs no search.
+            let near =
+                after.content.as_ref().zip(spot).filter(|_| !is_removed).and_then(|(content, spot)| {
+                    let (values, start) = (&content.leaf(spot.position).values, content.count_in_leaf(spot));
+                    (start + range.len() <= values.len()).then(|| values.copy(start..start + range.len()))
+                });
+            let values = near.unwrap_or_else(|| if is_removed { before } else { after }.copy(range));
+            Splice::add(&mut splices, at, is_removed, values);
         }
         splices
     }

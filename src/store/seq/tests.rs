@@ -8,7 +8,8 @@ use core::cell::Cell;
 
 use proptest::prelude::*;
 
-use super::content::{Leaf, MOST_SPANS, Span};
+use super::content::{Leaf, MOST_SPANS};
+use super::span::Span;
 use super::*;
 use crate::store::Newtype;
 use crate::{Causal, Codec, Crdt, Delta, Replica, ReplicaId, Text};

@@ -12,8 +12,9 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use super::content::{Content, Position, Span, Spot, small};
+use super::content::{Content, Position, Spot, small};
 use super::removed::{Entry, Removed};
+use super::span::Span;
 use super::{Deletion, Seq, Values};
 use crate::causality::{Names, Tag};
 use crate::store::Settling;

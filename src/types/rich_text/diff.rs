@@ -10,11 +10,11 @@ use alloc::vec::Vec;
 use core::ops::Range;
 
 use super::index::{Index, View};
-use super::{Mark, Parts, RichText, pins};
+use super::{Changes, Mark, Parts, RichText, pins};
 use crate::Dot;
 use crate::causality::Names;
 use crate::store::observe::{Comparison, Observe, Shown};
-use crate::store::{Editable, Key, Newtype, Splice, Value};
+use crate::store::{Key, Newtype, Splice, Value};
 
 /// The changes of a [`RichText`]. Apply the splices first, and then the marks.
 ///
@@ -95,7 +95,7 @@ impl<K: Key + Shown, V: Value + Shown> Observe for RichText<K, V> {
 
 impl<K: Key, V: Value> Parts<K, V> {
     /// Returns the same with all anchors in the tree of the text.
-    fn unpacked(&self, names: &Names) -> Cow<'_, Self> {
+    pub(super) fn unpacked(&self, names: &Names) -> Cow<'_, Self> {
         let mut parts = Cow::Borrowed(self);
         if self.text.inner().is_packed() {
             parts.to_mut().text.inner_mut().unpack(names);
@@ -120,7 +120,7 @@ struct Laid<'a, K, V> {
 /// these. `before` has only the marks that the change names.
 fn around_change<'a, K: Key, V: Value>(
     parts: Comparison<'_, Parts<K, V>>,
-    change: &'a <Parts<K, V> as Editable>::Change,
+    change: &'a Changes<K, V>,
     [before, after]: [&View<'a, K, V>; 2],
     index: &'a Index<K>,
 ) -> Vec<Laid<'a, K, V>> {
@@ -147,7 +147,8 @@ fn around_change<'a, K: Key, V: Value>(
         })
         .collect();
     let new = live.values().filter(|(_, is_new)| *is_new).filter_map(|(mark, _)| after.range(mark));
-    for range in united(new.chain(laid.iter().map(|gone| gone.range.clone())).collect()) {
+    let ranges = new.chain(laid.iter().map(|gone| gone.range.clone()));
+    for range in united(ranges.filter(|range| !range.is_empty()).collect()) {
         index.visit(after, &range, |name, dot, mark| _ = live.entry((name, dot)).or_insert((mark, false)));
     }
     for ((name, dot), (mark, is_new)) in live {
@@ -159,8 +160,7 @@ fn around_change<'a, K: Key, V: Value>(
 }
 
 /// Unites the ranges that overlap, so that no place is searched twice.
-fn united(mut ranges: Vec<Range<usize>>) -> Vec<Range<usize>> {
-    ranges.retain(|range| !range.is_empty());
+pub(super) fn united(mut ranges: Vec<Range<usize>>) -> Vec<Range<usize>> {
     ranges.sort_unstable_by_key(|range| range.start);
     ranges.dedup_by(|next, last| {
         let overlaps = next.start <= last.end;

@@ -102,6 +102,11 @@ impl<K: Key> Index<K> {
         2 * self.removed > self.added
     }
 
+    /// Returns true if some marks were removed since the index was made.
+    pub(super) fn has_removed(&self) -> bool {
+        self.removed > 0
+    }
+
     /// Returns true if some marks have arrived before their characters.
     pub(super) fn has_waiting(&self) -> bool {
         !self.waiting.is_empty()

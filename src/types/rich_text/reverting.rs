@@ -1,0 +1,168 @@
+//! Undoing earlier transactions in a text with marks.
+//!
+//! ```text
+//! before     a [b c] d          the inverse notes that the mark was from before b to after c
+//! deleted    a [(b) (c)] d
+//! undone     a [(b) b' (c)] c' d   ->   a (b) [b' (c) c'] d      the mark moves to the new characters
+//! ```
+//!
+//! The inverse has the former ends of each mark that the transactions have removed, or whose
+//! characters they have changed. These ends are at characters that were visible then, so they are
+//! still there or are put back, whatever was settled in between.
+
+use alloc::borrow::Cow;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::ops::Range;
+
+use super::diff::united;
+use super::index::{Index, View};
+use super::{Changes, Mark, RichText, pins, release};
+use crate::causality::Ticks;
+use crate::store::seq::Pins;
+use crate::store::{
+    Capturing, Change, Edit, Event, Key, Keyed, Newtype, Reverting, Store, Successors, Value,
+};
+use crate::{Anchor, Dot};
+
+/// Returns the value that stands for a mark that the transactions have left. It takes marks away
+/// at the earliest time, so as a mark it would have no effect.
+fn ends_only<V>(from: Anchor, to: Anchor) -> Mark<V> {
+    (Ticks::default(), (from, to, None))
+}
+
+fn is_ends_only<V>((time, (.., value)): &Mark<V>) -> bool {
+    *time == Ticks::default() && value.is_none()
+}
+
+/// Adds the last transaction to an inverse.
+pub(super) fn capture<K: Key, V: Value>(
+    text: &RichText<K, V>,
+    change: &mut Changes<K, V>,
+    inverse: &mut Changes<K, V>,
+    capturing: Capturing<'_>,
+) {
+    let (names, mut touched) = (capturing.names, BTreeMap::new());
+    for (name, marks) in change.marks.iter() {
+        touched.extend(marks.lost().map(|(tag, mark)| ((name.clone(), names.dot(*tag)), mark.clone())));
+    }
+    if touched.is_empty() && (text.parts.marks.is_empty() || change.text.is_empty()) {
+        return text.parts.capture(change, inverse, capturing);
+    }
+    let parts = text.parts.unpacked(names);
+    let view = View { parts: &parts, names };
+    let places = united(view.text().places(names, &change.text));
+    if !places.is_empty() {
+        let index = text.index.as_deref().map_or_else(|| Cow::Owned(Index::of(&view)), Cow::Borrowed);
+        for place in places {
+            index.visit(&view, &place, |name, dot, (_, (from, to, _))| {
+                touched.insert((name.clone(), dot), ends_only(*from, *to));
+            });
+        }
+    }
+    // The former ends are found among the characters that the inverse puts back.
+    text.parts.text.capture(&mut change.text, &mut inverse.text, capturing);
+    for ((name, dot), (time, (from, to, value))) in touched {
+        if capturing.all.contains(dot) {
+            continue;
+        }
+        let marks = inverse.marks.keys.entry(name);
+        let former = |anchor| view.text().former_anchor(anchor, &inverse.text, capturing);
+        let known = marks.remove(dot).and_then(|event| event.add);
+        let (from, to) = known.map_or_else(|| (former(from), former(to)), |(_, (from, to, _))| (from, to));
+        let mark = (time, (from, to, value));
+        let mut kills: Vec<Dot> = pins(&mark).filter(|pin| *pin != dot).collect();
+        kills.sort_unstable();
+        kills.dedup();
+        marks.insert(Event { dot, add: Some(mark), kills: kills.into() });
+    }
+    // This keeps the marks that the inverse has already.
+    text.parts.marks.capture(&mut change.marks, &mut inverse.marks, capturing);
+}
+
+/// Undoes earlier transactions. Characters that are put back get the marks of the old ones.
+pub(super) fn revert<K: Key, V: Value>(
+    edit: &mut Edit<'_, RichText<K, V>>,
+    mut inverse: Changes<K, V>,
+    reverting: &mut Reverting<'_>,
+) {
+    let mut former = BTreeMap::new();
+    inverse.marks.keys.retain(|_, marks| {
+        for event in marks.events.take_out(|event| event.add.as_ref().is_some_and(is_ends_only)) {
+            former.extend(event.add.map(|(_, (from, to, _))| (reverting.now(event.dot), [from, to])));
+        }
+        !marks.is_empty()
+    });
+    let mut parts = edit.inner();
+    let (pen, names, before) = (parts.marks.pen, parts.marks.pen.names(), reverting.put_back.len());
+    let (mut pinned, mut released) = (Pins::default(), BTreeMap::new());
+    for (dot, mark @ (_, (from, to, _))) in parts.marks.iter().flat_map(|(_, marks)| marks.with_dots(names)) {
+        released.insert(dot, pins(mark));
+        pinned.elements.extend(pins(mark));
+        let ends = [from, to].into_iter().zip(former.get(&dot).into_iter().flatten());
+        pinned.former.extend(ends.filter_map(|(end, former)| Some((end.element()?, *former))));
+    }
+    parts.text.inner().revert_elements(inverse.text, &pinned, reverting);
+    parts.text.inner().state.unpack(names);
+    let (text, mut new) = (Newtype::inner(&*parts.text), Successors::default());
+    new.extend(reverting.put_back[before..].iter().copied());
+    let position = |anchor: Anchor| text.position(names, &anchor);
+    let range = |(len, first): &(u64, Dot)| {
+        Some(position(Anchor::Before(Some(*first)))?..position(Anchor::After(Some(first.plus(len - 1))))?)
+    };
+    let restored = united(new.runs.values().filter_map(range).collect());
+    // A character that others have removed may be settled elsewhere, unless a mark is attached to it.
+    let now = |anchor: Anchor, reverting: &Reverting<'_>| match anchor.map(|dot| new.now(reverting.now(dot)))
+    {
+        anchor if anchor.element().is_some_and(|dot| pinned.elements.contains(&dot)) => Some(anchor),
+        anchor => text.visible_anchor(names, anchor),
+    };
+    inverse.marks.keys.for_each_value(|marks| {
+        marks.events.for_each_mut(|event| {
+            if let Some((_, (from, to, _))) = &mut event.add {
+                let ends = now(*from, reverting).zip(now(*to, reverting));
+                (*from, *to) = ends.unwrap_or((Anchor::Before(None), Anchor::Before(None)));
+            }
+        });
+    });
+    Keyed::revert(&mut parts.marks, inverse.marks, reverting);
+    let follow = |end: Anchor, former: Option<Anchor>| {
+        // New characters come after a tombstone to which a mark is attached.
+        let end = if matches!(end, Anchor::After(_)) { end.map(|dot| new.now(dot)) } else { end };
+        // An end passes only characters that return, so those of others keep their marks.
+        let is_back = |former: &Anchor| {
+            position(end).zip(position(*former)).is_some_and(|(a, b)| covers(&restored, a.min(b)..a.max(b)))
+        };
+        former.and_then(|former| now(former, reverting)).filter(is_back).unwrap_or(end)
+    };
+    let mut moved = Vec::new();
+    for (name, marks) in &*parts.marks {
+        for (dot, (time, (from, to, value))) in marks.with_dots(names) {
+            let former = former.get(&dot);
+            let ends = (follow(*from, former.map(|ends| ends[0])), follow(*to, former.map(|ends| ends[1])));
+            if ends != (*from, *to) {
+                moved.push((name.clone(), dot, (*time, (ends.0, ends.1, value.clone()))));
+            }
+        }
+    }
+    for (name, dot, mark) in moved {
+        let mut marks = parts.marks.entry(name);
+        // An undo removes nothing that others have written. So their marks stay, and get a copy
+        // over the new characters.
+        if reverting.is_of_user(dot, pen) {
+            marks.exchange(Some(mark), |tag, _| names.dot(tag) == dot);
+            reverting.note(Some(dot), marks.last_event());
+        } else {
+            marks.add(mark);
+        }
+    }
+    let marks = parts.marks.iter().flat_map(|(_, marks)| marks.with_dots(names));
+    marks.for_each(|(dot, _)| _ = released.remove(&dot));
+    release(&mut parts.text, released.into_values().flatten());
+}
+
+/// Returns true if a range is not empty, and is within one of some sorted ones.
+fn covers(ranges: &[Range<usize>], range: Range<usize>) -> bool {
+    let around = ranges.get(ranges.partition_point(|other| other.end < range.end));
+    !range.is_empty() && around.is_some_and(|around| around.start <= range.start)
+}
