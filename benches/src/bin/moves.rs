@@ -330,17 +330,35 @@ fn total(messages: &[Vec<u8>]) -> usize {
 }
 
 /// Measures both ways of saving. `loro` decodes only what is read, so everything is read once.
-fn loaded<D: Document>(mut doc: D, items: usize, read: impl Fn(&D) -> u64) -> [Figure; 2] {
-    let expected = read(&doc);
-    let saved = [("loaded and read", doc.save()), ("… settled; shallow", doc.save_stable())];
-    saved.map(|(work, bytes)| {
+/// `late` is a move that is concurrent with all others, for which `loro` reads its history, too.
+fn loaded<D: Document>(
+    mut doc: D,
+    items: usize,
+    late: Option<&[u8]>,
+    read: impl Fn(&D) -> u64,
+) -> Vec<Figure> {
+    let (expected, whole) = (read(&doc), doc.save());
+    let load = |work, bytes: &[u8], late: Option<&[u8]>| {
         let ((sum, _loaded), time) = timed(|| {
-            let loaded = D::load(9, &bytes);
+            let mut loaded = D::load(9, bytes);
+            late.into_iter().for_each(|late| loaded.apply(late));
             (read(&loaded), loaded)
         });
-        assert_eq!(sum, expected);
-        Figure::of(work, items, time, Some(bytes.len()))
-    })
+        assert!(late.is_some() || sum == expected);
+        Figure::of(work, items, time, late.is_none().then_some(bytes.len()))
+    };
+    let mut figures = vec![load("loaded and read", &whole, None)];
+    figures.extend(late.map(|late| load("… with a concurrent move received", &whole, Some(late))));
+    figures.push(load("… settled; shallow", &doc.save_stable(), None));
+    figures
+}
+
+/// Returns the message of a writer that begins with a copy of a document.
+fn offline<D: Document>(doc: &D, write: impl FnOnce(&mut D)) -> Vec<u8> {
+    let mut writer = D::load(8, &doc.save());
+    writer.connect();
+    write(&mut writer);
+    writer.message()
 }
 
 /// Returns a sum of numbers that depends on their order.
@@ -368,13 +386,14 @@ fn rows<D: Rows>(len: usize) -> Measured {
         Figure::of("… received", len, received, None),
         Figure::of("a random row read", len, read, None),
     ];
-    figures.extend(loaded(alone, len, |doc| digest((0..len).map(|at| doc.number(at)))));
+    figures.extend(loaded(alone, len, None, |doc| digest((0..len).map(|at| doc.number(at)))));
     (figures, sum)
 }
 
 fn board<D: Board>(cards: usize, moves: usize, round: &Round) -> Measured {
     let mut first = D::new(0);
     (0..cards).for_each(|card| first.push(card as i64));
+    let late = offline(&first, |doc| doc.move_to(0, cards - 1));
     let mut writers: Vec<D> = (1..).take(WRITERS).map(|writer| D::load(writer, &first.save())).collect();
     writers.iter_mut().for_each(D::connect);
     let (mut done, mut moved, mut encoded, mut received, mut bytes) = (0, 0.0, 0.0, 0.0, 0);
@@ -410,7 +429,7 @@ fn board<D: Board>(cards: usize, moves: usize, round: &Round) -> Measured {
     ];
     // A shallow snapshot begins at an operation that no other one is concurrent to.
     writers[0].move_to(0, 1);
-    figures.extend(loaded(writers.remove(0), cards, read));
+    figures.extend(loaded(writers.remove(0), cards, Some(&late), read));
     (figures, sum)
 }
 
@@ -430,6 +449,7 @@ fn tree<D: Tree>(len: usize) -> Measured {
     let (nodes, grown) = timed(|| grow(&mut alone));
     let (sum, moved) = timed(|| digest((0..len).map(|n| move_and_read(&mut alone, &nodes, n))));
     let nodes = grow(&mut writer);
+    let late = offline(&writer, |doc| doc.move_to(&nodes[len - 1], &nodes[0]));
     let mut reader = D::load(2, &writer.save());
     writer.connect();
     let send = |n| {
@@ -449,7 +469,9 @@ fn tree<D: Tree>(len: usize) -> Measured {
         Figure::of("… with its message", len, sent, Some(total(&messages))),
         Figure::of("… received, and read", len, received, None),
     ];
-    figures.extend(loaded(writer, len, |doc| digest(nodes.iter().map(|node| doc.children(node) as i64))));
+    figures.extend(loaded(writer, len, Some(&late), |doc| {
+        digest(nodes.iter().map(|node| doc.children(node) as i64))
+    }));
     (figures, sum)
 }
 

@@ -7,9 +7,10 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use core::cmp::Ordering;
 
 use super::dot_map::{DotMap, push};
-use super::slots::{Hook, Iter, LEFT, List, Order, RIGHT, Slot, Slots, small};
+use super::slots::{Hook, Iter, LEFT, List, RIGHT, Slot, Slots, small};
 use super::{At, Fact, Place, Rules, Time};
 use crate::{Dot, ReplicaId};
 
@@ -52,7 +53,7 @@ pub(super) fn paired(pairs: &BTreeSet<(Dot, Dot)>, key: Dot) -> impl Iterator<It
     pairs.range((key, least)..).take_while(move |(other, _)| *other == key).map(|(_, dot)| *dot)
 }
 
-fn by_dots(facts: &[(Dot, Fact)]) -> impl Order {
+fn by_dots(facts: &[(Dot, Fact)]) -> impl Fn(u32, u32) -> Ordering {
     |a: u32, b: u32| facts[a as usize].0.cmp(&facts[b as usize].0)
 }
 
@@ -162,7 +163,8 @@ impl<R: Rules> Layout<R> {
             facts.dedup_by_key(|(dot, _)| *dot);
         }
         facts.shrink_to_fit();
-        let numbers = DotMap::of(facts.iter().map(|(dot, _)| *dot).zip(0..));
+        let mut numbers = DotMap::default();
+        facts.iter().zip(0..).for_each(|((dot, _), number)| _ = numbers.get_or(*dot, number));
         let mut slots = Slots::new(facts.len());
         slots.add_all(|number, slots| hook::<R>(&facts[number as usize].1, &numbers, slots));
         let (waiting, latest) = Default::default();
@@ -204,8 +206,8 @@ impl<R: Rules> Layout<R> {
         let savepoint = board.savepoint.take().filter(|savepoint| board.facts[savepoint.facts..] == *written);
         let Some(Savepoint { facts, items, latest, .. }) = savepoint else { return false };
         rules.roll_back(written, items, board);
-        board.slots.truncate(facts, items, by_dots(&board.facts));
-        board.facts.drain(facts..).for_each(|(dot, _)| board.numbers.remove(dot));
+        board.slots.truncate(facts, items, &by_dots(&board.facts));
+        board.facts.drain(facts..).for_each(|(dot, _)| _ = board.numbers.remove(dot));
         board.latest = latest;
         true
     }
@@ -226,7 +228,7 @@ impl<R: Rules> Layout<R> {
                 // Forged slots that hang on one another in a circle wait for ever.
                 Some(Hook::Slot(parent, _)) if slots.list(parent).is_none() => {}
                 Some(hook) => {
-                    slots.add(number, hook, by_dots(facts));
+                    slots.add(number, hook, &by_dots(facts));
                     for child in paired(waiting, *dot).collect::<Vec<_>>() {
                         waiting.remove(&(*dot, child));
                         ready.extend(numbers.get(child));

@@ -84,9 +84,7 @@ struct Item {
 }
 
 /// Compares the dots of two slots.
-pub(super) trait Order: Fn(u32, u32) -> Ordering + Copy {}
-
-impl<F: Fn(u32, u32) -> Ordering + Copy> Order for F {}
+type Order<'a> = &'a dyn Fn(u32, u32) -> Ordering;
 
 /// Returns a number of facts or items. 2³² of them would take more than 500 GB.
 pub(super) fn small(n: usize) -> u32 {
@@ -153,11 +151,13 @@ impl Slots {
         item
     }
 
+    #[inline]
     pub(super) fn place(&self, item: usize) -> &Place {
         &self.items[item].place
     }
 
     /// Returns the slot in which an item is shown.
+    #[inline]
     pub(super) fn slot_of(&self, item: usize) -> Option<u32> {
         Some(self.items[item].slot).filter(|slot| *slot != NONE)
     }
@@ -187,6 +187,7 @@ impl Slots {
 /// Positions.
 impl Slots {
     /// Returns the list of a slot; `None` if the fact has no slot, or waits.
+    #[inline]
     pub(super) fn list(&self, slot: u32) -> Option<List> {
         self[slot].list
     }
@@ -237,6 +238,7 @@ impl Slots {
         Iter { list: Some((self, list)), rest: 0..self.len(list), last: [None; 2] }
     }
 
+    #[inline]
     fn get(&self, slot: u32) -> Option<&Node> {
         self.nodes.get(slot as usize)
     }
@@ -297,7 +299,8 @@ impl Slots {
 
     /// Compares slots by their depth to one side. At the same depth, the children on that side come
     /// first, by their dots.
-    fn is_shallower(&self, a: u32, b: u32, side: usize, order: impl Order) -> bool {
+    #[inline]
+    fn is_shallower(&self, a: u32, b: u32, side: usize, order: Order<'_>) -> bool {
         let by_dots = || match [a, b].map(|slot| usize::from(self[slot].is_right) == side) {
             [true, true] => order(a, b),
             [a, b] => b.cmp(&a),
@@ -361,7 +364,7 @@ impl Slots {
     }
 
     /// Adds a hidden slot. Its parent must be there.
-    pub(super) fn add(&mut self, slot: u32, hook: Hook, order: impl Order) {
+    pub(super) fn add(&mut self, slot: u32, hook: Hook, order: Order<'_>) {
         let (list, side, depths) = match hook {
             Hook::Head(list) => (list, RIGHT, Node::UNPLACED.depths),
             Hook::Slot(parent, side) => {
@@ -413,7 +416,7 @@ impl Slots {
 
     /// Keeps only the first facts and items. No slot that stays may hang on one that goes, or be in
     /// the list of an item that goes.
-    pub(super) fn truncate(&mut self, facts: usize, items: usize, order: impl Order) {
+    pub(super) fn truncate(&mut self, facts: usize, items: usize, order: Order<'_>) {
         for slot in (small(facts)..small(self.nodes.len())).rev() {
             if self[slot].item != NONE {
                 self.show(self[slot].item as usize, None);
@@ -430,7 +433,7 @@ impl Slots {
         self.items.truncate(items);
     }
 
-    fn unlink(&mut self, slot: u32, order: impl Order) {
+    fn unlink(&mut self, slot: u32, order: Order<'_>) {
         let Node { mut up, down: [left, right], .. } = self[slot];
         if left == NONE || right == NONE {
             self.replace(slot, left.min(right));
@@ -453,7 +456,7 @@ impl Slots {
         let Some((&root, after)) = rest.split_first() else { return NONE };
         let down = [self.build(before, root), self.build(after, root)];
         (self[root].up, self[root].down) = (up, down);
-        self.refresh(root, |a: u32, b: u32| a.cmp(&b));
+        self.refresh(root, &|a, b| a.cmp(&b));
         root
     }
 
@@ -473,7 +476,7 @@ impl Slots {
     }
 
     /// Computes a node from its children.
-    fn refresh(&mut self, slot: u32, order: impl Order) {
+    fn refresh(&mut self, slot: u32, order: Order<'_>) {
         let (mut height, mut counts, mut shallowest) = (0, [0; 2], [slot; 2]);
         for (count, below) in counts.iter_mut().zip(self[slot].down) {
             let Some(below) = self.get(below) else { continue };
@@ -489,7 +492,7 @@ impl Slots {
     }
 
     /// Balances and refreshes a node. Returns the one that is in its place then.
-    fn balance(&mut self, slot: u32, order: impl Order) -> u32 {
+    fn balance(&mut self, slot: u32, order: Order<'_>) -> u32 {
         let heights =
             |slot: u32| self[slot].down.map(|below| self.get(below).map_or(0, |below| below.height));
         let [left, right] = heights(slot);
@@ -506,7 +509,7 @@ impl Slots {
     }
 
     /// Lifts the child on one side of a node above that, and returns it.
-    fn rotate(&mut self, slot: u32, side: usize, order: impl Order) -> u32 {
+    fn rotate(&mut self, slot: u32, side: usize, order: Order<'_>) -> u32 {
         let child = self[slot].down[side];
         self.replace(slot, child);
         self.link(slot, side, self[child].down[1 - side]);
@@ -520,12 +523,14 @@ impl Slots {
 impl Index<u32> for Slots {
     type Output = Node;
 
+    #[inline]
     fn index(&self, slot: u32) -> &Node {
         &self.nodes[slot as usize]
     }
 }
 
 impl IndexMut<u32> for Slots {
+    #[inline]
     fn index_mut(&mut self, slot: u32) -> &mut Node {
         &mut self.nodes[slot as usize]
     }
@@ -657,7 +662,7 @@ mod tests {
             });
             let hooks: Vec<_> = hooks.collect();
             let number = |name| small(names.iter().position(|other| *other == name).unwrap());
-            let order = |a: u32, b: u32| names[a as usize].cmp(&names[b as usize]);
+            let order = &|a: u32, b: u32| names[a as usize].cmp(&names[b as usize]);
             let mut slots = Slots::new(0);
             // The second time, slots are added to what the truncation has left.
             for from in [0, kept] {
@@ -675,7 +680,7 @@ mod tests {
             slots.add_all(|name, _| Some(hooks[number(name) as usize].1).filter(|_| (number(name) as usize) < kept));
             names[..kept].iter().for_each(|name| show(&mut slots, *name, *name));
             for (name, hook) in &hooks[kept..] {
-                slots.add(*name, *hook, |a: u32, b: u32| a.cmp(&b));
+                slots.add(*name, *hook, &|a, b| a.cmp(&b));
                 show(&mut slots, *name, *name);
             }
             check(&slots, &hooks, |name| name);
@@ -687,7 +692,7 @@ mod tests {
         for side in [LEFT, RIGHT] {
             let (mut slots, comparisons) = (Slots::new(10_000), Cell::new(0));
             // Each one is less than all before it, so it is the farthest from the parent.
-            let order = |a: u32, b: u32| {
+            let order = &|a: u32, b: u32| {
                 comparisons.set(comparisons.get() + 1);
                 b.cmp(&a)
             };
