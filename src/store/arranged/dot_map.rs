@@ -122,8 +122,11 @@ impl<V: Clone> DotMap<V> {
     pub(super) fn iter(&self) -> impl Iterator<Item = (Dot, &V)> {
         let pages = self.0.iter().flat_map(|writer| writer.pages.iter().map(|page| (writer.id, page)));
         pages.flat_map(|(id, Page { number, present, values })| {
-            let offsets = (0..64).filter(move |offset| present >> offset & 1 == 1);
-            offsets.map(move |offset| Dot::trusted(id, number * 64 + offset)).zip(values)
+            // Each step clears the lowest bit.
+            let rests = core::iter::successors(Some(*present), |rest| Some(rest & rest.wrapping_sub(1)));
+            rests.zip(values).map(move |(rest, value)| {
+                (Dot::trusted(id, number * 64 + u64::from(rest.trailing_zeros())), value)
+            })
         })
     }
 }

@@ -4,26 +4,34 @@
 //! hanging    head - a - c       left children in ascending order of their dots, then the slot,
 //!                  /            then right children in descending order: as in a text
 //!                 b
-//! reading    b a c              a balanced tree (AVL) for each list, which counts the shown slots
+//! reading    b a c              a B-tree for each list, which counts the shown slots
 //! ```
 //!
 //! A slot has the number of its fact. It does not know its children: it has a *depth* for each side,
 //! the number of steps to that side on the way from the head. Its descendants on one side end at the
-//! first slot that is not deeper to that side. Each node of the balanced tree knows the shallowest
-//! slot below it, so a new slot finds its place in `O(log n)`, however many siblings and hidden
-//! slots are there.
+//! first slot that is not deeper to that side. Each entry of the B-tree knows the shallowest slot
+//! below it, so a new slot finds its place in `O(log n)`, however many siblings and hidden slots are
+//! there.
 
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::num::NonZeroU32;
-use core::ops::{Index, IndexMut, Range};
+use core::ops::Range;
+
+use smallvec::SmallVec;
 
 use super::Place;
 use super::dot_map::{DotMap, push};
 use crate::Dot;
 
-/// The number of no slot and no item.
+/// The number of no slot, item or node.
 const NONE: u32 = u32::MAX;
+
+/// A node with so many entries is split. Tests have small nodes, so that their trees are high.
+const FULL: usize = if cfg!(test) { 4 } else { 32 };
+
+/// The depths of a child of the head.
+const FIRST: [u32; 2] = [0, 1];
 
 pub(super) const LEFT: usize = 0;
 pub(super) const RIGHT: usize = 1;
@@ -51,36 +59,55 @@ pub(super) enum Hook {
 #[derive(Clone)]
 pub(super) struct Slots {
     /// One for each fact.
-    nodes: Vec<Node>,
+    held: Vec<Held>,
     items: Vec<Item>,
     numbers: DotMap<u32>,
-    /// The root of the list at the top.
-    top: u32,
+    top: Root,
+    nodes: Vec<Node>,
+    /// The first unused node. The others follow by `up`.
+    free: u32,
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Node {
+struct Held {
     /// `None` if the fact has no slot, or waits.
     list: Option<List>,
+    leaf: u32,
     item: u32,
     is_right: bool,
     depths: [u32; 2],
-    // The rest is about the balanced tree.
-    up: u32,
-    down: [u32; 2],
-    height: u8,
-    /// The numbers of shown slots below, on each side.
-    counts: [u32; 2],
-    /// For each side, the first slot of this subtree by [`Slots::is_shallower`].
-    shallowest: [u32; 2],
 }
 
 #[derive(Clone)]
 struct Item {
     place: Place,
     slot: u32,
-    /// The root of the list of its children.
-    root: u32,
+    children: Root,
+}
+
+#[derive(Clone, Copy)]
+struct Root {
+    node: u32,
+    /// The number of shown slots.
+    len: u32,
+}
+
+#[derive(Clone)]
+struct Node {
+    up: u32,
+    is_leaf: bool,
+    /// At least one.
+    entries: SmallVec<[Entry; 1]>,
+}
+
+#[derive(Clone, Copy)]
+struct Entry {
+    /// A node; in a leaf, a slot.
+    below: u32,
+    /// The number of shown slots there.
+    count: u32,
+    /// For each side, the first slot there by [`Slots::is_shallower`].
+    shallowest: [u32; 2],
 }
 
 /// Compares the dots of two slots.
@@ -103,27 +130,30 @@ impl List {
     }
 }
 
+impl Held {
+    const UNPLACED: Held = Held { list: None, leaf: NONE, item: NONE, is_right: true, depths: FIRST };
+}
+
+impl Root {
+    const EMPTY: Root = Root { node: NONE, len: 0 };
+}
+
 impl Node {
-    const UNPLACED: Node = Node {
-        list: None,
-        item: NONE,
-        is_right: true,
-        depths: [0, 1],
-        up: NONE,
-        down: [NONE; 2],
-        height: 0,
-        counts: [0; 2],
-        shallowest: [NONE; 2],
-    };
-
-    /// Returns the number of shown slots of its subtree, without those on the right.
-    fn through(&self) -> u32 {
-        self.counts[LEFT] + u32::from(self.item != NONE)
+    fn position(&self, below: u32) -> usize {
+        self.entries.iter().position(|entry| entry.below == below).expect("each has an entry above it")
     }
+}
 
-    fn count(&self) -> u32 {
-        self.through() + self.counts[RIGHT]
+impl Entry {
+    fn hidden(slot: u32) -> Self {
+        Entry { below: slot, count: 0, shallowest: [slot; 2] }
     }
+}
+
+/// Returns the first entry on the way to one side that `has` accepts.
+fn first(entries: &[Entry], side: usize, has: impl Fn(&Entry) -> bool) -> Option<u32> {
+    let mut found = entries.iter().filter(|entry| has(entry));
+    if side == RIGHT { found.next() } else { found.next_back() }.map(|entry| entry.below)
 }
 
 /// Returns the depths of a child on one side.
@@ -146,7 +176,7 @@ impl Slots {
     pub(super) fn intern(&mut self, place: Place) -> usize {
         let item = *self.numbers.get_or(place.0, small(self.items.len())) as usize;
         if item == self.items.len() {
-            push(&mut self.items, Item { place, slot: NONE, root: NONE });
+            push(&mut self.items, Item { place, slot: NONE, children: Root::EMPTY });
         }
         item
     }
@@ -164,22 +194,25 @@ impl Slots {
 
     /// Returns the item that a slot shows.
     pub(super) fn item_in(&self, slot: u32) -> Option<&Place> {
-        self.items.get(self[slot].item as usize).map(|item| &item.place)
+        self.items.get(self.held(slot).item as usize).map(|item| &item.place)
     }
 
     /// Shows an item in a hidden slot or in none, and hides its former one.
     pub(super) fn show(&mut self, item: usize, slot: Option<u32>) {
         let new = slot.unwrap_or(NONE);
         let old = core::mem::replace(&mut self.items[item].slot, new);
-        for (mut at, item, by) in [(old, NONE, -1), (new, small(item), 1)] {
-            let Some(node) = self.nodes.get_mut(at as usize) else { continue };
-            node.item = item;
-            let mut up = node.up;
-            while let Some(above) = self.nodes.get_mut(up as usize) {
-                let count = &mut above.counts[usize::from(above.down[RIGHT] == at)];
-                *count = count.wrapping_add_signed(by);
-                (at, up) = (up, above.up);
+        for (slot, item, by) in [(old, NONE, -1), (new, small(item), 1)] {
+            let Some(held @ &mut Held { list: Some(list), .. }) = self.held.get_mut(slot as usize) else {
+                continue;
+            };
+            held.item = item;
+            let (mut below, mut above) = (slot, held.leaf);
+            while let Some(node) = self.nodes.get_mut(above as usize) {
+                let at = node.position(below);
+                node.entries[at].count = node.entries[at].count.wrapping_add_signed(by);
+                (below, above) = (above, node.up);
             }
+            self.root_mut(list).len = self.root(list).len.wrapping_add_signed(by);
         }
     }
 }
@@ -189,37 +222,31 @@ impl Slots {
     /// Returns the list of a slot; `None` if the fact has no slot, or waits.
     #[inline]
     pub(super) fn list(&self, slot: u32) -> Option<List> {
-        self[slot].list
+        self.held(slot).list
     }
 
     pub(super) fn len(&self, list: List) -> usize {
-        self.get(self.root(list)).map_or(0, Node::count) as usize
+        self.root(list).len as usize
     }
 
     /// Returns the number of shown slots before a slot, in its list.
     pub(super) fn index(&self, slot: Slot) -> usize {
-        let before = self.path(slot.number).map(|(above, side)| above.through() as usize * side);
-        self[slot.number].counts[LEFT] as usize + before.sum::<usize>()
+        let before = self.path(slot.number).flat_map(|(node, at)| &node.entries[..at]);
+        before.map(|entry| entry.count as usize).sum()
     }
 
     /// Returns a value that is greater for later slots of a list, also among hidden neighbours.
-    pub(super) fn rank(&self, slot: Slot) -> (List, u64) {
-        // The turns from the root, of which there are at most 46, and then a 1.
-        (slot.list, self.path(slot.number).fold(1 << 63, |rank, (_, side)| rank >> 1 | (side as u64) << 63))
+    pub(super) fn rank(&self, slot: Slot) -> (List, u128) {
+        (slot.list, self.path(slot.number).fold(0, |rank, (_, at)| rank >> 5 | (at as u128) << 123))
     }
 
     /// Returns the shown slot at a position.
     pub(super) fn at(&self, list: List, at: usize) -> Option<u32> {
-        let (mut slot, mut rest) = (self.root(list), u32::try_from(at).ok()?);
-        loop {
-            let node = self.get(slot)?;
-            let through = node.through();
-            if node.counts[LEFT] <= rest && rest < through {
-                return Some(slot);
-            }
-            let is_after = rest >= through;
-            (slot, rest) = (node.down[usize::from(is_after)], rest - through * u32::from(is_after));
-        }
+        let mut rest = u32::try_from(at).ok()?;
+        self.descend(self.root(list).node, |entries| {
+            let is_there = |entry: &&Entry| rest.checked_sub(entry.count).map(|after| rest = after).is_none();
+            entries.iter().find(is_there).map(|entry| entry.below)
+        })
     }
 
     /// Returns the parent and the side of a new slot between the shown ones at two positions;
@@ -229,7 +256,7 @@ impl Slots {
         // The second one has more steps to the right if it is below the first, and does not if the
         // first is below it. If neither is below the other, both will do. So the hidden slots between
         // them, of which moves leave many, are not visited.
-        let rights = |slot| self[slot].depths[RIGHT];
+        let rights = |slot| self.held(slot).depths[RIGHT];
         Some(if after.map(rights) > before.map(rights) { (after?, LEFT) } else { (before?, RIGHT) })
     }
 
@@ -239,73 +266,59 @@ impl Slots {
     }
 
     #[inline]
-    fn get(&self, slot: u32) -> Option<&Node> {
-        self.nodes.get(slot as usize)
+    fn held(&self, slot: u32) -> &Held {
+        &self.held[slot as usize]
     }
 
-    fn root(&self, list: List) -> u32 {
-        list.parent().map_or(self.top, |item| self.items[item].root)
+    fn root(&self, list: List) -> Root {
+        list.parent().map_or(self.top, |item| self.items[item].children)
     }
 
-    fn root_mut(&mut self, list: List) -> &mut u32 {
-        list.parent().map_or(&mut self.top, |item| &mut self.items[item].root)
+    fn root_mut(&mut self, list: List) -> &mut Root {
+        list.parent().map_or(&mut self.top, |item| &mut self.items[item].children)
     }
 
-    /// Returns the nodes above a slot, each with the side on which that is.
-    fn path(&self, mut slot: u32) -> impl Iterator<Item = (&Node, usize)> {
+    /// Returns the nodes above a slot from its leaf on, each with the position of that in it.
+    fn path(&self, slot: u32) -> impl Iterator<Item = (&Node, usize)> {
+        let (mut below, mut above) = (slot, self.held(slot).leaf);
         core::iter::from_fn(move || {
-            let up = self[slot].up;
-            let above = self.get(up)?;
-            Some((above, usize::from(above.down[RIGHT] == core::mem::replace(&mut slot, up))))
+            let node = self.nodes.get(above as usize)?;
+            let at = node.position(below);
+            (below, above) = (above, node.up);
+            Some((node, at))
         })
     }
 
-    /// Returns the nearest slot on one side of another that `is` accepts. `has` tells whether a
-    /// subtree has any such slot.
-    fn nearest(
-        &self,
-        mut from: u32,
-        side: usize,
-        has: impl Fn(&Node) -> bool,
-        is: impl Fn(u32) -> bool,
-    ) -> Option<u32> {
-        let has = |subtree| self.get(subtree).is_some_and(&has);
-        while !has(self[from].down[side]) {
-            while self.get(self[from].up)?.down[side] == from {
-                from = self[from].up;
-            }
-            from = self[from].up;
-            if is(from) {
-                return Some(from);
-            }
-        }
-        let mut at = self[from].down[side];
+    /// Returns the slot below a node to which `choose` leads.
+    fn descend(&self, mut below: u32, mut choose: impl FnMut(&[Entry]) -> Option<u32>) -> Option<u32> {
         loop {
-            at = match self[at].down {
-                down if has(down[1 - side]) => down[1 - side],
-                _ if is(at) => return Some(at),
-                down => down[side],
-            };
+            let node = self.nodes.get(below as usize)?;
+            below = choose(&node.entries)?;
+            if node.is_leaf {
+                return Some(below);
+            }
         }
     }
 
-    /// Returns the last slot on one side of a subtree.
-    fn end(&self, mut slot: u32, side: usize) -> u32 {
-        while self[slot].down[side] != NONE {
-            slot = self[slot].down[side];
-        }
-        slot
+    /// Returns the nearest slot of some kind on one side of another. `has` tells whether an entry
+    /// has any such slot.
+    fn nearest(&self, from: u32, side: usize, has: impl Fn(&Entry) -> bool) -> Option<u32> {
+        self.path(from).find_map(|(node, at)| {
+            let found =
+                first(if side == RIGHT { &node.entries[at + 1..] } else { &node.entries[..at] }, side, &has)?;
+            if node.is_leaf { Some(found) } else { self.descend(found, |entries| first(entries, side, &has)) }
+        })
     }
 
     /// Compares slots by their depth to one side. At the same depth, the children on that side come
     /// first, by their dots.
     #[inline]
     fn is_shallower(&self, a: u32, b: u32, side: usize, order: Order<'_>) -> bool {
-        let by_dots = || match [a, b].map(|slot| usize::from(self[slot].is_right) == side) {
+        let by_dots = || match [a, b].map(|slot| usize::from(self.held(slot).is_right) == side) {
             [true, true] => order(a, b),
             [a, b] => b.cmp(&a),
         };
-        self[a].depths[side].cmp(&self[b].depths[side]).then_with(by_dots).is_lt()
+        self.held(a).depths[side].cmp(&self.held(b).depths[side]).then_with(by_dots).is_lt()
     }
 }
 
@@ -313,226 +326,201 @@ impl Slots {
 impl Slots {
     /// Creates room for some facts, without slots.
     pub(super) fn new(facts: usize) -> Self {
-        Slots {
-            nodes: alloc::vec![Node::UNPLACED; facts],
-            items: Vec::new(),
-            numbers: DotMap::default(),
-            top: NONE,
-        }
+        let (held, (items, numbers, nodes)) = (alloc::vec![Held::UNPLACED; facts], Default::default());
+        Slots { held, items, numbers, top: Root::EMPTY, nodes, free: NONE }
     }
 
     /// Makes room for another fact.
     pub(super) fn grow(&mut self) {
-        push(&mut self.nodes, Node::UNPLACED);
+        push(&mut self.held, Held::UNPLACED);
     }
 
     /// Adds all slots at once, in `O(n)`, except for those that are not connected to a head. The
     /// facts must be numbered in the order of their dots.
     pub(super) fn add_all(&mut self, mut hook: impl FnMut(u32, &mut Self) -> Option<Hook>) {
-        // For now, `down` has the greatest child on each side, and `up` the next lesser sibling.
-        for slot in 0..small(self.nodes.len()) {
-            let (greatest, side) = match hook(slot, self) {
-                Some(Hook::Head(list)) => (self.root_mut(list), RIGHT),
-                Some(Hook::Slot(parent, side)) => (&mut self[parent].down[side], side),
+        // The greatest child on each side, and the next lesser sibling. For now, each root has the
+        // greatest child of its head.
+        let mut links = alloc::vec![([NONE; 2], NONE); self.held.len()];
+        for slot in 0..small(links.len()) {
+            let greatest = match hook(slot, self) {
+                Some(Hook::Head(list)) => &mut self.root_mut(list).node,
+                Some(Hook::Slot(parent, side)) => &mut links[parent as usize].0[side],
                 None => continue,
             };
-            let lesser = core::mem::replace(greatest, slot);
-            (self[slot].up, self[slot].is_right) = (lesser, side == RIGHT);
+            links[slot as usize].1 = core::mem::replace(greatest, slot);
         }
-        let (mut read, mut next) = (Vec::new(), Vec::new());
+        self.walk(&links);
+    }
+
+    /// Builds the B-trees in reading order, from the links of [`add_all`](Self::add_all).
+    fn walk(&mut self, links: &[([u32; 2], u32)]) {
+        const ORDER: Order<'_> = &|a, b| a.cmp(&b);
+        // New nodes have room for more.
+        const SIZE: usize = FULL * 3 / 4;
+        let (mut next, mut read, mut level) = (Vec::new(), Vec::new(), Vec::new());
         for list in (0..self.items.len()).map(List::below).chain([List::TOP]) {
-            next.push((self.root(list), Node::UNPLACED.depths));
-            while let Some((slot, depths)) = next.pop() {
-                let Some(node) = self.nodes.get_mut(slot as usize) else { continue };
-                // The second visit comes after the left children.
-                if node.list.replace(list).is_some() {
-                    read.push(slot);
-                    continue;
+            // A slot is visited before its left children, and read after them.
+            next.push((self.root(list).node, true, FIRST, false));
+            while let Some((slot, is_right, depths, is_read)) = next.pop() {
+                if is_read {
+                    self.held[slot as usize] = Held { list: Some(list), is_right, depths, ..Held::UNPLACED };
+                    read.push(Entry::hidden(slot));
+                } else if let Some(&([mut left, right], lesser)) = links.get(slot as usize) {
+                    next.extend((is_right && lesser != NONE).then_some((lesser, true, depths, false)));
+                    next.extend((right != NONE).then_some((right, true, deeper(depths, RIGHT), false)));
+                    next.push((slot, is_right, depths, true));
+                    while left != NONE {
+                        next.push((left, false, deeper(depths, LEFT), false));
+                        left = links[left as usize].1;
+                    }
                 }
-                node.depths = depths;
-                let [mut left, right] = node.down;
-                next.extend(node.is_right.then_some((node.up, depths)));
-                next.extend([(right, deeper(depths, RIGHT)), (slot, depths)]);
-                while left != NONE {
-                    next.push((left, deeper(depths, LEFT)));
-                    left = self[left].up;
+                if read.len() == SIZE || next.is_empty() && !read.is_empty() {
+                    level.push(self.add_node(&read, true, ORDER));
+                    read.clear();
                 }
             }
-            *self.root_mut(list) = self.build(&read, NONE);
-            read.clear();
+            while level.len() > 1 {
+                level = level.chunks(SIZE).map(|entries| self.add_node(entries, false, ORDER)).collect();
+            }
+            self.root_mut(list).node = level.pop().map_or(NONE, |root| root.below);
         }
     }
 
     /// Adds a hidden slot. Its parent must be there.
     pub(super) fn add(&mut self, slot: u32, hook: Hook, order: Order<'_>) {
         let (list, side, depths) = match hook {
-            Hook::Head(list) => (list, RIGHT, Node::UNPLACED.depths),
+            Hook::Head(list) => (list, RIGHT, FIRST),
             Hook::Slot(parent, side) => {
-                (self[parent].list.expect("the parent has a slot"), side, deeper(self[parent].depths, side))
+                let Held { list, depths, .. } = *self.held(parent);
+                (list.expect("the parent has a slot"), side, deeper(depths, side))
             }
         };
-        self[slot] = Node { list: Some(list), is_right: side == RIGHT, depths, ..Node::UNPLACED };
-        let (root, back) = (self.root(list), 1 - side);
-        if root == NONE {
-            *self.root_mut(list) = slot;
-            return self.refresh(slot, order);
-        }
+        self.held[slot as usize] =
+            Held { list: Some(list), is_right: side == RIGHT, depths, ..Held::UNPLACED };
+        let (root, back) = (self.root(list).node, 1 - side);
         // Greater siblings are nearer to the parent. After them comes a lesser one, or a slot that
         // is not below the parent.
-        let is_beyond = |other| self.is_shallower(other, slot, side, order);
-        let after = |from| self.nearest(from, side, |node| is_beyond(node.shallowest[side]), is_beyond);
+        let is_beyond = |entry: &Entry| self.is_shallower(entry.shallowest[side], slot, side, order);
         let beyond = match hook {
-            Hook::Head(_) => Some(self.end(root, LEFT))
-                .filter(|first| is_beyond(*first))
-                .or_else(|| after(self.end(root, LEFT))),
-            Hook::Slot(parent, _) => after(parent),
+            Hook::Head(_) => self.descend(root, |entries| first(entries, side, is_beyond)),
+            Hook::Slot(parent, _) => self.nearest(parent, side, is_beyond),
         };
-        let (neighbour, side) = match beyond {
+        let end = |side| Some((self.descend(root, |entries| first(entries, 1 - side, |_| true))?, side));
+        let beside = match beyond {
             // The descendants of the sibling stay beside it.
-            Some(sibling) if self[sibling].depths[side] == depths[side] => {
-                let is_outside = |other: u32| self[other].depths[back] <= self[sibling].depths[back];
-                let outside =
-                    self.nearest(sibling, back, |node| is_outside(node.shallowest[back]), is_outside);
-                outside.map_or_else(|| (self.end(root, back), back), |outside| (outside, side))
+            Some(sibling) if self.held(sibling).depths[side] == depths[side] => {
+                let is_outside =
+                    |entry: &Entry| self.held(entry.shallowest[back]).depths[back] <= depths[back];
+                self.nearest(sibling, back, is_outside).map(|outside| (outside, side)).or_else(|| end(back))
             }
-            Some(beyond) => (beyond, back),
-            None => (self.end(root, side), side),
+            Some(beyond) => Some((beyond, back)),
+            None => end(side),
         };
-        match self[neighbour].down[side] {
-            NONE => self.link(neighbour, side, slot),
-            below => self.link(self.end(below, 1 - side), 1 - side, slot),
-        }
-        // Above a subtree with the same height and the same shallowest slots, nothing changes.
-        let mut at = slot;
-        while let Some(&Node { height, shallowest, up, .. }) = self.get(at) {
-            let balanced = self.balance(at, order);
-            at = if (self[balanced].height, self[balanced].shallowest) == (height, shallowest) {
-                NONE
-            } else {
-                up
-            };
+        match beside {
+            Some((neighbour, side)) => self.insert(slot, list, neighbour, side, order),
+            None => self.root_mut(list).node = self.add_node(&[Entry::hidden(slot)], true, order).below,
         }
     }
 
     /// Keeps only the first facts and items. No slot that stays may hang on one that goes, or be in
     /// the list of an item that goes.
     pub(super) fn truncate(&mut self, facts: usize, items: usize, order: Order<'_>) {
-        for slot in (small(facts)..small(self.nodes.len())).rev() {
-            if self[slot].item != NONE {
-                self.show(self[slot].item as usize, None);
+        for slot in small(facts)..small(self.held.len()) {
+            let Held { list: Some(list), item, .. } = *self.held(slot) else { continue };
+            if item != NONE {
+                self.show(item as usize, None);
             }
-            if self[slot].list.is_some() {
-                self.unlink(slot, order);
-            }
+            self.remove(slot, list, order);
         }
         for item in items..self.items.len() {
             self.show(item, None);
             self.numbers.remove(self.items[item].place.0);
         }
-        self.nodes.truncate(facts);
+        self.held.truncate(facts);
         self.items.truncate(items);
     }
 
-    fn unlink(&mut self, slot: u32, order: Order<'_>) {
-        let Node { mut up, down: [left, right], .. } = self[slot];
-        if left == NONE || right == NONE {
-            self.replace(slot, left.min(right));
-        } else {
-            let next = self.end(right, LEFT);
-            up = if next == right { next } else { self[next].up };
-            self.replace(next, self[next].down[RIGHT]);
-            self.replace(slot, next);
-            [LEFT, RIGHT].into_iter().for_each(|side| self.link(next, side, self[slot].down[side]));
-        }
-        while up != NONE {
-            let balanced = self.balance(up, order);
-            up = self[balanced].up;
-        }
-    }
-
-    /// Makes a balanced tree of slots whose numbers are in the order of their dots. Returns its root.
-    fn build(&mut self, slots: &[u32], up: u32) -> u32 {
-        let (before, rest) = slots.split_at(slots.len() / 2);
-        let Some((&root, after)) = rest.split_first() else { return NONE };
-        let down = [self.build(before, root), self.build(after, root)];
-        (self[root].up, self[root].down) = (up, down);
-        self.refresh(root, &|a, b| a.cmp(&b));
-        root
-    }
-
-    fn link(&mut self, above: u32, side: usize, below: u32) {
-        self[above].down[side] = below;
-        self.nodes.get_mut(below as usize).into_iter().for_each(|below| below.up = above);
-    }
-
-    /// Puts a subtree where another one is.
-    fn replace(&mut self, old: u32, new: u32) {
-        let Node { up, list, .. } = self[old];
-        if let Some(above) = self.get(up) {
-            return self.link(up, usize::from(above.down[RIGHT] == old), new);
-        }
-        list.into_iter().for_each(|list| *self.root_mut(list) = new);
-        self.nodes.get_mut(new as usize).into_iter().for_each(|new| new.up = NONE);
-    }
-
-    /// Computes a node from its children.
-    fn refresh(&mut self, slot: u32, order: Order<'_>) {
-        let (mut height, mut counts, mut shallowest) = (0, [0; 2], [slot; 2]);
-        for (count, below) in counts.iter_mut().zip(self[slot].down) {
-            let Some(below) = self.get(below) else { continue };
-            (height, *count) = (height.max(below.height), below.count());
-            for side in [LEFT, RIGHT] {
-                if self.is_shallower(below.shallowest[side], shallowest[side], side, order) {
-                    shallowest[side] = below.shallowest[side];
+    /// Puts a hidden slot on one side of another.
+    fn insert(&mut self, slot: u32, list: List, neighbour: u32, side: usize, order: Order<'_>) {
+        let mut number = self.held(neighbour).leaf;
+        self.held[slot as usize].leaf = number;
+        let leaf = &mut self.nodes[number as usize];
+        leaf.entries.insert(leaf.position(neighbour) + side, Entry::hidden(slot));
+        loop {
+            let Node { up, is_leaf, ref mut entries } = self.nodes[number as usize];
+            let half = (entries.len() == FULL).then(|| entries[FULL / 2..].to_vec());
+            if let Some(half) = half {
+                entries.truncate(FULL / 2);
+                entries.shrink_to_fit();
+                let halves = [self.entry(number, order), self.add_node(&half, is_leaf, order)];
+                let Some(above) = self.nodes.get_mut(up as usize) else {
+                    return self.root_mut(list).node = self.add_node(&halves, false, order).below;
+                };
+                let at = above.position(number);
+                above.entries[at] = halves[0];
+                above.entries.insert(at + 1, halves[1]);
+                self.nodes[halves[1].below as usize].up = up;
+            } else {
+                let Some(above) = self.nodes.get(up as usize) else { return };
+                let at = above.position(number);
+                let old = above.entries[at].shallowest;
+                let new = [LEFT, RIGHT].map(|side| self.shallower(slot, old[side], side, order));
+                if new == old {
+                    return;
                 }
+                self.nodes[up as usize].entries[at].shallowest = new;
             }
+            number = up;
         }
-        let node = &mut self[slot];
-        (node.height, node.counts, node.shallowest) = (height + 1, counts, shallowest);
     }
 
-    /// Balances and refreshes a node. Returns the one that is in its place then.
-    fn balance(&mut self, slot: u32, order: Order<'_>) -> u32 {
-        let heights =
-            |slot: u32| self[slot].down.map(|below| self.get(below).map_or(0, |below| below.height));
-        let [left, right] = heights(slot);
-        if left.abs_diff(right) < 2 {
-            self.refresh(slot, order);
-            return slot;
+    /// Takes out a hidden slot. Nodes are not merged, since only the latest slots go.
+    fn remove(&mut self, slot: u32, list: List, order: Order<'_>) {
+        let (mut below, mut rest, mut number) = (slot, None, self.held(slot).leaf);
+        while let Some(node) = self.nodes.get_mut(number as usize) {
+            let (at, up) = (node.position(below), node.up);
+            match rest {
+                Some(rest) => node.entries[at] = rest,
+                None => _ = node.entries.remove(at),
+            }
+            if node.entries.is_empty() {
+                node.up = core::mem::replace(&mut self.free, number);
+            } else {
+                rest = Some(self.entry(number, order));
+            }
+            (below, number) = (number, up);
         }
-        let side = usize::from(right > left);
-        let higher = self[slot].down[side];
-        if heights(higher)[1 - side] > heights(higher)[side] {
-            self.rotate(higher, 1 - side, order);
+        self.root_mut(list).node = rest.map_or(NONE, |root| root.below);
+    }
+
+    /// Makes a node above some entries, and returns the entry for it.
+    fn add_node(&mut self, entries: &[Entry], is_leaf: bool, order: Order<'_>) -> Entry {
+        let (node, mut number) = (Node { up: NONE, is_leaf, entries: entries.into() }, self.free);
+        if let Some(free) = self.nodes.get_mut(number as usize) {
+            self.free = core::mem::replace(free, node).up;
+        } else {
+            number = small(self.nodes.len());
+            push(&mut self.nodes, node);
         }
-        self.rotate(slot, side, order)
+        for below in entries.iter().map(|entry| entry.below as usize) {
+            *if is_leaf { &mut self.held[below].leaf } else { &mut self.nodes[below].up } = number;
+        }
+        self.entry(number, order)
     }
 
-    /// Lifts the child on one side of a node above that, and returns it.
-    fn rotate(&mut self, slot: u32, side: usize, order: Order<'_>) -> u32 {
-        let child = self[slot].down[side];
-        self.replace(slot, child);
-        self.link(slot, side, self[child].down[1 - side]);
-        self.link(child, 1 - side, slot);
-        self.refresh(slot, order);
-        self.refresh(child, order);
-        child
+    /// Computes the entry for a node.
+    fn entry(&self, node: u32, order: Order<'_>) -> Entry {
+        let entries = &self.nodes[node as usize].entries;
+        entries[1..].iter().fold(Entry { below: node, ..entries[0] }, |all, entry| Entry {
+            below: node,
+            count: all.count + entry.count,
+            shallowest: [LEFT, RIGHT]
+                .map(|side| self.shallower(entry.shallowest[side], all.shallowest[side], side, order)),
+        })
     }
-}
 
-impl Index<u32> for Slots {
-    type Output = Node;
-
-    #[inline]
-    fn index(&self, slot: u32) -> &Node {
-        &self.nodes[slot as usize]
-    }
-}
-
-impl IndexMut<u32> for Slots {
-    #[inline]
-    fn index_mut(&mut self, slot: u32) -> &mut Node {
-        &mut self.nodes[slot as usize]
+    fn shallower(&self, a: u32, b: u32, side: usize, order: Order<'_>) -> u32 {
+        if self.is_shallower(a, b, side, order) { a } else { b }
     }
 }
 
@@ -550,14 +538,14 @@ impl<'a> Iter<'a> {
     /// Returns the number of the next item.
     pub(super) fn next_item(&mut self) -> Option<usize> {
         self.next()?;
-        Some(self.list?.0[self.last[RIGHT]?].item as usize)
+        Some(self.list?.0.held(self.last[RIGHT]?).item as usize)
     }
 
     /// Returns the item at a position, which is next to the previous one in that direction.
     fn step(&mut self, at: usize, side: usize) -> Option<&'a Place> {
         let (slots, list) = self.list?;
         self.last[side] = match self.last[side] {
-            Some(last) => slots.nearest(last, side, |node| node.count() > 0, |slot| slots[slot].item != NONE),
+            Some(last) => slots.nearest(last, side, |entry| entry.count > 0),
             None => slots.at(list, at),
         };
         slots.item_in(self.last[side]?)
@@ -620,18 +608,21 @@ mod tests {
         children(RIGHT).rev().for_each(|child| read(hooks, Some(child), all));
     }
 
-    /// Returns the height of a subtree.
-    fn assert_invariants(slots: &Slots, slot: u32, up: u32) -> u8 {
-        let Some(node) = slots.get(slot) else { return 0 };
-        let [left, right] = node.down.map(|below| assert_invariants(slots, below, slot));
-        assert!(left.abs_diff(right) < 2 && node.height == left.max(right) + 1 && node.up == up);
-        assert_eq!(node.counts, node.down.map(|below| slots.get(below).map_or(0, Node::count)));
-        node.height
+    fn assert_invariants(slots: &Slots, number: u32, up: u32) {
+        let Some(node) = slots.nodes.get(number as usize) else { return };
+        assert!(node.up == up && (1..FULL).contains(&node.entries.len()));
+        for entry in &node.entries {
+            if node.is_leaf {
+                assert_eq!(slots.held(entry.below).leaf, number);
+            } else {
+                assert_invariants(slots, entry.below, number);
+            }
+        }
     }
 
     /// Compares with the plain walk. `numbers` has the number of each slot of the hooks.
     fn check(slots: &Slots, hooks: &[(u32, Hook)], number: impl Fn(u32) -> u32) {
-        assert_invariants(slots, slots.top, NONE);
+        assert_invariants(slots, slots.top.node, NONE);
         let (mut all, mut shown) = (Vec::new(), Vec::new());
         read(hooks, None, &mut all);
         let slot = |name: &u32| Slot { dot: place(*name).0, list: List::TOP, number: number(*name) };
