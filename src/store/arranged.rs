@@ -75,7 +75,12 @@ pub trait Rules: Clone + Default + 'static {
 
     /// Shows and hides slots after `add` and `touch`. Returns the number of steps that this took
     /// beyond one for each fact.
-    fn update(&mut self, board: &mut Board, has_content: &dyn Fn(&Place) -> bool, trail: &mut Trail) -> u64;
+    fn update(
+        &mut self,
+        board: &mut Board,
+        has_content: &dyn Fn(&Place) -> bool,
+        trail: &mut Option<Trail>,
+    ) -> u64;
 
     /// Returns the number of items that a reader sees.
     fn len(&self, board: &Board) -> usize;
@@ -214,13 +219,17 @@ impl<R: Rules, S: Store> Arranged<R, S> {
     }
 
     /// Brings the index up to date. Returns the work: see [`Rules::update`].
-    fn update(&mut self, trail: &mut Trail) -> u64 {
+    fn update(&mut self, trail: &mut Option<Trail>) -> u64 {
         let Some((Layout { board, rules }, _)) = self.layout.as_deref_mut() else { return 0 };
         rules.update(board, &|item| self.contents.get(item).is_some_and(S::is_present), trail)
     }
 
     /// Brings the index up to date after the contents of some items have changed.
-    fn touch<'a>(&mut self, items: impl IntoIterator<Item = Option<&'a Place>>, trail: &mut Trail) -> u64 {
+    fn touch<'a>(
+        &mut self,
+        items: impl IntoIterator<Item = Option<&'a Place>>,
+        trail: &mut Option<Trail>,
+    ) -> u64 {
         if let Some((Layout { board, rules }, _)) = self.layout.as_deref_mut() {
             items.into_iter().for_each(|item| rules.touch(item, board));
         }
@@ -231,7 +240,7 @@ impl<R: Rules, S: Store> Arranged<R, S> {
     fn rebuild(&mut self, facts: Vec<(Dot, Fact)>) {
         self.layout = None;
         self.layout = (!facts.is_empty()).then(|| Box::new((Layout::of(facts), S::default())));
-        self.update(&mut Trail::new());
+        self.update(&mut None);
     }
 
     /// Drops some facts. `O(n)`.
@@ -248,7 +257,7 @@ impl<R: Rules, S: Store> Arranged<R, S> {
         &mut self,
         change: ArrangedChange<S::Change>,
         applying: &mut Applying<'_>,
-        trail: &mut Trail,
+        trail: &mut Option<Trail>,
         apply: impl FnOnce(&mut Keyed<Place, S>, KeyedChange<Place, S::Change>, &mut Applying<'_>) -> T,
     ) -> T {
         let free = FREE_STEPS * change.facts.len() as u64;
@@ -305,9 +314,9 @@ impl<'a, R: Rules, S: Store> Edit<'a, Arranged<R, S>> {
 
     /// Brings the index up to date with the facts up to the event `dot`.
     fn show_facts(&mut self, dot: Dot) {
-        let mut trail = Trail::new();
+        let mut trail = self.pen.keeps_lost().then(Trail::new);
         self.state.update(&mut trail);
-        if self.pen.keeps_lost() {
+        if let Some(trail) = trail {
             self.pen.note_kill();
             self.change.journal.get_or_insert_default().trails.push((dot, trail));
         }
@@ -363,7 +372,7 @@ impl<R: Rules, S: Store> Store for Arranged<R, S> {
     fn apply(&mut self, change: Self::Change, applying: &mut Applying<'_>) {
         // Records pass on the changes of all their fields.
         if !change.is_empty() {
-            self.apply_with(change, applying, &mut Trail::new(), Keyed::apply);
+            self.apply_with(change, applying, &mut None, Keyed::apply);
         }
     }
 
@@ -393,7 +402,7 @@ impl<R: Rules, S: Store> Store for Arranged<R, S> {
             Cow::Owned(other) => Cow::Owned(other.contents),
         };
         self.contents.merge(contents, merging, &mut dead.contents);
-        self.touch([None], &mut Trail::new());
+        self.touch([None], &mut None);
     }
 
     fn same(&self, other: &Self, naming: &Translation) -> bool {
@@ -409,7 +418,7 @@ impl<R: Rules, S: Store> Store for Arranged<R, S> {
     fn prune(&mut self, gone: &Selection<'_>) {
         self.drop_facts(|dot| gone.contains(dot));
         self.contents.prune(gone);
-        self.touch([None], &mut Trail::new());
+        self.touch([None], &mut None);
     }
 
     fn settle(&mut self, settling: &Settling) {
@@ -444,7 +453,7 @@ impl<R: Rules, S: Store> Store for Arranged<R, S> {
         self.layout.take_if(|layout| layout.0.board.facts().next().is_none());
         let items: Vec<Place> = change.contents.keys.iter().map(|(item, _)| *item).collect();
         self.contents.undo(&mut change.contents, pen);
-        self.touch(items.iter().map(Some), &mut Trail::new());
+        self.touch(items.iter().map(Some), &mut None);
     }
 
     fn before(&self, change: &Self::Change, earlier: &Earlier<'_>) -> Self {

@@ -207,7 +207,12 @@ impl Rules for ListRules {
         }
     }
 
-    fn update(&mut self, board: &mut Board, has_content: &dyn Fn(&Place) -> bool, trail: &mut Trail) -> u64 {
+    fn update(
+        &mut self,
+        board: &mut Board,
+        has_content: &dyn Fn(&Place) -> bool,
+        trail: &mut Option<Trail>,
+    ) -> u64 {
         let mut work = 0;
         for item in core::mem::take(&mut self.touched).iter().map(|(item, ())| Place(item)) {
             let lives = self.lives(item, board);
@@ -225,7 +230,7 @@ impl Rules for ListRules {
             if old == new {
                 continue;
             }
-            trail.push((item, old));
+            trail.iter_mut().for_each(|trail| trail.push((item, old)));
             let item = board.slots.intern(item);
             board.slots.show(item, new.map(|new| new.number));
         }

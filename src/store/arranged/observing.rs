@@ -148,11 +148,11 @@ impl<R: Rules, S: Observe> Observe for Arranged<R, S> {
     }
 
     fn apply_observed(&mut self, change: Self::Change, applying: &mut Applying<'_>) -> Self::Diff {
-        let mut trail = Trail::new();
+        let mut trail = Some(Trail::new());
         let changed = self.apply_with(change, applying, &mut trail, |contents, change, applying| {
             contents.apply_observing(change, |content, change| Some(content.apply_observed(change, applying)))
         });
-        let (moved, names) = (self.moved(trail), &applying.context.names);
+        let (moved, names) = (self.moved(trail.unwrap_or_default()), &applying.context.names);
         let order = self.splices(&moved);
         self.rearranged((moved, order), changed, Between { before: names, after: names })
     }

@@ -110,6 +110,13 @@ impl TreeRules {
         self.node(place, board).and_then(|node| self.by(node)).is_some_and(|by| by.dot == dot)
     }
 
+    /// Adds a node to the trail, before it changes.
+    fn trace(&self, node: usize, board: &Board, trail: &mut Option<Trail>) {
+        if let Some(trail) = trail {
+            trail.push((*board.slots.place(node), self.shown(node, board)));
+        }
+    }
+
     /// Returns true if `other` is the node itself or below it.
     fn contains(&self, node: usize, mut other: usize, work: &mut u64) -> bool {
         // Most nodes are leaves, and so is each new one.
@@ -180,13 +187,20 @@ impl TreeRules {
     }
 
     /// Shows or hides a node and those below it.
-    fn show(&mut self, node: usize, is_shown: bool, board: &Board, trail: &mut Trail, work: &mut u64) {
+    fn show(
+        &mut self,
+        node: usize,
+        is_shown: bool,
+        board: &Board,
+        trail: &mut Option<Trail>,
+        work: &mut u64,
+    ) {
         let (mut next, mut below) = (Some(node), Vec::new());
         while let Some(node) = next.take().or_else(|| below.pop()) {
             if self.nodes[node].is_shown == is_shown {
                 continue;
             }
-            trail.push((*board.slots.place(node), self.shown(node, board)));
+            self.trace(node, board, trail);
             self.nodes[node].is_shown = is_shown;
             self.len = if is_shown { self.len + 1 } else { self.len - 1 };
             if self.nodes[node].children > 0 {
@@ -198,14 +212,20 @@ impl TreeRules {
     }
 
     /// Brings the slots of some nodes up to date, and shows or hides them.
-    fn arrange(&mut self, mut moved: Vec<usize>, board: &mut Board, trail: &mut Trail, work: &mut u64) {
+    fn arrange(
+        &mut self,
+        mut moved: Vec<usize>,
+        board: &mut Board,
+        trail: &mut Option<Trail>,
+        work: &mut u64,
+    ) {
         // Most moves that were done again have the same effect as before, and change no slot.
         moved.retain(|&node| {
             let slot = self.nodes[node].by.and_then(|by| self.log[by].slot);
             if slot == board.slots.slot_of(node) {
                 return false;
             }
-            trail.push((*board.slots.place(node), self.shown(node, board)));
+            self.trace(node, board, trail);
             board.slots.show(node, slot);
             true
         });
@@ -272,12 +292,12 @@ impl Rules for TreeRules {
         let kept = moved.iter().filter_map(|node| self.by(*node)).filter(|by| is_kept(board.fact(by.dot)));
         let kept: Vec<_> = kept.map(|by| (by.time.ticks, by.dot)).collect();
         self.kept.extend(kept);
-        self.arrange(moved, board, &mut Trail::new(), &mut 0);
+        self.arrange(moved, board, &mut None, &mut 0);
         self.nodes.truncate(items);
         self.parents.truncate(items);
     }
 
-    fn update(&mut self, board: &mut Board, _: &dyn Fn(&Place) -> bool, trail: &mut Trail) -> u64 {
+    fn update(&mut self, board: &mut Board, _: &dyn Fn(&Place) -> bool, trail: &mut Option<Trail>) -> u64 {
         let mut work = 0;
         let moved = self.replay(&mut work);
         self.arrange(moved, board, trail, &mut work);
