@@ -68,7 +68,7 @@ use crate::store::{Applying, Edit, Newtype, Splice, Store};
 ///
 /// Each insertion, move and removal is one event, and `O(log n)`; so is reading by position or by
 /// [`Place`]. An item takes some 200 bytes of memory beside its content, and each move as much. A
-/// list with any items takes about 1 kB more.
+/// list with any items takes some 1.2 kB more.
 ///
 /// [Settling](crate::Causal::settle) drops removed items and earlier moves. A few of their positions
 /// stay for each remaining item.

@@ -70,7 +70,7 @@ use crate::store::{Applying, Edit, Newtype, Store};
 /// Each insertion, move and removal is one event. Reading and inserting are `O(log n)`. A move also
 /// costs the depth of the new parent, and a removal `O(log n)` for each node that goes. A delta with
 /// late moves undoes and redoes the moves that they overtake, once for all of them. A node takes
-/// some 320 bytes of memory beside its content, and each move 250 more.
+/// some 340 bytes of memory beside its content, and each move 250 more.
 ///
 /// [Settling](crate::Causal::settle) drops the nodes in the trash with their contents, and earlier
 /// moves. A few of their positions stay for each remaining node. A removal through an

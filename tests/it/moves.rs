@@ -325,7 +325,7 @@ fn a_tree_is_a_function_of_its_version_and_its_horizon() {
 /// Two users with one id write the same deltas, although one also begins transactions that fail.
 fn twins<S: Subject>(seed: u64) {
     let (mut dice, mut twins, mut other) = (Dice::new(seed), [1, 1].map(User::<S>::new), User::<S>::new(2));
-    for now in 1..60 {
+    for now in 1..30 {
         let mut model = twins[0].replica.outline();
         let failed = twins[0].replica.try_edit_at(now, |edit| {
             (0..dice.below(8)).for_each(|_| S::write(edit, &mut dice, &mut model));

@@ -545,7 +545,7 @@ impl<'a> Iter<'a> {
     fn step(&mut self, at: usize, side: usize) -> Option<&'a Place> {
         let (slots, list) = self.list?;
         self.last[side] = match self.last[side] {
-            Some(last) => slots.nearest(last, side, |entry| entry.count > 0),
+            Some(slot) => slots.nearest(slot, side, |entry| entry.count > 0),
             None => slots.at(list, at),
         };
         slots.item_in(self.last[side]?)

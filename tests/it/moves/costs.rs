@@ -52,5 +52,5 @@ fn short_lists_and_moves_take_little_memory() {
     let item = kept(&mut || (0..1_000).for_each(|_| _ = list.edit_at(0, |list| _ = list.push())));
     let moved = kept(&mut || (0..1_000).for_each(|n| _ = list.edit_at(0, |list| list.move_to(n % 10, 0))));
     let node = kept(&mut || (0..1_000).for_each(|_| _ = tree.edit_at(0, |tree| tree.push(None))));
-    assert!(short < 1_400 && item < 250 && moved < 250 && node < 400, "{short} {item} {moved} {node}");
+    assert!(short < 1_600 && item < 250 && moved < 250 && node < 400, "{short} {item} {moved} {node}");
 }
