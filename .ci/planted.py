@@ -168,9 +168,8 @@ SYNC = [
     (
         "a comparison drops the removals of the other side",
         "sync/compare/asking.rs",
-        "rest.gone = common.events(&only_mine).ok_or(Nonsense(\"a sketch holds events that nobody has\"))?;",
-        "let _ = common.events(&only_mine).ok_or(Nonsense(\"a sketch holds events that nobody has\"))?;\n"
-        "        rest.gone = Version::new();",
+        "self.rest.gone = self.scan.gone(events(&only_mine)?);",
+        "self.rest.gone = Version::new();",
     ),
     (
         "the sent state is numbered as it was during the scan",

@@ -297,8 +297,26 @@ impl Version {
         left
     }
 
-    /// Returns the events in both sets.
-    pub(crate) fn intersection(&self, other: &Version) -> Version {
+    /// Returns the events in both sets: those that two replicas at these versions have in common.
+    ///
+    /// The intersection of the versions that all replicas have acknowledged is a horizon to
+    /// [settle](crate::Causal::settle), for a state that has all events of these versions.
+    ///
+    /// ```
+    /// use rejoin::{Counter, Replica};
+    ///
+    /// let mut here = Replica::<Counter>::new();
+    /// here.edit(|visits| visits.add(1));
+    /// let mut there = here.fork();
+    /// there.edit(|visits| visits.add(1));
+    /// here.edit(|visits| visits.add(1));
+    ///
+    /// here.join_ref(there.state());
+    /// let stable = here.version().intersection(there.version());
+    /// assert_eq!(stable.dot_count(), 2);
+    /// assert!(here.settle(&stable));
+    /// ```
+    pub fn intersection(&self, other: &Version) -> Version {
         let (few, many) = self.by_size(other);
         // In terms of the shorter set, so the longer one is only searched.
         few.difference(&few.difference(many))

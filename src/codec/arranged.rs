@@ -271,7 +271,7 @@ const WITHIN: u8 = 0xFF;
 impl<R: Rules, S: Columns> Columns for Arranged<R, S> {
     fn list_facts(&self, list: &mut FactList) {
         for (dot, fact) in self.facts() {
-            list.push_dot(dot, |out| Context::default().write(dot, fact, out));
+            list.push_unsettled(dot, |out| Context::default().write(dot, fact, out));
         }
         self.contents.list_facts(list);
     }

@@ -18,7 +18,7 @@ use super::facts::{FactReader, FactWriter, read_runs, runs};
 use super::{BLOCK, DecodeError, Element, FactList, Few, Input, Output, Shape, Wrong, event, few, shape};
 use crate::blocks::Blocks;
 use crate::causality::Tag;
-use crate::store::{Change, DotsChange, Event, Keyed, KeyedChange, Newtype, Store};
+use crate::store::{Change, DotsChange, Event, Keyed, KeyedChange, Newtype, Settled, Store};
 use crate::{Dot, Dots};
 
 /// A store that can be encoded, many at once, with similar data side by side.
@@ -467,7 +467,10 @@ impl<K: Element + Ord + Clone, S: Columns> Columns for Keyed<K, S> {
 #[diagnostic::do_not_recommend]
 impl<T: Newtype<Inner: Columns>> Columns for T {
     fn list_facts(&self, list: &mut FactList) {
-        self.inner().list_facts(list);
+        match T::SETTLED {
+            Settled::Kept => self.inner().list_facts(list),
+            Settled::Combined | Settled::Dropped => list.push_settled(self),
+        }
     }
 
     fn shape(shape: &mut Shape) {

@@ -18,7 +18,7 @@ use crate::{Causal, Version};
 pub struct Rest<D> {
     /// The version of the state when the two were compared.
     pub(crate) base: Version,
-    /// The horizon of both states at that time.
+    /// Its horizon at that time.
     pub(crate) horizon: Version,
     /// The other state's version.
     pub(crate) seen: Version,
@@ -55,8 +55,8 @@ impl<S: Store> Causal<S> {
         Delta { events: Version::from_runs(steps), change, ..Delta::default() }
     }
 
-    /// Joins with another state, of which only the missing part was sent. The two had the same
-    /// horizon when they were compared.
+    /// Joins with another state, of which only the missing part was sent. If the other one has
+    /// settled more, this one must settle the same next.
     ///
     /// # Errors
     ///

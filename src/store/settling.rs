@@ -35,8 +35,9 @@
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::cell::Cell;
 use core::cmp::Ordering;
+use core::sync::atomic::AtomicBool;
+use core::sync::atomic::Ordering::Relaxed;
 
 use super::{Selection, Store};
 use crate::blocks::Blocks;
@@ -70,14 +71,14 @@ pub struct Settling {
     /// The last previously settled counter, by slot.
     before: Vec<u64>,
     now: Vec<u64>,
-    /// True if the whole store is settled.
-    is_done: Cell<bool>,
+    /// True if the whole store is settled. The flags are atomic so that a list of facts is `Sync`.
+    is_done: AtomicBool,
     /// True if places may have become empty.
-    has_dropped: Cell<bool>,
+    has_dropped: AtomicBool,
 }
 
 impl Settling {
-    pub(super) fn new(names: &Names, before: &Version, now: &Arc<Version>) -> Self {
+    pub(crate) fn new(names: &Names, before: &Version, now: &Arc<Version>) -> Self {
         // A horizon has no gaps, so one counter for each replica tells whether a fact is settled.
         let by_slot = |horizon: &Version| names.ids().iter().map(|id| horizon.last(*id)).collect();
         Settling {
@@ -86,34 +87,34 @@ impl Settling {
             is_join: before == &**now,
             before: by_slot(before),
             now: by_slot(now),
-            is_done: Cell::default(),
-            has_dropped: Cell::default(),
+            is_done: AtomicBool::default(),
+            has_dropped: AtomicBool::default(),
         }
     }
 
     /// Settles a store, and then removes the places that became empty. Settled facts are combined
     /// only once, even if dropping a key panics and this is called again.
     pub(super) fn settle<S: Store>(&self, store: &mut S) {
-        if !self.is_done.get() {
+        if !self.is_done.load(Relaxed) {
             store.settle(self);
-            self.is_done.set(true);
+            self.is_done.store(true, Relaxed);
         }
-        if self.has_dropped.get() {
+        if self.has_dropped.load(Relaxed) {
             // Pruning nothing removes empty places.
             store.prune(&Selection::new(&self.names, Version::EMPTY));
         }
     }
 
     pub(super) fn note_drop(&self) {
-        self.has_dropped.set(true);
+        self.has_dropped.store(true, Relaxed);
     }
 
-    pub(super) fn covers(&self, tag: Tag) -> bool {
+    pub(crate) fn covers(&self, tag: Tag) -> bool {
         tag.counter() <= self.now[tag.slot() as usize]
     }
 
     /// Returns true if the event was not settled before.
-    pub(super) fn is_news(&self, tag: Tag) -> bool {
+    pub(crate) fn is_news(&self, tag: Tag) -> bool {
         self.covers(tag) && tag.counter() > self.before[tag.slot() as usize]
     }
 }

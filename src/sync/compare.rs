@@ -16,6 +16,13 @@
 //!        <-  the server's state, or         if the server has fewer facts to compare
 //!        <-  Whole                          if the asker has fewer: it sends its state,
 //!                                           and the server sends Solved
+//!
+//! instead of Answer, if the server has settled more:
+//!        <-  Again    a horizon             the asker begins anew
+//!
+//! before Solved, if a side has hidden facts:
+//!   Check    the difference, sum          ->
+//!        <-  Checked, or the server's state
 //! ```
 //!
 //! **Versions come first.** A fact is *news* if the other side does not know its event, and is sent
@@ -23,6 +30,12 @@
 //! other side has removed it. An [estimator](estimate) returns the approximate number of such
 //! facts, and a [sketch](super::sketch) of that size finds them. Sequences keep their deletions, so
 //! all their differences are news.
+//!
+//! **One horizon.** Both sides list their facts as they would be at the union of their horizons,
+//! which both must have seen. Facts that settling would combine or drop are *hidden*. A side settles
+//! only after it is completed, since until then it may lack events that are concurrent to the
+//! peer's horizon. Such an event may have killed a part of a sum, or may keep a removal alive. Then
+//! the lists disagree on a value or on a hidden fact, the check fails, and a state is sent.
 //!
 //! **One walk.** A [`Scan`] lists the facts of a state once, for all comparisons of that state;
 //! everything else is passes over that list. The state is not held: it may take in events during
@@ -44,6 +57,7 @@ mod serving;
 mod tests;
 
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use self::asking::{Asking, Solving, Taking};
 pub(super) use self::common::Common;
@@ -71,7 +85,9 @@ pub(super) enum Step<D> {
     Give(Comparing<D>),
     /// Complete the state, and send the message, if there is one.
     Done(Outcome<D>, Option<Message<D>>),
-    /// Exchange whole states: the two sides have settled different events.
+    /// The asker must begin anew, and list its facts at this horizon.
+    Again(Version),
+    /// Exchange whole states: one side lacks events that the other has settled, for example.
     Incomparable,
 }
 
@@ -99,6 +115,11 @@ impl<D: PortableDelta> Outcome<D> {
         &self.scan.seen
     }
 
+    /// Returns the union of both horizons, which the state settles once it is completed.
+    pub(super) fn settled(&self) -> &Version {
+        &self.scan.settled
+    }
+
     /// Returns what [completes](Portable::complete) the state that was scanned, possibly with later
     /// events and settlings.
     pub(super) fn into_rest(self) -> Rest<D> {
@@ -113,9 +134,11 @@ pub(super) enum Comparing<D> {
     Asking(Asking<D>),
     /// The asker waits for more cells.
     Solving(Solving<D>),
+    /// The asker waits for the confirmation of the facts that are gone, and of the others' sum.
+    Checking(Solving<D>, Vec<u64>, u64),
     /// The server has sent cells.
     Serving(Serving),
-    /// This side has sent its state.
+    /// This side has sent its state or a confirmation, and waits for the solution.
     Giving(Shown),
     /// This side waits for the peer's state.
     Taking(Taking<D>),
@@ -159,6 +182,9 @@ impl<D: PortableDelta> Comparing<D> {
         match (self, message) {
             (Comparing::Asking(asking), Message::Answer(answer)) => asking.answered(answer, theirs),
             (Comparing::Asking(asking), Message::Whole { ahead }) => Ok(asking.give(ahead, theirs)),
+            (Comparing::Asking(asking), Message::Again(horizon)) => asking.again(horizon),
+            (Comparing::Checking(solving, gone, sum), Message::Checked) => Ok(solving.done(gone, sum)),
+            (Comparing::Serving(serving), Message::Check { items, sum }) => serving.check(&items, sum),
             (Comparing::Solving(solving), Message::Cells(cells)) => solving.solve(&cells),
             (Comparing::Serving(serving), Message::More) => Ok(serving.more()),
             (Comparing::Serving(serving), Message::Whole { .. }) => Ok(serving.shown.give()),
@@ -176,7 +202,7 @@ impl<D: PortableDelta> Comparing<D> {
     pub(super) fn handle_state<T: Portable<Delta = D>>(self, state: &T) -> Option<Message<D>> {
         match self {
             Comparing::Taking(taking) => taking.take(state),
-            Comparing::Solving(solving) => solving.taking().take(state),
+            Comparing::Solving(solving) | Comparing::Checking(solving, ..) => solving.taking().take(state),
             Comparing::Asking(asking) => asking.taking().take(state),
             // These have not asked for a state, so they do not compare it.
             Comparing::Serving(_) | Comparing::Giving(_) => None,
@@ -215,6 +241,7 @@ impl<D: PortableDelta> Comparing<D> {
         match self {
             Comparing::Asking(Asking { scan, .. })
             | Comparing::Solving(Solving { scan, .. })
+            | Comparing::Checking(Solving { scan, .. }, ..)
             | Comparing::Serving(Serving { shown: Shown { scan, .. }, .. })
             | Comparing::Giving(Shown { scan, .. })
             | Comparing::Taking(Taking { scan, .. }) => scan,

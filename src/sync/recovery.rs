@@ -347,7 +347,7 @@ pub(super) fn complete<S: Portable>(state: &mut S, rest: Rest<S::Delta>) -> Resu
         // facts it knew to be dead.
         return Err(ApplyError::Behind);
     }
-    // The two states had this horizon when they were compared.
+    // The state had this horizon when it was compared.
     state.settle(&rest.horizon);
     Ok(state.complete(rest)?)
 }

@@ -34,14 +34,15 @@ pub trait Portable: Root<Delta: PortableDelta> + Codec {
     /// state, which is as small as what they lack.
     const HAS_FACTS: bool;
 
-    /// Returns all live facts. A plain value has none.
-    fn list_facts(&self) -> FactList;
+    /// Returns all live facts, as if the state had settled up to `horizon`, which covers its own. A
+    /// plain value has none.
+    fn list_facts(&self, horizon: &Version) -> FactList;
 
     /// Returns those of the wanted facts that are live, as a delta that completes another state and
     /// must not be applied. A plain value is returned as a whole.
     fn facts_of(&self, wanted: &Version) -> Self::Delta;
 
-    /// Joins with a state that has the same horizon and of which only the missing part was sent.
+    /// Joins with a state of which only the missing part was sent, except for its horizon.
     ///
     /// # Errors
     ///
@@ -77,8 +78,8 @@ impl<S: Columns + 'static> Portable for Causal<S> {
 
     const HAS_FACTS: bool = true;
 
-    fn list_facts(&self) -> FactList {
-        self.list_facts()
+    fn list_facts(&self, horizon: &Version) -> FactList {
+        self.list_facts(horizon)
     }
 
     fn facts_of(&self, wanted: &Version) -> Delta<S> {
@@ -113,7 +114,7 @@ impl<S: Columns> PortableDelta for Delta<S> {
 impl<T: Plain + Element + 'static> Portable for Versioned<T> {
     const HAS_FACTS: bool = false;
 
-    fn list_facts(&self) -> FactList {
+    fn list_facts(&self, _: &Version) -> FactList {
         FactList::default()
     }
 
@@ -222,7 +223,7 @@ mod tests {
             likes.into_state()
         });
         let facts = there.facts_of(&there.version().difference(here.version()));
-        assert!(facts.only_adds() && here.list_facts().facts.is_empty());
+        assert!(facts.only_adds() && here.list_facts(Version::EMPTY).facts.is_empty());
         here.complete(Rest { seen: there.version().clone(), facts, ..Rest::default() }).unwrap();
         assert_eq!((here.get(), here.version().dot_count()), (6, 2));
     }

@@ -55,14 +55,14 @@ impl Held {
 }
 
 impl Sharing {
-    /// Returns the facts of the present state, for a comparison.
-    pub(super) fn scan<T: Portable>(&mut self, state: &T) -> Arc<Scan> {
+    /// Returns the facts of the present state, for a comparison with a peer that has this horizon.
+    pub(super) fn scan<T: Portable>(&mut self, state: &T, theirs: &Version) -> Arc<Scan> {
         if let Some(scan) = self.scan.upgrade()
-            && scan.is_of(state)
+            && scan.is_for(state, theirs)
         {
             return scan;
         }
-        let scan = Arc::new(Scan::new(state));
+        let scan = Arc::new(Scan::new(state, theirs));
         self.largest = self.largest.max(scan.bytes());
         let before = core::mem::replace(&mut self.scan, Arc::downgrade(&scan));
         // Comparisons of an earlier version may still hold the scan before.

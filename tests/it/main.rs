@@ -13,6 +13,7 @@ mod formats;
 mod fuzz_regressions;
 mod history;
 #[cfg(feature = "serde")]
+mod horizons;
 mod hostile;
 mod identity;
 mod inbox;

@@ -26,12 +26,12 @@ fn read(book: &Causal<Book>) -> Reading {
     (notes, book.spans(|book| Some(&book.page)).collect())
 }
 
-fn new<D: Data>(id: u128) -> Replica<D> {
+pub(crate) fn new<D: Data>(id: u128) -> Replica<D> {
     Replica::with_id(ReplicaId::from_u128(id))
 }
 
 /// Returns a replica with a state, and without a log.
-fn over<S: Store + 'static>(id: u128, state: &Causal<S>) -> Replica<S> {
+pub(crate) fn over<S: Store + 'static>(id: u128, state: &Causal<S>) -> Replica<S> {
     Replica::with_ids(state.clone(), move || ReplicaId::from_u128(id))
 }
 
@@ -39,7 +39,7 @@ fn settle_all<S: Store + 'static>(replica: &mut Replica<S>) {
     replica.settle(&replica.version().clone());
 }
 
-fn meet<D: Replicated>(a: &mut Replica<D>, b: &mut Replica<D>) -> Stats {
+pub(crate) fn meet<D: Replicated>(a: &mut Replica<D>, b: &mut Replica<D>) -> Stats {
     let [mut there, mut back] = [1, 2].map(|session| Link::new(session, Config::default()));
     for now in (0..4_000).step_by(200) {
         while let Some(frame) = there.poll_frame(a, now) {
@@ -55,10 +55,10 @@ fn meet<D: Replicated>(a: &mut Replica<D>, b: &mut Replica<D>) -> Stats {
     stats
 }
 
-struct Random(u64);
+pub(crate) struct Random(pub(crate) u64);
 
 impl Random {
-    fn below(&mut self, end: usize) -> usize {
+    pub(crate) fn below(&mut self, end: usize) -> usize {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) as usize % end
     }

@@ -31,6 +31,8 @@ pub(in crate::sync) struct Solving<D> {
     solver: Solver,
     /// The sum of the hashes of the peer's facts.
     sum: u64,
+    /// True if either side has live facts that it does not list.
+    hides: bool,
     news: D,
     /// Everything that is missing here, except for the removals.
     rest: Rest<D>,
@@ -51,7 +53,7 @@ pub(super) fn ask<T: Portable>(scan: Arc<Scan>, state: &T, theirs: &Version, sal
     let Some(common) = common else { return Step::Incomparable };
     let lacking = scan.seen.difference(theirs).dot_count() + theirs.difference(&scan.seen).dot_count();
     let estimator = Estimator::new(&common, &scan.facts, Estimator::worth(lacking));
-    let ask = Ask { salt, ahead: scan.ahead.clone(), horizon: scan.horizon.clone(), estimator };
+    let ask = Ask { salt, ahead: scan.ahead.clone(), horizon: scan.settled.clone(), estimator };
     let news = scan.news(state, theirs);
     Step::Go(Comparing::Asking(Asking { scan, salt, news }), Message::Ask(ask))
 }
@@ -59,11 +61,17 @@ pub(super) fn ask<T: Portable>(scan: Arc<Scan>, state: &T, theirs: &Version, sal
 impl<D: PortableDelta> Asking<D> {
     pub(super) fn answered(self, answer: Answer<D>, theirs: &Version) -> Result<Step<D>, Nonsense> {
         let Asking { scan, salt, news } = self;
-        let Answer { ahead, sum, cells, facts } = answer;
+        let Answer { hides, ahead, sum, cells, facts } = answer;
         check_facts(&facts, theirs)?;
         let Some(common) = Common::new(&scan.seen, theirs, salt) else { return Ok(Step::Incomparable) };
         let rest = Rest { seen: theirs.clone(), ahead, facts, ..scan.rest() };
-        Solving { scan, salt, common, solver: Solver::default(), sum, news, rest }.solve(&cells)
+        let hides = hides || !scan.facts.hidden.is_empty();
+        Solving { scan, salt, common, solver: Solver::default(), sum, hides, news, rest }.solve(&cells)
+    }
+
+    pub(super) fn again(self, horizon: Version) -> Result<Step<D>, Nonsense> {
+        let is_seen = horizon.is_prefix() && self.scan.seen.covers(&horizon);
+        is_seen.then_some(Step::Again(horizon)).ok_or(Nonsense("a horizon that the asker has not seen"))
     }
 
     /// Sends the state: the server has more facts, and most of them differ.
@@ -88,18 +96,32 @@ impl<D: PortableDelta> Solving<D> {
         // Both sides know the events of these items. An item that is live here was removed at the
         // peer, and any other one was removed here.
         let (only_mine, others) = self.common.live(&self.scan.facts, &items);
-        let mut gone = items;
+        let mut gone = items.clone();
         gone.retain(|number| only_mine.binary_search(number).is_err());
         // A wrong item was found in the tables, or the peer lies.
         if sum.wrapping_sub(self.sum_of(&only_mine)).wrapping_add(self.sum_of(&gone)) != self.sum {
             return Ok(self.ask_more());
         }
-        let Solving { scan, common, solver, news, mut rest, .. } = self;
+        let events =
+            |numbers| self.common.events(numbers).ok_or(Nonsense("a sketch holds events that nobody has"));
         // A fact that is live here only, although the peer knows its event, was removed there.
-        rest.gone = common.events(&only_mine).ok_or(Nonsense("a sketch holds events that nobody has"))?;
+        self.rest.gone = self.scan.gone(events(&only_mine)?);
+        Ok(if !self.hides {
+            self.done(gone, others)
+        } else if self.scan.hidden().intersects(&events(&gone)?) {
+            // The peer keeps a fact that settling would drop here, because of a concurrent event.
+            self.ask_whole()
+        } else {
+            Step::Go(Comparing::Checking(self, gone, others), Message::Check { items, sum: others })
+        })
+    }
+
+    /// Ends the comparison. `gone` and `others` are the parts of [`Solved`].
+    pub(super) fn done(self, gone: Vec<u64>, others: u64) -> Step<D> {
+        let Solving { scan, solver, news, rest, .. } = self;
         let solved = Message::Solved(Solved { gone, sum: others, facts: news });
         let (tables, cells) = (solver.turns(), solver.cells() as u64);
-        Ok(Step::Done(Outcome { rest, scan, agrees: true, tables, cells }, Some(solved)))
+        Step::Done(Outcome { rest, scan, agrees: true, tables, cells }, Some(solved))
     }
 
     /// Returns the sum of the hashes of some events.
@@ -113,6 +135,10 @@ impl<D: PortableDelta> Solving<D> {
             // The next table is solved together with those before, so their cells still count.
             return Step::Go(Comparing::Solving(self), Message::More);
         }
+        self.ask_whole()
+    }
+
+    fn ask_whole(self) -> Step<D> {
         let ahead = self.scan.ahead.clone();
         Step::Go(Comparing::Taking(self.taking()), Message::Whole { ahead })
     }
@@ -124,22 +150,24 @@ impl<D: PortableDelta> Solving<D> {
 }
 
 impl<D: PortableDelta> Taking<D> {
-    /// Returns what the peer's state lacks, unless the two have settled different events.
+    /// Returns what the peer's state lacks, unless the scan is at another horizon.
     pub(super) fn take<T: Portable<Delta = D>>(self, state: &T) -> Option<Message<D>> {
         let Taking { scan, salt, news } = self;
-        if scan.horizon != state.horizon() {
+        if scan.settled != state.horizon() {
             return None;
         }
-        let (common, facts) = (Common::new(&scan.seen, state.version(), salt)?, state.list_facts());
+        let (common, facts) =
+            (Common::new(&scan.seen, state.version(), salt)?, state.list_facts(&scan.settled));
         if facts.is_partial || scan.facts.is_partial {
             return None;
         }
         let theirs = common.sorted(&facts);
         let mut mine = common.sorted(&scan.facts).into_iter().peekable();
-        let (mut gone, mut sum) = (Vec::new(), 0_u64);
+        let (mut gone, mut sum, hidden) = (Vec::new(), 0_u64, scan.hidden());
+        let is_hidden = |number| common.event(number).is_some_and(|(dot, _)| hidden.contains(dot));
         for (number, value) in theirs {
             while mine.next_if(|(mine, _)| *mine < number).is_some() {}
-            if mine.next_if(|(mine, _)| *mine == number).is_some() {
+            if mine.next_if(|(mine, _)| *mine == number).is_some() || is_hidden(number) {
                 sum = sum.wrapping_add(value);
             } else {
                 gone.push(number);

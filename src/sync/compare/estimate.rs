@@ -95,7 +95,7 @@ mod tests {
                     set.remove(&n);
                 })
             });
-            set.state().list_facts()
+            set.state().list_facts(Version::EMPTY)
         });
         let version: Version =
             lists[0].facts.iter().map(|(tag, _)| crate::Dot::new(id(), tag.counter()).unwrap()).collect();

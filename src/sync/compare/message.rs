@@ -20,6 +20,13 @@ pub(crate) enum Message<D> {
     /// Send the whole state instead, because most facts differ or the cells do not lead to a
     /// solution. `ahead` are the facts that were removed here before they arrived.
     Whole { ahead: Version },
+    /// Ask again at this horizon, because the server has settled more.
+    Again(Version),
+    /// Confirm a difference: the sorted numbers of the facts that only one side lists, and a sum as
+    /// in [`Solved`].
+    Check { items: Vec<u64>, sum: u64 },
+    /// The difference is confirmed.
+    Checked,
     /// The difference is known.
     Solved(Solved<D>),
 }
@@ -28,12 +35,15 @@ pub(crate) enum Message<D> {
 pub(crate) struct Ask {
     pub(super) salt: u64,
     pub(super) ahead: Version,
-    pub(super) horizon: Version,
+    /// The horizon at which the asker lists its facts.
+    pub(in crate::sync) horizon: Version,
     pub(super) estimator: Estimator,
 }
 
 #[derive(Debug)]
 pub(crate) struct Answer<D> {
+    /// True if this side has live facts that it does not list.
+    pub(super) hides: bool,
     pub(super) ahead: Version,
     /// The sum of the hashes of this side's facts of common events.
     pub(super) sum: u64,
@@ -58,7 +68,12 @@ impl<D> Message<D> {
         match self {
             Message::Ask(Ask { ahead, horizon, .. }) => ahead.interval_count() + horizon.interval_count(),
             Message::Answer(Answer { ahead, .. }) | Message::Whole { ahead } => ahead.interval_count(),
-            Message::More | Message::Cells(_) | Message::Solved(_) => 0,
+            Message::Again(horizon) => horizon.interval_count(),
+            Message::More
+            | Message::Cells(_)
+            | Message::Check { .. }
+            | Message::Checked
+            | Message::Solved(_) => 0,
         }
     }
 }
@@ -86,8 +101,8 @@ impl<D: Codec> Message<D> {
                 out.number(estimator.facts());
                 write_bytes(estimator.bytes(), out);
             }
-            Message::Answer(Answer { ahead, sum, cells, facts }) => {
-                out.put(&[1]);
+            Message::Answer(Answer { hides, ahead, sum, cells, facts }) => {
+                out.put(&[if *hides { 6 } else { 1 }]);
                 ahead.write(out);
                 out.put(&sum.to_le_bytes());
                 write_bytes(cells, out);
@@ -108,6 +123,16 @@ impl<D: Codec> Message<D> {
                 out.put(&sum.to_le_bytes());
                 facts.write_part(out);
             }
+            Message::Again(horizon) => {
+                out.put(&[7]);
+                horizon.write(out);
+            }
+            Message::Check { items, sum } => {
+                out.put(&[8]);
+                write_sorted(items, out);
+                out.put(&sum.to_le_bytes());
+            }
+            Message::Checked => out.put(&[9]),
         }
     }
 
@@ -121,7 +146,8 @@ impl<D: Codec> Message<D> {
                 let estimator = input.ok(estimator, Wrong::Value("an estimate"))?;
                 Message::Ask(Ask { salt, ahead, horizon, estimator })
             }
-            1 => Message::Answer(Answer {
+            kind @ (1 | 6) => Message::Answer(Answer {
+                hides: kind == 6,
                 ahead: Version::read(input)?,
                 sum: u64::from_le_bytes(input.array()?),
                 cells: read_bytes(input)?,
@@ -135,6 +161,9 @@ impl<D: Codec> Message<D> {
                 sum: u64::from_le_bytes(input.array()?),
                 facts: input.part_of_state()?,
             }),
+            7 => Message::Again(Version::read(input)?),
+            8 => Message::Check { items: read_sorted(input)?, sum: u64::from_le_bytes(input.array()?) },
+            9 => Message::Checked,
             _ => return Err(input.error(Wrong::Value("a message of a comparison"))),
         })
     }

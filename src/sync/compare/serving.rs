@@ -46,10 +46,14 @@ pub(super) fn serve<T: Portable>(
     fact_bytes: u64,
 ) -> Step<T::Delta> {
     let Ask { salt, ahead, horizon, estimator } = ask;
-    // One settled fact here may be several facts on the other side.
-    let is_comparable = horizon == scan.horizon && !scan.facts.is_partial;
+    // Settled deletions have left no trace that could be sent, so both must have seen all of them.
+    let is_comparable =
+        scan.settled.covers(&horizon) && theirs.covers(&scan.settled) && !scan.facts.is_partial;
     let common = Common::new(&scan.seen, theirs, salt).filter(|_| is_comparable);
     let Some(common) = common else { return Step::Incomparable };
+    if horizon != scan.settled {
+        return Step::Again(scan.settled.clone());
+    }
     let mine = Estimator::new(&common, &scan.facts, estimator.len());
     // A whole state also repeats the common elements of sequences, at about a byte for each.
     let most_cells = worth_of_state(mine.facts().min(estimator.facts()), fact_bytes, common.width())
@@ -84,7 +88,8 @@ fn answer<T: Portable>(
     let Shown { scan, seen, .. } = &shown;
     let (table, sum) = table_of(&common, &scan.facts, 0, cells);
     let cells = table.bytes(common.width());
-    let answer = Answer { ahead: scan.ahead.clone(), sum, cells, facts: scan.news(state, seen) };
+    let hides = !scan.facts.hidden.is_empty();
+    let answer = Answer { hides, ahead: scan.ahead.clone(), sum, cells, facts: scan.news(state, seen) };
     let serving = Serving { shown, common, tables: 1, cells: table.len(), most_cells };
     Step::Go(Comparing::Serving(serving), Message::Answer(answer))
 }
@@ -102,11 +107,24 @@ impl Serving {
         (self.tables, self.cells) = (self.tables + 1, self.cells + table.len());
         Step::Go(Comparing::Serving(self), cells)
     }
+
+    /// Confirms a difference, unless it has a hidden fact, or the sides have combined other facts.
+    pub(super) fn check<D>(self, items: &[u64], sum: u64) -> Result<Step<D>, Nonsense> {
+        let Serving { shown, common, .. } = self;
+        let events = common.events(items).ok_or(Nonsense("a check of events that nobody has"))?;
+        let (_, others) = common.live(&shown.scan.facts, items);
+        Ok(if others == sum && !shown.scan.hidden().intersects(&events) {
+            Step::Go(Comparing::Giving(shown), Message::Checked)
+        } else {
+            shown.give()
+        })
+    }
 }
 
 impl Shown {
     pub(super) fn give<D>(self) -> Step<D> {
-        Step::Give(Comparing::Giving(self))
+        // The peer can tell what a state lacks only if that has the horizon of the peer's scan.
+        if self.scan.is_at_own_horizon() { Step::Give(Comparing::Giving(self)) } else { Step::Incomparable }
     }
 
     pub(super) fn solved<D: PortableDelta>(self, solved: Solved<D>) -> Result<Step<D>, Nonsense> {
@@ -121,7 +139,7 @@ impl Shown {
             return Err(Nonsense("a solution removes facts that are not there"));
         }
         let gone = common.events(&gone).ok_or(Nonsense("a solution names events that nobody has"))?;
-        let rest = Rest { seen, ahead, gone, facts, ..scan.rest() };
+        let rest = Rest { seen, ahead, gone: scan.gone(gone), facts, ..scan.rest() };
         Ok(Step::Done(Outcome { rest, scan, agrees: others == sum, tables: 0, cells: 0 }, None))
     }
 }

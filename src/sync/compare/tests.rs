@@ -55,7 +55,7 @@ enum Act {
 fn acts(most: usize) -> impl Strategy<Value = Vec<Act>> {
     let who = 0..3_usize;
     let act = prop_oneof![
-        5 => (who.clone(), 0..7_u8, 0..6_u8).prop_map(|(who, what, key)| Act::Write { who, what, key }),
+        5 => (who.clone(), 0..10_u8, 0..6_u8).prop_map(|(who, what, key)| Act::Write { who, what, key }),
         4 => (who.clone(), any::<usize>()).prop_map(|(who, delta)| Act::Hear { who, delta }),
         1 => (who.clone(), who).prop_map(|(who, other)| Act::Meet { who, other }),
     ];
@@ -82,7 +82,9 @@ impl World {
                         3 => _ = shelf.map.insert(key, what + key),
                         4 => _ = shelf.map.remove(&key),
                         5 => _ = shelf.strict.remove(key),
-                        _ => shelf.sums.entry(key).add(3),
+                        6 => _ = shelf.strict.insert(key),
+                        7 => _ = shelf.sums.remove(&(key % 2)),
+                        _ => shelf.sums.entry(key % 2).add(3),
                     })
                     .delta;
                 self.deltas.push(delta);
@@ -142,7 +144,7 @@ struct Course {
 }
 
 fn scan_of<T: Portable>(state: &T) -> Arc<Scan> {
-    Arc::new(Scan::new(state))
+    Arc::new(Scan::new(state, Version::EMPTY))
 }
 
 const FACT_BYTES: u64 = 12;
@@ -158,7 +160,8 @@ fn converse<T: Portable + PartialEq + Debug>(
     // The states at the time of their scans.
     let mut compared = states.clone();
     let known = [0, 1].map(|n: usize| states[n].version().clone());
-    let asked = Comparing::ask(scan_of(&states[0]), &states[0], &known[1], salt);
+    let scan = Arc::new(Scan::new(&states[0], &states[1].horizon()));
+    let asked = Comparing::ask(scan, &states[0], &known[1], salt);
     let Step::Go(asking, mut message) = asked else { panic!("they can be compared") };
     meanwhile(states);
     // The server reports the version that it has now.
@@ -174,7 +177,8 @@ fn converse<T: Portable + PartialEq + Debug>(
             (None, Message::Ask(ask)) => {
                 known[1] = states[1].version().clone();
                 compared[1] = states[1].clone();
-                Comparing::serve(scan_of(&states[1]), &states[1], &known[0], ask, fact_bytes)
+                let scan = Arc::new(Scan::new(&states[1], &ask.horizon));
+                Comparing::serve(scan, &states[1], &known[0], ask, fact_bytes)
             }
             (Some(side), said) => side.handle(said, &known[1 - to]).expect("what an honest one says"),
             (None, _) => panic!("a message to nobody"),
@@ -197,11 +201,11 @@ fn converse<T: Portable + PartialEq + Debug>(
                 course.bytes += state.encode().len();
                 to = 1 - to;
                 let other = sides[to].take().expect("who gets a state has asked for it");
-                let horizon = state.horizon();
+                let (horizon, settled) = (state.horizon(), other.scan().settled.clone());
                 let next = other.handle_state(&state);
                 states[to].try_join(Cow::Owned(state)).expect("room");
                 let Some(next) = next else {
-                    assert_ne!(horizon, compared[to].horizon(), "what the other lacks can be told");
+                    assert_ne!(horizon, settled, "what the other lacks can be told");
                     break;
                 };
                 message = next;
@@ -212,12 +216,15 @@ fn converse<T: Portable + PartialEq + Debug>(
                 expected.try_join(Cow::Borrowed(&compared[1 - to])).expect("room");
                 assert_eq!(outcome.theirs(), compared[1 - to].version());
                 assert_eq!(outcome.mine(), compared[to].version());
+                let horizon = outcome.settled().clone();
                 states[to].complete(outcome.into_rest()).expect("room");
+                states[to].settle(&horizon);
                 assert_eq!(states[to], expected, "as by the whole state");
                 let Some(next) = next else { break };
                 message = next;
             }
-            Step::Incomparable => panic!("they can be compared"),
+            Step::Incomparable if compared[0].horizon() != compared[1].horizon() => break,
+            Step::Incomparable | Step::Again(_) => panic!("they can be compared"),
         }
         to = 1 - to;
     }
@@ -261,11 +268,12 @@ proptest! {
         }
     }
 
-    /// Both sides have settled some common events before. Either one settles more in between.
+    /// One side has settled some common events before, or both. Either one settles more in between.
     #[test]
     fn a_comparison_is_right_although_events_are_settled_meanwhile(
         phases in [acts(30), acts(30), acts(60)],
         late in acts(30),
+        has_settled in 1..4_u8,
         settles: u16,
         salt: u64,
         fact_bytes in 0..20_u64,
@@ -283,9 +291,9 @@ proptest! {
         }
         let before = states.expect("a first phase");
         let mut states = world.states();
-        states.iter_mut().for_each(|state| {
-            state.settle(&before);
-        });
+        for side in (0..2).filter(|side| has_settled >> side & 1 == 1) {
+            states[side].settle(&before);
+        }
         let (mut late, mut turn) = (late.into_iter(), 0);
         converse(&mut states, salt, fact_bytes, |states| {
             late.by_ref().take(5).for_each(|act| world.act_in_order(&act));

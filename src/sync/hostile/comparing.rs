@@ -16,7 +16,7 @@ fn events_that_a_peer_learns_after_its_question_are_not_lost() {
     here.edit_at(0, |set| set.insert(7_000));
     let mut victim = Victim::new(here, &peer.version().clone(), &Config::default());
 
-    let scan = peer.scan();
+    let scan = peer.scan(crate::Version::EMPTY);
     let Step::Go(comparing, question) = Comparing::ask(scan, peer.state(), victim.replica.version(), 77)
     else {
         panic!("it asks")

@@ -28,7 +28,7 @@ impl<T: Replicated> Victim<T> {
 
 /// The question of an honest peer to one at version `theirs`.
 fn ask(asking: &mut Replica<Set>, theirs: &Version) -> Message<Set> {
-    let scan = asking.scan();
+    let scan = asking.scan(Version::EMPTY);
     match Comparing::ask(scan, asking.state(), theirs, 77) {
         Step::Go(_, part) => Message::Compare(part),
         other => panic!("it asks: {other:?}"),
@@ -260,7 +260,7 @@ fn a_sketch_without_end_is_given_up() {
         Message::Compare(Part::Ask(ask)) => Some(ask),
         _ => None,
     });
-    let scan = theirs.scan();
+    let scan = theirs.scan(Version::EMPTY);
     let step =
         Comparing::serve(scan, theirs.state(), victim.replica.version(), asked.expect("it asks"), 1_000_000);
     let Step::Go(_, Part::Answer(answer)) = step else { panic!("it answers: {step:?}") };

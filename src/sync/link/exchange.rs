@@ -17,6 +17,9 @@ use crate::sync::{LinkError, Portable, Replica, Replicated, first_of};
 /// The approximate number of bytes that a fact takes in a whole state.
 const FACT_BYTES: u64 = 12;
 
+/// The most questions in a row to a peer that has settled more each time.
+const MAX_QUESTIONS: u8 = 4;
+
 pub(super) struct Exchange<T: Replicated> {
     task: Task<T>,
     /// The time when the task began, when the peer last made progress, or when this side's own work
@@ -31,6 +34,8 @@ pub(super) struct Exchange<T: Replicated> {
     /// The scan of a comparison that this side gave up in favour of the peer's. The work is done
     /// and paid for.
     kept: Option<Arc<Scan>>,
+    /// The horizon at which the peer wants to be asked, and the number of times it has said so.
+    again: (Version, u8),
     outbox: Option<Part<DeltaOf<T>>>,
     /// True if the peer assumes that this side has events that it lacks. Only a new conversation
     /// corrects that.
@@ -93,6 +98,7 @@ impl<T: Replicated> Exchange<T> {
             ticket: Ticket::default(),
             asked: None,
             kept: None,
+            again: (Version::new(), 0),
             outbox: None,
             is_at_odds: false,
             sent: None,
@@ -151,7 +157,7 @@ impl<T: Replicated> Exchange<T> {
 
     /// Ends a comparison or a transfer.
     pub(super) fn is_done(&mut self) {
-        (self.task, self.wish) = (Task::Idle, None);
+        (self.task, self.wish, self.again) = (Task::Idle, None, (Version::new(), 0));
     }
 
     /// Ignores an answer or a solution. An answer ends the comparison that this side has asked for.
@@ -233,7 +239,7 @@ impl<T: Replicated> Exchange<T> {
         };
         // The replica has only a weak reference to a scan, so a kept one is dropped after this
         // call.
-        let (kept, scan) = (self.kept.take(), replica.scan());
+        let (kept, scan) = (self.kept.take(), replica.scan(&ask.horizon));
         if kept.is_none() {
             here.allowance.charge(scan.cost(), with.now);
         }
@@ -275,12 +281,12 @@ impl<T: Replicated> Exchange<T> {
         if !compares {
             if T::State::HAS_FACTS {
                 // A state may have few bytes, but joining it goes through all facts here.
-                here.allowance.charge(replica.scan().cost(), with.now);
+                here.allowance.charge(replica.scan(Version::EMPTY).cost(), with.now);
             }
             self.task = Task::Awaiting { _permit: permit };
             return true;
         }
-        let scan = replica.scan();
+        let scan = replica.scan(&self.again.0);
         here.allowance.charge(scan.cost(), with.now);
         // A salt that is drawn for each comparison keeps peers from preparing facts with colliding
         // hashes.
@@ -374,6 +380,11 @@ impl<T: Replicated> Exchange<T> {
             // it has not asked for.
             Step::Incomparable if permit.is_none() => self.asked = Some(Asked::Given),
             Step::Incomparable => self.wish = Some(How::Whole),
+            Step::Again(horizon) if permit.is_none() => self.outbox = Some(Part::Again(horizon)),
+            Step::Again(_) if self.again.1 + 1 >= MAX_QUESTIONS => self.wish = Some(How::Whole),
+            Step::Again(horizon) => {
+                (self.wish, self.again) = (Some(How::Comparing), (horizon, self.again.1 + 1));
+            }
             Step::Done(outcome, part) => {
                 self.outbox = part;
                 return Some(outcome);
@@ -413,7 +424,7 @@ impl<T: Replicated> Exchange<T> {
             // compared.
             && comparing.mine() != replica.version()
         {
-            let scan = replica.scan();
+            let scan = replica.scan(Version::EMPTY);
             here.allowance.charge(scan.cost(), now);
             comparing.given(scan);
         }

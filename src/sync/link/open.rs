@@ -181,7 +181,7 @@ impl<T: Replicated> Open<T> {
             self.known.sends(outcome.mine());
         }
         self.is_done(here);
-        let rest = outcome.into_rest();
+        let (horizon, rest) = (outcome.settled().clone(), outcome.into_rest());
         if replica.group().is_some() {
             // The state that the facts complete shows which events a member may bring.
             let mut state = replica.state().clone();
@@ -192,6 +192,8 @@ impl<T: Replicated> Open<T> {
             }
         }
         let grew = replica.complete(rest)?;
+        // As after a join: everything that the peer had seen when it settled is here now.
+        replica.settle(&horizon);
         here.introduced(added);
         Ok(grew)
     }

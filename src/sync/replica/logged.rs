@@ -151,9 +151,10 @@ impl<D: Replicated> Replica<D> {
         self.jumps
     }
 
-    /// Returns the facts of the present state, shared by all links that compare them.
-    pub(in crate::sync) fn scan(&mut self) -> Arc<Scan> {
-        self.sharing.scan(self.writer.state())
+    /// Returns the facts of the present state, shared by all links that compare them with peers at
+    /// the horizon `theirs`.
+    pub(in crate::sync) fn scan(&mut self, theirs: &Version) -> Arc<Scan> {
+        self.sharing.scan(self.writer.state(), theirs)
     }
 
     /// Returns the present state as a message, shared by all links that send it.

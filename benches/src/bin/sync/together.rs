@@ -152,7 +152,7 @@ fn scan(base: &Replica<Set>) -> String {
     };
     row(
         "listing all facts, with hashes",
-        best(&mut || drop(std::hint::black_box(base.state().list_facts()))),
+        best(&mut || drop(std::hint::black_box(base.state().list_facts(base.horizon())))),
     );
     row("copying the state", best(&mut || drop(std::hint::black_box(base.state().clone()))));
     let mut both = diverged(base, 4);

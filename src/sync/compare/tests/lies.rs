@@ -163,14 +163,14 @@ fn few_tables_are_made_for_one_question() {
 
 /// One settled fact on one side is several facts on the other.
 #[test]
-fn states_that_have_settled_different_events_are_not_compared() {
+fn a_server_that_has_settled_more_wants_to_be_asked_again() {
     let mut writer = Replica::<crate::Counter>::with_ids(Causal::default(), || id(1));
     (0..3).for_each(|n| {
         writer.edit_at(1, |counter| counter.add(n));
     });
     let mut states = [writer.state().clone(), writer.into_state()];
     let version = states[0].version().clone();
-    for (settles, is_compared) in [(0, false), (1, true)] {
+    for (settles, is_compared) in [(1, false), (0, true)] {
         let before = scan_of(&states[settles]);
         assert!(before.is_of(&states[settles]));
         states[settles].settle(&version);
@@ -179,7 +179,21 @@ fn states_that_have_settled_different_events_are_not_compared() {
         let Step::Go(_, Message::Ask(ask)) = step else { panic!("a question") };
         let step = Comparing::serve(scan_of(&states[1]), &states[1], &version, ask, FACT_BYTES);
         assert_eq!(matches!(step, Step::Go(..)), is_compared);
-        assert_eq!(matches!(step, Step::Incomparable), !is_compared);
+        assert_eq!(matches!(step, Step::Again(horizon) if horizon == version), !is_compared);
+    }
+}
+
+#[test]
+fn horizons_and_checks_beyond_the_common_events_are_refused() {
+    let (states, asking, ask) = asked();
+    let theirs = states[1].version();
+    assert!(asking.handle(Message::Again(theirs.clone()), theirs).is_err());
+    let (serving, _) = answered(&states, ask);
+    assert!(serving.handle(Message::Check { items: Vec::from([400]), sum: 0 }, states[0].version()).is_err());
+    for horizon in states.iter().map(|state| state.version().clone()) {
+        let scan = Arc::new(Scan::new(&states[1], &horizon));
+        let step = Comparing::serve(scan, &states[1], states[0].version(), Ask { horizon, ..asked().2 }, 1);
+        assert!(matches!(step, Step::Incomparable));
     }
 }
 
@@ -242,7 +256,7 @@ fn facts_of_known_events_are_not_taken_in() {
     let mut facts = states[1].facts_of(states[1].version());
     assert_eq!(facts.events().dot_count(), 393);
     facts.join(answer.facts);
-    let answer = Answer { facts, ahead: answer.ahead, sum: answer.sum, cells: answer.cells };
+    let answer = Answer { facts, hides: false, ahead: answer.ahead, sum: answer.sum, cells: answer.cells };
     let step = asking.handle(Message::Answer(answer), states[1].version());
     let Ok(Step::Done(outcome, _)) = step else { panic!("a solution") };
     states[0].complete(outcome.into_rest()).unwrap();

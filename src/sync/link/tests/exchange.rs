@@ -238,9 +238,28 @@ fn a_state_in_place_of_an_answer_is_that_of_the_moment_when_it_is_sent() {
     assert_eq!(outcome.mine(), server.replica.version());
 }
 
-/// One settled fact may stand for several of the other side.
 #[test]
-fn a_side_that_has_settled_other_events_sends_its_state() {
+fn a_peer_that_keeps_settling_is_asked_for_its_state() {
+    let [mut asker, mut server] = asked(3);
+    for last in 1..=4 {
+        let mut horizon = Version::new();
+        horizon.insert_run(asker.replica.id(), 1, last);
+        assert!(server.replica.settle(&horizon));
+        let Some(Message::Compare(again @ Part::Again(_))) = server.next() else { panic!("a horizon") };
+        assert!(!asker.take(again).unwrap());
+        for side in [&mut asker, &mut server] {
+            side.here.allowance = Default::default();
+        }
+        match asker.next() {
+            Some(Message::Compare(question)) if last < 4 => assert!(!server.take(question).unwrap()),
+            message => assert!(last == 4 && matches!(message, Some(Message::Whole))),
+        }
+    }
+}
+
+/// A settled deletion has left no trace.
+#[test]
+fn a_side_that_has_settled_events_that_the_peer_lacks_sends_its_state() {
     let [_, mut server] = asked(3);
     let version = server.replica.version().clone();
     assert!(server.replica.settle(&version));
