@@ -191,9 +191,15 @@ pub trait Store: Editable<Change: Change> + Clone {
     #[doc(hidden)]
     fn before(&self, change: &Self::Change, earlier: &Earlier<'_>) -> Self;
 
-    /// Returns true if a reader saw something in the earlier one of two stores.
+    /// Notes in a change that is still to be applied which of its keys a reader sees now.
     #[doc(hidden)]
-    fn was_present(stores: Comparison<'_, Self>) -> bool;
+    fn note_presence(&self, _change: &mut Self::Change) {}
+
+    /// Returns true if a reader saw something in the earlier one of two stores, which is whole.
+    #[doc(hidden)]
+    fn was_present(stores: Comparison<'_, Self>) -> bool {
+        stores.earlier().is_present()
+    }
 
     /// Drops the empty places that handles have left in this store and in `change`.
     #[doc(hidden)]

@@ -445,7 +445,7 @@ impl<K: Element + Ord + Clone, S: Columns> Columns for Keyed<K, S> {
         let sizes = read_sizes(n, reader.input)?;
         sizes.iter().try_for_each(|size| reader.input.room::<(K, S::Change)>(in_memory(*size)))?;
         read_keyed(&sizes, reader, S::read_changes, <S::Change as Change>::is_empty, &mut |pairs| {
-            take(KeyedChange { keys: pairs.into_iter().collect() });
+            take(KeyedChange::new(pairs.into_iter().collect()));
         })
     }
 

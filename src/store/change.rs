@@ -8,6 +8,8 @@
 //! Changes contain full dots, so they mean the same to every receiver. Each event owns its kills. A
 //! group of events is their union, and can be split between any two of them.
 
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
 use core::fmt;
 
 use smallvec::{SmallVec, smallvec};
@@ -289,24 +291,51 @@ impl<V: Clone> Change for DotsChange<V> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyedChange<K, C> {
     pub(crate) keys: SmallMap<K, C>,
+    /// Only for watchers; `None` in a delta that has left its replica.
+    pub(super) presence: Option<Box<Presence<K>>>,
 }
+
+/// Whether a reader saw each key before a change. A type decides that by all of its facts, of which
+/// watchers copy only the changed ones. Leaves are copied as a whole, and need no note.
+///
+/// A transaction may have several changes of one map, so each note has the counter of the next event.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Presence<K>(BTreeMap<K, (u64, bool)>);
 
 impl<K: Ord, C> KeyedChange<K, C> {
     /// Returns the changed keys, in order, with their changes.
     pub fn iter(&self) -> impl Iterator<Item = (&K, &C)> {
         self.keys.iter()
     }
+
+    /// Returns whether a reader saw a key before this change, if that was noted.
+    pub(crate) fn was_present(&self, key: &K) -> Option<bool> {
+        self.presence.as_ref()?.0.get(key).map(|(_, was_present)| *was_present)
+    }
+
+    /// Notes whether a reader sees a key before the event with the counter `next`, unless there is
+    /// an earlier note.
+    pub(super) fn note(&mut self, key: K, next: u64, is_present: impl FnOnce() -> bool) {
+        let notes = &mut self.presence.get_or_insert_with(|| Box::new(Presence(BTreeMap::new()))).0;
+        if notes.get(&key).is_none_or(|(noted, _)| next < *noted) {
+            notes.insert(key, (next, is_present()));
+        }
+    }
 }
 
 impl<K, C> KeyedChange<K, C> {
+    pub(crate) fn new(keys: SmallMap<K, C>) -> Self {
+        KeyedChange { keys, presence: None }
+    }
+
     pub(crate) fn of_one(key: K, change: C) -> Self {
-        KeyedChange { keys: SmallMap::of_one(key, change) }
+        KeyedChange::new(SmallMap::of_one(key, change))
     }
 }
 
 impl<K, C> Default for KeyedChange<K, C> {
     fn default() -> Self {
-        KeyedChange { keys: SmallMap::default() }
+        KeyedChange::new(SmallMap::default())
     }
 }
 
@@ -321,9 +350,13 @@ impl<K: Ord + Clone, C: Change> Change for KeyedChange<K, C> {
 
     fn append(&mut self, other: Self) {
         self.keys.append_all(other.keys);
+        for (key, (next, is_present)) in other.presence.into_iter().flat_map(|notes| notes.0) {
+            self.note(key, next, || is_present);
+        }
     }
 
     fn forget(&mut self) {
+        self.presence = None;
         self.keys.for_each_value(C::forget);
     }
 
@@ -351,7 +384,7 @@ impl<K: Ord + Clone, C: Change> Change for KeyedChange<K, C> {
         let selected = self.keys.iter().map(|(key, change)| (key, change.select(wanted)));
         // Most keys have no wanted event, and are not cloned.
         let keys = selected.filter(|(_, change)| !change.is_empty());
-        KeyedChange { keys: keys.map(|(key, change)| (key.clone(), change)).collect() }
+        KeyedChange::new(keys.map(|(key, change)| (key.clone(), change)).collect())
     }
 
     fn visit(&self, visit: &mut dyn FnMut(Step<'_>)) {
@@ -425,7 +458,7 @@ mod wire {
                 if change.is_empty() { Err("a key has no change") } else { Ok((key, change)) }
             };
             let keys = sorted::read(deserializer, pair, sound, |a, b| a.0 < b.0)?;
-            Ok(KeyedChange { keys: keys.into_iter().collect() })
+            Ok(KeyedChange::new(keys.into_iter().collect()))
         }
     }
 }

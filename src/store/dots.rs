@@ -12,8 +12,8 @@ use smallvec::SmallVec;
 use super::change::{DotsChange, Event};
 use super::settling::Sweeping;
 use super::{
-    Applying, Capturing, Comparison, Earlier, Edit, Editable, Merging, Pen, Reverting, Selection, Settled,
-    Settling, Store, Translation,
+    Applying, Capturing, Earlier, Edit, Editable, Merging, Pen, Reverting, Selection, Settled, Settling,
+    Store, Translation,
 };
 use crate::blocks::{Blocks, Few, Place};
 use crate::causality::{Names, Tag};
@@ -505,10 +505,6 @@ impl<V: Clone + Eq> Store for Dots<V> {
             before.insert(earlier.names, *tag, value.clone());
         }
         before
-    }
-
-    fn was_present(leaves: Comparison<'_, Self>) -> bool {
-        !leaves.earlier().is_empty()
     }
 
     fn tidy(&mut self, _: &mut Self::Change, _: &Pen<'_>) {}

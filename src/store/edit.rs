@@ -332,6 +332,11 @@ impl<'a> Pen<'a> {
         tag.slot() == self.slot && tag.counter() >= self.first
     }
 
+    /// Returns the counter of the next event.
+    pub(super) fn next_counter(&self) -> u64 {
+        self.next.get()
+    }
+
     /// Records that a change holds killed facts.
     pub(super) fn note_kill(&self) {
         self.has_killed.set(true);

@@ -10,10 +10,11 @@ use core::fmt;
 use core::ops::RangeBounds;
 
 use super::change::{Change, KeyedChange};
+use super::observe::is_there;
 use super::unwinding::guarded;
 use super::{
-    Applying, Capturing, Comparison, Earlier, Edit, Editable, Merging, Pen, Reverting, Selection, Settled,
-    Settling, Store, Translation,
+    Applying, Capturing, Earlier, Edit, Editable, Merging, Pen, Reverting, Selection, Settled, Settling,
+    Store, Translation,
 };
 use crate::Version;
 use crate::causality::Names;
@@ -89,11 +90,13 @@ impl<K: Ord + Clone, S: Store> Keyed<K, S> {
     fn write_where(
         &mut self,
         change: &mut KeyedChange<K, S::Change>,
+        pen: &Pen<'_>,
         mut is_wanted: impl FnMut(&K, &S) -> bool,
         mut write: impl FnMut(&mut S, &mut S::Change),
     ) {
         self.children.retain(|key, child| {
             if is_wanted(key, child) {
+                note(change, pen, key, child);
                 // If a key inside panics, the rest of the child is still in the map.
                 write(child, change.keys.place(key.clone()));
             }
@@ -180,7 +183,15 @@ impl<K: Ord + Clone, S: Store> Keyed<K, S> {
                 self.children.insert(key.into_owned(), mine);
             }
         }
-        KeyedChange { keys: places.into_iter().collect() }
+        KeyedChange::new(places.into_iter().collect())
+    }
+}
+
+/// Notes for watchers whether a reader sees a child that is about to be written to.
+#[inline]
+fn note<K: Ord + Clone, S: Store>(change: &mut KeyedChange<K, S::Change>, pen: &Pen<'_>, key: &K, child: &S) {
+    if !S::Change::IS_LEAF && pen.keeps_lost() {
+        change.note(key.clone(), pen.next_counter(), || is_there(child));
     }
 }
 
@@ -245,17 +256,19 @@ impl<'a, K: Ord + Clone, S: Store> Edit<'a, Keyed<K, S>> {
 
     /// Returns a handle like [`entry`](Self::entry), and consumes this one.
     pub fn into_entry(self, key: K) -> S::Edit<'a> {
-        let keys = &mut self.change.keys;
         match self.state.children.entry(key) {
             Entry::Occupied(child) => {
-                let change = keys.entry(child.key().clone());
+                note(self.change, self.pen, child.key(), child.get());
+                let change = self.change.keys.entry(child.key().clone());
                 child.into_mut().edit(change, self.pen)
             }
             // If this transaction has written under the key before, it has also removed the key
             // again, so the earlier change need not be looked up.
             Entry::Vacant(place) => {
-                let change = keys.push(place.key().clone());
-                place.insert(S::default()).edit(change, self.pen)
+                let child = S::default();
+                note(self.change, self.pen, place.key(), &child);
+                let change = self.change.keys.push(place.key().clone());
+                place.insert(child).edit(change, self.pen)
             }
         }
     }
@@ -263,6 +276,7 @@ impl<'a, K: Ord + Clone, S: Store> Edit<'a, Keyed<K, S>> {
     /// Returns a handle like [`into_entry`](Self::into_entry), for writes that do not depend on
     /// earlier changes of the transaction, so these are not looked up.
     pub(crate) fn into_place(self, key: K) -> S::Edit<'a> {
+        debug_assert!(S::Change::IS_LEAF, "watchers need a note of other children");
         let change = self.change.keys.push(key.clone());
         self.state.children.entry(key).or_default().edit(change, self.pen)
     }
@@ -282,6 +296,7 @@ impl<'a, K: Ord + Clone, S: Store> Edit<'a, Keyed<K, S>> {
     {
         let own_key = self.state.children.get_key_value(key)?.0.clone();
         let child = self.state.children.get_mut(key)?;
+        note(self.change, self.pen, &own_key, child);
         Some(child.edit(self.change.keys.entry(own_key), self.pen))
     }
 
@@ -304,19 +319,20 @@ impl<'a, K: Ord + Clone, S: Store> Edit<'a, Keyed<K, S>> {
     where
         K: Borrow<Q>,
     {
-        let (children, keys) = (&mut self.state.children, &mut self.change.keys);
+        let children = &mut self.state.children;
         // A leaf is cleared as a whole, even if dropping a value panics, so it can leave the map
         // first. That saves a search.
-        if S::Change::IS_LEAF && !keys.is_tree() && !self.pen.has_token() {
+        if S::Change::IS_LEAF && !self.change.keys.is_tree() && !self.pen.has_token() {
             let Some((key, mut child)) = children.remove_entry(key) else { return false };
             let was_present = is_present(&child);
-            child.clear(keys.append(key), self.pen);
+            child.clear(self.change.keys.append(key), self.pen);
             was_present
         } else {
             let Some((own_key, child)) = children.get_key_value(key) else { return false };
             let was_present = is_present(child);
+            note(self.change, self.pen, own_key, child);
             // If a key inside panics, the rest of the child must still be in the map.
-            let change = keys.place(own_key.clone());
+            let change = self.change.keys.place(own_key.clone());
             let is_left = children.get_mut(key).is_some_and(|child| {
                 child.clear(change, self.pen);
                 !child.is_empty()
@@ -333,6 +349,7 @@ impl<'a, K: Ord + Clone, S: Store> Edit<'a, Keyed<K, S>> {
         let pen = self.pen;
         self.state.write_where(
             self.change,
+            pen,
             |key, child| !keep(key, child),
             |child, change| child.clear(change, pen),
         );
@@ -346,7 +363,7 @@ impl<'a, K: Ord + Clone, S: Store> Edit<'a, Keyed<K, S>> {
         mut write: impl FnMut(S::Edit<'_>),
     ) {
         let pen = self.pen;
-        self.state.write_where(self.change, is_wanted, |child, change| write(child.edit(change, pen)));
+        self.state.write_where(self.change, pen, is_wanted, |child, change| write(child.edit(change, pen)));
     }
 
     /// Removes everything under every key.
@@ -365,7 +382,7 @@ impl<K: Ord + Clone, S: Store> Store for Keyed<K, S> {
     }
 
     fn clear(&mut self, change: &mut Self::Change, pen: &Pen<'_>) {
-        self.write_where(change, |_, _| true, |child, change| child.clear(change, pen));
+        self.write_where(change, pen, |_, _| true, |child, change| child.clear(change, pen));
     }
 
     fn apply(&mut self, change: Self::Change, applying: &mut Applying<'_>) {
@@ -395,7 +412,7 @@ impl<K: Ord + Clone, S: Store> Store for Keyed<K, S> {
             let change = child.export(names, wanted);
             (!change.is_empty()).then(|| (key.clone(), change))
         });
-        KeyedChange { keys: keys.collect() }
+        KeyedChange::new(keys.collect())
     }
 
     fn prune(&mut self, gone: &Selection<'_>) {
@@ -437,8 +454,19 @@ impl<K: Ord + Clone, S: Store> Store for Keyed<K, S> {
         Keyed { children: children.filter(|(_, child)| !child.is_empty()).collect() }
     }
 
-    fn was_present(stores: Comparison<'_, Self>) -> bool {
-        stores.had(S::was_present, S::is_present)
+    fn note_presence(&self, change: &mut Self::Change) {
+        if S::Change::IS_LEAF {
+            return;
+        }
+        let mut notes = Vec::new();
+        change.keys.retain(|key, change| {
+            if let Some(child) = self.children.get(key) {
+                child.note_presence(change);
+                notes.push((key.clone(), child.is_present()));
+            }
+            true
+        });
+        notes.into_iter().for_each(|(key, is_present)| change.note(key, 0, || is_present));
     }
 
     fn tidy(&mut self, change: &mut Self::Change, pen: &Pen<'_>) {
@@ -465,6 +493,7 @@ impl<K: Ord + Clone, S: Store> Store for Keyed<K, S> {
 
     fn capture(&self, change: &mut Self::Change, inverse: &mut Self::Change, capturing: Capturing<'_>) {
         let (nothing, mut has_empty) = (S::default(), false);
+        change.presence = None;
         change.keys.retain(|key, change| {
             let (child, part) = (self.children.get(key), inverse.keys.entry(key.clone()));
             // A fact that was noted about the entry stays valid, unless the transaction has killed

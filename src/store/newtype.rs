@@ -3,8 +3,8 @@
 use alloc::borrow::Cow;
 
 use super::{
-    Applying, Capturing, Causal, Change, Comparison, Earlier, Edit, Editable, Merging, Pen, Reverting, Rule,
-    Selection, Settled, Settling, Store, Translation,
+    Applying, Capturing, Causal, Earlier, Edit, Editable, Merging, Pen, Reverting, Rule, Selection, Settled,
+    Settling, Store, Translation,
 };
 use crate::Version;
 use crate::causality::Names;
@@ -37,22 +37,8 @@ pub trait Newtype: Default + Clone {
 
     /// Returns true if a reader sees something here. By default that is so iff any fact is live;
     /// override it if some facts only record removals.
-    ///
-    /// Override it in a type over [`Dots`](crate::Dots), and build maps and records of that type.
-    /// Watchers ask only such leaves whether they were visible before a transaction.
     fn is_visible(&self) -> bool {
         self.inner().is_present()
-    }
-
-    /// Returns true if a reader saw something in the earlier one of two stores. Override it
-    /// together with [`is_visible`](Self::is_visible).
-    #[doc(hidden)]
-    fn was_visible(stores: Comparison<'_, Self>) -> bool {
-        // A leaf is copied as a whole, so the copy can be asked.
-        if stores.change.is_none() || <Self::Inner as Editable>::Change::IS_LEAF {
-            return stores.earlier().is_visible();
-        }
-        Self::Inner::was_present(stores.inner())
     }
 
     /// Returns a copy of the places that a change touches, as they were before it. A type with a
@@ -248,8 +234,8 @@ impl<T: Newtype> Store for T {
         self.copy_before(change, earlier)
     }
 
-    fn was_present(stores: Comparison<'_, Self>) -> bool {
-        T::was_visible(stores)
+    fn note_presence(&self, change: &mut Self::Change) {
+        self.inner().note_presence(change);
     }
 
     fn tidy(&mut self, change: &mut Self::Change, pen: &Pen<'_>) {

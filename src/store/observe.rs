@@ -48,7 +48,7 @@ pub trait Observe: Store + 'static {
 
     /// Applies a change, and returns the difference that it makes.
     #[doc(hidden)]
-    fn apply_observed(&mut self, change: Self::Change, applying: &mut Applying<'_>) -> Self::Diff {
+    fn apply_observed(&mut self, mut change: Self::Change, applying: &mut Applying<'_>) -> Self::Diff {
         if change.is_empty() {
             return Self::Diff::default();
         }
@@ -56,7 +56,9 @@ pub trait Observe: Store + 'static {
         // Only the places that the change touches are copied, and not the whole store.
         let earlier = Earlier { has_sweeps: !applying.sweeping.is_empty(), ..Earlier::of_state(names) };
         let before = self.before(&change, &earlier);
-        self.apply(change.clone(), applying);
+        let applied = change.clone();
+        self.note_presence(&mut change);
+        self.apply(applied, applying);
         let names = Between { before: names, after: names };
         Self::diff(Comparison { before: &before, after: self, change: Some(&change), names })
     }
@@ -147,33 +149,6 @@ impl<'a, T: Newtype> Comparison<'a, T> {
     }
 }
 
-impl<K: Key, S: Store> Comparison<'_, Keyed<K, S>> {
-    /// Returns true if a child was there before. `was_there` decides for children that have
-    /// changed, and `is_there` for the others.
-    pub(crate) fn had(
-        self,
-        was_there: impl Fn(Comparison<'_, S>) -> bool,
-        is_there: impl Fn(&S) -> bool,
-    ) -> bool {
-        let Some(change) = self.change else { return self.before.iter().any(|(_, child)| is_there(child)) };
-        let mut changed = change.iter().peekable();
-        // Both are in the order of the keys, so each changed key is passed once.
-        let mut is_unchanged = |key: &K| {
-            while changed.next_if(|(other, _)| *other < key).is_some() {}
-            changed.peek().is_none_or(|(other, _)| *other != key)
-        };
-        // Usually the first child is unchanged, and ends the search.
-        self.after.iter().any(|(key, child)| is_unchanged(key) && is_there(child)) || {
-            let nothing = S::default();
-            change.iter().any(|(key, change)| {
-                let [before, after] =
-                    [self.before, self.after].map(|store| store.get(key).unwrap_or(&nothing));
-                was_there(Comparison { before, after, change: Some(change), names: self.names })
-            })
-        }
-    }
-}
-
 impl<'a, S: Store> Comparison<'a, Rare<S>> {
     /// Returns the readings of the contents; `nothing` is that of an empty one.
     pub(crate) fn content(self, nothing: &'a S) -> Comparison<'a, S> {
@@ -253,17 +228,31 @@ pub enum Entry<D> {
 }
 
 impl<D: Default + PartialEq> Entry<D> {
-    /// Returns the change of a value, from whether a reader saw it before and sees it now.
-    pub(crate) fn between(was_there: bool, is_there: bool, diff: impl FnOnce() -> D) -> Option<Self> {
-        match (was_there, is_there) {
+    /// Returns the change of a value, from whether a reader saw it before. `diff` returns its
+    /// difference from the earlier value.
+    pub(crate) fn between<S: Observe<Diff = D>>(
+        was_there: bool,
+        after: &S,
+        names: Between<'_>,
+        diff: impl FnOnce() -> D,
+    ) -> Option<Self> {
+        match (was_there, is_there(after)) {
             (false, false) => None,
             // A value that a reader no longer sees is gone for an observer, whatever is left of it.
             (true, false) => Some(Entry::Removed),
-            (false, true) => Some(Entry::Added(diff())),
+            // The value may have facts that are older than the change.
+            (false, true) => {
+                Some(Entry::Added(S::diff(Comparison { before: &S::default(), after, change: None, names })))
+            }
             // An event that changes no reading makes no difference.
             (true, true) => Some(diff()).filter(|diff| *diff != D::default()).map(Entry::Changed),
         }
     }
+}
+
+/// Returns true if a reader sees the key that has this store.
+pub(crate) fn is_there(child: &impl Store) -> bool {
+    !child.is_empty() && child.is_present()
 }
 
 /// Calls `visit` for each key that may read differently, in order, with its stores and its change.
@@ -340,18 +329,6 @@ pub(crate) fn apply_to_members<K: Key, S: Store>(
     SetDiff::of(apply_to_values(keyed, change, applying, |store| is_in(store).then_some(())))
 }
 
-/// Returns the change of a value that may be missing before or after it.
-pub(crate) fn changed_entry<S: Observe>(
-    [before, after]: [Option<&S>; 2],
-    change: Option<&S::Change>,
-    names: Between<'_>,
-) -> Option<Entry<S::Diff>> {
-    let nothing = S::default();
-    let (before, after) = (before.unwrap_or(&nothing), after.unwrap_or(&nothing));
-    let values = Comparison { before, after, change, names };
-    Entry::between(S::was_present(values), after.is_present(), || S::diff(values))
-}
-
 impl<S: Observe> Observe for Rare<S> {
     type Diff = S::Diff;
 
@@ -414,6 +391,7 @@ impl<S: Observe> Causal<S> {
         // Only the places of the facts that come and go are copied.
         let mut places = self.store.export(self.names(), &Selection::new(self.names(), &rest.dead()));
         places.union(rest.facts.change.clone());
+        self.store.note_presence(&mut places);
         let before = self.store.before(&places, &Earlier::of_state(self.names()));
         self.complete(rest)?;
         Ok(self.diff_from(&before, &places))

@@ -5,8 +5,8 @@ use alloc::boxed::Box;
 use core::fmt;
 
 use super::{
-    Applying, Capturing, Change, Comparison, Earlier, Edit, Editable, Handle, Merging, Pen, Reverting,
-    Selection, Settled, Settling, Store, Translation,
+    Applying, Capturing, Change, Earlier, Edit, Editable, Handle, Merging, Pen, Reverting, Selection,
+    Settled, Settling, Store, Translation,
 };
 use crate::Version;
 use crate::causality::Names;
@@ -231,9 +231,8 @@ impl<S: Store> Store for Rare<S> {
         before
     }
 
-    fn was_present(stores: Comparison<'_, Self>) -> bool {
-        let nothing = S::default();
-        S::was_present(stores.content(&nothing))
+    fn note_presence(&self, change: &mut Self::Change) {
+        self.content.iter().for_each(|content| content.note_presence(change));
     }
 
     fn tidy(&mut self, change: &mut Self::Change, pen: &Pen<'_>) {

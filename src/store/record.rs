@@ -559,10 +559,9 @@ macro_rules! __record {
                 }
 
                 #[allow(unused_variables, reason = "a record may have no fields")]
-                fn was_present(records: $crate::store::Comparison<'_, Self>) -> bool {
-                    false $(|| $crate::store::Store::was_present(
-                        records.part(|record| record.__fields().$field, |change| &change.$field),
-                    ))*
+                fn note_presence(&self, change: &mut Self::Change) {
+                    let fields = self.__fields();
+                    $($crate::store::Store::note_presence(fields.$field, &mut change.$field);)*
                 }
 
                 fn tidy(&mut self, change: &mut Self::Change, pen: &$crate::store::Pen<'_>) {

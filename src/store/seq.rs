@@ -78,8 +78,8 @@ pub use self::splices::Splice;
 pub use self::values::{Chars, Values};
 use super::context::Context;
 use super::{
-    Applying, Capturing, Change, Comparison, Earlier, Edit, Editable, Merging, Pen, Reverting, Selection,
-    Settled, Settling, Store, Translation,
+    Applying, Capturing, Change, Earlier, Edit, Editable, Merging, Pen, Reverting, Selection, Settled,
+    Settling, Store, Translation,
 };
 use crate::causality::{Names, Tag};
 use crate::{Dot, Version};
@@ -563,10 +563,6 @@ impl<V: Values + Eq> Store for Seq<V> {
 
     fn before(&self, change: &Self::Change, earlier: &Earlier<'_>) -> Self {
         self.touched(change, earlier)
-    }
-
-    fn was_present(seqs: Comparison<'_, Self>) -> bool {
-        seqs.had_elements()
     }
 
     fn tidy(&mut self, _: &mut Self::Change, _: &Pen<'_>) {}

@@ -9,9 +9,9 @@ use super::{
 };
 use crate::store::observe::{
     Changed, Comparison, Diff, Entry, Observe, SetDiff, Shown, apply_to_members, apply_to_values,
-    changed_entry, changed_members, changed_values, each_key,
+    changed_members, changed_values, each_key, is_there,
 };
-use crate::store::{Applying, Chars, Dots, Key, Keyed, Newtype, Seq, Splice, Value};
+use crate::store::{Applying, Between, Chars, Dots, Key, Keyed, Newtype, Seq, Splice, Value};
 
 macro_rules! observe_values {
     ($($store:ident $(<$value:ident: $first:ident $(+ $more:ident)*>)? => $reading:ty, $read:expr;)*) => {$(
@@ -114,19 +114,33 @@ impl<K: Key + Shown, S: Observe> Observe for Keyed<K, S> {
     type Diff = Vec<(K, Entry<S::Diff>)>;
 
     fn diff(data: Comparison<'_, Self>) -> Self::Diff {
-        let mut changed = Vec::new();
-        each_key(data, |key, values, change| {
-            changed.extend(changed_entry(values, change, data.names).map(|entry| (key.clone(), entry)));
+        let (nothing, names, mut changed) = (S::default(), data.names, Vec::new());
+        each_key(data, |key, [before, after], change| {
+            let values = Comparison {
+                before: before.unwrap_or(&nothing),
+                after: after.unwrap_or(&nothing),
+                change,
+                names,
+            };
+            // A copy of the changed places cannot tell, so then the change has a note.
+            let noted = data.change.and_then(|change| change.was_present(key));
+            let was_there = noted.unwrap_or_else(|| before.is_some() && S::was_present(values));
+            let entry = Entry::between(was_there, values.after, names, || S::diff(values));
+            changed.extend(entry.map(|entry| (key.clone(), entry)));
         });
         changed
     }
 
     fn apply_observed(&mut self, change: Self::Change, applying: &mut Applying<'_>) -> Self::Diff {
+        let names = Between { before: applying.names(), after: applying.names() };
         self.apply_observing(change, |child, change| {
-            // After the change, it can no longer be told whether a reader saw the child before.
-            let was_there = child.is_present();
-            let diff = child.apply_observed(change, applying);
-            Entry::between(was_there, child.is_present(), || diff)
+            if is_there(child) {
+                let diff = child.apply_observed(change, applying);
+                Entry::between(true, child, names, || diff)
+            } else {
+                child.apply(change, applying);
+                Entry::between(false, child, names, S::Diff::default)
+            }
         })
     }
 }

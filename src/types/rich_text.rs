@@ -25,8 +25,8 @@ pub use self::diff::{Marked, RichTextDiff};
 use self::index::{Index, View};
 use crate::causality::{Names, Ticks};
 use crate::store::{
-    Applying, Capturing, Change, Chars, Comparison, Dots, Earlier, Edit, Editable, Key, Keyed, Newtype, Pen,
-    Reverting, Rule, Seq, Settling, Store, Value,
+    Applying, Capturing, Change, Chars, Dots, Earlier, Edit, Editable, Key, Keyed, Newtype, Pen, Reverting,
+    Rule, Seq, Settling, Store, Value,
 };
 use crate::{Anchor, Causal, Dot, Text, Version, record};
 
@@ -606,10 +606,6 @@ impl<K: Key, V: Value> Newtype for RichText<K, V> {
 
     fn revert_facts(edit: &mut Edit<'_, Self>, inverse: Changes<K, V>, reverting: &mut Reverting<'_>) {
         reverting::revert(edit, inverse, reverting);
-    }
-
-    fn was_visible(texts: Comparison<'_, Self>) -> bool {
-        Store::was_present(texts.inner().part(|parts| &parts.text, |change| &change.text))
     }
 }
 

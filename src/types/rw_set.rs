@@ -9,9 +9,7 @@ use alloc::collections::{BTreeSet, btree_map};
 use core::borrow::Borrow;
 use core::fmt;
 
-use crate::store::{
-    Comparison, Dots, DotsChange, Edit, Key, Keyed, KeyedChange, Newtype, Reverting, Settled, Settling,
-};
+use crate::store::{Dots, DotsChange, Edit, Key, Keyed, KeyedChange, Newtype, Reverting, Settled, Settling};
 
 /// A set in which removing wins.
 ///
@@ -195,10 +193,6 @@ impl<T: Key> Newtype for RwSet<T> {
 
     fn is_visible(&self) -> bool {
         !self.is_empty()
-    }
-
-    fn was_visible(sets: Comparison<'_, Self>) -> bool {
-        sets.inner().had(|operations| is_in(operations.earlier()), is_in)
     }
 
     const SETTLED: Settled = Settled::Dropped;

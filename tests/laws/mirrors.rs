@@ -43,6 +43,8 @@ mirrors! {
     map_of_pages: Map<u8, Page>, BTreeMap<u8, PlainPage>, |map, n| write_map::<Page>(map, n, write_page), |map| read_map(map, read_page), |copy, diff| entries(copy, diff, paragraphs);
     map_of_outlines: Map<u8, Outline>, BTreeMap<u8, PlainOutline>, |map, n| write_map::<Outline>(map, n, write_outline), |map| read_map(map, read_outline), |copy, diff| entries(copy, diff, nodes);
     map_of_newtypes: Map<u8, Vote>, BTreeMap<u8, bool>, |map, n| write_map::<Vote>(map, n, write_vote), |map| read_map(map, Vote::is_visible), |copy, diff| entries(copy, diff, value);
+    map_of_hidden_maps: Map<u8, Team>, PlainTeams, write_teams, |map| read_teams(map), teams;
+    newtype_of_hidden_maps: League, PlainTeams, |league, n| write_teams(&mut league.inner(), n), |league| read_teams(&league.0), teams;
 }
 
 struct Functions<D: Observe, C> {
@@ -128,6 +130,47 @@ impl Observe for Vote {
         let Changed { before, after } = Dots::diff(vote.inner())?;
         Changed::between(is_agreed(before), is_agreed(after))
     }
+}
+
+// A reader sees a team only with two members or more.
+newtype!(Team(Map<u8, Counter>) {
+    fn is_visible(&self) -> bool {
+        self.0.iter().count() > 1
+    }
+});
+
+impl Observe for Team {
+    type Diff = Diff<Map<u8, Counter>>;
+
+    fn diff(team: Comparison<'_, Self>) -> Self::Diff {
+        Map::diff(team.inner())
+    }
+}
+
+newtype!(League(Map<u8, Team>) {});
+
+impl Observe for League {
+    type Diff = Diff<Map<u8, Team>>;
+
+    fn diff(league: Comparison<'_, Self>) -> Self::Diff {
+        Map::diff(league.inner())
+    }
+}
+
+type PlainTeams = BTreeMap<u8, BTreeMap<u8, i128>>;
+
+fn write_teams(map: &mut Handle<'_, Map<u8, Team>>, n: u8) {
+    write_map::<Team>(map, n, |team, n| {
+        if n.is_multiple_of(5) { _ = team.inner().remove(&(n % 3)) } else { team.inner().entry(n % 3).add(1) }
+    });
+}
+
+fn read_teams(map: &Map<u8, Team>) -> PlainTeams {
+    read_map(map, |team| read_map(&team.0, Counter::get))
+}
+
+fn teams(copy: &mut PlainTeams, diff: Diff<League>) -> bool {
+    entries(copy, diff, |team, diff| entries(team, diff, value))
 }
 
 record! {

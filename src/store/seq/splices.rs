@@ -221,19 +221,6 @@ impl<'a, V: Values> Comparison<'a, Seq<V>> {
         Arrivals { placed, names: self.names.after }
     }
 
-    /// Returns true if the earlier sequence had visible elements.
-    pub(super) fn had_elements(self) -> bool {
-        let Some(change) = self.change else { return !self.before.is_empty() };
-        let mut inserted = 0;
-        for Difference { range, is_removed, .. } in self.differences(change) {
-            if is_removed {
-                return true;
-            }
-            inserted += range.len();
-        }
-        self.after.len() > inserted
-    }
-
     /// Returns the elements that have got their places by a change.
     fn placed(self, change: &SeqChange<V>, after: &Content<V>) -> Subtrees {
         let mut roots = Vec::new();
