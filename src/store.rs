@@ -214,6 +214,13 @@ pub trait Store: Editable<Change: Change> + Clone {
     #[doc(hidden)]
     fn witness(&self, names: &Names, own: &Version) -> Option<Self::Change>;
 
+    /// Returns an inverse that releases the nodes which undo logs have removed from trees before a
+    /// time, in milliseconds, so that settling can drop them.
+    #[doc(hidden)]
+    fn expired(&self, _before: u64) -> Self::Change {
+        Self::Change::default()
+    }
+
     /// Undoes earlier transactions, by writes of the running one.
     #[doc(hidden)]
     fn revert(edit: &mut Self::Edit<'_>, inverse: Self::Change, reverting: &mut Reverting<'_>);

@@ -19,8 +19,8 @@ use core::convert::Infallible;
 use core::fmt;
 
 use crate::store::reverting::Inverse;
-use crate::store::{Commit, EditError, Handle, Reverting, Successors};
-use crate::{Delta, Replica, Store};
+use crate::store::{Change, Commit, EditError, Handle, Reverting, Successors};
+use crate::{Delta, Lattice, Replica, Store, Version};
 
 /// The latest edits of one user, to undo and redo them.
 ///
@@ -83,6 +83,9 @@ use crate::{Delta, Replica, Store};
 /// Replaced facts move into the log, and are not copied. An undo costs as much as the edits that
 /// it undoes. In memory, the log has what they have replaced, and some 100 bytes for each place.
 ///
+/// The first edit through a log, and then one a day, walks through the data in `O(n)`. It releases
+/// the nodes that were removed from [trees](crate::MovableTree) more than 30 days ago.
+///
 /// # Not for
 ///
 /// Plain lattices, whose values only grow. Undoing the edits of other users: return to an earlier
@@ -97,6 +100,8 @@ pub struct UndoLog<S: Store> {
     config: Config,
     /// The time of the last edit, unless the next one is undone apart from it.
     last_edit: Option<u64>,
+    /// The time from which on an edit looks for expired removals.
+    next_expiry: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -127,6 +132,7 @@ impl<S: Store + 'static> UndoLog<S> {
             most_successors: MOST_SUCCESSORS,
             config: Config { window: 500, limit: 100, goes_over_others: false },
             last_edit: None,
+            next_expiry: 0,
         }
     }
 
@@ -244,7 +250,26 @@ impl<S: Store + 'static> UndoLog<S> {
         while self.to_undo.len() > self.config.limit {
             self.to_undo.pop_front();
         }
+        // Only types with levels can contain a tree.
+        if !S::Change::IS_FLAT && now >= self.next_expiry {
+            self.next_expiry = now + DAY_MILLIS;
+            commit.delta.join(Self::expire(replica, now.saturating_sub(TRASH_DAYS * DAY_MILLIS)));
+        }
         Ok(commit)
+    }
+
+    /// Ends the undo of all removals from trees before a time, so that settling drops their nodes.
+    /// The expiry is an event, because replicas must agree whether an undo has come in time.
+    fn expire(replica: &mut Replica<S>, before: u64) -> Delta<S> {
+        let (inverse, successors) = (S::expired(replica.state(), before), Successors::default());
+        if inverse.is_empty() {
+            return Delta::default();
+        }
+        let write = |edit: &mut Handle<'_, S>| {
+            S::revert(edit, inverse, &mut Reverting::new(Version::EMPTY, &successors, false));
+            Ok::<(), Infallible>(())
+        };
+        replica.transact(None, false, write).map(|commit| commit.delta).unwrap_or_default()
     }
 
     /// Ends a step: the next edit is undone apart from those before.
@@ -349,6 +374,11 @@ impl<S: Store + 'static> UndoLog<S> {
         self.to_undo.iter().chain(&self.to_redo)
     }
 }
+
+const DAY_MILLIS: u64 = 24 * 3_600_000;
+
+/// The days for which a removal from a tree can be undone.
+const TRASH_DAYS: u64 = 30;
 
 /// The number of facts that were put back before the log looks for those that it can forget.
 const MOST_SUCCESSORS: usize = if cfg!(test) { 4 } else { 1_024 };

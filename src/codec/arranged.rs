@@ -19,7 +19,9 @@ use super::{
 };
 use crate::blocks::Blocks;
 use crate::causality::Ticks;
-use crate::store::arranged::{Act, Arranged, ArrangedChange, At, Done, Fact, Origin, Place, Rules, Time};
+use crate::store::arranged::{
+    Act, Arranged, ArrangedChange, At, Done, Fact, Origin, Place, Removal, Rules, Time,
+};
 use crate::store::{Keyed, KeyedChange};
 use crate::{Dot, ReplicaId};
 
@@ -67,11 +69,12 @@ const INSERT: u8 = 0;
 const MOVE: u8 = 1;
 const RESTORE: u8 = 2;
 const REMOVE: u8 = 3;
-const REMOVE_AND_KEEP: u8 = 4;
+const EXPIRE: u8 = 4;
 const SPENT: u8 = 5;
 const UNDO: u8 = 6;
 const WITNESS: u8 = 7;
 
+const REMOVALS: [Removal; 3] = [Removal::Final, Removal::Kept, Removal::Withdrawal];
 const ACTS: [Act; 5] = [Act::Move, Act::Insert, Act::Withdraw, Act::Trash, Act::Rescue];
 
 /// The facts so far, on which the bytes of the next one depend.
@@ -89,8 +92,9 @@ impl Context {
             Fact::Insert { .. } => INSERT,
             Fact::Move { .. } => MOVE,
             Fact::Restore { .. } => RESTORE,
-            Fact::Remove { is_kept: false, .. } => REMOVE,
-            Fact::Remove { is_kept: true, .. } => REMOVE_AND_KEEP,
+            // A removal has no slot, so these bits are free for its kind.
+            Fact::Remove { kind, .. } => REMOVE | (*kind as u8) << 3,
+            Fact::Expire { .. } => EXPIRE,
             Fact::Spent { .. } => SPENT,
             Fact::Undo(Some(_)) => UNDO,
             Fact::Undo(None) => WITNESS,
@@ -126,6 +130,9 @@ impl Context {
         if let Some(subject) = fact.subject(own).filter(|_| head & 7 != INSERT) {
             self.write_dot(own, subject, out);
         }
+        if let Fact::Expire { removal } = fact {
+            self.write_dot(own, *removal, out);
+        }
         if let Some(At::Below(Place(dot)) | At::Before(dot) | At::After(dot)) = fact.at() {
             self.write_dot(own, dot, out);
         }
@@ -149,6 +156,7 @@ impl Context {
         let time = Time { round, ticks };
         let of = if (MOVE..SPENT).contains(&(head & 7)) { self.read_dot(own, input)? } else { own };
         let at = match head >> 3 & 7 {
+            _ if head & 7 == REMOVE => None,
             1 => Some(At::Top),
             2 => Some(At::Below(Place(self.read_dot(own, input)?))),
             3 => Some(At::Before(self.read_dot(own, input)?)),
@@ -159,7 +167,8 @@ impl Context {
             (INSERT, Some(at)) => Fact::Insert { time, at },
             (MOVE, Some(at)) => Fact::Move { of, time, at },
             (RESTORE, Some(at)) => Fact::Restore { item: Place(of), time, at },
-            (kind @ (REMOVE | REMOVE_AND_KEEP), _) => Fact::Remove { of, time, is_kept: kind != REMOVE },
+            (REMOVE, _) => Fact::Remove { of, time, kind: REMOVALS[usize::from(head >> 3 & 7).min(2)] },
+            (EXPIRE, _) => Fact::Expire { removal: of },
             (SPENT, at) => Fact::Spent { time, at },
             (UNDO, _) => Fact::Undo(Some(read_done(input)?)),
             _ => Fact::Undo(None),

@@ -34,7 +34,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 pub(crate) use self::change::ArrangedChange;
-pub(crate) use self::fact::{Act, At, Done, Fact, Origin, Time};
+pub(crate) use self::fact::{Act, At, Done, Fact, Origin, Removal, Time};
 use self::layout::{Board, Layout, Trail, reattach};
 pub(crate) use self::list::ListRules;
 pub(crate) use self::observing::Rearranged;
@@ -91,6 +91,11 @@ pub trait Rules: Clone + Default + 'static {
     /// Returns the settled facts that have no effect, whichever events follow; and a fact whose
     /// time must stay.
     fn spare(&self, board: &Board, is_settled: &dyn Fn(Dot) -> bool) -> (BTreeSet<Dot>, Option<Dot>);
+
+    /// Returns the removals before a time, in milliseconds, whose items are still kept for an undo.
+    fn expired(&self, _before: u64, _board: &Board) -> BTreeSet<Dot> {
+        BTreeSet::new()
+    }
 
     /// Returns the origin to which a removed item can return; `None` if the event `removal` cannot
     /// be undone.
@@ -486,6 +491,12 @@ impl<R: Rules, S: Store> Store for Arranged<R, S> {
 
     fn witness(&self, names: &Names, own: &Version) -> Option<Self::Change> {
         self.walk(None).find_map(|(_, item)| self.witness_in(item, names, own))
+    }
+
+    fn expired(&self, before: u64) -> Self::Change {
+        let removals = self.layout().map(|layout| layout.rules.expired(before, &layout.board));
+        let facts = removals.into_iter().flatten().map(|removal| (removal, Fact::Expire { removal }));
+        ArrangedChange::new(facts.collect(), self.contents.expired(before))
     }
 
     fn revert(edit: &mut Edit<'_, Self>, inverse: Self::Change, reverting: &mut Reverting<'_>) {

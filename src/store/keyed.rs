@@ -156,6 +156,7 @@ impl<K: Ord + Clone, S: Store> Keyed<K, S> {
         // Both sides are sorted, so one walk merges them. New children are inserted after it, since
         // the walk borrows the map.
         let (mut news, mut places, mut dead) = (Vec::new(), Vec::new(), S::Change::default());
+        let mut has_emptied = false;
         for (key, mine) in &mut self.children {
             loop {
                 match theirs.peek().map(|(other, _)| (**other).cmp(key)) {
@@ -175,6 +176,11 @@ impl<K: Ord + Clone, S: Store> Keyed<K, S> {
             if !dead.is_empty() {
                 places.push((key.clone(), core::mem::take(&mut dead)));
             }
+            // A list or a tree drops the facts at once that the other side has settled away.
+            has_emptied |= !S::Change::IS_FLAT && mine.is_empty();
+        }
+        if has_emptied {
+            self.children.retain(|_, child| !child.is_empty());
         }
         for (key, child) in news.into_iter().chain(theirs) {
             let mut mine = S::default();
@@ -518,6 +524,12 @@ impl<K: Ord + Clone, S: Store> Store for Keyed<K, S> {
     fn witness(&self, names: &Names, own: &Version) -> Option<Self::Change> {
         let mut present = self.children.iter().filter(|(_, child)| child.is_present());
         present.find_map(|(key, child)| Some(KeyedChange::of_one(key.clone(), child.witness(names, own)?)))
+    }
+
+    fn expired(&self, before: u64) -> Self::Change {
+        let all = self.children.iter().map(|(key, child)| (key, child.expired(before)));
+        let some = all.filter(|(_, change)| !change.is_empty());
+        KeyedChange { keys: some.map(|(key, change)| (key.clone(), change)).collect() }
     }
 
     fn revert(edit: &mut Edit<'_, Self>, inverse: Self::Change, reverting: &mut Reverting<'_>) {

@@ -250,6 +250,10 @@ impl<T: Newtype> Store for T {
         self.find_witness(names, own)
     }
 
+    fn expired(&self, before: u64) -> Self::Change {
+        self.inner().expired(before)
+    }
+
     fn revert(edit: &mut Edit<'_, Self>, inverse: Self::Change, reverting: &mut Reverting<'_>) {
         reverting.within(T::UNDONE, |reverting| T::revert_facts(edit, inverse, reverting));
     }

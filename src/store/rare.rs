@@ -256,6 +256,10 @@ impl<S: Store> Store for Rare<S> {
         self.get()?.witness(names, own)
     }
 
+    fn expired(&self, before: u64) -> Self::Change {
+        self.get().map(|content| content.expired(before)).unwrap_or_default()
+    }
+
     fn revert(edit: &mut Edit<'_, Self>, inverse: Self::Change, reverting: &mut Reverting<'_>) {
         if !inverse.is_empty() {
             // Without an inverse, a handle would allocate a content for nothing.

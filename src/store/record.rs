@@ -607,6 +607,15 @@ macro_rules! __record {
                 }
 
                 #[allow(unused_variables, reason = "a record may have no fields")]
+                fn expired(&self, before: u64) -> Self::Change {
+                    let fields = self.__fields();
+                    __RecordChange {
+                        $($field: $crate::store::Store::expired(fields.$field, before),)*
+                        __record: ::core::marker::PhantomData,
+                    }
+                }
+
+                #[allow(unused_variables, reason = "a record may have no fields")]
                 fn revert(
                     edit: &mut Self::Edit<'_>,
                     inverse: Self::Change,

@@ -30,7 +30,7 @@ use crate::store::{Applying, Edit, Newtype, Store};
 ///
 /// The time of a move is that of its transaction, or just after the latest move that its writer has
 /// seen, if that is later. An [undo](crate::UndoLog) yields to later moves of its node, and to
-/// concurrent moves with which it would make a circle.
+/// concurrent moves with which it would make a circle. In a circle, so do the moves that follow it.
 ///
 /// # Writing
 ///
@@ -75,7 +75,7 @@ use crate::store::{Applying, Edit, Newtype, Store};
 /// [Settling](crate::Causal::settle) drops the nodes in the trash with their contents, and earlier
 /// moves. A few of their positions stay for each remaining node. A removal through an
 /// [`UndoLog`](crate::UndoLog) can be undone for 30 days: its nodes stay in the trash until a later
-/// insertion, move or removal in the tree is settled.
+/// edit through any undo log is settled.
 ///
 /// # Not for
 ///

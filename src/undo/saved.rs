@@ -57,6 +57,7 @@ impl<S: Columns + 'static> Codec for UndoLog<S> {
             successors: Successors { runs },
             config,
             last_edit: None,
+            next_expiry: 0,
         })
     }
 }

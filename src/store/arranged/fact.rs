@@ -55,11 +55,14 @@ pub(crate) enum Fact {
         time: Time,
         at: At,
     },
-    /// `is_kept` is true if an undo log may take the node out of the trash again.
     Remove {
         of: Dot,
         time: Time,
-        is_kept: bool,
+        kind: Removal,
+    },
+    /// A removal from a tree can no longer be undone.
+    Expire {
+        removal: Dot,
     },
     /// The rest of a settled fact without effect: its slot if others hang on it, and its time if
     /// later moves must exceed it.
@@ -72,6 +75,17 @@ pub(crate) enum Fact {
     Undo(Option<Box<Done>>),
 }
 
+/// The kind of a removal. Those of a list are all final.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "lowercase"))]
+pub(crate) enum Removal {
+    Final,
+    /// An undo log may take the node out of the trash again, until the removal expires.
+    Kept,
+    /// The undo of an insertion. It is kept, too, and has no effect on a node with children.
+    Withdrawal,
+}
+
 impl Fact {
     pub(crate) fn time(&self) -> Time {
         match self {
@@ -80,7 +94,7 @@ impl Fact {
             | Fact::Restore { time, .. }
             | Fact::Remove { time, .. }
             | Fact::Spent { time, .. } => *time,
-            Fact::Undo(_) => Time::default(),
+            Fact::Expire { .. } | Fact::Undo(_) => Time::default(),
         }
     }
 
@@ -88,7 +102,7 @@ impl Fact {
         match self {
             Fact::Insert { at, .. } | Fact::Move { at, .. } | Fact::Restore { at, .. } => Some(*at),
             Fact::Spent { at, .. } => *at,
-            Fact::Remove { .. } | Fact::Undo(_) => None,
+            Fact::Remove { .. } | Fact::Expire { .. } | Fact::Undo(_) => None,
         }
     }
 
@@ -121,7 +135,7 @@ impl Fact {
             Fact::Move { of, .. } | Fact::Remove { of, .. } | Fact::Restore { item: Place(of), .. } => {
                 Some(*of)
             }
-            Fact::Spent { .. } | Fact::Undo(_) => None,
+            Fact::Expire { .. } | Fact::Spent { .. } | Fact::Undo(_) => None,
         }
     }
 

@@ -22,7 +22,7 @@ use smallvec::SmallVec;
 
 use super::dot_map::{DotMap, push};
 use super::layout::{Board, Layout, Trail, paired};
-use super::{Act, Arranged, At, Fact, List, Origin, Place, Rules, Slot, Time, When};
+use super::{Act, Arranged, At, Fact, List, Origin, Place, Removal, Rules, Slot, Time, When};
 use crate::Dot;
 use crate::causality::Ticks;
 use crate::store::{Edit, Store};
@@ -156,7 +156,7 @@ impl Rules for ListRules {
                 *self.removals.get_or(of, 0) += 1;
                 item_of(of, board).into_iter().for_each(|item| self.mark(item));
             }
-            Fact::Spent { .. } | Fact::Undo(_) => {}
+            Fact::Expire { .. } | Fact::Spent { .. } | Fact::Undo(_) => {}
         }
     }
 
@@ -285,7 +285,7 @@ impl Rules for ListRules {
                 let is_idle = !unsure.contains(dot) && first.get(&key).is_none_or(|first| *first > timed);
                 is_idle || latest.get(&key).is_some_and(|latest| *latest > Some(timed))
             }
-            Fact::Spent { .. } | Fact::Undo(_) => true,
+            Fact::Expire { .. } | Fact::Spent { .. } | Fact::Undo(_) => true,
         });
         (spare.map(|(dot, _)| dot).collect(), None)
     }
@@ -388,7 +388,7 @@ impl<S: Store> Edit<'_, Arranged<ListRules, S>> {
         let living = living.filter(|life| !heeds_token || self.replaces(*life));
         let mut last = None;
         for of in living.chain(remnant).collect::<SmallVec<[Dot; 1]>>() {
-            last = Some(self.write_fact(Fact::Remove { of, time: Time::default(), is_kept: false }));
+            last = Some(self.write_fact(Fact::Remove { of, time: Time::default(), kind: Removal::Final }));
         }
         // Each update reads all lives of the item, and a forger can give it many.
         last.inspect(|last| self.show_facts(*last))

@@ -112,6 +112,10 @@ impl<R: Rules, S: Store> Edit<'_, Arranged<R, S>> {
         // The slots that were put back just now; and the items that have come, or stay away.
         let (mut put_back, mut added, mut refused) = (BTreeMap::new(), Vec::new(), BTreeSet::new());
         for (dot, fact) in inverse.facts.into_few().into_iter().rev() {
+            if matches!(fact, Fact::Expire { .. }) {
+                self.add_fact(fact);
+                continue;
+            }
             let Fact::Undo(Some(done)) = fact else { continue };
             let now = |dot| Some(reverting.now(dot)).map_or(dot, |dot| *put_back.get(&dot).unwrap_or(&dot));
             let Some(origin) = done.origin else {

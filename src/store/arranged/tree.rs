@@ -12,7 +12,8 @@
 //! An undo must not revert a later move that has not arrived yet. So it has the ticks of the move
 //! that it undoes, and a move is also skipped if its node is where one with greater ticks has put
 //! it. And it begins a new round, so that it is the one to be skipped if the two make a circle.
-//! Without undos, the log is in the order of ticks, and the first rule never applies.
+//! The undo of an insertion is skipped if others have put nodes below it meanwhile.
+//! Without undos, the log is in the order of ticks, and these rules never apply.
 //!
 //! Each move is later than all that its writer has seen. So no move can arrive before the longest
 //! prefix of the log that is settled, and the tree after that prefix is final. Of the prefix,
@@ -26,14 +27,11 @@ use alloc::vec::Vec;
 
 use super::ancestry::Ancestry;
 use super::dot_map::push;
-use super::layout::{Board, Layout, Trail};
-use super::{Act, Arranged, FREE_STEPS, Fact, List, Origin, Place, Rules, Slot, Time, When};
+use super::layout::{Board, Layout, Trail, paired};
+use super::{Act, Arranged, FREE_STEPS, Fact, List, Origin, Place, Removal, Rules, Slot, Time, When};
 use crate::Dot;
 use crate::causality::Ticks;
 use crate::store::{Change, Edit, Selection, Store};
-
-/// The time for which a removal can be undone: 30 days.
-const UNDO_MILLIS: u64 = 30 * 24 * 3_600_000;
 
 /// The parent of the nodes at the top.
 const TOP: usize = usize::MAX;
@@ -51,8 +49,8 @@ pub struct TreeRules {
     log: Vec<Move>,
     /// The number of moves that are done or skipped. The others are new.
     done: usize,
-    /// The removals that an undo log may take back, with their ticks.
-    kept: BTreeSet<(Ticks, Dot)>,
+    /// The removals that have expired, each with an event that says so.
+    expired: BTreeSet<(Dot, Dot)>,
     /// The number of nodes that are shown.
     len: usize,
 }
@@ -74,6 +72,7 @@ struct Move {
     slot: Option<u32>,
     node: usize,
     parent: usize,
+    is_withdrawal: bool,
     /// The move that this one has replaced.
     replaced: Option<usize>,
 }
@@ -82,11 +81,6 @@ impl Move {
     fn key(&self) -> (Time, Dot) {
         (self.time, self.dot)
     }
-}
-
-/// Returns true if an undo log may take back a removal.
-fn is_kept(removal: Option<&Fact>) -> bool {
-    matches!(removal, Some(Fact::Remove { is_kept: true, .. }))
 }
 
 impl TreeRules {
@@ -103,6 +97,12 @@ impl TreeRules {
     /// Returns the move that has put a node where it is.
     fn by(&self, node: usize) -> Option<&Move> {
         self.nodes[node].by.map(|by| &self.log[by])
+    }
+
+    /// Returns true if an undo log may take back a removal, according to the expiries that count.
+    fn is_kept(&self, removal: Dot, board: &Board, counts: &dyn Fn(Dot) -> bool) -> bool {
+        matches!(board.fact(removal), Some(Fact::Remove { kind: Removal::Kept | Removal::Withdrawal, .. }))
+            && !paired(&self.expired, removal).any(counts)
     }
 
     /// Returns true if the event `dot` has put a node where it is.
@@ -165,8 +165,9 @@ impl TreeRules {
         let max_work = *work + self.nodes.len() as u64 + FREE_STEPS * (self.log.len() - start) as u64;
         let mut ancestry = None;
         for at in start..self.log.len() {
-            let Move { node, parent, time, .. } = self.log[at];
-            let is_done = if self.by(node).is_some_and(|by| by.time.ticks > time.ticks) {
+            let Move { node, parent, time, is_withdrawal, .. } = self.log[at];
+            let is_overtaken = self.by(node).is_some_and(|by| by.time.ticks > time.ticks);
+            let is_done = if is_overtaken || is_withdrawal && self.nodes[node].children > 0 {
                 false
             } else if *work <= max_work {
                 !self.contains(node, parent, work)
@@ -269,6 +270,9 @@ impl Rules for TreeRules {
     const HAS_PARENTS: bool = true;
 
     fn add(&mut self, dot: Dot, fact: &Fact, slot: Option<Slot>, board: &mut Board) {
+        if let Fact::Expire { removal } = *fact {
+            self.expired.insert((removal, dot));
+        }
         let Some(node) = fact.subject(dot) else { return };
         let node = board.slots.intern(Place(node));
         while self.nodes.len() < board.slots.items() {
@@ -277,21 +281,25 @@ impl Rules for TreeRules {
         }
         let parent = slot.map_or(TRASH, |slot| slot.list.parent().unwrap_or(TOP));
         let slot = slot.map(|slot| slot.number);
-        self.kept.extend(is_kept(Some(fact)).then(|| (fact.time().ticks, dot)));
-        push(&mut self.log, Move { time: fact.time(), dot, slot, node, parent, replaced: None });
+        let is_withdrawal = matches!(fact, Fact::Remove { kind: Removal::Withdrawal, .. });
+        push(
+            &mut self.log,
+            Move { time: fact.time(), dot, slot, node, parent, is_withdrawal, replaced: None },
+        );
     }
 
     fn roll_back(&mut self, facts: &[(Dot, Fact)], items: usize, board: &mut Board) {
-        let keys = facts.iter().map(|(dot, fact)| (fact.time(), *dot));
+        for (dot, fact) in facts {
+            if let Fact::Expire { removal } = *fact {
+                self.expired.remove(&(removal, *dot));
+            }
+        }
+        let keys = facts.iter().filter_map(|(dot, fact)| fact.subject(*dot).map(|_| (fact.time(), *dot)));
         keys.min().into_iter().for_each(|first| self.rewind(first, &mut 0));
         let is_written = |moved: &mut Move| facts.binary_search_by_key(&moved.dot, |(dot, _)| *dot).is_ok();
         let mut moved: Vec<usize> =
             self.log.extract_if(self.done.., is_written).map(|moved| moved.node).collect();
         moved.extend(self.replay(&mut 0));
-        // The transaction may have emptied the trash.
-        let kept = moved.iter().filter_map(|node| self.by(*node)).filter(|by| is_kept(board.fact(by.dot)));
-        let kept: Vec<_> = kept.map(|by| (by.time.ticks, by.dot)).collect();
-        self.kept.extend(kept);
         self.arrange(moved, board, &mut None, &mut 0);
         self.nodes.truncate(items);
         self.parents.truncate(items);
@@ -314,10 +322,11 @@ impl Rules for TreeRules {
     }
 
     fn spare(&self, board: &Board, is_settled: &dyn Fn(Dot) -> bool) -> (BTreeSet<Dot>, Option<Dot>) {
-        let keys = || board.facts().map(|(dot, fact)| (fact.time(), dot));
+        let timed = || board.facts().filter(|(_, fact)| !matches!(fact, Fact::Expire { .. }));
+        let keys = || timed().map(|(dot, fact)| (fact.time(), dot));
         let end = keys().filter(|(_, dot)| !is_settled(*dot)).min();
         let is_final = |key: &(Time, Dot)| end.is_none_or(|end| *key < end);
-        let Some((_, clock)) = keys().filter(is_final).max() else { return (BTreeSet::new(), None) };
+        let clock = keys().filter(is_final).max().map(|(_, clock)| clock);
         let (prefix, later) = self.log.split_at(self.log.partition_point(|moved| is_final(&moved.key())));
         let moves = self.after(prefix.len());
         let roots = roots(&moves);
@@ -327,23 +336,33 @@ impl Rules for TreeRules {
         let named: BTreeSet<usize> = named.filter_map(|node| roots.get(node).copied()).collect();
         let is_garbage = |root: usize| {
             let removal = moves[root].filter(|by| by.parent == TRASH);
-            removal.is_some_and(|by| !named.contains(&root) && !is_kept(board.fact(by.dot)))
+            removal.is_some_and(|by| !named.contains(&root) && !self.is_kept(by.dot, board, is_settled))
         };
         let is_spare = |moved: &&Move| {
             moves[moved.node].is_none_or(|by| by.dot != moved.dot) || is_garbage(roots[moved.node])
         };
         let spent =
             board.facts().filter(|(dot, fact)| fact.is_spent() && is_settled(*dot)).map(|(dot, _)| dot);
-        let spare: BTreeSet<Dot> =
+        let mut spare: BTreeSet<Dot> =
             prefix.iter().filter(is_spare).map(|moved| moved.dot).chain(spent).collect();
+        let is_gone =
+            |removal: &Dot| spare.contains(removal) || board.fact(*removal).is_none_or(Fact::is_spent);
+        let idle = self.expired.iter().filter(|(removal, dot)| is_settled(*dot) && is_gone(removal));
+        spare.extend(idle.map(|(_, dot)| *dot).collect::<Vec<_>>());
         // The first move of an empty tree takes its round from the horizon.
         let has_nodes = prefix.iter().any(|moved| !spare.contains(&moved.dot));
-        (spare, has_nodes.then_some(clock))
+        (spare, clock.filter(|_| has_nodes))
+    }
+
+    fn expired(&self, before: u64, board: &Board) -> BTreeSet<Dot> {
+        let removals = (0..self.nodes.len()).filter_map(|node| self.by(node)).filter(|by| by.parent == TRASH);
+        let old = removals.filter(|by| by.time.ticks.millis() < before).map(|by| by.dot);
+        old.filter(|removal| self.is_kept(*removal, board, &|_| true)).collect()
     }
 
     fn way_back(&self, item: &Place, removal: Dot, origin: Origin, board: &Board) -> Option<Origin> {
-        // No replica drops the node before a second removal is settled, which this one would have.
-        (self.is_by(item, removal, board) && is_kept(board.fact(removal))).then_some(origin)
+        // No replica drops the node before the expiry is settled, which this one would have then.
+        (self.is_by(item, removal, board) && self.is_kept(removal, board, &|_| true)).then_some(origin)
     }
 
     fn put<S: Store>(
@@ -369,8 +388,12 @@ impl Rules for TreeRules {
         let nodes = if edit.pen.has_token() { edit.read_subtrees(item) } else { Vec::from([item]) };
         for node in nodes {
             let origin = edit.origin(&node);
-            let (time, is_kept) = (edit.time(when, Some(node)), edit.pen.is_undoable());
-            let removal = edit.add_fact(Fact::Remove { of: node.0, time, is_kept });
+            let kind = match act {
+                Act::Withdraw => Removal::Withdrawal,
+                _ if edit.pen.is_undoable() => Removal::Kept,
+                _ => Removal::Final,
+            };
+            let removal = edit.add_fact(Fact::Remove { of: node.0, time: edit.time(when, Some(node)), kind });
             edit.note(removal, act, node, origin);
         }
     }
@@ -393,10 +416,9 @@ impl<S: Store> Edit<'_, Arranged<TreeRules, S>> {
         Place(dot)
     }
 
-    /// Returns the time of the next move of a node. A move that is no undo first empties the trash.
-    fn time(&mut self, when: When, node: Option<Place>) -> Time {
+    /// Returns the time of the next move of a node.
+    fn time(&self, when: When, node: Option<Place>) -> Time {
         let now = matches!(when, When::Now).then(|| self.now());
-        now.into_iter().for_each(|now| self.empty_trash(now));
         let Some(Layout { board, rules }) = self.layout() else {
             return Time { round: self.pen.after_horizon(), ticks: now.unwrap_or_default() };
         };
@@ -414,21 +436,6 @@ impl<S: Store> Edit<'_, Arranged<TreeRules, S>> {
         };
         let next = next.unwrap_or(latest);
         Time { ticks: next.ticks.max(ticks), ..next }
-    }
-
-    /// Removes the nodes once more that an undo log has removed too long ago, so that settling drops
-    /// them. That takes an event: replicas must agree whether an undo has come in time.
-    fn empty_trash(&mut self, now: Ticks) {
-        while let Some((Layout { board, rules }, _)) = self.state.layout.as_deref_mut()
-            && rules.kept.first().is_some_and(|(ticks, _)| ticks.millis() + UNDO_MILLIS < now.millis())
-            && let Some((ticks, removal)) = rules.kept.pop_first()
-        {
-            let Some(&Fact::Remove { of, is_kept: true, time }) = board.fact(removal) else { continue };
-            if time.ticks == ticks && rules.is_by(&Place(of), removal, board) {
-                let time = self.time(When::After(ticks), Some(Place(of)));
-                self.add_fact(Fact::Remove { of, time, is_kept: false });
-            }
-        }
     }
 
     /// Returns the largest subtrees within that of `top` of which the token has every fact.

@@ -18,12 +18,13 @@ fn forge<S: Subject<Change: serde::Serialize + serde::de::DeserializeOwned>>(see
             json!({"insert": {"time": time, "at": at}}),
             json!({"move": {"of": of, "time": time, "at": at}}),
             json!({"restore": {"item": of, "time": time, "at": at}}),
-            json!({"remove": {"of": of, "time": time, "is_kept": n % 2 == 0}}),
+            json!({"remove": {"of": of, "time": time, "kind": (["final", "kept", "withdrawal"][n % 3])}}),
+            json!({"expire": {"removal": of}}),
             json!({"spent": {"time": time, "at": at}}),
             json!({"undo": null}),
         ];
         let events = Version::from_iter([dot(9, n)]);
-        let delta = json!({"events": events, "change": {"facts": [[dot(9, n), facts[dice.below(6)]]]}});
+        let delta = json!({"events": events, "change": {"facts": [[dot(9, n), facts[dice.below(7)]]]}});
         Delta::<S>::decode(&serde_json::from_value::<Delta<S>>(delta).unwrap().encode()).unwrap()
     });
     let (mut victim, mut deltas) = (User::<S>::new(1), Vec::new());

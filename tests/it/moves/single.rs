@@ -2,6 +2,8 @@
 
 use super::*;
 
+const DAY: u64 = 24 * 3_600_000;
+
 fn rows(n: u32) -> Replica<Rows> {
     let mut list = replica::<Rows>(1);
     list.edit_at(0, |list| (0..n).for_each(|n| list.push().set(n)));
@@ -236,11 +238,64 @@ fn the_trash_is_emptied_once_no_undo_log_needs_it() {
         };
         settle(&mut tree);
         assert_eq!(has_secret(&tree), is_undoable);
-        tree.edit_at(31 * 24 * 3_600_000, |tree| tree.push(None));
+        UndoLog::new().edit_at(&mut tree, 31 * DAY, |tree| tree.push(None));
         assert_eq!(undo.undo(&mut tree).map(|undone| undone.blocked), is_undoable.then_some(1));
         settle(&mut tree);
         assert!(!has_secret(&tree));
     }
+}
+
+#[test]
+fn a_tree_that_was_removed_through_an_undo_log_goes_in_the_end() {
+    let (mut trees, mut undo) = (replica::<Map<u8, Tree>>(1), UndoLog::new());
+    trees.edit_at(0, |trees| trees.entry(1).push(None));
+    undo.edit_at(&mut trees, 1, |trees| trees.remove(&1));
+    let mut ben = copy(2, &trees);
+    ben.apply(undo.edit_at(&mut trees, 31 * DAY, |trees| trees.entry(2).push(None)).delta);
+    ben.edit_at(31 * DAY, |trees| trees.remove(&2));
+    settle(&mut ben);
+    assert!(Store::is_empty(&**ben));
+}
+
+#[test]
+fn an_undo_that_was_made_in_time_survives_the_expiry() {
+    for id in [0, 2] {
+        let ((mut ada, nodes), mut undo) = (tree(&[None]), UndoLog::new());
+        undo.edit_at(&mut ada, 1, |tree| tree.remove(&nodes[0]));
+        let (mut ben, horizon) = (copy(id, &ada), ada.version().clone());
+        UndoLog::new().edit_at(&mut ben, 31 * DAY, |tree| {
+            let node = tree.push(None);
+            tree.get_mut(&node).unwrap().set(1);
+        });
+        ben.settle(&horizon);
+        ben.apply(undo.undo(&mut ada).unwrap().delta);
+        settle(&mut ben);
+        assert_eq!(ben.len(), 2);
+    }
+}
+
+#[test]
+fn the_undo_of_an_insertion_spares_the_node_that_another_user_has_put_below_it() {
+    let ((mut ada, nodes), mut undo) = (tree(&[None]), UndoLog::new());
+    let folder = undo.edit_at(&mut ada, 1, |tree| tree.push(None)).value;
+    let moved = copy(2, &ada).edit_at(2, |tree| tree.move_to(&nodes[0], Some(&folder), 0)).delta;
+    undo.undo(&mut ada);
+    ada.apply(moved);
+    settle(&mut ada);
+    assert_eq!(ada.parent(&nodes[0]), Some(&folder));
+}
+
+#[test]
+fn a_join_drops_the_key_of_a_list_that_the_other_side_has_settled_away() {
+    let mut ada = replica::<Map<u8, Rows>>(1);
+    ada.edit_at(0, |lists| _ = lists.entry(0).push());
+    ada.edit_at(0, |lists| lists.remove(&0));
+    let mut ben = copy(2, &ada);
+    settle(&mut ada);
+    ada.edit_at(1, |lists| _ = lists.entry(1).push());
+    ben.edit_at(1, |lists| _ = lists.entry(2).push());
+    ben.join_ref(ada.state());
+    assert_eq!(Causal::decode(&ben.state().encode()).as_ref(), Ok(ben.state()));
 }
 
 #[test]
