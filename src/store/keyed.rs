@@ -529,7 +529,7 @@ impl<K: Ord + Clone, S: Store> Store for Keyed<K, S> {
     fn expired(&self, before: u64) -> Self::Change {
         let all = self.children.iter().map(|(key, child)| (key, child.expired(before)));
         let some = all.filter(|(_, change)| !change.is_empty());
-        KeyedChange { keys: some.map(|(key, change)| (key.clone(), change)).collect() }
+        KeyedChange { keys: some.map(|(key, change)| (key.clone(), change)).collect(), presence: None }
     }
 
     fn revert(edit: &mut Edit<'_, Self>, inverse: Self::Change, reverting: &mut Reverting<'_>) {
