@@ -24,7 +24,10 @@ use crate::{Dot, Version};
 pub(crate) struct Pins {
     /// The elements to which marks are attached.
     pub(crate) elements: BTreeSet<Dot>,
-    /// Such elements, each with the anchor that was at its position before the transactions.
+    /// Those after which a mark of another user begins.
+    pub(crate) before_marks: BTreeSet<Dot>,
+    /// Those of the marks of others, each with the anchor that was at its position before the
+    /// transactions.
     pub(crate) former: Vec<(Dot, Anchor)>,
 }
 
@@ -85,6 +88,7 @@ impl<V: Values> Edit<'_, Seq<V>> {
             gaps.entry((element, is_after)).or_default().push(*pin);
             cuts.extend(element.and_then(|dot| if is_after { dot.next() } else { Some(dot) }));
         }
+        cuts.extend(pins.before_marks.iter().filter_map(|dot| dot.next()));
         let parts = runs.into_iter().flat_map(|run| content.cut(names, run, &cuts));
         let mut parts: BTreeMap<Dot, Run<V>> = parts.map(|part| (part.first, part)).collect();
         let mut pinned: Vec<Spot> = pins.elements.iter().filter_map(find).collect();
@@ -99,20 +103,24 @@ impl<V: Values> Edit<'_, Seq<V>> {
                 pending.extend([part, left]);
                 continue;
             }
-            let is_own = |first, len| {
-                let first = names.dot(first);
-                // Elements that this undo deletes must not keep a part from its marks.
-                let goes = reverting.own.has_run(first.replica(), first.counter(), first.counter() + len - 1);
-                reverting.is_of_user(first, self.pen) && !goes
+            let goes = |&(first, len): &(Tag, u64)| {
+                reverting.own.has_run(names.dot(first).replica(), first.counter(), first.counter() + len - 1)
             };
-            let restoring = Restoring { content, names, pinned: &pinned };
+            // Elements that this undo deletes must not keep a part from its marks.
+            let is_own =
+                |first, len| reverting.is_of_user(names.dot(first), self.pen) && !goes(&(first, len));
+            let restoring = Restoring { content, names, pinned: &pinned, before_marks: &pins.before_marks };
             let left = part.parent.map(|left| new.now(reverting.now(left)));
             let left = left.into_iter().chain(restoring.restored_before(part.first, reverting));
             let left = left.max_by_key(|left| restoring.find(*left).map(|spot| content.rank(spot)));
             // Without its own tombstone, a part would come before the ends of marks that it has followed.
             let passed = [(Some(part.first), false), (part.parent, true)].map(|gap| gaps.get(&gap));
             let passed = passed.into_iter().flatten().flatten().filter_map(|pin| restoring.find(*pin));
-            let kept = passed.chain(restoring.kept_before(&part, left, is_own));
+            let kept = restoring.kept_before(&part, left, is_own);
+            let at = kept.map_or(0, |kept| content.count_through(kept));
+            let is_free = !pins.before_marks.contains(&part.first);
+            let is_near = |pin: &Spot| content.elements(at..content.count_before(*pin)).iter().all(goes);
+            let kept = passed.filter(|pin| is_free && is_near(pin)).chain(kept);
             let (spot, is_left) = restoring.parent_after(kept.max_by_key(|spot| content.rank(*spot)));
             let first = self.pen.dot(self.pen.mint_many(part.len));
             let put_back = (part.first, part.len, first);
@@ -132,6 +140,7 @@ struct Restoring<'a, V> {
     names: &'a Names,
     /// The tombstones to which marks are attached, in reading order.
     pinned: &'a [Tag],
+    before_marks: &'a BTreeSet<Dot>,
 }
 
 impl<V: Values> Restoring<'_, V> {
@@ -178,7 +187,12 @@ impl<V: Values> Restoring<'_, V> {
             }
             at += len as usize;
         }
-        self.last_kept(tombstone)
+        // After its tombstone, the element would be within the mark that begins there.
+        self.last_kept(if self.before_marks.contains(&part.first) {
+            content.before(tombstone)?
+        } else {
+            tombstone
+        })
     }
 
     /// Returns the number of pinned tombstones up to an element.

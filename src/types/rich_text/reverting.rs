@@ -89,7 +89,9 @@ pub(super) fn revert<K: Key, V: Value>(
     let mut former = BTreeMap::new();
     inverse.marks.keys.retain(|_, marks| {
         for event in marks.events.take_out(|event| event.add.as_ref().is_some_and(is_ends_only)) {
-            former.extend(event.add.map(|(_, (from, to, _))| (reverting.now(event.dot), [from, to])));
+            former.extend(
+                event.add.map(|(_, (from, to, _))| (reverting.now(event.dot), (event.dot, from, to))),
+            );
         }
         !marks.is_empty()
     });
@@ -99,8 +101,13 @@ pub(super) fn revert<K: Key, V: Value>(
     for (dot, mark @ (_, (from, to, _))) in parts.marks.iter().flat_map(|(_, marks)| marks.with_dots(names)) {
         released.insert(dot, pins(mark));
         pinned.elements.extend(pins(mark));
-        let ends = [from, to].into_iter().zip(former.get(&dot).into_iter().flatten());
-        pinned.former.extend(ends.filter_map(|(end, former)| Some((end.element()?, *former))));
+        // Marks of others cannot be moved, so characters return on the right side of their ends.
+        if let Some((_, start, end)) = former.get(&dot).filter(|_| !reverting.is_of_user(dot, pen)) {
+            pinned.before_marks.extend(from.element().filter(|_| matches!(from, Anchor::After(_))));
+            pinned
+                .former
+                .extend(from.element().zip(Some(*start)).into_iter().chain(to.element().zip(Some(*end))));
+        }
     }
     parts.text.inner().revert_elements(inverse.text, &pinned, reverting);
     parts.text.inner().state.unpack(names);
@@ -126,12 +133,14 @@ pub(super) fn revert<K: Key, V: Value>(
         });
     });
     Keyed::revert(&mut parts.marks, inverse.marks, reverting);
-    let follow = |end: Anchor, former: Option<Anchor>| {
+    let follow = |end: Anchor, former: Option<Anchor>, is_replaced: bool| {
         // New characters come after a tombstone to which a mark is attached.
         let end = if matches!(end, Anchor::After(_)) { end.map(|dot| new.now(dot)) } else { end };
-        // An end passes only characters that return, so those of others keep their marks.
-        let is_back = |former: &Anchor| {
-            position(end).zip(position(*former)).is_some_and(|(a, b)| covers(&restored, a.min(b)..a.max(b)))
+        // An end passes only characters that return, so those of others keep their marks. A mark
+        // that another undo has replaced or copied no longer knows its place among these.
+        let is_back = |former: &Anchor| match position(end).zip(position(*former)) {
+            Some((a, b)) if a != b => is_replaced || covers(&restored, a.min(b)..a.max(b)),
+            _ => false,
         };
         former.and_then(|former| now(former, reverting)).filter(is_back).unwrap_or(end)
     };
@@ -139,30 +148,35 @@ pub(super) fn revert<K: Key, V: Value>(
     for (name, marks) in &*parts.marks {
         for (dot, (time, (from, to, value))) in marks.with_dots(names) {
             let former = former.get(&dot);
-            let ends = (follow(*from, former.map(|ends| ends[0])), follow(*to, former.map(|ends| ends[1])));
-            if ends != (*from, *to) {
-                moved.push((name.clone(), dot, (*time, (ends.0, ends.1, value.clone()))));
+            let own = Some(dot).filter(|dot| reverting.is_of_user(*dot, pen));
+            let is_replaced = !restored.is_empty() && former.is_some_and(|(old, ..)| Some(*old) != own);
+            let (start, end) = former.map(|(_, from, to)| (*from, *to)).unzip();
+            let ends = (follow(*from, start, is_replaced), follow(*to, end, is_replaced));
+            if ends == (*from, *to) {
+                continue;
             }
+            // An undo removes nothing that others have written. So their marks stay, and get a copy
+            // over the new characters. Earlier steps do not know the copy, so it must not grow.
+            let exactly = || {
+                let at = Some(position(ends.0)?..position(ends.1)?).filter(|at| !at.is_empty())?;
+                text.before(names, at.start).zip(text.after(names, at.end))
+            };
+            let ends = own.map_or_else(exactly, |_| Some(ends));
+            moved.extend(ends.map(|(from, to)| (name.clone(), own, (*time, (from, to, value.clone())))));
         }
     }
-    for (name, dot, mark) in moved {
+    for (name, own, mark) in moved {
         let mut marks = parts.marks.entry(name);
-        // An undo removes nothing that others have written. So their marks stay, and get a copy
-        // over the new characters.
-        if reverting.is_of_user(dot, pen) {
-            marks.exchange(Some(mark), |tag, _| names.dot(tag) == dot);
-            reverting.note(Some(dot), marks.last_event());
-        } else {
-            marks.add(mark);
-        }
+        marks.exchange(Some(mark), |tag, _| Some(names.dot(tag)) == own);
+        reverting.note(own, marks.last_event());
     }
     let marks = parts.marks.iter().flat_map(|(_, marks)| marks.with_dots(names));
     marks.for_each(|(dot, _)| _ = released.remove(&dot));
     release(&mut parts.text, released.into_values().flatten());
 }
 
-/// Returns true if a range is not empty, and is within one of some sorted ones.
+/// Returns true if a range is within one of some sorted ones.
 fn covers(ranges: &[Range<usize>], range: Range<usize>) -> bool {
     let around = ranges.get(ranges.partition_point(|other| other.end < range.end));
-    !range.is_empty() && around.is_some_and(|around| around.start <= range.start)
+    around.is_some_and(|around| around.start <= range.start)
 }
