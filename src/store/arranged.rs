@@ -442,7 +442,14 @@ impl<R: Rules, S: Store> Store for Arranged<R, S> {
         let is_needed = |item: &Place| {
             !R::HAS_PARENTS || layout.is_some_and(|layout| layout.board.slots.item(item).is_some())
         };
-        self.contents.children.retain(|item, _| !is_settled(item.0) || is_needed(item));
+        self.contents.children.retain(|item, _| {
+            let stays = !is_settled(item.0) || is_needed(item);
+            // After a join, the contents may be all that was left of this store.
+            if !stays {
+                settling.note_drop();
+            }
+            stays
+        });
         self.contents.settle(settling);
     }
 

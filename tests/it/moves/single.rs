@@ -299,6 +299,20 @@ fn a_join_drops_the_key_of_a_list_that_the_other_side_has_settled_away() {
 }
 
 #[test]
+fn a_join_drops_the_key_of_a_tree_of_texts_that_the_other_side_has_settled_away() {
+    let mut ada = replica::<Map<u8, MovableTree<Text>>>(1);
+    let node = ada.edit_at(0, |trees| trees.entry(0).push(None)).value;
+    ada.edit_at(0, |trees| trees.entry(0).get_mut(&node).unwrap().push("a"));
+    ada.edit_at(0, |trees| trees.remove(&0));
+    let mut ben = copy(2, &ada);
+    settle(&mut ada);
+    ada.edit_at(1, |trees| trees.entry(1).push(None));
+    ben.edit_at(1, |trees| trees.entry(2).push(None));
+    ben.join_ref(ada.state());
+    assert_eq!(Causal::decode(&ben.state().encode()).as_ref(), Ok(ben.state()));
+}
+
+#[test]
 fn a_removal_over_a_token_leaves_what_the_client_has_not_read() {
     let mut list = rows(3);
     let token = list.token(|list| Some(list));
