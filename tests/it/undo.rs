@@ -674,3 +674,19 @@ mod steps {
         assert_eq!(two.ada.title.get().unwrap(), "z");
     }
 }
+
+#[test]
+fn words_that_return_together_keep_their_order_when_another_user_has_removed_the_one_between() {
+    for settles in [false, true] {
+        let (mut ada, mut undo) = (Replica::<Text>::new(), UndoLog::new());
+        ada.edit(|text| text.push("one two three four"));
+        undo.edit(&mut ada, |text| (text.remove(8..14), text.remove(0..4)));
+        let removal = ada.fork().edit(|text| text.remove(0..4)).delta;
+        ada.apply(removal);
+        if settles {
+            ada.settle(&ada.version().clone());
+        }
+        undo.undo(&mut ada);
+        assert_eq!(ada.to_string(), "one three four");
+    }
+}

@@ -62,6 +62,14 @@ struct Life {
     is_removed: bool,
 }
 
+impl Life {
+    /// Returns the key that orders the lives of its item. A life is later than those that its writer has
+    /// seen, even if settling has dropped them.
+    fn order(&self) -> (u64, Timed) {
+        (self.round, self.first)
+    }
+}
+
 /// Returns the item of a life and the time at which that began; `None` for other facts.
 fn birth(life: Dot, fact: &Fact) -> Option<(Place, Time)> {
     match fact {
@@ -85,6 +93,10 @@ impl ListRules {
         self.removals.get(life).is_some_and(|count| *count > 0)
     }
 
+    fn is_restored(&self, item: Place) -> bool {
+        paired(&self.restored, item.0).next().is_some()
+    }
+
     /// Leaves an item to the next update.
     fn mark(&mut self, item: Place) {
         self.touched.get_or(item.0, ());
@@ -106,10 +118,10 @@ impl ListRules {
     /// Each undo of a removal would otherwise make the item slower.
     fn retire(&mut self, item: Place, lives: &[Life]) {
         let (first, latest) =
-            (lives.iter().map(|life| life.first).max(), lives.iter().map(|life| life.latest).max());
+            (lives.iter().map(Life::order).max(), lives.iter().map(|life| life.latest).max());
         for life in lives
             .iter()
-            .filter(|life| life.is_removed && Some(life.first) < first && Some(life.latest) < latest)
+            .filter(|life| life.is_removed && Some(life.order()) < first && Some(life.latest) < latest)
         {
             if self.restored.remove(&(item.0, life.first.1)) {
                 self.former.push(Former::Life(item.0, life.first.1));
@@ -119,7 +131,7 @@ impl ListRules {
 
     /// Returns the life that a remnant of the item is shown by; `None` if the item is not removed.
     fn last_life(lives: &[Life]) -> Option<&Life> {
-        let last = lives.iter().max_by_key(|life| life.first);
+        let last = lives.iter().max_by_key(|life| life.order());
         last.filter(|_| lives.iter().all(|life| life.is_removed))
     }
 
@@ -202,7 +214,7 @@ impl Rules for ListRules {
             let removed: Vec<_> = self.removals.iter().filter_map(|(life, _)| item_of(life, board)).collect();
             return removed.into_iter().for_each(|item| self.mark(item));
         };
-        if self.is_removed(item.0) || paired(&self.restored, item.0).next().is_some() {
+        if self.is_removed(item.0) || self.is_restored(*item) {
             self.mark(*item);
         }
     }
@@ -263,11 +275,28 @@ impl Rules for ListRules {
         // A removed life is visible only as a remnant.
         let last_life = |item: &Place| Self::last_life(&self.lives(*item, board)).map(|life| life.first.1);
         let shown: BTreeSet<Dot> = self.remnants.iter().filter_map(last_life).collect();
+        let has_ended = |life: Dot| is_settled(life) && removed.contains(&life) && !contested.contains(&life);
+        // The last life would show the remnant of a write to an earlier one, so it stays as long as any.
+        let (mut last, mut unended) = (BTreeMap::new(), BTreeMap::new());
+        for (life, (item, time)) in board.facts().filter_map(|(life, fact)| Some((life, birth(life, fact)?)))
+        {
+            let order = (time.round, (time.ticks, life));
+            if !unsure.contains(&life) && self.is_restored(item) {
+                last.entry(item).and_modify(|last| *last = order.max(*last)).or_insert(order);
+            }
+            if !has_ended(life) && self.is_restored(item) {
+                unended.entry(item).and_modify(|least| *least = order.min(*least)).or_insert(order);
+            }
+        }
         let is_over = |life: Dot| {
-            is_settled(life)
-                && removed.contains(&life)
-                && !contested.contains(&life)
+            let is_needed = |(item, time): (Place, Time)| {
+                let order = (time.round, (time.ticks, life));
+                last.get(&item).is_none_or(|last| *last <= order)
+                    && unended.get(&item).is_some_and(|least| *least < order)
+            };
+            has_ended(life)
                 && !shown.contains(&life)
+                && !board.fact(life).and_then(|fact| birth(life, fact)).is_some_and(is_needed)
         };
         // The earliest life that stays of each item in each round. No earlier move counts for any.
         let mut first = BTreeMap::new();
@@ -399,7 +428,7 @@ impl<S: Store> Edit<'_, Arranged<ListRules, S>> {
         let Layout { board, rules } = self.state.layout_mut();
         let mut lives = rules.lives(item, board);
         lives.retain(|life| life.latest.0 < Ticks::MAX);
-        let round = lives.iter().max_by_key(|life| life.latest).map_or_else(
+        let round = lives.iter().max_by_key(|life| life.round).map_or_else(
             || {
                 (self.pen.after_horizon()..u64::MAX)
                     .find(|round| rules.latest(item.0, *round).is_none())

@@ -94,8 +94,15 @@ impl<V: Values> Edit<'_, Seq<V>> {
         let mut pinned: Vec<Spot> = pins.elements.iter().filter_map(find).collect();
         pinned.sort_by_cached_key(|spot| content.rank(*spot));
         let pinned: Vec<Tag> = pinned.into_iter().map(|spot| content.tag(spot)).collect();
+        // The parts that have tombstones return in their order, each after the last element so far.
+        let mut ranked: Vec<_> =
+            parts.keys().filter_map(|dot| Some((content.rank(find(dot)?), *dot))).collect();
+        ranked.sort_unstable();
+        let (mut ranked, mut last_ranked) = (ranked.into_iter().map(|(_, dot)| dot).peekable(), None);
         let (mut pending, mut new) = (Vec::new(), Successors::default());
-        while let Some(part) = pending.pop().or_else(|| Some(parts.pop_first()?.1)) {
+        while let Some(part) =
+            pending.pop().or_else(|| parts.remove(ranked.peek()?)).or_else(|| Some(parts.pop_first()?.1))
+        {
             let left = part
                 .parent
                 .and_then(|left| parts.range(..=left).next_back().filter(|(_, other)| other.last() >= left));
@@ -120,10 +127,19 @@ impl<V: Values> Edit<'_, Seq<V>> {
             let at = kept.map_or(0, |kept| content.count_through(kept));
             let is_free = !pins.before_marks.contains(&part.first);
             let is_near = |pin: &Spot| content.elements(at..content.count_before(*pin)).iter().all(goes);
-            let kept = passed.filter(|pin| is_free && is_near(pin)).chain(kept);
+            // Others may have removed what was between two parts, which must not swap then.
+            let is_ranked = ranked.next_if_eq(&part.first).is_some();
+            let earlier = if is_ranked {
+                last_ranked
+            } else {
+                left.and_then(|left| restoring.typed_before(left, &new))
+            };
+            let earlier = earlier.and_then(|dot| restoring.find(dot));
+            let kept = passed.filter(|pin| is_free && is_near(pin)).chain(kept).chain(earlier);
             let (spot, is_left) = restoring.parent_after(kept.max_by_key(|spot| content.rank(*spot)));
             let first = self.pen.dot(self.pen.mint_many(part.len));
             let put_back = (part.first, part.len, first);
+            last_ranked = if is_ranked { Some(first.plus(part.len - 1)) } else { last_ranked };
             let run = Run { first, parent: spot.map(|spot| names.dot(content.tag(spot))), is_left, ..part };
             // Copying a value may panic. If the change has the run by then, the state is cleaned.
             self.change.push(run.clone());
@@ -156,6 +172,16 @@ impl<V: Values> Restoring<'_, V> {
         let is_back = self.find(new).is_some_and(|spot| self.content.is_visible(spot));
         (before.next() == Some(dot) && new != before && is_back && !reverting.own.contains(new))
             .then_some(new)
+    }
+
+    /// Returns the last element of the part that was typed most closely before a dropped element, if
+    /// no other element of the sequence was.
+    fn typed_before(&self, dropped: Dot, new: &Successors) -> Option<Dot> {
+        let (old, (len, first)) =
+            new.runs.range(..dropped).next_back().filter(|_| self.find(dropped).is_none())?;
+        let other = self.content.typed_before(self.names.tag(dropped)?);
+        let is_closest = other.is_none_or(|other| self.names.dot(self.content.tag(other)) < *old);
+        (old.replica() == dropped.replica() && is_closest).then(|| first.plus(len - 1))
     }
 
     /// Returns the kept element after which a part returns; `None` for the beginning. `left` is its

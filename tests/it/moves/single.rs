@@ -170,6 +170,28 @@ fn an_item_that_a_write_has_brought_back_stays_where_it_was() {
     assert_eq!((ada.state(), values(&ada), ada.len()), (early.state(), vec![0, 2, 8], 4));
 }
 
+/// Two users restore an item at different places. The later life ends, and is settled on one replica.
+#[test]
+fn a_write_brings_an_item_back_at_one_place_whatever_was_settled() {
+    let mut ada = rows(3);
+    let (mut ben, mut logs) = (copy(2, &ada), [UndoLog::new(), UndoLog::new()]);
+    ben.edit_at(1, |list| list.move_to(0, 2));
+    logs[0].edit_at(&mut ada, 2, |list| list.remove(0));
+    logs[1].edit_at(&mut ben, 2, |list| list.remove(2));
+    logs[0].undo(&mut ada);
+    logs[1].undo(&mut ben);
+    ben.edit_at(3, |list| list.remove(2));
+    let horizon = ben.version().clone();
+    ada.join_ref(ben.state());
+    let mut eve = copy(3, &ada);
+    let write = ada.edit_at(4, |list| list.get_mut(0).unwrap().set(7)).delta;
+    let removal = eve.edit_at(4, |list| list.remove(0)).delta;
+    eve.settle(&horizon);
+    eve.apply(write);
+    ada.apply(removal);
+    assert_eq!((values(&eve), eve.len()), (values(&ada), 3));
+}
+
 #[test]
 fn settling_drops_removed_items_and_their_key() {
     let mut board = replica::<Map<String, Rows>>(1);
