@@ -25,51 +25,51 @@ MISTAKES = [
     ("rule 1: a write is published before it is stored", "tasks.rs", "self.store.run_stored(", "self.store.run("),
     (
         "rule 1: unacknowledged events count as published",
-        "keeper.rs",
+        "shard_sync.rs",
         "self.session.stream.append(self.shard, Subject::Delta, payload).await?",
         "self.session.stream.append(self.shard, Subject::Delta, payload).await.unwrap_or(u64::MAX)",
     ),
     ("rule 2: closed shards are not audited", "tasks.rs", "is_held(session, shard, &version).await?", "true"),
     (
         "rule 2: only writers publish lost events",
-        "keeper.rs",
+        "shard_sync.rs",
         "replica.since(&held)",
         "replica.since(if replica.version().last(replica.id()) == 0 { replica.version() } else { &held })",
     ),
     (
         "rule 3: the pointer is not read after the tail",
-        "keeper.rs",
+        "shard_sync.rs",
         "self.read_pointer().await?;\n        messages",
         "messages",
     ),
-    ("rule 4: the version in a pointer is ignored", "keeper.rs", "replica.has(&version)", "false"),
+    ("rule 4: the version in a pointer is ignored", "shard_sync.rs", "replica.has(&version)", "false"),
     ("rule 4: a pointer may cover later messages", "stream.rs", "covers < message.sequence", "true"),
-    ("rule 5: followers ignore pointers", "keeper.rs", "sequence > self.latest", "false"),
+    ("rule 5: followers ignore pointers", "shard_sync.rs", "sequence > self.latest", "false"),
     (
         "rule 5: deltas are applied before their snapshot",
-        "keeper.rs",
+        "shard_sync.rs",
         "self.session.stream.deltas(self.shard, self.cursor, pace).await?",
         "{ let all = self.session.stream.deltas(self.shard, self.cursor, pace).await?; self.take_in(all.iter().map(|it| (it.sequence, it.payload.clone()))).await?; all }",
     ),
     (
         "rule 6: a snapshot is written without an audit",
-        "keeper.rs",
+        "shard_sync.rs",
         "if !self.publish().await? {",
         "if !self.publish().await? && self.save().await.is_err() {",
     ),
     (
         "rule 7: the last pointer wins",
-        "keeper.rs",
+        "shard_sync.rs",
         "stream.replace_pointer(shard, self.latest, pointer.encode()).await?",
         "stream.append(shard, Subject::Pointer, pointer.encode()).await.is_ok()",
     ),
-    ("rule 7: the parts of a refused snapshot stay", "keeper.rs", "!parts.is_empty()", "false"),
+    ("rule 7: the parts of a refused snapshot stay", "shard_sync.rs", "!parts.is_empty()", "false"),
     ("rule 8: a purge does not wait for the disks", "breaker.rs", "*time <= synced", "true"),
-    ("rule 9: an idle shard keeps its tail", "keeper.rs", "self.is_idle && self.tail > 0", "false"),
-    ("rule 10: there is no audit without a sign", "keeper.rs", "jittered(audit)", "jittered(audit * 1_000)"),
+    ("rule 9: an idle shard keeps its tail", "shard_sync.rs", "self.is_idle && self.tail > 0", "false"),
+    ("rule 10: there is no audit without a sign", "shard_sync.rs", "jittered(audit)", "jittered(audit * 1_000)"),
     ("rule 10: a new term is ignored", "breaker.rs", "info.term == before.term", "true"),
     ("rule 10: a lower last sequence number is ignored", "breaker.rs", "info.last >= before.last", "true"),
-    ("rule 10: an acknowledgement at the cursor is ignored", "keeper.rs", "sequence <= self.cursor", "false"),
+    ("rule 10: an acknowledgement at the cursor is ignored", "shard_sync.rs", "sequence <= self.cursor", "false"),
     (
         "rule 11: a node stays with a deleted stream",
         "breaker.rs",
@@ -89,8 +89,8 @@ MISTAKES = [
         "self.state.send_replace(Some(Err(problem)))",
         "Some(Err::<Rc<Session<S>>, String>(problem))",
     ),
-    ("an audit holds up the deltas", "keeper.rs", "else { due.notify_one() }", "else { return Ok(false) }"),
-    ("garbage in a snapshot is not shown to others", "keeper.rs", "pointer.parts() > 0", "false"),
+    ("an audit holds up the deltas", "shard_sync.rs", "else { due.notify_one() }", "else { return Ok(false) }"),
+    ("garbage in a snapshot is not shown to others", "shard_sync.rs", "pointer.parts() > 0", "false"),
     ("any number of requests wait for shards", "opening.rs", "places.waits.len() >= MOST_WAITING", "false"),
     ("all shards are opened at once", "opening.rs", "opening >= MOST_OPENING[usize::from(!is_short)]", "false"),
 ]
@@ -99,7 +99,7 @@ MISTAKES = [
 def mistakes():
     """Returns each mistake, with the path of its file in the repository."""
     for name, file, there, planted in MISTAKES:
-        yield name, f"node/src/serve/engine/{file}", there, planted
+        yield name, f"node/src/jetstream/{file}", there, planted
 
 
 def tests():

@@ -7,28 +7,27 @@
     reason = "times and counts are small, and are rounded to be read"
 )]
 
-mod args;
-mod baselines;
-mod figures;
-mod json;
-mod master;
-mod measure;
-mod operations;
-mod play;
-mod plot;
-mod private;
-mod serve;
-mod setup;
-mod stage;
-mod stories;
-mod summary;
+mod api;
+mod cli;
+mod cluster;
+mod config;
+mod db;
+#[cfg_attr(not(feature = "nats"), allow(dead_code, reason = "no other engine uses these parts"))]
+mod jetstream;
+mod keyspace;
+mod peers;
+mod server;
+mod storage;
+mod tls;
 
 use std::path::Path;
 use std::process::ExitCode;
 
-use args::{Command, Sim};
-use stage::{Stage, line};
-use summary::Summary;
+use cli::args::{self, Command, Sim};
+use cli::sim::stage::{Stage, line};
+use cli::sim::summary::{self, Summary};
+use cli::sim::{figures, plot};
+use storage::private;
 
 /// The allocator. It takes less memory and time than the system's: see ARCHITECTURE.md.
 #[global_allocator]
@@ -46,7 +45,7 @@ fn main() -> ExitCode {
             line(&format!("rejoin {}", env!("CARGO_PKG_VERSION")));
             ExitCode::SUCCESS
         }
-        Ok(Command::Serve(options)) => match serve::serve(options) {
+        Ok(Command::Serve(options)) => match server::serve(options) {
             Ok(()) => ExitCode::SUCCESS,
             Err(message) => {
                 tracing::error!("{message}");
@@ -60,7 +59,7 @@ fn main() -> ExitCode {
                 ExitCode::from(2)
             })
         }
-        Ok(Command::Demo(seconds)) => match serve::demo::run(seconds) {
+        Ok(Command::Demo(seconds)) => match cli::demo::run(seconds) {
             Ok(is_equal) => ExitCode::from(u8::from(!is_equal)),
             Err(message) => {
                 eprintln!("rejoin: {message}");

@@ -1,0 +1,4 @@
+//! The protocols of clients.
+
+pub(crate) mod http;
+pub(crate) mod redis;

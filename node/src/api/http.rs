@@ -1,0 +1,503 @@
+//! The HTTP interface for clients, and the page.
+//!
+//! ```text
+//! accept    connections: their number, timeouts, and TLS
+//! guard     the check of passwords and origins
+//! asked     the path, the parameters and the headers of a request
+//! body      the content of a request, and of large answers
+//! seen      the token with which a client finds its writes on other nodes
+//! keys      keys and their values
+//! request   changes of keys and their parts, alone and in batches
+//! watch     changes, as they happen
+//! nodes     all nodes as seen from this one, for the page
+//! members   retiring and admitting nodes
+//! status    the state of the node, and its figures
+//! problem   errors
+//! ```
+
+mod accept;
+mod body;
+mod bounded;
+mod error;
+mod guard;
+mod keys;
+mod members;
+mod nodes;
+#[cfg(test)]
+mod overload;
+mod request;
+mod request_parts;
+mod session_token;
+mod status;
+mod values;
+mod watch;
+
+use std::ops::Deref;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
+
+use axum::Router;
+use axum::extract::{Extension, Request, State};
+use axum::handler::Handler;
+use axum::http::header::{CACHE_CONTROL, CONNECTION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, UPGRADE};
+use axum::http::{Method, StatusCode};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{MethodFilter, on};
+use hyper_util::rt::TokioIo;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::{Duration, Instant, timeout, timeout_at};
+
+use self::accept::Spare;
+pub(crate) use self::accept::{MOST_CONNECTIONS, NEEDS_TLS, serve};
+pub(crate) use self::error::Problem;
+use self::request_parts::Asked;
+use self::session_token::Seen;
+
+use crate::cli::demo::Demo;
+use crate::cluster::catch_up::{BEHIND, HOLD_TIMEOUT};
+use crate::cluster::quorum::{BUSY, Level, MOST_WAITING};
+use crate::config::Address;
+use crate::db::Server;
+use crate::db::handle::{Class, Store};
+use crate::jetstream::Hold;
+use crate::keyspace::sharding::Sharding;
+use crate::peers::strangers::Visitor;
+use crate::peers::{PATH, PROTOCOL, Peers};
+
+/// The shortest wait for shards. Even open ones take a turn of the thread with the data.
+const LEAST_OPENING: Duration = Duration::from_secs(1);
+
+type Answer = Result<Response, Problem>;
+
+/// The node behind the interface.
+#[derive(Clone)]
+pub(crate) struct Node(Arc<Inner>);
+
+pub(crate) struct Inner {
+    /// The data, and the connections with other nodes. A demo replaces them when it restarts a
+    /// node.
+    peers: RwLock<Peers>,
+    name: Address,
+    /// The other nodes in the options.
+    others: Vec<Address>,
+    password: Option<String>,
+    sharding: Sharding,
+    /// The places for requests that wait for other nodes.
+    waiting: Semaphore,
+    /// The number of answers for each first digit of the status.
+    answers: [AtomicU64; 5],
+    demo: Option<Arc<Demo>>,
+    /// The addresses that have lately passed the handshake of nodes, and when.
+    authentic: Mutex<Vec<(Address, Instant)>>,
+}
+
+impl std::fmt::Debug for Node {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Node").field(&self.name).finish()
+    }
+}
+
+impl Deref for Node {
+    type Target = Inner;
+
+    fn deref(&self) -> &Inner {
+        &self.0
+    }
+}
+
+impl Node {
+    pub(crate) fn new(
+        peers: Peers,
+        others: Vec<Address>,
+        password: Option<String>,
+        demo: Option<Arc<Demo>>,
+    ) -> Self {
+        let sharding = peers.store.sharding;
+        let (name, peers) = (peers.name.clone(), RwLock::new(peers));
+        Node(Arc::new(Inner {
+            peers,
+            name,
+            others,
+            password,
+            sharding,
+            waiting: Semaphore::new(MOST_WAITING),
+            answers: Default::default(),
+            demo,
+            authentic: Mutex::default(),
+        }))
+    }
+
+    pub(crate) fn peers(&self) -> Peers {
+        // The value is only replaced as a whole, so it is valid even after a panic in another
+        // thread.
+        self.peers.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn store(&self) -> Store {
+        self.peers().store
+    }
+
+    /// Returns the shard of a key.
+    fn shard_of(&self, key: &[u8]) -> usize {
+        self.sharding.of(key)
+    }
+
+    fn admin(&self) -> Store {
+        self.store().of(Class::Admin)
+    }
+
+    /// Takes a place for a request that waits for other nodes.
+    fn may_wait(&self) -> Result<SemaphorePermit<'_>, Problem> {
+        self.waiting.try_acquire().map_err(|_| Problem::busy(BUSY))
+    }
+
+    pub(crate) fn demo(&self) -> Option<&Demo> {
+        self.demo.as_deref()
+    }
+
+    /// Continues with other data, after the node was started again.
+    pub(crate) fn restart(&self, peers: Peers) {
+        *self.peers.write().unwrap_or_else(PoisonError::into_inner) = peers;
+    }
+
+    /// Runs `work` on the data. Before that, it waits until this node has everything that the
+    /// client has seen, and until as many nodes have answered as the client asks for. The returned
+    /// token includes what the client has seen now in the given shards.
+    async fn run<R: Send + 'static>(
+        &self,
+        asked: &Asked,
+        shards: &[usize],
+        work: impl FnOnce(&mut Server) -> R + Send + 'static,
+    ) -> Result<(R, Seen), Problem> {
+        let _place = (asked.level != Level::One).then(|| self.may_wait()).transpose()?;
+        let _hold = self.open(asked, shards).await?;
+        self.agree(asked, shards, false).await?;
+        let done = self.run_here(asked, shards, work).await?;
+        // A write that has changed nothing may repeat one that only this node has.
+        if asked.is_write {
+            self.agree(asked, shards, true).await?;
+        }
+        Ok(done)
+    }
+
+    /// Opens shards. The wait has a limit of its own, unless the client names one.
+    async fn open(&self, asked: &Asked, shards: &[usize]) -> Result<Hold, Problem> {
+        let patience = asked.params.timeout_ms.map_or(Duration::MAX, |_| asked.patience.max(LEAST_OPENING));
+        let hold = timeout(patience, self.store().open(shards)).await;
+        hold.unwrap_or_else(|_| Err("the shard is still being opened".into())).map_err(|problem| {
+            let message = format!("nothing was done: {problem}");
+            Problem::new(StatusCode::SERVICE_UNAVAILABLE, "closed", message, "try again, or ask another node")
+        })
+    }
+
+    /// Returns all shards, in groups that can be open at the same time.
+    fn groups(&self) -> Vec<Vec<usize>> {
+        let shards = self.sharding.all();
+        if self.store().is_lazy { shards.map(|shard| vec![shard]).collect() } else { vec![shards.collect()] }
+    }
+
+    /// Waits until enough nodes have reported their versions of some shards, or have confirmed that
+    /// the write is on their disks.
+    async fn agree(&self, asked: &Asked, shards: &[usize], is_written: bool) -> Result<(), Problem> {
+        // The default asks no other node, so it also works on a node that is alone.
+        if asked.level == Level::One {
+            return Ok(());
+        }
+        let millis = u64::try_from(asked.patience.as_millis()).unwrap_or(u64::MAX);
+        let level = asked.level;
+        if let Err(problem) = self.store().run(move |server| server.offers(level)).await? {
+            return Err(Problem::bad("wrong_parameter", problem, "ask with `?consistency=quorum`"));
+        }
+        let outcome = self.store().agree(shards.to_vec(), asked.level, is_written, millis).await?;
+        if outcome.is_enough {
+            return Ok(());
+        }
+        let (message, help) = if is_written {
+            (outcome.unconfirmed(), "it need not be sent again")
+        } else {
+            (
+                format!("nothing was done: {outcome}"),
+                "start the missing nodes, or ask with `?consistency=one`",
+            )
+        };
+        Err(Problem::new(StatusCode::GATEWAY_TIMEOUT, "no_quorum", message, help))
+    }
+
+    /// Runs `work` on the data once this node has everything that the client has seen.
+    async fn run_here<R: Send + 'static>(
+        &self,
+        asked: &Asked,
+        shards: &[usize],
+        work: impl FnOnce(&mut Server) -> R + Send + 'static,
+    ) -> Result<(R, Seen), Problem> {
+        let (begun, hold) = (Instant::now(), Duration::from_millis(HOLD_TIMEOUT));
+        let (mut work, mut seen) = (work, asked.seen.clone());
+        loop {
+            let (shards, requests) = (shards.to_vec(), asked.requests.clone());
+            let attempt = move |server: &mut Server| {
+                let delay = match () {
+                    // The node ends this wait by itself.
+                    () if server.catch_up.is_starting => Some((Some(2 * hold), "this node is starting")),
+                    () if requests.iter().any(|request| request.would_reset(server)) => {
+                        Some((Some(hold), BEHIND.trim_start_matches("TRYAGAIN ")))
+                    }
+                    () if !seen.is_met(server, &shards) => {
+                        Some((None, "this node has not received yet what the Rejoin-Token stands for"))
+                    }
+                    () => None,
+                };
+                // The closure comes back with its receiver, and is tried again after the next
+                // write. The receiver is created in the same turn as the check, so no write is
+                // missed.
+                if let Some(delay) = delay {
+                    return Err((work, seen, server.news.subscribe(), delay));
+                }
+                let value = work(server);
+                // The token must include the events that `work` has just added.
+                seen.touch(server, &shards);
+                Ok((value, seen))
+            };
+            let (mut news, (limit, reason)) = match self.store().run(attempt).await? {
+                Ok(done) => return Ok(done),
+                Err(later) => {
+                    (work, seen) = (later.0, later.1);
+                    (later.2, later.3)
+                }
+            };
+            // A request at another level has its place already.
+            let _place = (asked.level == Level::One).then(|| self.may_wait()).transpose()?;
+            // Any write wakes this task. The token is then checked again.
+            if timeout_at(begun + limit.unwrap_or(asked.patience), news.changed()).await.is_err() {
+                return Err(Problem::new(
+                    StatusCode::SERVICE_UNAVAILABLE,
+                    "behind",
+                    reason,
+                    limit.map_or(
+                        "try again, ask another node, or wait longer with `?timeout_ms=`",
+                        |_| "try again, or ask another node",
+                    ),
+                ));
+            }
+        }
+    }
+}
+
+/// The routes, and a list of them.
+struct Routes {
+    router: Router<Node>,
+    #[cfg_attr(not(test), allow(dead_code, reason = "a test compares them with openapi.json"))]
+    all: Vec<&'static str>,
+}
+
+impl Routes {
+    /// Adds a route: a method and a path.
+    fn on<H: Handler<T, Node>, T: 'static>(mut self, route: &'static str, handler: H) -> Self {
+        let (method, path) = route.split_once(' ').unwrap_or(("GET", route));
+        let method = Method::from_bytes(method.as_bytes()).unwrap_or_default();
+        let filter = MethodFilter::try_from(method).unwrap_or(MethodFilter::GET);
+        self.all.push(route);
+        Routes { router: self.router.route(path, on(filter, handler)), ..self }
+    }
+}
+
+fn addresses() -> Routes {
+    Routes { router: Router::new(), all: Vec::new() }
+        .on("GET /", page)
+        .on("GET /page.css", async || file("text/css", include_str!("http/page/page.css")))
+        .on("GET /page.js", async || file("text/javascript", include_str!("http/page/page.js")))
+        .on("GET /icon.svg", async || file("image/svg+xml", include_str!("http/page/icon.svg")))
+        .on("POST /write", keys::write)
+        .on("GET /replicate", keys::all)
+        .on("POST /replicate", keys::write)
+        .on("GET /v1/keys", keys::list)
+        // `{*key}` does not match the empty key.
+        .on("GET /v1/keys/", keys::read)
+        .on("PUT /v1/keys/", keys::change)
+        .on("DELETE /v1/keys/", keys::change)
+        .on("GET /v1/keys/{*key}", keys::read)
+        .on("PUT /v1/keys/{*key}", keys::change)
+        .on("DELETE /v1/keys/{*key}", keys::change)
+        .on("GET /v1/count/{*key}", keys::change)
+        .on("POST /v1/count/{*key}", keys::change)
+        .on("GET /v1/sets/{key}", keys::change)
+        .on("GET /v1/sets/{key}/{*member}", keys::change)
+        .on("PUT /v1/sets/{key}/{*member}", keys::change)
+        .on("DELETE /v1/sets/{key}/{*member}", keys::change)
+        .on("GET /v1/hashes/{key}", keys::change)
+        .on("GET /v1/hashes/{key}/{*field}", keys::change)
+        .on("PUT /v1/hashes/{key}/{*field}", keys::change)
+        .on("DELETE /v1/hashes/{key}/{*field}", keys::change)
+        .on("GET /v1/sorted/{key}", keys::change)
+        .on("GET /v1/sorted/{key}/{*member}", keys::change)
+        .on("PUT /v1/sorted/{key}/{*member}", keys::change)
+        .on("POST /v1/sorted/{key}/{*member}", keys::change)
+        .on("DELETE /v1/sorted/{key}/{*member}", keys::change)
+        .on("GET /v1/lists/{*key}", keys::change)
+        .on("POST /v1/lists/{*key}", keys::change)
+        .on("DELETE /v1/lists/{*key}", keys::change)
+        .on("GET /v1/bounded/{*key}", bounded::read)
+        .on("POST /v1/bounded/{*key}", bounded::add)
+        .on("GET /v1/siblings/{*key}", keys::siblings)
+        .on("POST /v1/batch", keys::batch)
+        .on("GET /v1/watch", watch::watch)
+        .on("GET /v1/status", status::status)
+        .on("POST /v1/members", members::change)
+        .on("GET /v1/nodes/here", nodes::here)
+        .on("GET /v1/nodes/watch", nodes::watch)
+        .on("GET /v1/nodes/{node}/{*path}", nodes::forward)
+        .on("PUT /v1/nodes/{node}/{*path}", nodes::forward)
+        .on("POST /v1/nodes/{node}/{*path}", nodes::forward)
+        .on("DELETE /v1/nodes/{node}/{*path}", nodes::forward)
+        .on("GET /v1/backup", async |State(node): State<Node>| crate::storage::backup::send(node.store()))
+        .on("GET /metrics", status::metrics)
+        .on("GET /health/live", status::live)
+        .on("GET /health/ready", status::ready)
+        .on("GET /openapi.json", || async {
+            json(StatusCode::OK, include_str!("http/openapi.json").trim_end().into())
+        })
+}
+
+pub(crate) fn routes(node: Node) -> Router {
+    // This route is for nodes only, so `openapi.json` does not list it.
+    let mut router = addresses().router.route(PATH, on(MethodFilter::GET, link));
+    if node.demo.is_some() {
+        // A node of a real store has no such route.
+        router = router.route("/v1/demo", on(MethodFilter::POST, crate::cli::demo::control));
+    }
+    router
+        .fallback(async || Problem::no_such_address())
+        .method_not_allowed_fallback(async || Problem::wrong_method("a method that /openapi.json lists"))
+        .layer(from_fn_with_state(node.clone(), shed))
+        .layer(from_fn_with_state(node.clone(), guard::guard))
+        // The last layer runs first, so refused requests are counted as well.
+        .layer(from_fn_with_state(node.clone(), count))
+        .with_state(node)
+}
+
+/// Refuses a request at once if the lane of its class is full, or if it is from a client and has taken
+/// a spare connection.
+async fn shed(State(node): State<Node>, request: Request, next: Next) -> Answer {
+    let class = match request.uri().path() {
+        // A supervisor must not restart a node because it is busy.
+        "/health/live" => None,
+        "/health/ready" | "/metrics" | "/v1/status" | "/v1/members" => Some(Class::Admin),
+        PATH => Some(Class::Peers),
+        _ => Some(Class::Clients),
+    };
+    if matches!(class, Some(Class::Clients)) && request.extensions().get::<Spare>().is_some() {
+        let (status, help) = (StatusCode::SERVICE_UNAVAILABLE, "close some, or ask another node");
+        return Err(Problem::new(status, "busy", "too many connections", help));
+    }
+    if class.is_some_and(|class| node.store().of(class).is_full()) {
+        return Err(Problem::busy("too many requests wait for this node"));
+    }
+    Ok(next.run(request).await)
+}
+
+async fn count(State(node): State<Node>, request: Request, next: Next) -> Response {
+    let answer = next.run(request).await;
+    // A status can be as high as 999, and only the first five digits are counted.
+    if let Some(count) = node.answers.get(usize::from(answer.status().as_u16() / 100) - 1) {
+        count.fetch_add(1, Ordering::Relaxed);
+    }
+    answer
+}
+
+fn json(status: StatusCode, mut body: String) -> Response {
+    // In a terminal, the next prompt then begins on a line of its own.
+    body.push('\n');
+    let (length, body) = body::answer(body.into_bytes());
+    (status, [(CONTENT_TYPE, "application/json")], length, body).into_response()
+}
+
+async fn page() -> Response {
+    // Any client can write values. If one got into the page as HTML, this policy would still prevent
+    // its scripts.
+    const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
+        base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+    let mut page = file("text/html", include_str!("http/page/index.html"));
+    page.headers_mut().insert(CONTENT_SECURITY_POLICY, axum::http::HeaderValue::from_static(POLICY));
+    page
+}
+
+fn file(kind: &'static str, text: &'static str) -> Response {
+    let headers = [
+        (CONTENT_TYPE.as_str(), format!("{kind}; charset=utf-8")),
+        // After an upgrade of the node, the browser must not use the old page.
+        (CACHE_CONTROL.as_str(), "no-cache".into()),
+        ("x-content-type-options", "nosniff".into()),
+        ("referrer-policy", "no-referrer".into()),
+    ];
+    (headers, text).into_response()
+}
+
+/// Turns a request of another node into a connection: see [`peers`](crate::peers).
+async fn link(
+    State(node): State<Node>,
+    Extension(visitor): Extension<Visitor>,
+    mut request: Request,
+) -> Response {
+    if request.headers().get(UPGRADE).is_none_or(|protocol| protocol != PROTOCOL) {
+        let message = "this address is for other nodes";
+        let help = "GET /openapi.json lists the others";
+        return Problem::new(StatusCode::UPGRADE_REQUIRED, "only_nodes", message, help).into_response();
+    }
+    if node.store().is_lazy {
+        let message = "this node has only some shards in memory, so it cannot be linked";
+        let help =
+            "give the other node --nats instead of this address, or give this node the addresses of others";
+        return Problem::new(StatusCode::CONFLICT, "no_links", message, help).into_response();
+    }
+    let upgrade = hyper::upgrade::on(&mut request);
+    // The connection is free for frames only after this answer was sent.
+    tokio::spawn(async move {
+        if let Ok(stream) = upgrade.await {
+            visitor.supervise(node.peers().accept(TokioIo::new(stream), &visitor)).await;
+        }
+    });
+    (StatusCode::SWITCHING_PROTOCOLS, [(CONNECTION, "upgrade"), (UPGRADE, PROTOCOL)]).into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn openapi_json_has_exactly_the_routes() {
+        let document: serde_json::Value = serde_json::from_str(include_str!("http/openapi.json")).unwrap();
+        let mut documented = BTreeSet::new();
+        for (path, methods) in document["paths"].as_object().unwrap() {
+            for (method, operation) in
+                methods.as_object().unwrap().iter().filter(|(name, _)| *name != "parameters")
+            {
+                assert!(
+                    operation["summary"].is_string() && operation["responses"].is_object(),
+                    "{method} {path}"
+                );
+                documented.insert(format!("{} {path}", method.to_uppercase()));
+            }
+        }
+        // The empty key is a case of `{key}`, and the page has its own files.
+        let is_apart = |route: &&&str| {
+            route.ends_with("/v1/keys/") || route.contains("/page.") || route.contains("/icon.")
+        };
+        let all = addresses().all;
+        let routes: BTreeSet<String> =
+            all.iter().filter(|route| !is_apart(route)).map(|route| route.replace("{*", "{")).collect();
+        assert_eq!(documented, routes);
+    }
+
+    /// A page that is shown without a network is small.
+    #[test]
+    fn the_page_has_less_than_40_kb() {
+        let files = [
+            include_str!("http/page/index.html"),
+            include_str!("http/page/page.css"),
+            include_str!("http/page/page.js"),
+        ];
+        assert!(files.iter().map(|file| file.len()).sum::<usize>() < 40_000);
+    }
+}

@@ -1,0 +1,274 @@
+//! The connections of HTTP clients: their number, their timeouts, and TLS.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use axum::Router;
+use hyper::server::conn::http1::Builder;
+use hyper::service::{Service, service_fn};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf, copy, sink};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+use tokio::time::{Sleep, sleep, timeout};
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
+
+use crate::peers::strangers::{self, Strangers, Visitor};
+use crate::tls::Tls;
+
+/// The most connections at the same time.
+pub(crate) const MOST_CONNECTIONS: usize = 10_000;
+/// The further connections for health checks, the status and other nodes, and their timeout.
+const MOST_SPARE: usize = 64;
+const SPARE_PATIENCE: Duration = Duration::from_secs(2);
+/// The timeout for the head of a request, for an idle connection, and for a client that does not
+/// read its answer.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// The pause after a connection could not be accepted, for instance because too many files are
+/// open.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// The first byte of every connection with TLS.
+const HANDSHAKE: u8 = 22;
+
+/// The status for a client that speaks plain HTTP to a port with TLS. Nodes recognise it.
+pub(crate) const NEEDS_TLS: &str = "400 HTTPS Only";
+
+/// Marks a request on a connection beyond the limit. The connection ends after it.
+#[derive(Clone, Copy)]
+pub(super) struct Spare;
+
+/// Returns an error, written by hand since no request was read. The connection ends after it.
+fn last(status: &str, problem: &str) -> String {
+    let body = format!("{{\"status\":\"error\",{problem}}}\n");
+    let head = format!("HTTP/1.1 {status}\r\nConnection: close\r\nContent-Type: application/json");
+    format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+}
+
+/// Returns the answer to a connection beyond the limit.
+fn full() -> String {
+    const PROBLEM: &str =
+        r#""message":"too many connections","code":"busy","help":"close some, or ask another node""#;
+    last("503 Service Unavailable\r\nRetry-After: 1", PROBLEM)
+}
+
+/// Answers the requests of all connections. With a password, each begins as a stranger.
+pub(crate) async fn serve(
+    listener: TcpListener,
+    routes: Router,
+    tls: Arc<Tls>,
+    most: usize,
+    has_password: bool,
+) {
+    let [room, spare] = [most, MOST_SPARE.min(most)].map(|places| Arc::new(Semaphore::new(places)));
+    let mut strangers = Strangers::new();
+    for count in 1_usize.. {
+        if count.is_multiple_of(strangers::MAX_BURST) {
+            tokio::task::yield_now().await;
+        }
+        let Ok((mut stream, _)) = listener.accept().await else {
+            sleep(PAUSE).await;
+            continue;
+        };
+        let place = room.clone().try_acquire_owned();
+        let is_spare = place.is_err();
+        let Ok(place) = place.or_else(|_| spare.clone().try_acquire_owned()) else {
+            // The answer must not hold up the next connection.
+            tokio::spawn(async move { timeout(PAUSE, stream.write_all(full().as_bytes())).await });
+            continue;
+        };
+        // Small answers must not wait for the acknowledgement of earlier ones.
+        _ = stream.set_nodelay(true);
+        let (routes, tls, visitor) = (routes.clone(), tls.http(), Visitor::new());
+        if has_password {
+            visitor.queue(&mut strangers);
+        } else {
+            visitor.authenticate();
+        }
+        tokio::spawn(async move {
+            let task = async {
+                let Some(tls) = tls else {
+                    let stream = Impatient::new(stream, PATIENCE, visitor.clone());
+                    return answer(stream, routes, is_spare, &visitor).await;
+                };
+                // The handshake has the same timeout. Otherwise a client that sends nothing would
+                // keep its place.
+                if let Ok(Ok(stream)) = timeout(patience(is_spare), begin(stream, &tls, &visitor)).await {
+                    answer(stream, routes, is_spare, &visitor).await;
+                }
+            };
+            visitor.supervise(task).await;
+            drop(place);
+        });
+    }
+}
+
+fn patience(is_spare: bool) -> Duration {
+    if is_spare { SPARE_PATIENCE } else { PATIENCE }
+}
+
+/// Answers the requests of a connection.
+async fn answer(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    routes: Router,
+    is_spare: bool,
+    visitor: &Visitor,
+) {
+    let routes = TowerToHyperService::new(routes);
+    let service = service_fn(|mut request: hyper::Request<_>| {
+        request.extensions_mut().insert(visitor.clone());
+        if is_spare {
+            request.extensions_mut().insert(Spare);
+        }
+        routes.call(request)
+    });
+    let mut builder = Builder::new();
+    builder.timer(TokioTimer::new()).header_read_timeout(patience(is_spare)).keep_alive(!is_spare);
+    // An error means that the client has left in the middle of a request, which is nothing to
+    // report.
+    _ = builder.serve_connection(TokioIo::new(stream), service).with_upgrades().await;
+}
+
+/// Begins TLS. A client that speaks plain HTTP receives an error that says so.
+async fn begin(
+    mut stream: TcpStream,
+    tls: &TlsAcceptor,
+    visitor: &Visitor,
+) -> io::Result<TlsStream<Impatient>> {
+    let mut first = [0];
+    if stream.peek(&mut first).await? == 1 && first[0] != HANDSHAKE {
+        const PROBLEM: &str =
+            r#""message":"this port speaks HTTPS","code":"needs_tls","help":"write the address as https://""#;
+        stream.write_all(last(NEEDS_TLS, PROBLEM).as_bytes()).await?;
+        stream.shutdown().await?;
+        // If a request were left unread, the system would reset the connection, and the client
+        // might lose the answer.
+        _ = timeout(PAUSE, copy(&mut stream, &mut sink())).await;
+        return Err(io::ErrorKind::InvalidData.into());
+    }
+    tls.accept(Impatient::new(stream, PATIENCE, visitor.clone())).await
+}
+
+/// A connection that fails if the other side does not read for too long. Its answer would otherwise
+/// stay in memory. It reads little from a stranger.
+struct Impatient {
+    stream: TcpStream,
+    patience: Duration,
+    /// The end of the present wait.
+    limit: Option<Pin<Box<Sleep>>>,
+    visitor: Visitor,
+    /// The bytes that may still be read before the authentication.
+    allowance: usize,
+}
+
+impl Impatient {
+    fn new(stream: TcpStream, patience: Duration, visitor: Visitor) -> Self {
+        Impatient { stream, patience, limit: None, visitor, allowance: strangers::MAX_BYTES }
+    }
+
+    fn limited<T>(&mut self, poll: Poll<io::Result<T>>, context: &mut Context<'_>) -> Poll<io::Result<T>> {
+        // Progress of any size ends the wait, so a slow client is not cut off.
+        if poll.is_ready() {
+            self.limit = None;
+            return poll;
+        }
+        let limit = self.limit.get_or_insert_with(|| Box::pin(sleep(self.patience)));
+        limit.as_mut().poll(context).map(|()| Err(io::ErrorKind::TimedOut.into()))
+    }
+}
+
+impl AsyncRead for Impatient {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        // This is no error, since hyper may read a part of the body before the password in the head
+        // is checked. `Visitor::supervise` wakes the task, or ends it.
+        if self.allowance == 0 && !self.visitor.is_authenticated() {
+            return Poll::Pending;
+        }
+        let before = buffer.filled().len();
+        let poll = Pin::new(&mut self.stream).poll_read(context, buffer);
+        self.allowance = self.allowance.saturating_sub(buffer.filled().len() - before);
+        poll
+    }
+}
+
+impl AsyncWrite for Impatient {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let poll = Pin::new(&mut self.stream).poll_write(context, bytes);
+        self.limited(poll, context)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        parts: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let poll = Pin::new(&mut self.stream).poll_write_vectored(context, parts);
+        self.limited(poll, context)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::routing::get;
+    use tokio::io::AsyncReadExt;
+
+    use super::*;
+    use crate::config::Serve;
+
+    #[tokio::test]
+    async fn a_client_that_takes_nothing_is_left() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let mut stream =
+            Impatient::new(listener.accept().await.unwrap().0, Duration::from_millis(50), Visitor::new());
+        let error = stream.write_all(&vec![0; 100 << 20]).await.unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::TimedOut);
+    }
+
+    #[tokio::test]
+    async fn more_connections_than_there_is_room_for_are_refused_and_those_before_are_served() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let (routes, tls) = (Router::new().route("/", get(|| async { "here" })), Tls::new(&Serve::default()));
+        tokio::spawn(serve(listener, routes, Arc::new(tls.unwrap()), 1, false));
+        let ask = async |stream: &mut TcpStream| {
+            stream.write_all(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n").await.unwrap();
+            let mut answer = vec![0; 500];
+            let len = stream.read(&mut answer).await.unwrap();
+            String::from_utf8(answer[..len].to_vec()).unwrap()
+        };
+        let mut first = TcpStream::connect(address).await.unwrap();
+        assert!(ask(&mut first).await.ends_with("here"));
+        let _spare = TcpStream::connect(address).await.unwrap();
+        let mut third = TcpStream::connect(address).await.unwrap();
+        let mut answer = String::new();
+        third.read_to_string(&mut answer).await.unwrap();
+        assert!(answer.starts_with("HTTP/1.1 503 ") && answer.ends_with("}\n"), "{answer}");
+        assert!(ask(&mut first).await.ends_with("here"));
+    }
+}

@@ -1,0 +1,209 @@
+//! The content of requests, and of large answers: types, sizes and timeouts.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use axum::body::{Body, BodyDataStream, Bytes};
+use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use axum::http::{HeaderMap, HeaderName, StatusCode};
+use axum::response::{IntoResponse, Response};
+use futures_util::{StreamExt, stream};
+use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
+use tokio::time::timeout;
+
+use super::Problem;
+use crate::db::budget::{FREE_BYTES, Lease};
+
+/// The largest JSON, in bytes.
+const LARGEST_JSON: usize = 1 << 20;
+/// The largest value of another type, in bytes.
+const LARGEST_BYTES: usize = 64 << 20;
+/// The timeout for a whole body.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// The time for which the rest of a refused body is read.
+const POLITE: Duration = Duration::from_secs(2);
+/// The deepest nesting of a JSON value. Many programs cannot read a deeper one.
+const DEEPEST: usize = 100;
+
+/// Returns the body of an answer, with its length. It keeps a lease until it is sent.
+pub(super) fn answer(value: Vec<u8>) -> ([(HeaderName, usize); 1], Body) {
+    answer_in_parts(vec![value])
+}
+
+/// Does the same for a JSON array or object, without copying its items. They are put between `start`
+/// and `end`.
+pub(super) fn joined(start: &str, items: impl IntoIterator<Item = String>, end: &str) -> Response {
+    let items = items.into_iter().flat_map(|item| [", ".into(), item]).skip(1);
+    let parts = [start.into()].into_iter().chain(items).chain([format!("{end}\n")]);
+    let (length, body) = answer_in_parts(parts.map(String::into_bytes).collect());
+    ([(CONTENT_TYPE, "application/json")], length, body).into_response()
+}
+
+fn answer_in_parts(parts: Vec<Vec<u8>>) -> ([(HeaderName, usize); 1], Body) {
+    const CHUNK: usize = 1 << 16;
+
+    let len = parts.iter().map(Vec::len).sum();
+    let length = [(CONTENT_LENGTH, len)];
+    if len <= CHUNK {
+        return (length, parts.concat().into());
+    }
+    let mut lease = Lease::default();
+    lease.set(len);
+    let chunks = parts.into_iter().map(Bytes::from).flat_map(|part| {
+        (0..part.len()).step_by(CHUNK).map(move |at| part.slice(at..part.len().min(at + CHUNK)))
+    });
+    // The stream owns the lease, and is dropped when the answer is sent or the client has left.
+    let chunks = stream::unfold((chunks, lease), async |(mut rest, lease)| {
+        Some((Ok::<_, Infallible>(rest.next()?), (rest, lease)))
+    });
+    (length, Body::from_stream(chunks))
+}
+
+/// The content of a request.
+#[derive(Debug)]
+pub(super) enum Content {
+    Json(Box<RawValue>),
+    Bytes(Vec<u8>),
+}
+
+/// Reads a value, which is JSON or bytes.
+pub(super) async fn content(headers: &HeaderMap, body: Body, lease: &mut Lease) -> Result<Content, Problem> {
+    match kind(headers).as_deref() {
+        Some("application/json") => json(headers, body).await.map(Content::Json),
+        // `curl -T` sends no type.
+        None | Some("application/octet-stream") => {
+            read(headers, body, LARGEST_BYTES, lease).await.map(Content::Bytes)
+        }
+        Some(other) => Err(wrong_type(other)),
+    }
+}
+
+/// Reads JSON, and converts it to a type.
+pub(super) async fn json<T: DeserializeOwned>(headers: &HeaderMap, body: Body) -> Result<T, Problem> {
+    match kind(headers).as_deref() {
+        Some("application/json") => {}
+        other => return Err(wrong_type(other.unwrap_or("none"))),
+    }
+    let bytes = read(headers, body, LARGEST_JSON, &mut Lease::default()).await?;
+    // This also protects the parsers that read the value later. They call themselves for each
+    // level.
+    if depth(&bytes) > DEEPEST {
+        let message = format!("the JSON is nested more than {DEEPEST} times");
+        return Err(Problem::bad("too_deep", message, "flatten it, or send it as application/octet-stream"));
+    }
+    serde_json::from_slice(&bytes).map_err(|error| {
+        // Valid JSON of another form is a different mistake than invalid JSON.
+        let (status, code) = if error.is_data() {
+            (StatusCode::UNPROCESSABLE_ENTITY, "wrong_form")
+        } else {
+            (StatusCode::BAD_REQUEST, "no_json")
+        };
+        Problem::new(
+            status,
+            code,
+            format!("the body: {error}"),
+            "GET /openapi.json has the form of each request",
+        )
+    })
+}
+
+/// Returns the media type without its parameters.
+fn kind(headers: &HeaderMap) -> Option<String> {
+    let kind = headers.get(CONTENT_TYPE)?.to_str().unwrap_or("?");
+    Some(kind.split(';').next()?.trim().to_ascii_lowercase())
+}
+
+fn wrong_type(found: &str) -> Problem {
+    Problem::new(
+        StatusCode::UNSUPPORTED_MEDIA_TYPE,
+        "wrong_content_type",
+        format!("the Content-Type is {found}"),
+        "send JSON with `Content-Type: application/json`; a value can also be bytes, as application/octet-stream",
+    )
+}
+
+fn length(headers: &HeaderMap) -> Option<usize> {
+    headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
+}
+
+async fn read(headers: &HeaderMap, body: Body, most: usize, lease: &mut Lease) -> Result<Vec<u8>, Problem> {
+    let length = length(headers);
+    let mut chunks = body.into_data_stream();
+    let all = async {
+        // A client may announce a length and send nothing, so memory for a large value is reserved
+        // only as it arrives.
+        let mut bytes = Vec::with_capacity(length.unwrap_or_default().min(FREE_BYTES));
+        while let Some(chunk) = chunks.next().await {
+            let chunk = chunk.map_err(|_| {
+                Problem::bad("cut_off", "the body has ended before its announced length", "send it again")
+            })?;
+            // The announced length can be missing, so the received bytes are counted as well.
+            if length.is_some_and(|len| len > most)
+                || bytes.len() + chunk.len() > most
+                || lease.add(chunk.len()).is_err()
+            {
+                return Ok(None);
+            }
+            bytes.extend_from_slice(&chunk);
+        }
+        Ok(Some(bytes))
+    };
+    let read = timeout(PATIENCE, all).await.unwrap_or_else(|_| {
+        let message = format!("the body has not arrived within {} s", PATIENCE.as_secs());
+        Err(Problem::new(StatusCode::REQUEST_TIMEOUT, "too_slow", message, "send smaller values"))
+    });
+    if let Some(bytes) = read? {
+        return Ok(bytes);
+    }
+    skip(chunks).await;
+    if lease.is_short() {
+        return Err(Problem::busy("too many large values are on their way"));
+    }
+    let help = if most < LARGEST_BYTES {
+        "send a larger value as application/octet-stream"
+    } else {
+        "split it, and store the parts under several keys"
+    };
+    let message = format!("the body has more than {} MiB", most >> 20);
+    Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", message, help))
+}
+
+/// Reads the rest of a refused body for a moment. Many clients read the answer only after they have
+/// sent everything.
+async fn skip(mut chunks: BodyDataStream) {
+    _ = timeout(POLITE, async { while chunks.next().await.is_some_and(|chunk| chunk.is_ok()) {} }).await;
+}
+
+/// Returns the depth of nesting of a JSON text. It need not be valid.
+fn depth(json: &[u8]) -> usize {
+    let (mut depth, mut deepest, mut is_text, mut is_escaped) = (0_usize, 0, false, false);
+    for byte in json {
+        match byte {
+            _ if is_escaped => is_escaped = false,
+            b'\\' if is_text => is_escaped = true,
+            b'"' => is_text = !is_text,
+            b'[' | b'{' if !is_text => {
+                depth += 1;
+                deepest = deepest.max(depth);
+            }
+            b']' | b'}' if !is_text => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+    }
+    deepest
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn brackets_in_texts_do_not_count() {
+        for (json, deep) in
+            [("1", 0), ("[]", 1), (r#"{"a": [1, {}], "b": []}"#, 3), (r#"["[[\"[["]"#, 1), ("]]]", 0)]
+        {
+            assert_eq!(depth(json.as_bytes()), deep, "{json}");
+        }
+    }
+}

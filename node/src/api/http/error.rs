@@ -1,0 +1,173 @@
+//! Errors. All have one form: a status, a code for programs, a message, and advice.
+
+use std::borrow::Cow;
+
+use axum::http::header::{ALLOW, RETRY_AFTER, WWW_AUTHENTICATE};
+use axum::http::{HeaderValue, StatusCode};
+use axum::response::{IntoResponse, Response};
+
+use super::json;
+use crate::api::redis::quoted;
+use crate::db::handle::Failure;
+
+/// The reason why a request was not carried out. Nothing was written, unless the message says
+/// otherwise.
+#[derive(Clone, Debug)]
+pub(crate) struct Problem {
+    status: StatusCode,
+    /// The code, which programs can compare. It does not change.
+    code: &'static str,
+    message: Cow<'static, str>,
+    /// Advice for the client.
+    help: Cow<'static, str>,
+    /// The methods of the route, for the header `Allow`.
+    allow: Option<&'static str>,
+}
+
+impl Problem {
+    pub(crate) fn new(
+        status: StatusCode,
+        code: &'static str,
+        message: impl Into<Cow<'static, str>>,
+        help: impl Into<Cow<'static, str>>,
+    ) -> Self {
+        Problem { status, code, message: message.into(), help: help.into(), allow: None }
+    }
+
+    pub(crate) fn bad(
+        code: &'static str,
+        message: impl Into<Cow<'static, str>>,
+        help: impl Into<Cow<'static, str>>,
+    ) -> Self {
+        Problem::new(StatusCode::BAD_REQUEST, code, message, help)
+    }
+
+    pub(super) fn no_such_key() -> Self {
+        Problem::new(
+            StatusCode::NOT_FOUND,
+            "not_found",
+            "there is no such key",
+            "list the keys with GET /v1/keys; another node may have it already: send its Rejoin-Token",
+        )
+    }
+
+    pub(crate) fn no_such_address() -> Self {
+        Problem::new(
+            StatusCode::NOT_FOUND,
+            "no_such_address",
+            "there is no such address",
+            "GET /openapi.json lists them",
+        )
+    }
+
+    pub(super) fn wrong_method(allow: &'static str) -> Self {
+        let problem = Problem::new(
+            StatusCode::METHOD_NOT_ALLOWED,
+            "wrong_method",
+            "this address has no such method",
+            format!("use {allow}"),
+        );
+        Problem { allow: Some(allow), ..problem }
+    }
+
+    pub(super) fn busy(message: &'static str) -> Self {
+        Problem::new(StatusCode::TOO_MANY_REQUESTS, "busy", message, "try again in a second")
+    }
+
+    /// Returns the error for an answer that the [budget](crate::db::budget) has no room for.
+    pub(super) fn too_long() -> Self {
+        let message = "the answer needs more memory than is free for requests";
+        let help = "try again, or ask for less: with `?limit=`, or with `Accept: application/octet-stream`";
+        Problem::new(StatusCode::TOO_MANY_REQUESTS, "busy", message, help)
+    }
+
+    /// Converts the error of a Redis command, whose first word is its code.
+    pub(super) fn of_command(message: &str) -> Self {
+        let (code, text) = message.split_once(' ').unwrap_or(("ERR", message));
+        match code {
+            _ if message == crate::db::budget::TOO_LARGE => Problem::too_long(),
+            "WRONGTYPE" => Problem::new(
+                StatusCode::CONFLICT,
+                "wrong_type",
+                "the key holds another type of value",
+                "GET /v1/keys?prefix=KEY tells its type; DELETE the key, or choose another one",
+            ),
+            "NOTENOUGH" => Problem::new(
+                StatusCode::CONFLICT,
+                "not_enough",
+                text.to_owned(),
+                "if there are more, other nodes were asked for a part of theirs: try again in a moment",
+            ),
+            // This status tells clients that a later attempt may succeed.
+            "MISCONF" | "OOM" => Problem::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "no_room",
+                text.to_owned(),
+                "nothing was written: see to the disk and the memory of the node, or ask another node",
+            ),
+            "READONLY" => Problem::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "retired",
+                text.to_owned(),
+                "nothing was written: ask another node",
+            ),
+            // The other errors depend on the present value, so the same request may succeed later.
+            _ => Problem::new(
+                StatusCode::CONFLICT,
+                "impossible",
+                text.to_owned(),
+                "nothing was written: read the key first",
+            ),
+        }
+    }
+
+    /// Adds the place of the error before its message, such as the number of a request in a batch.
+    pub(super) fn in_place(mut self, place: &str) -> Self {
+        self.message = format!("{place}: {}", self.message).into();
+        self
+    }
+}
+
+impl From<Failure> for Problem {
+    fn from(failure: Failure) -> Self {
+        let (code, help) = match failure {
+            // The write is in memory already. If a client repeated an increment, it would count
+            // twice.
+            Failure::Disk(_) => ("not_stored", "the write will be stored and sent once the disk works again"),
+            Failure::Stopped => ("stopped", "start the node, or ask another one"),
+        };
+        Problem::new(StatusCode::SERVICE_UNAVAILABLE, code, failure.to_string(), help)
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        let text = |text: &str| quoted(text.as_bytes());
+        let body = format!(
+            "{{\"status\":\"error\",\"message\":{},\"code\":\"{}\",\"help\":{}}}",
+            text(&self.message),
+            self.code,
+            text(&self.help)
+        );
+        let mut response = json(self.status, body);
+        let headers = response.headers_mut();
+        match self.status {
+            StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => {
+                // Clients that repeat requests by themselves wait this long.
+                headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
+            }
+            StatusCode::UNAUTHORIZED => {
+                headers.insert(
+                    // With this header, a browser asks its user for the password.
+                    WWW_AUTHENTICATE,
+                    HeaderValue::from_static("Basic realm=\"rejoin\", charset=\"UTF-8\""),
+                );
+            }
+            _ => {}
+        }
+        if let Some(allow) = self.allow {
+            headers.insert(ALLOW, HeaderValue::from_static(allow));
+        }
+        response
+    }
+}

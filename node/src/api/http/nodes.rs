@@ -1,0 +1,342 @@
+//! All nodes as seen from this one: which can be reached, how many events each lacks, and what each
+//! reads under the same keys.
+//!
+//! A browser lets a page send requests only to the node from which it was loaded. So this node asks
+//! the others, and forwards requests to them.
+
+use std::collections::{BTreeMap, HashMap};
+use std::convert::Infallible;
+use std::sync::PoisonError;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::header::{ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, ETAG, HOST, IF_MATCH};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
+use axum::response::sse::Event;
+use axum::response::{IntoResponse, Response};
+use futures_util::{future, stream};
+use hyper::client::conn::http1::handshake;
+use hyper_util::rt::TokioIo;
+use percent_encoding::percent_decode_str;
+use rejoin::{Codec, Version};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::keys::{INERT, described, page, siblings_of};
+use super::request_parts::{Asked, hex, unhex};
+use super::session_token::TOKEN;
+use super::watch::events;
+use super::{Answer, Node, Problem, json as json_answer};
+use crate::api::redis::{quoted, quoted_len};
+use crate::config::Address;
+use crate::db::Server;
+use crate::db::budget::Lease;
+use crate::keyspace::entry::{Blob, Entry};
+
+/// The pause between two rounds of requests to all nodes.
+const PAUSE: Duration = Duration::from_millis(150);
+/// The timeout for the answer of a node.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// The time for which a handshake vouches for an address.
+const AUTHENTIC_FOR: Duration = Duration::from_secs(5);
+/// The largest value that is shown, in bytes.
+const LONGEST: usize = 2_000;
+
+/// Returns the state of this node as JSON: the versions of its shards, and some keys.
+pub(super) async fn here(State(node): State<Node>, asked: Asked) -> Answer {
+    Ok(json_answer(StatusCode::OK, look(&node, &asked).await?))
+}
+
+async fn look(node: &Node, asked: &Asked) -> Result<String, Problem> {
+    let (params, name) = (asked.params.clone(), node.short_name());
+    let most = params.limit.unwrap_or(20).clamp(1, 100);
+    let work = move |server: &mut Server| {
+        let after = params.after.map(|after| Blob::from(after.as_bytes()));
+        // With an engine, the page shows the shards that clients use, and opens no others.
+        let open: Vec<usize> = server.keys.sharding.all().filter(|shard| server.has_open(*shard)).collect();
+        let page = page(server, &open, params.prefix.as_bytes(), after.as_ref(), most + 1);
+        // Redis clients can write keys of any length.
+        let mut lease = Lease::default();
+        lease.add(page.iter().map(|(key, _)| quoted_len(key)).sum()).map_err(|_| Problem::too_long())?;
+        let key = |(key, entry): &(&Blob, &Entry)| {
+            let key_and_value = described(key, Some(entry), server.keys.now, LONGEST);
+            format!("{{{key_and_value}, \"siblings\": {}}}", siblings_of(server, key, LONGEST))
+        };
+        let keys: Vec<String> = page.iter().take(most).map(key).collect();
+        let shards = server.keys.all.iter();
+        let shards =
+            shards.map(|shard| format!("[\"{}\", \"{}\"]", shard.id(), hex(&shard.version().encode())));
+        let peers = server.peers.iter().map(|peer| quoted(short(&peer.name).as_bytes()));
+        Ok(format!(
+            "{{\"node\": {}, \"id\": \"{}\", \"standing\": \"{}\", \"redis\": {}, \"count\": {}, \
+             \"peers\": [{}], \"shards\": [{}], \"keys\": [{}], \"has_more\": {}}}",
+            quoted(name.as_bytes()),
+            server.id(),
+            server.standing().name(),
+            server.node.redis.map_or_else(|| "null".into(), |port| port.to_string()),
+            server.keys.len(),
+            peers.collect::<Vec<_>>().join(", "),
+            shards.collect::<Vec<_>>().join(", "),
+            keys.join(", "),
+            page.len() > most
+        ))
+    };
+    node.store().run(work).await?
+}
+
+/// An open page that shows all nodes.
+struct Viewer {
+    node: Node,
+    asked: Asked,
+    headers: HeaderMap,
+    /// The versions of the shards of each node, as of its last answer.
+    versions: HashMap<String, Vec<Version>>,
+    /// The node that writes under each id.
+    writers: HashMap<String, String>,
+    /// The last state that was sent to the page.
+    sent: Value,
+}
+
+/// Sends the state of all nodes, whenever it changes.
+pub(super) async fn watch(State(node): State<Node>, asked: Asked, headers: HeaderMap) -> Answer {
+    let viewer =
+        Viewer { node, asked, headers, versions: HashMap::new(), writers: HashMap::new(), sent: Value::Null };
+    Ok(events(stream::unfold(viewer, |viewer| viewer.next())))
+}
+
+impl Viewer {
+    async fn next(mut self) -> Option<(Result<Event, Infallible>, Self)> {
+        loop {
+            let seen = self.look().await;
+            // Most rounds find no change, and the page needs nothing then.
+            if seen != self.sent {
+                let event = Event::default().data(seen.to_string());
+                self.sent = seen;
+                return Some((Ok(event), self));
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    async fn look(&mut self) -> Value {
+        let known = self.node.known().await;
+        // All nodes are asked together, so a node that does not answer delays the page only once.
+        let answers = future::join_all(known.values().map(|address| self.ask(address))).await;
+        let names: Vec<String> = known.into_keys().collect();
+        let answers: Vec<Option<Value>> = answers.into_iter().collect();
+        for (name, answer) in names.iter().zip(&answers) {
+            let Some(shards) = answer.as_ref().and_then(|answer| answer["shards"].as_array()) else {
+                continue;
+            };
+            let versions = shards.iter().map(|shard| version(&shard[1]).unwrap_or_default());
+            self.versions.insert(name.clone(), versions.collect());
+            // A node has an id of its own for each shard.
+            for id in shards.iter().filter_map(|shard| shard[0].as_str()) {
+                self.writers.insert(id.into(), name.clone());
+            }
+        }
+        // A node lacks the events that any other node has, even one that does not answer now.
+        let lacks = |name: &String| -> Option<u64> {
+            let own = self.versions.get(name)?;
+            let all = own.iter().enumerate().map(|(at, own)| {
+                let mut all = Version::default();
+                self.versions
+                    .values()
+                    .filter_map(|versions| versions.get(at))
+                    .for_each(|other| _ = all.union(other));
+                all.difference(own).dot_count()
+            });
+            u64::try_from(all.sum::<u128>()).ok()
+        };
+        let nodes = names.iter().zip(&answers).map(|(name, answer)| {
+            let of = |field: &str| answer.as_ref().map_or(Value::Null, |answer| answer[field].clone());
+            json!({
+                "name": name, "is_here": *name == self.node.short_name(), "is_up": answer.is_some(), "lacks": lacks(name),
+                "redis": of("redis"), "count": of("count"), "peers": of("peers"),
+            })
+        });
+        let nodes: Vec<Value> = nodes.collect();
+        let (rows, has_more) = self.rows(&answers);
+        let demo = self.node.demo.as_ref().map(|demo| demo.state());
+        json!({ "nodes": nodes, "rows": rows, "has_more": has_more, "demo": demo })
+    }
+
+    async fn ask(&self, address: &Address) -> Option<Value> {
+        if *address == self.node.name {
+            return serde_json::from_str(&look(&self.node, &self.asked).await.ok()?).ok();
+        }
+        if !self.node.may_ask(address).await {
+            return None;
+        }
+        // All nodes must list the same part of their keys.
+        look_at(&self.node, address, &self.headers, &self.asked.query()).await
+    }
+
+    /// Returns the keys of all nodes, each with the value that every node reads.
+    fn rows(&self, answers: &[Option<Value>]) -> (Vec<Value>, bool) {
+        let (mut rows, mut end) = (BTreeMap::<&str, Vec<Value>>::new(), None::<&str>);
+        for (at, answer) in answers.iter().enumerate() {
+            let Some(answer) = answer else { continue };
+            let keys = answer["keys"].as_array().into_iter().flatten();
+            let keys = keys.filter_map(|key| Some((key["key"].as_str()?, key)));
+            let mut last = None;
+            for (name, key) in keys {
+                let mut key = key.clone();
+                for sibling in key["siblings"].as_array_mut().into_iter().flatten() {
+                    let writer = sibling["by"].as_str().and_then(|id| self.writers.get(id));
+                    sibling["by"] = writer.map_or(Value::Null, |name| name.as_str().into());
+                }
+                rows.entry(name).or_insert_with(|| vec![Value::Null; answers.len()])[at] = key;
+                last = Some(name);
+            }
+            // Each node lists its first keys. If a list was cut off, the keys after its end are
+            // unknown, so they are left out for all nodes.
+            if answer["has_more"] == true {
+                end = end.into_iter().chain(last).min();
+            }
+        }
+        let rows = rows.into_iter().take_while(|(key, _)| end.is_none_or(|end| *key <= end));
+        (rows.map(|(key, nodes)| json!({ "key": key, "nodes": nodes })).collect(), end.is_some())
+    }
+}
+
+/// Returns the answer of another node to [`here`].
+pub(super) async fn look_at(
+    node: &Node,
+    address: &Address,
+    headers: &HeaderMap,
+    query: &str,
+) -> Option<Value> {
+    let request = hyper::Request::get(format!("/v1/nodes/here{query}"));
+    let answer = timeout(PATIENCE, async {
+        let answer = ask(node, address, headers, request.body(Body::empty()).ok()?).await.ok()?;
+        let bytes = axum::body::to_bytes(Body::new(answer.into_body()), 64 << 20).await.ok()?;
+        serde_json::from_slice::<Value>(&bytes).ok()
+    });
+    // A stopped node of a demo answers with an error, which has no shards.
+    answer.await.ok().flatten().filter(|answer| answer["shards"].is_array())
+}
+
+pub(super) fn version(hex: &Value) -> Option<Version> {
+    Version::decode(&unhex(hex.as_str()?.as_bytes())?).ok()
+}
+
+/// Returns the name of a node as it is written in paths: `localhost:5000`.
+fn short(name: &str) -> &str {
+    name.split_once("://").map_or(name, |(_, name)| name)
+}
+
+impl Node {
+    fn short_name(&self) -> String {
+        short(&self.name.to_string()).to_owned()
+    }
+
+    /// Returns this node, and all others that it knows, by their short names.
+    async fn known(&self) -> BTreeMap<String, Address> {
+        let connected = self.store().run(|server| server.nodes()).await.unwrap_or_default();
+        let connected = connected.iter().filter_map(|name| name.parse().ok());
+        // The options may name nodes that have never been connected.
+        let all = connected.chain(self.others.iter().chain([&self.name]).cloned());
+        all.map(|address: Address| (short(&address.to_string()).to_owned(), address)).collect()
+    }
+
+    /// Returns true if a request may be sent to an address, with the password of its client. A member
+    /// that has connected to this node may advertise the address of any program, so the program there
+    /// must pass the handshake as well.
+    async fn may_ask(&self, address: &Address) -> bool {
+        let name = address.to_string();
+        let is_linked = move |server: &mut Server| server.peers.iter().any(|peer| peer.name == name);
+        // The nodes of a demo are in this process, and the page writes to them while they are apart.
+        if self.demo.is_some() {
+            return true;
+        }
+        if *address != self.name && !self.store().run(is_linked).await.unwrap_or(false) {
+            return false;
+        }
+        let authentic = || self.authentic.lock().unwrap_or_else(PoisonError::into_inner);
+        authentic().retain(|(_, since)| since.elapsed() < AUTHENTIC_FOR);
+        if authentic().iter().any(|(known, _)| known == address) {
+            return true;
+        }
+        let is_authentic = timeout(PATIENCE, self.peers().is_authentic(address)).await.unwrap_or(false);
+        authentic().extend(is_authentic.then(|| (address.clone(), Instant::now())));
+        is_authentic
+    }
+}
+
+/// Forwards a request to another node: `/v1/nodes/{node}/keys/a` is `/v1/keys/a` there.
+pub(super) async fn forward(State(node): State<Node>, request: Request) -> Answer {
+    let path = request.uri().path_and_query().map_or("", |path| path.as_str());
+    let (name, rest) =
+        path.strip_prefix("/v1/nodes/").and_then(|path| path.split_once('/')).unwrap_or_default();
+    let may_pass = is_of_page(request.method(), rest);
+    let Some(address) = node.known().await.remove(name).filter(|_| may_pass) else {
+        return Err(Problem::new(
+            StatusCode::NOT_FOUND,
+            "no_such_node",
+            "there is no such node",
+            "GET /v1/status lists the nodes; only requests for keys are passed on",
+        ));
+    };
+    if !node.may_ask(&address).await {
+        return Err(unreachable(&address));
+    }
+    let passed = hyper::Request::builder().method(request.method()).uri(format!("/v1/{rest}"));
+    let headers = request.headers().clone();
+    let passed = passed.body(request.into_body());
+    let passed = passed.map_err(|_| Problem::no_such_address())?;
+    let (theirs, body) = ask(&node, &address, &headers, passed).await?.into_parts();
+    // The answer appears under the origin of this node, so it must not be a page, nor set a cookie.
+    let is_json = theirs.headers.get(CONTENT_TYPE).is_some_and(|kind| kind == "application/json");
+    let kind = if is_json { "application/json" } else { "application/octet-stream" };
+    let mut answer = (theirs.status, [(CONTENT_TYPE, kind)], INERT, Body::new(body)).into_response();
+    for header in [CONTENT_LENGTH, ETAG, TOKEN] {
+        answer.headers_mut().extend(theirs.headers.get(&header).map(|value| (header.clone(), value.clone())));
+    }
+    Ok(answer)
+}
+
+/// Returns true for the requests of the page: it reads, writes and deletes a key, and counts.
+fn is_of_page(method: &Method, path: &str) -> bool {
+    let path = path.split_once('?').map_or(path, |(path, _)| path);
+    let Some((resource, key)) = path.split_once('/') else { return false };
+    // A proxy before the other node may resolve dots, also encoded ones.
+    let key: Vec<u8> = percent_decode_str(key).collect();
+    let may_escape = key.split(|byte| b"/\\".contains(byte)).any(|part| part == b"..");
+    !may_escape && resource == if method == Method::POST { "count" } else { "keys" }
+}
+
+fn unreachable(address: &Address) -> Problem {
+    Problem::new(
+        StatusCode::BAD_GATEWAY,
+        "unreachable",
+        format!("{} does not answer", short(&address.to_string())),
+        "start it, or write here: it catches up later",
+    )
+}
+
+/// Sends a request to another node. Only the connection has a timeout.
+async fn ask(
+    node: &Node,
+    address: &Address,
+    headers: &HeaderMap,
+    mut request: hyper::Request<Body>,
+) -> Result<Response<hyper::body::Incoming>, Problem> {
+    let unreachable = || unreachable(address);
+    // The password of the client is sent along, so the other node checks it as well.
+    for header in [ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, IF_MATCH, TOKEN] {
+        if let Some(value) = headers.get(&header) {
+            request.headers_mut().insert(header, value.clone());
+        }
+    }
+    let host = HeaderValue::try_from(short(&address.to_string())).map_err(|_| unreachable())?;
+    request.headers_mut().insert(HOST, host);
+    let tls = node.peers().tls;
+    let stream = timeout(PATIENCE, tls.connect(address)).await;
+    let stream = stream.ok().and_then(Result::ok).ok_or_else(unreachable)?;
+    let (mut sender, connection) = handshake(TokioIo::new(stream)).await.map_err(|_| unreachable())?;
+    // The connection must be polled beside the request.
+    tokio::spawn(connection);
+    sender.send_request(request).await.map_err(|_| unreachable())
+}

@@ -1,0 +1,126 @@
+//! Tests of the waits of a node, and of too much work of one class.
+
+use std::net::{Ipv4Addr, TcpListener as StdListener};
+
+use futures_util::FutureExt;
+use rejoin::Version;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::oneshot;
+use tokio::task::unconstrained;
+
+use super::*;
+use crate::cluster::quorum::{Asker, Wanted};
+use crate::config::Serve;
+use crate::keyspace::entry::{NEVER, Text, set};
+use crate::storage::disk::Durability;
+
+/// The most connections of clients.
+const MOST: usize = 10;
+
+async fn start(redis: Option<u16>) -> Node {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+    let options = Serve { redis, durability: Durability::None, ..Serve::default() };
+    let peers = crate::server::open(&options, listener.local_addr().unwrap().port(), None).unwrap().peers;
+    let node = Node::new(peers, Vec::new(), None, None);
+    tokio::spawn(serve(listener, routes(node.clone()), node.peers().tls, MOST, false));
+    node
+}
+
+/// Returns the first lines of the answer to a request.
+async fn send(port: u16, request: &str, lines: usize) -> String {
+    let mut stream = BufReader::new(TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await.unwrap());
+    stream.write_all(request.as_bytes()).await.unwrap();
+    let mut answer = String::new();
+    for _ in 0..lines {
+        let line = tokio::time::timeout(std::time::Duration::from_secs(60), stream.read_line(&mut answer));
+        line.await.unwrap().unwrap();
+    }
+    answer
+}
+
+async fn get(node: &Node, path: &str) -> u16 {
+    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n");
+    send(node.name.port, &request, 1).await[9..12].parse().unwrap()
+}
+
+#[tokio::test]
+async fn too_many_clients_are_refused_at_once_and_health_checks_are_not() {
+    let node = start(None).await;
+    let (store, (release, gate), (stall, stalled)) =
+        (node.store(), oneshot::channel::<()>(), oneshot::channel());
+    store.run(move |_| (stall.send(()), gate.blocking_recv())).now_or_never();
+    stalled.await.unwrap();
+    while !store.is_full() {
+        unconstrained(store.run(|_| ())).now_or_never();
+    }
+    let others = async {
+        for _ in 0..3 {
+            assert_eq!([get(&node, "/v1/keys/a").await, get(&node, "/health/live").await], [429, 200]);
+        }
+        drop(release);
+    };
+    assert_eq!(tokio::join!(get(&node, "/health/ready"), others).0, 200);
+    store.stop().await;
+}
+
+#[tokio::test]
+async fn clients_that_take_all_connections_leave_some_for_health_checks_and_nodes() {
+    let node = start(None).await;
+    let mut clients = Vec::new();
+    for _ in 0..MOST {
+        clients.push(TcpStream::connect((Ipv4Addr::LOCALHOST, node.name.port)).await.unwrap());
+    }
+    assert_eq!([get(&node, "/v1/keys/a").await, get(&node, "/health/ready").await], [503, 200]);
+    let other = start(None).await;
+    let (peers, name) = (other.peers(), node.name.clone());
+    tokio::spawn(async move { peers.connect(&name).await });
+    other
+        .store()
+        .run(|server| server.keys.write(b"a", |entry| set(entry, Text::new(&b"x"[..], NEVER))))
+        .await
+        .unwrap();
+    let arrival = async {
+        while !node.store().run(|server| server.keys.has(b"a")).await.unwrap() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(Duration::from_secs(20), arrival).await.unwrap();
+    node.store().stop().await;
+    other.store().stop().await;
+}
+
+#[tokio::test]
+async fn a_write_that_changes_nothing_waits_for_a_confirmation() {
+    let node = start(None).await;
+    for (method, questions) in [("GET", 1), ("DELETE", 1 + 2)] {
+        let request = format!("{method} /v1/keys/a?consistency=quorum HTTP/1.1\r\nHost: localhost\r\n\r\n");
+        send(node.name.port, &request, 1).await;
+        assert_eq!(node.store().run(|server| server.agreements.next).await.unwrap(), questions);
+    }
+    node.store().stop().await;
+}
+
+#[tokio::test]
+async fn too_many_waiting_requests_are_refused_at_once_and_local_ones_are_not() {
+    let redis = StdListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap().port();
+    let node = start(Some(redis)).await;
+    let commands = "SET a 1\r\nWAIT 0 1\r\nREJOIN.CONSISTENCY quorum\r\nSTRLEN a\r\nPING\r\n";
+    let statuses =
+        async || [get(&node, "/v1/keys/a").await, get(&node, "/v1/keys/a?consistency=quorum").await];
+    assert_eq!(send(redis, commands, 5).await, "+OK\r\n:0\r\n+quorum\r\n:1\r\n+PONG\r\n");
+    assert_eq!(statuses().await, [200, 200]);
+
+    let wait = |server: &mut Server| {
+        let (answer, outcome) = oneshot::channel();
+        server.ask([(0, Version::new())].into(), Wanted::Nodes(1), u64::MAX, Asker::Task(answer));
+        outcome
+    };
+    let fill = move |server: &mut Server| (0..MOST_WAITING).map(|_| wait(server)).collect::<Vec<_>>();
+    let _waiting = node.store().run(fill).await.unwrap();
+    let _places: Vec<_> = (0..MOST_WAITING).map(|_| node.may_wait().unwrap()).collect();
+    let refused = format!("+OK\r\n-BUSY {BUSY}\r\n+quorum\r\n-BUSY nothing was done: {BUSY}\r\n+PONG\r\n");
+    assert_eq!(send(redis, commands, 5).await, refused);
+    assert_eq!(statuses().await, [200, 429]);
+    node.store().stop().await;
+}

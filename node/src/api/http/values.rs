@@ -1,0 +1,125 @@
+//! The conversion of values to JSON, and from it.
+
+use rejoin::LwwRegister;
+use serde_json::value::RawValue;
+
+use super::Problem;
+use crate::api::redis::{quoted, quoted_len};
+use crate::db::budget::Lease;
+use crate::keyspace::entry::decimal;
+use crate::keyspace::entry::{Kind, Text, View};
+
+/// Returns the stored text for a JSON value: the content of a string, or the JSON itself for any
+/// other value.
+pub(super) fn text_of(json: &RawValue, until: u64) -> Text {
+    match serde_json::from_str::<String>(json.get()) {
+        // A string is stored without its quotes, so Redis clients read the same text.
+        Ok(text) => Text::new(text.into_bytes(), until),
+        // The JSON stays as it was written. A float could not hold every number.
+        Err(_) => Text::new(json.get().as_bytes(), until).json(),
+    }
+}
+
+/// A value as it leaves the thread with the data. Texts are converted to JSON later: for a long
+/// one, that takes time in which other clients would wait.
+pub(super) enum Value {
+    Text { bytes: Vec<u8>, is_json: bool, is_file: bool },
+    Json(String),
+}
+
+impl Value {
+    /// Copies a value, if the lease can cover it.
+    pub(super) fn of(view: View<'_>, lease: &mut Lease) -> Result<Option<Self>, Problem> {
+        if let Some(text) = view.read() {
+            lease.add(text.len()).map_err(|_| Problem::too_long())?;
+            let (is_json, is_file) = (view.is_json(), view.is_file());
+            return Ok(Some(Value::Text { bytes: text.into_owned(), is_json, is_file }));
+        }
+        match json_of_collection(view, &mut |bytes| lease.add(bytes).is_ok()) {
+            None if lease.is_short() => Err(Problem::too_long()),
+            json => Ok(json.map(Value::Json)),
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        match self {
+            Value::Text { bytes, .. } => bytes.len(),
+            Value::Json(json) => json.len(),
+        }
+    }
+
+    /// Converts the value, if the lease can cover the escapes as well.
+    pub(super) fn json(self, lease: &mut Lease) -> Result<String, Problem> {
+        match self {
+            Value::Text { bytes, is_json, .. } => {
+                lease.add(quoted_len(&bytes) - bytes.len()).map_err(|_| Problem::too_long())?;
+                Ok(json_of_text(&bytes, is_json))
+            }
+            Value::Json(json) => Ok(json),
+        }
+    }
+}
+
+/// Returns a text as JSON.
+pub(super) fn json_of_text(text: &[u8], is_json: bool) -> String {
+    // Such a text has arrived as JSON, so it is valid, and needs no quotation marks.
+    if is_json { String::from_utf8_lossy(text).into_owned() } else { quoted(text) }
+}
+
+/// Returns a value as JSON; `None` if it is longer than `most` bytes.
+pub(super) fn json_of(view: View<'_>, most: usize) -> Option<String> {
+    if let Some(value) = view.read() {
+        return (value.len() <= most).then(|| json_of_text(&value, view.is_json()));
+    }
+    let mut len = 0;
+    json_of_collection(view, &mut |bytes| {
+        len += bytes;
+        len <= most
+    })
+}
+
+/// Returns a collection as JSON. `fits` is asked for each text before that is converted, so a large
+/// collection that is refused costs no more than a small one.
+fn json_of_collection(view: View<'_>, fits: &mut dyn FnMut(usize) -> bool) -> Option<String> {
+    // The escapes are counted only if the text itself fits.
+    let mut quote =
+        |text: &[u8]| (fits(text.len()) && fits(quoted_len(text) - text.len())).then(|| quoted(text));
+    match view.kind()? {
+        Kind::Text => None,
+        Kind::Set => joined('[', view.set()?.iter().map(|member| quote(member)), ']'),
+        Kind::List => {
+            let items = view.list()?.iter().filter_map(|(_, item)| LwwRegister::get(item));
+            joined('[', items.map(|item| quote(item)), ']')
+        }
+        Kind::Hash => {
+            let fields = view.hash()?.iter();
+            joined('{', fields.map(|(name, value)| Some(quote(name)? + ": " + &quote(&value.read())?)), '}')
+        }
+        Kind::Sorted => {
+            let members = view.sorted()?.iter();
+            joined(
+                '{',
+                members.map(|(member, score)| Some(quote(member)? + ": " + &number(score.score()))),
+                '}',
+            )
+        }
+    }
+}
+
+fn joined(open: char, items: impl Iterator<Item = Option<String>>, close: char) -> Option<String> {
+    let mut all = String::from(open);
+    for item in items {
+        if all.len() > 1 {
+            all.push_str(", ");
+        }
+        all.push_str(&item?);
+    }
+    all.push(close);
+    Some(all)
+}
+
+/// Returns a number as JSON. An infinite one becomes a string, since JSON has none.
+fn number(number: f64) -> String {
+    let text = decimal::text_of(number);
+    if number.is_finite() { text } else { quoted(text.as_bytes()) }
+}

@@ -1,0 +1,156 @@
+//! The changes of keys, as server-sent events.
+
+use std::collections::VecDeque;
+use std::convert::Infallible;
+
+use axum::extract::State;
+use axum::http::HeaderMap;
+use axum::response::sse::{Event, KeepAlive, Sse};
+use axum::response::{IntoResponse, Response};
+use futures_util::stream;
+use tokio::sync::watch::Receiver;
+
+use super::keys::described;
+use super::request_parts::Asked;
+use super::{Answer, Node};
+use crate::api::redis::quoted_len;
+use crate::db::Server;
+use crate::db::budget::Lease;
+use crate::server::LONGEST_KEY;
+
+/// The most changes that are read in one turn.
+const MOST: usize = 256;
+/// The size of their keys and values, in bytes, after which the rest is read in another turn.
+const MAX_TURN_BYTES: usize = 1 << 18;
+/// The largest value that is sent with its change, in bytes.
+const LONGEST: usize = 1 << 16;
+
+/// A client that watches keys. It receives the latest value of each key that has changed since its
+/// last event. So nothing is queued for a slow client.
+struct Watcher {
+    node: Node,
+    /// The run of the node and the number of the last change that the client has received; `None`
+    /// before the first event.
+    known: Option<(u64, u64)>,
+    prefix: Vec<u8>,
+    news: Option<Receiver<()>>,
+    /// The events that are still to be sent.
+    events: VecDeque<Event>,
+    lease: Lease,
+}
+
+/// Sends the keys that change from now on, or since the event in `Last-Event-ID`.
+pub(super) async fn watch(State(node): State<Node>, asked: Asked, headers: HeaderMap) -> Answer {
+    let last = headers.get("last-event-id").and_then(|id| id.to_str().ok());
+    let known = last.map(|id| {
+        let (run, number) = id.split_once('-').unwrap_or_default();
+        // An id that cannot be read counts as one of another run, so the client receives a `reset`.
+        (run.parse().unwrap_or_default(), number.parse().unwrap_or_default())
+    });
+    // Changes on other nodes are found by comparison with the copy that this node has of a shard.
+    for shard in node.sharding.all().filter(|_| node.store().is_lazy) {
+        if !node.store().run(move |server| server.was_open(shard)).await? {
+            node.open(&asked, &[shard]).await?;
+        }
+    }
+    let prefix = asked.params.prefix.clone().into_bytes();
+    let watcher =
+        Watcher { node, known, prefix, news: None, events: VecDeque::new(), lease: Lease::default() };
+    Ok(events(stream::unfold(watcher, |watcher| watcher.next())))
+}
+
+/// Returns an answer that continues until the client leaves.
+pub(super) fn events(
+    events: impl futures_util::Stream<Item = Result<Event, Infallible>> + Send + 'static,
+) -> Response {
+    // This header tells nginx not to collect events before it sends them.
+    ([("x-accel-buffering", "no")], Sse::new(events).keep_alive(KeepAlive::default())).into_response()
+}
+
+impl Watcher {
+    async fn next(mut self) -> Option<(Result<Event, Infallible>, Self)> {
+        let mut closed = None;
+        while self.events.is_empty() {
+            self.lease = Lease::default();
+            let _hold = self.node.store().open(closed.as_slice()).await.ok()?;
+            if let Some(news) = self.news.as_mut().filter(|_| closed.is_none()) {
+                // The sender is dropped when the node stops, and the stream ends.
+                news.changed().await.ok()?;
+            }
+            let (known, prefix) = (self.known, self.prefix.clone());
+            let is_new = self.news.is_none();
+            let look = move |server: &mut Server| {
+                // The receiver is created in the same turn as the first look, so no change is
+                // missed between them.
+                let news = is_new.then(|| server.news.subscribe());
+                let mut lease = Lease::default();
+                let (events, known) = look(server, known, &prefix, &mut lease);
+                (events, lease, known, next_closed(server, known.1), news)
+            };
+            let (events, lease, known, shard, news) = self.node.store().run(look).await.ok()?;
+            self.news = news.or(self.news);
+            (self.events, self.lease, self.known, closed) = (events, lease, Some(known), shard);
+        }
+        let event = self.events.pop_front()?;
+        Some((Ok(event), self))
+    }
+}
+
+/// Returns the events since the last change that a client has received, and its new position.
+fn look(
+    server: &mut Server,
+    known: Option<(u64, u64)>,
+    prefix: &[u8],
+    lease: &mut Lease,
+) -> (VecDeque<Event>, (u64, u64)) {
+    // The numbers of changes begin anew with each start, so the id of an event also names the run.
+    let (run, now) = (server.node.begun, server.keys.now);
+    let last = server.keys.changes.now(now);
+    let at = |number: u64| format!("{run}-{number}");
+    let Some((_, number)) = known.filter(|(known, _)| *known == run) else {
+        let event = match known {
+            None => Event::default().event("ready").data("changes follow; read the keys now"),
+            Some(_) => missed(),
+        };
+        return ([event.id(at(last))].into(), (run, last));
+    };
+    let Some(changes) = server.keys.changes.since(number, now) else {
+        return ([missed().id(at(last))].into(), (run, last));
+    };
+    let changes: Vec<u64> = changes.take(MOST).map(|(number, _)| number).collect();
+    let (mut events, mut size, mut last) = (VecDeque::new(), 0, number);
+    for next in &changes {
+        let Some(key) = server.keys.changes.key(*next) else { break };
+        if size > MAX_TURN_BYTES || !server.has_open(server.keys.of(key)) {
+            break;
+        }
+        last = *next;
+        // Redis clients can write keys of any length.
+        if key.starts_with(prefix) && key.len() > LONGEST_KEY && lease.add(quoted_len(key)).is_err() {
+            events.push_back(missed().id(at(last)));
+            break;
+        } else if key.starts_with(prefix) {
+            let text = described(key, server.keys.get(key), now, LONGEST);
+            size += text.len();
+            events.push_back(Event::default().id(at(last)).data(format!("{{{text}}}")));
+        }
+    }
+    let has_more = changes.len() == MOST || changes.last().is_some_and(|end| *end != last);
+    // There may be more changes. This notification makes the next look follow at once.
+    if has_more {
+        server.news.send_replace(());
+    }
+    (events, (run, last))
+}
+
+/// Returns the shard of the next change, if it was closed before the client could read the value.
+fn next_closed(server: &mut Server, number: u64) -> Option<usize> {
+    let (_, key) = server.keys.changes.since(number, server.keys.now)?.next()?;
+    Some(server.keys.sharding.of(key)).filter(|shard| !server.has_open(*shard))
+}
+
+/// Returns the event for a client whose last change is no longer recorded, or belongs to another
+/// run of the node.
+fn missed() -> Event {
+    Event::default().event("reset").data("changes were missed; read the keys anew")
+}

@@ -1,0 +1,442 @@
+//! The Redis protocol: the connections of its clients.
+//!
+//! ```text
+//! socket -> stream -> reader -> commands -> reply -> stream -> socket
+//!           (TLS)     (input)   (the data)  (output)
+//! ```
+//!
+//! All clients share the thread that has the data. In each turn a client is served for a limited
+//! time, and its answers are sent after the writes of the turn are on the disk.
+
+mod blocking;
+mod client;
+mod commands;
+mod consistency;
+mod inside;
+mod lazy_free;
+mod multi_shard;
+mod parser;
+mod reply;
+mod stream;
+
+use std::io::{self, ErrorKind, Write};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use mio::event::Event;
+use mio::net::TcpListener;
+use mio::{Interest, Registry, Token};
+
+use self::client::{Client, Clients, Session, Step};
+use self::commands::Call;
+pub(crate) use self::commands::would_reset;
+use self::consistency::must_hear;
+pub(crate) use self::inside::{is_read, may_run, quoted, quoted_len, run};
+use self::parser::Reader;
+use self::reply::Reply;
+use self::stream::Stream;
+use crate::db::Server;
+use crate::db::budget;
+use crate::peers::strangers::{self, Strangers};
+use crate::tls::Tls;
+
+/// The most bytes that are read from a client in one turn.
+const MOST_INPUT: usize = 1 << 20;
+/// The size of an unsent reply, in bytes, from which on the client's next requests wait.
+const MOST_OUTPUT: usize = 1 << 20;
+/// The same two limits for a client that has not sent the password.
+const MAX_STRANGER_BYTES: usize = 2 << 10;
+/// The time for which a client may read nothing of a large reply while others need the memory.
+const STALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The most bytes that a subscriber may leave unread before it is disconnected, and the most that a
+/// client may send while it waits for a key.
+const TOO_MUCH: usize = 64 << 20;
+/// The longest time for which the requests of one client are carried out in one turn.
+const TURN: Duration = Duration::from_millis(20);
+/// The default timeout for the answers of other nodes, in milliseconds.
+const PATIENCE: u64 = 2_000;
+/// The most clients at the same time.
+const MOST_CLIENTS: usize = 10_000;
+
+/// The connections of all clients.
+pub(crate) struct Connections {
+    listener: TcpListener,
+    tls: Arc<Tls>,
+    clients: Clients,
+    /// The clients whose requests were not all carried out in their turn.
+    unfinished: Vec<usize>,
+    /// The clients that had not sent the password at first: slots, ids, and times of connection.
+    strangers: Strangers<(usize, u64, Instant)>,
+    /// True if more clients may wait for a connection.
+    has_backlog: bool,
+    /// The token of the client in slot 0.
+    first: usize,
+    next_id: u64,
+    buffer: Vec<u8>,
+}
+
+impl Connections {
+    /// Starts to listen. The listener has the token before `first`, and the clients have the tokens
+    /// from there on.
+    pub(crate) fn listen(
+        address: SocketAddr,
+        tls: Arc<Tls>,
+        registry: &Registry,
+        first: usize,
+    ) -> io::Result<Self> {
+        let mut listener = TcpListener::bind(address)?;
+        registry.register(&mut listener, Token(first - 1), Interest::READABLE)?;
+        let clients = Clients::default();
+        Ok(Connections {
+            listener,
+            tls,
+            clients,
+            unfinished: Vec::new(),
+            strangers: Strangers::new(),
+            has_backlog: false,
+            first,
+            next_id: 1,
+            buffer: vec![0; 1 << 16],
+        })
+    }
+
+    /// Accepts the clients that wait for a connection.
+    pub(crate) fn accept(&mut self, registry: &Registry, server: &mut Server) {
+        self.has_backlog = false;
+        for _ in 0..strangers::MAX_BURST {
+            // This fails while too many files are open. The next tick tries again.
+            let Ok((mut stream, address)) = self.listener.accept() else { return };
+            // Redis answers with the same error.
+            if self.clients.len() >= MOST_CLIENTS {
+                _ = stream.write(b"-ERR max number of clients reached\r\n");
+                continue;
+            }
+            let slot = self.clients.reserve();
+            let both = Interest::READABLE | Interest::WRITABLE;
+            if registry.register(&mut stream, Token(self.first + slot), both).is_err() {
+                self.clients.free(slot);
+                continue;
+            }
+            // Without this, small answers could wait for the acknowledgement of earlier ones.
+            _ = stream.set_nodelay(true);
+            let Ok(stream) = Stream::new(stream, self.tls.redis()) else {
+                self.clients.free(slot);
+                continue;
+            };
+            let now = server.keys.now;
+            let session = Session {
+                id: self.next_id,
+                slot,
+                address: address.to_string(),
+                times: [now; 2],
+                is_known: server.node.password.is_none(),
+                patience: PATIENCE,
+                ..Session::default()
+            };
+            let stranger = (!session.is_known).then(|| (slot, session.id, Instant::now()));
+            self.next_id += 1;
+            server.stats.connections += 1;
+            self.clients.put(Box::new(Client::new(stream, session)));
+            self.unfinished.push(slot);
+            if let Some(stranger) = stranger
+                && let Some((slot, id, _)) =
+                    self.strangers.push(stranger, |(slot, id, _)| self.clients.stranger(*slot, *id).is_some())
+            {
+                self.expel(slot, id);
+            }
+        }
+        self.has_backlog = true;
+    }
+
+    /// Disconnects the clients that have not sent the password in time, and those that keep memory
+    /// from the others by not reading.
+    pub(crate) fn expel_idle(&mut self) {
+        while let Some((slot, id, _)) = self.strangers.pop_if(|(.., at)| at.elapsed() > strangers::TIMEOUT) {
+            self.expel(slot, id);
+        }
+        if budget::is_scarce() {
+            let mut stalled = Vec::new();
+            for client in
+                self.clients.iter_mut().filter(|client| client.reply.bytes.len() > budget::FREE_BYTES)
+            {
+                client.is_broken |= client.stalled_at.is_some_and(|at| at.elapsed() > STALL_TIMEOUT);
+                stalled.push(client.session.slot);
+            }
+            self.clients.replied.extend(stalled);
+        }
+    }
+
+    /// Disconnects a client at the end of the turn, unless it has authenticated or left.
+    fn expel(&mut self, slot: usize, id: u64) {
+        if let Some(client) = self.clients.stranger(slot, id) {
+            client.is_broken = true;
+            self.clients.replied.push(slot);
+        }
+    }
+
+    /// Handles an event of a client.
+    pub(crate) fn handle(&mut self, event: &Event, server: &mut Server) {
+        let slot = event.token().0 - self.first;
+        if event.is_writable() {
+            // The rest of an answer can be sent now.
+            self.clients.replied.push(slot);
+        }
+        // The end of a connection is reported once, and a read may stop before it.
+        if event.is_read_closed()
+            && let Some(mut client) = self.clients.take(slot)
+        {
+            client.has_left = true;
+            self.clients.put(client);
+        }
+        if event.is_readable() || event.is_read_closed() {
+            self.serve(slot, server);
+        }
+    }
+
+    /// Continues with the clients whose turn has ended before all of their requests were carried
+    /// out.
+    pub(crate) fn go_on(&mut self, registry: &Registry, server: &mut Server) {
+        if self.has_backlog {
+            self.accept(registry, server);
+        }
+        let mut slots = std::mem::take(&mut self.unfinished);
+        // A client may be in the list several times, but has one turn.
+        slots.sort_unstable();
+        slots.dedup();
+        slots.into_iter().for_each(|slot| self.serve(slot, server));
+    }
+
+    /// Returns true if some client has requests left, so the thread must not wait for events.
+    pub(crate) fn has_work(&self) -> bool {
+        !self.unfinished.is_empty() || self.has_backlog
+    }
+
+    /// Reads and carries out the requests of a client.
+    fn serve(&mut self, slot: usize, server: &mut Server) {
+        let Some(mut client) = self.clients.take(slot) else { return };
+        // Events are not repeated. Until a read finds nothing more, bytes may have arrived.
+        client.has_input = true;
+        // Reading continues while a client waits for a key. Otherwise the end of its connection
+        // would not be noticed.
+        let is_waiting = client.session.waiting.is_some();
+        // A single request may be larger than `MOST_INPUT`, and is complete only if reading
+        // continues.
+        if client.reader.input.len() < client.session.limit(MOST_INPUT) || !client.has_request || is_waiting {
+            self.read(&mut client);
+            client.session.is_over |= is_waiting && client.reader.input.len() > TOO_MUCH;
+        }
+        client.session.times[1] = server.keys.now;
+        client.has_request = self.carry_out(&mut client, server);
+        // These waits may have no timeout, and end with the connection.
+        let is_blocked = client.session.waiting.is_some() || matches!(client.session.step, Some(Step::Wait));
+        let is_done = !client.has_input && !client.has_request || is_blocked;
+        // A client that has closed its side still gets the answers to what it sent before.
+        client.session.is_over |= client.has_left && is_done;
+        // A client with a full reply or an open step continues when that ends. In `unfinished`, it
+        // would keep the thread from sleeping.
+        let has_room =
+            client.reply.has_room(client.session.limit(MOST_OUTPUT)) && client.session.step.is_none();
+        if client.has_input && has_room && !client.session.is_over {
+            self.unfinished.push(slot);
+        }
+        self.clients.replied.push(slot);
+        self.clients.put(client);
+        // The clients that wait are served before the next client, which could take the new members
+        // otherwise.
+        server.serve_waiting(&mut self.clients);
+    }
+
+    fn read(&mut self, client: &mut Client) {
+        let (mut count, max_bytes) = (0, client.session.limit(MOST_INPUT));
+        let len = self.buffer.len().min(max_bytes);
+        while count < max_bytes {
+            match client.stream.read(&mut self.buffer[..len]) {
+                Ok(0) => client.has_left = true,
+                Ok(n) => {
+                    client.reader.input.extend_from_slice(&self.buffer[..n]);
+                    count += n;
+                    // A read that does not fill the buffer was the last one. Only the end of the
+                    // connection may follow.
+                    if n == len || client.has_left {
+                        continue;
+                    }
+                }
+                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+                Err(_) => client.session.is_over = true,
+            }
+            client.has_input = false;
+            return;
+        }
+    }
+
+    /// Carries out the requests that have arrived. Returns true if more of them may be in the
+    /// input.
+    fn carry_out(&mut self, client: &mut Client, server: &mut Server) -> bool {
+        let Client { reader, session, reply, .. } = client;
+        let (mut has_more, begun) = (true, server.slow.begin());
+        let mut count = 0_u32;
+        while !session.is_over && !session.must_wait() && reply.has_room(session.limit(MOST_OUTPUT)) {
+            // Reading the clock takes time as well, so it is read for every fourth request.
+            count += 1;
+            if count.is_multiple_of(4) && server.slow.begin() - begun > TURN
+                || count > 1 && server.usage.is_congested()
+            {
+                break;
+            }
+            let args = match reader.request(!session.is_known) {
+                Ok(Some(args)) => args,
+                Ok(None) => {
+                    has_more = false;
+                    break;
+                }
+                Err(error) => {
+                    reply.error(&format!("ERR Protocol error: {error}"));
+                    // The next request could begin anywhere in the rest of the input.
+                    session.is_over = true;
+                    break;
+                }
+            };
+            // As in Redis, an empty request has no answer.
+            if args.is_empty() {
+                continue;
+            }
+            if must_hear(server, session, reply, &args) {
+                continue;
+            }
+            let before = reply.bytes.len();
+            commands::run(&mut Call { server, others: &mut self.clients, session, reply, args: &args });
+            session.silence(reply, before);
+        }
+        // This moves the rest of the input, so it is done once for all requests of the turn.
+        reader.forget();
+        if !has_more && !session.is_known && reader.input.len() > strangers::MAX_BYTES {
+            reply.error("ERR Protocol error: unauthenticated request length");
+            session.is_over = true;
+        }
+        has_more
+    }
+
+    /// Ends the waits whose timeout has passed. Returns the next timeout.
+    pub(crate) fn end_waits(&mut self, server: &mut Server) -> Option<u64> {
+        server.end_waits(&mut self.clients)
+    }
+
+    /// Serves the clients that wait for keys to which others have written.
+    pub(crate) fn serve_waiting(&mut self, server: &mut Server) {
+        server.serve_waiting(&mut self.clients);
+        // No request is being carried out, so this session belongs to no client.
+        server.deliver(
+            &mut self.clients,
+            &Session { slot: usize::MAX, ..Session::default() },
+            &mut Reply::default(),
+        );
+    }
+
+    /// Sends the answers of this turn. If the disk has a problem, clients that have written get an
+    /// error and are disconnected, because part of their requests may be stored later.
+    pub(crate) fn answer(&mut self, problem: Option<&str>, registry: &Registry, server: &mut Server) {
+        while let Some(slot) = self.clients.replied.pop() {
+            let Some(mut client) = self.clients.take(slot) else { continue };
+            if std::mem::take(&mut client.session.has_written)
+                && let Some(problem) = problem
+            {
+                // No answer of this turn may confirm a write that is not stored.
+                client.reply.bytes.truncate(client.answered);
+                client.reply.error(&format!("MISCONF the write is not stored yet: {problem}"));
+                client.session.is_over = true;
+            }
+            let is_stalled = !client.send();
+            client.answered = client.reply.bytes.len();
+            client.reply.lease.set(client.answered);
+            // Answers stop by themselves when they are not read, and messages do not.
+            let gets_messages = || {
+                client.session.subscriptions() + client.session.shard_channels.len() > 0
+                    || server.channels.monitors.contains(&slot)
+            };
+            // If a message did not fit, the reply is incomplete, and the client could not read on.
+            let is_lost = client.is_broken
+                || client.reply.is_too_long
+                || client.reply.bytes.len() > TOO_MUCH && is_stalled && gets_messages();
+            // An ending connection stays open until its last answer is sent.
+            if client.session.is_over && !is_stalled || is_lost {
+                client.stream.close();
+                _ = registry.deregister(&mut client.stream.socket);
+                server.forget(&mut client.session);
+                self.clients.free(slot);
+                continue;
+            }
+            // The requests that waited for room in the reply can be carried out now.
+            if !is_stalled && client.has_request && !client.session.must_wait() {
+                self.unfinished.push(slot);
+            }
+            self.clients.put(client);
+        }
+    }
+}
+
+impl Session {
+    /// Returns a limit in bytes, or a far lower one before the password.
+    fn limit(&self, bytes: usize) -> usize {
+        if self.is_known { bytes } else { MAX_STRANGER_BYTES }
+    }
+}
+
+impl Client {
+    fn new(stream: Stream, session: Session) -> Self {
+        Client {
+            stream,
+            reader: Reader::default(),
+            reply: Reply::default(),
+            session,
+            sent: 0,
+            answered: 0,
+            has_input: false,
+            has_request: false,
+            has_left: false,
+            is_broken: false,
+            stalled_at: None,
+        }
+    }
+
+    /// Sends as much as the connection accepts. Returns true if nothing is left.
+    fn send(&mut self) -> bool {
+        let before = self.sent;
+        let outcome = self.write();
+        let since = self.stalled_at.filter(|_| self.sent == before);
+        self.stalled_at = outcome.is_err().then(|| since.unwrap_or_else(Instant::now));
+        let Client { reply, sent, .. } = self;
+        match outcome {
+            Ok(()) => {
+                reply.bytes.clear();
+                // One large answer must not keep its memory as long as the client is connected.
+                reply.bytes.shrink_to(1 << 16);
+                *sent = 0;
+                return true;
+            }
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                // Sent bytes are removed only when they are more than half, so each byte is moved a
+                // few times at most.
+                if *sent > reply.bytes.len() / 2 {
+                    reply.bytes.drain(..*sent);
+                    *sent = 0;
+                }
+            }
+            Err(_) => self.is_broken = true,
+        }
+        false
+    }
+
+    fn write(&mut self) -> io::Result<()> {
+        while self.sent < self.reply.bytes.len() {
+            match self.stream.write(&self.reply.bytes[self.sent..]) {
+                Ok(0) => return Err(ErrorKind::WriteZero.into()),
+                Ok(n) => self.sent += n,
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        self.stream.flush()
+    }
+}

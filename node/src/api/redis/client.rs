@@ -1,0 +1,326 @@
+//! The clients, and the state of each connection.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+
+use rejoin::Codec;
+
+use super::commands::Command;
+use super::multi_shard::Walk;
+use super::parser::Reader;
+use super::reply::Reply;
+use super::stream::Stream;
+use crate::cluster::quorum::Level;
+use crate::db::budget::{ELEMENT_BYTES, Lease};
+use crate::jetstream::Hold;
+use crate::keyspace::Shards;
+use crate::keyspace::entry::Blob;
+
+/// A connection.
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
+#[derive(Debug)]
+pub(super) struct Client {
+    pub(super) stream: Stream,
+    pub(super) reader: Reader,
+    pub(super) reply: Reply,
+    pub(super) session: Session,
+    /// The number of bytes of the reply that have been sent.
+    pub(super) sent: usize,
+    /// The number of bytes of the reply that belong to earlier turns, and may be sent whatever
+    /// happens to the disk.
+    pub(super) answered: usize,
+    /// True if the connection may have bytes that have not been read.
+    pub(super) has_input: bool,
+    /// True if the input may contain requests that have not been carried out.
+    pub(super) has_request: bool,
+    /// True if the client has closed its side of the connection.
+    pub(super) has_left: bool,
+    /// True if the connection has failed.
+    pub(super) is_broken: bool,
+    /// The time since which the connection has accepted nothing of the reply.
+    pub(super) stalled_at: Option<Instant>,
+}
+
+/// The state of a conversation with a client.
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
+#[derive(Debug, Default)]
+pub(super) struct Session {
+    /// The number of the connection. It is never used again.
+    pub(super) id: u64,
+    /// The index of the client in [`Clients`].
+    pub(super) slot: usize,
+    pub(super) address: String,
+    pub(super) name: String,
+    /// The library that the client uses, and its version.
+    pub(super) library: [String; 2],
+    /// The time of the connection, and the time of the last request.
+    pub(super) times: [u64; 2],
+    /// The last command.
+    pub(super) command: &'static str,
+    /// The command that was looked up last. Most requests use the same command as the previous one,
+    /// and skip the lookup.
+    pub(super) found: Option<&'static Command>,
+    /// True if there is no password, or the client has sent it.
+    pub(super) is_known: bool,
+    pub(super) transaction: Option<Transaction>,
+    /// True while the requests of a transaction are carried out.
+    pub(super) is_in_transaction: bool,
+    pub(super) watched: Watched,
+    pub(super) channels: BTreeSet<Blob>,
+    pub(super) patterns: BTreeSet<Blob>,
+    pub(super) shard_channels: BTreeSet<Blob>,
+    pub(super) waiting: Option<Waiting>,
+    /// The number and the timeout of the wait whose request is being tried again.
+    pub(super) tried: Option<(u64, u64)>,
+    /// The number of nodes that take part in each request, and the timeout for their answers, in
+    /// milliseconds.
+    pub(super) level: Level,
+    pub(super) patience: u64,
+    /// The request for which the client waits, for other nodes or for a slow removal.
+    pub(super) step: Option<Step>,
+    /// The monotonic time until which the last request was held.
+    pub(super) held_until: Option<u64>,
+    /// The shards that the step needs.
+    pub(super) hold: Hold,
+    pub(super) walk: Option<Box<Walk>>,
+    /// The answers that `CLIENT REPLY` suppresses.
+    pub(super) silence: Silence,
+    /// True if the client has written since the last time that all data was stored.
+    pub(super) has_written: bool,
+    /// True if the connection ends after the reply.
+    pub(super) is_over: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Silence {
+    #[default]
+    Off,
+    Next,
+    This,
+    On,
+}
+
+/// The rest of a request, which is carried out once other nodes have answered or a large key is
+/// removed.
+#[derive(Debug)]
+pub(super) enum Step {
+    /// Begin the request once the node has caught up, or at the timeout.
+    Hold(Vec<Vec<u8>>),
+    /// Continue with the request once its shards are open.
+    Open(Vec<Vec<u8>>),
+    /// Carry out the request.
+    Hear(Vec<Vec<u8>>),
+    /// Send this answer.
+    Confirm(Vec<u8>),
+    /// Send the number of nodes that have answered.
+    Wait,
+    /// Send the number of removed keys, once the large ones are gone too.
+    Remove { count: usize, large: usize },
+    /// Confirm that all keys are removed.
+    Flush,
+}
+
+/// The most bytes of a transaction. A larger one fails.
+const LARGEST: usize = 256 << 20;
+
+/// The requests between `MULTI` and `EXEC`.
+#[derive(Debug, Default)]
+pub(super) struct Transaction {
+    pub(super) requests: Vec<Vec<Vec<u8>>>,
+    /// The memory of the requests.
+    lease: Lease,
+    /// True if one of the requests cannot be carried out. Then none of them is.
+    pub(super) is_spoilt: bool,
+}
+
+/// The keys of `WATCH`. `EXEC` fails if one has changed, or has found no memory.
+#[derive(Debug, Default)]
+pub(super) struct Watched {
+    /// The digest of each key's token when it was watched; `None` if it had no value.
+    tokens: BTreeMap<Blob, Option<u128>>,
+    lease: Lease,
+}
+
+impl Watched {
+    pub(super) fn insert(&mut self, shards: &Shards, key: &[u8]) -> Result<(), &'static str> {
+        // A key that is watched again keeps its first token, so a write in between is noticed.
+        if !self.tokens.contains_key(key) {
+            self.lease.add(key.len() + ELEMENT_BYTES)?;
+            self.tokens.insert(key.into(), token(shards, key));
+        }
+        Ok(())
+    }
+
+    pub(super) fn clear(&mut self) {
+        *self = Watched::default();
+    }
+
+    pub(super) fn keys(&self) -> impl Iterator<Item = &Blob> {
+        self.tokens.keys()
+    }
+
+    pub(super) fn is_unchanged(&self, shards: &Shards) -> bool {
+        !self.lease.is_short() && self.tokens.iter().all(|(key, before)| token(shards, key) == *before)
+    }
+}
+
+/// Returns the digest of a key's token, which also changes with the writes of other nodes.
+fn token(shards: &Shards, key: &[u8]) -> Option<u128> {
+    shards.has(key).then(|| shards.token(key).digest())
+}
+
+/// A request that waits for members of a key.
+#[derive(Clone, Debug)]
+pub(super) struct Waiting {
+    pub(super) request: Vec<Vec<u8>>,
+    pub(super) keys: Vec<Blob>,
+    /// The timeout, in milliseconds since the Unix epoch.
+    pub(super) until: u64,
+    /// The number of the wait. Clients with lower ones are served first.
+    pub(super) number: u64,
+    /// Only open shards receive the writes of other nodes.
+    pub(super) _hold: Hold,
+}
+
+impl Session {
+    /// Adds a request to the transaction. Returns false if the client has not begun one.
+    pub(super) fn queue(&mut self, args: &[&[u8]]) -> bool {
+        let Some(transaction) = self.transaction.as_mut().filter(|_| !self.is_in_transaction) else {
+            return false;
+        };
+        // The vectors count as well. Otherwise, empty arguments could take any amount of memory.
+        let size = args.iter().map(|argument| argument.len() + 2 * size_of::<Vec<u8>>()).sum();
+        // The queued requests are dropped at once, since they only take memory now.
+        if transaction.is_spoilt
+            || transaction.lease.add(size).is_err()
+            || transaction.lease.added() > LARGEST
+        {
+            // The rest of the requests is still answered with `QUEUED`, and `EXEC` fails.
+            *transaction = Transaction { is_spoilt: true, ..Transaction::default() };
+        } else {
+            transaction.requests.push(args.iter().map(|argument| argument.to_vec()).collect());
+        }
+        true
+    }
+
+    /// Makes the transaction fail, if there is one.
+    pub(super) fn spoil(&mut self) {
+        if let Some(transaction) = &mut self.transaction {
+            transaction.is_spoilt = true;
+        }
+    }
+
+    /// Removes the answer that begins at `before`, if `CLIENT REPLY` suppresses it.
+    pub(super) fn silence(&mut self, reply: &mut Reply, before: usize) {
+        self.silence = match self.silence {
+            Silence::Off => Silence::Off,
+            // This request was `CLIENT REPLY SKIP` itself, which silences the next one.
+            Silence::Next => Silence::This,
+            silence => {
+                // Published messages and confirmations of subscriptions are sent nevertheless.
+                if !self.command.ends_with("subscribe") {
+                    reply.bytes.truncate(before);
+                }
+                if silence == Silence::On { Silence::On } else { Silence::Off }
+            }
+        };
+    }
+
+    /// Returns the shard to which the present request is limited, as a part of a walk.
+    pub(super) fn only_shard(&self) -> Option<usize> {
+        self.walk.as_ref()?.shard()
+    }
+
+    /// Returns true if the next request has to wait.
+    pub(super) fn must_wait(&self) -> bool {
+        self.waiting.is_some() || self.step.is_some()
+    }
+
+    pub(super) fn subscriptions(&self) -> usize {
+        self.channels.len() + self.patterns.len()
+    }
+
+    /// Returns true if the client can only wait for messages. With the second version of the
+    /// protocol, a client could not tell messages from answers.
+    pub(super) fn only_listens(&self, is_resp3: bool) -> bool {
+        !is_resp3 && (self.subscriptions() > 0 || !self.shard_channels.is_empty())
+    }
+}
+
+/// All clients. Each one is taken out while its requests are carried out, so that these can change
+/// the others.
+#[derive(Debug, Default)]
+pub(super) struct Clients {
+    all: Vec<Option<Box<Client>>>,
+    free: Vec<usize>,
+    /// The clients with something to send.
+    pub(super) replied: Vec<usize>,
+}
+
+impl Clients {
+    /// Returns a free slot.
+    pub(super) fn reserve(&mut self) -> usize {
+        self.free.pop().unwrap_or_else(|| {
+            self.all.push(None);
+            self.all.len() - 1
+        })
+    }
+
+    pub(super) fn put(&mut self, client: Box<Client>) {
+        let slot = client.session.slot;
+        self.all[slot] = Some(client);
+    }
+
+    pub(super) fn take(&mut self, slot: usize) -> Option<Box<Client>> {
+        self.all.get_mut(slot)?.take()
+    }
+
+    /// Returns a client, unless it has left and its slot has another one.
+    pub(super) fn get_mut(&mut self, slot: usize, id: u64) -> Option<&mut Client> {
+        self.all.get_mut(slot)?.as_deref_mut().filter(|client| client.session.id == id)
+    }
+
+    /// Returns a client, unless it has left or has sent the password.
+    pub(super) fn stranger(&mut self, slot: usize, id: u64) -> Option<&mut Client> {
+        self.get_mut(slot, id).filter(|client| !client.session.is_known)
+    }
+
+    /// Frees the slot of a client that was taken out.
+    pub(super) fn free(&mut self, slot: usize) {
+        self.free.push(slot);
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Client> {
+        self.all.iter().flatten().map(|client| &**client)
+    }
+
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Client> {
+        self.all.iter_mut().flatten().map(|client| &mut **client)
+    }
+
+    pub(super) fn len(&self) -> usize {
+        // A client that is taken out keeps its slot, and is counted.
+        self.all.len() - self.free.len()
+    }
+
+    /// Returns the reply of a client, to append a message that no request has asked for.
+    pub(super) fn reply(&mut self, slot: usize) -> Option<&mut Reply> {
+        let client = self.all.get_mut(slot)?.as_mut()?;
+        // The client may be idle, and would not be visited at the end of this turn.
+        self.replied.push(slot);
+        Some(&mut client.reply)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_transaction_without_an_end_keeps_no_memory() {
+        let mut session = Session { transaction: Some(Transaction::default()), ..Session::default() };
+        let text = vec![b'x'; 1 << 20];
+        assert!((0..1_000).all(|_| session.queue(&[b"set", b"a", &text])));
+        assert!(session.transaction.is_some_and(|all| all.is_spoilt && all.requests.is_empty()));
+    }
+}

@@ -1,0 +1,575 @@
+//! The commands: how they are looked up, checked and run.
+//!
+//! On one node, a command does what it does in Redis. `docs/redis.md` says what concurrent commands
+//! do.
+#![allow(clippy::unnecessary_wraps, reason = "all commands have one signature")]
+
+mod bits;
+mod cluster;
+mod connection;
+mod dump;
+mod expiry;
+mod forecast;
+mod hashes;
+mod info;
+mod keys;
+mod lists;
+mod numbers;
+mod observing;
+mod pubsub;
+mod scan;
+mod sets;
+mod sort;
+mod sorted;
+mod strings;
+mod transactions;
+
+pub(super) use self::scan::shard_of_cursor;
+
+use std::borrow::Cow;
+use std::collections::HashMap;
+use std::fmt::Write as _;
+use std::sync::LazyLock;
+
+use super::client::{Clients, Session};
+use super::consistency::borrowed;
+use super::reply::Reply;
+use crate::cluster::catch_up::BEHIND;
+use crate::db::Server;
+use crate::db::budget::{TOO_LARGE, size_of_all};
+use crate::keyspace::entry::View;
+use crate::keyspace::entry::decimal::{float, integer};
+
+/// The result of a command. Its answer is in the reply, unless it has failed.
+pub(super) type Outcome<T = ()> = Result<T, Cow<'static, str>>;
+
+pub(super) const SYNTAX: &str = "ERR syntax error";
+pub(super) const NOT_INTEGER: &str = "ERR value is not an integer or out of range";
+pub(super) const NOT_FLOAT: &str = "ERR value is not a valid float";
+pub(super) const NO_KEY: &str = "ERR no such key";
+const OUT_OF_RANGE: &str = "ERR value is out of range, must be positive";
+
+/// Arguments of a request.
+type Args<'a> = &'a [&'a [u8]];
+
+/// A command that is being run.
+pub(super) struct Call<'a> {
+    pub(super) server: &'a mut Server,
+    /// All clients except this one.
+    pub(super) others: &'a mut Clients,
+    pub(super) session: &'a mut Session,
+    pub(super) reply: &'a mut Reply,
+    /// The arguments. The first one is the name of the command.
+    pub(super) args: &'a [&'a [u8]],
+}
+
+const FULL: &str = "OOM command not allowed when used memory > 'maxmemory'.";
+
+const EXECUTED: &str = "ERR the transaction was executed, but its answer is too long";
+
+/// The writes that free memory. They are carried out when the memory is full.
+const FREEING: &[&str] = &[
+    "blmpop",
+    "blpop",
+    "brpop",
+    "bzmpop",
+    "bzpopmax",
+    "bzpopmin",
+    "del",
+    "expire",
+    "expireat",
+    "flushall",
+    "flushdb",
+    "getdel",
+    "hdel",
+    "lmpop",
+    "lpop",
+    "lrem",
+    "ltrim",
+    "pexpire",
+    "pexpireat",
+    "rpop",
+    "spop",
+    "srem",
+    "unlink",
+    "zmpop",
+    "zpopmax",
+    "zpopmin",
+    "zrem",
+    "zremrangebylex",
+    "zremrangebyrank",
+    "zremrangebyscore",
+];
+
+/// A command of the protocol.
+#[derive(Debug)]
+pub(super) struct Command {
+    pub(super) name: &'static str,
+    /// The number of arguments, including the name. If it is negative, there may be more.
+    pub(super) arity: i32,
+    pub(super) kind: Kind,
+    /// The position of the first and of the last key among the arguments, and the distance between
+    /// keys. A negative last position counts from the end. If the first is 0, the last is the
+    /// position of the number of keys, and the keys follow it.
+    pub(super) keys: (i32, i32, i32),
+    pub(super) run: fn(&mut Call<'_>) -> Outcome,
+}
+
+impl Command {
+    fn adds_data(&self) -> bool {
+        self.kind == Kind::Write && !FREEING.contains(&self.name)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Read,
+    Write,
+    /// A command about the connection or the server.
+    Other,
+    /// A command that is carried out at once even in a transaction, and for clients that only
+    /// listen to messages.
+    Control,
+}
+
+type Run = fn(&mut Call<'_>) -> Outcome;
+
+const fn read(name: &'static str, arity: i32, keys: (i32, i32, i32), run: Run) -> Command {
+    Command { name, arity, kind: Kind::Read, keys, run }
+}
+
+const fn write(name: &'static str, arity: i32, keys: (i32, i32, i32), run: Run) -> Command {
+    Command { name, arity, kind: Kind::Write, keys, run }
+}
+
+const fn other(name: &'static str, arity: i32, run: Run) -> Command {
+    Command { name, arity, kind: Kind::Other, keys: NONE, run }
+}
+
+const NONE: (i32, i32, i32) = (0, 0, 0);
+const COUNTED: (i32, i32, i32) = (0, 1, 0);
+const COUNTED_AFTER_TIMEOUT: (i32, i32, i32) = (0, 2, 0);
+const ONE: (i32, i32, i32) = (1, 1, 1);
+const TWO: (i32, i32, i32) = (1, 2, 1);
+const ALL: (i32, i32, i32) = (1, -1, 1);
+
+/// All commands by name.
+pub(super) static COMMANDS: LazyLock<HashMap<&'static [u8], &'static Command>> = LazyLock::new(|| {
+    let families = [
+        bits::COMMANDS,
+        cluster::COMMANDS,
+        connection::COMMANDS,
+        dump::COMMANDS,
+        expiry::COMMANDS,
+        hashes::COMMANDS,
+        info::COMMANDS,
+        keys::COMMANDS,
+        lists::COMMANDS,
+        numbers::COMMANDS,
+        observing::COMMANDS,
+        pubsub::COMMANDS,
+        scan::COMMANDS,
+        sets::COMMANDS,
+        sort::COMMANDS,
+        sorted::COMMANDS,
+        strings::COMMANDS,
+        transactions::COMMANDS,
+    ];
+    families.into_iter().flatten().map(|command| (command.name.as_bytes(), command)).collect()
+});
+
+/// Returns the command with a name, in upper or lower case.
+pub(super) fn find(name: &[u8]) -> Option<&'static Command> {
+    // Every command fits, so the lookup allocates nothing. A longer name is unknown.
+    let mut lower = [0; 32];
+    let lower = lower.get_mut(..name.len())?;
+    lower.copy_from_slice(name);
+    lower.make_ascii_lowercase();
+    COMMANDS.get(&*lower).copied()
+}
+
+/// Runs a request, or adds it to the client's transaction.
+pub(super) fn run(call: &mut Call<'_>) {
+    let before = call.reply.bytes.len();
+    let mut outcome = try_run(call);
+    if call.reply.is_too_long {
+        call.reply.discard(before);
+        outcome = Err(if call.session.command == "exec" { EXECUTED } else { TOO_LARGE }.into());
+    }
+    if let Err(message) = outcome {
+        // The command may have begun its answer before it has failed.
+        call.reply.bytes.truncate(before);
+        call.reply.error(&message);
+    }
+    // Messages that the command has published follow its answer.
+    call.server.deliver(call.others, call.session, call.reply);
+}
+
+fn try_run(call: &mut Call<'_>) -> Outcome {
+    let name = call.args[0];
+    let is_same = |found: &&Command| found.name.as_bytes().eq_ignore_ascii_case(name);
+    call.session.found = call.session.found.filter(is_same).or_else(|| find(name));
+    let found = call.session.found.filter(|command| {
+        let (len, arity) = (call.args.len(), command.arity.unsigned_abs() as usize);
+        len == arity || command.arity < 0 && len > arity
+    });
+    let Some(command) = found else {
+        // A web page can make a browser send requests to this port, but it cannot choose their
+        // first word.
+        if [&b"post"[..], b"host:"].contains(&&*call.args[0].to_ascii_lowercase()) {
+            call.session.is_over = true;
+        }
+        call.session.spoil();
+        // `EXEC` ends the transaction, even if its own arguments are wrong.
+        if call.args[0].eq_ignore_ascii_case(b"exec") {
+            call.session.transaction = None;
+            call.session.watched.clear();
+        }
+        return Err(unknown(call.args));
+    };
+    call.session.command = command.name;
+    call.server.stats.commands += 1;
+    // These are the commands that Redis allows before the password.
+    if !call.session.is_known && !["auth", "hello", "quit", "reset"].contains(&command.name) {
+        return Err("NOAUTH Authentication required.".into());
+    }
+    if call.session.only_listens(call.reply.is_resp3)
+        && command.kind != Kind::Control
+        && command.name != "ping"
+    {
+        return Err(format!(
+            "ERR Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context",
+            command.name
+        )
+        .into());
+    }
+    // Redis refuses these in a transaction, too.
+    if call.session.transaction.is_some() && ["save", "shutdown"].contains(&command.name) {
+        call.session.spoil();
+        return Err("ERR Command not allowed inside a transaction".into());
+    }
+    // In a transaction, subscriptions are queued like other requests.
+    let is_control = command.kind == Kind::Control && !command.name.ends_with("subscribe");
+    if !is_control && call.session.queue(call.args) {
+        if let Err(problem) = may_run(call.server, command) {
+            call.session.spoil();
+            return Err(problem);
+        }
+        call.reply.simple("QUEUED");
+        return Ok(());
+    }
+    carry_out(call, command)
+}
+
+/// Runs a command that was looked up and checked.
+fn carry_out(call: &mut Call<'_>, command: &Command) -> Outcome {
+    may_run(call.server, command)?;
+    if would_reset(call.server, call.args) {
+        return Err(BEHIND.into());
+    }
+    if call.server.node.memory.is_some() && command.adds_data() {
+        call.server.claim(|_| size_of_all(call.args))?;
+    }
+    call.session.has_written |= command.kind == Kind::Write;
+    let outcome = call.execute(command);
+    call.observe(command);
+    outcome
+}
+
+/// Fails for a write if the disk has failed, or if the memory is full.
+pub(super) fn may_run(server: &Server, command: &Command) -> Outcome {
+    if command.kind != Kind::Write {
+        return Ok(());
+    }
+    server.may_write()?;
+    // Commands that remove data must work, or a full node could never become less full.
+    if server.is_full && command.adds_data() {
+        return Err(FULL.into());
+    }
+    Ok(())
+}
+
+/// Returns true if a request would reset a counter before the node has caught up.
+pub(crate) fn would_reset(server: &Server, args: &[&[u8]]) -> bool {
+    server.own_writers().is_some()
+        && find(args[0]).is_some_and(|command| match (command.name, args) {
+            ("rejoin.bounded", _) => false,
+            // The script of a lock may remove its one key.
+            ("evalsha", [_, _, _, key, ..]) => server.would_reset("del", args, &[key]),
+            (name, _) => command.kind == Kind::Write && server.would_reset(name, args, &keys_of(args)),
+        })
+}
+
+/// Returns true if one of the requests of a transaction would. They are checked before the first one
+/// runs, so a deadline that has passed counts as a removal: the next write would replace the key.
+pub(super) fn would_any_reset(server: &Server, requests: &[Vec<Vec<u8>>]) -> bool {
+    server.own_writers().is_some()
+        && requests.iter().map(|request| borrowed(request)).any(|args| {
+            let name = find(args[0]).map_or("", |command| command.name);
+            would_reset(server, &args)
+                || expiry::ends_at_once(name, &args, server.keys.now)
+                    && would_reset(server, &[b"del", args[1]])
+        })
+}
+
+/// Returns true if a request reads or writes keys.
+pub(super) fn uses_data(args: &[&[u8]]) -> bool {
+    find(args[0])
+        .is_some_and(|command| [Kind::Read, Kind::Write].contains(&command.kind) || command.keys != NONE)
+}
+
+fn unknown(args: &[&[u8]]) -> Cow<'static, str> {
+    let name = String::from_utf8_lossy(args[0]);
+    if let Some(command) = find(args[0]) {
+        return wrong_number(command.name);
+    }
+    let shown: String = name.chars().take(128).collect();
+    // The words are those of Redis, whose own tests are run against this node.
+    let mut message = format!("ERR unknown command '{shown}', with args beginning with: ");
+    for argument in &args[1..] {
+        let argument: String = String::from_utf8_lossy(argument).chars().take(128).collect();
+        if message.len() + argument.len() > 256 {
+            break;
+        }
+        _ = write!(message, "'{argument}' ");
+    }
+    message.into()
+}
+
+fn wrong_number(command: &str) -> Cow<'static, str> {
+    format!("ERR wrong number of arguments for '{command}' command").into()
+}
+
+/// Returns the keys in the arguments of a request.
+pub(super) fn keys_of<'a>(args: &[&'a [u8]]) -> Vec<&'a [u8]> {
+    let Some(command) = find(args[0]) else { return Vec::new() };
+    let len = i32::try_from(args.len()).unwrap_or(i32::MAX);
+    let (first, last, step) = command.keys;
+    let last = if last < 0 { len + last } else { last };
+    let mut keys: Vec<&[u8]> = Vec::new();
+    if first > 0 {
+        let places = (first..=last).step_by(usize::try_from(step).unwrap_or(1));
+        keys.extend(places.filter_map(|at| args.get(usize::try_from(at).ok()?)));
+    }
+    // These have a key for the result before the number of keys.
+    let is_stored = ["zunionstore", "zinterstore", "zdiffstore"].contains(&command.name);
+    if let Some(at) =
+        if is_stored { Some(2) } else { usize::try_from(last).ok().filter(|at| first == 0 && *at > 0) }
+    {
+        let count = args.get(at).and_then(|count| positive(count).ok()).unwrap_or_default();
+        keys.extend(args.iter().skip(at + 1).take(count));
+    }
+    // `SORT` stores its result under the last key that follows `STORE`.
+    if command.name == "sort" {
+        let mut stores = args.windows(2).rev().filter(|pair| pair[0].eq_ignore_ascii_case(b"store"));
+        keys.extend(stores.next().map(|pair| pair[1]));
+    }
+    keys
+}
+
+/// Returns the error for a subcommand that does not exist.
+fn no_subcommand(call: &Call<'_>) -> Outcome {
+    let name = String::from_utf8_lossy(call.args[0]).to_uppercase();
+    let what: String =
+        String::from_utf8_lossy(call.args.get(1).copied().unwrap_or_default()).chars().take(128).collect();
+    Err(format!("ERR unknown subcommand or wrong number of arguments for '{what}'. Try {name} HELP.").into())
+}
+
+impl Call<'_> {
+    /// Runs a command without any checks.
+    pub(super) fn execute(&mut self, command: &Command) -> Outcome {
+        // A single write returns a value once. A transaction can repeat that without an end.
+        self.reply.is_vital = command.kind == Kind::Write && !self.session.is_in_transaction;
+        let outcome = (command.run)(self);
+        self.reply.is_vital = false;
+        outcome
+    }
+
+    fn view(&self, key: &[u8]) -> Option<View<'_>> {
+        self.server.keys.get(key).map(|entry| entry.view())
+    }
+
+    /// Publishes an event of a key, if any client listens.
+    fn notify(&mut self, class: u8, event: &'static str, key: &[u8]) {
+        self.server.notify(class, event, key);
+    }
+
+    /// Returns an argument in lower case.
+    fn word(&self, at: usize) -> String {
+        String::from_utf8_lossy(self.args.get(at).copied().unwrap_or_default()).to_lowercase()
+    }
+}
+
+fn whole(text: &[u8]) -> Outcome<i64> {
+    integer(text).ok_or_else(|| NOT_INTEGER.into())
+}
+
+fn real(text: &[u8]) -> Outcome<f64> {
+    float(text).ok_or_else(|| NOT_FLOAT.into())
+}
+
+/// Returns a number that must be positive.
+fn positive(text: &[u8]) -> Outcome<usize> {
+    let number = whole(text)?;
+    usize::try_from(number).map_err(|_| OUT_OF_RANGE.into())
+}
+
+/// Reads a number of keys, and the keys. Returns them, and the arguments after them.
+fn numbered_keys<'a>(call: &Call<'a>, at: usize) -> Outcome<(Args<'a>, Args<'a>)> {
+    let count =
+        integer(call.args[at]).filter(|count| *count > 0).ok_or("ERR numkeys should be greater than 0")?;
+    let rest = &call.args[at + 1..];
+    let count = usize::try_from(count).ok().filter(|count| *count <= rest.len());
+    let count = count.ok_or("ERR Number of keys can't be greater than number of args")?;
+    Ok(rest.split_at(count))
+}
+
+/// Returns the indices of a sequence from `start` to `end`; `None` if there are none. Negative ones
+/// count from the end.
+fn range(start: i64, end: i64, len: usize) -> Option<std::ops::Range<usize>> {
+    let len = i64::try_from(len).ok()?;
+    let at = |place: i64| if place < 0 { place.saturating_add(len).max(0) } else { place };
+    // As for lists in Redis, an end before the first element leaves nothing, while a start there is
+    // moved to it.
+    let (start, end) = (at(start), if end < -len { -1 } else { at(end).min(len - 1) });
+    if start > end {
+        return None;
+    }
+    Some(usize::try_from(start).ok()?..usize::try_from(end).ok()? + 1)
+}
+
+/// The most steps of a comparison with a pattern, for each byte. Only a repetitive text that is
+/// longer than this could need more, and it counts as not matching.
+const MOST_STEPS: usize = 256;
+
+/// Returns true if a text matches a pattern with `*`, `?`, `[a-c]`, `[^x]` and `\`. `O(pattern +
+/// text)`.
+pub(super) fn matches(pattern: &[u8], text: &[u8]) -> bool {
+    let (mut p, mut t) = (0, 0);
+    let mut steps = MOST_STEPS * (pattern.len() + text.len());
+    // The last star, and the position in the text at which to continue if the pattern after the
+    // star does not match.
+    let mut star = None;
+    while t < text.len() {
+        let (len, does) = one(&pattern[p..], text[t]);
+        // Each step costs the length of the pattern's item, which may be a long class.
+        let Some(left) = steps.checked_sub(len.max(1)) else { return false };
+        steps = left;
+        match does {
+            // The star comes first, since `one` compares it like any other byte.
+            _ if pattern.get(p) == Some(&b'*') => {
+                star = Some((p, t));
+                p += 1;
+            }
+            true => (p, t) = (p + len, t + 1),
+            false => {
+                let Some((at, from)) = star else { return false };
+                star = Some((at, from + 1));
+                (p, t) = (at + 1, from + 1);
+            }
+        }
+    }
+    pattern[p..].iter().all(|byte| *byte == b'*')
+}
+
+/// Returns the length of the pattern's first item, and whether it matches a byte.
+fn one(pattern: &[u8], byte: u8) -> (usize, bool) {
+    match pattern {
+        [b'?', ..] => (1, true),
+        [b'\\', escaped, ..] => (2, *escaped == byte),
+        [b'[', rest @ ..] => {
+            let (is_not, mut at) = match rest {
+                [b'^', ..] => (true, 1),
+                _ => (false, 0),
+            };
+            let mut is_in = false;
+            loop {
+                match &rest[at..] {
+                    // A class without an end continues to the end of the pattern.
+                    [] => break,
+                    [b']', ..] => {
+                        at += 1;
+                        break;
+                    }
+                    [b'\\', escaped, ..] => {
+                        is_in |= *escaped == byte;
+                        at += 2;
+                    }
+                    // As in Redis, the ends may be in either order.
+                    [from, b'-', to, ..] => {
+                        is_in |= (*from.min(to)..=*from.max(to)).contains(&byte);
+                        at += 3;
+                    }
+                    [other, ..] => {
+                        is_in |= *other == byte;
+                        at += 1;
+                    }
+                }
+            }
+            (at + 1, is_in != is_not)
+        }
+        [other, ..] => (1, *other == byte),
+        [] => (0, false),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn patterns_match_as_in_redis() {
+        for (pattern, text, does) in [
+            ("*", "", true),
+            ("h?llo", "hello", true),
+            ("h*o", "hello to", true),
+            ("h[a-c]t", "hat", true),
+            ("h[^a-c]t", "hat", false),
+            ("h[^a-c]t", "hot", true),
+            ("a\\*b", "a*b", true),
+            ("a\\*b", "axb", false),
+            ("[abc", "b", true),
+            ("a*b*c", "a-b-b-c", true),
+            ("a*b*c", "a-b-b-d", false),
+            ("\\", "\\", true),
+        ] {
+            assert_eq!(matches(pattern.as_bytes(), text.as_bytes()), does, "{pattern} {text}");
+        }
+        assert!(!matches(&[b"a*".repeat(200), b"b".to_vec()].concat(), &b"a".repeat(100_000)), "and soon");
+    }
+
+    #[test]
+    fn a_long_pattern_does_not_hold_up_the_node() {
+        let begun = std::time::Instant::now();
+        let (text, half) = (b"a".repeat(1 << 17), b"a".repeat(1 << 16));
+        assert!(!matches(&[b"*", &half[..], b"b"].concat(), &text));
+        assert!(!matches(&[b"*[", &half[..], b"]b"].concat(), &text));
+        assert!(matches(&[b"*", &half[..]].concat(), &half));
+        assert!(begun.elapsed().as_secs() < 30, "not minutes");
+    }
+
+    #[test]
+    fn ranges_are_cut_to_what_is_there() {
+        for (start, end, found) in [
+            (0, -1, Some(0..5)),
+            (-2, 9, Some(3..5)),
+            (1, 2, Some(1..3)),
+            (3, 1, None),
+            (5, 9, None),
+            (-9, -9, None),
+            (0, -9, None),
+            (i64::MIN, i64::MAX, Some(0..5)),
+        ] {
+            assert_eq!(range(start, end, 5), found, "{start} {end}");
+        }
+        assert_eq!(range(0, -1, 0), None);
+    }
+
+    #[test]
+    fn every_command_is_found_in_any_case() {
+        assert!(
+            COMMANDS.len() > 100 && COMMANDS.keys().all(|name| find(&name.to_ascii_uppercase()).is_some())
+        );
+        assert!(find(b"nothing").is_none() && find(&[b'a'; 40]).is_none());
+    }
+}

@@ -1,0 +1,305 @@
+//! Commands that read and write the bits of a string. The first bit is the highest one of the first
+//! byte.
+
+use core::ops::Range;
+
+use super::{Call, Command, ONE, Outcome, SYNTAX, range, read, whole, write};
+
+pub(super) const COMMANDS: &[Command] = &[
+    read("getbit", 3, ONE, get),
+    write("setbit", 4, ONE, set),
+    read("bitcount", -2, ONE, count),
+    read("bitpos", -3, ONE, position),
+    write("bitop", -4, (2, -1, 1), combine),
+    write("bitfield", -2, ONE, |call| field(call, true)),
+    read("bitfield_ro", -2, ONE, |call| field(call, false)),
+];
+
+fn offset(text: &[u8]) -> Outcome<usize> {
+    let offset = whole(text).ok().and_then(|offset| usize::try_from(offset).ok());
+    // This is the limit of Redis.
+    let offset = offset.filter(|offset| *offset < 1 << 32);
+    offset.ok_or_else(|| "ERR bit offset is not an integer or out of range".into())
+}
+
+fn bit(text: &[u8], at: usize) -> bool {
+    text.get(at / 8).is_some_and(|byte| byte >> (7 - at % 8) & 1 == 1)
+}
+
+/// Sets a bit. The text must be long enough.
+fn put(text: &mut [u8], at: usize, is_one: bool) {
+    let mask = 1 << (7 - at % 8);
+    if is_one { text[at / 8] |= mask } else { text[at / 8] &= !mask }
+}
+
+fn get(call: &mut Call<'_>) -> Outcome {
+    let at = offset(call.args[2])?;
+    let text = call.server.keys.text(call.args[1])?;
+    call.reply.flag(text.is_some_and(|text| bit(&text, at)));
+    Ok(())
+}
+
+fn set(call: &mut Call<'_>) -> Outcome {
+    let (key, at) = (call.args[1], offset(call.args[2])?);
+    let is_one = match call.args[3] {
+        b"0" => false,
+        b"1" => true,
+        _ => return Err("ERR bit is not an integer or out of range".into()),
+    };
+    let mut text = call.padded(key, at / 8 + 1)?;
+    let was_one = bit(&text, at);
+    put(&mut text, at, is_one);
+    call.change(key, text, "setbit");
+    call.reply.flag(was_one);
+    Ok(())
+}
+
+/// Reads the range in the arguments. Returns it in bits.
+fn bits(args: &[&[u8]], len: usize) -> Outcome<Range<usize>> {
+    let (ends, size) = match args {
+        [] => return Ok(0..len * 8),
+        [start] => ([whole(start)?, -1], 8),
+        [start, end] => ([whole(start)?, whole(end)?], 8),
+        [start, end, unit] => {
+            let size = match unit.to_ascii_lowercase().as_slice() {
+                b"byte" => 8,
+                b"bit" => 1,
+                _ => return Err(SYNTAX.into()),
+            };
+            ([whole(start)?, whole(end)?], size)
+        }
+        _ => return Err(SYNTAX.into()),
+    };
+    Ok(range(ends[0], ends[1], len * 8 / size).map_or(0..0, |range| range.start * size..range.end * size))
+}
+
+fn ones(text: &[u8], range: Range<usize>) -> usize {
+    // Whole bytes are counted at once, and the bits at both ends one by one.
+    let (first, last) = (range.start.div_ceil(8), range.end / 8);
+    if first >= last {
+        return range.filter(|at| bit(text, *at)).count();
+    }
+    let whole: usize = text[first..last].iter().map(|byte| byte.count_ones() as usize).sum();
+    let edges = (range.start..first * 8).chain(last * 8..range.end);
+    whole + edges.filter(|at| bit(text, *at)).count()
+}
+
+fn count(call: &mut Call<'_>) -> Outcome {
+    // As in Redis, a start needs an end here. Only `BITPOS` accepts it alone.
+    if call.args.len() == 3 {
+        return Err(SYNTAX.into());
+    }
+    let text = call.server.keys.text(call.args[1])?.unwrap_or_default();
+    let range = bits(&call.args[2..], text.len())?;
+    call.reply.number(ones(&text, range));
+    Ok(())
+}
+
+fn position(call: &mut Call<'_>) -> Outcome {
+    let wanted = match whole(call.args[2])? {
+        0 => false,
+        1 => true,
+        _ => return Err("ERR The bit argument must be 1 or 0.".into()),
+    };
+    let Some(text) = call.server.keys.text(call.args[1])? else {
+        // As in Redis, a missing key counts as an endless row of zeros.
+        call.reply.number(if wanted { -1 } else { 0 });
+        return Ok(());
+    };
+    let range = bits(&call.args[3..], text.len())?;
+    let skipped = if wanted { 0 } else { u8::MAX };
+    let mut at = range.start;
+    // A byte without the wanted bit is skipped as a whole.
+    while at < range.end && bit(&text, at) != wanted {
+        at += if at.is_multiple_of(8) && text[at / 8] == skipped { 8 } else { 1 };
+    }
+    let found = (at < range.end).then_some(at);
+    // Without an explicit end, the text counts as if zeros followed it.
+    let after = (!wanted && call.args.len() < 5 && !range.is_empty()).then_some(text.len() * 8);
+    match found.or(after) {
+        Some(at) => call.reply.number(at),
+        None => call.reply.number(-1),
+    }
+    Ok(())
+}
+
+fn combine(call: &mut Call<'_>) -> Outcome {
+    let (how, to) = (call.word(1), call.args[2]);
+    let texts = call.args[3..].iter().map(|key| Ok(call.server.keys.text(key)?.unwrap_or_default()));
+    let texts: Vec<_> = texts.collect::<Result<_, &str>>()?;
+    let len = texts.iter().map(|text| text.len()).max().unwrap_or_default();
+    // As in Redis, zeros follow the shorter texts.
+    let byte = |text: &[u8], at: usize| text.get(at).copied().unwrap_or_default();
+    let combined: Vec<u8> = match how.as_str() {
+        "not" if texts.len() == 1 => texts[0].iter().map(|byte| !byte).collect(),
+        "not" => return Err("ERR BITOP NOT must be called with a single source key.".into()),
+        "and" | "or" | "xor" => {
+            let with = |a: u8, b: u8| match how.as_str() {
+                "and" => a & b,
+                "or" => a | b,
+                _ => a ^ b,
+            };
+            let first = (0..len).map(|at| byte(&texts[0], at)).collect();
+            texts[1..].iter().fold(first, |mut all: Vec<u8>, text| {
+                all.iter_mut().enumerate().for_each(|(at, into)| *into = with(*into, byte(text, at)));
+                all
+            })
+        }
+        _ => return Err(SYNTAX.into()),
+    };
+    // As in Redis, an empty result removes the key.
+    if combined.is_empty() {
+        call.delete(to);
+    } else {
+        call.server.claim(|_| len)?;
+        call.put(to, &combined, crate::keyspace::entry::NEVER);
+    }
+    call.reply.number(len);
+    Ok(())
+}
+
+/// An integer of `bits` bits at a position in a text.
+#[derive(Clone, Copy, Debug)]
+struct Field {
+    is_signed: bool,
+    bits: usize,
+    at: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Overflow {
+    Wrap,
+    Saturate,
+    Fail,
+}
+
+impl Field {
+    fn read(kind: &[u8], at: &[u8]) -> Outcome<Self> {
+        let wrong = "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.";
+        let (is_signed, bits) = match kind {
+            [b'i', bits @ ..] => (true, bits),
+            [b'u', bits @ ..] => (false, bits),
+            _ => return Err(wrong.into()),
+        };
+        let bits = whole(bits).ok().and_then(|bits| usize::try_from(bits).ok()).ok_or(wrong)?;
+        // Integers in answers are signed and have 64 bits, so the unsigned ones have one bit less.
+        if !(1..=if is_signed { 64 } else { 63 }).contains(&bits) {
+            return Err(wrong.into());
+        }
+        let at = match at {
+            // After `#`, the position counts fields of this size.
+            [b'#', index @ ..] => offset(index)?.checked_mul(bits).filter(|at| *at < 1 << 32),
+            at => Some(offset(at)?),
+        };
+        let at = at.ok_or("ERR bit offset is not an integer or out of range")?;
+        Ok(Field { is_signed, bits, at })
+    }
+
+    fn get(self, text: &[u8]) -> i128 {
+        let bits =
+            (self.at..self.at + self.bits).fold(0, |sum: i128, at| sum << 1 | i128::from(bit(text, at)));
+        if self.is_signed && bits >> (self.bits - 1) & 1 == 1 { bits - (1 << self.bits) } else { bits }
+    }
+
+    fn put(self, text: &mut [u8], value: i128) {
+        (0..self.bits).for_each(|n| put(text, self.at + n, value >> (self.bits - 1 - n) & 1 == 1));
+    }
+
+    /// Returns a value that fits into the field; `None` if the field must stay as it is.
+    fn fit(self, value: i128, overflow: Overflow) -> Option<i128> {
+        let (least, most) = if self.is_signed {
+            (-(1_i128 << (self.bits - 1)), (1_i128 << (self.bits - 1)) - 1)
+        } else {
+            (0, (1_i128 << self.bits) - 1)
+        };
+        if (least..=most).contains(&value) {
+            return Some(value);
+        }
+        match overflow {
+            Overflow::Wrap => {
+                let value = value & ((1 << self.bits) - 1);
+                Some(if value > most { value - (1 << self.bits) } else { value })
+            }
+            Overflow::Saturate => Some(value.clamp(least, most)),
+            Overflow::Fail => None,
+        }
+    }
+}
+
+/// Returns the length that a string needs for the writes of a `BITFIELD`.
+pub(super) fn written_len(args: &[&[u8]]) -> usize {
+    let writes = args.windows(3).filter(|words| !words[0].eq_ignore_ascii_case(b"get"));
+    let fields = writes.filter_map(|words| Field::read(words[1], words[2]).ok());
+    fields.map(|field| (field.at + field.bits).div_ceil(8)).max().unwrap_or(0)
+}
+
+fn field(call: &mut Call<'_>, may_write: bool) -> Outcome {
+    enum Act {
+        Get,
+        Set(i128),
+        Add(i128),
+    }
+
+    let (key, mut rest, mut overflow, mut acts) = (call.args[1], &call.args[2..], Overflow::Wrap, Vec::new());
+    while let [word, after @ ..] = rest {
+        let word = word.to_ascii_lowercase();
+        rest = match (word.as_slice(), after) {
+            (b"get", [kind, at, after @ ..]) => {
+                acts.push((Field::read(kind, at)?, Act::Get, overflow));
+                after
+            }
+            (b"set" | b"incrby", [kind, at, value, after @ ..]) => {
+                let value = whole(value)?.into();
+                let act = if word == b"set" { Act::Set(value) } else { Act::Add(value) };
+                acts.push((Field::read(kind, at)?, act, overflow));
+                after
+            }
+            (b"overflow", [how, after @ ..]) => {
+                // The rule applies to the operations after it, so each of them is kept with its
+                // own.
+                overflow = match how.to_ascii_lowercase().as_slice() {
+                    b"wrap" => Overflow::Wrap,
+                    b"sat" => Overflow::Saturate,
+                    b"fail" => Overflow::Fail,
+                    _ => return Err("ERR Invalid OVERFLOW type specified".into()),
+                };
+                after
+            }
+            _ => return Err(SYNTAX.into()),
+        };
+    }
+    if !may_write && acts.iter().any(|(_, act, _)| !matches!(act, Act::Get)) {
+        return Err("ERR BITFIELD_RO only supports the GET subcommand".into());
+    }
+    let writes = acts.iter().filter(|(_, act, _)| !matches!(act, Act::Get));
+    // Reads do not lengthen the text, so only writes count.
+    let end = writes.map(|(field, ..)| field.at + field.bits).max();
+    let mut text = match end {
+        Some(end) => call.padded(key, end.div_ceil(8))?,
+        None => call.server.keys.text(key)?.unwrap_or_default().into_owned(),
+    };
+    call.reply.list(acts.len());
+    for (field, act, overflow) in acts {
+        let old = field.get(&text);
+        let new = match act {
+            Act::Get => {
+                call.reply.number(old);
+                continue;
+            }
+            Act::Set(value) => field.fit(value, overflow),
+            // Both numbers fit into 64 bits, so their sum fits into 128.
+            Act::Add(more) => field.fit(old + more, overflow),
+        };
+        match new {
+            Some(new) => {
+                field.put(&mut text, new);
+                call.reply.number(if matches!(act, Act::Set(_)) { old } else { new });
+            }
+            None => call.reply.null(),
+        }
+    }
+    if end.is_some() {
+        call.change(key, text, "setbit");
+    }
+    Ok(())
+}

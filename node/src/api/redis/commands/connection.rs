@@ -1,0 +1,365 @@
+//! Commands about the connection of the client.
+
+use std::fmt::Write as _;
+
+use subtle::ConstantTimeEq;
+
+use super::{Call, Command, Kind, Outcome, SYNTAX, no_subcommand, other, whole};
+use crate::api::redis::PATIENCE;
+use crate::api::redis::client::{Session, Silence};
+
+pub(super) const COMMANDS: &[Command] = &[
+    Command { name: "ping", arity: -1, kind: Kind::Other, keys: super::NONE, run: ping },
+    other("echo", 2, |call| {
+        call.reply.bulk(call.args[1]);
+        Ok(())
+    }),
+    Command { name: "quit", arity: -1, kind: Kind::Control, keys: super::NONE, run: quit },
+    Command { name: "reset", arity: 1, kind: Kind::Control, keys: super::NONE, run: reset },
+    other("select", 2, select),
+    other("hello", -1, hello),
+    other("auth", -2, auth),
+    other("client", -2, client),
+    other("readonly", 1, ok),
+    other("readwrite", 1, ok),
+    other("asking", 1, ok),
+];
+
+/// The version of Redis whose commands this node offers.
+pub(super) const VERSION: &str = "7.2.0";
+
+fn ok(call: &mut Call<'_>) -> Outcome {
+    call.reply.ok();
+    Ok(())
+}
+
+fn ping(call: &mut Call<'_>) -> Outcome {
+    let text = match call.args {
+        [_] => None,
+        [_, text] => Some(text),
+        _ => return Err(super::wrong_number("ping")),
+    };
+    // Such a client expects messages only, so the answer has their form.
+    if call.session.only_listens(call.reply.is_resp3) {
+        call.reply.list(2);
+        call.reply.bulk(b"pong");
+        call.reply.bulk(text.copied().unwrap_or_default());
+    } else if let Some(text) = text {
+        call.reply.bulk(text);
+    } else {
+        call.reply.simple("PONG");
+    }
+    Ok(())
+}
+
+fn quit(call: &mut Call<'_>) -> Outcome {
+    call.session.is_over = true;
+    ok(call)
+}
+
+fn reset(call: &mut Call<'_>) -> Outcome {
+    // Subscriptions and waits refer to the slot of the client.
+    call.server.forget(call.session);
+    // As in Redis, the client has to send the password again.
+    let is_known = call.server.node.password.is_none();
+    // Earlier answers of this turn may confirm writes, and still have to wait for the disk.
+    let Session { id, slot, address, times, has_written, .. } = std::mem::take(call.session);
+    let patience = PATIENCE;
+    *call.session =
+        Session { id, slot, address, times, is_known, patience, has_written, ..Session::default() };
+    call.reply.is_resp3 = false;
+    call.reply.simple("RESET");
+    Ok(())
+}
+
+fn select(call: &mut Call<'_>) -> Outcome {
+    if whole(call.args[1]).map_err(|_| "ERR invalid DB index")? != 0 {
+        return Err("ERR DB index is out of range: there is one database only".into());
+    }
+    ok(call)
+}
+
+impl Call<'_> {
+    /// Authenticates the client.
+    fn let_in(&mut self, user: &[u8], password: &[u8]) -> Outcome {
+        // As in Redis, any password is right if none is set.
+        let expected = self.server.node.password.as_deref().map(str::as_bytes);
+        // The comparison takes the same time for any wrong password, so the time reveals nothing.
+        let is_right = user == b"default" && expected.is_none_or(|expected| expected.ct_eq(password).into());
+        if !is_right {
+            return Err("WRONGPASS invalid username-password pair or user is disabled.".into());
+        }
+        self.session.is_known = true;
+        Ok(())
+    }
+}
+
+fn auth(call: &mut Call<'_>) -> Outcome {
+    match call.args[1..] {
+        [_] if call.server.node.password.is_none() => {
+            return Err("ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?".into());
+        }
+        [password] => call.let_in(b"default", password)?,
+        [user, password] => call.let_in(user, password)?,
+        _ => return Err(SYNTAX.into()),
+    }
+    ok(call)
+}
+
+fn hello(call: &mut Call<'_>) -> Outcome {
+    // As in Redis, `HELLO` without a version keeps the present one.
+    let mut is_resp3 = call.reply.is_resp3;
+    if let Some(version) = call.args.get(1) {
+        is_resp3 =
+            match whole(version).map_err(|_| "ERR Protocol version is not an integer or out of range")? {
+                2 => false,
+                3 => true,
+                _ => return Err("NOPROTO unsupported protocol version".into()),
+            };
+    }
+    let mut rest = call.args.get(2..).unwrap_or_default();
+    let mut name = None;
+    while let [option, after @ ..] = rest {
+        rest = match (option.to_ascii_lowercase().as_slice(), after) {
+            (b"auth", [user, password, after @ ..]) => {
+                call.let_in(user, password)?;
+                after
+            }
+            (b"setname", [text, after @ ..]) => {
+                name = Some(checked(text)?);
+                after
+            }
+            _ => {
+                return Err(format!(
+                    "ERR Syntax error in HELLO option '{}'",
+                    String::from_utf8_lossy(option)
+                )
+                .into());
+            }
+        };
+    }
+    // The connection may have begun with `HELLO 3` alone, without a password.
+    if !call.session.is_known {
+        return Err("NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time".into());
+    }
+    if let Some(name) = name {
+        call.session.name = name;
+    }
+    // The answer to `HELLO` has the new version of the protocol already.
+    let reply = &mut *call.reply;
+    reply.is_resp3 = is_resp3;
+    reply.map(7);
+    for (field, value) in [("server", "redis"), ("version", VERSION)] {
+        reply.bulk(field.as_bytes());
+        reply.bulk(value.as_bytes());
+    }
+    reply.bulk(b"proto");
+    reply.number(if is_resp3 { 3 } else { 2 });
+    reply.bulk(b"id");
+    reply.number(call.session.id);
+    for (field, value) in [("mode", "standalone"), ("role", "master")] {
+        reply.bulk(field.as_bytes());
+        reply.bulk(value.as_bytes());
+    }
+    reply.bulk(b"modules");
+    reply.list(0);
+    Ok(())
+}
+
+/// Returns a name, unless it contains characters that would break the lines of `CLIENT LIST`.
+fn checked(name: &[u8]) -> Outcome<String> {
+    let is_sound = name.iter().all(|byte| (b'!'..=b'~').contains(byte));
+    let name = is_sound.then(|| String::from_utf8_lossy(name).into_owned());
+    name.ok_or_else(|| "ERR Client names cannot contain spaces, newlines or special characters.".into())
+}
+
+fn client(call: &mut Call<'_>) -> Outcome {
+    match (call.word(1).as_str(), &call.args[2..]) {
+        ("id", []) => call.reply.number(call.session.id),
+        ("getname", []) => {
+            let name = Some(call.session.name.as_bytes()).filter(|name| !name.is_empty());
+            call.reply.maybe(name);
+        }
+        ("setname", [name]) => {
+            call.session.name = checked(name)?;
+            call.reply.ok();
+        }
+        ("setinfo", [what, value]) => {
+            let at = match what.to_ascii_lowercase().as_slice() {
+                b"lib-name" => 0,
+                b"lib-ver" => 1,
+                _ => return Err("ERR Unrecognized option".into()),
+            };
+            call.session.library[at] = checked(value)?;
+            call.reply.ok();
+        }
+        // Nothing is evicted here, so these have no effect.
+        ("no-evict" | "no-touch", [_]) => call.reply.ok(),
+        // -1 means that client-side caching is off.
+        ("getredir", []) => call.reply.number(-1),
+        ("trackinginfo", []) => {
+            call.reply.map(3);
+            call.reply.bulk(b"flags");
+            call.reply.bulks(&["off"]);
+            call.reply.bulk(b"redirect");
+            call.reply.number(-1);
+            call.reply.bulk(b"prefixes");
+            call.reply.list(0);
+        }
+        ("tracking", [word]) if word.eq_ignore_ascii_case(b"off") => call.reply.ok(),
+        ("tracking" | "caching", _) => return Err("ERR client-side caching is not supported".into()),
+        ("reply", [mode]) => {
+            call.session.silence = match mode.to_ascii_lowercase().as_slice() {
+                b"on" => Silence::Off,
+                b"off" => Silence::On,
+                // `SKIP` does not turn answers on again.
+                b"skip" if call.session.silence == Silence::On => Silence::On,
+                b"skip" => Silence::Next,
+                _ => return Err(SYNTAX.into()),
+            };
+            // As in Redis, only `CLIENT REPLY ON` has an answer.
+            if call.session.silence == Silence::Off {
+                call.reply.ok();
+            }
+        }
+        ("info", []) => {
+            let line = describe(call.session, call.reply.is_resp3, call.server.keys.now);
+            call.reply.text(&line);
+        }
+        ("list", options) => list(call, options)?,
+        ("kill", options) => kill(call, options)?,
+        ("unblock", [id, how @ ..]) => unblock(call, whole(id)?, how)?,
+        _ => return no_subcommand(call),
+    }
+    Ok(())
+}
+
+/// Returns the description of a client, as a line of fields.
+fn describe(session: &Session, is_resp3: bool, now: u64) -> String {
+    let mut line = String::new();
+    let transaction =
+        session.transaction.as_ref().map_or(-1, |some| some.requests.len().try_into().unwrap_or(i64::MAX));
+    let flags = match () {
+        () if session.waiting.is_some() => "b",
+        () if session.transaction.is_some() => "x",
+        () if session.subscriptions() > 0 => "P",
+        () => "N",
+    };
+    _ = writeln!(
+        line,
+        "id={} addr={} name={} age={} idle={} flags={flags} db=0 sub={} psub={} ssub={} multi={transaction} cmd={} user=default \
+         resp={} lib-name={} lib-ver={}",
+        session.id,
+        session.address,
+        session.name,
+        now.saturating_sub(session.times[0]) / 1_000,
+        now.saturating_sub(session.times[1]) / 1_000,
+        session.channels.len(),
+        session.patterns.len(),
+        session.shard_channels.len(),
+        session.command,
+        if is_resp3 { 3 } else { 2 },
+        session.library[0],
+        session.library[1],
+    );
+    line
+}
+
+fn list(call: &mut Call<'_>, options: &[&[u8]]) -> Outcome {
+    let wanted: Option<Vec<i64>> = match options {
+        [] => None,
+        [word, _] if word.eq_ignore_ascii_case(b"type") => None,
+        [word, ids @ ..] if word.eq_ignore_ascii_case(b"id") => {
+            Some(ids.iter().map(|id| whole(id)).collect::<Result<_, _>>()?)
+        }
+        _ => return Err(SYNTAX.into()),
+    };
+    let now = call.server.keys.now;
+    let mut lines = vec![(call.session.id, describe(call.session, call.reply.is_resp3, now))];
+    lines.extend(
+        call.others
+            .iter()
+            .map(|other| (other.session.id, describe(&other.session, other.reply.is_resp3, now))),
+    );
+    lines.retain(|(id, _)| wanted.as_ref().is_none_or(|wanted| wanted.contains(&id.cast_signed())));
+    lines.sort_unstable();
+    call.reply.text(&lines.into_iter().map(|(_, line)| line).collect::<String>());
+    Ok(())
+}
+
+fn kill(call: &mut Call<'_>, options: &[&[u8]]) -> Outcome {
+    // With options, a client does not end its own connection by default.
+    let (mut id, mut address, mut spares_itself) = (None, None, true);
+    match options {
+        [only] => (address, spares_itself) = (Some(String::from_utf8_lossy(only).into_owned()), false),
+        pairs => {
+            for pair in pairs.chunks(2) {
+                match pair {
+                    [word, value] if word.eq_ignore_ascii_case(b"id") => {
+                        id = Some(
+                            whole(value)
+                                .ok()
+                                .filter(|id| *id > 0)
+                                .ok_or("ERR client-id should be greater than 0")?,
+                        );
+                    }
+                    [word, value] if word.eq_ignore_ascii_case(b"addr") => {
+                        address = Some(String::from_utf8_lossy(value).into_owned());
+                    }
+                    [word, value] if word.eq_ignore_ascii_case(b"skipme") => {
+                        spares_itself = value.eq_ignore_ascii_case(b"yes");
+                    }
+                    _ => return Err(SYNTAX.into()),
+                }
+            }
+        }
+    }
+    let is_meant = |session: &Session| {
+        id.is_none_or(|id| session.id.cast_signed() == id)
+            && address.as_ref().is_none_or(|address| session.address == *address)
+    };
+    let mut killed = Vec::new();
+    for other in call.others.iter_mut().filter(|other| is_meant(&other.session)) {
+        other.session.is_over = true;
+        killed.push(other.session.slot);
+    }
+    let mut count = killed.len();
+    // Connections are closed after their last answer is sent, so an idle client needs a turn, too.
+    call.others.replied.extend(killed);
+    if !spares_itself && is_meant(call.session) {
+        call.session.is_over = true;
+        count += 1;
+    }
+    match options {
+        [_] if count == 0 => return Err("ERR No such client".into()),
+        [_] => call.reply.ok(),
+        _ => call.reply.number(count),
+    }
+    Ok(())
+}
+
+fn unblock(call: &mut Call<'_>, id: i64, how: &[&[u8]]) -> Outcome {
+    let is_error = match how {
+        // By default, the client gets the answer of a timeout, as in Redis.
+        [] => false,
+        [word] if word.eq_ignore_ascii_case(b"timeout") => false,
+        [word] if word.eq_ignore_ascii_case(b"error") => true,
+        _ => return Err("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR".into()),
+    };
+    let found = call
+        .others
+        .iter_mut()
+        .find(|other| other.session.id.cast_signed() == id && other.session.waiting.is_some());
+    let slot = found.map(|other| {
+        call.server.give_up(&mut other.session);
+        if is_error {
+            other.reply.error("UNBLOCKED client unblocked via CLIENT UNBLOCK");
+        } else {
+            other.reply.no_list();
+        }
+        other.session.slot
+    });
+    call.others.replied.extend(slot);
+    call.reply.flag(slot.is_some());
+    Ok(())
+}

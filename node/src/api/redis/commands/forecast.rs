@@ -1,0 +1,136 @@
+//! A forecast of the data that a transaction writes. A write cannot be undone, so `EXEC` claims
+//! this memory before the first one, and is executed as a whole or not at all.
+//!
+//! Most requests write their arguments. The others write a value again (`APPEND`), copy it (`COPY`,
+//! `LMOVE`) or create it (`SETRANGE`), so the forecast follows the size of each key.
+
+use std::collections::{HashMap, HashSet};
+
+use super::strings::LONGEST;
+use super::{Args, Call, bits, dump, find, keys_of, positive, sort};
+use crate::api::redis::consistency::borrowed;
+use crate::db::budget::{ELEMENT_BYTES, size_of_all, size_of_value};
+use crate::keyspace::Shards;
+
+/// Returns the bytes that some requests write at most. Only `SORT` and the moves of items can write more.
+pub(super) fn written_bytes(call: &mut Call<'_>, requests: &[Vec<Vec<u8>>]) -> usize {
+    let mut forecast = Forecast { depth: requests.len(), ..Forecast::default() };
+    let bytes = requests.iter().map(|request| forecast.add(call, &borrowed(request)));
+    bytes.fold(0, usize::saturating_add)
+}
+
+#[derive(Default)]
+struct Forecast<'a> {
+    /// The size of each value before the transaction. Measuring a collection takes `O(n)`.
+    stored: HashMap<&'a [u8], usize>,
+    /// The bytes by which each value may have grown since.
+    grown: HashMap<&'a [u8], usize>,
+    /// The largest item that a request may move, and the lists whose ends were searched for it.
+    largest_item: usize,
+    searched: HashSet<&'a [u8]>,
+    /// The keys that may have become lists with unknown items.
+    copies: HashSet<&'a [u8]>,
+    /// The number of requests, and so of the items that can be moved from one end.
+    depth: usize,
+}
+
+impl<'a> Forecast<'a> {
+    /// Adds the next request, and returns the bytes that it writes.
+    fn add(&mut self, call: &mut Call<'_>, args: &[&'a [u8]]) -> usize {
+        let Some(command) = find(args[0]).filter(|command| command.adds_data()) else { return 0 };
+        let (keys, own) = (keys_of(args), size_of_all(args));
+        let (Some(&first), Some(&last)) = (keys.first(), keys.last()) else { return own };
+        let shards = &call.server.keys;
+        let (target, size) = match command.name {
+            "append" => (first, self.size(shards, first).saturating_add(args[2].len())),
+            "setrange" | "setbit" | "bitfield" => {
+                (first, self.size(shards, first).max(end_of(command.name, args)))
+            }
+            "copy" | "rename" | "renamenx" => (last, self.size(shards, first)),
+            "zrangestore" | "sdiffstore" | "zdiffstore" => {
+                (first, self.sizes(shards, &keys).next().unwrap_or(0))
+            }
+            "sinterstore" | "zinterstore" => (first, self.sizes(shards, &keys).min().unwrap_or(0)),
+            "bitop" => (first, self.sizes(shards, &keys).max().unwrap_or(0)),
+            "sunionstore" | "zunionstore" => {
+                (first, self.sizes(shards, &keys).fold(0, usize::saturating_add))
+            }
+            "restore" => (first, dump::restored_size(args[3])),
+            "sort" if keys.len() > 1 => {
+                let columns = args.iter().filter(|word| word.eq_ignore_ascii_case(b"get")).count();
+                let members = self.size(shards, first).saturating_mul(columns.max(1));
+                // The values that patterns name are taken as they are before the transaction.
+                (last, members.saturating_add(if columns > 0 { sort::stored_size(call, args) } else { 0 }))
+            }
+            "lmove" | "blmove" | "rpoplpush" | "brpoplpush" => {
+                self.search(shards, first);
+                self.grow(last, self.largest_item);
+                return own.saturating_add(self.largest_item);
+            }
+            name => {
+                self.add_arguments(name, last, args);
+                return own;
+            }
+        };
+        if ["restore", "sort", "copy", "rename", "renamenx"].contains(&command.name) {
+            self.copies.insert(target);
+        }
+        let grown = size.saturating_sub(self.stored(&call.server.keys, target));
+        self.grown.entry(target).and_modify(|most| *most = grown.max(*most)).or_insert(grown);
+        own.saturating_add(size)
+    }
+
+    /// Adds a request that writes nothing but its arguments.
+    fn add_arguments(&mut self, name: &str, key: &'a [u8], args: &[&'a [u8]]) {
+        if name.starts_with("mset") {
+            return args[1..].chunks(2).for_each(|pair| self.grow(pair[0], size_of_all(pair)));
+        }
+        if name.starts_with('l') || name.starts_with("rpush") {
+            self.largest_item = args.iter().map(|item| item.len()).fold(self.largest_item, usize::max);
+        }
+        self.grow(key, size_of_all(args));
+    }
+
+    fn grow(&mut self, key: &'a [u8], bytes: usize) {
+        let grown = self.grown.entry(key).or_default();
+        *grown = grown.saturating_add(bytes).saturating_add(ELEMENT_BYTES);
+    }
+
+    fn stored(&mut self, shards: &Shards, key: &'a [u8]) -> usize {
+        let measure = || shards.get(key).map_or(0, |entry| size_of_value(entry.view()));
+        *self.stored.entry(key).or_insert_with(measure)
+    }
+
+    fn size(&mut self, shards: &Shards, key: &'a [u8]) -> usize {
+        self.stored(shards, key).saturating_add(self.grown.get(key).copied().unwrap_or(0))
+    }
+
+    /// Returns the sizes of the sources, which follow the target.
+    fn sizes(&mut self, shards: &Shards, keys: &[&'a [u8]]) -> impl Iterator<Item = usize> {
+        keys[1..].iter().map(|key| self.size(shards, key))
+    }
+
+    /// Looks for the largest item near the ends of a list.
+    fn search(&mut self, shards: &Shards, key: &'a [u8]) {
+        if self.copies.contains(key) {
+            self.largest_item = self.largest_item.max(self.size(shards, key));
+        } else if self.searched.insert(key)
+            && let Ok(Some(list)) = shards.list(key)
+        {
+            let ends = list.iter().take(self.depth).chain(list.iter().rev().take(self.depth));
+            let items = ends.filter_map(|(_, item)| item.get());
+            self.largest_item = items.map(|item| item.len()).fold(self.largest_item, usize::max);
+        }
+    }
+}
+
+/// Returns the length up to which a request pads a string; 0 if it fails.
+fn end_of(name: &str, args: Args<'_>) -> usize {
+    let offset = || positive(args[2]).unwrap_or(0);
+    let end = match name {
+        "setrange" => offset().saturating_add(args[3].len()),
+        "setbit" => offset() / 8 + 1,
+        _ => bits::written_len(args),
+    };
+    if end <= LONGEST { end + ELEMENT_BYTES } else { 0 }
+}

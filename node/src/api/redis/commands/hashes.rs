@@ -1,0 +1,265 @@
+//! Hashes: fields that have a value each.
+
+use rejoin::Keyed;
+
+use super::numbers::{NOT_FINITE, OVERFLOW};
+use super::{Call, Command, ONE, Outcome, SYNTAX, read, real, whole, write, wrong_number};
+use crate::keyspace::entry::decimal::{float, integer};
+use crate::keyspace::entry::{Blob, Field, add, set_field};
+use crate::keyspace::random;
+
+pub(super) const COMMANDS: &[Command] = &[
+    write("hset", -4, ONE, |call| set(call, true)),
+    write("hmset", -4, ONE, |call| set(call, false)),
+    write("hsetnx", 4, ONE, set_new),
+    read("hget", 3, ONE, get),
+    read("hmget", -3, ONE, get_many),
+    read("hgetall", 2, ONE, |call| all(call, true, true)),
+    read("hkeys", 2, ONE, |call| all(call, true, false)),
+    read("hvals", 2, ONE, |call| all(call, false, true)),
+    read("hlen", 2, ONE, len),
+    read("hexists", 3, ONE, exists),
+    read("hstrlen", 3, ONE, value_len),
+    write("hdel", -3, ONE, delete),
+    write("hincrby", 4, ONE, add_whole),
+    write("hincrbyfloat", 4, ONE, add_real),
+    read("hrandfield", -2, ONE, any),
+];
+
+fn set(call: &mut Call<'_>, counts: bool) -> Outcome {
+    if !call.args.len().is_multiple_of(2) {
+        return Err(wrong_number(&call.word(0)));
+    }
+    let (key, pairs) = (call.args[1], &call.args[2..]);
+    // This fails if the key has another type.
+    call.server.keys.hash(key)?;
+    let new = call.server.keys.update(key, |entry| {
+        entry.more.edit(|more| {
+            let before = more.hash.len();
+            pairs.chunks(2).for_each(|pair| set_field(&mut more.hash, pair[0], pair[1]));
+            more.hash.len() - before
+        })
+    });
+    call.notify(b'h', "hset", key);
+    // As in Redis, only `HSET` tells the number of new fields.
+    if counts {
+        call.reply.number(new)
+    } else {
+        call.reply.ok()
+    }
+    Ok(())
+}
+
+fn set_new(call: &mut Call<'_>) -> Outcome {
+    let (key, field, value) = (call.args[1], call.args[2], call.args[3]);
+    let is_new = call.server.keys.hash(key)?.is_none_or(|hash| hash.get(field).is_none());
+    if is_new {
+        call.server.keys.update(key, |entry| entry.more.edit(|more| set_field(&mut more.hash, field, value)));
+        call.notify(b'h', "hset", key);
+    }
+    call.reply.flag(is_new);
+    Ok(())
+}
+
+fn get(call: &mut Call<'_>) -> Outcome {
+    let field = call.server.keys.hash(call.args[1])?.and_then(|hash| hash.get(call.args[2]));
+    call.reply.maybe(field.map(Field::read).as_deref());
+    Ok(())
+}
+
+fn get_many(call: &mut Call<'_>) -> Outcome {
+    let hash = call.server.keys.hash(call.args[1])?;
+    call.reply.list(call.args.len() - 2);
+    for field in &call.args[2..] {
+        call.reply.maybe(hash.and_then(|hash| hash.get(*field)).map(Field::read).as_deref());
+    }
+    Ok(())
+}
+
+fn all(call: &mut Call<'_>, with_names: bool, with_values: bool) -> Outcome {
+    let hash = call.server.keys.hash(call.args[1])?;
+    let len = hash.map_or(0, Keyed::len);
+    if with_names && with_values {
+        call.reply.map(len)
+    } else {
+        call.reply.list(len)
+    }
+    for (name, value) in hash.into_iter().flat_map(Keyed::iter) {
+        if with_names {
+            call.reply.bulk(name);
+        }
+        if with_values {
+            call.reply.bulk(&value.read());
+        }
+    }
+    Ok(())
+}
+
+fn len(call: &mut Call<'_>) -> Outcome {
+    let len = call.server.keys.hash(call.args[1])?.map_or(0, Keyed::len);
+    call.reply.number(len);
+    Ok(())
+}
+
+fn exists(call: &mut Call<'_>) -> Outcome {
+    let is_there = call.server.keys.hash(call.args[1])?.is_some_and(|hash| hash.get(call.args[2]).is_some());
+    call.reply.flag(is_there);
+    Ok(())
+}
+
+fn value_len(call: &mut Call<'_>) -> Outcome {
+    let field = call.server.keys.hash(call.args[1])?.and_then(|hash| hash.get(call.args[2]));
+    call.reply.number(field.map_or(0, |field| field.read().len()));
+    Ok(())
+}
+
+fn delete(call: &mut Call<'_>) -> Outcome {
+    let (key, fields) = (call.args[1], &call.args[2..]);
+    let count = if call.server.keys.hash(key)?.is_none() {
+        0
+    } else {
+        call.server.keys.update(key, |entry| {
+            entry.more.edit(|more| fields.iter().filter(|field| more.hash.remove(**field)).count())
+        })
+    };
+    if count > 0 {
+        call.notify(b'h', "hdel", key);
+        call.note_end(key);
+    }
+    call.reply.number(count);
+    Ok(())
+}
+
+impl Call<'_> {
+    /// Publishes the removal of a key, if the key has lost its last member.
+    pub(super) fn note_end(&mut self, key: &[u8]) {
+        if !self.server.keys.has(key) {
+            self.notify(b'g', "del", key);
+        }
+    }
+}
+
+fn add_whole(call: &mut Call<'_>) -> Outcome {
+    let (key, field, more) = (call.args[1], call.args[2], whole(call.args[3])?);
+    let old = call.server.keys.hash(key)?.and_then(|hash| hash.get(field)).map(Field::read);
+    let is_new = old.is_none();
+    let old = old.map_or(Some(0), |old| integer(&old)).ok_or("ERR hash value is not an integer")?;
+    let sum = old.checked_add(more).ok_or(OVERFLOW)?;
+    raise(call, key, field, (more, 0.0), is_new);
+    call.notify(b'h', "hincrby", key);
+    call.reply.number(sum);
+    Ok(())
+}
+
+fn add_real(call: &mut Call<'_>) -> Outcome {
+    let (key, field, more) = (call.args[1], call.args[2], real(call.args[3])?);
+    if !more.is_finite() {
+        return Err("ERR value is NaN or Infinity".into());
+    }
+    let old = call.server.keys.hash(key)?.and_then(|hash| hash.get(field)).map(Field::read);
+    let is_new = old.is_none();
+    let old = old.map_or(Some(0.0), |old| float(&old)).ok_or("ERR hash value is not a float")?;
+    if !(old + more).is_finite() {
+        return Err(NOT_FINITE.into());
+    }
+    raise(call, key, field, (0, more), is_new);
+    call.notify(b'h', "hincrbyfloat", key);
+    // The stored sum is exact, while `old + more` may be rounded.
+    let sum = call.server.keys.hash(key)?.and_then(|hash| hash.get(field)).map(Field::read);
+    call.reply.maybe(sum.as_deref());
+    Ok(())
+}
+
+/// Adds to a field. If the field is new and the amount is 0, it is set to 0, because adding 0
+/// creates no event.
+fn raise(call: &mut Call<'_>, key: &[u8], field: &[u8], (whole, part): (i64, f64), is_new: bool) {
+    call.server.keys.update(key, |entry| {
+        entry.more.edit(|more| {
+            if whole != 0 || part != 0.0 {
+                more.hash.entry(field.into()).added.edit(|added| add(added, whole, part));
+            } else if is_new {
+                set_field(&mut more.hash, field, &b"0"[..]);
+            }
+        });
+    });
+}
+
+fn any(call: &mut Call<'_>) -> Outcome {
+    let Some(count) = call.args.get(2) else {
+        let found = call.server.keys.hash(call.args[1])?.and_then(random);
+        call.reply.maybe(found.map(|(name, _)| &**name));
+        return Ok(());
+    };
+    let with_values = match call.args.len() {
+        3 => false,
+        4 if call.word(3) == "withvalues" => true,
+        _ => return Err(SYNTAX.into()),
+    };
+    let count = whole(count)?;
+    // Redis, too, refuses counts near the least integer.
+    if count < -(i64::MAX / 2) || with_values && count < -(i64::MAX / 4) {
+        return Err("ERR value is out of range".into());
+    }
+    let hash = call.server.keys.hash(call.args[1])?;
+    let found = hash.map_or_else(Vec::new, |hash| some(hash, count));
+    // The older protocol has no pairs here. Names and values alternate in one list.
+    if with_values && !call.reply.is_resp3 {
+        call.reply.list(found.len() * 2);
+    } else {
+        call.reply.list(found.len());
+    }
+    for (name, value) in found {
+        if with_values && call.reply.is_resp3 {
+            call.reply.list(2);
+        }
+        call.reply.bulk(name);
+        if with_values {
+            call.reply.bulk(&value.read());
+        }
+    }
+    Ok(())
+}
+
+/// The most members of an answer that may contain a member several times.
+const MOST: u64 = 1 << 20;
+
+/// Returns `count` different members at random, or all if there are fewer. With a negative count,
+/// members may be repeated.
+pub(super) fn some<S>(members: &Keyed<Blob, S>, count: i64) -> Vec<(&Blob, &S)> {
+    if count < 0 {
+        let count = count.unsigned_abs().min(MOST);
+        // A search for one member passes hundreds of others, so with many searches a list of all
+        // members is cheaper.
+        if count * 512 < members.len() as u64 {
+            return (0..count).filter_map(|_| random(members)).collect();
+        }
+        let all: Vec<_> = members.iter().collect();
+        return (0..count).filter_map(|_| fastrand::choice(&all).copied()).collect();
+    }
+    let (len, count) = (members.len(), usize::try_from(count).unwrap_or(usize::MAX));
+    if count >= len {
+        return members.iter().collect();
+    }
+    // With few wanted members, repetitions are rare, and most members need not be visited.
+    if count * 64 < len {
+        let mut found = std::collections::BTreeMap::new();
+        for _ in 0..count * 4 {
+            found.extend(random(members));
+            if found.len() == count {
+                return found.into_iter().collect();
+            }
+        }
+    }
+    // Each member is taken with the probability (members still wanted) / (members left), so all
+    // choices are equally likely.
+    let mut left = count;
+    let all = members.iter().zip((1..=len).rev());
+    let taken = all.filter(|(_, rest)| {
+        let is_taken = fastrand::usize(..*rest) < left;
+        left -= usize::from(is_taken);
+        is_taken
+    });
+    let mut found: Vec<_> = taken.map(|(member, _)| member).collect();
+    fastrand::shuffle(&mut found);
+    found
+}

@@ -1,0 +1,556 @@
+//! Commands about the server: its state, its settings, and the list of commands.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use rejoin::Version;
+
+use super::{
+    COMMANDS as ALL_COMMANDS, Call, Command, Kind, NONE, Outcome, SYNTAX, find, keys_of, matches,
+    no_subcommand, other, positive, read, whole,
+};
+use crate::api::redis::client::Step;
+use crate::cluster::quorum::{Asker, BUSY, Level, Wanted};
+use crate::config::bytes;
+use crate::db::Server;
+use crate::db::budget::size_of_value;
+
+pub(super) const COMMANDS: &[Command] = &[
+    other("info", -1, info),
+    other("command", -1, command),
+    other("config", -2, config),
+    other("time", 1, time),
+    other("role", 1, role),
+    other("lastsave", 1, |call| {
+        // Writes are stored all the time, so the latest save is now.
+        call.reply.number(call.server.keys.now / 1_000);
+        Ok(())
+    }),
+    other("save", 1, saved),
+    other("bgsave", -1, saved),
+    other("bgrewriteaof", 1, saved),
+    other("shutdown", -1, shut_down),
+    other("debug", -2, debug),
+    other("latency", -2, latency),
+    other("acl", -2, acl),
+    other("cluster", -2, |_| Err("ERR This instance has cluster support disabled".into())),
+    other("wait", 3, wait),
+    other("rejoin.consistency", -1, consistency),
+    read("memory", -2, (2, 2, 1), memory),
+    read("lolwut", -1, NONE, |call| {
+        call.reply.text("Two nodes write, and both are right.\n");
+        Ok(())
+    }),
+    other("eval", -3, |_| Err(NO_SCRIPTS.into())),
+    Command { name: "evalsha", arity: -3, kind: Kind::Write, keys: NONE, run: run_script },
+    other("script", -2, script),
+    other("function", -2, function),
+];
+
+const NO_SCRIPTS: &str = "ERR scripts are not supported, except for those of well-known locks by their SHA1";
+
+/// The settings that clients can read, with their defaults. `true` marks those that they can
+/// change.
+const SETTINGS: &[(&str, &str, bool)] = &[
+    ("appendonly", "yes", false),
+    ("databases", "1", false),
+    ("hash-max-listpack-entries", "128", true),
+    ("hash-max-listpack-value", "64", true),
+    ("list-compress-depth", "0", true),
+    ("list-max-listpack-size", "-2", true),
+    ("maxmemory", "0", true),
+    ("maxmemory-policy", "noeviction", true),
+    ("notify-keyspace-events", "", true),
+    ("proto-max-bulk-len", "67108864", false),
+    ("save", "", true),
+    ("set-max-intset-entries", "512", true),
+    ("slowlog-log-slower-than", "10000", true),
+    ("slowlog-max-len", "128", true),
+    ("timeout", "0", false),
+    ("zset-max-listpack-entries", "128", true),
+    ("zset-max-listpack-value", "64", true),
+];
+
+fn setting(server: &Server, name: &str, default: &str) -> String {
+    match name {
+        // `--memory` sets the limit as well, so the node has the present value.
+        "maxmemory" => server.node.memory.unwrap_or_default().to_string(),
+        _ => server.settings.get(name).map_or(default, String::as_str).to_owned(),
+    }
+}
+
+fn config(call: &mut Call<'_>) -> Outcome {
+    match (call.word(1).as_str(), &call.args[2..]) {
+        ("get", patterns @ [_, ..]) => {
+            let mut found = Vec::new();
+            for (name, default, _) in SETTINGS {
+                // In older versions of Redis, these names contain `ziplist`.
+                let older = name.replace("listpack", "ziplist");
+                for known in
+                    if older == *name { vec![(*name).to_owned()] } else { vec![(*name).to_owned(), older] }
+                {
+                    if patterns.iter().any(|pattern| matches(&pattern.to_ascii_lowercase(), known.as_bytes()))
+                    {
+                        found.push((known, setting(call.server, name, default)));
+                    }
+                }
+            }
+            call.reply.map(found.len());
+            for (name, value) in found {
+                call.reply.bulk(name.as_bytes());
+                call.reply.bulk(value.as_bytes());
+            }
+        }
+        ("set", pairs @ [_, _, ..]) if pairs.len().is_multiple_of(2) => {
+            // All names are checked before anything changes.
+            let mut changes = Vec::new();
+            for pair in pairs.chunks(2) {
+                let asked = String::from_utf8_lossy(pair[0]).to_lowercase();
+                let name = asked.replace("ziplist", "listpack");
+                // Redis refuses unknown names, too.
+                let found = SETTINGS.iter().find(|(known, ..)| *known == name);
+                let Some((name, _, can_change)) = found else {
+                    return Err(format!(
+                        "ERR Unknown option or number of arguments for CONFIG SET - '{asked}'"
+                    )
+                    .into());
+                };
+                if !can_change {
+                    return Err(format!("ERR CONFIG SET failed (possibly related to argument '{asked}') - can't set immutable config").into());
+                }
+                changes.push((*name, String::from_utf8_lossy(pair[1]).into_owned()));
+            }
+            for (name, mut value) in changes {
+                match name {
+                    "notify-keyspace-events" => value = listen(call.server, &value)?,
+                    "maxmemory" => {
+                        // As in Redis, a unit may end in `b`.
+                        let text = value.trim_end_matches(['b', 'B']);
+                        let limit = bytes(text)
+                            .map_err(|_| "ERR CONFIG SET failed - argument must be a memory value")?;
+                        call.server.limit_memory(Some(limit).filter(|limit| *limit > 0));
+                        value = limit.to_string();
+                    }
+                    "slowlog-log-slower-than" => {
+                        let micros = whole(value.as_bytes())?;
+                        call.server.slow.limit = u64::try_from(micros).ok().map(Duration::from_micros);
+                        value = micros.to_string();
+                    }
+                    "slowlog-max-len" => {
+                        let most = positive(value.as_bytes())?;
+                        call.server.slow.bound(most);
+                        value = most.to_string();
+                    }
+                    "maxmemory-policy" if value != "noeviction" => {
+                        return Err(
+                            "ERR CONFIG SET failed - keys are never evicted: there is only noeviction".into(),
+                        );
+                    }
+                    _ => {}
+                }
+                call.server.settings.insert(name, value);
+            }
+            call.reply.ok();
+        }
+        ("resetstat", []) => {
+            call.server.stats = crate::db::Stats::default();
+            call.reply.ok();
+        }
+        ("rewrite", []) => return Err("ERR The server is running without a config file".into()),
+        _ => return no_subcommand(call),
+    }
+    Ok(())
+}
+
+/// Sets the classes of events that are published. Returns them in the order that Redis uses.
+fn listen(server: &mut Server, classes: &str) -> Outcome<String> {
+    const EACH: &[u8] = b"g$lshzxetd";
+
+    if let Some(wrong) = classes.bytes().find(|class| !b"AKEnm".contains(class) && !EACH.contains(class)) {
+        return Err(format!("ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') - Invalid event class character '{}'. Use 'Ag$lshzxeKEtmdn'.", char::from(wrong)).into());
+    }
+    let mut events: Vec<u8> = classes.bytes().collect();
+    // As in Redis, `A` stands for all classes except `m` and `n`.
+    if events.contains(&b'A') {
+        events.extend(EACH);
+    }
+    let has_all = EACH.iter().all(|class| events.contains(class));
+    let order = if has_all { b"A".iter().chain(b"KEnm") } else { EACH.iter().chain(b"KEnm") };
+    let text = order
+        .filter(|class| **class == b'A' || events.contains(class))
+        .map(|class| char::from(*class))
+        .collect();
+    server.keys.tells_new = events.contains(&b'n');
+    server.events = events;
+    Ok(text)
+}
+
+fn field(text: &mut String, name: &str, value: impl std::fmt::Display) {
+    _ = write!(text, "{name}:{value}\r\n");
+}
+
+fn info(call: &mut Call<'_>) -> Outcome {
+    let sections: Vec<String> = (1..call.args.len()).map(|at| call.word(at)).collect();
+    let wants = |section: &str| {
+        let is_any = |wanted: &String| ["all", "default", "everything", section].contains(&wanted.as_str());
+        sections.is_empty() || sections.iter().any(is_any)
+    };
+    let (server, mut text) = (&*call.server, String::new());
+    if wants("server") {
+        text.push_str("# Server\r\n");
+        field(&mut text, "redis_version", super::connection::VERSION);
+        field(&mut text, "rejoin_version", env!("CARGO_PKG_VERSION"));
+        field(&mut text, "redis_mode", "standalone");
+        field(&mut text, "process_id", std::process::id());
+        field(&mut text, "tcp_port", server.node.redis.unwrap_or_default());
+        field(&mut text, "http_port", server.node.port);
+        field(&mut text, "uptime_in_seconds", server.expiry.uptime / 1_000);
+        text.push_str("\r\n");
+    }
+    if wants("clients") {
+        text.push_str("# Clients\r\n");
+        field(&mut text, "connected_clients", call.others.len());
+        let waiting = call.others.iter().filter(|other| other.session.waiting.is_some()).count();
+        field(&mut text, "blocked_clients", waiting);
+        text.push_str("\r\n");
+    }
+    if wants("memory") {
+        text.push_str("# Memory\r\n");
+        field(&mut text, "used_memory", crate::db::resident());
+        field(&mut text, "maxmemory", server.node.memory.unwrap_or_default());
+        field(&mut text, "maxmemory_policy", "noeviction");
+        field(&mut text, "mem_allocator", "libc");
+        text.push_str("\r\n");
+    }
+    if wants("persistence") {
+        text.push_str("# Persistence\r\n");
+        for (name, value) in
+            [("loading", 0), ("rdb_changes_since_last_save", 0), ("rdb_bgsave_in_progress", 0)]
+        {
+            field(&mut text, name, value);
+        }
+        // The shards are stored in logs that only grow, like the append-only file of Redis.
+        field(&mut text, "aof_enabled", 1);
+        field(&mut text, "aof_rewrite_in_progress", 0);
+        // This is the field in which Redis reports a failing disk.
+        field(&mut text, "aof_last_write_status", if server.problem.is_some() { "err" } else { "ok" });
+        text.push_str("\r\n");
+    }
+    if wants("stats") {
+        text.push_str("# Stats\r\n");
+        field(&mut text, "total_connections_received", server.stats.connections);
+        field(&mut text, "total_commands_processed", server.stats.commands);
+        field(&mut text, "expired_keys", server.stats.expired);
+        field(&mut text, "keyspace_hits", server.stats.hits);
+        field(&mut text, "keyspace_misses", server.stats.misses);
+        field(&mut text, "pubsub_channels", server.channels.exact.len());
+        field(&mut text, "pubsub_patterns", server.channels.patterns.len());
+        text.push_str("\r\n");
+    }
+    if wants("replication") {
+        text.push_str("# Replication\r\n");
+        // Every node accepts writes, so clients must see each of them as a master.
+        field(&mut text, "role", "master");
+        field(&mut text, "connected_slaves", 0);
+        field(&mut text, "rejoin_nodes", server.peers.len());
+        for (at, peer) in server.peers.iter().enumerate() {
+            _ = write!(text, "rejoin_node{at}:name={},lacks={}\r\n", peer.name, peer.lacks);
+        }
+        text.push_str("\r\n");
+    }
+    if wants("cluster") {
+        text.push_str("# Cluster\r\ncluster_enabled:0\r\n\r\n");
+    }
+    if wants("keyspace") {
+        text.push_str("# Keyspace\r\n");
+        if server.keys.len() > 0 {
+            _ = write!(
+                text,
+                "db0:keys={},expires={},avg_ttl=0\r\n",
+                server.keys.len(),
+                server.keys.expiring()
+            );
+        }
+    }
+    call.reply.text(&text);
+    Ok(())
+}
+
+fn command(call: &mut Call<'_>) -> Outcome {
+    let named =
+        |args: &[&[u8]]| -> Vec<Option<&'static Command>> { args.iter().map(|name| find(name)).collect() };
+    let all = || {
+        let mut all: Vec<&'static Command> = ALL_COMMANDS.values().copied().collect();
+        all.sort_unstable_by_key(|command| command.name);
+        all
+    };
+    match (call.word(1).as_str(), call.args.get(2..).unwrap_or_default()) {
+        ("count", []) => call.reply.number(ALL_COMMANDS.len()),
+        ("list", []) => call.reply.bulks(&all().iter().map(|command| command.name).collect::<Vec<_>>()),
+        // `redis-cli` requests this at its start.
+        ("docs", wanted) => {
+            let found = if wanted.is_empty() { all() } else { named(wanted).into_iter().flatten().collect() };
+            call.reply.map(found.len());
+            for command in found {
+                call.reply.bulk(command.name.as_bytes());
+                call.reply.map(1);
+                call.reply.bulk(b"group");
+                call.reply.bulk(b"generic");
+            }
+        }
+        ("getkeys", [name, rest @ ..]) => get_keys(call, name, rest)?,
+        ("" | "info", wanted) => {
+            let found = if wanted.is_empty() { all().into_iter().map(Some).collect() } else { named(wanted) };
+            call.reply.list(found.len());
+            for command in found {
+                let Some(command) = command else {
+                    // An unknown command has an empty entry, so that the answers match the names in
+                    // the request.
+                    call.reply.no_list();
+                    continue;
+                };
+                call.reply.list(10);
+                call.reply.bulk(command.name.as_bytes());
+                call.reply.number(command.arity);
+                call.reply.set(1);
+                call.reply.simple(if command.kind == Kind::Write { "write" } else { "readonly" });
+                let (first, last, step) = command.keys;
+                // As in Redis, keys without a fixed position are left out. `COMMAND GETKEYS` finds
+                // them.
+                for number in if first == 0 { [0; 3] } else { [first, last, step] } {
+                    call.reply.number(number);
+                }
+                // In Redis, these are categories, tips, key specifications and subcommands.
+                (0..4).for_each(|_| call.reply.list(0));
+            }
+        }
+        _ => return no_subcommand(call),
+    }
+    Ok(())
+}
+
+fn get_keys(call: &mut Call<'_>, name: &[u8], rest: &[&[u8]]) -> Outcome {
+    let command = find(name).ok_or("ERR Invalid command specified")?;
+    let len = i32::try_from(rest.len() + 1).unwrap_or(i32::MAX);
+    if command.arity > 0 && command.arity != len || -command.arity > len {
+        return Err("ERR Invalid number of arguments specified for command".into());
+    }
+    let args: Vec<&[u8]> = std::iter::once(&name).chain(rest).copied().collect();
+    let keys = keys_of(&args);
+    if keys.is_empty() {
+        return Err("ERR The command has no key arguments".into());
+    }
+    call.reply.bulks(&keys);
+    Ok(())
+}
+
+fn time(call: &mut Call<'_>) -> Outcome {
+    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+    call.reply.bulks(&[now.as_secs().to_string(), now.subsec_micros().to_string()]);
+    Ok(())
+}
+
+fn role(call: &mut Call<'_>) -> Outcome {
+    call.reply.list(3);
+    // Other nodes are not replicas in the sense of Redis, so none is listed, and the offset is 0.
+    call.reply.bulk(b"master");
+    call.reply.number(0);
+    call.reply.list(0);
+    Ok(())
+}
+
+/// Reports success: every write is on the disk before it is answered.
+fn saved(call: &mut Call<'_>) -> Outcome {
+    match call.word(0).as_str() {
+        "save" => call.reply.ok(),
+        "bgsave" => call.reply.simple("Background saving started"),
+        _ => call.reply.simple("Background append only file rewriting started"),
+    }
+    Ok(())
+}
+
+fn shut_down(call: &mut Call<'_>) -> Outcome {
+    // A node stops at once, so there is never a shutdown to call off.
+    if call.args.len() > 1 && call.word(1) == "abort" {
+        return Err("ERR No shutdown in progress.".into());
+    }
+    // As in Redis, the client gets no answer, and its connection ends.
+    tracing::info!(client = %call.session.address, "stopping after SHUTDOWN");
+    call.server.is_over = true;
+    call.session.is_over = true;
+    Ok(())
+}
+
+fn debug(call: &mut Call<'_>) -> Outcome {
+    match (call.word(1).as_str(), &call.args[2..]) {
+        // Only this client waits, and the others are served.
+        ("sleep", [time]) => {
+            let until = call.timeout(time)?;
+            call.wait(&[], until);
+            Ok(())
+        }
+        ("jmap", []) => Err("ERR DEBUG is for developers of Redis".into()),
+        _ => no_subcommand(call),
+    }
+}
+
+/// Answers without entries: latencies are not recorded.
+fn latency(call: &mut Call<'_>) -> Outcome {
+    match call.word(1).as_str() {
+        "reset" => call.reply.number(0),
+        "latest" | "history" => call.reply.list(0),
+        _ => return no_subcommand(call),
+    }
+    Ok(())
+}
+
+fn acl(call: &mut Call<'_>) -> Outcome {
+    match (call.word(1).as_str(), &call.args[2..]) {
+        ("whoami", []) => call.reply.bulk(b"default"),
+        ("users", []) => call.reply.bulks(&["default"]),
+        ("list", []) => call.reply.bulks(&["user default on ~* &* +@all"]),
+        ("cat", []) => call.reply.list(0),
+        _ => return no_subcommand(call),
+    }
+    Ok(())
+}
+
+/// Answers with the number of nodes that have on their disks everything that this node has written.
+fn wait(call: &mut Call<'_>) -> Outcome {
+    let (wanted, timeout) = (positive(call.args[1])?, whole(call.args[2])?);
+    let timeout = u64::try_from(timeout).map_err(|_| "ERR timeout is negative")?;
+    // As in Redis, 0 means to wait without a limit.
+    let until = if timeout == 0 { u64::MAX } else { call.server.keys.now.saturating_add(timeout) };
+    let versions = call.server.keys.all.iter().map(|shard| shard.version().clone()).enumerate();
+    let shards: BTreeMap<usize, Version> = versions.filter(|(_, version)| !version.is_empty()).collect();
+    // A transaction cannot wait. Redis answers at once as well.
+    if call.session.is_in_transaction {
+        call.reply.number(0);
+        return Ok(());
+    }
+    // Without writes, every connected node has everything.
+    if shards.is_empty() {
+        call.reply.number(if call.server.engine.is_some() { 1 } else { call.server.peers.len() });
+        return Ok(());
+    }
+    if call.server.agreements.is_full() {
+        return Err(format!("BUSY {BUSY}").into());
+    }
+    call.session.step = Some(Step::Wait);
+    call.server.ask(shards, Wanted::Nodes(wanted), until, Asker::Client(call.session.slot, call.session.id));
+    Ok(())
+}
+
+/// Reads or sets the number of nodes that take part in each request of this connection.
+fn consistency(call: &mut Call<'_>) -> Outcome {
+    let named = |level: &[u8]| -> Outcome<Level> {
+        let level = Level::named(&String::from_utf8_lossy(level)).ok_or(SYNTAX)?;
+        call.server.offers(level).map_err(|problem| format!("ERR {problem}"))?;
+        Ok(level)
+    };
+    match call.args[1..] {
+        [] => {}
+        [level] => call.session.level = named(level)?,
+        [level, timeout] => {
+            // A wrong timeout must not change the level.
+            let patience = positive(timeout)?;
+            call.session.level = named(level)?;
+            // The limit keeps the sum with the present time in range.
+            call.session.patience = u64::try_from(patience).unwrap_or(u64::MAX).min(1 << 40);
+        }
+        _ => return Err(SYNTAX.into()),
+    }
+    call.reply.simple(match call.session.level {
+        Level::One => "one",
+        Level::Quorum => "quorum",
+        Level::All => "all",
+    });
+    Ok(())
+}
+
+fn memory(call: &mut Call<'_>) -> Outcome {
+    match (call.word(1).as_str(), &call.args[2..]) {
+        ("usage", [key, ..]) => {
+            let size = call.view(key).map(|view| key.len() + size_of_value(view));
+            match size {
+                Some(size) => call.reply.number(size),
+                None => call.reply.null(),
+            }
+        }
+        ("doctor", []) => call.reply.text("There is no advice about the memory of this node."),
+        _ => return no_subcommand(call),
+    }
+    Ok(())
+}
+
+/// The scripts that well-known libraries run for their locks, by their SHA1: those of redis-py, and
+/// the one in the documentation of Redis.
+const RELEASE: &[&[u8]] = &[b"c3f8721cbb97f72bc19e972846bd7aaf91901658"];
+const EXTEND: &[u8] = b"f335028e570b0f7f958d558097d9857b8dd9b09b";
+const REACQUIRE: &[u8] = b"86adac77e1e4eac7090cbbe12386ad98a2b4124c";
+
+fn run_script(call: &mut Call<'_>) -> Outcome {
+    let hash = call.args[1].to_ascii_lowercase();
+    let is_known = RELEASE.contains(&&*hash) || hash == EXTEND || hash == REACQUIRE;
+    if !is_known {
+        return Err("NOSCRIPT No matching script. Please use EVAL.".into());
+    }
+    let [_, _, b"1", key, token, rest @ ..] = call.args else { return Err(SYNTAX.into()) };
+    // Only the owner of a lock may release or extend it. The token proves the ownership.
+    if call.server.keys.text(key)?.as_deref() != Some(token) {
+        call.reply.number(0);
+        return Ok(());
+    }
+    if RELEASE.contains(&&*hash) {
+        call.delete(key);
+    } else {
+        let mut time = whole(rest.first().ok_or(SYNTAX)?)?;
+        if hash == EXTEND {
+            let until = call.view(key).map_or(crate::keyspace::entry::NEVER, |view| view.until());
+            // As in the script, a lock without an expiry cannot be extended.
+            if until == crate::keyspace::entry::NEVER {
+                call.reply.number(0);
+                return Ok(());
+            }
+            // With 0, the time is added to the rest of the expiry. Otherwise it replaces that.
+            if rest.get(1) == Some(&&b"0"[..]) {
+                time = time.saturating_add((until - call.server.keys.now).cast_signed());
+            }
+        }
+        if let Ok(time) = u64::try_from(time)
+            && time > 0
+        {
+            call.expire(key, call.server.keys.now.saturating_add(time).min(crate::keyspace::entry::LATEST));
+        }
+    }
+    call.reply.number(1);
+    Ok(())
+}
+
+fn script(call: &mut Call<'_>) -> Outcome {
+    match (call.word(1).as_str(), &call.args[2..]) {
+        ("exists", hashes) => {
+            call.reply.list(hashes.len());
+            for hash in hashes {
+                let hash = hash.to_ascii_lowercase();
+                call.reply.flag(RELEASE.contains(&&*hash) || hash == EXTEND || hash == REACQUIRE);
+            }
+            Ok(())
+        }
+        ("flush", _) => {
+            call.reply.ok();
+            Ok(())
+        }
+        _ => Err(NO_SCRIPTS.into()),
+    }
+}
+
+fn function(call: &mut Call<'_>) -> Outcome {
+    match call.word(1).as_str() {
+        "flush" => call.reply.ok(),
+        "list" => call.reply.list(0),
+        _ => return Err(NO_SCRIPTS.into()),
+    }
+    Ok(())
+}

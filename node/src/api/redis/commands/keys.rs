@@ -1,0 +1,241 @@
+//! Commands for keys with values of any type.
+
+use super::{
+    ALL, Call, Command, NO_KEY, NONE, ONE, Outcome, SYNTAX, TWO, matches, no_subcommand, read, whole, write,
+};
+use crate::api::redis::client::Step;
+use crate::db::budget::size_of_value;
+use crate::keyspace::entry::{Blob, Entry, Kind, copy};
+
+pub(super) const COMMANDS: &[Command] = &[
+    write("del", -2, ALL, delete),
+    write("unlink", -2, ALL, delete),
+    read("exists", -2, ALL, count),
+    read("touch", -2, ALL, count),
+    read("type", 2, ONE, kind),
+    read("keys", 2, NONE, keys),
+    read("randomkey", 1, NONE, random),
+    read("dbsize", 1, NONE, len),
+    write("rename", 3, TWO, |call| rename(call, true)),
+    write("renamenx", 3, TWO, |call| rename(call, false)),
+    write("copy", -3, TWO, copy_),
+    write("move", 3, ONE, |_| Err("ERR there is one database only".into())),
+    write("flushdb", -1, NONE, flush),
+    write("flushall", -1, NONE, flush),
+    read("object", -2, (2, 2, 1), object),
+];
+
+impl Call<'_> {
+    /// Returns the shards that a command for all keys concerns.
+    fn shards(&self) -> std::ops::Range<usize> {
+        self.session.only_shard().map_or(self.server.keys.sharding.all(), |shard| shard..shard + 1)
+    }
+
+    /// Removes a key. Returns true if it existed.
+    pub(super) fn delete(&mut self, key: &[u8]) -> bool {
+        let was_there = self.server.keys.remove(key);
+        if was_there {
+            self.notify(b'g', "del", key);
+        }
+        was_there
+    }
+}
+
+fn delete(call: &mut Call<'_>) -> Outcome {
+    let args = call.args;
+    let (mut count, mut large) = (0, 0);
+    for key in &args[1..] {
+        // A key with many members is removed in later turns, and the answer waits for that.
+        if call.remove_slowly(key) {
+            call.notify(b'g', "del", key);
+            (count, large) = (count + 1, large + 1);
+        } else {
+            count += usize::from(call.delete(key));
+        }
+    }
+    if large > 0 {
+        call.session.step = Some(Step::Remove { count, large });
+    } else {
+        call.reply.number(count);
+    }
+    Ok(())
+}
+
+fn count(call: &mut Call<'_>) -> Outcome {
+    // As in Redis, a key that is named twice counts twice.
+    let count = call.args[1..].iter().filter(|key| call.server.keys.has(key)).count();
+    call.reply.number(count);
+    Ok(())
+}
+
+fn kind(call: &mut Call<'_>) -> Outcome {
+    let kind = call.view(call.args[1]).and_then(|view| view.kind());
+    call.reply.simple(kind.map_or("none", Kind::name));
+    Ok(())
+}
+
+fn keys(call: &mut Call<'_>) -> Outcome {
+    let pattern = call.args[1];
+    let found: Vec<&Blob> = call
+        .server
+        .keys
+        .iter(call.shards())
+        .map(|(key, _)| key)
+        .filter(|key| matches(pattern, key))
+        .collect();
+    call.reply.list(found.len());
+    found.iter().for_each(|key| call.reply.bulk(key));
+    Ok(())
+}
+
+fn random(call: &mut Call<'_>) -> Outcome {
+    call.reply.maybe(call.server.keys.random().map(|key| &**key));
+    Ok(())
+}
+
+fn len(call: &mut Call<'_>) -> Outcome {
+    call.reply.number(call.server.keys.count(call.shards()));
+    Ok(())
+}
+
+fn rename(call: &mut Call<'_>, replaces: bool) -> Outcome {
+    let (from, to) = (call.args[1], call.args[2]);
+    // The entry is copied as a whole, so it keeps its type and its expiry.
+    let entry = clone_entry(call, from)?.ok_or(NO_KEY)?;
+    let is_done = replaces || !call.server.keys.has(to);
+    // As in Redis, a key that is renamed to itself stays as it is.
+    if is_done && from != to {
+        put_copy(call, to, &entry);
+        call.server.keys.remove(from);
+        call.notify(b'g', "rename_from", from);
+        call.notify(b'g', "rename_to", to);
+    }
+    if replaces {
+        call.reply.ok()
+    } else {
+        call.reply.flag(is_done && from != to)
+    }
+    Ok(())
+}
+
+fn clone_entry(call: &mut Call<'_>, key: &[u8]) -> Outcome<Option<Entry>> {
+    call.server.claim(|server| server.keys.get(key).map_or(0, |entry| size_of_value(entry.view())))?;
+    Ok(call.server.keys.get(key).cloned())
+}
+
+/// Copies an entry to another key.
+fn put_copy(call: &mut Call<'_>, key: &[u8], from: &Entry) {
+    call.server.keys.replace(key, |entry| copy(entry, from));
+    // Clients can only wait for lists and sorted sets.
+    if from.view().sorted().is_some() || from.view().list().is_some() {
+        call.server.grown(key);
+    }
+}
+
+fn copy_(call: &mut Call<'_>) -> Outcome {
+    let (from, to) = (call.args[1], call.args[2]);
+    let (mut replaces, mut at) = (false, 3);
+    while at < call.args.len() {
+        match call.word(at).as_str() {
+            "replace" => replaces = true,
+            "db" if at + 1 < call.args.len() => {
+                at += 1;
+                if whole(call.args[at])? != 0 {
+                    return Err("ERR DB index is out of range".into());
+                }
+            }
+            _ => return Err(SYNTAX.into()),
+        }
+        at += 1;
+    }
+    if from == to {
+        return Err("ERR source and destination objects are the same".into());
+    }
+    let entry = clone_entry(call, from)?;
+    // The target must not exist, unless the client replaces it.
+    let entry = entry.filter(|_| replaces || !call.server.keys.has(to));
+    if let Some(entry) = &entry {
+        put_copy(call, to, entry);
+        call.notify(b'g', "copy_to", to);
+    }
+    call.reply.flag(entry.is_some());
+    Ok(())
+}
+
+fn flush(call: &mut Call<'_>) -> Outcome {
+    // Both options are accepted. The removal is carried out in parts in any case.
+    if call.args.len() > 2 || call.args.len() == 2 && !["sync", "async"].contains(&call.word(1).as_str()) {
+        return Err(SYNTAX.into());
+    }
+    if !call.flush_slowly() {
+        call.server.keys.clear(call.shards());
+        call.reply.ok();
+    }
+    Ok(())
+}
+
+fn object(call: &mut Call<'_>) -> Outcome {
+    let (what, Some(key)) = (call.word(1), call.args.get(2)) else {
+        if call.word(1) == "help" {
+            call.reply.bulks(&["OBJECT ENCODING|FREQ|IDLETIME|REFCOUNT key"]);
+            return Ok(());
+        }
+        return no_subcommand(call);
+    };
+    // Redis answers so for a missing key.
+    let Some(entry) = call.server.keys.get(key) else {
+        call.reply.null();
+        return Ok(());
+    };
+    match what.as_str() {
+        "encoding" => {
+            let encoding = encoding(call, entry);
+            call.reply.bulk(encoding.as_bytes());
+        }
+        // Values are not shared, and the times of access are not recorded.
+        "refcount" => call.reply.number(1),
+        "idletime" => call.reply.number(0),
+        "freq" => {
+            return Err("ERR An LFU maxmemory policy is not selected, access frequency not tracked.".into());
+        }
+        _ => return no_subcommand(call),
+    }
+    Ok(())
+}
+
+/// Returns the encoding that Redis would use for the value. Some programs and tests ask for it.
+fn encoding(call: &Call<'_>, entry: &Entry) -> &'static str {
+    let view = entry.view();
+    let is_within = |kind: &str, len: usize, longest: usize| {
+        let limit = |name: &str, default| {
+            let name = format!("{kind}-max-listpack-{name}");
+            let value = call.server.settings.get(name.as_str()).and_then(|value| value.parse().ok());
+            value.unwrap_or(default)
+        };
+        len <= limit("entries", 128_usize) && longest <= limit("value", 64)
+    };
+    let longest = |lens: &mut dyn Iterator<Item = usize>| lens.max().unwrap_or_default();
+    if let Some(text) = view.read() {
+        return match crate::keyspace::entry::decimal::integer(&text) {
+            Some(_) => "int",
+            // Redis stores texts of up to 44 bytes together with their header.
+            None if text.len() <= 44 => "embstr",
+            None => "raw",
+        };
+    }
+    if let Some(set) = view.set() {
+        let most = call.server.settings.get("set-max-intset-entries").and_then(|most| most.parse().ok());
+        let are_whole = set.iter().all(|member| crate::keyspace::entry::decimal::integer(member).is_some());
+        return if are_whole && set.len() <= most.unwrap_or(512) { "intset" } else { "hashtable" };
+    }
+    if let Some(hash) = view.hash() {
+        let longest = longest(&mut hash.iter().map(|(name, value)| name.len().max(value.read().len())));
+        return if is_within("hash", hash.len(), longest) { "listpack" } else { "hashtable" };
+    }
+    if view.list().is_some() {
+        return "quicklist";
+    }
+    let Some(members) = view.sorted() else { return "raw" };
+    let longest = longest(&mut members.iter().map(|(member, _)| member.len()));
+    if is_within("zset", members.len(), longest) { "listpack" } else { "skiplist" }
+}

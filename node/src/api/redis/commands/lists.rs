@@ -1,0 +1,415 @@
+//! Lists. An item is a register under a place between the places of its neighbours, so items can be
+//! inserted concurrently.
+
+use core::ops::Range;
+
+use rejoin::{Edit, Keyed, LwwRegister};
+
+use super::{Call, Command, ONE, Outcome, SYNTAX, TWO, numbered_keys, positive, range, read, whole, write};
+use crate::keyspace::entry::{Blob, Place};
+
+pub(super) const COMMANDS: &[Command] = &[
+    write("lpush", -3, ONE, |call| push(call, End::Left, false)),
+    write("rpush", -3, ONE, |call| push(call, End::Right, false)),
+    write("lpushx", -3, ONE, |call| push(call, End::Left, true)),
+    write("rpushx", -3, ONE, |call| push(call, End::Right, true)),
+    write("lpop", -2, ONE, |call| pop(call, End::Left)),
+    write("rpop", -2, ONE, |call| pop(call, End::Right)),
+    read("llen", 2, ONE, len),
+    read("lrange", 4, ONE, get_range),
+    read("lindex", 3, ONE, get),
+    write("lset", 4, ONE, set),
+    write("linsert", 5, ONE, insert),
+    write("lrem", 4, ONE, remove),
+    write("ltrim", 4, ONE, trim),
+    read("lpos", -3, ONE, position),
+    write("rpoplpush", 3, TWO, |call| move_(call, [End::Right, End::Left], None)),
+    write("lmove", 5, TWO, |call| {
+        let ends = ends(call)?;
+        move_(call, ends, None)
+    }),
+    write("brpoplpush", 4, TWO, |call| {
+        let until = call.timeout(call.args[3])?;
+        move_(call, [End::Right, End::Left], Some(until))
+    }),
+    write("blmove", 6, TWO, |call| {
+        let (ends, until) = (ends(call)?, call.timeout(call.args[5])?);
+        move_(call, ends, Some(until))
+    }),
+    write("blpop", -3, (1, -2, 1), |call| pop_or_wait(call, End::Left)),
+    write("brpop", -3, (1, -2, 1), |call| pop_or_wait(call, End::Right)),
+    write("lmpop", -4, super::COUNTED, |call| pop_from_any(call, 1)),
+    write("blmpop", -5, super::COUNTED_AFTER_TIMEOUT, |call| pop_from_any(call, 2)),
+];
+
+type Items = Keyed<Place, LwwRegister<Blob>>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum End {
+    Left,
+    Right,
+}
+
+impl End {
+    fn named(name: &[u8]) -> Outcome<Self> {
+        match name.to_ascii_lowercase().as_slice() {
+            b"left" => Ok(End::Left),
+            b"right" => Ok(End::Right),
+            _ => Err(SYNTAX.into()),
+        }
+    }
+}
+
+fn ends(call: &Call<'_>) -> Outcome<[End; 2]> {
+    Ok([End::named(call.args[3])?, End::named(call.args[4])?])
+}
+
+fn add(items: &mut Edit<'_, Items>, end: End, item: &[u8]) {
+    // The new place is beyond the end, so the other items keep their places.
+    let place = match end {
+        End::Left => Place::between(None, items.iter().next().map(|(place, _)| place)),
+        End::Right => Place::between(items.iter().next_back().map(|(place, _)| place), None),
+    };
+    items.entry(place).set(item.into());
+}
+
+fn item(register: &LwwRegister<Blob>) -> &[u8] {
+    register.get().map_or(&[], |item| item)
+}
+
+fn push(call: &mut Call<'_>, end: End, only_old: bool) -> Outcome {
+    let (key, items) = (call.args[1], &call.args[2..]);
+    let is_there = call.server.keys.list(key)?.is_some();
+    // `LPUSHX` and `RPUSHX` only push to existing lists.
+    if !is_there && only_old {
+        call.reply.number(0);
+        return Ok(());
+    }
+    let len = call.server.keys.update(key, |entry| {
+        entry.more.edit(|more| {
+            items.iter().for_each(|item| add(&mut more.list, end, item));
+            more.list.len()
+        })
+    });
+    call.notify(b'l', if end == End::Left { "lpush" } else { "rpush" }, key);
+    // Other clients may be waiting for an item of this list.
+    call.server.grown(key);
+    call.reply.number(len);
+    Ok(())
+}
+
+/// Removes up to `count` items from an end. Returns them.
+fn take(call: &mut Call<'_>, key: &[u8], end: End, count: usize) -> Vec<Blob> {
+    let mut taken = Vec::new();
+    call.server.keys.update(key, |entry| {
+        entry.more.edit(|more| {
+            while taken.len() < count {
+                let next =
+                    if end == End::Left { more.list.iter().next() } else { more.list.iter().next_back() };
+                let Some((place, register)) = next else { break };
+                taken.push(register.get().cloned().unwrap_or(Blob::EMPTY));
+                let place = place.clone();
+                more.list.remove(&place);
+            }
+        });
+    });
+    if !taken.is_empty() {
+        call.notify(b'l', if end == End::Left { "lpop" } else { "rpop" }, key);
+        call.note_end(key);
+    }
+    taken
+}
+
+fn pop(call: &mut Call<'_>, end: End) -> Outcome {
+    let key = call.args[1];
+    let count = match call.args[2..] {
+        [] => None,
+        [count] => Some(positive(count)?),
+        _ => return Err(super::wrong_number(&call.word(0))),
+    };
+    // As in Redis, a client that gave a count gets a missing list, and not a missing text.
+    if call.server.keys.list(key)?.is_none() {
+        if count.is_some() {
+            call.reply.no_list()
+        } else {
+            call.reply.null()
+        }
+        return Ok(());
+    }
+    let taken = take(call, key, end, count.unwrap_or(1));
+    match count {
+        Some(_) => call.reply.bulks(&taken),
+        None => call.reply.maybe(taken.first().map(|item| &**item)),
+    }
+    Ok(())
+}
+
+fn len(call: &mut Call<'_>) -> Outcome {
+    let len = call.server.keys.list(call.args[1])?.map_or(0, Keyed::len);
+    call.reply.number(len);
+    Ok(())
+}
+
+fn get_range(call: &mut Call<'_>) -> Outcome {
+    let (start, end) = (whole(call.args[2])?, whole(call.args[3])?);
+    let items = call.server.keys.list(call.args[1])?;
+    let range = items.and_then(|items| range(start, end, items.len())).unwrap_or(0..0);
+    call.reply.list(range.len());
+    let wanted = items.into_iter().flat_map(Keyed::iter).skip(range.start).take(range.len());
+    wanted.for_each(|(_, register)| call.reply.bulk(item(register)));
+    Ok(())
+}
+
+/// Returns the place of the item with an index. A negative index counts from the end.
+fn find(items: &Items, index: i64) -> Option<&Place> {
+    let found = match usize::try_from(index) {
+        Ok(index) => items.iter().nth(index),
+        // -1 is the last item. The addition comes first, since the least number cannot be negated.
+        Err(_) => items.iter().nth_back(usize::try_from(-(index + 1)).ok()?),
+    };
+    found.map(|(place, _)| place)
+}
+
+fn get(call: &mut Call<'_>) -> Outcome {
+    let index = whole(call.args[2])?;
+    let items = call.server.keys.list(call.args[1])?;
+    let found = items.and_then(|items| items.get(find(items, index)?));
+    call.reply.maybe(found.map(item));
+    Ok(())
+}
+
+fn set(call: &mut Call<'_>) -> Outcome {
+    let (key, index, new) = (call.args[1], whole(call.args[2])?, call.args[3]);
+    let items = call.server.keys.list(key)?.ok_or(super::NO_KEY)?;
+    let place = find(items, index).cloned().ok_or("ERR index out of range")?;
+    call.server.keys.update(key, |entry| entry.more.edit(|more| more.list.entry(place).set(new.into())));
+    call.notify(b'l', "lset", key);
+    call.reply.ok();
+    Ok(())
+}
+
+fn insert(call: &mut Call<'_>) -> Outcome {
+    let (key, pivot, new) = (call.args[1], call.args[3], call.args[4]);
+    let is_before = match call.word(2).as_str() {
+        "before" => true,
+        "after" => false,
+        _ => return Err(SYNTAX.into()),
+    };
+    // As in Redis, 0 stands for a missing list, and -1 for a missing pivot.
+    let Some(items) = call.server.keys.list(key)? else {
+        call.reply.number(0);
+        return Ok(());
+    };
+    let Some((place, _)) = items.iter().find(|(_, register)| item(register) == pivot) else {
+        call.reply.number(-1);
+        return Ok(());
+    };
+    // The new place is between the pivot and its neighbour.
+    let place = if is_before {
+        Place::between(items.range::<Place>(..place).next_back().map(|(place, _)| place), Some(place))
+    } else {
+        Place::between(Some(place), items.range::<Place>(place..).nth(1).map(|(place, _)| place))
+    };
+    let len = call.server.keys.update(key, |entry| {
+        entry.more.edit(|more| {
+            more.list.entry(place).set(new.into());
+            more.list.len()
+        })
+    });
+    call.notify(b'l', "linsert", key);
+    call.reply.number(len);
+    Ok(())
+}
+
+/// Removes the items at some places.
+fn remove_all(call: &mut Call<'_>, key: &[u8], places: &[Place], event: &'static str) {
+    call.server.keys.update(key, |entry| {
+        entry.more.edit(|more| places.iter().for_each(|place| _ = more.list.remove(place)));
+    });
+    call.notify(b'l', event, key);
+    call.note_end(key);
+}
+
+fn remove(call: &mut Call<'_>) -> Outcome {
+    let (key, count, wanted) = (call.args[1], whole(call.args[2])?, call.args[3]);
+    // As in Redis, a count of 0 removes all matching items.
+    let most =
+        if count == 0 { usize::MAX } else { usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX) };
+    let Some(items) = call.server.keys.list(key)? else {
+        call.reply.number(0);
+        return Ok(());
+    };
+    let is_wanted = |(_, register): &(&Place, &LwwRegister<Blob>)| item(register) == wanted;
+    // A negative count removes the last matching items.
+    let places: Vec<Place> = if count < 0 {
+        items.iter().rev().filter(is_wanted).take(most).map(|(place, _)| place.clone()).collect()
+    } else {
+        items.iter().filter(is_wanted).take(most).map(|(place, _)| place.clone()).collect()
+    };
+    if !places.is_empty() {
+        remove_all(call, key, &places, "lrem");
+    }
+    call.reply.number(places.len());
+    Ok(())
+}
+
+fn trim(call: &mut Call<'_>) -> Outcome {
+    let (key, start, end) = (call.args[1], whole(call.args[2])?, whole(call.args[3])?);
+    if let Some(items) = call.server.keys.list(key)? {
+        let stays: Range<usize> = range(start, end, items.len()).unwrap_or(0..0);
+        let gone = (0..).zip(items.iter()).filter(|(at, _)| !stays.contains(at));
+        let places: Vec<Place> = gone.map(|(_, (place, _))| place.clone()).collect();
+        // As in Redis, the event is published even if all items stay.
+        remove_all(call, key, &places, "ltrim");
+    }
+    call.reply.ok();
+    Ok(())
+}
+
+fn position(call: &mut Call<'_>) -> Outcome {
+    let (key, wanted) = (call.args[1], call.args[2]);
+    let (mut rank, mut count, mut most) = (1, None, 0);
+    for pair in call.args[3..].chunks(2) {
+        let [word, value] = pair else { return Err(SYNTAX.into()) };
+        match word.to_ascii_lowercase().as_slice() {
+            b"rank" => {
+                rank = whole(value)?;
+                if rank == 0 {
+                    return Err("ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to start from the end of the list".into());
+                }
+                // Redis refuses this number, since it cannot be negated.
+                if rank == i64::MIN {
+                    return Err("ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807".into());
+                }
+            }
+            b"count" => count = Some(positive(value).map_err(|_| "ERR COUNT can't be negative")?),
+            b"maxlen" => most = positive(value).map_err(|_| "ERR MAXLEN can't be negative")?,
+            _ => return Err(SYNTAX.into()),
+        }
+    }
+    let items = call.server.keys.list(key)?;
+    let len = items.map_or(0, Keyed::len);
+    // As in Redis, 0 means that there is no limit, both for `MAXLEN` and for `COUNT`.
+    let most = if most == 0 { usize::MAX } else { most };
+    let skipped = usize::try_from(rank.unsigned_abs() - 1).unwrap_or(usize::MAX);
+    let wants = match count {
+        None => 1,
+        Some(0) => usize::MAX,
+        Some(count) => count,
+    };
+    let all = items.into_iter().flat_map(Keyed::iter).map(|(_, register)| item(register));
+    let found: Vec<usize> = if rank > 0 {
+        let found = (0..).zip(all).take(most).filter(|(_, item)| *item == wanted);
+        found.map(|(at, _)| at).skip(skipped).take(wants).collect()
+    } else {
+        // A negative rank searches from the end, but the answers count from the beginning.
+        let found = (0..len).rev().zip(all.rev()).take(most).filter(|(_, item)| *item == wanted);
+        found.map(|(at, _)| at).skip(skipped).take(wants).collect()
+    };
+    match (count, found.first()) {
+        (Some(_), _) => {
+            call.reply.list(found.len());
+            found.into_iter().for_each(|at| call.reply.number(at));
+        }
+        (None, Some(at)) => call.reply.number(*at),
+        (None, None) => call.reply.null(),
+    }
+    Ok(())
+}
+
+fn move_(call: &mut Call<'_>, [from_end, to_end]: [End; 2], until: Option<u64>) -> Outcome {
+    let (from, to) = (call.args[1], call.args[2]);
+    if call.server.keys.list(from)?.is_none() {
+        match until {
+            Some(until) => call.wait(&[from], until),
+            // Without a timeout, the command must not wait.
+            None => call.reply.null(),
+        }
+        return Ok(());
+    }
+    // The item must not be taken if the other key cannot hold it.
+    call.server.keys.list(to)?;
+    let only = call.server.keys.list(from)?.filter(|items| items.len() == 1 && from == to);
+    if let Some((_, register)) = only.and_then(|items| items.iter().next()) {
+        // Taking out the only item would remove the key, and its expiry.
+        let item = item(register).to_vec();
+        call.notify(b'l', if from_end == End::Left { "lpop" } else { "rpop" }, from);
+        call.notify(b'l', if to_end == End::Left { "lpush" } else { "rpush" }, to);
+        call.reply.bulk(&item);
+        return Ok(());
+    }
+    call.server.claim(|server| {
+        let mut items = server.keys.list(from).ok().flatten().into_iter().flat_map(|items| items.iter());
+        let next = if from_end == End::Left { items.next() } else { items.next_back() };
+        next.map_or(0, |(_, register)| item(register).len())
+    })?;
+    let Some(item) = take(call, from, from_end, 1).pop() else { return Ok(()) };
+    call.server.keys.update(to, |entry| entry.more.edit(|more| add(&mut more.list, to_end, &item)));
+    call.notify(b'l', if to_end == End::Left { "lpush" } else { "rpush" }, to);
+    call.server.grown(to);
+    call.reply.bulk(&item);
+    Ok(())
+}
+
+fn pop_or_wait(call: &mut Call<'_>, end: End) -> Outcome {
+    let args = call.args;
+    let (until, keys) = (call.timeout(args[args.len() - 1])?, &args[1..args.len() - 1]);
+    for key in keys {
+        if call.server.keys.list(key)?.is_some()
+            && let Some(item) = take(call, key, end, 1).first()
+        {
+            call.reply.list(2);
+            call.reply.bulk(key);
+            call.reply.bulk(item);
+            return Ok(());
+        }
+    }
+    call.wait(keys, until);
+    Ok(())
+}
+
+/// Runs `LMPOP`, or `BLMPOP`, whose first argument is a timeout.
+fn pop_from_any(call: &mut Call<'_>, at: usize) -> Outcome {
+    // `BLMPOP` has a timeout before the number of keys.
+    let until = if at == 2 { Some(call.timeout(call.args[1])?) } else { None };
+    let (keys, rest) = numbered_keys(call, at)?;
+    let end = End::named(rest.first().ok_or(SYNTAX)?)?;
+    let count = match &rest[1..] {
+        [] => 1,
+        [word, count] if word.eq_ignore_ascii_case(b"count") => {
+            let count = positive(count).ok().filter(|count| *count > 0);
+            count.ok_or("ERR count should be greater than 0")?
+        }
+        _ => return Err(SYNTAX.into()),
+    };
+    for key in keys {
+        if call.server.keys.list(key)?.is_some() {
+            let taken = take(call, key, end, count);
+            call.reply.list(2);
+            call.reply.bulk(key);
+            call.reply.bulks(&taken);
+            return Ok(());
+        }
+    }
+    match until {
+        Some(until) => call.wait(keys, until),
+        None => call.reply.no_list(),
+    }
+    Ok(())
+}
+
+impl Call<'_> {
+    /// Replaces the value of a key by a list.
+    pub(super) fn put_list(&mut self, key: &[u8], items: &[Vec<u8>], event: &'static str) {
+        // As in Redis, there are no empty lists, so the key is removed.
+        if items.is_empty() {
+            self.delete(key);
+            return;
+        }
+        self.server.keys.replace(key, |entry| {
+            entry.more.edit(|more| items.iter().for_each(|item| add(&mut more.list, End::Right, item)));
+        });
+        self.notify(b'l', event, key);
+        self.server.grown(key);
+    }
+}

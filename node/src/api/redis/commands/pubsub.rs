@@ -1,0 +1,204 @@
+//! Published messages: subscriptions, and delivery to the clients of this node and to other nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Call, Command, Kind, NONE, Outcome, matches, no_subcommand, other};
+use crate::api::redis::client::{Clients, Session};
+use crate::api::redis::reply::Reply;
+use crate::db::budget::{FREE_BYTES, size_of_all};
+use crate::db::{Channels, Message, Server};
+use crate::keyspace::entry::Blob;
+
+const fn control(name: &'static str, arity: i32, run: fn(&mut Call<'_>) -> Outcome) -> Command {
+    Command { name, arity, kind: Kind::Control, keys: NONE, run }
+}
+
+pub(super) const COMMANDS: &[Command] = &[
+    control("subscribe", -2, |call| subscribe(call, &EXACT)),
+    control("psubscribe", -2, |call| subscribe(call, &PATTERNS)),
+    control("ssubscribe", -2, |call| subscribe(call, &SHARDS)),
+    control("unsubscribe", -1, |call| unsubscribe(call, &EXACT)),
+    control("punsubscribe", -1, |call| unsubscribe(call, &PATTERNS)),
+    control("sunsubscribe", -1, |call| unsubscribe(call, &SHARDS)),
+    other("publish", 3, |call| publish(call, false)),
+    other("spublish", 3, |call| publish(call, true)),
+    other("pubsub", -2, pubsub),
+];
+
+/// One of the three kinds of subscriptions.
+struct Way {
+    /// The first words of the messages that confirm a beginning and an end.
+    words: [&'static [u8]; 2],
+    all: fn(&mut Channels) -> &mut BTreeMap<Blob, BTreeSet<usize>>,
+    own: fn(&mut Session) -> &mut BTreeSet<Blob>,
+    count: fn(&Session) -> usize,
+}
+
+const EXACT: Way = Way {
+    words: [b"subscribe", b"unsubscribe"],
+    all: |channels| &mut channels.exact,
+    own: |session| &mut session.channels,
+    count: Session::subscriptions,
+};
+const PATTERNS: Way = Way {
+    words: [b"psubscribe", b"punsubscribe"],
+    all: |channels| &mut channels.patterns,
+    own: |session| &mut session.patterns,
+    count: Session::subscriptions,
+};
+const SHARDS: Way = Way {
+    words: [b"ssubscribe", b"sunsubscribe"],
+    all: |channels| &mut channels.shards,
+    own: |session| &mut session.shard_channels,
+    count: |session| session.shard_channels.len(),
+};
+
+fn subscribe(call: &mut Call<'_>, way: &Way) -> Outcome {
+    // With the older protocol, messages could not be told from the answers of the transaction.
+    if call.session.is_in_transaction && !call.reply.is_resp3 {
+        return Err(format!("ERR '{}' command is not allowed in a transaction", call.word(0)).into());
+    }
+    // A full node still accepts ordinary subscriptions.
+    let size = size_of_all(call.args);
+    if size > FREE_BYTES {
+        call.server.claim(|_| size)?;
+    }
+    for channel in &call.args[1..] {
+        (way.own)(call.session).insert((*channel).into());
+        let subscribers = (way.all)(&mut call.server.channels).entry((*channel).into()).or_default();
+        subscribers.insert(call.session.slot);
+        confirm(call, way.words[0], Some(channel), way);
+    }
+    Ok(())
+}
+
+fn confirm(call: &mut Call<'_>, word: &[u8], channel: Option<&[u8]>, way: &Way) {
+    call.reply.push(3);
+    call.reply.bulk(word);
+    call.reply.maybe(channel);
+    call.reply.number((way.count)(call.session));
+}
+
+fn unsubscribe(call: &mut Call<'_>, way: &Way) -> Outcome {
+    let named: Vec<Blob> = match &call.args[1..] {
+        [] => (way.own)(call.session).iter().cloned().collect(),
+        named => named.iter().map(|channel| (*channel).into()).collect(),
+    };
+    // As in Redis, there is at least one confirmation.
+    if named.is_empty() {
+        confirm(call, way.words[1], None, way);
+    }
+    for channel in &named {
+        (way.own)(call.session).remove(channel);
+        leave((way.all)(&mut call.server.channels), channel, call.session.slot);
+        confirm(call, way.words[1], Some(channel), way);
+    }
+    Ok(())
+}
+
+fn leave(all: &mut BTreeMap<Blob, BTreeSet<usize>>, channel: &Blob, slot: usize) {
+    if let Some(subscribers) = all.get_mut(channel) {
+        subscribers.remove(&slot);
+        // `PUBSUB CHANNELS` lists only channels with subscribers.
+        if subscribers.is_empty() {
+            all.remove(channel);
+        }
+    }
+}
+
+fn publish(call: &mut Call<'_>, is_shard: bool) -> Outcome {
+    let message = Message { channel: call.args[1].into(), text: call.args[2].into(), is_shard };
+    // The clients of other nodes cannot be counted without asking these.
+    call.reply.number(call.server.channels.receivers(&message).count());
+    call.server.tell_peers(&message);
+    call.server.channels.messages.push_back(message);
+    Ok(())
+}
+
+impl Channels {
+    /// Returns the clients that receive a message. Those that subscribe to a pattern come with it.
+    fn receivers<'a>(&'a self, message: &'a Message) -> impl Iterator<Item = (usize, Option<&'a Blob>)> {
+        let exact = if message.is_shard { &self.shards } else { &self.exact };
+        let exact = exact.get(&message.channel).into_iter().flatten().map(|slot| (*slot, None));
+        // As in Redis, patterns do not apply to shard channels.
+        let patterns = self
+            .patterns
+            .iter()
+            .filter(|(pattern, _)| !message.is_shard && matches(pattern, &message.channel));
+        exact
+            .chain(patterns.flat_map(|(pattern, slots)| slots.iter().map(move |slot| (*slot, Some(pattern)))))
+    }
+}
+
+impl Server {
+    /// Delivers published messages to the client whose request is being carried out, and to the
+    /// others.
+    pub(in crate::api::redis) fn deliver(
+        &mut self,
+        others: &mut Clients,
+        session: &Session,
+        reply: &mut Reply,
+    ) {
+        // The creation of keys is published here, since it is known only after a command.
+        if self.keys.tells_new {
+            for key in std::mem::take(&mut self.keys.new) {
+                self.notify(b'n', "new", &key);
+            }
+        }
+        while let Some(message) = self.channels.messages.pop_front() {
+            for (slot, pattern) in self.channels.receivers(&message) {
+                // The client of the present request is taken out of the list, so its reply comes
+                // separately.
+                let reply = if slot == session.slot { Some(&mut *reply) } else { others.reply(slot) };
+                let Some(reply) = reply else { continue };
+                reply.push(3 + usize::from(pattern.is_some()));
+                reply.bulk(match (message.is_shard, pattern) {
+                    (true, _) => b"smessage",
+                    (false, None) => b"message",
+                    (false, Some(_)) => b"pmessage",
+                });
+                if let Some(pattern) = pattern {
+                    reply.bulk(pattern);
+                }
+                reply.bulk(&message.channel);
+                reply.bulk(&message.text);
+            }
+        }
+    }
+
+    /// Ends the subscriptions and the wait of a client.
+    pub(in crate::api::redis) fn forget(&mut self, session: &mut Session) {
+        // A later client may get the same slot, and must not receive these messages.
+        for way in [&EXACT, &PATTERNS, &SHARDS] {
+            for channel in std::mem::take((way.own)(session)) {
+                leave((way.all)(&mut self.channels), &channel, session.slot);
+            }
+        }
+        self.channels.monitors.remove(&session.slot);
+        self.give_up(session);
+    }
+}
+
+fn pubsub(call: &mut Call<'_>) -> Outcome {
+    let channels = &call.server.channels;
+    match (call.word(1).as_str(), &call.args[2..]) {
+        (what @ ("channels" | "shardchannels"), patterns @ ([] | [_])) => {
+            let all = if what == "channels" { &channels.exact } else { &channels.shards };
+            let pattern = patterns.first().copied().unwrap_or(b"*");
+            let found: Vec<&Blob> = all.keys().filter(|channel| matches(pattern, channel)).collect();
+            call.reply.list(found.len());
+            found.into_iter().for_each(|channel| call.reply.bulk(channel));
+        }
+        (what @ ("numsub" | "shardnumsub"), named) => {
+            let all = if what == "numsub" { &channels.exact } else { &channels.shards };
+            call.reply.list(named.len() * 2);
+            for channel in named {
+                call.reply.bulk(channel);
+                call.reply.number(all.get(*channel).map_or(0, BTreeSet::len));
+            }
+        }
+        ("numpat", []) => call.reply.number(channels.patterns.len()),
+        _ => return no_subcommand(call),
+    }
+    Ok(())
+}

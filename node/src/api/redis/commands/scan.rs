@@ -1,0 +1,154 @@
+//! Commands that iterate in pages. A cursor is the number of a remembered key, after which the next
+//! page begins.
+//!
+//! ```text
+//! cursor of SCAN = (number of the last key) * shards + shard      0 at the beginning and at the end
+//! ```
+
+use rejoin::{Keyed, Newtype};
+
+use super::{Call, Command, NONE, ONE, Outcome, SYNTAX, matches, positive, read};
+use crate::cluster::quorum::Level;
+use crate::keyspace::entry::decimal::text_of;
+use crate::keyspace::entry::{Blob, Kind};
+use crate::keyspace::sharding::Sharding;
+use crate::keyspace::{Position, after};
+
+pub(super) const COMMANDS: &[Command] = &[
+    read("scan", -2, NONE, scan),
+    read("sscan", -3, ONE, |call| {
+        scan_members(call, |call, page| {
+            let set = call.server.keys.set(call.args[1])?.map(Newtype::inner);
+            Ok(page.of(set, |_, _| None))
+        })
+    }),
+    read("hscan", -3, ONE, |call| {
+        scan_members(call, |call, page| {
+            Ok(page.of(call.server.keys.hash(call.args[1])?, |_, field| Some(field.read().into_owned())))
+        })
+    }),
+    read("zscan", -3, ONE, |call| {
+        scan_members(call, |call, page| {
+            Ok(page.of(call.server.keys.sorted(call.args[1])?, |_, field| {
+                Some(text_of(field.score()).into_bytes())
+            }))
+        })
+    }),
+];
+
+/// The options of a request for a page.
+struct Page<'a> {
+    last: Option<Blob>,
+    most: usize,
+    pattern: Option<&'a [u8]>,
+    kind: Option<String>,
+}
+
+/// The members of a page, each with its value if it has one; and the last member, unless the
+/// collection ends there.
+type Found = (Vec<(Blob, Option<Vec<u8>>)>, Option<Blob>);
+
+impl<'a> Page<'a> {
+    fn read(call: &Call<'a>, at: usize) -> Outcome<Self> {
+        let mut page = Page { last: None, most: 10, pattern: None, kind: None };
+        for pair in call.args[at..].chunks(2) {
+            match pair {
+                [word, pattern] if word.eq_ignore_ascii_case(b"match") => page.pattern = Some(pattern),
+                [word, count] if word.eq_ignore_ascii_case(b"count") => {
+                    page.most = positive(count)?;
+                    if page.most == 0 {
+                        return Err(SYNTAX.into());
+                    }
+                }
+                // Only `SCAN` has this option, since members have no types.
+                [word, kind] if word.eq_ignore_ascii_case(b"type") && at == 2 => {
+                    page.kind = Some(String::from_utf8_lossy(kind).to_lowercase());
+                }
+                _ => return Err(SYNTAX.into()),
+            }
+        }
+        Ok(page)
+    }
+
+    fn wants(&self, key: &[u8]) -> bool {
+        self.pattern.is_none_or(|pattern| matches(pattern, key))
+    }
+
+    /// Returns the next members of a collection.
+    fn of<S>(&self, members: Option<&Keyed<Blob, S>>, value: impl Fn(&Blob, &S) -> Option<Vec<u8>>) -> Found {
+        let Some(members) = members else { return (Vec::new(), None) };
+        let (mut found, mut last) = (Vec::new(), None);
+        let mut rest = after(members, self.last.as_ref());
+        for (member, inner) in rest.by_ref().take(self.most) {
+            if self.wants(member) {
+                found.push((member.clone(), value(member, inner)));
+            }
+            // Members that the pattern excludes count as well, so a page takes a bounded time.
+            last = Some(member);
+        }
+        // A cursor of 0 tells the client that the collection ends here.
+        let last = last.filter(|_| rest.next().is_some()).cloned();
+        (found, last)
+    }
+}
+
+fn cursor(call: &Call<'_>, at: usize) -> Outcome<u64> {
+    let text = str::from_utf8(call.args[at]).ok();
+    text.and_then(|text| text.parse().ok()).ok_or_else(|| "ERR invalid cursor".into())
+}
+
+/// Returns the shard in which a scan continues.
+pub(in crate::api::redis) fn shard_of_cursor(sharding: Sharding, cursor: &[u8]) -> usize {
+    let cursor = str::from_utf8(cursor).ok().and_then(|cursor| cursor.parse::<u64>().ok());
+    (cursor.unwrap_or_default() % sharding.count() as u64) as usize
+}
+
+fn scan(call: &mut Call<'_>) -> Outcome {
+    let (cursor, page) = (cursor(call, 1)?, Page::read(call, 2)?);
+    let shards = call.server.keys.all.len() as u64;
+    let last = call.server.cursors.find(cursor / shards).cloned();
+    let mut next: Option<Position> = Some(((cursor % shards) as usize, last));
+    let (mut found, mut seen) = (Vec::new(), 0);
+    // Only the first shard was opened for this request, and only about it were other nodes asked.
+    let is_ready = |shard: usize| {
+        shard as u64 == cursor % shards || call.session.level == Level::One && call.server.has_open(shard)
+    };
+    while let Some(place) = next.take_if(|(shard, _)| seen < page.most && is_ready(*shard)) {
+        let (keys, more) = call.server.keys.page(place, page.most - seen);
+        seen += keys.len();
+        found.extend(keys.into_iter().filter(|key| page.wants(key)).cloned());
+        next = more;
+    }
+    // Keys of other types count as well, so a page takes a bounded time.
+    if let Some(kind) = &page.kind {
+        let is_wanted =
+            |key: &Blob| call.view(key).and_then(|view| view.kind()).map(Kind::name) == Some(kind);
+        found.retain(is_wanted);
+    }
+    // At the beginning of a shard there is no last key, and 0 stands for its number.
+    let cursor = next.map_or(0, |(shard, last)| {
+        last.map_or(0, |last| call.server.cursors.keep(last)) * shards + shard as u64
+    });
+    call.reply.list(2);
+    call.reply.bulk(cursor.to_string().as_bytes());
+    call.reply.list(found.len());
+    found.iter().for_each(|key| call.reply.bulk(key));
+    Ok(())
+}
+
+fn scan_members(call: &mut Call<'_>, find: fn(&Call<'_>, &Page<'_>) -> Outcome<Found>) -> Outcome {
+    let (cursor, mut page) = (cursor(call, 2)?, Page::read(call, 3)?);
+    page.last = call.server.cursors.find(cursor).cloned();
+    let (found, last) = find(call, &page)?;
+    let cursor = last.map_or(0, |last| call.server.cursors.keep(last));
+    call.reply.list(2);
+    call.reply.bulk(cursor.to_string().as_bytes());
+    call.reply.list(found.iter().map(|(_, value)| 1 + usize::from(value.is_some())).sum());
+    for (member, value) in &found {
+        call.reply.bulk(member);
+        if let Some(value) = value {
+            call.reply.bulk(value);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,238 @@
+//! Sets of strings.
+
+use std::collections::BTreeSet;
+
+use rejoin::{Newtype, OrSet};
+
+use super::hashes::some;
+use super::{ALL, Call, Command, ONE, Outcome, SYNTAX, TWO, positive, read, whole, write};
+use crate::db::budget::size_of_all;
+use crate::keyspace::entry::Blob;
+use crate::keyspace::random;
+
+pub(super) const COMMANDS: &[Command] = &[
+    write("sadd", -3, ONE, add),
+    write("srem", -3, ONE, remove),
+    read("scard", 2, ONE, len),
+    read("sismember", 3, ONE, contains),
+    read("smismember", -3, ONE, contains_each),
+    read("smembers", 2, ONE, members),
+    read("srandmember", -2, ONE, any),
+    write("spop", -2, ONE, pop),
+    write("smove", 4, TWO, move_),
+    read("sinter", -2, ALL, |call| combine(call, Combined::Intersection)),
+    read("sunion", -2, ALL, |call| combine(call, Combined::Union)),
+    read("sdiff", -2, ALL, |call| combine(call, Combined::Difference)),
+    write("sinterstore", -3, ALL, |call| store(call, Combined::Intersection, "sinterstore")),
+    write("sunionstore", -3, ALL, |call| store(call, Combined::Union, "sunionstore")),
+    write("sdiffstore", -3, ALL, |call| store(call, Combined::Difference, "sdiffstore")),
+    read("sintercard", -3, super::COUNTED, count_common),
+];
+
+fn add(call: &mut Call<'_>) -> Outcome {
+    let (key, members) = (call.args[1], &call.args[2..]);
+    call.server.keys.set(key)?;
+    // Members that are already present are added again. Otherwise a concurrent removal on another
+    // node would remove them.
+    let new = call.server.keys.update(key, |entry| {
+        entry.more.edit(|more| {
+            let before = more.set.len();
+            more.set.extend(members.iter().map(|member| Blob::from(*member)));
+            more.set.len() - before
+        })
+    });
+    if new > 0 {
+        call.notify(b's', "sadd", key);
+    }
+    call.reply.number(new);
+    Ok(())
+}
+
+/// Removes members. Returns how many of them were in the set.
+fn take(call: &mut Call<'_>, key: &[u8], members: &[&[u8]], event: &'static str) -> usize {
+    let count = call.server.keys.update(key, |entry| {
+        entry.more.edit(|more| members.iter().filter(|member| more.set.remove(**member)).count())
+    });
+    if count > 0 {
+        call.notify(b's', event, key);
+        call.note_end(key);
+    }
+    count
+}
+
+fn remove(call: &mut Call<'_>) -> Outcome {
+    let args = call.args;
+    let is_there = call.server.keys.set(args[1])?.is_some();
+    let count = if is_there { take(call, args[1], &args[2..], "srem") } else { 0 };
+    call.reply.number(count);
+    Ok(())
+}
+
+fn len(call: &mut Call<'_>) -> Outcome {
+    let len = call.server.keys.set(call.args[1])?.map_or(0, OrSet::len);
+    call.reply.number(len);
+    Ok(())
+}
+
+fn contains(call: &mut Call<'_>) -> Outcome {
+    let set = call.server.keys.set(call.args[1])?;
+    call.reply.flag(set.is_some_and(|set| set.contains(call.args[2])));
+    Ok(())
+}
+
+fn contains_each(call: &mut Call<'_>) -> Outcome {
+    let set = call.server.keys.set(call.args[1])?;
+    call.reply.list(call.args.len() - 2);
+    call.args[2..].iter().for_each(|member| call.reply.flag(set.is_some_and(|set| set.contains(*member))));
+    Ok(())
+}
+
+fn members(call: &mut Call<'_>) -> Outcome {
+    let set = call.server.keys.set(call.args[1])?;
+    call.reply.set(set.map_or(0, OrSet::len));
+    set.into_iter().flat_map(OrSet::iter).for_each(|member| call.reply.bulk(member));
+    Ok(())
+}
+
+fn any(call: &mut Call<'_>) -> Outcome {
+    let set = call.server.keys.set(call.args[1]);
+    match call.args[2..] {
+        [] => {
+            let found = set?.and_then(|set| random(set.inner()));
+            call.reply.maybe(found.map(|(member, _)| &**member));
+        }
+        [count] => {
+            let count = whole(count)?;
+            if count < -(i64::MAX / 2) {
+                return Err("ERR value is out of range".into());
+            }
+            let found = set?.map_or_else(Vec::new, |set| some(set.inner(), count));
+            call.reply.list(found.len());
+            found.into_iter().for_each(|(member, _)| call.reply.bulk(member));
+        }
+        _ => return Err(SYNTAX.into()),
+    }
+    Ok(())
+}
+
+fn pop(call: &mut Call<'_>) -> Outcome {
+    let key = call.args[1];
+    let count = match call.args[2..] {
+        [] => None,
+        [count] => Some(positive(count)?),
+        _ => return Err(SYNTAX.into()),
+    };
+    let set = call.server.keys.set(key)?;
+    let wanted = i64::try_from(count.unwrap_or(1)).unwrap_or(i64::MAX);
+    let found: Vec<Blob> = set.map_or_else(Vec::new, |set| {
+        some(set.inner(), wanted).into_iter().map(|(member, _)| member.clone()).collect()
+    });
+    let members: Vec<&[u8]> = found.iter().map(|member| &**member).collect();
+    if !members.is_empty() {
+        take(call, key, &members, "spop");
+    }
+    if count.is_some() {
+        call.reply.set(members.len());
+        members.iter().for_each(|member| call.reply.bulk(member));
+    } else {
+        call.reply.maybe(members.first().copied());
+    }
+    Ok(())
+}
+
+fn move_(call: &mut Call<'_>) -> Outcome {
+    let (from, to, member) = (call.args[1], call.args[2], call.args[3]);
+    // The types of both keys are checked before anything changes.
+    let is_there = call.server.keys.set(from)?.map(|set| set.contains(member));
+    // As in Redis, the other key may have any type if the first one is missing.
+    if is_there.is_some() {
+        call.server.keys.set(to)?;
+    }
+    let is_there = is_there == Some(true);
+    // As in Redis, a move within one set changes nothing.
+    if is_there && from != to {
+        take(call, from, &[member], "srem");
+        // A member that is already present is added again, as SADD does.
+        let is_new =
+            call.server.keys.update(to, |entry| entry.more.edit(|more| more.set.insert(Blob::from(member))));
+        if is_new {
+            call.notify(b's', "sadd", to);
+        }
+    }
+    call.reply.flag(is_there);
+    Ok(())
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Combined {
+    Union,
+    Intersection,
+    Difference,
+}
+
+/// Combines the sets of some keys. An intersection stops after `most` members.
+fn combined(call: &Call<'_>, keys: &[&[u8]], how: Combined, most: usize) -> Outcome<Vec<Blob>> {
+    // Apart from the first key, a repeated one does not change the result.
+    let mut seen = BTreeSet::new();
+    let keys = keys.iter().enumerate().filter(|(at, key)| *at == 0 || seen.insert(**key));
+    let sets: Vec<Option<&OrSet<Blob>>> =
+        keys.map(|(_, key)| call.server.keys.set(key)).collect::<Result<_, _>>()?;
+    Ok(match how {
+        Combined::Union => {
+            let all: BTreeSet<&Blob> = sets.into_iter().flatten().flat_map(OrSet::iter).collect();
+            all.into_iter().cloned().collect()
+        }
+        // A missing key is an empty set, so the intersection is empty as well.
+        Combined::Intersection => {
+            let Some(mut sets) = sets.into_iter().collect::<Option<Vec<_>>>() else { return Ok(Vec::new()) };
+            // The smallest set bounds the number of lookups.
+            sets.sort_by_key(|set| set.len());
+            let Some((first, others)) = sets.split_first() else { return Ok(Vec::new()) };
+            let common = first.iter().filter(|member| others.iter().all(|set| set.contains(&***member)));
+            common.take(most).cloned().collect()
+        }
+        Combined::Difference => {
+            let Some((first, others)) = sets.split_first() else { return Ok(Vec::new()) };
+            let is_left = |member: &&Blob| !others.iter().flatten().any(|set| set.contains(&***member));
+            first.iter().flat_map(|set| set.iter()).filter(is_left).cloned().collect()
+        }
+    })
+}
+
+fn combine(call: &mut Call<'_>, how: Combined) -> Outcome {
+    let found = combined(call, &call.args[1..], how, usize::MAX)?;
+    call.reply.set(found.len());
+    found.iter().for_each(|member| call.reply.bulk(member));
+    Ok(())
+}
+
+fn store(call: &mut Call<'_>, how: Combined, event: &'static str) -> Outcome {
+    let (key, keys) = (call.args[1], &call.args[2..]);
+    let found = combined(call, keys, how, usize::MAX)?;
+    let len = found.len();
+    // As in Redis, an empty result removes the key.
+    if found.is_empty() {
+        call.delete(key);
+    } else {
+        call.server.claim(|_| size_of_all(&found))?;
+        call.server.keys.replace(key, |entry| entry.more.edit(|more| more.set.extend(found)));
+        call.notify(b's', event, key);
+    }
+    call.reply.number(len);
+    Ok(())
+}
+
+fn count_common(call: &mut Call<'_>) -> Outcome {
+    let (keys, rest) = super::numbered_keys(call, 1)?;
+    let most = match rest {
+        [] => 0,
+        [word, most] if word.eq_ignore_ascii_case(b"limit") => {
+            positive(most).map_err(|_| "ERR LIMIT can't be negative")?
+        }
+        _ => return Err(SYNTAX.into()),
+    };
+    // As in Redis, a limit of 0 means that there is none.
+    let found = combined(call, keys, Combined::Intersection, if most == 0 { usize::MAX } else { most })?;
+    call.reply.number(found.len());
+    Ok(())
+}

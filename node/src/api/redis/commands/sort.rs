@@ -1,0 +1,179 @@
+//! `SORT`: the members of a list or a set, ordered by themselves or by the values of other keys.
+
+use std::borrow::Cow;
+use std::cmp::Ordering;
+
+use rejoin::{Keyed, OrSet};
+
+use super::{Call, Command, ONE, Outcome, SYNTAX, read, whole, write};
+use crate::db::budget::{ELEMENT_BYTES, Lease};
+use crate::keyspace::WRONG_TYPE;
+use crate::keyspace::entry::decimal::float;
+use crate::keyspace::entry::{Blob, Field};
+
+pub(super) const COMMANDS: &[Command] =
+    &[write("sort", -2, ONE, |call| sort(call, true)), read("sort_ro", -2, ONE, |call| sort(call, false))];
+
+#[derive(Default)]
+struct Options<'a> {
+    by: Option<&'a [u8]>,
+    get: Vec<&'a [u8]>,
+    limit: Option<(i64, i64)>,
+    is_descending: bool,
+    is_text: bool,
+    store: Option<&'a [u8]>,
+}
+
+impl<'a> Options<'a> {
+    fn read(args: &[&'a [u8]], may_store: bool) -> Outcome<Self> {
+        let (mut options, mut rest) = (Options::default(), &args[2..]);
+        while let [word, after @ ..] = rest {
+            rest = match (word.to_ascii_lowercase().as_slice(), after) {
+                (b"asc", after) => {
+                    options.is_descending = false;
+                    after
+                }
+                (b"desc", after) => {
+                    options.is_descending = true;
+                    after
+                }
+                (b"alpha", after) => {
+                    options.is_text = true;
+                    after
+                }
+                (b"limit", [offset, count, after @ ..]) => {
+                    options.limit = Some((whole(offset)?, whole(count)?));
+                    after
+                }
+                (b"store", [key, after @ ..]) if may_store => {
+                    options.store = Some(key);
+                    after
+                }
+                (b"by", [pattern, after @ ..]) => {
+                    options.by = Some(pattern);
+                    after
+                }
+                (b"get", [pattern, after @ ..]) => {
+                    options.get.push(pattern);
+                    after
+                }
+                _ => return Err(SYNTAX.into()),
+            };
+        }
+        Ok(options)
+    }
+}
+
+/// Returns the value that a pattern names for a member: the text of a key, or a field if the
+/// pattern contains `->`.
+fn look_up<'a>(call: &'a Call<'_>, pattern: &[u8], member: &'a [u8]) -> Option<Cow<'a, [u8]>> {
+    if pattern == b"#" {
+        return Some(Cow::Borrowed(member));
+    }
+    // As in Redis, `GET` finds nothing with a pattern that has no star.
+    let star = pattern.iter().position(|byte| *byte == b'*')?;
+    let (before, after) = (&pattern[..star], &pattern[star + 1..]);
+    // As in Redis, an arrow at the end of the pattern is a part of the key.
+    let arrow = after.windows(2).position(|pair| pair == b"->").filter(|at| at + 2 < after.len());
+    match arrow {
+        Some(arrow) => {
+            let key = [before, member, &after[..arrow]].concat();
+            let hash = call.server.keys.hash(&key).ok()??;
+            hash.get(&after[arrow + 2..]).map(Field::read)
+        }
+        None => call.server.keys.text(&[before, member, after].concat()).ok()?,
+    }
+}
+
+fn sort(call: &mut Call<'_>, may_store: bool) -> Outcome {
+    let options = Options::read(call.args, may_store)?;
+    let (rows, lease) = rows(call, call.args[1], &options)?;
+    if let Some(to) = options.store {
+        call.server.claim(|_| lease.added())?;
+        let items: Vec<Vec<u8>> = rows.into_iter().map(Option::unwrap_or_default).collect();
+        call.put_list(to, &items, "sortstore");
+        call.reply.number(items.len());
+    } else {
+        // The reply has a lease of its own, and the rows are freed as it grows.
+        drop(lease);
+        call.reply.list(rows.len());
+        rows.into_iter().for_each(|text| call.reply.maybe(text.as_deref()));
+    }
+    Ok(())
+}
+
+/// Returns the estimated memory for the list that a request would store now; 0 if it would fail.
+pub(super) fn stored_size(call: &mut Call<'_>, args: &[&[u8]]) -> usize {
+    let rows = Options::read(args, true).and_then(|options| rows(call, args[1], &options));
+    rows.map_or(0, |(_, lease)| lease.added())
+}
+
+/// Returns the result, with the lease for it.
+fn rows(call: &mut Call<'_>, key: &[u8], options: &Options<'_>) -> Outcome<(Vec<Option<Vec<u8>>>, Lease)> {
+    // A pattern without a star names the same key for all members. Redis then keeps their order.
+    let is_sorted = options.by.is_none_or(|by| by.contains(&b'*'));
+    let is_ranked = call.view(key).is_some_and(|view| view.sorted().is_some());
+    let members: Vec<Blob> = if is_ranked {
+        let ranks = call.server.keys.ranks(key);
+        ranks.map_or_else(Vec::new, |ranks| {
+            ranks.rows(0..ranks.len()).map(|(_, member)| member.clone()).collect()
+        })
+    } else if let Some(view) = call.view(key) {
+        let items = view.list().into_iter().flat_map(Keyed::iter).filter_map(|(_, item)| item.get());
+        let members = view.set().into_iter().flat_map(OrSet::iter);
+        if view.list().is_none() && view.set().is_none() {
+            return Err(WRONG_TYPE.into());
+        }
+        items.chain(members).cloned().collect()
+    } else {
+        Vec::new()
+    };
+    let mut order: Vec<usize> = (0..members.len()).collect();
+    if is_sorted {
+        let weights: Vec<Option<Cow<'_, [u8]>>> =
+            members.iter().map(|member| look_up(call, options.by.unwrap_or(b"#"), member)).collect();
+        let mut numbers = Vec::new();
+        if !options.is_text {
+            // As in Redis, a member without a weight counts as 0.
+            let number =
+                |weight: &Option<Cow<'_, [u8]>>| weight.as_ref().map_or(Some(0.0), |weight| float(weight));
+            let all: Option<Vec<f64>> = weights.iter().map(number).collect();
+            numbers = all.ok_or("ERR One or more scores can't be converted into double")?;
+        }
+        order.sort_by(|a, b| {
+            let by_weight = if options.is_text {
+                weights[*a].cmp(&weights[*b])
+            } else {
+                numbers[*a].partial_cmp(&numbers[*b]).unwrap_or(Ordering::Equal)
+            };
+            // As in Redis, members with equal weights are ordered by themselves.
+            by_weight.then_with(|| members[*a].cmp(&members[*b]))
+        });
+    }
+    let is_list = matches!(call.server.keys.list(key), Ok(Some(_)));
+    // The members of a set that is not sorted have no order to reverse.
+    if options.is_descending && (is_sorted || is_ranked || is_list) {
+        order.reverse();
+    }
+    if let Some((offset, count)) = options.limit {
+        // A negative offset counts as 0, and a negative count as all.
+        let offset = usize::try_from(offset).unwrap_or_default().min(order.len());
+        order.drain(..offset);
+        order.truncate(usize::try_from(count).unwrap_or(usize::MAX));
+    }
+    let get: &[&[u8]] = if options.get.is_empty() { &[b"#"] } else { &options.get };
+    let found = order.iter().flat_map(|at| get.iter().map(|pattern| look_up(call, pattern, &members[*at])));
+    // The result is counted before it is copied. Its length alone may be too much.
+    let (len, mut lease) = (order.len().saturating_mul(get.len()), Lease::default());
+    lease.add(len.saturating_mul(if options.store.is_some() {
+        ELEMENT_BYTES
+    } else {
+        size_of::<Vec<u8>>()
+    }))?;
+    let mut copies = Vec::with_capacity(len);
+    for text in found {
+        lease.add(text.as_ref().map_or(0, |text| text.len()))?;
+        copies.push(text.map(Cow::into_owned));
+    }
+    Ok((copies, lease))
+}

@@ -1,0 +1,356 @@
+//! Strings: values that are a text or bytes.
+
+use super::expiry::{Unit, deadline, options};
+use super::{
+    ALL, Call, Command, ONE, Outcome, SYNTAX, TWO, positive, range, read, whole, write, wrong_number,
+};
+use crate::db::budget::Lease;
+use crate::keyspace::WRONG_TYPE;
+use crate::keyspace::entry::{NEVER, Text, rewrite, set};
+
+pub(super) const COMMANDS: &[Command] = &[
+    read("get", 2, ONE, get),
+    write("set", -3, ONE, set_),
+    write("setnx", 3, ONE, set_new),
+    write("setex", 4, ONE, |call| set_for(call, Unit::Seconds)),
+    write("psetex", 4, ONE, |call| set_for(call, Unit::Millis)),
+    write("getset", 3, ONE, get_set),
+    write("getdel", 2, ONE, get_delete),
+    write("getex", -2, ONE, get_and_expire),
+    write("delifeq", 3, ONE, delete_if_equal),
+    read("mget", -2, ALL, get_many),
+    write("mset", -3, (1, -1, 2), set_many),
+    write("msetnx", -3, (1, -1, 2), set_many_new),
+    write("append", 3, ONE, append),
+    read("strlen", 2, ONE, len),
+    read("getrange", 4, ONE, get_range),
+    read("substr", 4, ONE, get_range),
+    write("setrange", 4, ONE, set_range),
+    read("lcs", -3, TWO, common),
+];
+
+/// The most bytes of a string.
+pub(super) const LONGEST: usize = 64 << 20;
+const TOO_LONG: &str = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
+
+impl Call<'_> {
+    /// Sets a string with its expiry, or [`NEVER`].
+    pub(super) fn put(&mut self, key: &[u8], text: &[u8], until: u64) {
+        self.server.keys.write(key, |entry| set(entry, Text::new(text, until)));
+        self.notify(b'$', "set", key);
+        if until != NEVER {
+            self.notify(b'g', "expire", key);
+        }
+    }
+
+    /// Returns a copy of a string that is to be changed, with zeros appended up to `len` bytes.
+    pub(super) fn padded(&mut self, key: &[u8], len: usize) -> Outcome<Vec<u8>> {
+        let len = self.server.keys.text(key)?.map_or(0, |text| text.len()).max(len);
+        if len > LONGEST {
+            return Err(TOO_LONG.into());
+        }
+        self.server.claim(|_| len)?;
+        let mut text = Vec::with_capacity(len);
+        text.extend_from_slice(&self.server.keys.text(key)?.unwrap_or_default());
+        text.resize(len, 0);
+        Ok(text)
+    }
+
+    /// Replaces a string by one that was made from it. The expiry stays.
+    pub(super) fn change(&mut self, key: &[u8], text: Vec<u8>, event: &'static str) {
+        self.server.keys.write(key, |entry| rewrite(entry, text));
+        self.notify(b'$', event, key);
+    }
+}
+
+fn get(call: &mut Call<'_>) -> Outcome {
+    let text = call.server.keys.text(call.args[1])?;
+    call.reply.maybe(text.as_deref());
+    let count = if text.is_some() { &mut call.server.stats.hits } else { &mut call.server.stats.misses };
+    *count += 1;
+    Ok(())
+}
+
+fn set_(call: &mut Call<'_>) -> Outcome {
+    let (key, text) = (call.args[1], call.args[2]);
+    // Without options, the old value need not be read.
+    if call.args.len() == 3 {
+        call.put(key, text, NEVER);
+        call.reply.ok();
+        return Ok(());
+    }
+    let mut returns_old = false;
+    let (mut if_present, mut if_equal) = (None, None);
+    let (mut until, mut keeps) = (None, false);
+    let mut at = 3;
+    while at < call.args.len() {
+        match call.word(at).as_str() {
+            "nx" if if_present.is_none() && if_equal.is_none() => if_present = Some(false),
+            "xx" if if_present.is_none() && if_equal.is_none() => if_present = Some(true),
+            "ifeq" if if_present.is_none() && if_equal.is_none() && at + 1 < call.args.len() => {
+                at += 1;
+                if_equal = Some(call.args[at]);
+            }
+            "get" => returns_old = true,
+            "keepttl" if until.is_none() => keeps = true,
+            word => {
+                let unit =
+                    Unit::named(word).filter(|_| until.is_none() && !keeps && at + 1 < call.args.len());
+                let unit = unit.ok_or(SYNTAX)?;
+                at += 1;
+                until = Some(deadline(call, call.args[at], unit, true)?);
+            }
+        }
+        at += 1;
+    }
+    // As in Redis, `SET` with `GET` refuses to replace a value of another type.
+    let view = call.view(key);
+    let is_text = view.is_none_or(|view| view.read().is_some());
+    if (returns_old || if_equal.is_some()) && !is_text {
+        return Err(WRONG_TYPE.into());
+    }
+    let old = view.and_then(|view| view.read().map(std::borrow::Cow::into_owned));
+    // Both conditions hold only on this node: see `docs/redis.md`.
+    let is_set = if_present.is_none_or(|is_present| is_present == view.is_some())
+        && if_equal.is_none_or(|expected| old.as_deref() == Some(expected));
+    if is_set && keeps {
+        call.change(key, text.into(), "set");
+    } else if is_set {
+        call.put(key, text, until.unwrap_or(NEVER));
+    }
+    match (returns_old, is_set) {
+        // With `GET`, the answer is the old value even if nothing was set.
+        (true, _) => call.reply.maybe(old.as_deref()),
+        (false, true) => call.reply.ok(),
+        (false, false) => call.reply.null(),
+    }
+    Ok(())
+}
+
+fn set_new(call: &mut Call<'_>) -> Outcome {
+    let is_new = !call.server.keys.has(call.args[1]);
+    if is_new {
+        call.put(call.args[1], call.args[2], NEVER);
+    }
+    call.reply.flag(is_new);
+    Ok(())
+}
+
+fn set_for(call: &mut Call<'_>, unit: Unit) -> Outcome {
+    let until = deadline(call, call.args[2], unit, true)?;
+    call.put(call.args[1], call.args[3], until);
+    call.reply.ok();
+    Ok(())
+}
+
+fn get_set(call: &mut Call<'_>) -> Outcome {
+    let old = call.server.keys.text(call.args[1])?.map(std::borrow::Cow::into_owned);
+    call.put(call.args[1], call.args[2], NEVER);
+    call.reply.maybe(old.as_deref());
+    Ok(())
+}
+
+fn get_delete(call: &mut Call<'_>) -> Outcome {
+    let old = call.server.keys.text(call.args[1])?.map(std::borrow::Cow::into_owned);
+    if old.is_some() {
+        call.delete(call.args[1]);
+    }
+    call.reply.maybe(old.as_deref());
+    Ok(())
+}
+
+fn get_and_expire(call: &mut Call<'_>) -> Outcome {
+    let key = call.args[1];
+    let until = options(call, 2)?;
+    let old = call.server.keys.text(key)?.map(std::borrow::Cow::into_owned);
+    if old.is_some()
+        && let Some(until) = until
+    {
+        call.expire(key, until);
+    }
+    call.reply.maybe(old.as_deref());
+    Ok(())
+}
+
+fn delete_if_equal(call: &mut Call<'_>) -> Outcome {
+    let is_equal = call.server.keys.text(call.args[1])?.as_deref() == Some(call.args[2]);
+    let is_gone = is_equal && call.delete(call.args[1]);
+    call.reply.flag(is_gone);
+    Ok(())
+}
+
+fn get_many(call: &mut Call<'_>) -> Outcome {
+    call.reply.list(call.args.len() - 1);
+    for key in &call.args[1..] {
+        // As in Redis, a value of another type counts as missing.
+        let text = call.server.keys.get(key).and_then(|entry| entry.view().read());
+        call.reply.maybe(text.as_deref());
+    }
+    Ok(())
+}
+
+fn set_many(call: &mut Call<'_>) -> Outcome {
+    // The arity demands only one pair, so a key without a text is found here.
+    if call.args.len().is_multiple_of(2) {
+        return Err(wrong_number("mset"));
+    }
+    for pair in call.args[1..].chunks(2) {
+        call.put(pair[0], pair[1], NEVER);
+    }
+    call.reply.ok();
+    Ok(())
+}
+
+fn set_many_new(call: &mut Call<'_>) -> Outcome {
+    if call.args.len().is_multiple_of(2) {
+        return Err(wrong_number("msetnx"));
+    }
+    // The keys are set only if all of them are new.
+    let is_new = call.args[1..].chunks(2).all(|pair| !call.server.keys.has(pair[0]));
+    if is_new {
+        for pair in call.args[1..].chunks(2) {
+            call.put(pair[0], pair[1], NEVER);
+        }
+    }
+    call.reply.flag(is_new);
+    Ok(())
+}
+
+fn append(call: &mut Call<'_>) -> Outcome {
+    let (key, more) = (call.args[1], call.args[2]);
+    let end = call.server.keys.text(key)?.map_or(0, |text| text.len());
+    let mut text = call.padded(key, end + more.len())?;
+    text[end..].copy_from_slice(more);
+    let len = text.len();
+    call.change(key, text, "append");
+    call.reply.number(len);
+    Ok(())
+}
+
+fn len(call: &mut Call<'_>) -> Outcome {
+    let len = call.server.keys.text(call.args[1])?.map_or(0, |text| text.len());
+    call.reply.number(len);
+    Ok(())
+}
+
+fn get_range(call: &mut Call<'_>) -> Outcome {
+    let (start, end) = (whole(call.args[2])?, whole(call.args[3])?);
+    let text = call.server.keys.text(call.args[1])?.unwrap_or_default();
+    call.reply.bulk(range(start, end, text.len()).map_or(&[], |range| &text[range]));
+    Ok(())
+}
+
+fn set_range(call: &mut Call<'_>) -> Outcome {
+    let (key, part) = (call.args[1], call.args[3]);
+    let offset = usize::try_from(whole(call.args[2])?).map_err(|_| "ERR offset is out of range")?;
+    let old = call.server.keys.text(key)?;
+    // Redis does not create or lengthen a text for an empty part.
+    if part.is_empty() {
+        let len = old.map_or(0, |text| text.len());
+        call.reply.number(len);
+        return Ok(());
+    }
+    let end = offset.saturating_add(part.len());
+    // As in Redis, zeros fill the gap before the new part.
+    let mut text = call.padded(key, end)?;
+    text[offset..end].copy_from_slice(part);
+    let len = text.len();
+    call.change(key, text, "setrange");
+    call.reply.number(len);
+    Ok(())
+}
+
+/// Finds the longest common subsequence of two strings.
+#[allow(clippy::many_single_char_names, reason = "the usual ones of this algorithm")]
+fn common(call: &mut Call<'_>) -> Outcome {
+    /// The most pairs of bytes that are compared. The table below has an entry of four bytes for
+    /// each.
+    const MOST: usize = 16 << 20;
+
+    let read = |key: &[u8]| -> Outcome<Vec<u8>> {
+        let text =
+            call.server.keys.text(key).map_err(|_| "ERR The specified keys must contain string values")?;
+        Ok(text.unwrap_or_default().into_owned())
+    };
+    let (a, b) = (read(call.args[1])?, read(call.args[2])?);
+    let (mut wants_len, mut wants_places, mut with_len, mut least) = (false, false, false, 0);
+    let mut at = 3;
+    while at < call.args.len() {
+        match call.word(at).as_str() {
+            "len" => wants_len = true,
+            "idx" => wants_places = true,
+            "withmatchlen" => with_len = true,
+            "minmatchlen" if at + 1 < call.args.len() => {
+                at += 1;
+                // As in Redis, a negative length counts as 0.
+                least = positive(call.args[at]).unwrap_or_default();
+            }
+            _ => return Err(SYNTAX.into()),
+        }
+        at += 1;
+    }
+    if wants_len && wants_places {
+        return Err("ERR If you want both the length and indexes, please just use IDX.".into());
+    }
+    if a.len().saturating_mul(b.len()) > MOST {
+        return Err("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len".into());
+    }
+    let width = b.len() + 1;
+    let mut table = Lease::default();
+    table.add((a.len() + 1) * width * size_of::<u32>())?;
+    let mut lens = vec![0_u32; (a.len() + 1) * width];
+    for i in 1..=a.len() {
+        for j in 1..=b.len() {
+            lens[i * width + j] = if a[i - 1] == b[j - 1] {
+                lens[(i - 1) * width + j - 1] + 1
+            } else {
+                lens[(i - 1) * width + j].max(lens[i * width + j - 1])
+            };
+        }
+    }
+    // The way back through the table yields the matches, the last one first.
+    let (mut i, mut j, mut found, mut runs) =
+        (a.len(), b.len(), Vec::new(), Vec::<(usize, usize, usize)>::new());
+    while i > 0 && j > 0 {
+        if a[i - 1] == b[j - 1] {
+            (i, j) = (i - 1, j - 1);
+            found.push(a[i]);
+            // A run grows to the front while its matches are neighbours in both texts.
+            match runs.last_mut() {
+                Some((x, y, len)) if *x == i + 1 && *y == j + 1 => (*x, *y, *len) = (i, j, *len + 1),
+                _ => runs.push((i, j, 1)),
+            }
+        } else if lens[(i - 1) * width + j] > lens[i * width + j - 1] {
+            i -= 1;
+        } else {
+            // If both ways are equally good, Redis goes this one, too, and so finds the same
+            // matches.
+            j -= 1;
+        }
+    }
+    found.reverse();
+    if wants_places {
+        runs.retain(|(_, _, len)| *len >= least);
+        call.reply.map(2);
+        call.reply.bulk(b"matches");
+        call.reply.list(runs.len());
+        for (x, y, len) in runs {
+            call.reply.list(2 + usize::from(with_len));
+            for place in [x, y] {
+                call.reply.list(2);
+                call.reply.number(place);
+                call.reply.number(place + len - 1);
+            }
+            if with_len {
+                call.reply.number(len);
+            }
+        }
+        call.reply.bulk(b"len");
+        call.reply.number(found.len());
+    } else if wants_len {
+        call.reply.number(found.len());
+    } else {
+        call.reply.bulk(&found);
+    }
+    Ok(())
+}

@@ -1,0 +1,98 @@
+//! Transactions: requests between `MULTI` and `EXEC`, which are carried out together.
+
+use smallvec::SmallVec;
+
+use super::{Call, Command, Kind, NONE, Outcome, carry_out, find, forecast, may_run, would_any_reset};
+use crate::api::redis::client::Transaction;
+
+pub(super) const COMMANDS: &[Command] = &[
+    Command { name: "multi", arity: 1, kind: Kind::Control, keys: NONE, run: multi },
+    Command { name: "exec", arity: 1, kind: Kind::Control, keys: NONE, run: exec },
+    Command { name: "discard", arity: 1, kind: Kind::Control, keys: NONE, run: discard },
+    Command { name: "watch", arity: -2, kind: Kind::Control, keys: super::ALL, run: watch },
+    Command { name: "unwatch", arity: 1, kind: Kind::Other, keys: NONE, run: unwatch },
+];
+
+fn multi(call: &mut Call<'_>) -> Outcome {
+    if call.session.transaction.is_some() {
+        return Err("ERR MULTI calls can not be nested".into());
+    }
+    call.session.transaction = Some(Transaction::default());
+    call.reply.ok();
+    Ok(())
+}
+
+fn discard(call: &mut Call<'_>) -> Outcome {
+    if call.session.transaction.take().is_none() {
+        return Err("ERR DISCARD without MULTI".into());
+    }
+    call.session.watched.clear();
+    call.reply.ok();
+    Ok(())
+}
+
+fn watch(call: &mut Call<'_>) -> Outcome {
+    if call.session.transaction.is_some() {
+        return Err("ERR WATCH inside MULTI is not allowed".into());
+    }
+    call.args[1..].iter().try_for_each(|key| call.session.watched.insert(&call.server.keys, key))?;
+    call.reply.ok();
+    Ok(())
+}
+
+fn unwatch(call: &mut Call<'_>) -> Outcome {
+    call.session.watched.clear();
+    call.reply.ok();
+    Ok(())
+}
+
+fn exec(call: &mut Call<'_>) -> Outcome {
+    let transaction = call.session.transaction.take().ok_or("ERR EXEC without MULTI")?;
+    // As in Redis, the keys are no longer watched, whatever the outcome is.
+    let watched = std::mem::take(&mut call.session.watched);
+    if transaction.is_spoilt {
+        return Err("EXECABORT Transaction discarded because of previous errors.".into());
+    }
+    // If one write is refused now, none of them is carried out.
+    let abort = |problem: &str| format!("EXECABORT Transaction discarded because of: {problem}");
+    for command in transaction.requests.iter().filter_map(|request| find(&request[0])) {
+        may_run(call.server, command).map_err(|problem| abort(&problem))?;
+    }
+    if would_any_reset(call.server, &transaction.requests) {
+        return Err(crate::cluster::catch_up::BEHIND.into());
+    }
+    // An empty answer tells the client that a watched key has changed.
+    if !watched.is_unchanged(&call.server.keys) {
+        call.reply.no_list();
+        return Ok(());
+    }
+    if call.server.node.memory.is_some() {
+        let bytes = forecast::written_bytes(call, &transaction.requests);
+        call.server.claim_ahead(bytes).map_err(abort)?;
+    }
+    call.reply.list(transaction.requests.len());
+    call.session.is_in_transaction = true;
+    for request in &transaction.requests {
+        let args: SmallVec<[&[u8]; 8]> = request.iter().map(Vec::as_slice).collect();
+        let before = call.reply.bytes.len();
+        let mut inner = Call {
+            server: &mut *call.server,
+            others: &mut *call.others,
+            session: &mut *call.session,
+            reply: &mut *call.reply,
+            args: &args,
+        };
+        // A read is useless once the answer is lost.
+        if let Some(command) = find(&request[0])
+            && !(inner.reply.is_too_long && command.kind == Kind::Read)
+            && let Err(message) = carry_out(&mut inner, command)
+        {
+            // As in Redis, the other requests are carried out although one has failed.
+            call.reply.bytes.truncate(before);
+            call.reply.error(&message);
+        }
+    }
+    call.session.is_in_transaction = false;
+    call.server.usage.end_transaction();
+    Ok(())
+}

@@ -1,0 +1,128 @@
+//! Requests for more shards than fit in memory. They are carried out one shard after another, and
+//! the answers are combined. Other clients may see such a request half done.
+
+use std::collections::BTreeMap;
+
+use super::reply::Reply;
+use crate::db::budget::Lease;
+use crate::keyspace::sharding::Sharding;
+
+/// A request that is carried out in parts.
+#[derive(Debug)]
+pub(super) struct Walk {
+    request: Vec<Vec<u8>>,
+    /// The shards that are left, the present one last, each with the positions of its arguments.
+    parts: Vec<(usize, Vec<usize>)>,
+    answer: Answer,
+    /// The memory of the answers so far.
+    pub(super) lease: Lease,
+}
+
+/// The answers of the parts so far.
+#[derive(Debug)]
+enum Answer {
+    Ok,
+    Sum(usize),
+    /// The number of items, and their bytes.
+    List(usize, Vec<u8>),
+    /// The answer for each key.
+    Values(Vec<Vec<u8>>),
+    /// The first answer that is not nil.
+    Any(Vec<u8>),
+}
+
+impl Walk {
+    /// Divides a request. Returns `None` if its command needs all keys at once.
+    pub(super) fn new(sharding: Sharding, args: &[&[u8]]) -> Option<Self> {
+        // The width is the number of arguments for each key; 0 if the command concerns all keys.
+        let (width, answer) = match &*args[0].to_ascii_lowercase() {
+            b"flushall" | b"flushdb" => (0, Answer::Ok),
+            b"dbsize" => (0, Answer::Sum(0)),
+            b"keys" => (0, Answer::List(0, Vec::new())),
+            b"randomkey" => (0, Answer::Any(Vec::new())),
+            b"del" | b"unlink" | b"exists" | b"touch" => (1, Answer::Sum(0)),
+            b"mget" => (1, Answer::Values(vec![Vec::new(); args.len() - 1])),
+            b"mset" if args.len() % 2 == 1 => (2, Answer::Ok),
+            _ => return None,
+        };
+        let mut parts: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
+        if width == 0 {
+            // These commands take one argument at most. Two are enough for their error.
+            parts.extend(sharding.all().map(|shard| (shard, (1..args.len().min(3)).collect())));
+        } else {
+            (1..args.len())
+                .step_by(width)
+                .for_each(|at| parts.entry(sharding.of(args[at])).or_default().extend(at..at + width));
+        }
+        let mut parts = Vec::from_iter(parts);
+        // In a fixed order, each walk would close the shards that the next one needs first.
+        fastrand::shuffle(&mut parts);
+        Some(Walk {
+            request: args.iter().map(|argument| argument.to_vec()).collect(),
+            parts,
+            answer,
+            lease: Lease::default(),
+        })
+    }
+
+    /// Returns the shard of the present part; `None` after the last one.
+    pub(super) fn shard(&self) -> Option<usize> {
+        self.parts.last().map(|(shard, _)| *shard)
+    }
+
+    /// Returns the present part.
+    pub(super) fn request(&self) -> Vec<Vec<u8>> {
+        let positions = self.parts.last().into_iter().flat_map(|(_, positions)| positions);
+        [&0].into_iter().chain(positions).map(|at| self.request[*at].clone()).collect()
+    }
+
+    /// Takes the answer to the present part, and proceeds to the next one. Returns the number of
+    /// bytes that it has used: published messages may follow the answer.
+    pub(super) fn take(&mut self, bytes: &[u8]) -> usize {
+        let positions = self.parts.pop().map(|(_, positions)| positions).unwrap_or_default();
+        _ = self.lease.add(bytes.len());
+        let mut rest = bytes;
+        let (number, first) = item(&mut rest);
+        match &mut self.answer {
+            Answer::Ok => {}
+            Answer::Sum(sum) => *sum += number.unwrap_or(0),
+            Answer::List(count, items) => {
+                *count += number.unwrap_or(0);
+                (0..number.unwrap_or(0)).for_each(|_| items.extend(item(&mut rest).1));
+            }
+            Answer::Values(values) => {
+                positions.iter().for_each(|at| values[at - 1] = item(&mut rest).1.into())
+            }
+            Answer::Any(answer) => {
+                *answer = first.into();
+                self.parts.retain(|_| number.is_none());
+            }
+        }
+        bytes.len() - rest.len()
+    }
+
+    pub(super) fn answer(self, reply: &mut Reply) {
+        match self.answer {
+            Answer::Ok => reply.ok(),
+            Answer::Sum(sum) => reply.number(sum),
+            Answer::List(count, items) => {
+                reply.list(count);
+                reply.bytes.extend(items);
+            }
+            Answer::Values(values) => {
+                reply.list(values.len());
+                values.into_iter().for_each(|value| reply.bytes.extend(value));
+            }
+            Answer::Any(answer) => reply.bytes.extend(answer),
+        }
+    }
+}
+
+/// Splits a line off an answer of this node, with the text that belongs to it. Also returns the
+/// number in the line.
+fn item<'a>(rest: &mut &'a [u8]) -> (Option<usize>, &'a [u8]) {
+    let end = rest.iter().position(|byte| *byte == b'\r').unwrap_or(0);
+    let number = rest.get(1..end).and_then(|digits| str::from_utf8(digits).ok()?.parse::<usize>().ok());
+    let text = number.filter(|_| rest[0] == b'$').map_or(0, |len| len + 2);
+    (number, rest.split_off(..end + 2 + text).unwrap_or_default())
+}

@@ -1,0 +1,279 @@
+//! Requests: a list of byte strings, or a line of words.
+//!
+//! ```text
+//! *2\r\n $3\r\n GET\r\n $4\r\n na      a list of two parts, of which the second is incomplete
+//! ^              ^            ^
+//! forgotten so   parts[0]     at       the next call continues here, with len = 4 and missing = 1
+//! far
+//! ```
+
+use std::ops::Range;
+
+use smallvec::SmallVec;
+
+use crate::peers::strangers;
+
+/// The most bytes and parts of a request.
+const LARGEST: usize = 64 << 20;
+const MOST_PARTS: i64 = 1 << 20;
+/// The limit for clients that have not sent the password. It is that of Redis.
+const MOST_PARTS_UNAUTHENTICATED: i64 = 10;
+const LONGEST_LINE: usize = 1 << 16;
+
+/// The input of a client. Each byte is read once, even if the input arrives byte by byte.
+#[derive(Debug, Default)]
+pub(super) struct Reader {
+    pub(super) input: Vec<u8>,
+    /// The number of bytes that have been read.
+    at: usize,
+    /// The number of bytes after `at` that were searched for the end of a line.
+    searched: usize,
+    /// The positions of the parts of an incomplete request, and the number of parts that are
+    /// missing.
+    parts: Vec<Range<usize>>,
+    missing: i64,
+    /// The length of the next part, once it is known.
+    len: Option<usize>,
+    /// The size of the parts, in bytes.
+    size: usize,
+    /// The words of a line, without their quotes and escapes.
+    words: Vec<u8>,
+}
+
+/// The parts of a request.
+pub(super) type Parts<'a> = SmallVec<[&'a [u8]; 8]>;
+
+impl Reader {
+    /// Returns the next request, or `None` if it is incomplete. An empty request has no answer.
+    pub(super) fn request(&mut self, is_unauthenticated: bool) -> Result<Option<Parts<'_>>, String> {
+        let (largest, most_parts) = if is_unauthenticated {
+            (strangers::MAX_BYTES, MOST_PARTS_UNAUTHENTICATED)
+        } else {
+            (LARGEST, MOST_PARTS)
+        };
+        if self.missing == 0 {
+            self.parts.clear();
+            self.size = 0;
+            let Some(line) = self.line("too big inline request")? else { return Ok(None) };
+            let Some(count) = self.input[line.clone()].strip_prefix(b"*") else {
+                return self.words(line).map(Some);
+            };
+            let count = number(count).ok_or("invalid multibulk length")?;
+            if count > most_parts {
+                return Err(if is_unauthenticated {
+                    "unauthenticated multibulk length".into()
+                } else {
+                    "invalid multibulk length".into()
+                });
+            }
+            // As in Redis, a negative count is an empty request.
+            self.missing = count.max(0);
+        }
+        while self.missing > 0 {
+            let len = if let Some(len) = self.len {
+                len
+            } else {
+                let Some(line) = self.line("too big bulk count string")? else { return Ok(None) };
+                let line = &self.input[line];
+                let Some(len) = line.strip_prefix(b"$") else {
+                    let first = line.first().map_or(' ', |byte| char::from(*byte));
+                    return Err(format!("expected '$', got '{first}'"));
+                };
+                let len = number(len).and_then(|len| usize::try_from(len).ok());
+                let len = len
+                    // All parts together must stay within the limit for a request.
+                    .filter(|len| is_unauthenticated || *len <= LARGEST - self.size)
+                    .ok_or("invalid bulk length")?;
+                // With the password, the check above has bounded the length already.
+                if len > largest {
+                    return Err("unauthenticated bulk length".into());
+                }
+                self.size += len;
+                *self.len.insert(len)
+            };
+            // Nothing is reserved for the part: a client may announce it, and never send it.
+            if self.input.len() < self.at + len + 2 {
+                return Ok(None);
+            }
+            self.parts.push(self.at..self.at + len);
+            // As in Redis, the line break after a part is skipped without a check.
+            self.at += len + 2;
+            (self.len, self.missing) = (None, self.missing - 1);
+        }
+        Ok(Some(self.parts.iter().map(|part| &self.input[part.clone()]).collect()))
+    }
+
+    /// Removes the bytes of the requests that have been read. The positions in an incomplete one
+    /// move with the bytes.
+    pub(super) fn forget(&mut self) {
+        let done =
+            if self.missing > 0 { self.parts.first().map_or(self.at, |part| part.start) } else { self.at };
+        if done == self.input.len() {
+            self.input.clear();
+        } else if done > 0 {
+            self.input.drain(..done);
+        }
+        // One large request must not keep its memory as long as the client is connected.
+        if self.input.capacity() > 1 << 16 && self.input.len() < self.input.capacity() / 4 {
+            self.input.shrink_to(1 << 14);
+        }
+        self.at -= done;
+        self.parts
+            .iter_mut()
+            .for_each(|part| *part = part.start.saturating_sub(done)..part.end.saturating_sub(done));
+    }
+
+    /// Returns the position of the next line without its end; `None` if it is incomplete.
+    fn line(&mut self, too_long: &str) -> Result<Option<Range<usize>>, String> {
+        let begin = self.at;
+        // The search continues where it ended, so each byte is searched once.
+        let Some(end) = self.input[begin + self.searched..].iter().position(|byte| *byte == b'\n') else {
+            self.searched = self.input.len() - begin;
+            // A line that never ends must not fill the memory.
+            return if self.searched < LONGEST_LINE { Ok(None) } else { Err(too_long.into()) };
+        };
+        let end = begin + core::mem::take(&mut self.searched) + end;
+        self.at = end + 1;
+        Ok(Some(begin..if self.input[begin..end].ends_with(b"\r") { end - 1 } else { end }))
+    }
+
+    /// Returns the words of a line. A word in quotes can contain spaces and escapes.
+    fn words(&mut self, line: Range<usize>) -> Result<Parts<'_>, String> {
+        self.words.clear();
+        let mut rest = self.input[line].iter().copied().peekable();
+        let mut ends = Vec::new();
+        loop {
+            while rest.next_if(u8::is_ascii_whitespace).is_some() {}
+            let Some(first) = rest.next() else { break };
+            let begin = self.words.len();
+            if first == b'"' || first == b'\'' {
+                loop {
+                    match rest.next().ok_or("unbalanced quotes in request")? {
+                        byte if byte == first => break,
+                        b'\\' => {
+                            let escaped = rest.next().ok_or("unbalanced quotes in request")?;
+                            match escaped {
+                                // Between single quotes, only the quote itself can be escaped.
+                                _ if first == b'\'' && escaped != b'\'' => {
+                                    self.words.extend([b'\\', escaped])
+                                }
+                                b'x' => {
+                                    let digit =
+                                        |byte: Option<u8>| char::from(byte.unwrap_or(b' ')).to_digit(16);
+                                    let pair = digit(rest.next()).zip(digit(rest.next()));
+                                    let (high, low) = pair.ok_or("unbalanced quotes in request")?;
+                                    self.words.push(u8::try_from(high * 16 + low).unwrap_or_default());
+                                }
+                                b'n' => self.words.push(b'\n'),
+                                b'r' => self.words.push(b'\r'),
+                                b't' => self.words.push(b'\t'),
+                                b'b' => self.words.push(8),
+                                b'a' => self.words.push(7),
+                                other => self.words.push(other),
+                            }
+                        }
+                        byte => self.words.push(byte),
+                    }
+                }
+                // As in Redis, only a space or the end of the line may follow the closing quote.
+                if rest.peek().is_some_and(|byte| !byte.is_ascii_whitespace()) {
+                    return Err("unbalanced quotes in request".into());
+                }
+            } else {
+                self.words.push(first);
+                self.words.extend(std::iter::from_fn(|| rest.next_if(|byte| !byte.is_ascii_whitespace())));
+            }
+            ends.push(begin..self.words.len());
+        }
+        Ok(ends.into_iter().map(|word| &self.words[word]).collect())
+    }
+}
+
+fn number(digits: &[u8]) -> Option<i64> {
+    let value = |digit: &u8| i64::from(digit - b'0');
+    match digits {
+        // Nearly all lengths have one or two digits.
+        [one @ b'0'..=b'9'] => Some(value(one)),
+        [ten @ b'0'..=b'9', one @ b'0'..=b'9'] => Some(10 * value(ten) + value(one)),
+        _ => str::from_utf8(digits).ok()?.parse().ok(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(input: &[u8]) -> (Vec<Vec<String>>, Option<String>) {
+        let (mut reader, mut found) = (Reader { input: input.to_vec(), ..Reader::default() }, Vec::new());
+        loop {
+            match reader.request(false) {
+                Ok(Some(parts)) => {
+                    found.push(parts.iter().map(|part| String::from_utf8(part.to_vec()).unwrap()).collect());
+                }
+                Ok(None) => return (found, None),
+                Err(error) => return (found, Some(error)),
+            }
+        }
+    }
+
+    #[test]
+    fn requests_are_lists_or_lines() {
+        let input = b"*2\r\n$3\r\nGET\r\n$4\r\na\r\nb\r\nset k  \"a b\\x41\\n\" 'it\\'s' \r\n\r\n*0\r\n*1\r\n$4\r\nPI";
+        let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<Vec<String>>();
+        let expected =
+            vec![words(&["GET", "a\r\nb"]), words(&["set", "k", "a bA\n", "it's"]), words(&[]), words(&[])];
+        assert_eq!(read(input), (expected, None));
+        for end in 0..input.len() {
+            assert!(read(&input[..end]).1.is_none(), "the rest is on its way");
+        }
+    }
+
+    /// Reading the request from its beginning for each byte would take hours here.
+    #[test]
+    fn a_request_that_arrives_byte_by_byte_is_read_once() {
+        let parts = 1 << 16;
+        let input =
+            [format!("*{parts}\r\n"), "$1\r\nx\r\n".repeat(parts), "a".repeat(60_000), "\n".into()].concat();
+        let (mut reader, mut found) = (Reader::default(), Vec::new());
+        for byte in input.bytes() {
+            reader.input.push(byte);
+            while let Some(parts) = reader.request(false).unwrap().map(|parts| parts.len()) {
+                found.push(parts);
+                reader.forget();
+            }
+        }
+        assert_eq!((found, reader.input.len()), (vec![parts, 1], 0));
+    }
+
+    #[test]
+    fn places_move_when_earlier_requests_are_forgotten() {
+        let mut reader =
+            Reader { input: b"PING\r\n*2\r\n$4\r\nECHO\r\n$5\r\nhe".to_vec(), ..Reader::default() };
+        assert_eq!(reader.request(false).unwrap().unwrap()[..], [b"PING"]);
+        assert!(reader.request(false).unwrap().is_none());
+        reader.forget();
+        reader.input.extend(b"llo\r\n");
+        assert_eq!(reader.request(false).unwrap().unwrap()[..], [&b"ECHO"[..], b"hello"]);
+        reader.forget();
+        assert!(reader.input.is_empty());
+    }
+
+    #[test]
+    fn lengths_are_bounded_before_anything_is_kept() {
+        for (input, error) in [
+            (&b"*1\r\n$1000000000\r\n"[..], "invalid bulk length"),
+            (b"*1\r\n$-1\r\n", "invalid bulk length"),
+            (b"*10000000\r\n", "invalid multibulk length"),
+            (b"*x\r\n", "invalid multibulk length"),
+            (b"*1\r\n:5\r\n", "expected '$', got ':'"),
+            (b"set a \"b\r\n", "unbalanced quotes in request"),
+            ("a".repeat(1 << 16).as_bytes(), "too big inline request"),
+        ] {
+            assert_eq!(read(input), (vec![], Some(error.to_owned())));
+        }
+        let mut reader = Reader { input: b"*100\r\n".to_vec(), ..Reader::default() };
+        assert_eq!(reader.request(true).unwrap_err(), "unauthenticated multibulk length");
+        let mut reader = Reader { input: b"*1\r\n$20000\r\n".to_vec(), ..Reader::default() };
+        assert_eq!(reader.request(true).unwrap_err(), "unauthenticated bulk length");
+    }
+}

@@ -1,0 +1,157 @@
+//! Answers, in the second and the third version of the protocol.
+
+use std::io::Write as _;
+
+use crate::db::budget::{FREE_BYTES, Lease};
+use crate::keyspace::entry::decimal::text_of;
+
+/// The size up to which a reply grows by doubling.
+const MAX_COPIED_BYTES: usize = 4 << 20;
+
+/// The bytes that are sent to a client. Commands append their answers.
+#[derive(Debug, Default)]
+pub(super) struct Reply {
+    pub(super) bytes: Vec<u8>,
+    pub(super) lease: Lease,
+    /// True if the client has asked for the third version of the protocol.
+    pub(super) is_resp3: bool,
+    /// True if a part was left out because the lease could not grow. So is everything after it.
+    pub(super) is_too_long: bool,
+    /// True while an answer is appended in any case, since it may be all that is left of a value.
+    pub(super) is_vital: bool,
+}
+
+impl Reply {
+    /// Returns true if the reply has less than `max_bytes`, and room for another short answer.
+    pub(super) fn has_room(&mut self, max_bytes: usize) -> bool {
+        self.bytes.len() < max_bytes
+            && !self.is_too_long
+            && self.lease.cover(self.bytes.len() + FREE_BYTES / 2)
+    }
+
+    /// Removes everything after the first `len` bytes, and frees its memory.
+    pub(super) fn discard(&mut self, len: usize) {
+        self.bytes.truncate(len);
+        self.bytes.shrink_to_fit();
+        self.lease.set(len);
+        self.is_too_long = false;
+    }
+
+    /// Appends bytes that are already encoded.
+    #[inline]
+    pub(super) fn put(&mut self, bytes: &[u8]) {
+        self.is_too_long =
+            self.is_too_long || !self.lease.cover(self.bytes.len() + bytes.len()) && !self.is_vital;
+        if !self.is_too_long {
+            if self.bytes.len() + bytes.len() > self.bytes.capacity().max(MAX_COPIED_BYTES) {
+                // Each doubling would leave a copy that the allocator returns late. Capacity takes no
+                // memory until it is written.
+                _ = self.bytes.try_reserve_exact(self.lease.limit().saturating_sub(self.bytes.len()));
+            }
+            self.bytes.extend_from_slice(bytes);
+        }
+    }
+
+    fn head(&mut self, kind: u8, number: impl itoa::Integer) {
+        self.put(&[kind]);
+        self.put(itoa::Buffer::new().format(number).as_bytes());
+        self.end();
+    }
+
+    fn end(&mut self) {
+        self.put(b"\r\n");
+    }
+
+    pub(super) fn ok(&mut self) {
+        self.put(b"+OK\r\n");
+    }
+
+    pub(super) fn simple(&mut self, text: &str) {
+        self.put(b"+");
+        self.put(text.as_bytes());
+        self.end();
+    }
+
+    pub(super) fn error(&mut self, message: &str) {
+        // A line break would end the error early, and the client would read the rest as another
+        // answer.
+        _ = write!(self.bytes, "-{}\r\n", message.replace(['\r', '\n'], " "));
+    }
+
+    pub(super) fn number(&mut self, number: impl itoa::Integer) {
+        self.head(b':', number);
+    }
+
+    pub(super) fn flag(&mut self, is_true: bool) {
+        self.number(u8::from(is_true));
+    }
+
+    pub(super) fn bulk(&mut self, bytes: &[u8]) {
+        self.head(b'$', bytes.len());
+        self.put(bytes);
+        self.end();
+    }
+
+    pub(super) fn float(&mut self, float: f64) {
+        if self.is_resp3 {
+            self.put(format!(",{}\r\n", text_of(float)).as_bytes());
+        } else {
+            // The second version has no type for such numbers.
+            self.bulk(text_of(float).as_bytes());
+        }
+    }
+
+    pub(super) fn null(&mut self) {
+        self.put(if self.is_resp3 { b"_\r\n" } else { b"$-1\r\n" });
+    }
+
+    /// Appends a missing list. The second version of the protocol distinguishes it from a missing
+    /// string.
+    pub(super) fn no_list(&mut self) {
+        self.put(if self.is_resp3 { b"_\r\n" } else { b"*-1\r\n" });
+    }
+
+    pub(super) fn maybe(&mut self, bytes: Option<&[u8]>) {
+        match bytes {
+            Some(bytes) => self.bulk(bytes),
+            None => self.null(),
+        }
+    }
+
+    pub(super) fn list(&mut self, len: usize) {
+        self.head(b'*', len);
+    }
+
+    /// Begins a map with `len` pairs.
+    pub(super) fn map(&mut self, len: usize) {
+        // The second version has no maps. Keys and values alternate in a list.
+        if self.is_resp3 { self.head(b'%', len) } else { self.list(len * 2) }
+    }
+
+    pub(super) fn set(&mut self, len: usize) {
+        self.head(if self.is_resp3 { b'~' } else { b'*' }, len);
+    }
+
+    /// Begins a message that is not an answer to a request.
+    pub(super) fn push(&mut self, len: usize) {
+        self.head(if self.is_resp3 { b'>' } else { b'*' }, len);
+    }
+
+    /// Appends a text for people.
+    pub(super) fn text(&mut self, text: &str) {
+        if self.is_resp3 {
+            // The length includes the format, `txt:`.
+            self.head(b'=', text.len() + 4);
+            self.put(b"txt:");
+            self.put(text.as_bytes());
+            self.end();
+        } else {
+            self.bulk(text.as_bytes());
+        }
+    }
+
+    pub(super) fn bulks<B: AsRef<[u8]>>(&mut self, all: &[B]) {
+        self.list(all.len());
+        all.iter().for_each(|bytes| self.bulk(bytes.as_ref()));
+    }
+}

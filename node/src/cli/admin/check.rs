@@ -1,0 +1,73 @@
+//! `rejoin check`: looks for damaged files in a data directory.
+
+use std::path::Path;
+use std::process::ExitCode;
+
+use lexopt::Parser;
+use rejoin::Folder;
+use rejoin::folder::{FileReport, FolderError};
+
+use super::{Operation, paths};
+use crate::cli::sim::stage::line;
+use crate::storage::{backup, damage};
+
+pub(super) const HELP: &str = "\
+Reads every file of a data directory, and reports the damaged ones. The node must be stopped.
+Nothing is changed.
+
+Usage: rejoin check DIR
+
+DIR is the directory of one node: rejoin-data/5000, or the argument of `rejoin serve --data`.
+
+A node with a damaged or missing file does not start: see `rejoin salvage --help`. A torn tail is no
+damage. A crash during a write leaves one, and that write was never confirmed.
+
+Exit status: 0 if all files are intact, 1 if one is damaged, 2 if the directory could not be read.
+";
+
+pub(super) fn parse(parser: Parser) -> Result<Option<Operation>, lexopt::Error> {
+    let data = paths(parser, "expected a data directory, as in `rejoin check rejoin-data/5000`")?;
+    Ok(data.map(|[data]| Operation::Check { data }))
+}
+
+pub(super) fn run(data: &Path) -> Result<ExitCode, String> {
+    if let Err(problem) = backup::check_finished(data) {
+        line(&format!("DAMAGED: {problem}"));
+        return Ok(ExitCode::from(1));
+    }
+    let (reports, own) = (read(data, "stop it first")?, damage::check(data));
+    for FileReport { name, records, lost_bytes, is_damaged, .. } in &reports {
+        let state = match (is_damaged, lost_bytes) {
+            (false, 0) => "intact".to_owned(),
+            (false, _) => format!("intact, with a torn tail of {lost_bytes} bytes"),
+            (true, _) if !data.join(name).exists() => "DAMAGED: the file is missing".into(),
+            (true, 0) => "DAMAGED: its head is wrong, or its end is missing".into(),
+            (true, _) => format!("DAMAGED: the last {lost_bytes} bytes cannot be read"),
+        };
+        line(&format!("{name:<24} {records:>9} records  {state}"));
+    }
+    own.iter().for_each(|name| line(&format!("{name:<43} DAMAGED")));
+    let is_intact = own.is_empty() && reports.iter().all(|report| !report.is_damaged);
+    if !is_intact {
+        line("`rejoin salvage --help` explains what to do.");
+    }
+    Ok(ExitCode::from(u8::from(!is_intact)))
+}
+
+/// Reads the files of a data directory, which must have some. `advice` is for the case that a node
+/// runs there.
+pub(super) fn read(data: &Path, advice: &str) -> Result<Vec<FileReport>, String> {
+    let path = data.display();
+    backup::check_finished(data)?;
+    // `Folder::check` would create a missing directory.
+    if !["lock", "manifest"].iter().any(|file| data.join(file).is_file()) {
+        return Err(format!(
+            "{path} is not the data directory of a node, which has files such as 1.log and lock"
+        ));
+    }
+    let files = Folder::check(data).map_err(|error| match error {
+        FolderError::Locked => format!("a running node uses {path}: {advice}"),
+        error => damage::explain(data, error),
+    })?;
+    if files.is_empty() { Err(format!("{path} has no data")) } else { Ok(files) }
+}

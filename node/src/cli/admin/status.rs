@@ -1,0 +1,362 @@
+//! `rejoin status`: asks all nodes for their state, and compares them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::process::ExitCode;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use lexopt::{Arg, Parser, ValueExt};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::Operation;
+use super::client::{Client, Files};
+use crate::cli::sim::measure::bytes;
+use crate::cli::sim::stage::line;
+use crate::config::Address;
+
+pub(super) const HELP: &str = "\
+Shows the nodes of a store: the id, the number of keys, the memory, and the number of writes that
+each lacks.
+
+Usage: rejoin status [URL]... [OPTIONS]    [default: http://localhost:5000]
+
+With one URL, all other nodes that this node knows are asked as well. With several URLs, only these
+nodes are asked.
+
+Options:
+      --wait SECONDS    Ask again until all nodes answer and have the same data, at most this long
+      --json            Print the result as JSON
+      --password FILE   A file with the password of clients, if the nodes have one
+      --tls-ca FILE     The certificate of the authority (PEM) of nodes with https:// addresses
+  -h, --help            Print this
+
+`lacks` is the number of writes that another node has, and that have not arrived at this one. It is
+more than 0 for a moment after each write. If it keeps growing, the node or its connection is too
+slow.
+
+A node that holds only some shards of an engine is not compared. It is in order if the engine answers
+and has all of its writes. Members with an engine that answers need no connection with each other.
+
+Exit status: 0 if all nodes answer and have the same data, 1 if not, 2 if the command was wrong.
+";
+
+/// The arguments of `rejoin status`.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Status {
+    nodes: Vec<Address>,
+    wait: Option<f64>,
+    is_json: bool,
+    files: Files,
+}
+
+/// The timeout for the answer of a node.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// The pause before the nodes are asked again.
+const PAUSE: Duration = Duration::from_millis(100);
+
+pub(super) fn parse(mut parser: Parser) -> Result<Option<Operation>, lexopt::Error> {
+    let mut status = Status { nodes: Vec::new(), wait: None, is_json: false, files: Files::default() };
+    while let Some(arg) = parser.next()? {
+        match arg {
+            Arg::Short('h') | Arg::Long("help") => return Ok(None),
+            Arg::Long("json") => status.is_json = true,
+            Arg::Long("password") => status.files.password = Some(parser.value()?.into()),
+            Arg::Long("tls-ca") => status.files.tls_ca = Some(parser.value()?.into()),
+            Arg::Long("wait") => {
+                let text = parser.value()?.string()?;
+                // `Duration::from_secs_f64` panics for a negative or infinite number.
+                let seconds = text.parse().ok().filter(|seconds| (0.0..1e9).contains(seconds));
+                status.wait =
+                    Some(seconds.ok_or_else(|| format!("--wait {text}: expected a number of seconds"))?);
+            }
+            Arg::Value(node) => status.nodes.push(node.string()?.parse()?),
+            other => return Err(other.unexpected()),
+        }
+    }
+    if status.nodes.is_empty() {
+        status.nodes.push(Address::local(5000));
+    }
+    Ok(Some(Operation::Status(status)))
+}
+
+/// The answer of a node to `/v1/status`.
+#[derive(Debug, Default, Deserialize, Serialize)]
+struct Report {
+    node: String,
+    keys: u64,
+    memory: u64,
+    /// A digest of the versions. Nodes with equal digests have the same data.
+    state: String,
+    peers: Vec<Peer>,
+    /// The error of the disk.
+    problem: Option<String>,
+    // Older versions do not send the following fields.
+    id: Option<String>,
+    standing: Option<String>,
+    /// The members whose data differs at equal versions.
+    #[serde(default)]
+    differs: Vec<String>,
+    /// The retired nodes.
+    #[serde(default)]
+    former: Vec<Peer>,
+    engine: Option<Engine>,
+}
+
+impl Report {
+    fn holds_all(&self) -> bool {
+        self.engine.as_ref().is_none_or(|engine| engine.holds_all)
+    }
+
+    fn has_working_engine(&self) -> bool {
+        self.engine.as_ref().is_some_and(|engine| engine.problem.is_none())
+    }
+
+    /// Returns the reason why the node is not in order, whatever the other nodes have.
+    fn trouble(&self) -> Option<String> {
+        Some(match (self.standing.as_deref(), &self.problem, &self.engine) {
+            (Some("retired"), ..) => "was retired, and refuses writes: see `rejoin admit --help`".into(),
+            (Some("returning"), ..) => "was admitted again, and is catching up".into(),
+            _ if !self.differs.is_empty() => format!(
+                "has other data than {} at equal versions: see \"Nodes that differ\" in docs/operations.md",
+                self.differs.join(" and ")
+            ),
+            (_, Some(problem), _) => format!("refuses writes: {problem}"),
+            (.., Some(Engine { problem: Some(problem), .. })) => format!("cannot use the engine: {problem}"),
+            (.., Some(Engine { unpublished: 1.., .. })) => "has writes that the engine lacks".into(),
+            _ => return None,
+        })
+    }
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+struct Engine {
+    problem: Option<String>,
+    shards: u64,
+    open: u64,
+    unpublished: u64,
+    holds_all: bool,
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+struct Peer {
+    node: String,
+    /// The number of events that the other node has not confirmed; `None` without a connection.
+    lacks: Option<u64>,
+    id: Option<String>,
+    /// True if the node answers the reporting one, directly or through others.
+    answers: Option<bool>,
+    breaker: Option<String>,
+}
+
+type Found = BTreeMap<String, Result<Report, String>>;
+
+pub(super) fn run(status: &Status) -> Result<ExitCode, String> {
+    let client = status.files.read()?;
+    let until = Instant::now() + Duration::from_secs_f64(status.wait.unwrap_or_default());
+    loop {
+        let found = ask(&status.nodes, &client);
+        let verdict = verdict(&found);
+        let (ok, Ok(summary) | Err(summary)) = (verdict.is_ok(), verdict);
+        if ok || Instant::now() >= until {
+            if status.is_json {
+                let nodes = found.iter().map(|(name, report)| match report {
+                    Ok(report) => json!(report),
+                    Err(error) => json!({ "node": name, "error": error }),
+                });
+                line(
+                    &json!({ "ok": ok, "summary": summary, "nodes": nodes.collect::<Vec<_>>() }).to_string(),
+                );
+            } else {
+                table(&found).iter().chain(&notes(&found)).chain([&summary]).for_each(|row| line(row));
+            }
+            return Ok(ExitCode::from(u8::from(!ok)));
+        }
+        thread::sleep(PAUSE);
+    }
+}
+
+/// Asks nodes for their status. With a single address, it also asks all nodes that are found on the
+/// way.
+fn ask(nodes: &[Address], client: &Client) -> Found {
+    let mut found = Found::new();
+    let mut next: Vec<Address> = nodes.to_vec();
+    let mut asked = BTreeSet::new();
+    while let Some(address) = next.pop() {
+        let name = address.to_string();
+        // Nodes name each other, so most addresses are found several times.
+        if found.contains_key(&name) || !asked.insert(name.clone()) {
+            continue;
+        }
+        let answer = client.get(&address, "/v1/status", PATIENCE);
+        let report = answer.and_then(|body| {
+            serde_json::from_reader::<_, Report>(body)
+                .map_err(|_| "the program that answers there is not a node".into())
+        });
+        // The address on the command line may differ from the one that the other nodes use.
+        // Nodes on an engine need no address of their own, so several may report the same one.
+        let name = match &report {
+            Ok(report) if report.holds_all() => report.node.clone(),
+            _ => name,
+        };
+        // With several addresses, the user has chosen the nodes.
+        if let ([_], Ok(report)) = (nodes, &report) {
+            // The members of another region may be out of reach forever.
+            let near =
+                report.peers.iter().filter(|peer| peer.lacks.is_some() || !report.has_working_engine());
+            next.extend(near.filter_map(|peer| peer.node.parse().ok()));
+        }
+        found.insert(name, report);
+    }
+    found
+}
+
+/// Returns the last line: as an error, unless all nodes are in order and have the same data.
+fn verdict(found: &Found) -> Result<String, String> {
+    let (all, running) = (found.len(), found.values().flatten());
+    if running.clone().count() < all {
+        return Err(format!("{} of {all} nodes do not answer.", all - running.count()));
+    }
+    let mut troubles =
+        found.iter().filter_map(|(node, report)| Some((node, report.as_ref().ok()?.trouble()?)));
+    if let Some((node, trouble)) = troubles.next() {
+        return Err(format!("{node} {trouble}."));
+    }
+    if let Some((one, other)) = apart(found) {
+        return Err(format!("{one} and {other} are not connected. Their output says why."));
+    }
+    let states: Vec<&String> =
+        running.filter(|report| report.holds_all()).map(|report| &report.state).collect();
+    match all {
+        _ if states.iter().any(|state| *state != states[0]) => {
+            Err("The nodes do not have the same data yet.".into())
+        }
+        _ if states.len() < all => {
+            Ok("The engine has the writes of all nodes that hold only some shards.".into())
+        }
+        // A node that is alone has nothing to agree with.
+        1 => Ok("It is not connected with other nodes.".into()),
+        _ => Ok(format!("All {all} nodes have the same data.")),
+    }
+}
+
+/// Returns two running nodes that know each other, and have neither a connection nor an engine.
+fn apart(found: &Found) -> Option<(&str, &str)> {
+    found.values().flatten().find_map(|report| {
+        let away = report.peers.iter().filter(|peer| peer.lacks.is_none());
+        let mut running = away.filter_map(|peer| found.get(&peer.node)?.as_ref().ok());
+        let other = running.find(|other| !(report.has_working_engine() && other.has_working_engine()))?;
+        Some((&*report.node, &*other.node))
+    })
+}
+
+/// Returns sentences about engines, open breakers and retired nodes.
+fn notes(found: &Found) -> BTreeSet<String> {
+    let mut notes = BTreeSet::new();
+    for (node, report) in found {
+        let Ok(Report { engine, peers, former, .. }) = report else { continue };
+        if let Some(Engine { shards, open, unpublished, .. }) = engine {
+            notes.insert(format!(
+                "{node} has an engine: {open} of {shards} shards open, {unpublished} unpublished."
+            ));
+        }
+        for peer in peers {
+            if let Some(breaker) = peer.breaker.as_ref().filter(|breaker| *breaker != "closed") {
+                let others = if peer.answers == Some(true) { ", but other nodes do" } else { "" };
+                notes.insert(format!("{node} does not reach {} (breaker {breaker}){others}.", peer.node));
+            }
+        }
+        notes.extend(
+            former
+                .iter()
+                .map(|peer| format!("{} at {} is retired.", peer.id.as_deref().unwrap_or("-"), peer.node)),
+        );
+    }
+    notes
+}
+
+fn table(found: &Found) -> Vec<String> {
+    let width = found.keys().map(String::len).max().unwrap_or_default().max(4);
+    let mut rows =
+        vec![format!("{:width$}  {:16}  {:>10}  {:>9}  {:>9}", "node", "id", "keys", "memory", "lacks")];
+    for (name, report) in found {
+        let state = report.as_ref().ok().map(|report| &report.state);
+        // The counts are slightly older than the answers. If two nodes have equal digests, nothing
+        // is missing now.
+        let others = found.values().flatten().map(|other| (Some(&other.state) != state, &other.peers));
+        let counts = others.flat_map(|(differ, peers)| peers.iter().map(move |peer| (differ, peer)));
+        let lacks = counts.filter(|(_, peer)| peer.node == *name);
+        let lacks = lacks.filter_map(|(differ, peer)| if differ { peer.lacks } else { Some(0) }).max();
+        rows.push(match report {
+            Ok(report) => {
+                let lacks = lacks.map_or("-".into(), |lacks| lacks.to_string());
+                let id = report.id.as_deref().unwrap_or("-");
+                format!(
+                    "{name:width$}  {id:16}  {:>10}  {:>9}  {lacks:>9}",
+                    report.keys,
+                    bytes(report.memory)
+                )
+            }
+            Err(problem) => format!("{name:width$}  {problem}"),
+        });
+    }
+    rows
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_table_shows_how_many_writes_each_node_lacks() {
+        let report = |name: &str, state: &str, lacks: [u64; 2]| {
+            let peers = ["http://b:1", "http://c:1"].into_iter().zip(lacks);
+            let peers = peers
+                .map(|(node, lacks)| Peer { node: node.into(), lacks: Some(lacks), ..Peer::default() })
+                .collect();
+            Ok(Report {
+                node: name.into(),
+                keys: 7,
+                memory: 5_000_000,
+                state: state.into(),
+                peers,
+                ..Report::default()
+            })
+        };
+        let mut found = Found::new();
+        found.insert("http://a:1".into(), report("http://a:1", "x", [3, 0]));
+        found.insert("http://b:1".into(), report("http://b:1", "y", [0, 2]));
+        let rows = table(&found);
+        assert!(rows[2].starts_with("http://b:1") && rows[2].ends_with(" 3"), "{rows:?}");
+        assert!(verdict(&found).is_err());
+        found.insert("http://b:1".into(), report("http://b:1", "x", [0, 0]));
+        assert!(verdict(&found).is_ok());
+        if let Some(Ok(report)) = found.get_mut("http://a:1") {
+            report.peers[0].lacks = None;
+        }
+        assert_eq!(apart(&found), Some(("http://a:1", "http://b:1")));
+        assert!(verdict(&found).unwrap_err().contains("not connected"));
+        found.insert("http://c:1".into(), Err("no node is running there".into()));
+        assert_eq!(verdict(&found).unwrap_err(), "1 of 3 nodes do not answer.");
+    }
+
+    #[test]
+    fn nodes_with_an_engine_need_no_connection_and_are_compared_only_if_they_hold_all() {
+        let is_ok = |state: &str, engine: Engine| {
+            let report = |node: &str, state: &str, engine, peers| {
+                let report =
+                    Report { node: node.into(), state: state.into(), engine, peers, ..Report::default() };
+                (node.to_owned(), Ok(report))
+            };
+            let away = vec![Peer { node: "b".into(), ..Peer::default() }];
+            let first = report("a", "x", Some(Engine { holds_all: true, ..Engine::default() }), away);
+            verdict(&[first, report("b", state, Some(engine), Vec::new())].into()).is_ok()
+        };
+        assert!(is_ok("x", Engine { holds_all: true, ..Engine::default() }));
+        assert!(!is_ok("y", Engine { holds_all: true, ..Engine::default() }));
+        assert!(!is_ok("x", Engine { holds_all: true, unpublished: 1, ..Engine::default() }));
+        assert!(is_ok("y", Engine::default()));
+        assert!(!is_ok("y", Engine { unpublished: 1, ..Engine::default() }));
+        assert!(!is_ok("y", Engine { problem: Some("down".into()), ..Engine::default() }));
+    }
+}

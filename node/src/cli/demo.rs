@@ -1,0 +1,329 @@
+//! `rejoin demo`: three nodes in one process, with connections that can be cut.
+//!
+//! ```text
+//! 5000 ---- 5001      each connection is a task, `keep_line`, which closes it while the connection is cut
+//!    \      /         or one of its nodes is stopped
+//!     5002
+//! ```
+//!
+//! The nodes are connected over HTTP, as nodes on three machines are.
+
+mod story;
+
+use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, TcpListener as StdListener};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::State;
+use axum::extract::rejection::JsonRejection;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use serde::Deserialize;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use crate::api::http::{MOST_CONNECTIONS, Node, Problem, routes, serve};
+use crate::cli::sim::stage::line;
+use crate::config::{Address, Serve};
+use crate::server::event_loop::Stopped;
+use crate::server::{Opened, log, open};
+
+pub(crate) const HELP: &str = "\
+Runs three nodes of a key-value store in one process, with a page that shows them. Cut a line
+there, write on both sides, and mend it: all nodes agree again.
+
+Usage: rejoin demo [OPTIONS]
+
+Options:
+      --for SECONDS  Play a short story without the page, and end. The exit status is 0 if all nodes
+                     are equal at the end
+  -h, --help         Print this
+
+The data is in a temporary directory, which is removed at the end. `rejoin serve --help` shows how
+to run nodes that keep their data.
+";
+
+const NODES: usize = 3;
+/// The distance between the port of a node and the port for its Redis clients.
+const REDIS: u16 = 1_000;
+
+/// Three nodes, and the faults between them.
+#[derive(Debug)]
+pub(crate) struct Demo {
+    ports: [u16; NODES],
+    directory: PathBuf,
+    broken: watch::Sender<Broken>,
+    /// The nodes. They are set once, since each of them needs a pointer to the demo.
+    nodes: OnceLock<[Member; NODES]>,
+    /// Held while a node is being stopped or started, so that a node is not started twice.
+    turn: tokio::sync::Mutex<()>,
+}
+
+#[derive(Debug)]
+struct Member {
+    node: Node,
+    ended: Mutex<Option<Stopped>>,
+}
+
+/// The present faults: connections that are cut, each from a node to a later one, and nodes that
+/// are stopped.
+#[derive(Clone, Debug, Default)]
+struct Broken {
+    lines: BTreeSet<(usize, usize)>,
+    nodes: BTreeSet<usize>,
+}
+
+/// Returns the name of a node on the page.
+fn name_of(port: u16) -> String {
+    format!("localhost:{port}")
+}
+
+impl Broken {
+    fn has(&self, (one, other): (usize, usize)) -> bool {
+        self.lines.contains(&(one, other)) || self.nodes.contains(&one) || self.nodes.contains(&other)
+    }
+}
+
+/// A command of the page, for the nodes and their connections.
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase", deny_unknown_fields)]
+pub(crate) enum Control {
+    Cut([String; 2]),
+    Mend([String; 2]),
+    Stop(String),
+    Start(String),
+    /// Restores all connections, and starts all nodes.
+    Heal,
+}
+
+/// Runs the demo until the process is told to stop. With a duration, it plays a story, and returns
+/// true if all nodes are equal at the end.
+pub(crate) fn run(seconds: Option<f64>) -> Result<bool, String> {
+    // The demo cuts connections on purpose, and says so itself.
+    log::start(log::Format::Text, tracing::Level::ERROR);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.map_err(|error| format!("no runtime: {error}"))?.block_on(async {
+        let demo = Demo::start().await?;
+        let outcome = tokio::select! {
+            outcome = demo.show(seconds) => outcome,
+            // A demo that the user ends has not failed.
+            () = crate::server::stop() => Ok(true),
+        };
+        for at in 0..NODES {
+            // The nodes write to the directory until they have stopped.
+            demo.stop(at).await;
+        }
+        _ = std::fs::remove_dir_all(&demo.directory);
+        outcome
+    })
+}
+
+impl Demo {
+    async fn start() -> Result<Arc<Self>, String> {
+        let (listeners, ports) = listen().await?;
+        // Several demos can run at once, so each has a directory of its own.
+        let directory = std::env::temp_dir().join(format!("rejoin-demo-{}-{}", std::process::id(), ports[0]));
+        let demo = Arc::new(Demo {
+            ports,
+            directory,
+            broken: watch::Sender::default(),
+            nodes: OnceLock::new(),
+            turn: tokio::sync::Mutex::new(()),
+        });
+        let mut members = Vec::new();
+        for port in ports {
+            let Opened { peers, others, stopped, .. } = demo.open(port)?;
+            let node = Node::new(peers, others, None, Some(demo.clone()));
+            members.push(Member { node, ended: Mutex::new(Some(stopped)) });
+        }
+        if let Ok(members) = members.try_into() {
+            _ = demo.nodes.set(members);
+        }
+        for (listener, member) in listeners.into_iter().zip(demo.members()) {
+            let tls = member.node.peers().tls;
+            tokio::spawn(serve(listener, routes(member.node.clone()), tls, MOST_CONNECTIONS, false));
+        }
+        for one in 0..NODES {
+            // One connection carries both directions.
+            for other in one + 1..NODES {
+                tokio::spawn(demo.clone().keep_line(one, other));
+            }
+        }
+        Ok(demo)
+    }
+
+    fn members(&self) -> &[Member] {
+        self.nodes.get().map_or(&[], |nodes| &nodes[..])
+    }
+
+    /// Opens the data of a node. A node that was stopped continues with its old data.
+    fn open(&self, port: u16) -> Result<Opened, String> {
+        let options = Serve {
+            port,
+            // `open` leaves the node itself out.
+            peers: self.ports.map(Address::local).to_vec(),
+            redis: Some(port + REDIS),
+            data: Some(self.directory.join(port.to_string())),
+            ..Serve::default()
+        };
+        open(&options, port, None).inspect(|opened| drop(tokio::spawn(opened.peers.clone().catch_up())))
+    }
+
+    /// Keeps two nodes connected while there is no fault between them.
+    async fn keep_line(self: Arc<Self>, one: usize, other: usize) {
+        let mut broken = self.broken.subscribe();
+        loop {
+            if broken.wait_for(|broken| !broken.has((one, other))).await.is_err() {
+                return;
+            }
+            let peers = self.members()[one].node.peers();
+            let address = Address::local(self.ports[other]);
+            tokio::select! {
+                _ = peers.connect(&address) => sleep(Duration::from_millis(50)).await,
+                // A fault drops the connection here, and both nodes notice its end.
+                () = async { _ = broken.wait_for(|broken| broken.has((one, other))).await } => {}
+            }
+        }
+    }
+
+    fn place(&self, name: &str) -> Option<usize> {
+        self.ports.iter().position(|port| name_of(*port) == name)
+    }
+
+    async fn stop(&self, at: usize) {
+        let _turn = self.turn.lock().await;
+        let Some(member) = self.members().get(at) else { return };
+        // First the connections end, so that `keep_line` does not connect to a node that is being
+        // stopped.
+        self.broken.send_modify(|broken| _ = broken.nodes.insert(at));
+        let ended = member.ended.lock().unwrap_or_else(PoisonError::into_inner).take();
+        if let Some(ended) = ended {
+            // Only the data is closed. The HTTP port stays open, so that the page can start the
+            // node again.
+            member.node.store().stop().await;
+            _ = ended.await;
+        }
+    }
+
+    async fn start_again(&self, at: usize) -> Result<(), String> {
+        let _turn = self.turn.lock().await;
+        let Some(member) = self.members().get(at) else { return Ok(()) };
+        // The page can send the command twice.
+        let is_stopped = member.ended.lock().unwrap_or_else(PoisonError::into_inner).is_none();
+        if is_stopped {
+            let Opened { peers, stopped, .. } = self.open(self.ports[at])?;
+            member.node.restart(peers);
+            *member.ended.lock().unwrap_or_else(PoisonError::into_inner) = Some(stopped);
+        }
+        self.broken.send_modify(|broken| _ = broken.nodes.remove(&at));
+        Ok(())
+    }
+
+    /// Cuts or restores the connection between two nodes.
+    fn set_line(&self, one: usize, other: usize, is_cut: bool) {
+        let line = (one.min(other), one.max(other));
+        self.broken.send_modify(|broken| {
+            _ = if is_cut { broken.lines.insert(line) } else { broken.lines.remove(&line) };
+        });
+    }
+
+    async fn heal(&self) -> Result<(), String> {
+        self.broken.send_modify(|broken| broken.lines.clear());
+        for at in 0..NODES {
+            self.start_again(at).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the present faults, for the page.
+    pub(crate) fn state(&self) -> serde_json::Value {
+        let (broken, name) = (self.broken.borrow().clone(), |at: usize| name_of(self.ports[at]));
+        let cut: Vec<_> = broken.lines.iter().map(|(one, other)| [name(*one), name(*other)]).collect();
+        let stopped: Vec<_> = broken.nodes.iter().map(|at| name(*at)).collect();
+        serde_json::json!({ "cut": cut, "stopped": stopped })
+    }
+}
+
+/// Carries out a command of the page.
+pub(crate) async fn control(
+    State(node): State<Node>,
+    control: Result<Json<Control>, JsonRejection>,
+) -> Result<Response, Problem> {
+    let form = |message: String| {
+        Problem::bad(
+            "wrong_form",
+            message,
+            "such as {\"cut\": [\"localhost:5000\", \"localhost:5001\"]}, or \"heal\"",
+        )
+    };
+    let Json(control) = control.map_err(|error| form(error.body_text()))?;
+    let Some(demo) = node.demo() else { return Err(Problem::no_such_address()) };
+    let place = |name: &str| demo.place(name).ok_or_else(|| form(format!("there is no node {name}")));
+    let done = match &control {
+        Control::Cut([one, other]) | Control::Mend([one, other]) => {
+            demo.set_line(place(one)?, place(other)?, matches!(control, Control::Cut(_)));
+            Ok(())
+        }
+        Control::Stop(name) => {
+            demo.stop(place(name)?).await;
+            Ok(())
+        }
+        Control::Start(name) => demo.start_again(place(name)?).await,
+        Control::Heal => demo.heal().await,
+    };
+    done.map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "failed", error, "try again"))?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// Listens on the first three free ports in a row whose ports for Redis clients are free as well.
+async fn listen() -> Result<(Vec<TcpListener>, [u16; NODES]), String> {
+    // The usual ports may be in use, for instance by another demo.
+    for first in (5_000..20_000).step_by(100) {
+        let ports = [first, first + 1, first + 2];
+        let is_free = |port: u16| StdListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
+        // The threads with the data open these ports later, when a failure would end the demo.
+        if !ports.iter().all(|port| is_free(port + REDIS)) {
+            continue;
+        }
+        let mut listeners = Vec::new();
+        for port in ports {
+            let Ok(listener) = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await else { break };
+            listeners.push(listener);
+        }
+        if listeners.len() == NODES {
+            return Ok((listeners, ports));
+        }
+    }
+    Err("there are no three free ports in a row from 5000 on: stop a program that listens there".into())
+}
+
+impl Demo {
+    /// Prints what the user can try, or plays the story.
+    async fn show(&self, seconds: Option<f64>) -> Result<bool, String> {
+        let [one, two, three] = self.ports;
+        line(&format!("Three nodes are running: see http://localhost:{one}"));
+        if let Some(seconds) = seconds {
+            return story::tell(self, seconds).await;
+        }
+        self.write(0, &["SET", "city", "Bergen"]).await?;
+        self.write(1, &["INCRBY", "visits", "12"]).await?;
+        self.write(2, &["SADD", "guests", "Ada", "Ben"]).await?;
+        line(&format!(
+            "\n\
+            Cut a line on that page, write on both sides, and mend it. Or try these commands in another terminal:\n\n  \
+            curl -T README.md http://localhost:{one}/v1/keys/readme\n  \
+            curl -X POST http://localhost:{two}/v1/count/visits\n  \
+            curl http://localhost:{three}/replicate\n  \
+            curl -N http://localhost:{three}/v1/watch\n  \
+            redis-cli -p {} SET name Alice EX 60\n\n\
+            Press Ctrl-C to stop.",
+            one + REDIS
+        ));
+        // `run` drops this when the process is told to stop.
+        std::future::pending().await
+    }
+}

@@ -1,0 +1,135 @@
+//! The story that the demo plays: one node is cut off, all nodes write, and they become equal
+//! again.
+
+use std::fmt::Write as _;
+use std::time::{Duration, Instant};
+
+use tokio::time::sleep;
+
+use super::Demo;
+use crate::api::redis;
+use crate::cli::sim::stage::line;
+use crate::db::budget::Lease;
+
+/// The keys in the story, and the width of their columns.
+const KEYS: [&str; 2] = ["city", "visits"];
+const WIDTH: usize = 11;
+/// The timeout for the nodes to become equal.
+const PATIENCE: Duration = Duration::from_secs(20);
+
+/// Plays the story in `seconds`. Returns true if all nodes are equal at the end.
+pub(super) async fn tell(demo: &Demo, seconds: f64) -> Result<bool, String> {
+    let pause = Duration::try_from_secs_f64(seconds / 7.0)
+        .map_err(|_| "--for: expected a number of seconds".to_owned())?;
+    let names = demo.ports.map(|port| format!("{:<width$}", format!(":{port}"), width = 2 * WIDTH));
+    line(&format!("\n{:<44}{}", "", names.concat().trim_end()));
+    let columns = format!("{:<WIDTH$}{:<WIDTH$}", KEYS[0], KEYS[1]).repeat(demo.ports.len());
+    line(&format!("{:<44}{}", "", columns.trim_end()));
+
+    let [one, two, three] = demo.ports;
+    // The nodes may still be connecting.
+    demo.until_equal().await;
+    demo.write(0, &["SET", "city", "Oslo"]).await?;
+    demo.until_equal().await;
+    demo.read(&format!("a client of {one} writes Oslo")).await?;
+    sleep(pause).await;
+
+    demo.write(1, &["INCRBY", "visits", "10"]).await?;
+    demo.until_equal().await;
+    demo.read(&format!("another client adds 10 visits on {two}")).await?;
+    sleep(pause).await;
+
+    // A single cut would not separate the third node: writes reach it through the other one.
+    demo.set_line(0, 2, true);
+    demo.set_line(1, 2, true);
+    demo.read(&format!("the lines to {three} are cut")).await?;
+    sleep(pause).await;
+
+    demo.write(0, &["SET", "city", "Lima"]).await?;
+    demo.write(0, &["INCRBY", "visits", "5"]).await?;
+    // The second node is still connected, and receives the writes in this time.
+    sleep(Duration::from_millis(100).min(pause)).await;
+    demo.read(&format!("{one}: Lima, and 5 visits")).await?;
+    sleep(pause).await;
+
+    demo.write(2, &["SET", "city", "Rome"]).await?;
+    demo.write(2, &["INCRBY", "visits", "7"]).await?;
+    demo.read(&format!("{three}: Rome, and 7 visits")).await?;
+    sleep(pause).await;
+
+    let begun = Instant::now();
+    demo.heal().await?;
+    let is_equal = demo.until_equal().await;
+    let took = begun.elapsed();
+    demo.read("the lines are mended").await?;
+    sleep(pause).await;
+    if is_equal {
+        line(&format!(
+            "\nAll three are equal again after {} ms: the later city, and the visits of both sides.",
+            took.as_millis()
+        ));
+    } else {
+        line("\nThe nodes differ. This is a bug: please report it.");
+    }
+    sleep(pause).await;
+    Ok(is_equal)
+}
+
+impl Demo {
+    /// Runs a command on a node.
+    pub(super) async fn write(&self, at: usize, command: &'static [&'static str]) -> Result<(), String> {
+        let work = move |server: &mut crate::db::Server| {
+            let args: Vec<&[u8]> = command.iter().map(|word| word.as_bytes()).collect();
+            redis::run(server, &args, &mut Lease::default()).map(drop)
+        };
+        let outcome =
+            self.members()[at].node.store().run(work).await.map_err(|failure| failure.to_string())?;
+        outcome.map_err(|error| error.into())
+    }
+
+    /// Prints an event of the story, and what each node reads after it. Values that differ from
+    /// those of the first node are marked.
+    async fn read(&self, what: &str) -> Result<(), String> {
+        let mut all: Vec<[String; 2]> = Vec::new();
+        for member in self.members() {
+            let work = |server: &mut crate::db::Server| {
+                KEYS.map(|key| {
+                    let text = server.keys.text(key.as_bytes()).ok().flatten();
+                    text.map_or_else(|| "-".to_owned(), |text| String::from_utf8_lossy(&text).into_owned())
+                })
+            };
+            all.push(member.node.store().run(work).await.map_err(|failure| failure.to_string())?);
+        }
+        let mut row = format!("{what:<44}");
+        for values in &all {
+            for (at, value) in values.iter().enumerate() {
+                let mark = if *value == all[0][at] { "" } else { " *" };
+                _ = write!(row, "{:<WIDTH$}", format!("{value}{mark}"));
+            }
+        }
+        line(row.trim_end());
+        Ok(())
+    }
+
+    /// Waits until all nodes have the same events. Returns false on a timeout.
+    async fn until_equal(&self) -> bool {
+        let begun = Instant::now();
+        while begun.elapsed() < PATIENCE {
+            let mut all = Vec::new();
+            for member in self.members() {
+                let look = |server: &mut crate::db::Server| {
+                    let shard = |at: usize| server.keys.all[at].state().clone();
+                    // The states are compared, since equal versions alone would not show a wrong
+                    // merge.
+                    server.keys.sharding.all().map(shard).collect::<Vec<_>>()
+                };
+                all.extend(member.node.store().run(look).await);
+            }
+            if all.len() == self.ports.len() && all.windows(2).all(|pair| pair[0] == pair[1]) {
+                return true;
+            }
+            sleep(Duration::from_millis(5)).await;
+        }
+        false
+    }
+}

@@ -1,0 +1,106 @@
+//! The result of a story, for people and as JSON.
+
+use rejoin::sim::Report;
+
+use crate::cli::sim::json::Object;
+
+/// The figures of a story.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Summary {
+    pub(crate) story: &'static str,
+    pub(crate) seed: u64,
+    /// The number of nodes that run at the end.
+    pub(crate) replicas: usize,
+    pub(crate) converged: bool,
+    /// The duration of the repair, in round trips of mean delay, rounded up.
+    pub(crate) rounds: u64,
+    pub(crate) bytes: u64,
+    pub(crate) frames: u64,
+    pub(crate) writes: u64,
+    /// The time from the end of all faults until all nodes were equal.
+    pub(crate) repair_ms: u64,
+    /// The conditions that did not hold.
+    pub(crate) violations: Vec<String>,
+    /// The figures that only this story has.
+    pub(crate) measured: Vec<(&'static str, f64)>,
+}
+
+impl Summary {
+    /// Collects the figures of a run. `mean` is the mean delay of a frame.
+    pub(crate) fn new(story: &'static str, report: &Report, repair_ms: u64, mean: u64) -> Self {
+        Summary {
+            story,
+            seed: report.seed,
+            replicas: report.replicas,
+            converged: report.converged,
+            // A round trip takes two frames.
+            rounds: repair_ms.div_ceil(2 * mean.max(1)),
+            bytes: report.bytes,
+            frames: report.frames,
+            writes: report.writes,
+            repair_ms,
+            violations: report.violations.iter().map(ToString::to_string).collect(),
+            measured: Vec::new(),
+        }
+    }
+
+    /// Returns true if the nodes were equal at the end, and every condition held.
+    pub(crate) fn is_well(&self) -> bool {
+        self.converged && self.violations.is_empty()
+    }
+
+    pub(crate) fn to_json(&self) -> String {
+        let measured =
+            self.measured.iter().fold(Object::new(), |object, (name, value)| object.number(name, *value));
+        Object::new()
+            .text("story", self.story)
+            .count("seed", self.seed)
+            .count("replicas", self.replicas as u64)
+            .flag("converged", self.converged)
+            .count("rounds", self.rounds)
+            .count("bytes", self.bytes)
+            .count("frames", self.frames)
+            .count("writes", self.writes)
+            .count("repair_ms", self.repair_ms)
+            .texts("violations", &self.violations)
+            .object("measured", measured)
+            .finish()
+    }
+}
+
+/// The result of a story: its figures, and its pictures with their names.
+#[derive(Debug)]
+pub(crate) struct Told {
+    pub(crate) summary: Summary,
+    pub(crate) plots: Vec<(String, String)>,
+}
+
+impl Told {
+    pub(crate) fn new(summary: Summary, svg: String) -> Self {
+        let name = summary.story.to_string();
+        Told { summary, plots: vec![(name, svg)] }
+    }
+}
+
+/// Returns the exit status: 0 if every story went well, else 1.
+pub(crate) fn exit_code(summaries: &[Summary]) -> u8 {
+    u8::from(!summaries.iter().all(Summary::is_well))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_violation_is_an_exit_code() {
+        let well = Summary { story: "nodes", converged: true, ..Summary::default() };
+        let apart = Summary { converged: false, ..well.clone() };
+        let bad = Summary { violations: vec!["sold \"twice\"".into()], ..well.clone() };
+        assert_eq!(exit_code(&[]), 0);
+        assert_eq!(exit_code(&[well.clone(), well.clone()]), 0);
+        assert_eq!(exit_code(&[well.clone(), apart, well.clone()]), 1);
+        assert_eq!(exit_code(&[well, bad.clone()]), 1);
+        let json: serde_json::Value = serde_json::from_str(&bad.to_json()).unwrap();
+        assert_eq!(json["violations"][0], "sold \"twice\"");
+    }
+}

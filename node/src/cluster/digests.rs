@@ -1,0 +1,147 @@
+//! A check that nodes with equal versions have equal data. They may differ after a disk was rolled
+//! back unnoticed, and replication cannot find that: it compares versions.
+//!
+//! Each second a node sends digests of the next slices of its keys. A peer at the same version compares
+//! them with its own. The digests cover what clients read, since nodes settle at different moments.
+
+use std::collections::BTreeMap;
+
+use rejoin::Codec;
+use tracing::{error, info};
+
+use crate::db::Server;
+use crate::keyspace::after;
+use crate::keyspace::entry::{Blob, Keys, View};
+use crate::storage::identity::NodeId;
+
+/// The most keys and members that are digested each second.
+const MAX_ITEMS: usize = 2_000;
+/// The most bytes of one text that are digested, and the bytes that count as one item.
+const MAX_TEXT_BYTES: usize = 16 << 10;
+const ITEM_BYTES: usize = 128;
+/// The least time between two passes over the keys, in milliseconds.
+const MIN_PASS: u64 = 3_000;
+
+/// A shard, the digest of its version, the key before the slice, and the digest of the slice.
+pub(crate) type Probe = (u16, u128, Option<Blob>, u128);
+
+#[derive(Debug, Default)]
+pub(crate) struct Digests {
+    /// The position of the next slice.
+    next: (usize, Option<Blob>),
+    /// The earliest time for the next pass.
+    pass_at: u64,
+    /// The shards that differ from those of a peer, each with the start of the next slice if the
+    /// present pass has matched so far.
+    differences: BTreeMap<(NodeId, usize), Option<Blob>>,
+    pub(crate) mismatches: u64,
+}
+
+/// The readings of some entries.
+#[derive(Default)]
+struct Slice {
+    bytes: Vec<u8>,
+    items: usize,
+    /// The last key, unless the slice reaches the end of the shard.
+    last: Option<Blob>,
+}
+
+impl Slice {
+    fn of(keys: &Keys, before: Option<&Blob>) -> Self {
+        let mut slice = Slice::default();
+        for (key, entry) in after(keys, before) {
+            slice.add(key);
+            entry.get().into_iter().for_each(|entry| slice.add_value(entry.view()));
+            if slice.items >= 2 * MAX_ITEMS {
+                slice.last = Some(key.clone());
+                break;
+            }
+        }
+        slice
+    }
+
+    fn digest(&self) -> u128 {
+        Blob::from(&self.bytes[..]).digest()
+    }
+
+    fn add_value(&mut self, value: View<'_>) {
+        self.bytes.extend([value.until(), value.len() as u64].map(u64::to_le_bytes).as_flattened());
+        value.read().iter().for_each(|text| self.add(text));
+        value
+            .set()
+            .into_iter()
+            .flat_map(|set| set.iter())
+            .take(MAX_ITEMS)
+            .for_each(|member| self.add(member));
+        let fields = [value.hash(), value.sorted()].into_iter().flatten().flat_map(|fields| fields.iter());
+        for (name, field) in fields.take(MAX_ITEMS) {
+            self.add(name);
+            self.add(&field.read());
+        }
+        let items = value.list().into_iter().flat_map(|list| list.iter()).filter_map(|(_, item)| item.get());
+        items.take(MAX_ITEMS).for_each(|item| self.add(item));
+    }
+
+    fn add(&mut self, bytes: &[u8]) {
+        // A collection of long members must not make the slice large.
+        let part =
+            &bytes[..bytes.len().min(if self.items < 4 * MAX_ITEMS { MAX_TEXT_BYTES } else { ITEM_BYTES })];
+        self.bytes.extend((bytes.len() as u32).to_le_bytes());
+        self.bytes.extend(part);
+        self.items += 1 + part.len() / ITEM_BYTES;
+    }
+}
+
+impl Server {
+    /// Returns the probes of this second.
+    pub(crate) fn poll_probes(&mut self) -> Vec<Probe> {
+        let (Digests { next, pass_at, .. }, mut probes, mut items) = (&mut self.digests, Vec::new(), 0);
+        while items < MAX_ITEMS && self.expiry.uptime >= *pass_at {
+            let (shard, before) = std::mem::take(next);
+            let replica = &self.keys.all[shard];
+            let slice = Slice::of(replica, before.as_ref());
+            // The key must fit in a frame.
+            if before.as_ref().is_none_or(|key| key.len() <= MAX_TEXT_BYTES) {
+                probes.push((shard as u16, replica.version().digest(), before, slice.digest()));
+            }
+            items += slice.items;
+            match slice.last {
+                Some(last) => *next = (shard, Some(last)),
+                None if shard + 1 < self.keys.all.len() => *next = (shard + 1, None),
+                None => *pass_at = self.expiry.uptime + MIN_PASS,
+            }
+        }
+        probes
+    }
+
+    pub(crate) fn handle_probe(&mut self, peer: NodeId, name: &str, (shard, version, before, digest): Probe) {
+        let shard = usize::from(shard);
+        let Some(replica) = self.keys.all.get(shard).filter(|replica| replica.version().digest() == version)
+        else {
+            return;
+        };
+        let (slice, Digests { differences, mismatches, .. }) =
+            (Slice::of(replica, before.as_ref()), &mut self.digests);
+        if slice.digest() != digest {
+            *mismatches += 1;
+            if differences.insert((peer, shard), None).is_none() {
+                error!(peer = %name, shard, "the data differs at equal versions: see \"Nodes that differ\" in docs/operations.md");
+            }
+        } else if let Some(next) = differences.get_mut(&(peer, shard))
+            && (before.is_none() || before == *next)
+        {
+            *next = slice.last;
+            if next.is_none() {
+                differences.remove(&(peer, shard));
+                info!(peer = %name, shard, "the data is equal again");
+            }
+        }
+    }
+
+    /// Returns the addresses of the members whose data differs from that of this node.
+    pub(crate) fn differing(&self) -> impl Iterator<Item = &String> {
+        let differs =
+            |id: NodeId| self.digests.differences.range((id, 0)..=(id, usize::MAX)).next().is_some();
+        self.cluster.members.iter().filter(move |(id, _)| differs(**id)).map(|(_, address)| address)
+    }
+}

@@ -1,0 +1,299 @@
+//! Counters that never fall below zero, whatever nodes do concurrently.
+//!
+//! Each unit comes with the right to take it, and a node takes units only with rights that it
+//! holds, as in [`BoundedCounter`](rejoin::BoundedCounter). A node with too few rights asks the
+//! others, which transfer a part of theirs:
+//!
+//! ```text
+//! north has 5, south has 2      south: take 3  ->  refused, and south asks for 1 more
+//!                               north gives 2 (half of its rights, or as many as are missing)
+//! north has 3, south has 4      south: take 3  ->  done
+//! ```
+//!
+//! A counter is a hash. Each field is an account, and only the first holder in its name writes to
+//! it. Each node has one holder at a time: see [`heirs`].
+//!
+//! ```text
+//! north, north    the units that north has added
+//! north, south    the rights that north has transferred to south
+//! north, nobody   the units that north has taken
+//! ```
+
+mod heirs;
+
+use std::collections::BTreeMap;
+
+use rejoin::{Rare, ReplicaId, Version};
+
+pub(crate) use self::heirs::Claim;
+use crate::db::Server;
+use crate::keyspace::Shards;
+use crate::keyspace::entry::decimal::integer;
+use crate::keyspace::entry::{Blob, set_field};
+use crate::storage::identity::NodeId;
+
+/// A request for rights, as it is sent to the other nodes: the counter, the number of missing
+/// rights, the holder that needs them, and the id and the address of its node.
+pub(crate) type Wish = (Blob, u64, ReplicaId, u64, String);
+
+const NOBODY: ReplicaId = ReplicaId::from_u128(0);
+
+/// The state of a counter, according to the events that this node has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Stock {
+    /// The units of all nodes.
+    pub(crate) count: i128,
+    /// The units that this node may take.
+    pub(crate) here: i128,
+}
+
+/// Returns the name of an account in the hash.
+fn account(holders: [ReplicaId; 2]) -> Vec<u8> {
+    holders.map(|holder| holder.as_u128().to_be_bytes()).concat()
+}
+
+// The prefix separates counters from the list of nodes, which is in the same replica.
+fn place(key: &[u8]) -> Vec<u8> {
+    [b"=", key].concat()
+}
+
+impl Shards {
+    /// Returns the accounts of a counter, with their totals.
+    fn accounts(&self, key: &[u8]) -> BTreeMap<[ReplicaId; 2], i64> {
+        let hash = self.cluster.get(&*place(key)).and_then(Rare::get).and_then(|entry| entry.view().hash());
+        let fields = hash.into_iter().flat_map(rejoin::Keyed::iter).filter_map(|(name, total)| {
+            let ([from, to, ..], _) = name.as_chunks() else { return None };
+            Some((
+                [*from, *to].map(|id| ReplicaId::from_u128(u128::from_be_bytes(id))),
+                integer(&total.read())?,
+            ))
+        });
+        // A restored account has several fields. Totals only grow, so the greatest is the latest.
+        fields.fold(BTreeMap::new(), |mut accounts, (holders, total)| {
+            accounts.entry(holders).and_modify(|most| *most = total.max(*most)).or_insert(total);
+            accounts
+        })
+    }
+
+    /// Returns the events that a reader of a counter sees.
+    pub(crate) fn token_of_counter(&self, key: &[u8]) -> Version {
+        self.cluster.token(|keys| keys.get(&*place(key)))
+    }
+
+    fn set_total(&mut self, key: &[u8], field: &[u8], total: i64) {
+        self.edit_cluster(&place(key), |entry| {
+            entry.more.edit(|more| set_field(&mut more.hash, field, total.to_string().into_bytes()));
+        });
+    }
+
+    /// Copies the counters from the cluster's replica of a backup, without its list of members.
+    pub(crate) fn restore_counters(&mut self, backup: &Shards) {
+        for key in backup.cluster.iter().filter_map(|(name, _)| name.strip_prefix(b"=")) {
+            for (holders, total) in backup.accounts(key) {
+                // The usual field would replace a later total if this node joined the old store.
+                self.set_total(key, &[&account(holders), &total.to_be_bytes()[..]].concat(), total);
+            }
+        }
+        self.restore_holders(backup);
+    }
+}
+
+impl Server {
+    pub(crate) fn stock(&self, key: &[u8]) -> Stock {
+        let (own, mut count, mut here) = (self.own_holders(), 0, 0);
+        for ([from, to], total) in self.keys.accounts(key) {
+            let total = i128::from(total);
+            count += if from == to { total } else { 0 };
+            count -= if to == NOBODY { total } else { 0 };
+            here += if own.contains(&to) { total } else { 0 };
+            here -= if own.contains(&from) && from != to { total } else { 0 };
+        }
+        // Sales of a holder that arrive after its rights were passed on leave a debt.
+        let count = count.max(0);
+        Stock { count, here: here.clamp(0, count) }
+    }
+
+    /// Adds to an account of this node. Each account has one writer, so the latest total is always
+    /// right.
+    fn book(&mut self, key: &[u8], to: ReplicaId, n: u64) -> Result<(), &'static str> {
+        let holders = [self.begin_booking(), to];
+        let before = self.keys.accounts(key).get(&holders).copied().unwrap_or(0);
+        let total = i64::try_from(n).ok().and_then(|n| before.checked_add(n));
+        self.keys.set_total(
+            key,
+            &account(holders),
+            total.ok_or("ERR increment or decrement would overflow")?,
+        );
+        Ok(())
+    }
+
+    /// Adds units to a counter.
+    pub(crate) fn put(&mut self, key: &[u8], n: u64) -> Result<Stock, &'static str> {
+        let holder = self.holder();
+        self.book(key, holder, n)?;
+        Ok(self.stock(key))
+    }
+
+    /// Takes units. With too few rights, nothing is taken, and the other nodes are asked for more.
+    pub(crate) fn take(&mut self, key: &[u8], n: u64) -> Result<Stock, String> {
+        // The rights are those of the holder that will write.
+        let holder = self.holder();
+        let Stock { count, here } = self.stock(key);
+        let missing = i128::from(n) - here;
+        if missing <= 0 {
+            self.book(key, NOBODY, n)?;
+            return Ok(self.stock(key));
+        }
+        // Otherwise no node has more rights, and asking would be in vain.
+        if count > here {
+            let missing = u64::try_from(missing).unwrap_or(n);
+            self.wishes.push((key.into(), missing, holder, self.id().0, self.node.name.clone()));
+        }
+        Err(format!("NOTENOUGH {count} are left, and this node may take {here} of them"))
+    }
+
+    /// Transfers a part of this node's rights to another one.
+    pub(crate) fn grant(&mut self, (key, missing, to, node, address): Wish) {
+        let holder = self.holder();
+        let here = u64::try_from(self.stock(&key).here).unwrap_or_default();
+        // Half of the rights, so that a node with many customers does not ask for each unit.
+        let n = missing.max(here / 2).min(here);
+        if n > 0 && to != holder && to != NOBODY && self.may_write().is_ok() {
+            self.record_owner(to, NodeId(node), &address);
+            // This fails only if the total would exceed an `i64`. Then nothing is transferred.
+            _ = self.book(&key, to, n);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::membership::Standing;
+    use crate::db::Node;
+    use crate::keyspace::sharding::Sharding;
+
+    /// Returns one of `count` nodes that name each other in their options.
+    fn server(number: usize, count: usize) -> Server {
+        let peers = (0..count).filter(|other| *other != number).map(|other| other.to_string()).collect();
+        let mut node = Node { name: number.to_string(), peers, ..Node::default() };
+        node.identity.id = NodeId(u64::MAX - number as u64);
+        let mut server = Server::new(Shards::new(Sharding::default()), node);
+        tick(&mut server);
+        server
+    }
+
+    fn tick(server: &mut Server) {
+        server.read_list();
+        server.register();
+        server.pass_on_rights();
+    }
+
+    fn send(servers: &mut [Server], from: usize, to: usize) {
+        let state = servers[from].keys.cluster.state().clone();
+        servers[to].keys.cluster.join(state);
+        tick(&mut servers[to]);
+    }
+
+    fn retire(server: &mut Server, nodes: &[(NodeId, String)]) {
+        for (id, address) in nodes {
+            server.release_address(address);
+            server.set_standing(*id, Standing::Retired);
+        }
+    }
+
+    fn meet(servers: &mut [Server]) {
+        let count = servers.len();
+        (0..6 * count * count).for_each(|n| send(servers, n % count, n / count % count));
+    }
+
+    #[test]
+    fn copies_and_concurrent_retirements_neither_lose_nor_double_a_unit() {
+        for seed in 0..30 {
+            let mut rng = fastrand::Rng::with_seed(seed);
+            let mut servers: Vec<Server> = (0..4).map(|number| server(number, 4)).collect();
+            meet(&mut servers);
+            servers.iter_mut().for_each(|server| _ = server.put(b"tea", 25));
+            let mut copies: Vec<_> =
+                servers.iter().map(|server| server.keys.cluster.state().clone()).collect();
+            let (mut left, mut lost) = (100, Vec::new());
+            for _ in 0..150 {
+                let (at, other) = (rng.usize(..servers.len()), rng.usize(..servers.len()));
+                match rng.u8(..30) {
+                    0 => copies[at] = servers[at].keys.cluster.state().clone(),
+                    // Sales that no other node has would be lost with the disk.
+                    1 if at != other => {
+                        send(&mut servers, at, other);
+                        servers[other].keys.cluster.state().clone_into(&mut copies[other]);
+                        servers[at] = server(at, 4);
+                        servers[at].keys.cluster.join_ref(&copies[at]);
+                        tick(&mut servers[at]);
+                    }
+                    2 if servers.len() > 2 => {
+                        let (gone, kept) = (servers.len() - 1, other % (servers.len() - 1));
+                        send(&mut servers, gone, kept);
+                        servers[kept].keys.cluster.state().clone_into(&mut copies[kept]);
+                        lost.extend(servers.pop().map(|server| (server.id(), server.node.name)));
+                    }
+                    3..6 => retire(&mut servers[at], &lost),
+                    6..10 => {
+                        let n = rng.u64(1..9);
+                        left -= servers[at].take(b"tea", n).map_or(0, |_| i128::from(n));
+                        servers[at].wishes.pop().into_iter().for_each(|wish| servers[other].grant(wish));
+                    }
+                    _ => send(&mut servers, at, other),
+                }
+                let rights: i128 = servers.iter().map(|server| server.stock(b"tea").here).sum();
+                assert!(rights <= left, "seed {seed}: {rights} rights for {left} units");
+            }
+            retire(&mut servers[0], &lost);
+            meet(&mut servers);
+            let rights: i128 = servers.iter().map(|server| server.stock(b"tea").here).sum();
+            assert_eq!((rights, servers[0].stock(b"tea").count), (left, left), "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn a_restored_node_takes_nothing_from_the_store_that_it_joins() {
+        let mut servers = [server(0, 1), server(1, 1)];
+        let [old, restored] = &mut servers;
+        old.put(b"tea", 10).and(old.take(b"tea", 1).or(Err(""))).unwrap();
+        restored.node.peers.clear();
+        restored.keys = Shards::new(Sharding::default());
+        restored.keys.now += 1_000;
+        restored.keys.restore_counters(&old.keys);
+        tick(restored);
+        assert_eq!(restored.stock(b"tea"), Stock { count: 9, here: 9 });
+        old.take(b"tea", 3).unwrap();
+        restored.node.peers.push("0".into());
+        tick(restored);
+        meet(&mut servers);
+        assert_eq!(servers.map(|server| server.stock(b"tea")), [6, 0].map(|here| Stock { count: 6, here }));
+    }
+
+    #[test]
+    fn a_node_takes_what_it_has_rights_for_and_gets_more() {
+        let mut servers = [0, 1].map(|number| server(number, 2));
+        assert_eq!(servers[0].put(b"tea", 10), Ok(Stock { count: 10, here: 10 }));
+        meet(&mut servers);
+        let refused = servers[1].take(b"tea", 3).unwrap_err();
+        assert_eq!(refused, "NOTENOUGH 10 are left, and this node may take 0 of them");
+        let wish = servers[1].wishes.pop().unwrap();
+        servers[0].grant(wish);
+        meet(&mut servers);
+        assert_eq!(servers[1].take(b"tea", 3), Ok(Stock { count: 7, here: 2 }));
+        assert_eq!(servers[0].take(b"tea", 5), Ok(Stock { count: 5, here: 0 }));
+        meet(&mut servers);
+        assert_eq!(servers[0].stock(b"tea"), Stock { count: 2, here: 0 });
+    }
+
+    #[test]
+    fn nobody_is_asked_for_units_that_do_not_exist() {
+        let mut server = server(0, 1);
+        assert!(server.take(b"tea", 1).is_err() && server.wishes.is_empty());
+        server.put(b"tea", 1).unwrap();
+        assert!(server.take(b"tea", 2).is_err() && server.wishes.is_empty());
+        assert!(server.put(b"tea", u64::MAX).is_err());
+        assert_eq!(server.stock(b"tea"), Stock { count: 1, here: 1 });
+    }
+}

@@ -1,0 +1,320 @@
+//! Requests in which other nodes take part: the levels `quorum` and `all`, and `WAIT`.
+//!
+//! ```text
+//! a request  ->  ask the others for their versions of its shards      until enough have answered, and this node covers them
+//!            ->  carry it out
+//!            ->  ask the others whether the write is on their disks   until enough have confirmed it
+//! ```
+//!
+//! Any two majorities have a node in common. So a read whose majority has answered sees every write
+//! that an earlier majority has confirmed. Missing events arrive by the links, as always, so such a
+//! read also repairs this node.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rejoin::Version;
+use tokio::sync::oneshot;
+
+use super::breaker::State;
+use crate::db::Server;
+use crate::storage::identity::NodeId;
+
+/// The most requests that wait for other nodes. More of them are refused at once, so that a node that
+/// hangs does not tie up all connections of clients.
+pub(crate) const MOST_WAITING: usize = 1_024;
+pub(crate) const BUSY: &str = "too many requests wait for other nodes";
+
+/// The number of nodes that take part in a request.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Level {
+    /// This node alone.
+    #[default]
+    One,
+    /// More than half of all nodes.
+    Quorum,
+    All,
+}
+
+impl Level {
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        match name.to_ascii_lowercase().as_str() {
+            "one" => Some(Level::One),
+            "quorum" => Some(Level::Quorum),
+            "all" => Some(Level::All),
+            _ => None,
+        }
+    }
+
+    /// Returns the number of other nodes that must answer, given the number of all nodes.
+    fn others(self, nodes: usize) -> usize {
+        match self {
+            Level::One => 0,
+            // With this node, that is more than half.
+            Level::Quorum => nodes / 2,
+            Level::All => nodes.saturating_sub(1),
+        }
+    }
+}
+
+/// The answers that a request needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Wanted {
+    /// The number follows the list of members, which a new node receives while the request waits.
+    Level(Level),
+    Nodes(usize),
+}
+
+/// A question to the other nodes, with their answers.
+#[derive(Debug)]
+pub(crate) struct Agreement {
+    /// The shards, each with the version that the others must have on the disk before they answer.
+    /// It is empty if they are asked for their versions.
+    shards: BTreeMap<usize, Version>,
+    wanted: Wanted,
+    /// The name of each node that has answered, and its versions.
+    answers: BTreeMap<NodeId, (String, BTreeMap<usize, Version>)>,
+    /// The timeout, in milliseconds since the Unix epoch.
+    until: u64,
+    asker: Asker,
+}
+
+#[derive(Debug)]
+pub(crate) enum Asker {
+    /// A Redis client: its slot and its id.
+    Client(usize, u64),
+    Task(oneshot::Sender<Outcome>),
+}
+
+/// The outcome of a question.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Outcome {
+    pub(crate) is_enough: bool,
+    /// The nodes that have answered in time.
+    pub(crate) answered: BTreeSet<String>,
+    /// The nodes that have not.
+    pub(crate) missing: BTreeSet<String>,
+    /// The reason, if the number of answers is not it.
+    pub(crate) problem: Option<String>,
+}
+
+impl Outcome {
+    /// Returns the message for a write that too few have confirmed.
+    pub(crate) fn unconfirmed(&self) -> String {
+        let but = if self.problem.is_some() { "but" } else { "but only" };
+        format!("the write is stored here and will spread, {but} {self}")
+    }
+}
+
+impl std::fmt::Display for Outcome {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        if let Some(problem) = &self.problem {
+            return f.write_str(problem);
+        }
+        let names = |names: &BTreeSet<String>| names.iter().cloned().collect::<Vec<_>>().join(", ");
+        // This node counts as one that has answered.
+        let all = self.answered.len() + self.missing.len() + 1;
+        write!(
+            f,
+            "{} of {all} nodes have answered; missing: {}",
+            self.answered.len() + 1,
+            names(&self.missing)
+        )
+    }
+}
+
+/// The questions of this node to the others.
+#[derive(Debug, Default)]
+pub(crate) struct Agreements {
+    open: BTreeMap<u64, Agreement>,
+    /// The number of the next question.
+    pub(crate) next: u64,
+    /// The questions that the next turn examines. The others wait for an answer, or for a tick.
+    due: BTreeSet<u64>,
+    /// The questions of this turn, for the engine.
+    pub(crate) new: Vec<Question>,
+    /// The Redis clients whose questions have ended, with the outcomes.
+    pub(crate) ended: Vec<(usize, u64, Outcome)>,
+}
+
+/// A question as it is sent: its number, the shard, and the version that the other node must cover.
+#[derive(Clone, Debug)]
+pub(crate) struct Question {
+    pub(crate) number: u64,
+    pub(crate) shard: usize,
+    pub(crate) version: Version,
+}
+
+impl Agreements {
+    fn end(&mut self, asker: Asker, outcome: Outcome) {
+        match asker {
+            Asker::Client(slot, id) => self.ended.push((slot, id, outcome)),
+            Asker::Task(answer) => drop(answer.send(outcome)),
+        }
+    }
+
+    /// Returns the first request from a number on that waits for other nodes: its number, and its
+    /// questions.
+    pub(crate) fn first_from(&self, number: u64) -> Option<(u64, impl Iterator<Item = Question>)> {
+        let (number, agreement) = self.open.range(number..).next()?;
+        Some((*number, agreement.questions(*number)))
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.open.len()
+    }
+
+    /// Returns true if new requests must be refused. A write that was made still gets confirmed.
+    pub(crate) fn is_full(&self) -> bool {
+        self.len() >= MOST_WAITING
+    }
+
+    /// Has the next turn examine all questions, and drops those whose client has left: `WAIT` may
+    /// have no timeout.
+    pub(crate) fn review(&mut self, mut has_client: impl FnMut(usize, u64) -> bool) {
+        self.open.retain(|_, agreement| match &agreement.asker {
+            Asker::Client(slot, id) => has_client(*slot, *id),
+            Asker::Task(answer) => !answer.is_closed(),
+        });
+        self.due.extend(self.open.keys());
+    }
+}
+
+impl Agreement {
+    fn questions(&self, number: u64) -> impl Iterator<Item = Question> {
+        self.shards.iter().map(move |(shard, version)| Question {
+            number,
+            shard: *shard,
+            version: version.clone(),
+        })
+    }
+}
+
+impl Server {
+    /// Asks the other nodes for their versions of some shards, or, with a version that is not
+    /// empty, whether they have it on the disk.
+    pub(crate) fn ask(&mut self, shards: BTreeMap<usize, Version>, wanted: Wanted, until: u64, asker: Asker) {
+        let number = self.agreements.next;
+        self.agreements.next += 1;
+        let agreement = Agreement { shards, wanted, answers: BTreeMap::new(), until, asker };
+        if self.needed(wanted) > 0 {
+            self.agreements.new.extend(agreement.questions(number));
+        }
+        self.agreements.open.insert(number, agreement);
+        self.agreements.due.insert(number);
+        self.ask_engine();
+    }
+
+    fn needed(&self, wanted: Wanted) -> usize {
+        match wanted {
+            Wanted::Level(level) => self.others(level),
+            Wanted::Nodes(nodes) => nodes,
+        }
+    }
+
+    /// Returns the number of other nodes that a level needs.
+    pub(crate) fn others(&self, level: Level) -> usize {
+        match level {
+            // The engine answers for a majority of its servers.
+            Level::Quorum if self.engine.is_some() => 1,
+            _ => level.others(self.cluster.members.len() + 1),
+        }
+    }
+
+    /// Fails if this node cannot offer a level.
+    pub(crate) fn offers(&self, level: Level) -> Result<(), &'static str> {
+        if level == Level::All && self.engine.is_some() {
+            return Err(
+                "the level `all` needs links between all nodes, and these nodes share an engine: use `quorum`",
+            );
+        }
+        Ok(())
+    }
+
+    /// Records an answer that does not come from a node.
+    pub(crate) fn answered(&mut self, name: &str, number: u64, shard: usize, version: Version) {
+        self.answered_by(NodeId::of(name), name, Question { number, shard, version });
+    }
+
+    /// Records the answer of another node: its version of a shard.
+    pub(crate) fn answered_by(
+        &mut self,
+        id: NodeId,
+        name: &str,
+        Question { number, shard, version }: Question,
+    ) {
+        // An answer may arrive after the timeout.
+        if let Some(agreement) = self.agreements.open.get_mut(&number) {
+            // A node that has connected again answers again, perhaps from another address, and
+            // counts once.
+            let (_, versions) = agreement.answers.entry(id).or_insert_with(|| (name.into(), BTreeMap::new()));
+            versions.insert(shard, version);
+            self.agreements.due.insert(number);
+        }
+    }
+
+    /// Ends a question that cannot be answered.
+    pub(crate) fn abandon(&mut self, number: u64, problem: String) {
+        if let Some(agreement) = self.agreements.open.remove(&number) {
+            let (answered, missing) = Default::default();
+            self.agreements.end(
+                agreement.asker,
+                Outcome { is_enough: false, answered, missing, problem: Some(problem) },
+            );
+        }
+    }
+
+    /// Returns true if all members have answered but those whose breakers are open.
+    fn is_hopeless(&self, wanted: Wanted, answered: &BTreeSet<String>) -> bool {
+        let is_done = |name: &String| answered.contains(name) || self.breaker(name) != State::Closed;
+        // `WAIT` waits as long as it was told to, as in Redis.
+        matches!(wanted, Wanted::Level(_))
+            && self.engine.is_none()
+            && self.cluster.members.values().all(is_done)
+    }
+
+    /// Ends the questions that have enough answers, that will get no more, or whose time is over. An
+    /// answer counts once this node covers the version in it.
+    pub(crate) fn end_agreements(&mut self) {
+        for number in std::mem::take(&mut self.agreements.due) {
+            let Some(agreement) = self.agreements.open.get(&number) else { continue };
+            let is_here =
+                |(shard, version): (&usize, &Version)| self.keys.all[*shard].version().covers(version);
+            // A node that has answered for some of the shards may lack the writes in the others.
+            let whole = agreement.answers.iter().filter(|(id, (_, versions))| {
+                versions.len() == agreement.shards.len() && !self.cluster.retired.contains_key(id)
+            });
+            let (here, ahead): (Vec<_>, Vec<_>) =
+                whole.partition(|(_, (_, versions))| versions.iter().all(is_here));
+            // A node and its successor at the same address count once as well.
+            let answered: BTreeSet<String> = here.into_iter().map(|(_, (name, _))| name.clone()).collect();
+            let is_enough = answered.len() >= self.needed(agreement.wanted);
+            let has_failed =
+                agreement.until <= self.keys.now || self.is_hopeless(agreement.wanted, &answered);
+            if !is_enough && !has_failed {
+                // Any turn may bring the missing events.
+                if !ahead.is_empty() {
+                    self.agreements.due.insert(number);
+                }
+                continue;
+            }
+            let Some(agreement) = self.agreements.open.remove(&number) else { continue };
+            let missing = self.nodes().difference(&answered).cloned().collect();
+            let problem =
+                (self.engine.is_some() && !is_enough).then(|| "the engine has not answered in time".into());
+            self.agreements.end(agreement.asker, Outcome { is_enough, answered, missing, problem });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quorum_is_more_than_half() {
+        let others = |level: Level| (1..=5).map(|nodes| level.others(nodes)).collect::<Vec<_>>();
+        assert_eq!(others(Level::One), [0; 5]);
+        assert_eq!(others(Level::Quorum), [0, 1, 1, 2, 2]);
+        assert_eq!(others(Level::All), [0, 1, 2, 3, 4]);
+    }
+}

@@ -1,0 +1,190 @@
+//! The memory that requests may take. A short request can ask for a large value many times, or
+//! create one from nothing.
+//!
+//! | memory for                                   | is granted by     | limit                     |
+//! |----------------------------------------------|-------------------|---------------------------|
+//! | answers, bodies, `MULTI`, `WATCH`, and work  | a [`Lease`]       | half of `--memory` in all |
+//! | data that a write adds                       | [`Server::claim`] | 1.5 times `--memory`      |
+//!
+//! A command asks before it allocates anything that can exceed both its arguments and the values
+//! that it reads.
+
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use super::{Server, resident};
+use crate::keyspace::entry::View;
+
+pub(crate) const TOO_LARGE: &str =
+    "OOM the request or its answer needs more memory than is free for requests";
+
+/// The estimated memory for an element of a collection, apart from its bytes.
+pub(crate) const ELEMENT_BYTES: usize = 96;
+/// The bytes that each lease gets in any case, so that small requests are always served.
+pub(crate) const FREE_BYTES: usize = 16 << 10;
+const MAX_LEASE_BYTES: usize = 512 << 20;
+/// The least size of the pool has room for the largest string.
+const MIN_POOL_BYTES: usize = 80 << 20;
+const MAX_POOL_BYTES: usize = 2 << 30;
+/// The copies of a write that exist until it is stored: in the shard, a record and a frame, and what
+/// their buffers leave behind as they grow.
+const COPIES: u64 = 4;
+/// The claims after which the memory is measured again.
+const MAX_UNMEASURED_BYTES: u64 = 1 << 20;
+/// The claims of a turn after which each further client has only one request in it.
+const MAX_TURN_BYTES: u64 = 8 << 20;
+/// The unit in which the allocator takes memory from the system.
+const SEGMENT_BYTES: usize = 32 << 20;
+
+// All threads share the pool, since `--memory` limits the process.
+static POOL: AtomicUsize = AtomicUsize::new(MAX_POOL_BYTES);
+static LEASED: AtomicUsize = AtomicUsize::new(0);
+
+/// Returns true if more than half of the pool is leased.
+pub(crate) fn is_scarce() -> bool {
+    LEASED.load(Relaxed) > POOL.load(Relaxed) / 2
+}
+
+/// A share of the pool, until it is dropped.
+#[derive(Debug, Default)]
+pub(crate) struct Lease {
+    /// The sum of what [`add`](Self::add) has asked for.
+    added: usize,
+    /// The bytes taken from the pool: a multiple of [`FREE_BYTES`].
+    taken: usize,
+}
+
+impl Lease {
+    /// Grows the lease to at least `bytes`. Returns false if there is no room.
+    #[inline]
+    pub(crate) fn cover(&mut self, bytes: usize) -> bool {
+        bytes <= self.taken + FREE_BYTES || self.grow(bytes)
+    }
+
+    fn grow(&mut self, bytes: usize) -> bool {
+        let fits = bytes <= self.limit();
+        if fits {
+            self.set(bytes);
+        }
+        fits
+    }
+
+    /// Sets the size, even beyond the limit: the memory is in use already.
+    pub(crate) fn set(&mut self, bytes: usize) {
+        let taken = bytes.saturating_sub(1) / FREE_BYTES * FREE_BYTES;
+        if taken != self.taken {
+            LEASED.fetch_add(taken, Relaxed);
+            LEASED.fetch_sub(std::mem::replace(&mut self.taken, taken), Relaxed);
+        }
+    }
+
+    /// Asks for further bytes. After a failure, all later calls fail as well.
+    pub(crate) fn add(&mut self, bytes: usize) -> Result<(), &'static str> {
+        let was_short = self.is_short();
+        self.added = self.added.saturating_add(bytes);
+        if !was_short && self.cover(self.added) { Ok(()) } else { Err(TOO_LARGE) }
+    }
+
+    /// Returns the size to which the lease could grow now.
+    pub(crate) fn limit(&self) -> usize {
+        MAX_LEASE_BYTES.min(self.taken + POOL.load(Relaxed).saturating_sub(LEASED.load(Relaxed)))
+    }
+
+    pub(crate) fn added(&self) -> usize {
+        self.added
+    }
+
+    /// Returns true if [`add`](Self::add) has failed.
+    pub(crate) fn is_short(&self) -> bool {
+        self.added > self.taken + FREE_BYTES
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}
+
+/// Returns the estimated memory for some elements.
+pub(crate) fn size_of_all<T: AsRef<[u8]>>(elements: impl IntoIterator<Item = T>) -> usize {
+    elements.into_iter().map(|element| element.as_ref().len() + ELEMENT_BYTES).sum()
+}
+
+/// Returns the estimated memory for a value.
+pub(crate) fn size_of_value(view: View<'_>) -> usize {
+    let members = view.set().into_iter().flat_map(|set| set.iter());
+    let items = view.list().into_iter().flat_map(|items| items.iter()).filter_map(|(_, item)| item.get());
+    let fields = [view.hash(), view.sorted()].into_iter().flatten().flat_map(|fields| fields.iter());
+    let fields: usize = fields.map(|(name, value)| name.len() + value.read().len() + ELEMENT_BYTES).sum();
+    ELEMENT_BYTES + view.read().map_or(0, |text| text.len()) + size_of_all(members.chain(items)) + fields
+}
+
+/// The memory of the process, in bytes. Measuring it takes too long for each write.
+#[derive(Debug, Default)]
+pub(crate) struct Usage {
+    measured: u64,
+    /// The claims since then. Their copies may not exist before the end of the turn.
+    claimed: u64,
+    /// The bytes that the running transaction has claimed ahead, and not yet written.
+    ahead: usize,
+}
+
+impl Usage {
+    /// Returns true if the writes of this turn should be stored before further ones are executed.
+    pub(crate) fn is_congested(&self) -> bool {
+        self.claimed > MAX_TURN_BYTES
+    }
+
+    pub(crate) fn end_transaction(&mut self) {
+        self.ahead = 0;
+    }
+
+    /// Releases the claims. It is called when the writes of a turn are stored and sent.
+    pub(crate) fn end_turn(&mut self) {
+        if self.claimed > MAX_UNMEASURED_BYTES {
+            *self = Usage { measured: resident(), ..Usage::default() };
+        }
+    }
+}
+
+impl Server {
+    /// Sets the limit for memory. Beyond it, writes that need more memory are refused.
+    pub(crate) fn limit_memory(&mut self, limit: Option<u64>) {
+        self.node.memory = limit;
+        let half = limit.and_then(|limit| usize::try_from(limit / 2).ok()).unwrap_or(usize::MAX);
+        POOL.store(half.clamp(MIN_POOL_BYTES, MAX_POOL_BYTES), Relaxed);
+        // The new limit applies at once, and not after the next measurement.
+        self.usage.measured = limit.map_or(0, |_| resident());
+        self.is_full = limit.is_some_and(|limit| self.usage.measured > limit.saturating_add(self.reserve()));
+        // The allocator returns freed memory to the system only when it frees a further segment. A
+        // node that refuses writes frees none, and would stay full. The block is never touched.
+        if self.is_full {
+            let mut block = Vec::<u8>::new();
+            _ = block.try_reserve_exact(SEGMENT_BYTES);
+            std::hint::black_box(block);
+        }
+    }
+
+    /// Fails if a write would take the process far beyond its limit. `is_full` cannot prevent that,
+    /// since it changes only at a tick. `bytes` is called only if there is a limit.
+    pub(crate) fn claim(&mut self, bytes: impl FnOnce(&Self) -> usize) -> Result<(), &'static str> {
+        let Some(limit) = self.node.memory else { return Ok(()) };
+        let bytes = bytes(self);
+        let ahead = bytes.min(self.usage.ahead);
+        let bytes = ((bytes - ahead) as u64).saturating_mul(COPIES);
+        let ceiling = limit.saturating_add(limit / 2).saturating_add(self.reserve());
+        if bytes > ceiling.saturating_sub(self.usage.measured + self.usage.claimed) {
+            return Err("OOM command not allowed when it would use far more memory than 'maxmemory'.");
+        }
+        (self.usage.claimed, self.usage.ahead) = (self.usage.claimed + bytes, self.usage.ahead - ahead);
+        Ok(())
+    }
+
+    /// Claims the memory for a transaction. Claims within that amount succeed until it
+    /// [ends](Usage::end_transaction).
+    pub(crate) fn claim_ahead(&mut self, bytes: usize) -> Result<(), &'static str> {
+        self.claim(|_| bytes)?;
+        self.usage.ahead = bytes;
+        Ok(())
+    }
+}

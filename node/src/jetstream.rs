@@ -1,0 +1,41 @@
+//! Shards that live in an engine (NATS JetStream), for data that is larger than the memory of a
+//! node. A node opens a shard when a client asks for one of its keys, and closes it when memory runs
+//! short. Any number of nodes write to one shard, since their writes merge.
+//!
+//! ```text
+//! client -> shard -> disk -> answer
+//!             ^        |
+//!             |        +-> events that the stream lacks -> stream -> other nodes with the shard
+//!             +------------------------------------------- stream <- other nodes
+//! ```
+//!
+//! The disk of a node keeps every shard that it has opened. So the node continues while the engine
+//! is away, and publishes again what the engine has lost. ARCHITECTURE.md lists the rules, to which
+//! comments refer by number.
+//!
+//! ```text
+//! stream       the operations of an engine, and the pointer to a snapshot
+//!   nats         these operations in JetStream
+//!   simulated    the same in memory, with faults
+//! breaker      finds a stream, and notices when it fails or was replaced
+//! keeper       keeps one open shard in step with its stream
+//! tasks        runs the breakers and keepers of a node, on a thread of their own
+//! places       the state of each shard, on the thread with the data
+//! opening      opens and closes shards, within the limit for memory
+//! ```
+
+mod breaker;
+#[cfg(feature = "nats")]
+mod nats;
+mod opening;
+mod shard_cache;
+mod shard_sync;
+pub(crate) mod simulated;
+mod stream;
+mod tasks;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use self::opening::{Hold, Opener};
+pub(crate) use self::shard_cache::{OPENING_BOUNDS, Places};
+pub(crate) use self::tasks::Thread;

@@ -1,0 +1,161 @@
+//! The circuit breaker of a stream.
+//!
+//! ```text
+//!              two probes fail
+//!    closed  ------------------->  open       keepers send nothing; requests that need the stream fail at once
+//!      ^                           |  ^
+//!      | a probe succeeds          v  | a probe fails
+//!      +----------------------  half-open     one probe, after a pause that grows
+//! ```
+//!
+//! The breaker also begins a new [`Session`] whenever the stream may have lost messages. All shards
+//! are then audited (rule 10).
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::sync::{Mutex, Notify, watch};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::stream::{Engine, Info, Pace, Pointer, Result, SHARDS_IN_STREAM, Stream};
+use crate::keyspace::sharding::Sharding;
+
+/// The first pause after a failure.
+pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(20);
+/// The sequence numbers that one step of a gentle purge covers, and the most steps. The servers store
+/// nothing during a purge, which takes them a millisecond for 2,000 messages of any shard.
+const PURGE_STEP: u64 = 2_048;
+const MOST_STEPS: u64 = 16;
+/// The pause between two of these steps.
+const PURGE_PAUSE: Duration = Duration::from_millis(5);
+
+/// The intervals at which a node checks the engine.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Times {
+    /// The time between two probes of a stream.
+    pub(super) probe: Duration,
+    /// The time after which the next audit of a shard is due.
+    pub(super) audit: Duration,
+    /// The time within which the servers write a message to their disks. They acknowledge it before.
+    pub(super) sync: Duration,
+}
+
+impl Times {
+    /// Returns times with which a node sends about one probe a second, or four with many streams.
+    pub(super) fn new(sharding: Sharding, audit: Duration, sync: Duration) -> Self {
+        let streams = sharding.count().div_ceil(SHARDS_IN_STREAM) as u64;
+        Times { probe: Duration::from_secs(streams.div_ceil(4)), audit, sync }
+    }
+}
+
+/// Returns between half of a time and all of it, so that nodes and shards do not act in step.
+pub(super) fn jittered(time: Duration) -> Duration {
+    time.mul_f64(0.5 + fastrand::f64() / 2.0)
+}
+
+pub(super) struct Breaker<S> {
+    pub(super) times: Times,
+    /// The session, or the reason why the breaker is open; `None` before the first probe.
+    pub(super) state: watch::Sender<Option<Result<Rc<Session<S>>>>>,
+    /// Asks for a probe now, because an operation has failed.
+    pub(super) doubt: Notify,
+}
+
+impl<S: Stream> Breaker<S> {
+    pub(super) fn new(times: Times) -> Self {
+        Breaker { times, state: watch::Sender::new(None), doubt: Notify::new() }
+    }
+
+    /// Probes a stream for as long as the node runs.
+    pub(super) async fn probe(&self, engine: &impl Engine<Stream = S>, number: usize) {
+        let mut pause = FIRST_PAUSE;
+        loop {
+            let found = async {
+                let stream = engine.stream(number).await?;
+                Ok((stream.info().await?, stream))
+            };
+            match found.await {
+                Ok((info, stream)) => {
+                    let session = Rc::new(Session::new(stream, self.times.sync));
+                    self.state.send_replace(Some(Ok(session.clone())));
+                    self.watch(&session, info).await;
+                    pause = FIRST_PAUSE;
+                }
+                Err(problem) => {
+                    // Each change wakes all keepers.
+                    if !matches!(&*self.state.borrow(), Some(Err(before)) if *before == problem) {
+                        self.state.send_replace(Some(Err(problem)));
+                    }
+                    sleep(jittered(pause)).await;
+                    pause = (pause * 2).min(self.times.probe / 4);
+                }
+            }
+        }
+    }
+
+    /// Returns once a probe fails, or shows that the stream may have lost messages.
+    async fn watch(&self, session: &Session<S>, mut before: Info) {
+        loop {
+            session.observe(before.time);
+            sleep(FIRST_PAUSE).await;
+            _ = timeout(jittered(self.times.probe), self.doubt.notified()).await;
+            match session.stream.info().await {
+                Ok(info) if info.term == before.term && info.last >= before.last => before = info,
+                _ => return,
+            }
+        }
+    }
+}
+
+/// A stream, for as long as there is no sign that it has lost anything.
+pub(super) struct Session<S> {
+    pub(super) stream: S,
+    /// Keepers take turns at gentle work, unless that makes them wait for long.
+    pub(super) turn: Mutex<()>,
+    sync: Duration,
+    /// A time that the clock of the engine has shown, and a moment after that.
+    clock: Cell<(u64, Instant)>,
+    /// For each shard, the sequence number up to which this node has purged it.
+    purged: RefCell<BTreeMap<usize, u64>>,
+}
+
+impl<S: Stream> Session<S> {
+    fn new(stream: S, sync: Duration) -> Self {
+        let (turn, clock) = (Mutex::new(()), Cell::new((0, Instant::now())));
+        Session { stream, turn, sync, clock, purged: RefCell::default() }
+    }
+
+    fn observe(&self, time: u64) {
+        self.clock.set((time.max(self.now()), Instant::now()));
+    }
+
+    /// Returns a time that the engine has reached. The clock of this node may be far ahead of it.
+    fn now(&self) -> u64 {
+        let (time, since) = self.clock.get();
+        time.saturating_add(since.elapsed().as_millis() as u64)
+    }
+
+    /// Removes the messages of a shard that are covered by a snapshot which the servers have on
+    /// their disks (rule 8). The pointer then lists only younger snapshots.
+    pub(super) async fn purge(&self, shard: usize, pointer: &mut Pointer, pace: Pace) -> Result {
+        let synced = self.now().saturating_sub(self.sync.as_millis() as u64);
+        let old = pointer.earlier.extract_if(.., |(time, _)| *time <= synced);
+        let last = old.map(|(_, covers)| covers).max().unwrap_or(0);
+        let mut purged = self.purged.borrow().get(&shard).copied().unwrap_or(0);
+        let step = match pace {
+            Pace::Quick => u64::MAX,
+            Pace::Gentle => PURGE_STEP.max(last.saturating_sub(purged).div_ceil(MOST_STEPS)),
+        };
+        while purged < last {
+            purged = last.min(purged.saturating_add(step));
+            self.stream.purge(shard, purged).await?;
+            self.purged.borrow_mut().insert(shard, purged);
+            if purged < last {
+                sleep(PURGE_PAUSE).await;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,395 @@
+//! Shards in NATS JetStream.
+//!
+//! ```text
+//! rejoin-1766450000123-0                 stream 0, with the time of its creation
+//!   rejoin.shards.0.7.delta                the subjects of shard 7 in it
+//!   rejoin.shards.0.7.pointer
+//!   rejoin.shards.0.7.part.9f3a.0
+//! rejoin.stored.0.7.delta, .pointer      the server repeats each message here once it is stored
+//! rejoin.news                            announcements, which are not stored
+//! ```
+//!
+//! JetStream refuses a second stream with the same subjects, so nodes that start at the same moment
+//! end up with one.
+
+mod tail;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use async_nats::connection::State;
+use async_nats::jetstream::context::{
+    CreateStreamErrorKind, GetStreamByNameErrorKind, PublishError, PublishErrorKind,
+};
+use async_nats::jetstream::message::PublishMessage;
+use async_nats::jetstream::response::Response;
+use async_nats::jetstream::stream::{self, Config, DiscardPolicy, RawMessage, Republish};
+use async_nats::jetstream::{self, Context, ErrorCode};
+use async_nats::{Client, ConnectOptions, Event, ServerAddr, header};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use futures_util::StreamExt;
+use futures_util::stream::{LocalBoxStream, iter};
+use percent_encoding::percent_decode_str;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use super::stream::{Engine, Heard, Info, MOST_BYTES, Message, Pace, Result, Stream, Subject};
+use crate::config::Serve;
+use crate::keyspace::entry::clock;
+use crate::keyspace::sharding::{CLUSTER, Sharding};
+
+const NEWS: &str = "rejoin.news";
+/// The time after which a request has failed.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// The room for the headers of a message, in bytes.
+const HEADERS: usize = 1 << 10;
+/// The most messages that wait in a subscription. Later ones are dropped.
+const MOST_WAITING: usize = 2_048;
+/// The most requests for deltas of one stream at a time. All open shards may read at once, and a server
+/// drops requests when thousands are waiting.
+const MOST_READING: usize = 128;
+
+/// A connection with NATS.
+pub(super) struct Nats {
+    client: Client,
+    context: Context,
+    events: Events,
+    /// The end of the message for a failed connection. The client calls all failures of TLS "IO error".
+    advice: &'static str,
+    pub(super) sharding: Sharding,
+}
+
+/// The number of times that the connection may have lost messages, and its last error.
+#[derive(Clone, Default)]
+struct Events(Arc<Mutex<(u64, String)>>);
+
+impl Events {
+    fn lock(&self) -> MutexGuard<'_, (u64, String)> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Nats {
+    /// Connects to one of the servers. If none answers, the connection is made later.
+    pub(super) async fn connect(servers: &str, options: &Serve) -> Result<Self> {
+        // The error leaves the address out, which may contain a password.
+        let servers: Vec<ServerAddr> = (servers.split(',').map(|server| server.trim().parse().ok()))
+            .map(|server| server.filter(|server: &ServerAddr| server.clone().into_inner().has_host()))
+            .collect::<Option<_>>()
+            .ok_or("--nats: expected addresses such as nats://one:4222,nats://two:4222")?;
+        let events = Events::default();
+        let record = events.clone();
+        let mut connect = ConnectOptions::new()
+            .name("rejoin")
+            // A node knows its own announcements.
+            .no_echo()
+            // The addresses that servers have among themselves may be out of reach from here.
+            .ignore_discovered_servers()
+            .retry_on_initial_connect()
+            .reconnect_delay_callback(|attempts| Duration::from_millis(20 * attempts.min(10) as u64))
+            // A server that hangs is left for another one after three of these.
+            .ping_interval(PATIENCE)
+            .connection_timeout(PATIENCE)
+            .subscription_capacity(MOST_WAITING)
+            .event_callback(move |event| {
+                match event {
+                    Event::Connected | Event::SlowConsumer(_) => record.lock().0 += 1,
+                    event => record.lock().1 = format!(": {event}"),
+                }
+                async {}
+            });
+        let decoded = |text| percent_decode_str(text).decode_utf8_lossy().into_owned();
+        connect = match (servers[0].username().map(decoded), servers[0].password().map(decoded)) {
+            (Some(user), Some(password)) => connect.user_and_password(user, password),
+            (Some(token), None) => connect.token(token),
+            _ => connect,
+        };
+        if let Some(authority) = &options.tls_ca {
+            connect = connect.add_root_certificates(authority.clone());
+        }
+        let client = connect.connect(&servers).await.map_err(|error| format!("--nats: {error}"))?;
+        let mut context = match &options.nats_domain {
+            Some(domain) => jetstream::with_domain(client.clone(), domain),
+            None => jetstream::new(client.clone()),
+        };
+        context.set_timeout(PATIENCE);
+        let is_tls = servers[0].tls_required();
+        let advice =
+            if is_tls { ": if it is running, check --tls-ca and the name in its certificate" } else { "" };
+        Ok(Nats { client, context, events, advice, sharding: Sharding::IN_ENGINE })
+    }
+
+    /// Returns the number of shards of the store in the engine, if there is one.
+    pub(super) async fn stored_sharding(&self) -> Option<Sharding> {
+        sharding_of(&self.find(0).await.ok()??)
+    }
+
+    async fn find(&self, number: usize) -> Result<Option<stream::Stream>> {
+        match timely(self.context.stream_by_subject(format!("rejoin.shards.{number}.>"))).await? {
+            Ok(name) => Ok(Some(timely(self.context.get_stream(name)).await?.map_err(text)?)),
+            Err(error) if error.kind() == GetStreamByNameErrorKind::NotFound => Ok(None),
+            Err(error) => Err(text(error)),
+        }
+    }
+
+    async fn create(&self, number: usize) -> Result {
+        let config = Config {
+            // Rule 11: under the name of a deleted stream, JetStream 2.9 may never elect a leader.
+            name: format!("rejoin-{}-{number}", clock()),
+            description: Some(format!("{} shards", self.sharding)),
+            subjects: vec![format!("rejoin.shards.{number}.>")],
+            // Parts have longer subjects, and are left out.
+            republish: Some(Republish {
+                source: format!("rejoin.shards.{number}.*.*"),
+                destination: format!("rejoin.stored.{number}.$1.$2"),
+                headers_only: false,
+            }),
+            num_replicas: 3,
+            // A full disk must not remove what no snapshot covers.
+            discard: DiscardPolicy::New,
+            allow_direct: true,
+            ..Config::default()
+        };
+        let is_alone = |kind| matches!(kind, CreateStreamErrorKind::JetStream(error) if error.error_code() == ErrorCode::STREAM_REPLICAS_NOT_SUPPORTED);
+        let mut created = timely(self.context.create_stream(config.clone())).await?;
+        if created.as_ref().is_err_and(|error| is_alone(error.kind())) {
+            created = timely(self.context.create_stream(Config { num_replicas: 1, ..config })).await?;
+        }
+        created.map(drop).map_err(text)
+    }
+
+    async fn find_or_create(&self, number: usize) -> Result<stream::Stream> {
+        if let Some(stream) = self.find(number).await? {
+            return Ok(stream);
+        }
+        // This fails if another node is faster.
+        let created = self.create(number).await;
+        self.find(number).await?.ok_or_else(|| created.err().unwrap_or_else(|| "the stream is gone".into()))
+    }
+
+    /// Returns a stream if it has the shards of this node. Keys would be in the wrong ones otherwise.
+    async fn checked(&self, number: usize) -> Result<stream::Stream> {
+        let stream =
+            self.find_or_create(number).await.map_err(|problem| match self.client.connection_state() {
+                State::Connected => format!("JetStream does not answer: {problem}"),
+                _ => format!("no connection with NATS{}{}", self.events.lock().1, self.advice),
+            })?;
+        // Only the first snapshot of a large shard would fail, long after the start.
+        if self.client.max_payload() < MOST_BYTES + HEADERS {
+            return Err("the max_payload of NATS is too small: leave it at 1MB".into());
+        }
+        let (name, ours) = (&stream.cached_info().config.name, self.sharding);
+        match sharding_of(&stream) {
+            Some(theirs) if theirs == ours => Ok(stream),
+            // After a loss of all streams, a new node may have been first, and this one has the data.
+            Some(theirs) => Err(format!(
+                "the store has {theirs} shards, and this node has {ours}: start it with --shards {theirs} and \
+                 another directory, or delete the stream {name} if that was created by mistake"
+            )),
+            None => Err(format!("the stream {name} belongs to another program")),
+        }
+    }
+}
+
+impl Engine for Nats {
+    type Stream = Log;
+
+    async fn stream(&self, number: usize) -> Result<Log> {
+        // A node with too many shards would otherwise create streams that no other node reads.
+        if number > 0 {
+            self.checked(0).await?;
+        }
+        let stream = self.checked(number).await?;
+        Ok(Log {
+            client: self.client.clone(),
+            context: self.context.clone(),
+            events: self.events.clone(),
+            stream,
+            number,
+            reading: Semaphore::new(MOST_READING),
+        })
+    }
+
+    async fn announce(&self, bytes: Vec<u8>) {
+        // The client would keep them, and send them long after their time.
+        if self.client.connection_state() == State::Connected {
+            _ = timely(self.client.publish(NEWS, bytes.into())).await;
+        }
+    }
+
+    async fn announcements(&self) -> LocalBoxStream<'static, Vec<u8>> {
+        iter(self.client.subscribe(NEWS).await).flatten().map(|message| message.payload.into()).boxed_local()
+    }
+}
+
+/// A stream of JetStream.
+pub(super) struct Log {
+    client: Client,
+    context: Context,
+    events: Events,
+    stream: stream::Stream,
+    number: usize,
+    reading: Semaphore,
+}
+
+impl Log {
+    /// Returns the beginning of the subjects of a shard.
+    fn prefix(&self, kind: &str, shard: usize) -> String {
+        let name = if shard == CLUSTER { "cluster".into() } else { shard.to_string() };
+        format!("rejoin.{kind}.{}.{name}", self.number)
+    }
+
+    fn subject(&self, shard: usize, subject: Subject) -> String {
+        match subject {
+            Subject::Delta => self.prefix("shards", shard) + ".delta",
+            Subject::Pointer => self.prefix("shards", shard) + ".pointer",
+            Subject::Part { snapshot, number } => {
+                self.parts(shard, snapshot).replace('*', &number.to_string())
+            }
+        }
+    }
+
+    fn parts(&self, shard: usize, snapshot: u64) -> String {
+        format!("{}.part.{snapshot:x}.*", self.prefix("shards", shard))
+    }
+
+    /// Asks the leader for the last message of a subject.
+    async fn last(&self, subject: &str) -> Result<Option<Message>> {
+        self.get(json!({ "last_by_subj": subject })).await
+    }
+
+    /// Asks the leader for a message. The methods of the client fail if its headers are malformed, so a
+    /// single such message would make a shard unreadable.
+    async fn get(&self, request: Value) -> Result<Option<Message>> {
+        #[derive(Deserialize)]
+        struct Found {
+            message: RawMessage,
+        }
+
+        let subject = format!("STREAM.MSG.GET.{}", self.stream.cached_info().config.name);
+        match timely(self.context.request(subject, &request)).await?.map_err(text)? {
+            Response::Ok(Found { message: RawMessage { sequence, time, payload, .. } }) => {
+                let payload = STANDARD.decode(payload).map_err(text)?;
+                Ok(Some(Message { sequence, time: millis(time.unix_timestamp_nanos()), payload }))
+            }
+            Response::Err { error } if error.error_code() == ErrorCode::NO_MESSAGE_FOUND => Ok(None),
+            Response::Err { error } => Err(text(error)),
+        }
+    }
+
+    async fn publish(
+        &self,
+        subject: String,
+        message: PublishMessage,
+    ) -> std::result::Result<u64, PublishError> {
+        // A newer stream has the same subjects, and lacks the events that this node has left out.
+        let message = message.expected_stream(&self.stream.cached_info().config.name);
+        Ok(self.context.send_publish(subject, message).await?.await?.sequence)
+    }
+}
+
+impl Stream for Log {
+    async fn info(&self) -> Result<Info> {
+        let info = timely(self.stream.get_info()).await?.map_err(text)?;
+        // Without a leader, another server may answer.
+        let leader =
+            info.cluster.map(|cluster| cluster.leader.ok_or("the stream has no leader")).transpose()?;
+        let term = format!("{} {} {leader:?}", self.events.lock().0, info.created);
+        Ok(Info {
+            term,
+            last: info.state.last_sequence,
+            time: millis(info.state.last_timestamp.unix_timestamp_nanos()),
+        })
+    }
+
+    async fn subscribe(&self, shard: usize) -> Result<LocalBoxStream<'static, Heard>> {
+        let messages =
+            timely(self.client.subscribe(self.prefix("stored", shard) + ".*")).await?.map_err(text)?;
+        let heard = async |message: async_nats::Message| {
+            let number = |name| message.headers.as_ref()?.get(name)?.as_str().parse().ok();
+            let (previous, sequence) = (number(header::NATS_LAST_SEQUENCE)?, number(header::NATS_SEQUENCE)?);
+            match message.subject.rsplit('.').next()? {
+                "delta" => Some(Heard::Delta { previous, sequence, payload: message.payload.into() }),
+                "pointer" => Some(Heard::Pointer { sequence }),
+                _ => None,
+            }
+        };
+        Ok(messages.filter_map(heard).boxed_local())
+    }
+
+    async fn pointer(&self, shard: usize) -> Result<Option<Message>> {
+        self.last(&self.subject(shard, Subject::Pointer)).await
+    }
+
+    async fn deltas(&self, shard: usize, after: u64, pace: Pace) -> Result<Vec<Message>> {
+        let subject = self.subject(shard, Subject::Delta);
+        let last = self.last(&subject).await?.map_or(0, |message| message.sequence);
+        let first_after = async |after: u64| {
+            let _place = self.reading.acquire().await;
+            self.get(json!({ "next_by_subj": subject, "seq": after + 1 })).await
+        };
+        tail::read(after, last, pace, first_after).await
+    }
+
+    async fn append(&self, shard: usize, subject: Subject, payload: Vec<u8>) -> Result<u64> {
+        let message = PublishMessage::build().payload(payload.into());
+        timely(self.publish(self.subject(shard, subject), message)).await?.map_err(text)
+    }
+
+    async fn replace_pointer(&self, shard: usize, last: u64, payload: Vec<u8>) -> Result<bool> {
+        let message = PublishMessage::build().payload(payload.into()).expected_last_subject_sequence(last);
+        match timely(self.publish(self.subject(shard, Subject::Pointer), message)).await? {
+            Ok(_) => Ok(true),
+            Err(error) if error.kind() == PublishErrorKind::WrongLastSequence => Ok(false),
+            Err(error) => Err(text(error)),
+        }
+    }
+
+    async fn part(&self, shard: usize, snapshot: u64, number: u32) -> Result<Option<Vec<u8>>> {
+        let subject = self.subject(shard, Subject::Part { snapshot, number });
+        // A part never changes, so any server may answer, and does so without base64. Only the
+        // leader knows that a part is missing.
+        match timely(self.stream.direct_get_last_for_subject(&subject)).await {
+            Ok(Ok(message)) => Ok(Some(message.payload.into())),
+            _ => Ok(self.last(&subject).await?.map(|message| message.payload)),
+        }
+    }
+
+    async fn count_parts(&self, shard: usize, snapshot: u64) -> Result<usize> {
+        let subjects =
+            timely(self.stream.info_with_subjects(self.parts(shard, snapshot))).await?.map_err(text)?;
+        timely(futures_util::TryStreamExt::try_fold(subjects, 0, async |count, _| Ok(count + 1)))
+            .await?
+            .map_err(text)
+    }
+
+    async fn remove_parts(&self, shard: usize, snapshot: u64) -> Result {
+        timely(self.stream.purge().filter(self.parts(shard, snapshot))).await?.map(drop).map_err(text)
+    }
+
+    async fn purge(&self, shard: usize, last: u64) -> Result {
+        // JetStream takes the first message that stays.
+        let purge = self.stream.purge().filter(self.prefix("shards", shard) + ".>").sequence(last + 1);
+        timely(purge).await?.map(drop).map_err(text)
+    }
+}
+
+/// Waits for a request. The timeout of the client does not include the wait for room in its queue.
+async fn timely<F: IntoFuture>(request: F) -> Result<F::Output> {
+    timeout(PATIENCE, request).await.map_err(|_| format!("no answer within {} s", PATIENCE.as_secs()))
+}
+
+fn text(error: impl std::fmt::Display) -> String {
+    format!("{error}")
+}
+
+fn millis(nanos: i128) -> u64 {
+    (nanos / 1_000_000).try_into().unwrap_or(0)
+}
+
+fn sharding_of(stream: &stream::Stream) -> Option<Sharding> {
+    stream.cached_info().config.description.as_ref()?.strip_suffix(" shards")?.parse().ok()
+}

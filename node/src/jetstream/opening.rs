@@ -1,0 +1,325 @@
+//! Opens shards for the requests that wait, and closes others to stay within the limit for memory.
+//!
+//! ```text
+//! closed --a request waits--> Opening --the stream is read, or fails and there is a copy--> Open
+//!   ^                                                                                        |
+//!   +--the stream has all events-- Closing <--memory is short, and it was not used for longest
+//! ```
+//!
+//! Requests are served in order, and each [holds](Hold) its shards from its turn until it is done.
+//! So a request for several shards ends, however little memory there is.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::sync::oneshot;
+
+use super::shard_cache::{DiskCopy, Loaded, Phase, Places, unusable};
+use super::stream::Result;
+use crate::cluster::expiry::rounds::Periods;
+use crate::cluster::quorum::MOST_WAITING;
+use crate::db::{Server, resident};
+use crate::keyspace::Shards;
+use crate::keyspace::sharding::CLUSTER;
+use crate::storage::disk::Disk;
+
+/// The most shards that are being opened at a time: while memory is short, and otherwise. This
+/// bulkhead leaves time and memory to the clients of open shards.
+pub(super) const MOST_OPENING: [usize; 2] = [1, 4];
+/// The longest time for which a request waits for its turn.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// The memory beyond the limit that shards may take while none can be closed, in bytes.
+const RESERVE: u64 = 256 << 20;
+
+/// Keeps shards open until it is dropped.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Hold(Vec<Arc<()>>);
+
+/// The receiver of a [`Hold`].
+#[derive(Debug)]
+pub(crate) enum Opener {
+    /// A Redis client: its slot and its id.
+    Client(usize, u64),
+    Task(oneshot::Sender<Result<Hold>>),
+}
+
+/// A request that waits for shards.
+#[derive(Debug)]
+pub(super) struct Wait {
+    shards: Vec<usize>,
+    /// Empty until it is the turn of this request.
+    hold: Hold,
+    until: Instant,
+    opener: Opener,
+}
+
+impl Server {
+    /// Returns true if clients can use a shard now.
+    pub(crate) fn has_open(&self, shard: usize) -> bool {
+        self.engine.as_ref().is_none_or(|places| places.phase(shard) == Some(Phase::Open))
+    }
+
+    /// Returns true if clients could use a shard at some time since the node has started.
+    pub(crate) fn was_open(&self, shard: usize) -> bool {
+        self.engine.as_ref().is_none_or(|places| places.all[shard].was_open)
+    }
+
+    /// Records that a client asks for shards. Returns the number of those that are not open.
+    pub(crate) fn touch(&mut self, shards: &[usize]) -> usize {
+        let Some(places) = &mut self.engine else { return 0 };
+        shards.iter().for_each(|shard| places.all[*shard].used = self.keys.now);
+        shards.iter().filter(|shard| !self.has_open(**shard)).count()
+    }
+
+    /// Keeps shards open that are open now.
+    pub(crate) fn hold(&self, shards: &[usize]) -> Hold {
+        self.engine.as_ref().map(|places| places.hold(shards)).unwrap_or_default()
+    }
+
+    /// Queues a request for shards of the engine, or refuses it if too many are waiting.
+    pub(crate) fn open(&mut self, shards: Vec<usize>, opener: Opener) {
+        let Some(places) = &mut self.engine else { return };
+        if places.are_open(&shards) {
+            places.answer(opener, Ok(places.hold(&shards)));
+        } else if places.waits.len() >= MOST_WAITING {
+            // Each turn visits all waits, on the thread that also serves the open shards.
+            places.answer(opener, Err("too many requests wait for shards".into()));
+        } else {
+            let until = Instant::now() + PATIENCE;
+            places.waits.push_back(Wait { shards, hold: Hold::default(), until, opener });
+        }
+    }
+
+    /// Returns the shard that has waited longest for a purge. If that fails, it is due again after the grace.
+    pub(super) fn poll_purge(&mut self) -> Option<usize> {
+        let (places, now) = (self.engine.as_mut()?, self.keys.now);
+        let all = self.keys.sharding.all().filter_map(|shard| Some((places.all[shard].purge_at?, shard)));
+        let (_, shard) = all.filter(|(at, shard)| *at <= now && places.problem_of(*shard).is_none()).min()?;
+        places.all[shard].purge_at = Some(now + self.node.periods.grace);
+        Some(shard)
+    }
+
+    /// Returns the memory beyond the limit from which on writes are refused.
+    pub(crate) fn reserve(&self) -> u64 {
+        if self.is_lazy() { RESERVE } else { 0 }
+    }
+
+    /// Opens shards for the requests that wait, and ends the waits that are over. At a tick, it
+    /// also closes a shard if the open ones have grown.
+    pub(crate) fn open_shards(&mut self, disk: &mut Disk, is_tick: bool) {
+        let Some(places) = self.engine.as_mut().filter(|places| is_tick || !places.waits.is_empty()) else {
+            return;
+        };
+        let limit = self.node.memory.filter(|_| !places.holds_all);
+        let mut memory = Memory {
+            places,
+            keys: &mut self.keys,
+            disk,
+            problem: self.problem.as_ref(),
+            limit,
+            periods: self.node.periods,
+            is_blocked: false,
+        };
+        for mut wait in std::mem::take(&mut memory.places.waits) {
+            match (memory.serve(&mut wait).transpose(), wait.opener) {
+                (Some(hold), opener) => memory.places.answer(opener, hold),
+                (None, Opener::Task(task)) if task.is_closed() => {}
+                (None, opener) => memory.places.waits.push_back(Wait { opener, ..wait }),
+            }
+        }
+        if is_tick {
+            memory.tidy();
+        }
+        self.drop_closed_rounds();
+    }
+}
+
+impl Places {
+    pub(super) fn phase(&self, shard: usize) -> Option<Phase> {
+        self.all[shard].loaded.as_ref().map(|loaded| loaded.phase)
+    }
+
+    fn are_open(&self, shards: &[usize]) -> bool {
+        shards.iter().all(|shard| self.phase(*shard) == Some(Phase::Open))
+    }
+
+    fn answer(&mut self, opener: Opener, hold: Result<Hold>) {
+        match opener {
+            Opener::Client(slot, id) => self.opened.push((slot, id, hold)),
+            Opener::Task(task) => _ = task.send(hold),
+        }
+    }
+
+    fn hold(&self, shards: &[usize]) -> Hold {
+        Hold(shards.iter().map(|shard| self.all[*shard].holders.clone()).collect())
+    }
+
+    /// Returns the reason why a shard cannot be opened: the engine fails, and there is no copy.
+    fn refusal(&self, shard: usize) -> Option<String> {
+        let place = &self.all[shard];
+        let problem = match place.loaded.as_deref() {
+            // With a copy, the report of the problem has opened it.
+            Some(Loaded { phase: Phase::Opening { .. }, problem, .. }) => problem.as_ref(),
+            None if place.copy == DiskCopy::Absent => self.problem_of(shard),
+            _ => None,
+        };
+        problem.map(|problem| format!("{}, and this node has no copy of the shard", unusable(problem)))
+    }
+}
+
+/// The shards in memory, during one turn.
+struct Memory<'a> {
+    places: &'a mut Places,
+    keys: &'a mut Shards,
+    disk: &'a mut Disk,
+    /// The error of the disk. No shard can be closed while it fails.
+    problem: Option<&'a String>,
+    limit: Option<u64>,
+    periods: Periods,
+    /// True once no further shard may be loaded in this turn.
+    is_blocked: bool,
+}
+
+impl Memory<'_> {
+    /// Takes the next step for a request. Returns its hold once all of its shards are open.
+    fn serve(&mut self, wait: &mut Wait) -> Result<Option<Hold>> {
+        if self.places.are_open(&wait.shards) {
+            return Ok(Some(self.places.hold(&wait.shards)));
+        }
+        if let Some(refusal) = wait.shards.iter().find_map(|shard| self.places.refusal(*shard)) {
+            return Err(refusal);
+        }
+        if Instant::now() > wait.until {
+            return Err("too many shards are being opened: give the node more --memory".into());
+        }
+        if self.is_blocked {
+            return Ok(None);
+        }
+        if wait.hold.0.is_empty() {
+            wait.hold = self.places.hold(&wait.shards);
+        }
+        for &shard in &wait.shards {
+            match self.places.loaded(shard) {
+                Some(loaded) if loaded.phase == Phase::Closing => loaded.phase = Phase::Open,
+                Some(_) => {}
+                None => {
+                    // Reading a shard from the disk stops all clients, so a turn reads only one.
+                    self.is_blocked = true;
+                    if self.make_room()? {
+                        self.load(shard)?;
+                    }
+                    break;
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns true if another shard may be loaded now.
+    fn make_room(&mut self) -> Result<bool> {
+        let is_opening =
+            |loaded: &Loaded| matches!(loaded.phase, Phase::Opening { .. }) && loaded.problem.is_none();
+        let opening = self.loaded().filter(|(_, loaded)| is_opening(loaded)).count();
+        // The allocator returns memory late, so one shard is exchanged for one, and the process
+        // keeps its size. Closing shards until it shrinks would close all of them.
+        let is_short = self.uses(70);
+        if opening >= MOST_OPENING[usize::from(!is_short)] {
+            return Ok(false);
+        }
+        if !is_short {
+            return Ok(true);
+        }
+        if let Some(shard) = self.victim() {
+            return self.close(shard);
+        }
+        if self.loaded().next().is_some()
+            && self.limit.is_some_and(|limit| resident() > limit.saturating_add(RESERVE))
+        {
+            return Err(
+                "the memory is full of shards that are in use, or that the engine lacks writes of".into()
+            );
+        }
+        Ok(true)
+    }
+
+    fn tidy(&mut self) {
+        // Shards that could not be opened would try again forever.
+        let failed =
+            self.loaded().map(|(shard, _)| shard).filter(|shard| self.places.refusal(*shard).is_some());
+        let mut shards: Vec<usize> = failed.collect();
+        // The last shard stays, however low the limit is.
+        if self.uses(90) && self.loaded().count() > 1 {
+            shards.extend(self.victim());
+        }
+        // The next write reports a failure of the disk.
+        shards.into_iter().for_each(|shard| _ = self.close(shard));
+    }
+
+    /// Returns true if the process takes more than a part of its limit.
+    fn uses(&self, percent: u64) -> bool {
+        self.limit.is_some_and(|limit| resident() > limit / 100 * percent)
+    }
+
+    fn loaded(&self) -> impl Iterator<Item = (usize, &Loaded)> {
+        let shards = self.keys.loaded.members().iter().filter(|root| **root != CLUSTER);
+        shards.filter_map(|shard| Some((*shard, self.places.all[*shard].loaded.as_deref()?)))
+    }
+
+    /// Returns the shard to close next.
+    fn victim(&self) -> Option<usize> {
+        let may_close = |(shard, loaded): &(usize, &Loaded)| {
+            let is_free =
+                Arc::strong_count(&self.places.all[*shard].holders) == 1 && !self.keys.is_removing();
+            let is_stuck = loaded.problem.is_some() && !self.is_clean(*shard, loaded);
+            is_free && !is_stuck && self.problem.is_none() && !matches!(loaded.phase, Phase::Opening { .. })
+        };
+        let rank = |(shard, loaded): &(usize, &Loaded)| {
+            (loaded.phase != Phase::Closing, self.places.all[*shard].used)
+        };
+        self.loaded().filter(may_close).min_by_key(rank).map(|(shard, _)| shard)
+    }
+
+    /// Returns true if the stream has all events of a shard (rule 13), or cannot be asked about a
+    /// shard that clients have not written to.
+    fn is_clean(&self, shard: usize, loaded: &Loaded) -> bool {
+        let version = self.keys.all[shard].version();
+        let is_unwritten = *version == loaded.at_first || matches!(loaded.phase, Phase::Opening { .. });
+        loaded.owed.is_empty() && (loaded.is_held(version) || loaded.problem.is_some() && is_unwritten)
+    }
+
+    /// Reads a shard from the disk. It continues under the id that it had (rule 12).
+    fn load(&mut self, shard: usize) -> Result {
+        let since = Instant::now();
+        let replica =
+            self.disk.recover(shard).map_err(|error| format!("shard {shard} cannot be read: {error}"))?;
+        self.places.keep(shard, &replica, Phase::Opening { since });
+        self.keys.load(shard, replica);
+        Ok(())
+    }
+
+    /// Closes a shard. Returns false if that must wait for the stream.
+    fn close(&mut self, shard: usize) -> Result<bool> {
+        let Some(loaded) = self.places.all[shard].loaded.as_deref() else { return Ok(true) };
+        let version = self.keys.all[shard].version();
+        let copy = match () {
+            () if !self.is_clean(shard, loaded) => {
+                self.places.loaded(shard).into_iter().for_each(Loaded::begin_closing);
+                return Ok(false);
+            }
+            () if version.is_empty() && !self.places.all[shard].was_open => DiskCopy::Absent,
+            () if loaded.is_held(version) => DiskCopy::Held(version.clone()),
+            () => DiskCopy::Unchecked,
+        };
+        // If the disk fails here, the shard is still in memory.
+        let failed = |error| format!("shard {shard} cannot be closed: {error}");
+        self.disk.compact(shard, self.keys.replica(shard)).map_err(failed)?;
+        // A shard that clients open for moments must not postpone its purge each time.
+        let purge_at = &mut self.places.all[shard].purge_at;
+        *purge_at = self.keys.next_purge(shard, self.periods).map(|at| at.min(purge_at.unwrap_or(at)));
+        let replica = self.keys.unload(shard);
+        (self.places.all[shard].loaded, self.places.all[shard].copy) = (None, copy);
+        self.places.counts.closed += 1;
+        self.disk.release(shard, replica).map_err(failed)?;
+        Ok(true)
+    }
+}

@@ -1,0 +1,500 @@
+//! The state of each shard in an engine, on the thread with the data. It wakes the keepers after
+//! writes, takes their reports, and answers the questions of clients with the level `quorum`.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use rejoin::{Codec, Replica, ReplicaId, Version};
+use tokio::sync::{mpsc, watch};
+
+use super::opening::{Hold, Wait};
+use super::shard_sync::Report;
+use super::stream::{Result, stream_of};
+use crate::cluster::quorum::Question;
+use crate::cluster::replication;
+use crate::db::Server;
+use crate::keyspace::Shards;
+use crate::keyspace::entry::{Blob, Keys, NEVER, Text, set};
+use crate::keyspace::sharding::CLUSTER;
+
+/// A node with more than [`BUSY`] writes in this time publishes them together at its end. The
+/// engine's cost is per message, and a busy node would leave it no time for others.
+const WINDOW: Duration = Duration::from_millis(200);
+const BUSY: u64 = 600;
+/// The bounds of the histogram of the times that shards take to open, in seconds.
+pub(crate) const OPENING_BOUNDS: [f64; 8] = [0.005, 0.01, 0.02, 0.05, 0.1, 0.5, 2.0, f64::INFINITY];
+/// The name of the engine among the nodes that have answered a question.
+const ENGINE: &str = "the engine";
+/// The key in the cluster's replica that marks a store with an engine.
+const HAS_ENGINE: &[u8] = b"engine";
+
+/// The shards of a node that has an engine.
+#[derive(Debug)]
+pub(crate) struct Places {
+    /// True if all shards stay in memory, as links need it.
+    pub(crate) holds_all: bool,
+    /// True once the clock of the engine has been read.
+    pub(crate) has_time: bool,
+    pub(crate) counts: Counts,
+    /// The Redis clients whose wait for shards has ended, by their slots and ids.
+    pub(crate) opened: Vec<(usize, u64, Result<Hold>)>,
+    /// One place for each shard, and one for the cluster.
+    pub(super) all: Vec<Place>,
+    /// The requests that wait for shards, in the order of their arrival.
+    pub(super) waits: VecDeque<Wait>,
+    /// The streams whose breaker is open, with the reasons.
+    problems: BTreeMap<usize, String>,
+    /// The last problem that was printed.
+    complaint: String,
+    orders: Orders,
+    /// The shards whose keepers are woken at the end of the window.
+    lingering: BTreeSet<usize>,
+    /// The number of writes in the previous window and in this one.
+    writes: [u64; 2],
+    window_end: Instant,
+}
+
+/// The channels to the thread of the engine.
+#[derive(Debug)]
+pub(crate) struct Orders {
+    /// Starts a keeper. Only a few shards are being opened at a time, which bounds the channel.
+    pub(super) keep: mpsc::UnboundedSender<(usize, watch::Receiver<u64>)>,
+    pub(super) announce: mpsc::Sender<Vec<u8>>,
+}
+
+/// Figures for `/metrics`.
+#[derive(Debug, Default)]
+pub(crate) struct Counts {
+    /// The shards that were opened within each of [`OPENING_BOUNDS`], and the sum of the times.
+    pub(crate) opened: ([u64; OPENING_BOUNDS.len()], f64),
+    pub(crate) closed: u64,
+    pub(crate) skipped: u64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Place {
+    pub(super) copy: DiskCopy,
+    pub(super) loaded: Option<Box<Loaded>>,
+    /// Each [`Hold`] of the shard has a clone.
+    pub(super) holders: Arc<()>,
+    /// The time at which a client has last asked for the shard.
+    pub(super) used: u64,
+    /// True if clients could use the shard at some time in this run.
+    pub(super) was_open: bool,
+    /// The time at which the shard is opened for a purge.
+    pub(super) purge_at: Option<u64>,
+}
+
+/// The copy of a closed shard on the disk.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) enum DiskCopy {
+    #[default]
+    Absent,
+    /// It may have events that the stream lacks.
+    Unchecked,
+    /// It has these events, and so had the stream at the last audit.
+    Held(Version),
+}
+
+/// A shard in memory.
+#[derive(Debug)]
+pub(super) struct Loaded {
+    pub(super) phase: Phase,
+    /// The version that the shard had on the disk.
+    pub(super) at_first: Version,
+    /// The events that the stream has; `None` until the first audit is over.
+    pub(super) held: Option<Version>,
+    /// The reason why the keeper cannot use the stream.
+    pub(super) problem: Option<String>,
+    pub(super) owed: Vec<(u64, Owed)>,
+    /// The number of the last question that the keeper has answered.
+    read: u64,
+    /// Wakes the keeper, which ends when this is dropped.
+    wake: watch::Sender<u64>,
+    /// True if the events that the opening has brought are still to be stored.
+    is_unstored: bool,
+    /// The last event that this node has written.
+    written: (ReplicaId, u64),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    Opening {
+        since: Instant,
+    },
+    Open,
+    /// New requests wait, so that the stream can catch up with the writes.
+    Closing,
+}
+
+/// The condition under which the engine has answered a question.
+#[derive(Debug)]
+pub(super) enum Owed {
+    /// The keeper has reported this number as read.
+    Read(u64),
+    /// The stream has these events.
+    Held(Version),
+}
+
+impl Loaded {
+    pub(super) fn begin_closing(&mut self) {
+        if self.phase == Phase::Open {
+            self.phase = Phase::Closing;
+            // A request waits for the room, so the last writes must not linger.
+            self.wake.send_modify(|_| {});
+        }
+    }
+
+    pub(super) fn is_held(&self, version: &Version) -> bool {
+        self.held.as_ref().is_some_and(|held| held.covers(version))
+    }
+}
+
+impl Places {
+    /// Creates the places of a node, and starts keepers for the replicas that are in memory.
+    pub(crate) fn new(orders: Orders, keys: &mut Shards, on_disk: impl Iterator<Item = usize>) -> Self {
+        let mut places = Places {
+            holds_all: keys.loaded.members().len() > keys.all.len(),
+            has_time: false,
+            counts: Counts::default(),
+            opened: Vec::new(),
+            all: (0..=keys.all.len()).map(|_| Place::default()).collect(),
+            waits: VecDeque::new(),
+            problems: BTreeMap::new(),
+            complaint: String::new(),
+            orders,
+            lingering: BTreeSet::new(),
+            writes: [0; 2],
+            window_end: Instant::now(),
+        };
+        on_disk.for_each(|shard| places.place(shard).copy = DiskCopy::Unchecked);
+        for root in keys.loaded.members().to_vec() {
+            places.keep(root, keys.replica(root), Phase::Open);
+            places.place(root).was_open = true;
+        }
+        places
+    }
+
+    /// Returns the number of shards in memory.
+    pub(crate) fn open_shards(&self) -> usize {
+        // The cluster is always there.
+        self.all.iter().filter(|place| place.loaded.is_some()).count() - 1
+    }
+
+    /// Returns true while a node that holds all shards reads their streams for the first time.
+    pub(crate) fn is_reading_all(&self) -> bool {
+        let mut loaded = self.all.iter().filter_map(|place| place.loaded.as_ref());
+        self.holds_all && self.problem().is_none() && loaded.any(|loaded| loaded.held.is_none())
+    }
+
+    /// Returns true once the time follows the engine, and all open shards have read their streams. A lazy
+    /// node reads each stream before it uses the shard.
+    pub(crate) fn has_read_all(&self) -> bool {
+        let mut loaded = self.all.iter().filter_map(|place| place.loaded.as_ref());
+        self.has_time && (!self.holds_all || loaded.all(|loaded| loaded.held.is_some()))
+    }
+
+    /// Returns true once the stream has a version of a replica, and was read to its end after that.
+    /// Call it with the same `question` until then.
+    pub(crate) fn has_read(&mut self, root: usize, version: &Version, question: &mut Option<u64>) -> bool {
+        let Some(loaded) = self.loaded(root).filter(|loaded| loaded.is_held(version)) else {
+            return false;
+        };
+        let question = question.get_or_insert_with(|| {
+            loaded.wake.send_modify(|question| *question += 1);
+            *loaded.wake.borrow()
+        });
+        loaded.read >= *question
+    }
+
+    pub(crate) fn is_closed_and_reachable(&self, shard: usize) -> bool {
+        self.phase(shard) != Some(Phase::Open) && self.problem_of(shard).is_none()
+    }
+
+    pub(crate) fn waiting(&self) -> usize {
+        self.waits.len()
+    }
+
+    /// Returns a reason why some shards cannot use the engine.
+    pub(crate) fn problem(&self) -> Option<&String> {
+        let mut loaded = self.all.iter().filter_map(|place| place.loaded.as_ref());
+        self.problems.values().next().or_else(|| loaded.find_map(|loaded| loaded.problem.as_ref()))
+    }
+
+    /// Returns the number of events that the engine has not confirmed. A replica that is still to
+    /// be audited counts as at least one, so the number is never 0 before the engine has answered.
+    pub(crate) fn unpublished(&self, keys: &Shards) -> u128 {
+        let of = |(place, replica): (&Place, &Replica<Keys>)| match place.loaded.as_deref() {
+            Some(Loaded { held: Some(held), .. }) => replica.version().difference(held).dot_count(),
+            Some(Loaded { at_first, .. }) if place.copy != DiskCopy::Unchecked => {
+                replica.version().difference(at_first).dot_count().max(1)
+            }
+            Some(_) => replica.version().dot_count().max(1),
+            None => (place.copy == DiskCopy::Unchecked).into(),
+        };
+        self.all.iter().zip(keys.all.iter().chain([&keys.cluster])).map(of).sum()
+    }
+
+    /// Wakes the keepers of the shards that this turn has changed. It is called before they are
+    /// stored.
+    pub(crate) fn wake(&mut self, keys: &mut Shards) {
+        let now = Instant::now();
+        if now >= self.window_end {
+            while let Some(root) = self.lingering.pop_first() {
+                if let Some(loaded) =
+                    self.loaded(root).filter(|loaded| !loaded.is_held(keys.replica(root).version()))
+                {
+                    loaded.wake.send_modify(|_| {});
+                }
+            }
+            (self.writes, self.window_end) = ([self.writes[1], 0], now + WINDOW);
+        }
+        for at in 0..keys.unstored.members().len() {
+            let (root, is_busy) = (keys.unstored.members()[at], self.writes[0].max(self.writes[1]) > BUSY);
+            let Some(loaded) = self.loaded(root) else { continue };
+            let written = last_written(keys.replica(root));
+            let before = std::mem::replace(&mut loaded.written, written);
+            // Events that a link has brought can wait: usually their writer publishes them.
+            if before != written && !is_busy {
+                loaded.wake.send_modify(|_| {});
+            } else {
+                self.lingering.insert(root);
+            }
+            self.writes[1] += written.1.saturating_sub(before.1);
+        }
+    }
+
+    /// Returns the latest time for the next turn.
+    pub(crate) fn timeout(&self) -> Option<Instant> {
+        if !self.opened.is_empty() {
+            return Some(Instant::now());
+        }
+        if !self.waits.is_empty() {
+            // Another thread may drop a hold, and does not say so.
+            return Some(Instant::now() + Duration::from_millis(1));
+        }
+        (!self.lingering.is_empty()).then_some(self.window_end)
+    }
+
+    /// Starts the keeper of a replica that is in memory now.
+    pub(super) fn keep(&mut self, root: usize, replica: &Replica<Keys>, phase: Phase) {
+        let (wake, woken) = watch::channel(0);
+        let (at_first, written) = (replica.version().clone(), last_written(replica));
+        let loaded = Loaded {
+            phase,
+            at_first,
+            held: None,
+            problem: None,
+            owed: Vec::new(),
+            read: 0,
+            wake,
+            is_unstored: false,
+            written,
+        };
+        self.place(root).loaded = Some(Box::new(loaded));
+        // This fails only while the node stops.
+        _ = self.orders.keep.send((root, woken));
+    }
+
+    pub(super) fn place(&mut self, root: usize) -> &mut Place {
+        let cluster = self.all.len() - 1;
+        &mut self.all[root.min(cluster)]
+    }
+
+    pub(super) fn loaded(&mut self, root: usize) -> Option<&mut Loaded> {
+        self.place(root).loaded.as_deref_mut()
+    }
+
+    /// Returns the reason why a shard cannot use the engine.
+    pub(super) fn problem_of(&self, shard: usize) -> Option<&String> {
+        let own = self.all[shard].loaded.as_ref().and_then(|loaded| loaded.problem.as_ref());
+        own.or(self.problems.get(&stream_of(shard)))
+    }
+
+    /// Records the state of a stream's breaker, and logs when the first one opens and the
+    /// last one closes.
+    pub(super) fn set_problem(&mut self, stream: usize, problem: Option<String>) {
+        if let Some(problem) = problem {
+            if self.problems.is_empty() {
+                self.complain(&problem);
+            }
+            self.problems.insert(stream, problem);
+        } else if self.problems.remove(&stream).is_some() && self.problems.is_empty() {
+            tracing::info!("the engine works again");
+            self.complaint.clear();
+        }
+    }
+
+    fn complain(&mut self, problem: &str) {
+        if self.complaint != problem {
+            tracing::error!("the engine cannot be used: {problem}");
+            self.complaint = problem.into();
+        }
+    }
+
+    /// Lets clients use a shard that is being opened.
+    fn open(&mut self, shard: usize) {
+        if let Some(loaded) = self.loaded(shard)
+            && let Phase::Opening { since } = loaded.phase
+        {
+            loaded.phase = Phase::Open;
+            self.place(shard).was_open = true;
+            let (seconds, (counts, sum)) = (since.elapsed().as_secs_f64(), &mut self.counts.opened);
+            counts
+                .iter_mut()
+                .zip(OPENING_BOUNDS)
+                .for_each(|(count, bound)| *count += u64::from(seconds <= bound));
+            *sum += seconds;
+        }
+    }
+}
+
+fn last_written(replica: &Replica<Keys>) -> (ReplicaId, u64) {
+    (replica.id(), replica.version().last(replica.id()))
+}
+
+impl Server {
+    /// Returns true if this node has only the shards in memory that its clients use.
+    pub(crate) fn is_lazy(&self) -> bool {
+        self.engine.as_ref().is_some_and(|places| !places.holds_all)
+    }
+
+    /// Passes on the questions of clients.
+    pub(crate) fn ask_engine(&mut self) {
+        if self.engine.is_none() {
+            return;
+        }
+        for Question { number, shard, version } in std::mem::take(&mut self.agreements.new) {
+            let Some(places) = &mut self.engine else { return };
+            match (places.problem_of(shard).cloned(), places.loaded(shard)) {
+                (None, Some(loaded)) if version.is_empty() => {
+                    loaded.wake.send_modify(|question| *question += 1);
+                    loaded.owed.push((number, Owed::Read(*loaded.wake.borrow())));
+                }
+                (None, Some(loaded)) if !loaded.is_held(&version) => {
+                    loaded.wake.send_modify(|_| {});
+                    loaded.owed.push((number, Owed::Held(version)));
+                }
+                (None, _) => self.answered(ENGINE, number, shard, Version::new()),
+                (Some(problem), _) => self.abandon(number, unusable(&problem)),
+            }
+        }
+    }
+
+    /// Sends the published messages and the requests for rights through the engine, each with the
+    /// name of this node if its links carry them as well.
+    pub(crate) fn announce(&self) {
+        let Some(places) = &self.engine else { return };
+        for frame in replication::announcements(self) {
+            let name = places.holds_all.then(|| self.node.name.clone());
+            // Announcements have no guarantee, and must not pile up while the engine hangs.
+            _ = places.orders.announce.try_send((name, Blob::from(frame)).encode());
+        }
+    }
+
+    /// Handles an announcement, unless it also arrives by a link.
+    pub(super) fn hear_announcement(&mut self, bytes: &[u8]) {
+        if let Ok((name, frame)) = <(Option<String>, Blob)>::decode(bytes)
+            && !self.peers.iter().any(|peer| Some(&peer.name) == name.as_ref())
+        {
+            self.hear(&frame);
+        }
+    }
+
+    /// Records that the store has an engine. Nodes that only have links learn it in this way.
+    pub(crate) fn record_engine(&mut self) {
+        if self.engine.is_some() && !self.is_lazy() && self.keys.cluster.get(HAS_ENGINE).is_none() {
+            self.keys.edit_cluster(HAS_ENGINE, |entry| set(entry, Text::new(&b"nats"[..], NEVER)));
+        }
+    }
+
+    /// Returns true if any node of the store has, or has had, an engine.
+    pub(crate) fn store_has_engine(&self) -> bool {
+        self.engine.is_some() || self.keys.cluster.get(HAS_ENGINE).is_some()
+    }
+
+    /// Lets a keeper add events to a replica.
+    pub(super) fn merge<R>(&mut self, root: usize, merge: impl FnOnce(&mut Replica<Keys>) -> R) -> Result<R> {
+        if let Some(problem) = &self.problem {
+            return Err(format!("the disk of this node fails: {problem}"));
+        }
+        let before = self.keys.replica(root).version().clone();
+        let result = merge(self.keys.replica(root));
+        if *self.keys.replica(root).version() != before {
+            let is_lazy = self.is_lazy();
+            let Some(loaded) = self.engine.as_mut().and_then(|places| places.loaded(root)) else {
+                return Ok(result);
+            };
+            // The keeper reports it later. A shard that others keep writing would never look clean.
+            if let Some(held) = &mut loaded.held {
+                held.union(&self.keys.replica(root).version().difference(&before));
+            }
+            match loaded.phase {
+                // The shard is stored once, after the waiting clients have their answers.
+                Phase::Opening { .. } => loaded.is_unstored = true,
+                // The stream has these events, so readers need not wait for the disk. Links must.
+                _ if is_lazy => self.keys.unstored.insert(root),
+                _ => self.keys.changed(root),
+            }
+            // At the first opening, the events are old ones, of which clients need no notification.
+            if root != CLUSTER && self.was_open(root) {
+                self.merged(root, &before);
+            } else if root != CLUSTER {
+                self.keys.touched(root, &before);
+            }
+        }
+        Ok(result)
+    }
+
+    pub(super) fn handle_report(&mut self, root: usize, report: Report) {
+        let Some(places) = &mut self.engine else { return };
+        let (holds_all, was_open) = (places.holds_all, places.place(root).was_open);
+        // The first shard that fails stands for all.
+        if let Report::Failed(problem) = &report
+            && places.problem().is_none()
+        {
+            places.complain(problem);
+        }
+        let Some(loaded) = places.loaded(root) else { return };
+        let ended = loaded.owed.extract_if(.., |(_, owed)| match (owed, &report) {
+            (Owed::Read(asked), Report::Read(answered)) => *asked <= *answered,
+            (Owed::Held(version), Report::Held(held)) => held.covers(version),
+            (_, report) => matches!(report, Report::Failed(_)),
+        });
+        let ended: Vec<u64> = ended.map(|(number, _)| number).collect();
+        if !matches!(report, Report::Read(_)) && std::mem::take(&mut loaded.is_unstored) {
+            self.keys.changed(root);
+        }
+        match report {
+            Report::Read(question) => {
+                loaded.read = question;
+                // The stream had the events that an older copy of the disk lacks.
+                self.keys.heard_of(root);
+                places.open(root);
+            }
+            Report::Held(held) => {
+                // Only links would need these deltas again. An audit can use a snapshot.
+                if !holds_all {
+                    self.keys.replica(root).forget(&held);
+                }
+                (loaded.held, loaded.problem) = (Some(held), None);
+            }
+            Report::Skipped => places.counts.skipped += 1,
+            Report::Failed(problem) => {
+                loaded.problem = Some(problem.clone());
+                // A copy may be stale, as on any node that is cut off.
+                if was_open || !loaded.at_first.is_empty() {
+                    places.open(root);
+                }
+                return ended.into_iter().for_each(|number| self.abandon(number, unusable(&problem)));
+            }
+        }
+        // This node has what the engine had when it was asked, so there is no version to wait for.
+        ended.into_iter().for_each(|number| self.answered(ENGINE, number, root, Version::new()));
+    }
+}
+
+pub(super) fn unusable(problem: &str) -> String {
+    format!("the engine cannot be used ({problem})")
+}

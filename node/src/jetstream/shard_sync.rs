@@ -1,0 +1,521 @@
+//! A keeper keeps one open shard in step with its stream.
+//!
+//! ```text
+//!    +-> audit     read the pointer, the snapshot if it has news, the tail, and the pointer again
+//!    |             publish what the stream lacks: as a delta, or as a snapshot if one is due
+//!    |   follow    take in the deltas of others, and publish those of this node,
+//!    +------------ for a minute, or until a snapshot is due, or something looks wrong
+//! ```
+//!
+//! Each round has a new keeper. A long tail takes time to read, so the next keeper reads it while the
+//! present one still follows.
+//!
+//! A stream may lose messages without any sign: when servers restart from older disks, or when
+//! somebody deletes some. So an audit trusts nothing that was known before it. Opening a shard,
+//! repairing a stream and recovering from any error are all the same audit.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::future::pending;
+use std::pin::pin;
+use std::time::Duration;
+
+use futures_util::{FutureExt, StreamExt};
+use rejoin::codec::Codec;
+use rejoin::{Causal, Delta, Replica, Version};
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
+
+use super::breaker::{Breaker, FIRST_PAUSE, Session, jittered};
+use super::stream::{Heard, MOST_BYTES, MOST_INLINE, Pace, Pointer, Result, Stream, Subject};
+use crate::keyspace::entry::Keys;
+
+/// A snapshot is due once the tail costs more than the snapshot, and more than this, in bytes.
+pub(super) const LEAST_TAIL: u64 = 256 << 10;
+/// The cost of reading one more message, in bytes.
+const MESSAGE: u64 = 1 << 10;
+/// The most messages that are taken in together.
+const MOST_HEARD: usize = 128;
+/// The most parts of a snapshot that are requested together.
+const MOST_PARTS: usize = 4;
+/// The time within which all servers know of a new subscription.
+const SUBSCRIBING: Duration = Duration::from_millis(500);
+/// The longest wait for a turn to read ahead. With a distant engine, one at a time would not keep up.
+const QUEUEING: Duration = Duration::from_secs(5);
+const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+
+/// The copy of a shard on a node.
+pub(super) trait Local {
+    /// Lets a closure add events of other nodes.
+    async fn merge<R: Send + 'static>(
+        &self,
+        merge: impl FnOnce(&mut Replica<Keys>) -> R + Send + 'static,
+    ) -> Result<R>;
+
+    /// Returns the result of a closure once everything that it has seen is on the disk (rule 1).
+    /// Otherwise the node could forget a published event in a crash, and use its dot again.
+    async fn stored<R: Send + 'static>(
+        &self,
+        read: impl FnOnce(&mut Replica<Keys>) -> R + Send + 'static,
+    ) -> Result<R>;
+
+    async fn report(&self, report: Report);
+}
+
+/// A message from a keeper to its node.
+#[derive(Debug)]
+pub(super) enum Report {
+    /// The copy has everything that the stream had when the node asked the question with this number.
+    Read(u64),
+    /// The stream has these events.
+    Held(Version),
+    /// A message could not be read or applied, and was skipped.
+    Skipped,
+    /// The stream cannot be used, until the next `Held`.
+    Failed(String),
+}
+
+/// Keeps a shard in step with its stream, until the sender of `wake` is dropped. The node sends the
+/// number of its latest question there, and the same number again after writes.
+pub(super) async fn keep<S: Stream>(
+    shard: usize,
+    local: &impl Local,
+    breaker: &Breaker<S>,
+    mut wake: watch::Receiver<u64>,
+) {
+    let (mut states, mut closed) = (breaker.state.subscribe(), wake.clone());
+    loop {
+        let state = states.borrow_and_update().clone();
+        let work = async {
+            match state {
+                Some(Ok(session)) => keep_in(&session, shard, local, breaker, &mut wake).await,
+                Some(Err(problem)) => local.report(Report::Failed(problem)).await,
+                None => {}
+            }
+            pending().await
+        };
+        tokio::select! {
+            biased;
+            _ = closed.wait_for(|_| false) => return,
+            _ = states.changed() => {}
+            () = work => {}
+        }
+    }
+}
+
+/// Audits and follows a shard in turns, for as long as a session lasts.
+async fn keep_in<S: Stream>(
+    session: &Session<S>,
+    shard: usize,
+    local: &impl Local,
+    breaker: &Breaker<S>,
+    wake: &mut watch::Receiver<u64>,
+) {
+    let (mut pause, mut next) = (FIRST_PAUSE, None);
+    loop {
+        let round = async {
+            let mut keeper = match next.take() {
+                Some(keeper) => keeper,
+                None => Keeper::begin(session, shard, local).await?,
+            };
+            // The subscription comes first, so that no message falls between the two.
+            let heard = session.stream.subscribe(shard).await?;
+            keeper.audit(wake).await?;
+            pause = FIRST_PAUSE;
+            next = Some(keeper.follow(heard, wake, breaker.times.audit).await?);
+            Ok(())
+        };
+        if let Err(problem) = round.await {
+            breaker.doubt.notify_one();
+            // A single failure is usual when a server stops, and clients need not notice it.
+            if pause > FIRST_PAUSE {
+                local.report(Report::Failed(problem)).await;
+            }
+            sleep(jittered(pause)).await;
+            pause = (pause * 2).min(LONGEST_PAUSE);
+        }
+    }
+}
+
+/// Audits a closed shard without reading its snapshot. Returns true if the stream has a version.
+pub(super) async fn is_held<S: Stream>(
+    session: &Session<S>,
+    shard: usize,
+    version: &Version,
+) -> Result<bool> {
+    let message = session.stream.pointer(shard).await?;
+    let Some(mut pointer) = message.as_ref().map_or(Some(Pointer::default()), Pointer::decode) else {
+        return Ok(false);
+    };
+    if message.is_some() && !is_intact(&session.stream, shard, &pointer).await? {
+        return Ok(false);
+    }
+    session.purge(shard, &mut pointer, Pace::Quick).await?;
+    let mut missing = version.difference(&pointer.version);
+    if !missing.is_empty() {
+        let messages = session.stream.deltas(shard, pointer.covers, Pace::Quick).await?;
+        let deltas = messages.iter().flat_map(|message| Delta::<Keys>::decode(&message.payload));
+        deltas.for_each(|delta| missing.subtract(delta.events()));
+    }
+    Ok(missing.is_empty())
+}
+
+/// Checks a snapshot as far as that is possible without reading parts. Only nodes that do not need
+/// the snapshot can replace it, so they must notice damage.
+async fn is_intact(stream: &impl Stream, shard: usize, pointer: &Pointer) -> Result<bool> {
+    Ok(match pointer.parts() as usize {
+        0 => Causal::<Keys>::decode(&pointer.inline).is_ok_and(|state| *state.version() == pointer.version),
+        parts => stream.count_parts(shard, pointer.snapshot).await? == parts,
+    })
+}
+
+/// The knowledge about a shard in the stream, for one round.
+struct Keeper<'a, S, L> {
+    session: &'a Session<S>,
+    shard: usize,
+    local: &'a L,
+    /// The events that the stream has.
+    held: Version,
+    /// The events that the copy had when this keeper began.
+    known: Version,
+    /// True if this node has published a delta.
+    is_writer: bool,
+    /// True if the round before this one had no messages.
+    is_idle: bool,
+    /// The sequence number up to which the copy has everything.
+    cursor: u64,
+    /// The sequence number of the latest pointer, or 0.
+    latest: u64,
+    /// The latest pointer; `None` if its snapshot cannot be read.
+    pointer: Option<Pointer>,
+    /// The cost of reading the deltas after the snapshot, in bytes.
+    tail: u64,
+    /// The sequence numbers of own deltas, until the subscription has returned them.
+    own: BTreeSet<u64>,
+    /// The number of the last question that was answered.
+    answered: u64,
+}
+
+impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
+    /// Reads the pointer and the snapshot. No sequence number outlives a round (rule 6), since the
+    /// stream may count anew.
+    async fn begin(session: &'a Session<S>, shard: usize, local: &'a L) -> Result<Self> {
+        let mut keeper = Keeper {
+            session,
+            shard,
+            local,
+            held: Version::new(),
+            known: local.merge(|replica| replica.version().clone()).await?,
+            is_writer: false,
+            is_idle: false,
+            cursor: 0,
+            latest: 0,
+            pointer: Some(Pointer::default()),
+            tail: 0,
+            own: BTreeSet::new(),
+            answered: 0,
+        };
+        keeper.read_pointer().await?;
+        Ok(keeper)
+    }
+
+    /// Also reads the tail and purges, so that the audit has little left to do.
+    async fn read_ahead(session: &'a Session<S>, shard: usize, local: &'a L) -> Result<Self> {
+        let _turn = timeout(jittered(QUEUEING), session.turn.lock()).await;
+        let mut keeper = Keeper::begin(session, shard, local).await?;
+        keeper.catch_up(Pace::Gentle).await?;
+        keeper.purge(Pace::Gentle).await?;
+        Ok(keeper)
+    }
+
+    /// Reads the rest of the stream, and publishes what it lacks (rule 10).
+    async fn audit(&mut self, wake: &mut watch::Receiver<u64>) -> Result {
+        let question = *wake.borrow_and_update();
+        self.answer(question).await?;
+        self.purge(Pace::Quick).await?;
+        // Rule 9: an idle shard needs no tail. A small one then takes a single message.
+        if self.is_snapshot_due(1.0) || self.is_idle && self.tail > 0 || !self.publish().await? {
+            self.save().await?;
+        }
+        Ok(())
+    }
+
+    /// Exchanges deltas until another audit is needed. Returns the keeper for it.
+    async fn follow(
+        mut self,
+        heard: impl futures_util::Stream<Item = Heard>,
+        wake: &mut watch::Receiver<u64>,
+        audit: Duration,
+    ) -> Result<Self> {
+        let (session, shard, local, due) = (self.session, self.shard, self.local, Notify::new());
+        // Both are polled all the time. If one stood still, it could hold what the other waits for.
+        tokio::select! {
+            biased;
+            next = due.notified().then(|()| Keeper::read_ahead(session, shard, local)) => next,
+            is_idle = self.exchange(heard, wake, audit, &due) => {
+                Ok(Keeper { is_idle: is_idle?, ..Keeper::begin(session, shard, local).await? })
+            }
+        }
+    }
+
+    /// Exchanges deltas, and notifies `due` when it is time for a routine audit. Ends if there were no
+    /// deltas until then, with true, or if it cannot continue without a snapshot.
+    async fn exchange(
+        &mut self,
+        heard: impl futures_util::Stream<Item = Heard>,
+        wake: &mut watch::Receiver<u64>,
+        audit: Duration,
+        due: &Notify,
+    ) -> Result<bool> {
+        let mut heard = pin!(heard.ready_chunks(MOST_HEARD));
+        let [mut audit, mut subscribed] =
+            [jittered(audit), SUBSCRIBING].map(|time| Box::pin(sleep(time).fuse()));
+        // All nodes see the same tail. With the same limit, all would write a snapshot at once.
+        let (cursor, patience) = (self.cursor, 1.0 + fastrand::f64());
+        // If another node's snapshot has won against that of the audit, events are left to publish.
+        wake.mark_changed();
+        let mut reported = None;
+        loop {
+            // Each report wakes the thread with the data.
+            if reported.as_ref() != Some(&self.held) {
+                self.local.report(Report::Held(reported.insert(self.held.clone()).clone())).await;
+            }
+            let mut is_woken = false;
+            // The order is fixed so that simulations repeat. A wake is handled after any branch, so
+            // neither direction can hold up the other.
+            tokio::select! {
+                biased;
+                () = &mut audit => if self.cursor == cursor { return Ok(true) } else { due.notify_one() },
+                () = &mut subscribed => self.catch_up(Pace::Quick).await?,
+                heard = heard.next() => self.hear(heard.ok_or("the connection has ended")?).await?,
+                Ok(()) = wake.changed() => is_woken = true,
+            }
+            if is_woken || wake.has_changed().unwrap_or(false) {
+                let question = *wake.borrow_and_update();
+                if question > self.answered {
+                    self.answer(question).await?;
+                }
+                if !self.publish().await? {
+                    return Ok(false);
+                }
+            }
+            if self.pointer.is_none() {
+                return Ok(false);
+            }
+            // Readers leave it to the writers, since the audit before it reads the whole tail.
+            if self.is_writer && self.is_snapshot_due(patience) {
+                due.notify_one();
+            }
+        }
+    }
+
+    async fn purge(&mut self, pace: Pace) -> Result {
+        let Some(pointer) = &mut self.pointer else { return Ok(()) };
+        self.session.purge(self.shard, pointer, pace).await
+    }
+
+    fn is_snapshot_due(&self, patience: f64) -> bool {
+        self.pointer
+            .as_ref()
+            .is_none_or(|pointer| self.tail as f64 > pointer.size.max(LEAST_TAIL) as f64 * patience)
+    }
+
+    async fn answer(&mut self, question: u64) -> Result {
+        self.catch_up(Pace::Quick).await?;
+        self.answered = question;
+        self.local.report(Report::Read(question)).await;
+        Ok(())
+    }
+
+    /// Reads everything after the cursor.
+    async fn catch_up(&mut self, pace: Pace) -> Result {
+        let mut messages = self.session.stream.deltas(self.shard, self.cursor, pace).await?;
+        let before = self.latest;
+        // Rule 3: deltas may have been purged before they were read. A newer snapshot has them. It
+        // is joined first, or clients would see writes without those that they depend on.
+        self.read_pointer().await?;
+        messages.retain(|message| message.sequence > self.cursor);
+        let messages = messages.into_iter().map(|message| (message.sequence, message.payload));
+        // One bad message must not stop a shard. If it had events, the audit of their writer finds
+        // them missing from the next snapshot, and publishes them again.
+        for _ in 0..self.take_in(messages).await? {
+            self.local.report(Report::Skipped).await;
+        }
+        // The earlier pointer was there before the deltas were read, so none before it is left.
+        self.cursor = self.cursor.max(before);
+        Ok(())
+    }
+
+    /// Takes in messages from the subscription.
+    async fn hear(&mut self, heard: Vec<Heard>) -> Result {
+        let (mut deltas, mut cursor, mut is_behind) = (Vec::new(), self.cursor, false);
+        for heard in heard {
+            match heard {
+                Heard::Delta { sequence, .. } if sequence <= cursor => {}
+                // Messages were dropped on their way, perhaps because this node was slow.
+                Heard::Delta { previous, .. } if previous > cursor => is_behind = true,
+                Heard::Delta { sequence, payload, .. } => {
+                    cursor = sequence;
+                    deltas.push((sequence, payload));
+                }
+                // Rule 5: a snapshot may have events that no delta has.
+                Heard::Pointer { sequence } => is_behind |= sequence > self.latest,
+            }
+            // Later deltas may depend on what is missing.
+            if is_behind {
+                break;
+            }
+        }
+        let before = self.cursor;
+        // The sequence number of garbage may be garbage too, and would hide all later deltas.
+        if self.take_in(deltas).await? > 0 {
+            (self.cursor, is_behind) = (before, true);
+        }
+        if is_behind { self.catch_up(Pace::Quick).await } else { Ok(()) }
+    }
+
+    /// Applies the next deltas, each with its sequence number. Returns the number of those that it
+    /// has skipped.
+    async fn take_in(&mut self, messages: impl IntoIterator<Item = (u64, Vec<u8>)>) -> Result<usize> {
+        let mut deltas = Vec::new();
+        for (sequence, payload) in messages {
+            self.cursor = sequence;
+            self.tail += MESSAGE + payload.len() as u64;
+            if !self.own.remove(&sequence) {
+                match Delta::<Keys>::decode(&payload).ok() {
+                    // An audit finds little else, and need not burden the thread with the data.
+                    Some(delta) if self.known.covers(delta.events()) => _ = self.held.union(delta.events()),
+                    delta => deltas.push(delta),
+                }
+            }
+        }
+        let count = deltas.len();
+        if count == 0 {
+            return Ok(0);
+        }
+        let applied = self.local.merge(move |replica| {
+            let mut apply = |delta: Delta<Keys>| {
+                let events = delta.events().clone();
+                replica.try_apply(delta).ok().map(|_| events)
+            };
+            deltas.into_iter().flatten().filter_map(&mut apply).collect::<Vec<_>>()
+        });
+        let applied = applied.await?;
+        applied.iter().for_each(|events| _ = self.held.union(events));
+        Ok(count - applied.len())
+    }
+
+    /// Reads the latest pointer, and its snapshot if that has news.
+    async fn read_pointer(&mut self) -> Result {
+        // A snapshot may be purged while it is read. It is damaged only if no newer one follows.
+        while let Some(message) = self.session.stream.pointer(self.shard).await?
+            && message.sequence != self.latest
+        {
+            (self.latest, self.pointer, self.tail) = (message.sequence, None, 0);
+            let Some(pointer) = Pointer::decode(&message) else { continue };
+            if self.read_snapshot(&pointer).await? {
+                self.held.union(&pointer.version);
+                self.cursor = self.cursor.max(pointer.covers);
+                self.pointer = Some(pointer);
+                return Ok(());
+            }
+            // Nodes with a copy only count the parts. One part too many shows them the damage.
+            if pointer.parts() > 0 && is_intact(&self.session.stream, self.shard, &pointer).await? {
+                let (snapshot, number) = (pointer.snapshot, fastrand::u32(pointer.parts()..));
+                self.session
+                    .stream
+                    .append(self.shard, Subject::Part { snapshot, number }, Vec::new())
+                    .await?;
+            }
+        }
+        // A node with a copy replaces the snapshot. Any other would claim that the keys do not exist.
+        if self.pointer.is_none() && self.local.merge(|replica| replica.version().is_empty()).await? {
+            return Err(format!(
+                "the snapshot of shard {} is damaged: start a node that has a copy",
+                self.shard
+            ));
+        }
+        Ok(())
+    }
+
+    /// Joins a snapshot, unless the copy has all of its events. Returns false if it is damaged.
+    async fn read_snapshot(&self, pointer: &Pointer) -> Result<bool> {
+        let (stream, version) = (&self.session.stream, pointer.version.clone());
+        if self.local.merge(move |replica| replica.has(&version)).await? {
+            return is_intact(stream, self.shard, pointer).await;
+        }
+        let mut bytes = pointer.inline.clone();
+        let parts = (0..pointer.parts()).map(|number| stream.part(self.shard, pointer.snapshot, number));
+        let mut parts = futures_util::stream::iter(parts).buffered(MOST_PARTS);
+        while let Some(part) = parts.next().await {
+            let Some(part) = part? else { return Ok(false) };
+            bytes.extend(part);
+        }
+        // Decoding takes some milliseconds, so it is not left to the thread with the data.
+        match Causal::<Keys>::decode(&bytes) {
+            Ok(state) if *state.version() == pointer.version => {
+                self.local.merge(|replica| replica.try_join(Cow::Owned(state)).is_ok()).await
+            }
+            _ => Ok(false),
+        }
+    }
+
+    /// Publishes all events that the stream lacks as one delta (rule 1), also those of other nodes
+    /// (rule 2). Returns false if that takes a snapshot: they are too many, or not in the log.
+    async fn publish(&mut self) -> Result<bool> {
+        let held = self.held.clone();
+        let delta = self.local.stored(move |replica| replica.since(&held)).await?;
+        self.append(delta).await
+    }
+
+    async fn append(&mut self, delta: Option<Delta<Keys>>) -> Result<bool> {
+        let Some(delta) = delta else { return Ok(false) };
+        if delta.events().is_empty() {
+            return Ok(true);
+        }
+        let payload = delta.encode();
+        if payload.len() > MOST_BYTES {
+            return Ok(false);
+        }
+        let sequence = self.session.stream.append(self.shard, Subject::Delta, payload).await?;
+        if sequence <= self.cursor {
+            return Err("the stream has gone back to an earlier state".into());
+        }
+        self.own.insert(sequence);
+        self.is_writer = true;
+        self.held.union(delta.events());
+        Ok(true)
+    }
+
+    /// Writes a snapshot. Only an audit may do so (rule 6).
+    async fn save(&mut self) -> Result {
+        let (stream, shard, snapshot) = (&self.session.stream, self.shard, fastrand::u64(..));
+        let published = self.held.clone();
+        let read = self.local.stored(move |replica| {
+            (replica.state().encode(), replica.version().clone(), replica.since(&published))
+        });
+        let (state, version, delta) = read.await?;
+        // With a single event that no delta has, all followers would have to read the snapshot.
+        self.append(delta).await?;
+        let earlier = self.pointer.as_ref().map(|pointer| pointer.earlier.clone()).unwrap_or_default();
+        let (inline, parts) = state.split_at(if state.len() <= MOST_INLINE { state.len() } else { 0 });
+        for (number, part) in (0..).zip(parts.chunks(MOST_BYTES)) {
+            stream.append(shard, Subject::Part { snapshot, number }, part.to_vec()).await?;
+        }
+        let size = state.len() as u64;
+        let pointer =
+            Pointer { covers: self.cursor, version, snapshot, size, inline: inline.into(), earlier };
+        // Rule 7: a snapshot that another node has written meanwhile may have other events.
+        if !stream.replace_pointer(shard, self.latest, pointer.encode()).await? && !parts.is_empty() {
+            stream.remove_parts(shard, snapshot).await?;
+        }
+        let before = self.latest;
+        self.read_pointer().await?;
+        // Without an error and its pause, this node would write snapshots as fast as it can.
+        if self.latest == before || self.pointer.is_none() {
+            return Err(format!("the stream does not keep the snapshot of shard {shard}"));
+        }
+        tracing::info!(shard, bytes = size, "snapshot written to the engine");
+        Ok(())
+    }
+}

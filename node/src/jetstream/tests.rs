@@ -1,0 +1,477 @@
+//! The rules for shards in an engine, in virtual time. `.ci/planted.py` breaks each rule, to
+//! show that its test then fails.
+
+mod store;
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use rejoin::{Codec, Replica};
+use tokio::time::{Instant, sleep};
+
+use super::breaker::Times;
+use super::simulated::{DELAY, Node, Operation, Servers, Shard, Traffic, run};
+use super::stream::{MOST_BYTES, MOST_INLINE, Pointer, Subject};
+use crate::keyspace::entry::Keys;
+use crate::keyspace::sharding::Sharding;
+
+const SECOND: Duration = Duration::from_secs(1);
+const HOUR: Duration = Duration::from_secs(3_600);
+const TIMES: Times = Times { probe: SECOND, audit: Duration::from_secs(60), sync: Duration::from_secs(120) };
+/// Times with which no probe and no audit makes up for a broken rule.
+const RARELY: Times = Times { probe: HOUR, audit: HOUR, ..TIMES };
+
+fn simulate<R>(test: impl AsyncFnOnce(&Servers) -> R) -> R {
+    run(1, async { test(&Servers::new()).await })
+}
+
+/// Waits for a condition, and returns the time that it took.
+async fn within(limit: Duration, is_done: impl Fn() -> bool) -> Duration {
+    let begun = Instant::now();
+    while !is_done() {
+        assert!(begun.elapsed() < limit, "not within {limit:?}");
+        sleep(DELAY.max(begun.elapsed() / 100)).await;
+    }
+    begun.elapsed()
+}
+
+/// Starts a node that begins to open shard 0.
+fn opening(servers: &Servers, times: Times) -> (Node, Rc<Shard>) {
+    let node = Node::with_times(servers, Sharding::default(), times);
+    let shard = node.open(0);
+    (node, shard)
+}
+
+/// Starts a node, and waits until it relies on its subscription to shard 0.
+async fn following(servers: &Servers, times: Times) -> (Node, Rc<Shard>) {
+    let started = opening(servers, times);
+    sleep(SECOND).await;
+    started
+}
+
+/// Returns shard 0 as the first client of a new node finds it.
+async fn fresh(servers: &Servers) -> Rc<Shard> {
+    let (_node, shard) = opening(servers, RARELY);
+    within(SECOND, || shard.is_ready()).await;
+    shard
+}
+
+/// Writes a text of some size, and leaves time to publish it. [`MOST_BYTES`] take a snapshot.
+async fn write(shard: &Shard, key: &str, size: usize) {
+    shard.write(key, &vec![b'x'; size]);
+    sleep(SECOND / 5).await;
+}
+
+fn keys(shard: &Shard) -> Vec<String> {
+    shard.replica.borrow().iter().map(|(key, _)| String::from_utf8_lossy(key).into()).collect()
+}
+
+fn subjects(servers: &Servers) -> Vec<Subject> {
+    servers.state().shards[&0].iter().map(|(subject, _)| *subject).collect()
+}
+
+/// Returns a valid pointer to a copy, which covers no message.
+fn pointer_to(shard: &Shard) -> Pointer {
+    let replica = shard.replica.borrow();
+    let (version, inline) = (replica.version().clone(), replica.state().encode());
+    Pointer { version, size: inline.len() as u64, inline, ..Pointer::default() }
+}
+
+#[test]
+fn rule_1_unacknowledged_writes_join_the_next_delta() {
+    simulate(async |servers| {
+        let (node, oslo) = following(servers, RARELY).await;
+        node.cut();
+        write(&oslo, "a", 1).await;
+        node.connection.line().loss = 0.0;
+        write(&oslo, "b", 1).await;
+        write(&oslo, "c", 1).await;
+        sleep(3 * SECOND).await;
+        assert_eq!(subjects(servers), [Subject::Delta]);
+        assert_eq!(keys(&*fresh(servers).await), ["a", "b", "c"]);
+    });
+}
+
+#[test]
+fn rule_2_a_node_publishes_the_lost_events_of_another() {
+    simulate(async |servers| {
+        let ((writer, oslo), _lima) = (following(servers, TIMES).await, following(servers, TIMES).await);
+        write(&oslo, "a", 1).await;
+        drop(writer);
+        servers.rewind(TIMES.sync, |_| true);
+        sleep(TIMES.audit).await;
+        assert_eq!(keys(&*fresh(servers).await), ["a"]);
+    });
+}
+
+#[test]
+fn rule_3_a_shard_opens_completely_while_its_tail_is_purged() {
+    simulate(async |servers| {
+        let (_node, oslo) = following(servers, TIMES).await;
+        write(&oslo, "a", 1).await;
+        let (slow, lima) = opening(servers, RARELY);
+        slow.connection.line().stalled = Some(Operation::Deltas);
+        slow.connection.line().is_deaf = true;
+        within(HOUR, || !subjects(servers).contains(&Subject::Delta)).await;
+        slow.connection.line().stalled = None;
+        within(SECOND, || lima.is_ready()).await;
+        assert_eq!(keys(&lima), ["a"]);
+    });
+}
+
+#[test]
+fn rule_4_the_version_in_the_pointer_spares_audits_the_snapshot() {
+    simulate(async |servers| {
+        let (_node, oslo) = following(servers, TIMES).await;
+        write(&oslo, "large", MOST_BYTES).await;
+        let before = servers.traffic().bytes;
+        sleep(3 * TIMES.audit).await;
+        assert!(servers.traffic().bytes - before < MOST_BYTES as u64);
+    });
+}
+
+#[test]
+fn rule_5_a_follower_reads_a_snapshot_with_events_that_no_delta_has() {
+    simulate(async |servers| {
+        let (oslo, lima) = (following(servers, RARELY).await, following(servers, RARELY).await);
+        write(&oslo.1, "large", MOST_BYTES).await;
+        assert!(!subjects(servers).contains(&Subject::Delta));
+        assert_eq!(keys(&lima.1), ["large"]);
+    });
+}
+
+#[test]
+fn rule_5_a_snapshot_is_joined_before_the_deltas_that_depend_on_it() {
+    simulate(async |servers| {
+        let (_node, oslo) = following(servers, RARELY).await;
+        let (slow, lima) = following(servers, RARELY).await;
+        slow.connection.line().stalled = Some(Operation::Deltas);
+        write(&oslo, "large", MOST_BYTES).await;
+        write(&oslo, "a", 1).await;
+        slow.connection.line().stalled = None;
+        within(SECOND, || lima.read("a").is_some()).await;
+        assert_eq!(keys(&lima), ["a", "large"]);
+    });
+}
+
+#[test]
+fn rule_6_a_snapshot_does_not_rely_on_an_earlier_cursor() {
+    simulate(async |servers| {
+        let (_node, oslo) = following(servers, RARELY).await;
+        write(&oslo, "a", 1).await;
+        servers.rewind(HOUR, |_| true);
+        // This delta gets the sequence number of the lost one.
+        write(&following(servers, RARELY).await.1, "b", 1).await;
+        assert_eq!(keys(&oslo), ["a"]);
+        write(&oslo, "large", MOST_BYTES).await;
+        assert_eq!(keys(&*fresh(servers).await), ["a", "b", "large"]);
+    });
+}
+
+#[test]
+fn rule_7_the_slower_of_two_snapshots_is_refused_and_removed() {
+    simulate(async |servers| {
+        let (slow, oslo) = following(servers, RARELY).await;
+        slow.connection.line().stalled = Some(Operation::Append);
+        write(&oslo, "a", MOST_BYTES).await;
+        write(&following(servers, RARELY).await.1, "b", MOST_BYTES).await;
+        slow.connection.line().stalled = Some(Operation::ReplacePointer);
+        sleep(SECOND).await;
+        let part = subjects(servers).pop().unwrap();
+        slow.connection.line().stalled = None;
+        sleep(SECOND).await;
+        assert_eq!(keys(&*fresh(servers).await), ["a", "b"]);
+        assert!(!subjects(servers).contains(&part));
+    });
+}
+
+#[test]
+fn rule_8_deltas_stay_until_their_snapshot_is_on_the_disks() {
+    simulate(async |servers| {
+        write(&following(servers, RARELY).await.1, "a", 1).await;
+        sleep(TIMES.sync).await;
+        let compacting = following(servers, TIMES).await;
+        within(HOUR, || subjects(servers).contains(&Subject::Pointer)).await;
+        sleep(TIMES.sync.mul_f64(0.9)).await;
+        drop(compacting);
+        servers.rewind(TIMES.sync, |_| true);
+        assert!(!subjects(servers).contains(&Subject::Pointer));
+        assert_eq!(keys(&*fresh(servers).await), ["a"]);
+    });
+}
+
+#[test]
+fn rule_9_a_small_idle_shard_becomes_one_message() {
+    simulate(async |servers| {
+        let (_node, oslo) = following(servers, TIMES).await;
+        write(&oslo, "a", MOST_BYTES).await;
+        // A node has crashed before it wrote the pointer to this part.
+        servers.state().append(0, Subject::Part { snapshot: 7, number: 0 }, vec![7]);
+        write(&oslo, "a", 1).await;
+        write(&oslo, "b", 1).await;
+        sleep(3 * TIMES.audit + TIMES.sync + SECOND).await;
+        assert_eq!(subjects(servers), [Subject::Pointer]);
+        assert_eq!(keys(&*fresh(servers).await), ["a", "b"]);
+    });
+}
+
+#[test]
+fn rule_10_an_audit_finds_any_message_that_was_deleted_without_a_sign() {
+    // The stream has two parts, their pointer, and a delta.
+    for (deleted, is_closed) in (1..=4).flat_map(|sequence| [(sequence, false), (sequence, true)]) {
+        simulate(async |servers| {
+            let (_node, oslo) = following(servers, TIMES).await;
+            write(&oslo, "a", MOST_BYTES).await;
+            write(&oslo, "b", 1).await;
+            if is_closed {
+                oslo.close();
+            }
+            servers.state().remove(0, |_, sequence| sequence == deleted);
+            assert_eq!(subjects(servers).len(), 3);
+            sleep(TIMES.audit + SECOND).await;
+            assert_eq!(keys(&*fresh(servers).await), ["a", "b"], "{deleted}, {is_closed}");
+        });
+    }
+}
+
+#[test]
+fn rule_10_each_sign_of_a_loss_starts_an_audit() {
+    type Sign = fn(&Servers, &Node, &Shard);
+    let signs: [(&str, Sign); 4] = [
+        ("a new connection", |_, node, _| node.reconnect()),
+        ("a new leader", |servers, _, _| servers.elect(|_| true)),
+        ("a lower last sequence number", |servers, _, _| _ = servers.rewind(HOUR, |_| true)),
+        ("an acknowledgement at the cursor", |servers, node, shard| {
+            node.connection.line().stalled = Some(Operation::Info);
+            servers.rewind(HOUR, |_| true);
+            shard.write("c", b"x");
+        }),
+    ];
+    for (name, sign) in signs {
+        simulate(async |servers| {
+            let (node, oslo) = following(servers, Times { audit: HOUR, ..TIMES }).await;
+            write(&oslo, "a", 1).await;
+            write(&oslo, "b", 1).await;
+            sleep(2 * TIMES.probe).await;
+            servers.state().remove(0, |_, sequence| sequence == 1);
+            sign(servers, &node, &oslo);
+            sleep(2 * TIMES.probe).await;
+            assert_eq!(keys(&*fresh(servers).await), keys(&oslo), "{name}");
+        });
+    }
+}
+
+#[test]
+fn rule_11_nodes_leave_a_deleted_stream_for_a_new_one() {
+    simulate(async |servers| {
+        let (_node, oslo) = following(servers, RARELY).await;
+        write(&oslo, "a", 1).await;
+        servers.state().delete_streams();
+        write(&oslo, "b", 1).await;
+        assert_eq!(keys(&*fresh(servers).await), ["a", "b"]);
+    });
+}
+
+#[test]
+fn a_dropped_message_is_read_at_the_next_one_or_at_a_question() {
+    simulate(async |servers| {
+        let (_node, oslo) = following(servers, RARELY).await;
+        let (slow, lima) = following(servers, RARELY).await;
+        for (key, is_deaf) in [("a", true), ("b", false), ("c", true)] {
+            slow.connection.line().is_deaf = is_deaf;
+            write(&oslo, key, 1).await;
+        }
+        assert_eq!(keys(&lima), ["a", "b"]);
+        lima.wake.borrow().as_ref().unwrap().send_modify(|question| *question += 1);
+        within(SECOND, || lima.is_ready()).await;
+        assert_eq!(keys(&lima), ["a", "b", "c"]);
+    });
+}
+
+#[test]
+fn the_breaker_spares_a_hanging_engine_and_lets_requests_fail_at_once() {
+    // A breaker whose probe never ends stays closed, as if there were none.
+    let [with, without] = [None, Some(Operation::Info)].map(|stalled| {
+        simulate(async |servers| {
+            let node = Node::with_times(servers, Sharding::default(), TIMES);
+            let shards: Vec<_> = Sharding::default().all().skip(1).map(|shard| node.open(shard)).collect();
+            sleep(SECOND).await;
+            node.connection.line().stalled = stalled;
+            sleep(SECOND).await;
+            node.cut();
+            shards.iter().for_each(|shard| _ = shard.write("a", b"x"));
+            sleep(10 * SECOND).await;
+            node.connection.line().requests = 0;
+            sleep(60 * SECOND).await;
+            let (requests, late) = (node.connection.line().requests, node.open(0));
+            let refused = within(HOUR, || late.has_failed.get()).await;
+            node.reconnect();
+            within(5 * SECOND, || shards.iter().all(|shard| !servers.version(shard.number).is_empty())).await;
+            (requests, refused)
+        })
+    });
+    println!("requests in a minute, and the time until a refusal: {with:?} with, {without:?} without");
+    assert!(with.0 * 5 < without.0 && with.1 <= DELAY && without.1 > SECOND);
+}
+
+#[test]
+fn a_node_returns_after_an_hour_in_which_its_tail_was_purged() {
+    simulate(async |servers| {
+        let (_node, oslo) = following(servers, TIMES).await;
+        let (absent, lima) = following(servers, TIMES).await;
+        absent.cut();
+        for n in 0..12 {
+            oslo.write(&format!("oslo {n}"), b"x");
+            lima.write(&format!("lima {n}"), b"x");
+            sleep(HOUR / 12).await;
+        }
+        assert!(lima.has_failed.get() && !subjects(servers).contains(&Subject::Delta));
+        absent.reconnect();
+        within(3 * SECOND, || keys(&oslo).len() == 24 && keys(&lima).len() == 24).await;
+    });
+}
+
+#[test]
+fn garbage_among_the_deltas_is_skipped_and_repeated_ones_change_nothing() {
+    simulate(async |servers| {
+        let (_node, oslo) = following(servers, RARELY).await;
+        let old = oslo.write("a", b"old").encode();
+        write(&oslo, "a", 1).await;
+        for payload in [Vec::new(), vec![0xff; 40], old[..old.len() - 1].to_vec(), old] {
+            servers.state().append(0, Subject::Delta, payload);
+        }
+        write(&oslo, "b", 1).await;
+        for shard in [oslo, fresh(servers).await] {
+            assert_eq!(keys(&shard), ["a", "b"]);
+            assert_eq!((shard.read("a").unwrap(), shard.skipped.get()), (b"x".to_vec(), 3));
+        }
+    });
+}
+
+#[test]
+fn a_node_with_a_copy_replaces_a_false_pointer() {
+    fn empty() -> Vec<u8> {
+        Replica::<Keys>::new().state().encode()
+    }
+    type Lie = fn(Pointer) -> Vec<u8>;
+    let lies: [(&str, Lie); 8] = [
+        ("garbage", |_| vec![0xff; 40]),
+        ("covers later messages", |valid| Pointer { covers: 1_000, ..valid }.encode()),
+        ("purges later messages", |valid| Pointer { earlier: vec![(0, 1_000)], ..valid }.encode()),
+        ("hides a delta", |_| Pointer { covers: 1, inline: empty(), ..Pointer::default() }.encode()),
+        ("endless parts", |valid| Pointer { inline: Vec::new(), size: u64::MAX, ..valid }.encode()),
+        ("no snapshot", |valid| Pointer { inline: Vec::new(), size: 0, ..valid }.encode()),
+        ("a snapshot of garbage", |valid| Pointer { inline: vec![0xff; 40], ..valid }.encode()),
+        ("a snapshot without its events", |valid| Pointer { inline: empty(), ..valid }.encode()),
+    ];
+    for ((name, lie), is_closed) in lies.into_iter().flat_map(|lie| [(lie, false), (lie, true)]) {
+        println!("{name}, closed: {is_closed}");
+        simulate(async |servers| {
+            let (_node, oslo) = following(servers, TIMES).await;
+            write(&oslo, "a", 1).await;
+            if is_closed {
+                oslo.close();
+            }
+            servers.state().append(0, Subject::Pointer, lie(Pointer { covers: 1, ..pointer_to(&oslo) }));
+            sleep(TIMES.audit + SECOND).await;
+            write(&following(servers, RARELY).await.1, "b", 1).await;
+            assert_eq!(keys(&*fresh(servers).await), ["a", "b"]);
+        });
+    }
+}
+
+#[test]
+fn a_node_without_a_copy_has_a_snapshot_of_garbage_replaced() {
+    simulate(async |servers| {
+        let (_node, oslo) = following(servers, TIMES).await;
+        write(&oslo, "a", MOST_BYTES).await;
+        servers.state().shards.get_mut(&0).unwrap()[0].1.payload.fill(0xff);
+        let (_node, lima) = opening(servers, TIMES);
+        within(2 * TIMES.audit, || lima.is_ready()).await;
+        assert_eq!(keys(&*fresh(servers).await), ["a"]);
+    });
+}
+
+#[test]
+fn writes_spread_while_an_audit_reads_the_tail() {
+    simulate(async |servers| {
+        let ((node, oslo), (_node, lima)) =
+            (following(servers, TIMES).await, following(servers, TIMES).await);
+        node.connection.line().stalled = Some(Operation::Deltas);
+        for n in 0..2 * TIMES.audit.as_secs() {
+            oslo.write(&n.to_string(), b"x");
+            within(10 * DELAY, || lima.read(&n.to_string()).is_some()).await;
+            sleep(SECOND).await;
+        }
+    });
+}
+
+#[test]
+fn a_node_without_a_copy_does_not_open_a_damaged_shard() {
+    simulate(async |servers| {
+        servers.state().append(0, Subject::Pointer, vec![0xff; 40]);
+        let (_node, oslo) = following(servers, TIMES).await;
+        assert!(oslo.has_failed.get() && !oslo.is_ready());
+        assert_eq!(subjects(servers), [Subject::Pointer]);
+    });
+}
+
+/// Lets three nodes write to two shards during random faults. Afterwards, each of them and a new
+/// node must have the state that all writes yield.
+async fn random_faults() -> Traffic {
+    let (servers, times) = (Servers::new(), Times { audit: 5 * SECOND, sync: 10 * SECOND, ..TIMES });
+    let start = || {
+        let node = Node::with_times(&servers, Sharding::default(), times);
+        ([0, 1].map(|shard| node.open(shard)), node)
+    };
+    let (mut nodes, mut oracles) = (vec![start(), start(), start()], [0, 1].map(|_| Replica::<Keys>::new()));
+    for _ in 0..200 {
+        let ((shards, node), at) = (&nodes[fastrand::usize(..nodes.len())], fastrand::usize(..oracles.len()));
+        let operations = [Operation::Info, Operation::Deltas, Operation::Append, Operation::ReplacePointer];
+        match fastrand::u8(..30) {
+            0 => node.cut(),
+            1 => node.connection.line().loss = 0.2,
+            2..=4 => node.reconnect(),
+            5 => node.connection.line().stalled = fastrand::choice(operations),
+            6 | 7 => node.connection.line().stalled = None,
+            8 => servers.elect(|_| true),
+            9 => _ = servers.rewind(times.sync.mul_f64(fastrand::f64()), |_| true),
+            10 => servers.state().remove(at, |_, _| fastrand::bool()),
+            11 => servers.state().delete_streams(),
+            12 => _ = servers.state().append(at, Subject::Delta, vec![0xff]),
+            13 => _ = servers.state().append(at, Subject::Pointer, vec![0xff]),
+            kind => {
+                let text = vec![fastrand::u8(..); if kind == 14 { MOST_INLINE } else { 1 }];
+                oracles[at].apply(shards[at].write(&fastrand::u8(..20).to_string(), &text));
+            }
+        }
+        // Short pauses put faults between the requests of one audit.
+        sleep(DELAY * (1 << fastrand::u32(..13))).await;
+    }
+    for (_, node) in &nodes {
+        let mut line = node.connection.line();
+        (line.loss, line.stalled) = (0.0, None);
+    }
+    sleep(3 * times.audit).await;
+    nodes.push(start());
+    sleep(SECOND).await;
+    for shard in nodes.iter().flat_map(|(shards, _)| shards) {
+        assert!(shard.replica.borrow().state().encode() == oracles[shard.number].state().encode());
+        assert!(shard.is_ready() && !shard.has_failed.get());
+    }
+    servers.traffic()
+}
+
+#[test]
+fn random_faults_lose_no_write() {
+    for seed in 0..std::env::var("REJOIN_SEEDS").map_or(10, |seeds| seeds.parse().expect("a number")) {
+        println!("seed {seed}");
+        run(seed, random_faults());
+    }
+}
+
+#[test]
+fn a_seed_reproduces_random_faults() {
+    let [first, again, other] = [1, 1, 2].map(|seed| run(seed, random_faults()));
+    assert!(first == again && first != other, "{first:?}, {again:?}, {other:?}");
+}

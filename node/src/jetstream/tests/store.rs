@@ -1,0 +1,293 @@
+//! The rules that need the threads of a real node. These tests run in real time, so they wait for
+//! conditions, and never rely on speed.
+
+use std::num::NonZeroU32;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rejoin::folder::{Folder, SimulatedDisk};
+use rejoin::{Replica, Version};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep};
+
+use crate::cluster::expiry::rounds::Periods;
+use crate::cluster::membership::Standing;
+use crate::cluster::quorum::MOST_WAITING;
+use crate::config::Serve;
+use crate::db::Server;
+use crate::db::handle::Store;
+use crate::jetstream::opening::MOST_OPENING;
+use crate::jetstream::shard_cache::Phase;
+use crate::jetstream::simulated::{Connection, DELAY, Operation, Servers};
+use crate::jetstream::{Opener, Places, Thread};
+use crate::keyspace::Shards;
+use crate::keyspace::entry::{Keys, NEVER, Text, set};
+use crate::keyspace::sharding::{CLUSTER, Sharding};
+use crate::server::event_loop::{self};
+use crate::storage::disk::{Disk, Durability};
+use crate::storage::identity::Identity;
+use crate::tls::Tls;
+
+/// A node without sockets, with an engine of its own.
+struct Node {
+    servers: Servers,
+    connection: Connection,
+    disk: SimulatedDisk,
+    store: Store,
+}
+
+impl Node {
+    fn start(is_lazy: bool, stalled: Option<Operation>) -> Self {
+        Node::start_at(Servers::new(), is_lazy, stalled, crate::db::Node::default())
+    }
+
+    fn start_at(servers: Servers, is_lazy: bool, stalled: Option<Operation>, node: crate::db::Node) -> Self {
+        let disk = SimulatedDisk::default();
+        let (connection, options) =
+            (servers.connect(), Serve { nats_audit: NonZeroU32::MIN, ..Serve::default() });
+        connection.line().stalled = stalled;
+        let engine = connection.clone();
+        let thread = Thread::spawn(&options, async move || Ok((engine, Sharding::default()))).unwrap();
+        let (folder, mut keys) = recover(&disk, is_lazy);
+        let places = Places::new(thread.orders, &mut keys, folder.shards());
+        keys.expect_nodes();
+        let tls = Arc::new(Tls::new(&options).unwrap());
+        let (store, _) = event_loop::start(folder, keys, node, Some(places), None, tls).unwrap();
+        _ = thread.start.send(store.clone());
+        Node { servers, connection, disk, store }
+    }
+
+    async fn run<R: Send + 'static>(&self, work: impl FnOnce(&mut Server) -> R + Send + 'static) -> R {
+        self.store.run(work).await.unwrap()
+    }
+
+    /// Writes to shard 0, and returns its version.
+    async fn write(&self) -> Version {
+        self.write_for(NEVER).await
+    }
+
+    async fn write_for(&self, millis: u64) -> Version {
+        let _hold = self.store.open(&[0]).await.unwrap();
+        let key = (0..u32::MAX).map(u32::to_be_bytes).find(|key| self.store.sharding.of(key) == 0).unwrap();
+        let written = self.run(move |server| {
+            let text = Text::new(&b"x"[..], server.keys.now.saturating_add(millis));
+            server.keys.write(&key, |entry| set(entry, text));
+            server.keys.all[0].version().clone()
+        });
+        written.await
+    }
+
+    async fn published(&self, version: &Version) {
+        until(async || self.servers.version(0).covers(version)).await;
+    }
+
+    async fn phase(&self) -> Option<Phase> {
+        self.run(|server| Some(server.engine.as_mut()?.loaded(0)?.phase)).await
+    }
+
+    /// Lets another shard displace shard 0.
+    async fn close(&self) {
+        let _hold = self.store.open(&[1]).await.unwrap();
+        self.run(|server| server.node.memory = Some(1)).await;
+        until(async || self.phase().await.is_none()).await;
+        self.run(|server| server.node.memory = None).await;
+    }
+}
+
+/// Opens a disk. With relaxed durability, there is a time in which a write is only in memory.
+fn recover(disk: &SimulatedDisk, is_lazy: bool) -> (Disk, Shards) {
+    Disk::over(Folder::open_simulated(disk).unwrap(), Sharding::default(), Durability::Relaxed, is_lazy)
+        .unwrap()
+}
+
+async fn until(is_done: impl AsyncFn() -> bool) {
+    let begun = Instant::now();
+    while !is_done().await {
+        assert!(begun.elapsed() < Duration::from_secs(30), "the condition does not come true");
+        sleep(DELAY).await;
+    }
+}
+
+#[tokio::test]
+async fn rule_1_a_published_write_survives_a_crash() {
+    // On a busy machine, the disk may be first by chance.
+    for _ in 0..5 {
+        let node = Node::start(true, None);
+        // The first write to a shard may be stored at once, as a snapshot.
+        node.published(&node.write().await).await;
+        let version = node.write().await;
+        node.published(&version).await;
+        assert!(recover(&node.disk.crash(|_| 0), false).1.all[0].has(&version));
+        node.store.stop().await;
+    }
+}
+
+#[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "memory is only measured on Linux")]
+async fn rule_2_a_closed_shard_is_published_again_from_the_disk() {
+    let node = Node::start(true, None);
+    let version = node.write().await;
+    node.close().await;
+    node.servers.state().remove(0, |_, _| true);
+    node.published(&version).await;
+    node.store.stop().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "memory is only measured on Linux")]
+async fn rule_12_a_shard_keeps_its_id_while_it_is_closed() {
+    let node = Node::start(true, None);
+    let before = node.write().await;
+    node.close().await;
+    let after = node.write().await;
+    assert!(after != before && after.replicas().eq(before.replicas()), "{before:?}, {after:?}");
+    node.store.stop().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "memory is only measured on Linux")]
+async fn rule_13_a_shard_is_closed_only_when_the_stream_has_its_writes() {
+    let node = Node::start(true, Some(Operation::Append));
+    let version = node.write().await;
+    tokio::join!(node.close(), async {
+        until(async || node.phase().await != Some(Phase::Open)).await;
+        assert_eq!(node.phase().await, Some(Phase::Closing));
+        node.connection.line().stalled = None;
+    });
+    assert!(node.servers.version(0).covers(&version));
+    node.store.stop().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "memory is only measured on Linux")]
+async fn a_shard_stays_in_memory_if_the_disk_fails_when_it_is_closed() {
+    for operations in 0..6 {
+        let node = Node::start(true, None);
+        node.published(&node.write().await).await;
+        let version = node.write().await;
+        node.published(&version).await;
+        // The disk has the only copy from now on.
+        node.connection.line().stalled = Some(Operation::Append);
+        node.servers.state().remove(0, |_, _| true);
+        node.disk.fail_in(operations);
+        node.run(|server| server.node.memory = Some(1)).await;
+        until(async || node.store.open(&[1]).await.is_ok() || node.phase().await.is_some()).await;
+        until(async || node.store.open(&[0]).await.is_ok()).await;
+        let _hold = node.store.open(&[0]).await.unwrap();
+        assert!(node.run(move |server| server.keys.all[0].has(&version)).await, "{operations}");
+        node.store.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn events_from_the_stream_never_keep_a_shard_from_closing() {
+    let node = Node::start(true, None);
+    node.published(&node.write().await).await;
+    let is_clean = |server: &mut Server| server.engine.as_ref().unwrap().unpublished(&server.keys) == 0;
+    until(async || node.run(is_clean).await).await;
+    let merge = move |server: &mut Server| {
+        let mut other = Replica::<Keys>::new();
+        other.edit(|keys| keys.entry(b"a"[..].into()).edit(|entry| set(entry, Text::new(&b"x"[..], NEVER))));
+        server.merge(0, |replica| replica.join_ref(other.state())).unwrap();
+        is_clean(server)
+    };
+    assert!(node.run(merge).await);
+    node.store.stop().await;
+}
+
+#[tokio::test]
+async fn too_many_waits_for_shards_are_refused_at_once_and_open_shards_are_served() {
+    let node = Node::start(true, None);
+    node.write().await;
+    node.connection.line().stalled = Some(Operation::Deltas);
+    let wait = |server: &mut Server| {
+        let (opener, hold) = oneshot::channel();
+        server.open(vec![1], Opener::Task(opener));
+        hold
+    };
+    let _waits = node.run(move |server| (0..MOST_WAITING).map(|_| wait(server)).collect::<Vec<_>>()).await;
+    assert!(node.store.open(&[2]).await.unwrap_err().contains("too many requests"));
+    node.write().await;
+    node.store.stop().await;
+}
+
+#[tokio::test]
+async fn the_bulkhead_lets_few_shards_wait_for_a_slow_engine() {
+    let all: Vec<usize> = Sharding::default().all().collect();
+    // A node that holds all shards does not pass the bulkhead.
+    for (is_lazy, expected) in [(true, 1 + MOST_OPENING[1]), (false, all.len())] {
+        let node = Node::start(is_lazy, None);
+        node.write().await;
+        node.connection.line().stalled = Some(Operation::Deltas);
+        let read = || node.servers.state().subscribers.range(..CLUSTER).count();
+        let (opened, ()) = tokio::join!(node.store.open(&all), async {
+            until(async || read() >= expected).await;
+            // The open shard does not wait for the others. Each of its turns could load one more.
+            for _ in &all {
+                node.write().await;
+                sleep(DELAY).await;
+            }
+            assert_eq!(read(), expected);
+            node.connection.line().stalled = None;
+        });
+        opened.unwrap();
+        node.store.stop().await;
+    }
+}
+
+#[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "memory is only measured on Linux")]
+async fn a_shard_that_is_never_open_for_the_grace_is_purged() {
+    let periods = Periods { grace: 7_000, retention: 7_000, delay: 0 };
+    let node = Node::start_at(Servers::new(), true, None, crate::db::Node { periods, ..Default::default() });
+    until(async || !node.run(|server| server.catch_up.is_starting).await).await;
+    node.write_for(1).await;
+    let (begun, _other) = (Instant::now(), node.store.open(&[1]).await.unwrap());
+    // From now on, shard 0 is closed whenever nothing holds it.
+    node.run(|server| server.node.memory = Some(1)).await;
+    until(async || node.phase().await.is_none()).await;
+    until(async || node.run(|server| server.stats.expired == 1).await).await;
+    assert!(begun.elapsed() > Duration::from_secs(7));
+    node.store.stop().await;
+}
+
+#[tokio::test]
+async fn a_lazy_node_holds_its_clients_until_it_has_the_time_of_the_engine() {
+    let node = Node::start(true, Some(Operation::Append));
+    let state = async || node.run(|server| (server.catch_up.is_starting, server.keys.now)).await;
+    let (is_starting, system_time) = state().await;
+    assert!(is_starting);
+    node.connection.line().stalled = None;
+    until(async || !state().await.0).await;
+    // The clock of the simulated engine is years behind.
+    assert!(state().await.1 < system_time - 3_600_000);
+    node.store.stop().await;
+}
+
+#[tokio::test]
+async fn the_rights_of_a_retired_node_pass_through_the_engine_to_one_heir() {
+    let servers = Servers::new();
+    let [old, one, two] = ["old", "one", "two"].map(|name| {
+        let node = crate::db::Node { name: name.into(), identity: Identity::new(name), ..Default::default() };
+        Node::start_at(servers.clone(), true, None, node)
+    });
+    let stock = async |node: &Node| node.run(|server| server.stock(b"tea")).await;
+    let id = old.run(|server| server.put(b"tea", 100).map(|_| server.id()).unwrap()).await;
+    until(async || stock(&one).await.count == 100 && stock(&two).await.count == 100).await;
+    // The others do not hear of the last sale before they read the stream.
+    [&one, &two].iter().for_each(|node| node.connection.line().is_deaf = true);
+    let sold = old.run(|server| server.take(b"tea", 30).map(|_| server.keys.cluster.version().clone())).await;
+    until(async || servers.version(CLUSTER).covers(sold.as_ref().unwrap())).await;
+    old.store.stop().await;
+    for node in [&one, &two] {
+        node.run(move |server| server.set_standing(id, Standing::Retired)).await;
+    }
+    let rights = async || stock(&one).await.here + stock(&two).await.here;
+    until(async || rights().await > 0).await;
+    assert_eq!(rights().await, 70);
+    [&one, &two].iter().for_each(|node| node.connection.line().is_deaf = false);
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(rights().await, 70);
+    one.store.stop().await;
+    two.store.stop().await;
+}

@@ -1,0 +1,813 @@
+//! The keys of a node, in shards. Each shard is a replica of its own, so its snapshot takes little
+//! time.
+//!
+//! ```text
+//! keys -> hash -> all[0], all[1], ..    one replica for each shard
+//!                 cluster               the list of nodes, and the bounded counters
+//! ```
+//!
+//! Large removals take several turns. Meanwhile the keys are hidden from readers.
+
+pub(crate) mod changes;
+pub(crate) mod entry;
+pub(crate) mod expiry;
+pub(crate) mod ranks;
+pub(crate) mod sharding;
+
+use std::borrow::Cow;
+use std::collections::{BTreeSet, HashMap};
+use std::convert::Infallible;
+use std::ops::{Bound, Range};
+
+use rejoin::store::Handle;
+use rejoin::sync::LogBudget;
+use rejoin::{EditError, Keyed, LwwRegister, OrSet, Rare, Replica, Version};
+
+use crate::cluster::expiry::rounds::{Periods, Permit};
+use crate::keyspace::changes::Changes;
+use crate::keyspace::entry::{
+    Added, Blob, Entry, Field, Keys, More, NEVER, Place, View, begin, clear, clock, delete, expire, view,
+};
+use crate::keyspace::expiry::{Index, Slot, TOMBSTONE, deadline_of};
+use crate::keyspace::ranks::Ranks;
+use crate::keyspace::sharding::{CLUSTER, Roots, Sharding};
+
+/// The size of the log of recent writes, in bytes. In memory they take about four times as much. A
+/// node that has missed more than the log holds is brought up to date by a comparison of all facts.
+const LOG: usize = 3 << 20;
+
+/// The error of a command that does not apply to the type of the key's value.
+pub(crate) const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
+
+/// The most members that one turn removes: some milliseconds of work.
+const MOST_REMOVED: usize = 4_000;
+
+/// The most entries that one iteration of the event loop purges.
+const MAX_PURGED: usize = 1_000;
+
+/// The most sorted sets whose ranks are cached.
+const MOST_RANKS: usize = 4_096;
+
+pub(crate) struct Shards {
+    pub(crate) sharding: Sharding,
+    pub(crate) all: Vec<Replica<Keys>>,
+    /// The list of nodes and the bounded counters, in the same form.
+    pub(crate) cluster: Replica<Keys>,
+    /// The replicas with writes that are not stored yet.
+    pub(crate) unstored: Roots,
+    /// True if something waits until the changes are on the disk.
+    pub(crate) is_awaited: bool,
+    /// The number of times that a replica was written to. A request has written if it has grown.
+    pub(crate) writes: u64,
+    /// The replicas that are in memory. With an engine, the others are empty here.
+    pub(crate) loaded: Roots,
+    /// The time of this turn, in milliseconds since the Unix epoch.
+    pub(crate) now: u64,
+    ranks: HashMap<Blob, Ranks>,
+    /// The budget that the logs of the shards share; `None` while there are no logs.
+    logs: Option<LogBudget>,
+    /// Keys that are being removed, and that readers no longer see.
+    hidden: BTreeSet<Blob>,
+    /// The removal of all keys, until it is complete.
+    flush: Option<Flush>,
+    /// The shards that have events of an earlier run, and whose version no other node has reported
+    /// yet.
+    unheard: Roots,
+    /// True while clients listen for events of new keys, so that these are collected.
+    pub(crate) tells_new: bool,
+    pub(crate) new: Vec<Blob>,
+    /// The keys whose expired values a write has replaced, until clients are notified.
+    pub(crate) expired: Vec<Blob>,
+    pub(crate) changes: Changes,
+    /// An index for each shard. Every change of an entry updates it.
+    indexes: Vec<Index>,
+}
+
+/// A removal of all keys, which takes several turns.
+struct Flush {
+    /// The version of each shard when it began. Later writes stay.
+    before: Vec<Version>,
+    /// The position of the next keys to remove.
+    next: Position,
+    /// The keys that were written since it began. No others are visible.
+    written: BTreeSet<Blob>,
+}
+
+impl Shards {
+    /// Creates empty shards.
+    pub(crate) fn new(sharding: Sharding) -> Self {
+        Shards {
+            sharding,
+            all: sharding.all().map(|_| Replica::new()).collect(),
+            cluster: Replica::new(),
+            unstored: Roots::default(),
+            is_awaited: false,
+            writes: 0,
+            loaded: sharding.all().chain([CLUSTER]).collect(),
+            now: clock(),
+            ranks: HashMap::new(),
+            logs: None,
+            hidden: BTreeSet::new(),
+            flush: None,
+            unheard: Roots::default(),
+            tells_new: false,
+            new: Vec::new(),
+            expired: Vec::new(),
+            changes: Changes::default(),
+            indexes: sharding.all().map(|_| Index::default()).collect(),
+        }
+    }
+
+    /// Marks the shards that have events of earlier runs, until another node reports its version of
+    /// them. The disk may have been reset to an earlier state, and only the other nodes know the
+    /// events that are missing since. A write to a marked shard therefore begins with a new id.
+    pub(crate) fn expect_nodes(&mut self) {
+        let has_written = |shard: &Replica<Keys>| shard.version().last(shard.id()) > 0;
+        let may_have_written =
+            |shard: &usize| !self.loaded.contains(*shard) || has_written(&self.all[*shard]);
+        self.unheard = self.sharding.all().filter(may_have_written).collect();
+    }
+
+    /// Records that another node has reported its version of a shard.
+    pub(crate) fn heard_of(&mut self, shard: usize) {
+        self.unheard.remove(shard);
+    }
+
+    /// Returns a shard, or the replica with everything else.
+    pub(crate) fn replica(&mut self, root: usize) -> &mut Replica<Keys> {
+        self.all.get_mut(root).unwrap_or(&mut self.cluster)
+    }
+
+    /// Records that a replica has changes to store.
+    pub(crate) fn changed(&mut self, root: usize) {
+        debug_assert!(self.loaded.contains(root), "shard {root} is closed");
+        self.unstored.insert(root);
+        self.is_awaited = true;
+        self.writes += 1;
+    }
+
+    /// Returns a shard, to write to it.
+    fn writer_of(&mut self, shard: usize) -> &mut Replica<Keys> {
+        self.changed(shard);
+        // If the disk was reset, the next dots under the old id name other events already.
+        if self.unheard.remove(shard) {
+            self.all[shard].renew_at_next_write();
+        }
+        &mut self.all[shard]
+    }
+
+    /// Keeps recent writes in a log from now on. The links and the disk need it; a node without
+    /// either does not.
+    pub(crate) fn keep_logs(&mut self) {
+        if self.logs.is_none() {
+            // The shards share the budget, so a busy one can use what the others leave.
+            let budget = self.logs.insert(LogBudget::new(LOG));
+            for root in self.loaded.members() {
+                self.all.get_mut(*root).unwrap_or(&mut self.cluster).share_log(budget);
+            }
+        }
+    }
+
+    /// Puts a shard into memory.
+    pub(crate) fn load(&mut self, shard: usize, mut replica: Replica<Keys>) {
+        self.logs.iter().for_each(|budget| replica.share_log(budget));
+        self.all[shard] = replica;
+        self.reindex(shard);
+        self.loaded.insert(shard);
+    }
+
+    /// Takes a shard out of memory, once it is stored.
+    pub(crate) fn unload(&mut self, shard: usize) -> Replica<Keys> {
+        self.ranks.retain(|key, _| self.sharding.of(key) != shard);
+        self.indexes[shard] = Index::default();
+        self.loaded.remove(shard);
+        self.unstored.remove(shard);
+        std::mem::replace(&mut self.all[shard], Replica::new())
+    }
+
+    /// Returns true while keys are removed a part at a time.
+    pub(crate) fn is_removing(&self) -> bool {
+        !self.hidden.is_empty() || self.flush.is_some()
+    }
+
+    /// Returns the shard of a key.
+    pub(crate) fn of(&self, key: &[u8]) -> usize {
+        self.sharding.of(key)
+    }
+
+    /// Returns the entry of a key, unless it has expired.
+    pub(crate) fn get(&self, key: &[u8]) -> Option<&Entry> {
+        debug_assert!(self.loaded.contains(self.of(key)), "the shard is closed");
+        let shard = &self.all[self.of(key)];
+        // Short keys are compared faster than slices.
+        let entry = Blob::short(key).map_or_else(|| shard.get(key), |key| shard.get(&key));
+        entry.and_then(Rare::get).filter(|entry| self.shows(key, entry))
+    }
+
+    /// Returns true if readers see an entry: it has not expired, and is not being removed.
+    pub(crate) fn shows(&self, key: &[u8], entry: &Entry) -> bool {
+        entry.view().is_live(self.now)
+            && (self.hidden.is_empty() || !self.hidden.contains(key))
+            && !self.is_flushed(key)
+    }
+
+    /// Returns true if a removal of all keys is under way that has not reached this one, and
+    /// nothing was written to the key since it began.
+    fn is_flushed(&self, key: &[u8]) -> bool {
+        self.flush.as_ref().is_some_and(|flush| flush.before[self.of(key)].covers(&self.token(key)))
+    }
+
+    /// Returns a part of a key's value; `None` if there is no such key. Fails if the value has
+    /// another type.
+    fn part<'a, T>(
+        &'a self,
+        key: &[u8],
+        part: impl FnOnce(View<'a>) -> Option<T>,
+    ) -> Result<Option<T>, &'static str> {
+        self.get(key).map(|entry| part(entry.view()).ok_or(WRONG_TYPE)).transpose()
+    }
+
+    /// Returns the text or number of a key.
+    pub(crate) fn text(&self, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>, &'static str> {
+        self.part(key, View::read)
+    }
+
+    pub(crate) fn set(&self, key: &[u8]) -> Result<Option<&OrSet<Blob>>, &'static str> {
+        self.part(key, View::set)
+    }
+
+    pub(crate) fn hash(&self, key: &[u8]) -> Result<Option<&Keyed<Blob, Field>>, &'static str> {
+        self.part(key, View::hash)
+    }
+
+    pub(crate) fn list(&self, key: &[u8]) -> Result<Option<&Keyed<Place, LwwRegister<Blob>>>, &'static str> {
+        self.part(key, View::list)
+    }
+
+    pub(crate) fn sorted(&self, key: &[u8]) -> Result<Option<&Keyed<Blob, Field>>, &'static str> {
+        self.part(key, View::sorted)
+    }
+
+    pub(crate) fn has(&self, key: &[u8]) -> bool {
+        self.get(key).is_some()
+    }
+
+    /// Writes to a key. If it is invisible, the write finds it empty.
+    pub(crate) fn write<R>(&mut self, key: &[u8], write: impl FnOnce(&mut Handle<'_, Entry>) -> R) -> R {
+        self.edit(key, false, write)
+    }
+
+    /// Replaces a key by a new value.
+    pub(crate) fn replace(&mut self, key: &[u8], write: impl FnOnce(&mut Handle<'_, Entry>)) {
+        self.edit(key, true, write);
+    }
+
+    fn edit<R>(&mut self, key: &[u8], replaces: bool, write: impl FnOnce(&mut Handle<'_, Entry>) -> R) -> R {
+        let (shard, now) = (self.of(key), self.now);
+        if !self.ranks.is_empty() {
+            // They are derived from the value, and computed again when they are needed.
+            self.ranks.remove(key);
+        }
+        if self.tells_new && !self.has(key) {
+            self.new.push(key.into());
+        }
+        self.record_write(key);
+        let is_hidden = !self.hidden.is_empty() && self.hidden.remove(key) || self.is_flushed(key);
+        let written = self.writer_of(shard).try_edit_at(now, |keys| {
+            keys.entry(key.into()).edit(|entry| {
+                let before = deadline_of(view(entry));
+                let is_expired = before.is_some_and(|deadline| deadline <= now);
+                let is_new = replaces || is_hidden || is_expired || view(entry).kind().is_none();
+                // Readers do not see what is left of the old value, so this write must not bring it
+                // back.
+                if is_new {
+                    clear(entry);
+                }
+                let value = write(entry);
+                match view(entry).kind() {
+                    // The write has created nothing. Clearing alone would be a purge without a round.
+                    None if is_expired && !is_hidden => return Err(value),
+                    Some(_) if is_new => begin(entry, now),
+                    _ => {}
+                }
+                Ok((value, before, deadline_of(view(entry))))
+            })
+        });
+        match written.map(|commit| commit.value) {
+            Ok((value, before, after)) => {
+                if before != after {
+                    self.indexes[shard].set(key, after);
+                }
+                if !is_hidden && before.is_some_and(|deadline| deadline != TOMBSTONE && deadline <= now) {
+                    self.expired.push(key.into());
+                }
+                value
+            }
+            Err(EditError::Failed(value)) => value,
+            Err(_) => unreachable!("entries are flat, the time is in milliseconds, and there is no token"),
+        }
+    }
+
+    fn record_write(&mut self, key: &[u8]) {
+        self.changes.add(key);
+        self.flush.iter_mut().for_each(|flush| _ = flush.written.insert(key.into()));
+    }
+
+    /// Writes to a key without changing its expiry. The expiry is written again beside the value:
+    /// if another node concurrently removes the expired key, this write survives the removal, and
+    /// must expire as well.
+    pub(crate) fn update<R>(&mut self, key: &[u8], write: impl FnOnce(&mut Handle<'_, Entry>) -> R) -> R {
+        self.write(key, |entry| {
+            let until = view(entry).until();
+            let value = write(entry);
+            // The write has removed the last member.
+            if view(entry).kind().is_none() {
+                delete(entry);
+            } else if until != NEVER {
+                expire(entry, until);
+            }
+            value
+        })
+    }
+
+    /// Writes to a key. With a token, the write replaces only what a client has read under it.
+    pub(crate) fn write_over(
+        &mut self,
+        key: &[u8],
+        token: Option<&Version>,
+        write: impl FnOnce(&mut Handle<'_, Entry>),
+    ) -> Result<(), Cow<'static, str>> {
+        // No client has read what is left of an invisible value, and it must not become visible again.
+        let Some(token) = token.filter(|_| self.has(key)) else {
+            self.write(key, write);
+            return Ok(());
+        };
+        self.write_within(key, token, write)
+    }
+
+    fn write_within(
+        &mut self,
+        key: &[u8],
+        token: &Version,
+        write: impl FnOnce(&mut Handle<'_, Entry>),
+    ) -> Result<(), Cow<'static, str>> {
+        let shard = self.of(key);
+        self.ranks.remove(key);
+        self.record_write(key);
+        let now = self.now;
+        let written = self.writer_of(shard).try_edit_at(now, |keys| {
+            keys.replacing(token, |keys| keys.entry(key.into()).edit(write));
+            Ok::<(), Infallible>(())
+        });
+        self.index(shard, key);
+        written.map(drop).map_err(|error| error.to_string().into())
+    }
+
+    /// Removes a key. Returns true if a reader saw it.
+    pub(crate) fn remove(&mut self, key: &[u8]) -> bool {
+        let was_visible = self.has(key);
+        // A key that looks expired may have been prolonged on another node.
+        if was_visible | self.hidden.remove(key) {
+            let (shard, now) = (self.of(key), self.now);
+            self.ranks.remove(key);
+            self.changes.add(key);
+            self.writer_of(shard).edit_at(now, |keys| keys.entry(key.into()).edit(delete));
+            self.index(shard, key);
+        }
+        was_visible
+    }
+
+    /// Hides a key with many members, so that it can be removed a part at a time. Returns false if
+    /// it has few.
+    pub(crate) fn hide(&mut self, key: &[u8]) -> bool {
+        let is_large = self.get(key).is_some_and(|entry| entry.view().len() > MOST_REMOVED);
+        if is_large {
+            self.hidden.insert(key.into());
+            self.ranks.remove(key);
+            self.changes.add(key);
+        }
+        is_large
+    }
+
+    /// Removes some members of a hidden key. Returns true if the key is gone, or was written to
+    /// again.
+    pub(crate) fn remove_some(&mut self, key: &Blob) -> bool {
+        if !self.hidden.contains(key) {
+            return true;
+        }
+        let (shard, now) = (self.of(key), self.now);
+        let entry = self.all[shard].get(key).and_then(Rare::get);
+        // Another node may have replaced the collection by a text in between.
+        let Some((entry, more)) = entry.and_then(|entry| Some((entry, entry.more.get()?))) else {
+            self.remove(key);
+            return true;
+        };
+        if entry.view().len() <= MOST_REMOVED {
+            self.remove(key);
+            return true;
+        }
+        let members: Vec<Blob> = more.set.iter().take(MOST_REMOVED).cloned().collect();
+        let fields: Vec<Blob> = more.hash.iter().take(MOST_REMOVED).map(|(name, _)| name.clone()).collect();
+        let ranked: Vec<Blob> =
+            more.sorted.iter().take(MOST_REMOVED).map(|(member, _)| member.clone()).collect();
+        let places: Vec<Place> =
+            more.list.iter().take(MOST_REMOVED).map(|(place, _)| place.clone()).collect();
+        self.writer_of(shard).edit_at(now, |keys| {
+            let write = |more: &mut Handle<'_, More>| {
+                members.iter().for_each(|member| _ = more.set.remove(member));
+                fields.iter().for_each(|name| _ = more.hash.remove(name));
+                ranked.iter().for_each(|member| _ = more.sorted.remove(member));
+                places.iter().for_each(|place| _ = more.list.remove(place));
+            };
+            keys.entry(key.clone()).edit(|entry| entry.more.edit(write));
+        });
+        self.index(shard, key);
+        false
+    }
+
+    /// Removes all keys of some shards.
+    pub(crate) fn clear(&mut self, shards: Range<usize>) {
+        // This removes everything that an unfinished flush would remove.
+        self.flush.take_if(|_| shards.len() == self.all.len());
+        self.ranks.clear();
+        self.changes.add_all();
+        let now = self.now;
+        for shard in shards {
+            // Deadlines stay as tombstones, as with `DEL`.
+            let dated: Vec<Blob> =
+                self.indexes[shard].due(Bound::Unbounded, NEVER).map(|(_, key)| key.clone()).collect();
+            self.writer_of(shard).edit_at(now, |keys| {
+                keys.retain(|_, entry| entry.get().is_some_and(|entry| deadline_of(entry.view()).is_some()));
+                dated.into_iter().for_each(|key| keys.entry(key).edit(delete));
+            });
+            self.reindex(shard);
+        }
+    }
+
+    /// Hides all keys, so that they can be removed a part at a time. Returns false if there are
+    /// few.
+    pub(crate) fn hide_all(&mut self) -> bool {
+        if self.stored() <= MOST_REMOVED {
+            return false;
+        }
+        let before = self.all.iter().map(|shard| shard.version().clone()).collect();
+        self.flush = Some(Flush { before, next: (0, None), written: BTreeSet::new() });
+        self.ranks.clear();
+        self.changes.add_all();
+        true
+    }
+
+    /// Removes some of the keys that were hidden together. Returns true if none is left.
+    pub(crate) fn flush_some(&mut self) -> bool {
+        let Some(Flush { before, next: (shard, last), written }) = self.flush.take() else { return true };
+        let keys = after(&self.all[shard], last.as_ref()).take(MOST_REMOVED);
+        let keys: Vec<Blob> = keys.map(|(key, _)| key.clone()).collect();
+        let is_old = |key: &&Blob| before[shard].covers(&self.token(key));
+        let (old, newer): (Vec<&Blob>, Vec<&Blob>) = keys.iter().partition(is_old);
+        let now = self.now;
+        if !old.is_empty() {
+            self.writer_of(shard)
+                .edit_at(now, |keys| old.iter().for_each(|key| keys.entry((*key).clone()).edit(delete)));
+            old.iter().for_each(|key| _ = self.index(shard, key));
+        }
+        for key in newer {
+            // Another node has written to the key since the flush began. That write stays, and the
+            // older parts are removed. This fails for a number that was added to, which stays as a
+            // whole.
+            _ = self.write_within(key, &before[shard], clear);
+        }
+        let next = match keys.last() {
+            Some(last) => (shard, Some(last.clone())),
+            None => (shard + 1, None),
+        };
+        self.flush = (next.0 < self.all.len()).then_some(Flush { before, next, written });
+        self.flush.is_none()
+    }
+
+    /// Returns the keys that have not expired, shard by shard, and in order within each.
+    pub(crate) fn iter(&self, shards: Range<usize>) -> impl Iterator<Item = (&Blob, &Entry)> {
+        let entries = self.all[shards].iter().flat_map(|shard| shard.iter());
+        let entries = entries.filter_map(|(key, entry)| Some((key, entry.get()?)));
+        entries.filter(|(key, entry)| self.shows(key, entry))
+    }
+
+    /// Returns the number of entries, including the invisible ones.
+    pub(crate) fn stored(&self) -> usize {
+        self.all.iter().map(|shard| shard.len()).sum()
+    }
+
+    /// Returns the number of visible keys.
+    pub(crate) fn len(&self) -> usize {
+        self.count(self.sharding.all())
+    }
+
+    /// Returns the number of visible keys in some shards.
+    pub(crate) fn count(&self, shards: Range<usize>) -> usize {
+        if let Some(flush) = &self.flush {
+            return flush
+                .written
+                .iter()
+                .filter(|key| shards.contains(&self.of(key)) && self.has(key))
+                .count();
+        }
+        let is_counted = |key: &&Blob| {
+            shards.contains(&self.of(key)) && self.view(key).is_some_and(|view| view.is_live(self.now))
+        };
+        let hidden = self.hidden.iter().filter(is_counted).count();
+        shards.map(|shard| self.all[shard].len() - self.indexes[shard].invisible(self.now)).sum::<usize>()
+            - hidden
+    }
+
+    /// Returns the number of visible keys that have a deadline.
+    pub(crate) fn expiring(&self) -> usize {
+        if let Some(flush) = &self.flush {
+            let entries = flush.written.iter().filter_map(|key| self.get(key));
+            return entries.filter(|entry| entry.view().until() != NEVER).count();
+        }
+        self.indexes.iter().map(|index| index.len() - index.invisible(self.now)).sum()
+    }
+
+    /// Returns an entry, whether it is visible or not.
+    fn view(&self, key: &[u8]) -> Option<View<'_>> {
+        self.all[self.of(key)].get(key).and_then(Rare::get).map(Entry::view)
+    }
+
+    /// Returns at most `most` keys after a position, and the position of the next page.
+    pub(crate) fn page(&self, (shard, last): Position, most: usize) -> (Vec<&Blob>, Option<Position>) {
+        let mut keys = after(&self.all[shard], last.as_ref());
+        let (mut found, mut seen) = (Vec::new(), None);
+        for (key, entry) in keys.by_ref().take(most) {
+            seen = Some(key);
+            if entry.get().is_some_and(|entry| self.shows(key, entry)) {
+                found.push(key);
+            }
+        }
+        let next = match seen.filter(|_| keys.next().is_some()) {
+            Some(last) => Some((shard, Some(last.clone()))),
+            None => Some((shard + 1, None)).filter(|(shard, _)| *shard < self.all.len()),
+        };
+        (found, next)
+    }
+
+    /// Returns a random key.
+    pub(crate) fn random(&self) -> Option<&Blob> {
+        for _ in 0..100 {
+            // A drawn key may have expired. Then another one is drawn.
+            let mut at = fastrand::usize(..self.stored().max(1));
+            let shard = self.all.iter().find(|shard| {
+                let is_here = at < shard.len();
+                at = at.saturating_sub(if is_here { 0 } else { shard.len() });
+                is_here
+            })?;
+            let (key, entry) = random(shard)?;
+            if entry.get().is_some_and(|entry| self.shows(key, entry)) {
+                return Some(key);
+            }
+        }
+        // Nearly all keys have expired. The first one that has not is as good as any.
+        self.iter(self.sharding.all()).next().map(|(key, _)| key)
+    }
+
+    /// Returns the ranks of a sorted set. They are cached until the set changes.
+    pub(crate) fn ranks(&mut self, key: &[u8]) -> Option<&Ranks> {
+        if !self.ranks.contains_key(key) {
+            let ranks = Ranks::of(self.get(key)?.view().sorted()?);
+            // Dropping all of them is simple, and a cache this large is rare.
+            if self.ranks.len() >= MOST_RANKS {
+                self.ranks.clear();
+            }
+            self.ranks.insert(key.into(), ranks);
+        }
+        self.ranks.get(key)
+    }
+
+    /// Takes the ranks out of the cache, so that the caller can update them together with the set.
+    pub(crate) fn take_ranks(&mut self, key: &[u8]) -> Option<Ranks> {
+        self.ranks.remove(key)
+    }
+
+    pub(crate) fn put_ranks(&mut self, key: &[u8], ranks: Option<Ranks>) {
+        if let Some(ranks) = ranks {
+            self.ranks.insert(key.into(), ranks);
+        }
+    }
+
+    /// Returns a token of a key's value. It changes with each write to the key, also on other
+    /// nodes.
+    pub(crate) fn token(&self, key: &[u8]) -> Version {
+        self.all[self.of(key)].token(|keys| keys.get(key))
+    }
+
+    /// Returns the version of a shard before events of another node are applied, and marks the
+    /// shard as unstored.
+    pub(crate) fn watch(&mut self, shard: usize) -> Version {
+        self.changed(shard);
+        self.replica(shard).version().clone()
+    }
+
+    /// Updates the index after events of other nodes. Returns the keys to which they have written since
+    /// `before`, each with its former deadline in the index; `None` if they are not known.
+    pub(crate) fn touched(&mut self, shard: usize, before: &Version) -> Option<Vec<(Blob, Option<u64>)>> {
+        // The log may not reach back to `before`. Then any key may have changed.
+        let Some(delta) = self.all[shard].since(before) else {
+            self.ranks.clear();
+            self.changes.add_all();
+            self.reindex(shard);
+            if self.flush.is_some() {
+                let visible: Vec<Blob> = self.iter(shard..shard + 1).map(|(key, _)| key.clone()).collect();
+                visible.iter().for_each(|key| self.record_write(key));
+            }
+            return None;
+        };
+        let touch = |(key, _): (&Blob, _)| {
+            if !self.ranks.is_empty() {
+                self.ranks.remove(key);
+            }
+            self.record_write(key);
+            (key.clone(), self.index(shard, key))
+        };
+        Some(delta.change().iter().map(touch).collect())
+    }
+
+    /// Updates the index for a key. Returns its former deadline there.
+    fn index(&mut self, shard: usize, key: &[u8]) -> Option<u64> {
+        let entry = self.all[shard].get(key).and_then(Rare::get);
+        self.indexes[shard].set(key, entry.and_then(|entry| deadline_of(entry.view())))
+    }
+
+    /// Builds the index of a shard anew.
+    pub(crate) fn reindex(&mut self, shard: usize) {
+        self.indexes[shard] = Index::of(&self.all[shard]);
+    }
+
+    pub(crate) fn advance_indexes(&mut self) {
+        for root in self.loaded.members() {
+            self.indexes.get_mut(*root).into_iter().for_each(|index| index.advance(self.now));
+        }
+    }
+
+    pub(crate) fn has_invisible(&self, shard: usize) -> bool {
+        self.indexes[shard].invisible(self.now) > 0
+    }
+
+    /// Returns the time at which a round may next permit a purge in a shard, if it waits for the periods.
+    pub(crate) fn next_purge(&self, shard: usize, periods: Periods) -> Option<u64> {
+        let first = |from: u64| {
+            self.indexes[shard].due(Bound::Included(&(from, Blob::EMPTY)), NEVER).next().map(|slot| slot.0)
+        };
+        let value = first(TOMBSTONE + 1).map(|deadline| deadline.max(self.now + periods.grace));
+        let tombstone = (first(TOMBSTONE) == Some(TOMBSTONE)).then_some(self.now + periods.retention);
+        value.into_iter().chain(tombstone).min()
+    }
+
+    pub(crate) fn has_deadlines(&self) -> bool {
+        self.indexes.iter().any(|index| index.len() > 0)
+    }
+
+    /// Returns true if a key, or one of its members, has increments of other writers than `own`.
+    pub(crate) fn has_foreign_increments(
+        &self,
+        key: &[u8],
+        member: Option<&[u8]>,
+        own: &BTreeSet<u128>,
+    ) -> bool {
+        let shard = &self.all[self.of(key)];
+        let is_foreign = |id: rejoin::ReplicaId| id != shard.id() && !own.contains(&id.as_u128());
+        let Some(entry) = self.view(key) else { return false };
+        let writers = |added: &Added| shard.token_of(added).replicas().any(is_foreign);
+        entry.increments(member).any(writers)
+    }
+
+    /// Purges the next entries after `last` that a permit covers. Returns the keys whose values have
+    /// gone, and the position to continue at. With `own`, the counters of other writers stay.
+    pub(crate) fn purge(
+        &mut self,
+        shard: usize,
+        permit: &Permit,
+        last: Option<&Slot>,
+        own: Option<&BTreeSet<u128>>,
+    ) -> (Vec<Blob>, Option<Slot>) {
+        let first = (TOMBSTONE + u64::from(permit.keeps_deadlines), Blob::EMPTY);
+        let from = last.map_or(Bound::Included(&first), Bound::Excluded);
+        // The time may have gone back since the round.
+        let due = self.indexes[shard].due(from, permit.time.min(self.now));
+        let mut due: Vec<Slot> = due.take(MAX_PURGED).cloned().collect();
+        let next = due.get(MAX_PURGED - 1).cloned();
+        // The members that have answered may not know a later write, and may prolong the key yet.
+        due.retain(|(_, key)| {
+            permit.version.covers(&self.token(key))
+                && !self.hidden.contains(key)
+                && own.is_none_or(|own| !self.has_foreign_increments(key, None, own))
+        });
+        if !due.is_empty() {
+            let (now, remove) = (self.now, if permit.keeps_deadlines { delete } else { clear });
+            self.writer_of(shard).edit_at(now, |keys| {
+                due.iter().for_each(|(_, key)| keys.entry(key.clone()).edit(remove));
+            });
+        }
+        for (_, key) in &due {
+            self.ranks.remove(key);
+            self.changes.add(key);
+            self.index(shard, key);
+        }
+        (due.into_iter().filter(|(deadline, _)| *deadline != TOMBSTONE).map(|(_, key)| key).collect(), next)
+    }
+
+    #[cfg(test)]
+    pub(crate) fn assert_invariants(&self) {
+        self.indexes.iter().zip(&self.all).for_each(|(index, keys)| index.assert_invariants(keys, self.now));
+        assert_eq!(self.len(), self.iter(self.sharding.all()).count());
+    }
+}
+
+/// A position in the keys: a shard, and the last key there that was visited.
+pub(crate) type Position = (usize, Option<Blob>);
+
+/// Returns the keys after `last`, or all.
+pub(crate) fn after<'a, S>(
+    keys: &'a Keyed<Blob, S>,
+    last: Option<&Blob>,
+) -> impl Iterator<Item = (&'a Blob, &'a S)> {
+    let first = last.map_or(Bound::Unbounded, |last| Bound::Excluded(&**last));
+    keys.range::<[u8]>((first, Bound::Unbounded))
+}
+
+/// Returns a random key with its value. In a large map, it draws a byte string between the first
+/// and the last key, and then one of the next `NEAR` keys. Keys after a gap are therefore more
+/// likely.
+pub(crate) fn random<S>(keys: &Keyed<Blob, S>) -> Option<(&Blob, &S)> {
+    const NEAR: usize = 1_024;
+
+    let len = keys.len();
+    if len <= NEAR {
+        return keys.iter().nth(fastrand::usize(..len.max(1)));
+    }
+    let (first, last) = (keys.iter().next()?.0, keys.iter().next_back()?.0);
+    let common = first.iter().zip(&**last).take_while(|(a, b)| a == b).count();
+    // All keys begin with the same `common` bytes, so the place is drawn from the eight that
+    // follow.
+    let number = |key: &[u8]| {
+        let mut digits = [0; 8];
+        let rest = &key[common..key.len().min(common + 8)];
+        digits[..rest.len()].copy_from_slice(rest);
+        u64::from_be_bytes(digits)
+    };
+    let place = fastrand::u64(number(first)..=number(last));
+    let start = [&first[..common], &place.to_be_bytes()].concat();
+    let skipped = fastrand::usize(..NEAR);
+    keys.range::<[u8]>((Bound::Included(&*start), Bound::Unbounded))
+        .nth(skipped)
+        // There may be fewer keys after the place.
+        .or_else(|| keys.iter().nth(skipped))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::keyspace::entry::{Text, set};
+
+    fn shards() -> Shards {
+        Shards::new(Sharding::default())
+    }
+
+    #[test]
+    fn keys_do_not_count_while_a_flush_removes_them() {
+        let (mut shards, mut other) = (shards(), shards());
+        let put = |shards: &mut Shards, n: usize, until| {
+            shards.write(&n.to_be_bytes(), |entry| set(entry, Text::new(&b"x"[..], until)));
+        };
+        let later = shards.now + 100_000;
+        (0..2 * MOST_REMOVED).for_each(|n| put(&mut shards, n, later));
+        assert!(shards.hide_all());
+        assert_eq!((shards.len(), shards.expiring()), (0, 0));
+        put(&mut shards, 1, later);
+        put(&mut other, 2, NEVER);
+        let shard = shards.of(&2_usize.to_be_bytes());
+        let before = shards.watch(shard);
+        shards.all[shard].join_ref(other.all[shard].state());
+        shards.touched(shard, &before);
+        while !shards.flush_some() {
+            assert_eq!(shards.len(), 2);
+        }
+        assert_eq!((shards.len(), shards.expiring()), (2, 1));
+    }
+
+    #[test]
+    fn pages_have_every_key_once() {
+        let mut shards = shards();
+        for n in 0..500_u32 {
+            shards.write(&n.to_be_bytes(), |entry| set(entry, Text::new(&b"x"[..], NEVER)));
+        }
+        let (mut found, mut next) = (Vec::new(), Some((0, None)));
+        while let Some(position) = next {
+            let (keys, more) = shards.page(position, 7);
+            found.extend(keys.into_iter().cloned());
+            next = more;
+        }
+        found.sort();
+        assert!(
+            found.iter().map(|key| &**key).eq((0..500_u32).map(u32::to_be_bytes).collect::<Vec<_>>().iter())
+        );
+        assert!((0..100).all(|_| shards.random().is_some_and(|key| found.binary_search(key).is_ok())));
+    }
+}

@@ -1,0 +1,145 @@
+//! The keys that have changed lately, for clients that watch them.
+//!
+//! ```text
+//! keys       3 -> cart    5 -> name    6 -> visits        the latest change of each key, by number
+//! numbers    cart -> 3    name -> 5    visits -> 6        the same by key, to replace the entry at the next change
+//! ```
+//!
+//! A client remembers the number of the last change that it has received, so the node keeps nothing
+//! for each client.
+
+use std::collections::{BTreeMap, HashMap};
+
+use super::entry::Blob;
+
+/// The most keys whose latest change is recorded.
+const MOST: usize = 100_000;
+/// The time after the last request when recording stops, in milliseconds.
+const IDLE: u64 = 120_000;
+
+/// The latest change of each key, in order. A key takes one place, however often it changes.
+#[derive(Debug, Default)]
+pub(crate) struct Changes {
+    keys: BTreeMap<u64, Blob>,
+    numbers: HashMap<Blob, u64>,
+    /// The number of the latest change.
+    last: u64,
+    /// All changes after this number are recorded.
+    known: u64,
+    /// The time of the last request; `None` while nothing is recorded.
+    asked: Option<u64>,
+}
+
+impl Changes {
+    /// Records a change of a key.
+    pub(crate) fn add(&mut self, key: &[u8]) {
+        // Recording takes time with each write, and usually no client watches.
+        if self.asked.is_none() {
+            return;
+        }
+        self.last += 1;
+        let key = Blob::from(key);
+        if let Some(before) = self.numbers.insert(key.clone(), self.last) {
+            self.keys.remove(&before);
+        }
+        self.keys.insert(self.last, key);
+        if self.keys.len() > MOST
+            && let Some((number, key)) = self.keys.pop_first()
+        {
+            self.numbers.remove(&key);
+            // A client that has only seen earlier changes has missed this one, and must read all
+            // keys again.
+            self.known = number;
+        }
+    }
+
+    /// Records that any key may have changed.
+    pub(crate) fn add_all(&mut self) {
+        self.last += 1;
+        self.forget();
+    }
+
+    fn forget(&mut self) {
+        self.known = self.last;
+        self.keys.clear();
+        self.numbers.clear();
+    }
+
+    /// Returns true if changes are recorded.
+    pub(crate) fn is_on(&self) -> bool {
+        self.asked.is_some()
+    }
+
+    /// Returns the number of the latest change, and starts recording.
+    pub(crate) fn now(&mut self, time: u64) -> u64 {
+        if self.asked.replace(time).is_none() {
+            // Changes before this moment were not recorded.
+            self.add_all();
+        }
+        self.last
+    }
+
+    /// Returns the keys that have changed after `number`, each with the number of its change;
+    /// `None` if they are not known.
+    pub(crate) fn since(&mut self, number: u64, time: u64) -> Option<impl Iterator<Item = (u64, &Blob)>> {
+        let last = self.now(time);
+        let is_known = (self.known..=last).contains(&number);
+        is_known.then(|| self.keys.range(number + 1..).map(|(number, key)| (*number, key)))
+    }
+
+    /// Returns the key of a change, unless that has changed again.
+    pub(crate) fn key(&self, number: u64) -> Option<&Blob> {
+        self.keys.get(&number)
+    }
+
+    /// Stops recording if there was no request for a while, and no client waits.
+    pub(crate) fn rest(&mut self, time: u64, is_awaited: bool) {
+        if is_awaited {
+            self.asked = self.asked.map(|_| time);
+        } else if self.asked.is_some_and(|asked| asked + IDLE < time) {
+            self.asked = None;
+            self.forget();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn since(changes: &mut Changes, number: u64) -> Option<Vec<Vec<u8>>> {
+        changes.since(number, 0).map(|keys| keys.map(|(_, key)| key.to_vec()).collect())
+    }
+
+    #[test]
+    fn a_key_is_told_once_however_often_it_changes() {
+        let mut changes = Changes::default();
+        changes.add(b"before");
+        let start = changes.now(0);
+        for key in ["a", "b", "a"] {
+            changes.add(key.as_bytes());
+        }
+        assert_eq!(since(&mut changes, start), Some(vec![b"b".to_vec(), b"a".to_vec()]));
+        assert_eq!(since(&mut changes, start + 3), Some(vec![]));
+        assert_eq!(since(&mut changes, start + 4), None, "a number of another run");
+    }
+
+    #[test]
+    fn what_is_forgotten_is_not_passed_over() {
+        let mut changes = Changes::default();
+        let start = changes.now(0);
+        (0..=MOST).for_each(|n| changes.add(&n.to_le_bytes()));
+        assert_eq!(since(&mut changes, start), None);
+        assert_eq!(since(&mut changes, start + 1).unwrap().len(), MOST);
+        changes.rest(IDLE, false);
+        assert!(changes.is_on());
+        changes.rest(IDLE + 1, true);
+        changes.rest(2 * IDLE + 1, false);
+        assert!(changes.is_on());
+        changes.rest(2 * IDLE + 2, false);
+        assert!(!changes.is_on() && since(&mut changes, start + 1).is_none());
+        let start = changes.now(0);
+        changes.add_all();
+        assert_eq!(since(&mut changes, start), None);
+    }
+}

@@ -1,0 +1,614 @@
+//! The value of a key.
+//!
+//! ```text
+//! Keys    key -> Entry, behind a pointer
+//! Entry   text   the latest SET, with its expiry
+//!         more   everything else, behind a pointer: numbers that were added, the expiry that EXPIRE has set, and the members
+//!                of a set, a hash, a list or a sorted set
+//! ```
+//!
+//! | one node | another node, concurrently | both read |
+//! |---|---|---|
+//! | `SET k a` | `SET k b` | the later one, by clock |
+//! | `SET k 100` | `INCRBY k 5` | 105 |
+//! | `INCRBY k 1` | `INCRBY k 2` | 3 more |
+//! | `DEL k` | `INCR k`, `HSET k f v`, `SADD k m` | what the other node has written |
+//! | `EXPIRE k 10` | `EXPIRE k 60` | the longer time |
+//! | `EXPIRE k 10` | `SET k a` | `a`, with the expiry that SET gave it |
+//! | `EXPIRE k 10`, `DEL k` | `INCR k` | 1, until the deadline: a removal leaves it as a tombstone |
+//! | `EXPIRE k 10` | `DEL k`, and after the deadline `INCR k` | 1, without an expiry: the value has begun later |
+
+mod blob;
+pub(crate) mod decimal;
+mod list_position;
+
+use std::borrow::Cow;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use rejoin::observe::{Comparison, Diff, Observe};
+use rejoin::store::{DotsChange, Handle, Pen, Settled, Settling};
+use rejoin::{
+    Counter, Dots, Edit, Keyed, LwwRegister, MvRegister, Newtype, OrSet, Rare, Store, Total, element, record,
+};
+
+pub(crate) use self::blob::{Blob, LongBlob};
+use self::decimal::{Decimal, float, integer, text_of};
+pub(crate) use self::list_position::Place;
+
+/// All keys of a shard. Entries are behind pointers, since the tree nodes of a map that grows in
+/// the order of its keys are half empty. An entry takes 80 bytes.
+pub(crate) type Keys = Keyed<Blob, Rare<Entry>>;
+
+record! {
+    /// The value of a key.
+    #[derive(Clone, Debug, Codec, Observe)]
+    pub(crate) struct Entry {
+        pub(crate) text: LwwRegister<Text>,
+        pub(crate) more: Rare<More>,
+    }
+
+    /// The parts that few keys have.
+    #[derive(Clone, Debug, Codec, Observe)]
+    pub(crate) struct More {
+        pub(crate) added: Added,
+        /// The expiry, if it was set without a text. The latest of several concurrent ones applies.
+        pub(crate) until: MvRegister<Until>,
+        pub(crate) set: OrSet<Blob>,
+        pub(crate) hash: Keyed<Blob, Field>,
+        pub(crate) list: Keyed<Place, LwwRegister<Blob>>,
+        /// The members of a sorted set, with their scores.
+        pub(crate) sorted: Keyed<Blob, Field>,
+    }
+
+    /// The numbers that were added to a text, or to nothing.
+    #[derive(Clone, Debug, Codec, Observe)]
+    pub(crate) struct Added {
+        pub(crate) whole: Counter,
+        pub(crate) parts: Rare<Parts>,
+    }
+
+    /// A value in a hash, or the score of a member.
+    #[derive(Clone, Debug, Codec, Observe)]
+    pub(crate) struct Field {
+        pub(crate) text: LwwRegister<FieldText>,
+        pub(crate) added: Rare<Added>,
+    }
+}
+
+element! {
+    /// A text that was set.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub(crate) struct Text {
+        pub(crate) bytes: LongBlob,
+        /// The expiry in milliseconds since the Unix epoch, shifted left by one bit; 0 if there is
+        /// none. The lowest bit marks a JSON value other than a string, and the highest one a file.
+        terms: u64,
+    }
+
+    /// The text of a field. Its stored form is that of a [`Text`] without an expiry.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub(crate) struct FieldText {
+        bytes: Blob,
+        terms: u64,
+    }
+
+    /// An expiry that was set without a text, as by `EXPIRE`.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub(crate) struct Until {
+        /// The time, in milliseconds since the Unix epoch, or [`BIRTH`].
+        at: u64,
+        /// The time at which the value began, as far as the writer knew. The expiry does not apply to
+        /// later texts.
+        seen: u64,
+    }
+}
+
+/// The expiry of keys that do not expire.
+pub(crate) const NEVER: u64 = u64::MAX;
+/// Stands for the expiry in an [`Until`] that only records when a value began.
+const BIRTH: u64 = 0;
+/// The latest possible expiry. It leaves room for the two marks in [`Text`].
+pub(crate) const LATEST: u64 = u64::MAX >> 2;
+/// The bit that marks a file in [`Text`].
+const FILE: u64 = 1 << 63;
+/// The terms of a text that continues an earlier value, whose expiries still apply. No file is JSON.
+const CONTINUED: u64 = FILE | 1;
+
+impl Text {
+    /// Creates a text that expires at a time before [`LATEST`], or [`NEVER`].
+    pub(crate) fn new(bytes: impl Into<LongBlob>, until: u64) -> Self {
+        Text { bytes: bytes.into(), terms: if until == NEVER { 0 } else { until << 1 } }
+    }
+
+    /// Takes the expiry for a duration, and lets it begin at `now`.
+    pub(crate) fn counted_from(self, now: u64) -> Self {
+        Text { terms: self.terms + if self.until() == NEVER { 0 } else { now << 1 }, ..self }
+    }
+
+    /// Marks the text as a JSON value other than a string.
+    pub(crate) fn json(self) -> Self {
+        Text { terms: self.terms | 1, ..self }
+    }
+
+    /// Marks the text as a file, which HTTP clients receive byte by byte as it was stored.
+    pub(crate) fn file(self) -> Self {
+        Text { terms: self.terms | FILE, ..self }
+    }
+
+    pub(crate) fn is_json(&self) -> bool {
+        self.terms & CONTINUED == 1
+    }
+
+    pub(crate) fn is_file(&self) -> bool {
+        self.terms & CONTINUED == FILE
+    }
+
+    pub(crate) fn until(&self) -> u64 {
+        let until = (self.terms & !FILE) >> 1;
+        if until == 0 { NEVER } else { until }
+    }
+}
+
+/// Decimal numbers that were added. Their sum is exact.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Parts(Dots<Total<f64>>);
+
+impl Newtype for Parts {
+    type Inner = Dots<Total<f64>>;
+
+    fn inner(&self) -> &Self::Inner {
+        &self.0
+    }
+
+    fn inner_mut(&mut self) -> &mut Self::Inner {
+        &mut self.0
+    }
+
+    fn into_inner(self) -> Self::Inner {
+        self.0
+    }
+
+    const SETTLED: Settled = Settled::Combined;
+
+    fn settle_facts(&mut self, settling: &Settling) {
+        // The sum is exact, so it does not depend on which increments are combined first. If it is
+        // no float, they stay apart.
+        self.0.fold(settling, |a, b| {
+            let sum = Decimal::of(a.get())?.checked_add(Decimal::of(b.get())?)?;
+            let float = float(sum.to_string().as_bytes())?;
+            (Decimal::of(float) == Some(sum)).then(|| Total::new(float))
+        });
+    }
+
+    fn clear_facts(&mut self, change: &mut DotsChange<Total<f64>>, pen: &Pen<'_>) {
+        // The sum here may consist of numbers that other nodes still have apart. All of them must
+        // go.
+        self.0.clear_folded(change, pen);
+    }
+}
+
+impl Observe for Parts {
+    type Diff = Diff<Dots<Total<f64>>>;
+
+    fn diff(parts: Comparison<'_, Self>) -> Self::Diff {
+        Dots::diff(parts.inner())
+    }
+}
+
+impl Added {
+    fn has_parts(&self) -> bool {
+        self.parts.get().is_some_and(|parts| !parts.0.is_empty())
+    }
+
+    /// Returns the sum of a number and everything that was added to it; `None` if the text is no
+    /// number.
+    fn to(&self, text: &[u8]) -> Option<String> {
+        let parts = || self.parts.get().into_iter().flat_map(|parts| parts.0.values()).map(|part| part.get());
+        // Most counters are integers, which need no decimal arithmetic.
+        if !self.has_parts()
+            && let Some(number) = integer(text)
+        {
+            // Each node checks its own sum. Concurrent increments can still exceed an `i64`
+            // together.
+            return Some((i128::from(number) + self.whole.get()).to_string());
+        }
+        let number = float(text)?;
+        // Decimals give the same sum in any order. Very large numbers do not fit in one, and are
+        // added as floats.
+        let exact = parts().try_fold(Decimal::whole(self.whole.get()), |sum, part| {
+            Some(sum.and_then(|sum| sum.checked_add(Decimal::of(part)?)))
+        });
+        if let Some(sum) = exact.flatten().and_then(|sum| sum.checked_add(Decimal::parse(text)?)) {
+            return Some(sum.to_string());
+        }
+        #[allow(clippy::cast_precision_loss, reason = "such sums are beyond the precision anyway")]
+        Some(text_of(number + self.whole.get() as f64 + parts().sum::<f64>()))
+    }
+}
+
+/// Returns the text that a reader sees: the one that was set, plus everything that was added to it.
+fn read<'a>(text: Option<&'a [u8]>, added: Option<&Added>) -> Option<Cow<'a, [u8]>> {
+    let added = added.filter(|added| !added.is_empty());
+    // A number that was never set begins at 0.
+    let sum = added.and_then(|added| added.to(text.unwrap_or(b"0")));
+    sum.map_or_else(|| text.map(Cow::Borrowed), |sum| Some(Cow::Owned(sum.into())))
+}
+
+impl Field {
+    pub(crate) fn read(&self) -> Cow<'_, [u8]> {
+        read(self.text.get().map(|text| &*text.bytes), self.added.get()).unwrap_or_default()
+    }
+
+    /// Returns the score of a member.
+    pub(crate) fn score(&self) -> f64 {
+        float(&self.read()).unwrap_or_default()
+    }
+}
+
+/// The type of a value. If several nodes have concurrently created values of different types, all
+/// are stored, and readers see the first type in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Text,
+    Set,
+    Hash,
+    List,
+    Sorted,
+}
+
+impl Kind {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Kind::Text => "string",
+            Kind::Set => "set",
+            Kind::Hash => "hash",
+            Kind::List => "list",
+            Kind::Sorted => "zset",
+        }
+    }
+}
+
+/// A view of an entry, in the state or in a transaction.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct View<'a> {
+    text: &'a LwwRegister<Text>,
+    more: Option<&'a More>,
+}
+
+impl Entry {
+    pub(crate) fn view(&self) -> View<'_> {
+        View { text: &self.text, more: self.more.get() }
+    }
+}
+
+/// Returns a view of an entry that is being written.
+pub(crate) fn view<'a>(entry: &'a Handle<'_, Entry>) -> View<'a> {
+    View { text: &entry.text, more: entry.more.get() }
+}
+
+impl<'a> View<'a> {
+    /// Returns the text or number.
+    pub(crate) fn read(self) -> Option<Cow<'a, [u8]>> {
+        read(self.text.get().map(|text| &*text.bytes), self.more.map(|more| &more.added))
+    }
+
+    /// Returns the text as an integer, with everything that was added; `None` if it is none.
+    pub(crate) fn whole(self) -> Option<i64> {
+        let added = self.more.map(|more| &more.added);
+        // The decimal parts may add up to an integer.
+        if added.is_some_and(|added| added.has_parts()) {
+            return integer(&self.read()?);
+        }
+        let text = self.text.get().map_or(Some(0), |text| integer(&text.bytes))?;
+        i64::try_from(i128::from(text) + added.map_or(0, |added| added.whole.get())).ok()
+    }
+
+    /// Returns true if the text is a JSON value other than a string.
+    pub(crate) fn is_json(self) -> bool {
+        self.text.get().is_some_and(Text::is_json)
+    }
+
+    /// Returns true if the text is a file.
+    pub(crate) fn is_file(self) -> bool {
+        self.text.get().is_some_and(Text::is_file)
+    }
+
+    pub(crate) fn set(self) -> Option<&'a OrSet<Blob>> {
+        self.more.map(|more| &more.set).filter(|set| !set.is_empty())
+    }
+
+    pub(crate) fn hash(self) -> Option<&'a Keyed<Blob, Field>> {
+        self.more.map(|more| &more.hash).filter(|hash| !hash.is_empty())
+    }
+
+    pub(crate) fn list(self) -> Option<&'a Keyed<Place, LwwRegister<Blob>>> {
+        self.more.map(|more| &more.list).filter(|items| !items.is_empty())
+    }
+
+    pub(crate) fn sorted(self) -> Option<&'a Keyed<Blob, Field>> {
+        self.more.map(|more| &more.sorted).filter(|members| !members.is_empty())
+    }
+
+    /// Returns the number of members and items.
+    pub(crate) fn len(self) -> usize {
+        self.more.map_or(0, |more| more.set.len() + more.hash.len() + more.list.len() + more.sorted.len())
+    }
+
+    /// Returns the type; `None` if there is no value.
+    pub(crate) fn kind(self) -> Option<Kind> {
+        if !self.text.is_empty() {
+            return Some(Kind::Text);
+        }
+        let more = self.more?;
+        match () {
+            () if !more.added.is_empty() => Some(Kind::Text),
+            () if !more.set.is_empty() => Some(Kind::Set),
+            () if !more.hash.is_empty() => Some(Kind::Hash),
+            () if !more.list.is_empty() => Some(Kind::List),
+            () if !more.sorted.is_empty() => Some(Kind::Sorted),
+            () => None,
+        }
+    }
+
+    /// Returns the expiry, or [`NEVER`].
+    pub(crate) fn until(self) -> u64 {
+        let text = self.text.get().map_or(NEVER, Text::until);
+        // Two nodes may have set an expiry concurrently. The longer one counts.
+        let deadline = self.untils().map(|until| until.at).filter(|at| *at != BIRTH).max().unwrap_or(text);
+        // A deadline that had passed when the value began was that of an earlier value.
+        if self.untils().any(|until| until.at == BIRTH && until.seen >= deadline) { NEVER } else { deadline }
+    }
+
+    /// Returns the expiries that apply to the text, if there is one. A later SET has an expiry of its
+    /// own, or none, so an EXPIRE before it no longer applies.
+    fn untils(self) -> impl Iterator<Item = &'a Until> {
+        let all = self.more.into_iter().flat_map(|more| more.until.values());
+        all.filter(move |until| self.text.is_empty() || until.seen >= self.began())
+    }
+
+    /// Returns the time at which the value began.
+    pub(crate) fn began(self) -> u64 {
+        match self.text.get() {
+            Some(text) if text.terms != CONTINUED => self.text.written_at(),
+            _ => self.more.and_then(|more| more.until.values().map(|until| until.seen).max()),
+        }
+        .unwrap_or_default()
+    }
+
+    /// Returns true if there is an expiry or a time of creation beside the value.
+    pub(crate) fn has_until(self) -> bool {
+        self.more.is_some_and(|more| !more.until.is_empty())
+    }
+
+    /// Returns the increments of the value, or those of one of its members.
+    pub(crate) fn increments(self, member: Option<&'a [u8]>) -> impl Iterator<Item = &'a Added> {
+        let fields = [self.hash(), self.sorted()].into_iter().flatten();
+        let one = fields.clone().filter_map(move |fields| fields.get(member?));
+        let all = fields.filter(move |_| member.is_none()).flat_map(Keyed::iter).map(|(_, field)| field);
+        let own = self.more.filter(|_| member.is_none()).map(|more| &more.added);
+        own.into_iter().chain(one.chain(all).filter_map(|field| field.added.get()))
+    }
+
+    /// Returns true if a reader sees something.
+    pub(crate) fn is_live(self, now: u64) -> bool {
+        self.until() > now && self.kind().is_some()
+    }
+
+    /// Returns an expiry that applies to the present value.
+    fn expiry(self, at: u64) -> Until {
+        let began = self.untils().map(|until| until.seen).fold(self.began(), u64::max);
+        Until { at, seen: began }
+    }
+}
+
+/// Removes everything.
+pub(crate) fn clear(entry: &mut Handle<'_, Entry>) {
+    entry.text.clear();
+    // Most keys have only a text, and a write must not allocate the other parts.
+    if entry.more.get().is_some() {
+        entry.more.clear();
+    }
+}
+
+/// Removes the value. A deadline that was set beside it stays as a tombstone, so that it applies to
+/// concurrent writes which have not seen it.
+pub(crate) fn delete(entry: &mut Handle<'_, Entry>) {
+    if !view(entry).untils().any(|until| until.at != BIRTH) || view(entry).until() == NEVER {
+        return clear(entry);
+    }
+    entry.text.clear();
+    clear_all_but_text_and_expiry(entry);
+}
+
+/// Replaces a value by a text that was made from it, as by `APPEND`. The expiry stays, and so does one
+/// that another node sets concurrently.
+pub(crate) fn rewrite(entry: &mut Handle<'_, Entry>, bytes: impl Into<LongBlob>) {
+    let old = view(entry);
+    if old.kind().is_none() {
+        return set(entry, Text::new(bytes, NEVER));
+    }
+    let is_set = old.until() != NEVER || old.untils().any(|until| until.at == NEVER);
+    let until = old.expiry(if is_set { old.until() } else { BIRTH });
+    entry.text.set(Text { bytes: bytes.into(), terms: CONTINUED });
+    clear_all_but_text_and_expiry(entry);
+    entry.more.edit(|more| more.until.set(until));
+}
+
+fn clear_all_but_text_and_expiry(entry: &mut Handle<'_, Entry>) {
+    entry.more.edit(|more| {
+        more.added.whole.reset();
+        more.added.parts.clear();
+        more.set.clear();
+        more.hash.clear();
+        more.list.clear();
+        more.sorted.clear();
+    });
+}
+
+/// Records when a new value began, so that no earlier deadline applies to it. A text has its own time.
+pub(crate) fn begin(entry: &mut Handle<'_, Entry>, now: u64) {
+    if entry.text.is_empty() {
+        let at = Some(view(entry).until()).filter(|until| *until != NEVER).unwrap_or(BIRTH);
+        entry.more.edit(|more| more.until.set(Until { at, seen: now }));
+    }
+}
+
+/// Replaces everything by a text.
+pub(crate) fn set(entry: &mut Handle<'_, Entry>, text: Text) {
+    entry.text.set(text);
+    if entry.more.get().is_some() {
+        entry.more.clear();
+    }
+}
+
+/// Fills an empty entry with what another one holds now.
+pub(crate) fn copy(entry: &mut Handle<'_, Entry>, from: &Entry) {
+    let from = from.view();
+    // The copy gets the present sum, and not the increments behind it.
+    if let Some(text) = from.read() {
+        // The copy is a new value: its increments are part of the text.
+        let text = Text::new(&*text, from.until());
+        let text = if from.is_json() { text.json() } else { text };
+        entry.text.set(if from.is_file() { text.file() } else { text });
+    }
+    let copy = |into: &mut Edit<'_, Keyed<Blob, Field>>, from: Option<&Keyed<Blob, Field>>| {
+        for (key, value) in from.into_iter().flat_map(Keyed::iter) {
+            set_field(into, key, &*value.read());
+        }
+    };
+    if from.kind().is_some_and(|kind| kind != Kind::Text) {
+        entry.more.edit(|more| {
+            more.set.extend(from.set().into_iter().flat_map(OrSet::iter).cloned());
+            copy(&mut more.hash, from.hash());
+            copy(&mut more.sorted, from.sorted());
+            for (place, item) in from.list().into_iter().flat_map(Keyed::iter) {
+                item.get().into_iter().for_each(|item| more.list.entry(place.clone()).set(item.clone()));
+            }
+        });
+        if from.until() != NEVER {
+            expire(entry, from.until());
+        }
+    }
+}
+
+/// Sets the expiry, or removes it with [`NEVER`].
+pub(crate) fn expire(entry: &mut Handle<'_, Entry>, at: u64) {
+    let until = view(entry).expiry(at);
+    entry.more.edit(|more| more.until.set(until));
+}
+
+/// Adds an integer or a decimal number. The other one is 0.
+pub(crate) fn add(added: &mut Handle<'_, Added>, whole: i64, part: f64) {
+    if whole != 0 {
+        added.whole.add(whole);
+    }
+    if part != 0.0 {
+        added.parts.edit(|parts| parts.inner().add(Total::new(part)));
+    }
+}
+
+/// Sets a value in a hash, or a score.
+pub(crate) fn set_field(fields: &mut Edit<'_, Keyed<Blob, Field>>, key: &[u8], value: impl Into<Blob>) {
+    let mut field = fields.entry(key.into());
+    field.text.set(FieldText { bytes: value.into(), terms: 0 });
+    // The new value replaces what was added before.
+    if field.added.get().is_some() {
+        field.added.clear();
+    }
+}
+
+/// Returns the time in milliseconds since the Unix epoch.
+pub(crate) fn clock() -> u64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use rejoin::Replica;
+
+    use super::*;
+
+    fn two() -> [Replica<Keys>; 2] {
+        [(); 2].map(|()| Replica::new())
+    }
+
+    fn get(keys: &Replica<Keys>, key: &[u8]) -> String {
+        let text = keys.get(key).and_then(|entry| entry.get()?.view().read()).unwrap_or_default();
+        String::from_utf8(text.into_owned()).unwrap()
+    }
+
+    fn write(keys: &mut Handle<'_, Keys>, key: &[u8], write: impl FnOnce(&mut Handle<'_, Entry>)) {
+        keys.entry(key.into()).edit(write);
+    }
+
+    fn merge(keys: &mut [Replica<Keys>; 2]) {
+        let [oslo, lima] = keys;
+        oslo.join_ref(lima.state());
+        lima.join_ref(oslo.state());
+    }
+
+    #[test]
+    fn an_entry_takes_no_more_than_an_allocator_gives() {
+        assert_eq!((size_of::<Entry>(), size_of::<Field>()), (80, 56));
+    }
+
+    #[test]
+    fn a_text_keeps_its_expiry_and_its_form() {
+        for until in [1, LATEST, NEVER] {
+            let text = || Text::new(&b"a"[..], until);
+            let forms = [text(), text().json(), text().file()]
+                .map(|text| (text.until(), text.is_json(), text.is_file()));
+            assert_eq!(forms, [(until, false, false), (until, true, false), (until, false, true)]);
+        }
+    }
+
+    #[test]
+    fn a_number_that_is_set_while_another_node_adds_counts_both() {
+        let mut keys = two();
+        keys[0].edit_at(1, |keys| {
+            write(keys, b"n", |entry| entry.more.edit(|more| add(&mut more.added, 1, 0.0)))
+        });
+        merge(&mut keys);
+        keys[0].edit_at(2, |keys| write(keys, b"n", |entry| set(entry, Text::new(&b"100"[..], NEVER))));
+        keys[1].edit_at(2, |keys| {
+            write(keys, b"n", |entry| entry.more.edit(|more| add(&mut more.added, 5, 0.5)))
+        });
+        merge(&mut keys);
+        assert_eq!(keys.each_ref().map(|keys| get(keys, b"n")), ["105.5", "105.5"]);
+    }
+
+    #[test]
+    fn an_appended_text_gets_a_concurrent_expiry() {
+        for (first, concurrent) in [(9_000, NEVER), (9_000, 20_000), (NEVER, 5_000)] {
+            let mut keys = two();
+            keys[0].edit_at(1_000, |keys| write(keys, b"k", |entry| set(entry, Text::new(&b"a"[..], first))));
+            merge(&mut keys);
+            keys[0].edit_at(2_000, |keys| write(keys, b"k", |entry| expire(entry, concurrent)));
+            keys[1].edit_at(3_000, |keys| write(keys, b"k", |entry| rewrite(entry, &b"ab"[..])));
+            merge(&mut keys);
+            let view = keys[0].get(&b"k"[..]).unwrap().get().unwrap().view();
+            assert_eq!((&*get(&keys[0], b"k"), view.until()), ("ab", concurrent));
+            assert!(!view.is_file() && !view.is_json());
+        }
+    }
+
+    #[test]
+    fn an_expiry_applies_to_the_text_that_its_writer_has_seen() {
+        let mut keys = two();
+        keys[0].edit_at(1_000, |keys| write(keys, b"k", |entry| set(entry, Text::new(&b"a"[..], 9_000))));
+        merge(&mut keys);
+        let until = |keys: &Replica<Keys>| keys.get(&b"k"[..]).unwrap().get().unwrap().view().until();
+        assert_eq!(until(&keys[1]), 9_000);
+
+        keys[0].edit_at(2_000, |keys| write(keys, b"k", |entry| expire(entry, 3_000)));
+        keys[1].edit_at(2_000, |keys| write(keys, b"k", |entry| expire(entry, 4_000)));
+        merge(&mut keys);
+        assert_eq!(keys.each_ref().map(until), [4_000; 2], "the longer one");
+
+        keys[0].edit_at(2_500, |keys| write(keys, b"k", |entry| set(entry, Text::new(&b"b"[..], NEVER))));
+        keys[1].edit_at(2_600, |keys| write(keys, b"k", |entry| expire(entry, 2_700)));
+        merge(&mut keys);
+        assert_eq!(keys.each_ref().map(until), [NEVER; 2], "the expiry was for the text before");
+    }
+}

@@ -1,0 +1,110 @@
+//! The entries of a shard that are invisible, or will be, in the order of their deadlines.
+//!
+//! ```text
+//! order    (0, cart)   (900, rate)   |   (4000, login)
+//!          tombstone   expired      now  expiring
+//! ```
+
+use std::collections::{BTreeSet, HashMap};
+use std::ops::Bound;
+
+use crate::keyspace::entry::{Blob, Keys, NEVER, View};
+
+/// The deadline under which entries without a value are indexed. They are invisible at any time.
+pub(crate) const TOMBSTONE: u64 = 0;
+
+/// A deadline and a key.
+pub(crate) type Slot = (u64, Blob);
+
+#[derive(Debug, Default)]
+pub(crate) struct Index {
+    order: BTreeSet<Slot>,
+    /// The same by key. After a write of another node, the entry no longer has its former deadline.
+    deadlines: HashMap<Blob, u64>,
+    /// A recent time, and the number of entries that were invisible then.
+    counted: (u64, usize),
+    /// No deadline lies between that time and this one, so an idle node need not search.
+    quiet_until: u64,
+}
+
+/// Returns the deadline under which an entry belongs in the index; `None` if it does not.
+pub(crate) fn deadline_of(entry: View<'_>) -> Option<u64> {
+    match entry.kind() {
+        Some(_) => Some(entry.until()).filter(|until| *until != NEVER),
+        None => entry.has_until().then_some(TOMBSTONE),
+    }
+}
+
+impl Index {
+    /// Indexes all entries of a shard. `O(n)`.
+    pub(crate) fn of(keys: &Keys) -> Self {
+        let slots =
+            keys.iter().filter_map(|(key, entry)| Some((deadline_of(entry.get()?.view())?, key.clone())));
+        let order: BTreeSet<Slot> = slots.collect();
+        let deadlines = order.iter().map(|(deadline, key)| (key.clone(), *deadline)).collect();
+        let tombstones = order.iter().take_while(|(deadline, _)| *deadline == TOMBSTONE).count();
+        Index { order, deadlines, counted: (TOMBSTONE, tombstones), quiet_until: 0 }
+    }
+
+    /// Sets the deadline of a key, and returns the former one.
+    pub(crate) fn set(&mut self, key: &[u8], deadline: Option<u64>) -> Option<u64> {
+        let before = match deadline {
+            Some(deadline) => self.deadlines.insert(key.into(), deadline),
+            None if self.deadlines.is_empty() => None,
+            None => self.deadlines.remove(key),
+        };
+        if before != deadline {
+            if let Some(before) = before {
+                self.order.remove(&(before, key.into()));
+                self.counted.1 -= usize::from(before <= self.counted.0);
+            }
+            if let Some(deadline) = deadline {
+                self.order.insert((deadline, key.into()));
+                self.counted.1 += usize::from(deadline <= self.counted.0);
+                self.quiet_until = self.quiet_until.min(deadline);
+            }
+        }
+        before
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.order.len()
+    }
+
+    /// Returns the number of invisible entries. It visits those that have expired since the last
+    /// call of [`advance`](Self::advance).
+    pub(crate) fn invisible(&self, now: u64) -> usize {
+        let (time, count) = self.counted;
+        if (time..self.quiet_until).contains(&now) {
+            return count;
+        }
+        let after = |time: u64| (time.saturating_add(1), Blob::EMPTY);
+        let between = self.order.range(after(time.min(now))..after(time.max(now))).count();
+        if now >= time { count + between } else { count - between }
+    }
+
+    pub(crate) fn advance(&mut self, now: u64) {
+        if !(self.counted.0..self.quiet_until).contains(&now) {
+            self.counted = (now, self.invisible(now));
+            let next = self.order.range((now.saturating_add(1), Blob::EMPTY)..).next();
+            self.quiet_until = next.map_or(NEVER, |(deadline, _)| *deadline);
+        }
+        // A hash table keeps the memory of its largest size.
+        if self.deadlines.capacity() > 8 * self.deadlines.len() + 1_024 {
+            self.deadlines.shrink_to_fit();
+        }
+    }
+
+    /// Returns the entries from a position on whose deadline is not after `time`.
+    pub(crate) fn due(&self, from: Bound<&Slot>, time: u64) -> impl Iterator<Item = &Slot> {
+        self.order.range((from, Bound::Unbounded)).take_while(move |(deadline, _)| *deadline <= time)
+    }
+
+    /// Checks that the index equals one that is built anew.
+    #[cfg(test)]
+    pub(crate) fn assert_invariants(&self, keys: &Keys, now: u64) {
+        let new = Index::of(keys);
+        assert!(self.order == new.order && self.deadlines == new.deadlines);
+        assert_eq!(self.invisible(now), new.due(Bound::Unbounded, now).count());
+    }
+}

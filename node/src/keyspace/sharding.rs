@@ -1,0 +1,173 @@
+//! The number of shards of a store, and the shard of each key.
+
+use std::ops::Range;
+use std::path::Path;
+use std::str::FromStr;
+use std::{fmt, io};
+
+use rejoin::Folder;
+use rejoin::folder::FolderError;
+use serde::Deserialize;
+
+use crate::storage::damage;
+
+/// The index of the replica with the list of nodes and the bounded counters. It follows the indices
+/// of all shards that a store can have.
+pub(crate) const CLUSTER: usize = Sharding::MOST as usize;
+
+/// The file in a data directory that has the number of shards.
+pub(crate) const FILE: &str = "shards";
+
+/// The number of shards. It is chosen when a store begins, and all nodes have the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "u32")]
+pub(crate) struct Sharding(u32);
+
+impl Sharding {
+    const MOST: u32 = 16_384;
+    /// The most shards of nodes that are linked. Each turn visits the links of all shards, and a
+    /// frame names its shard in one byte.
+    pub(crate) const MOST_LINKED: usize = 128;
+    /// The number for a new store in an engine. With a million keys, each shard has 16,000.
+    #[cfg(feature = "nats")]
+    pub(crate) const IN_ENGINE: Self = Sharding(64);
+
+    pub(crate) fn count(self) -> usize {
+        self.0 as usize
+    }
+
+    pub(crate) fn all(self) -> Range<usize> {
+        0..self.count()
+    }
+
+    /// Returns the shard of a key. Keys with the same part in braces are in the same shard, as in
+    /// Redis Cluster.
+    pub(crate) fn of(self, key: &[u8]) -> usize {
+        let tag = key.iter().position(|byte| *byte == b'{').and_then(|start| {
+            let tag = &key[start + 1..];
+            tag.iter().position(|byte| *byte == b'}').filter(|len| *len > 0).map(|len| &tag[..len])
+        });
+        // FNV-1a, and a multiplication that spreads the last byte.
+        let hash = tag.unwrap_or(key).iter().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
+            (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
+        });
+        (((hash ^ hash >> 32).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as u32 % self.0) as usize
+    }
+
+    /// Returns the number that a data directory has; `None` if the directory is new.
+    pub(crate) fn read(data: &Path) -> Result<Option<Self>, String> {
+        let is_used = ["lock", "manifest"].iter().any(|file| data.join(file).is_file());
+        let error = match damage::read(data, FILE).map(|line| line?.parse().ok()) {
+            Ok(found) if found.is_some() || !is_used => return Ok(found),
+            Err(error @ FolderError::Io(_)) => error,
+            // In another format, the file may be missing or have no digest.
+            _ => Folder::check(data).err().unwrap_or(FolderError::Damaged { file: FILE.into() }),
+        };
+        Err(damage::explain(data, error))
+    }
+
+    /// Records the number in a new data directory, before anything else is written there.
+    pub(crate) fn write(self, data: &Path) -> io::Result<()> {
+        damage::write(data, FILE, &self.to_string())
+    }
+}
+
+impl Default for Sharding {
+    fn default() -> Self {
+        Sharding(16)
+    }
+}
+
+impl TryFrom<u32> for Sharding {
+    type Error = String;
+
+    fn try_from(count: u32) -> Result<Self, String> {
+        if (1..=Sharding::MOST).contains(&count) {
+            Ok(Sharding(count))
+        } else {
+            Err(format!("expected a number of shards from 1 to {}", Sharding::MOST))
+        }
+    }
+}
+
+impl FromStr for Sharding {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        text.parse().unwrap_or(0_u32).try_into()
+    }
+}
+
+impl fmt::Display for Sharding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// A set of shards, which may also contain [`CLUSTER`]. Each write inserts into one, so that takes
+/// constant time, and so does finding an empty set.
+#[derive(Debug)]
+pub(crate) struct Roots {
+    members: Vec<usize>,
+    is_member: Vec<bool>,
+}
+
+impl Roots {
+    pub(crate) fn insert(&mut self, root: usize) {
+        if !std::mem::replace(&mut self.is_member[root], true) {
+            self.members.push(root);
+        }
+    }
+
+    /// Removes a root. Returns true if it was a member; only then does this take a search.
+    pub(crate) fn remove(&mut self, root: usize) -> bool {
+        let was_member = std::mem::take(&mut self.is_member[root]);
+        if was_member && let Some(at) = self.members.iter().rposition(|member| *member == root) {
+            self.members.swap_remove(at);
+        }
+        was_member
+    }
+
+    pub(crate) fn contains(&self, root: usize) -> bool {
+        self.is_member[root]
+    }
+
+    /// Returns the members, in no particular order.
+    pub(crate) fn members(&self) -> &[usize] {
+        &self.members
+    }
+}
+
+impl FromIterator<usize> for Roots {
+    fn from_iter<I: IntoIterator<Item = usize>>(roots: I) -> Self {
+        let mut all = Roots::default();
+        roots.into_iter().for_each(|root| all.insert(root));
+        all
+    }
+}
+
+impl Default for Roots {
+    fn default() -> Self {
+        Roots { members: Vec::new(), is_member: vec![false; CLUSTER + 1] }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_with_a_common_tag_are_in_one_shard() {
+        let sharding = Sharding::default();
+        assert_eq!(sharding.of(b"a{user}"), sharding.of(b"{user}b"));
+        assert_ne!(sharding.of(b"{}a"), sharding.of(b"{}b"), "an empty tag is none");
+        let all: Roots = (0..500_u32).map(|n| sharding.of(&n.to_le_bytes())).collect();
+        assert_eq!(all.members().len(), sharding.count());
+    }
+
+    #[test]
+    fn the_number_has_bounds() {
+        assert_eq!("10000".parse(), Ok(Sharding(10_000)));
+        assert!(["0", "16385", "-1", "tea"].iter().all(|text| text.parse::<Sharding>().is_err()));
+    }
+}

@@ -1,0 +1,463 @@
+//! Connections with other nodes. Each begins as an HTTP request, and becomes a stream of frames. So
+//! a node needs one port.
+//!
+//! ```text
+//! node that connects                            node that accepts
+//! GET /v1/link, Upgrade: rejoin-link   ->
+//!                                      <-       101 Switching Protocols
+//! SPAKE2, then Noise                  <->       SPAKE2, then Noise             only with a secret
+//! version, shards, own address        <->       version, shards, own address
+//! own id                              <->       own id
+//! own term, term of the other         <->       own term, term of the other    see `cluster`
+//! frames: length (4), content         <->       frames: length (4), content
+//! ```
+//!
+//! With a secret, both sides prove that they know it, and everything is encrypted (Noise,
+//! `NNpsk0`). The secret may be the password of the clients, which may be weak. So the key for Noise
+//! comes from SPAKE2, which allows one guess for each connection and none offline. Without a secret,
+//! only nodes on the same machine can connect. If the address of a node begins with `https://`, all
+//! of this happens inside TLS.
+
+pub(crate) mod strangers;
+
+use std::collections::HashMap;
+use std::io::{self, ErrorKind};
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use rejoin::Codec;
+use snow::{Builder, StatelessTransportState};
+use spake2::{Ed25519Group, Identity, Password, Spake2};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
+
+use super::tls::{Stream, Tls};
+use crate::api::http::NEEDS_TLS;
+use crate::cluster::membership::{Standing, Term};
+use crate::cluster::quorum::Level;
+use crate::cluster::replication::{Connection, MOST_FRAMES, same_identity};
+use crate::config::Address;
+use crate::db::Server;
+use crate::db::handle::{Class, Store};
+use crate::peers::strangers::Visitor;
+use crate::server::event_loop::TICK;
+use crate::storage::identity::NodeId;
+
+/// The path, and the name of the protocol.
+pub(crate) const PATH: &str = "/v1/link";
+pub(crate) const PROTOCOL: &str = "rejoin-link";
+
+/// The version of the frames. It changes whenever older nodes could not read them any more.
+const VERSION: u8 = 3;
+const NOISE: &str = "Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s";
+
+/// The first byte from a node with a secret. Any other node begins with its version.
+const HAS_SECRET: u8 = 0;
+
+const ENDED: &str = "the connection has ended during the handshake";
+const WRONG_SECRET: &str = "it does not know the secret: compare --secret of both, or else --password";
+
+/// The largest frame that Noise allows, in bytes. Frames of links have at most 16 KiB.
+const MOST_BYTES: usize = 65_535;
+/// The largest frame before the other side has proved that it knows the secret.
+const MAX_HANDSHAKE_BYTES: usize = 512;
+/// The timeout for the handshake, and for writing a frame.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// The time after which a connection that brings nothing is given up. An idle node sends a frame for
+/// each shard every 5 seconds. Without this, a network that drops all packets, or a node that hangs,
+/// would pass for connected.
+const SILENCE: Duration = Duration::from_secs(15);
+/// The time during which the same error is printed only once.
+const QUIET: Duration = Duration::from_secs(600);
+/// The most errors that are printed during that time.
+const MOST_COMPLAINTS: usize = 1_000;
+
+/// Connects to other nodes, and accepts their connections.
+#[derive(Clone)]
+pub(crate) struct Peers {
+    pub(crate) store: Store,
+    pub(crate) id: NodeId,
+    /// The address of this node.
+    pub(crate) name: Address,
+    pub(crate) secret: Option<Arc<[u8]>>,
+    pub(crate) tls: Arc<Tls>,
+    /// The errors that were printed lately, with their times.
+    pub(crate) complaints: Arc<Mutex<HashMap<String, Instant>>>,
+    /// The number of bytes that were sent to other nodes.
+    pub(crate) sent: Arc<AtomicU64>,
+}
+
+/// Reads the secret from a file.
+pub(crate) fn read_secret(path: &Path) -> Result<Arc<[u8]>, String> {
+    let text = std::fs::read(path).map_err(|error| format!("--secret {}: {error}", path.display()))?;
+    let secret = text.trim_ascii();
+    // Other machines can try a secret with each connection.
+    if secret.len() < 16 {
+        return Err(format!(
+            "--secret {}: a secret needs at least 16 bytes. Create one with `openssl rand -hex 32 > {}`",
+            path.display(),
+            path.display()
+        ));
+    }
+    Ok(secret.into())
+}
+
+impl Peers {
+    /// Connects to the other nodes whenever their breakers allow it. Without `discovers`, these are
+    /// only the nodes in the options.
+    pub(crate) async fn keep_connected(self, discovers: bool) {
+        let (store, mut attempts) = (self.store.of(Class::Peers), JoinSet::new());
+        while let Ok(due) = store.run(move |server| server.poll_attempts(discovers)).await {
+            for address in due {
+                attempts.spawn(self.clone().attempt(address));
+            }
+            while attempts.try_join_next().is_some() {}
+            sleep(TICK).await;
+        }
+    }
+
+    /// Lets this node take writes after it was admitted again, once it has everything that a quorum
+    /// has. An earlier deletion could name some of the increments that were combined in its absence.
+    pub(crate) async fn catch_up(self) {
+        let store = self.store.of(Class::Peers);
+        let is_returning = |server: &mut Server| server.standing() == Standing::Returning;
+        while let Ok(is_behind) = store.run(is_returning).await {
+            if is_behind
+                && let Ok(outcome) =
+                    store.agree(store.sharding.all().collect(), Level::Quorum, false, 60_000).await
+                && outcome.is_enough
+            {
+                // The node may have been retired again in the meantime.
+                let finish = move |server: &mut Server| {
+                    is_returning(server).then(|| server.set_standing(server.id(), Standing::Member))
+                };
+                store.tell(finish).await;
+            }
+            sleep(TICK * 5).await;
+        }
+    }
+
+    /// Connects to a node, and tells its breaker when that has failed or ended.
+    async fn attempt(self, address: String) {
+        let result = async { self.connect(&address.parse()?).await }.await;
+        let end = move |server: &mut Server| {
+            server.breakers.get_mut(&address)?.handle_end();
+            // An engine also brings the members of other regions, which may be out of reach forever.
+            let is_expected = server.engine.is_some() && !server.node.peers.contains(&address);
+            result.err().filter(|_| !is_expected).map(|error| format!("node {address}: {error}"))
+        };
+        if let Ok(Some(text)) = self.store.of(Class::Peers).run(end).await {
+            self.complain(text);
+        }
+    }
+
+    /// Connects to a node, and transfers frames until the connection ends.
+    pub(crate) async fn connect(&self, peer: &Address) -> Result<(), String> {
+        match timeout(PATIENCE, self.call(peer)).await.map_err(|_| "no answer")? {
+            Ok(stream) => self.talk(stream, None, &mut peer.to_string()).await,
+            // The node does not run. That is usual while a cluster starts, so nothing is printed.
+            Err(error)
+                if matches!(error.kind(), ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset) =>
+            {
+                Ok(())
+            }
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    /// Returns true if the program at an address is a node that knows the secret.
+    pub(crate) async fn is_authentic(&self, peer: &Address) -> bool {
+        let handshake = async {
+            let (mut reader, mut writer) = tokio::io::split(self.call(peer).await.ok()?);
+            let keys = self.agree(&mut reader, &mut writer, false).await.ok()?;
+            // An empty greeting tells the other side that no link was wanted.
+            Half::new(writer, keys.clone()).write(&[]).await.ok()?;
+            Half::new(reader, keys).read().await.ok()
+        };
+        matches!(timeout(PATIENCE, handshake).await, Ok(Some(_)))
+    }
+
+    /// Opens a connection to a node, and asks for the upgrade.
+    async fn call(&self, peer: &Address) -> io::Result<BufReader<Box<dyn Stream>>> {
+        let mut stream = BufReader::new(self.tls.connect(peer).await?);
+        let request = format!(
+            "GET {PATH} HTTP/1.1\r\nHost: {}:{}\r\nConnection: upgrade\r\nUpgrade: {PROTOCOL}\r\n\r\n",
+            peer.host, peer.port
+        );
+        stream.write_all(request.as_bytes()).await?;
+        let (mut line, mut is_welcome) = (String::new(), None);
+        // The other program may be anything. An answer with a longer head than this is not from a
+        // node.
+        for _ in 0..100 {
+            line.clear();
+            let mut head = (&mut stream).take(1_000);
+            if head.read_line(&mut line).await? == 0 {
+                break;
+            }
+            if is_welcome.is_none() && line.contains(NEEDS_TLS) {
+                return Err(io::Error::other("it speaks TLS: write its address as https://"));
+            }
+            if is_welcome.is_none() && line.contains(" 409 ") {
+                return Err(io::Error::other(
+                    "it has --nats and no addresses of nodes, so it takes no links",
+                ));
+            }
+            let is_first = *is_welcome.get_or_insert_with(|| line.contains(" 101 "));
+            if line == "\r\n" && is_first {
+                return Ok(stream);
+            }
+        }
+        Err(io::Error::other(
+            "the program that answers there is not a node, or refuses connections from nodes",
+        ))
+    }
+
+    /// Serves a connection that another node has opened.
+    pub(crate) async fn accept(&self, stream: impl AsyncRead + AsyncWrite, visitor: &Visitor) {
+        let mut name = "of unknown address".to_owned();
+        if let Err(error) = self.talk(stream, Some(visitor), &mut name).await {
+            self.complain(format!("node {name}: {error}"));
+        }
+    }
+
+    /// Logs why there is no connection, unless the same line was printed lately.
+    fn complain(&self, text: String) {
+        let mut complaints = self.complaints.lock().unwrap_or_else(PoisonError::into_inner);
+        complaints.retain(|_, at| at.elapsed() < QUIET);
+        if complaints.len() >= MOST_COMPLAINTS {
+            return;
+        }
+        complaints.entry(text).or_insert_with_key(|text| {
+            warn!("{text}");
+            Instant::now()
+        });
+    }
+
+    /// Carries out the handshake, and transfers frames until the connection ends. Only an incoming
+    /// connection has a visitor.
+    async fn talk(
+        &self,
+        stream: impl AsyncRead + AsyncWrite,
+        visitor: Option<&Visitor>,
+        name: &mut String,
+    ) -> Result<(), String> {
+        let is_incoming = visitor.is_some();
+        let (mut reader, mut writer) = tokio::io::split(stream);
+        let greet = async {
+            let channel = self.agree(&mut reader, &mut writer, is_incoming).await?;
+            visitor.into_iter().for_each(Visitor::authenticate);
+            let (mut input, mut output) = (Half::new(reader, channel.clone()), Half::new(writer, channel));
+            // Both sides send first and read afterwards, so neither waits for the other.
+            let hello = [&[VERSION, self.store.sharding.count() as u8], format!("{}/", self.name).as_bytes()]
+                .concat();
+            output.write(&hello).await.map_err(|_| ENDED)?;
+            let theirs = input.read().await.map_err(|_| ENDED)?;
+            Ok::<_, String>((input, output, theirs))
+        };
+        let (mut input, mut output, hello) =
+            timeout(PATIENCE, greet).await.map_err(|_| "it does not answer")??;
+        let [version, shards, theirs @ ..] = &hello[..] else {
+            let is_check = is_incoming && hello.is_empty();
+            return if is_check { Ok(()) } else { Err("the other side speaks another protocol".into()) };
+        };
+        if *version == HAS_SECRET {
+            return Err("it has a --secret or --password, and this node has neither".into());
+        }
+        if *version != VERSION {
+            return Err("it runs another version of rejoin: upgrade all nodes".into());
+        }
+        let ours = self.store.sharding;
+        if usize::from(*shards) != ours.count() {
+            let advice = "start the newer node with an empty directory, and with the --shards of the other";
+            return Err(format!("it has {shards} shards, and this node has {ours}: {advice}"));
+        }
+        let address: Address =
+            String::from_utf8_lossy(theirs).parse().map_err(|_| "its address is invalid")?;
+        let called = std::mem::replace(name, address.to_string());
+        let (store, known) = (self.store.of(Class::Peers), name.clone());
+        let introduced = timeout(PATIENCE, self.introduce(known, &mut input, &mut output)).await;
+        // The node has passed the handshake, so it is stopping or hangs.
+        let Ok(Some((id, terms))) = introduced else { return Ok(()) };
+        match (id == self.id, address == self.name) {
+            (true, false) => return Err(same_identity("this node")),
+            (false, true) => {
+                return Err("it has the address of this node: give each its own --advertise".into());
+            }
+            _ => {}
+        }
+        let (frames, mut waiting) = mpsc::channel::<Vec<u8>>(MOST_FRAMES);
+        let connection = Connection { id, terms, name: name.clone(), is_incoming, frames };
+        // The options may name this node itself, by another address.
+        let connected = if id == self.id { None } else { store.connected(connection).await? };
+        // This comes after the connection, so that the node counts at every moment.
+        if !is_incoming && called != *name {
+            _ = store.run(move |server| server.found_alias(&called, id)).await;
+        }
+        let Some((connection, store)) = connected else { return Ok(()) };
+        info!(peer = %name, %id, "peer connected");
+        let read = async {
+            loop {
+                match timeout(SILENCE, input.read()).await {
+                    Ok(Ok(frame)) if frame.is_empty() => {}
+                    Ok(Ok(frame)) => store.frame(connection, frame).await,
+                    Ok(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => {
+                        return "the other side has closed the connection".into();
+                    }
+                    Ok(Err(error)) => return error.to_string(),
+                    Err(_) => return format!("it has sent nothing for {SILENCE:?}"),
+                }
+            }
+        };
+        // The store closes a connection by dropping the sender, which ends this loop.
+        let write = async {
+            // Encoding a large shard blocks the event loop. Empty frames keep the connection meanwhile, or
+            // each attempt would end before the shard is sent.
+            while let Some(frame) = timeout(SILENCE / 2, waiting.recv()).await.unwrap_or(Some(Vec::new())) {
+                // A node that no longer reads must not occupy memory here.
+                match timeout(PATIENCE, output.write(&frame)).await {
+                    Ok(Ok(len)) => self.sent.fetch_add(len as u64, Relaxed),
+                    Ok(Err(error)) => return error.to_string(),
+                    Err(_) => return format!("it has read nothing for {PATIENCE:?}"),
+                };
+                // One message for a batch of frames is enough to wake the store.
+                if waiting.is_empty() {
+                    store.written().await;
+                }
+            }
+            "this node has closed the connection".into()
+        };
+        let reason: String = tokio::select! {
+            reason = read => reason,
+            reason = write => reason,
+        };
+        warn!(peer = %name, %id, "peer disconnected: {reason}");
+        store.closed(connection).await;
+        Ok(())
+    }
+
+    /// Exchanges ids and terms. Returns the peer's id, and the terms that it has sent.
+    async fn introduce(
+        &self,
+        address: String,
+        input: &mut Half<impl AsyncRead + Unpin>,
+        output: &mut Half<impl AsyncWrite + Unpin>,
+    ) -> Option<(NodeId, [Term; 2])> {
+        let store = self.store.of(Class::Peers);
+        let original = store.run(|server| server.node.identity.original.map(|id| id.0)).await.ok()?;
+        output.write(&(self.id.0, original).encode()).await.ok()?;
+        let (id, original) = <(u64, Option<u64>)>::decode(&input.read().await.ok()?).ok()?;
+        let id = NodeId(id);
+        let terms = move |server: &mut Server| {
+            original.into_iter().for_each(|original| server.check_copy(id, NodeId(original), &address));
+            (server.keys.term(server.id()).0, server.keys.term(id).0)
+        };
+        output.write(&store.run(terms).await.ok()?.encode()).await.ok()?;
+        let (theirs, ours) = <(u32, u32)>::decode(&input.read().await.ok()?).ok()?;
+        Some((id, [Term(theirs), Term(ours)]))
+    }
+
+    /// Authenticates both sides, if there is a secret. Returns the keys of the connection.
+    async fn agree(
+        &self,
+        reader: &mut (impl AsyncRead + Unpin),
+        writer: &mut (impl AsyncWrite + Unpin),
+        is_incoming: bool,
+    ) -> Result<Option<Arc<StatelessTransportState>>, String> {
+        let Some(secret) = &self.secret else { return Ok(None) };
+        let (password, protocol) = (Password::new(secret), Identity::new(PROTOCOL.as_bytes()));
+        let start = if is_incoming { Spake2::<Ed25519Group>::start_b } else { Spake2::start_a };
+        let (exchange, ours) = start(&password, &protocol, &protocol);
+        write_frame(writer, &[&[HAS_SECRET], &ours[..]].concat()).await.map_err(|_| ENDED)?;
+        let theirs = read_frame(reader, MAX_HANDSHAKE_BYTES).await.map_err(|_| ENDED)?;
+        let [HAS_SECRET, theirs @ ..] = &theirs[..] else {
+            return Err("it has neither --secret nor --password, and this node has one".into());
+        };
+        // Different secrets give different keys, which only Noise notices.
+        let key = exchange.finish(theirs).ok().and_then(|key| <[u8; 32]>::try_from(key).ok());
+        let key = key.ok_or(WRONG_SECRET)?;
+        let failed = |error: snow::Error| error.to_string();
+        let builder =
+            NOISE.parse().map(Builder::new).and_then(|builder| builder.psk(0, &key)).map_err(failed)?;
+        let mut noise = if is_incoming { builder.build_responder() } else { builder.build_initiator() }
+            .map_err(failed)?;
+        let mut buffer = [0; MAX_HANDSHAKE_BYTES];
+        // The pattern `NN` has two messages, the first one from the node that has connected.
+        for is_reading in [is_incoming, !is_incoming] {
+            if is_reading {
+                let message = read_frame(reader, MAX_HANDSHAKE_BYTES).await.map_err(|_| ENDED)?;
+                if noise.read_message(&message, &mut buffer).is_err() {
+                    // An empty frame lets the other side tell a refusal from a cut connection.
+                    _ = write_frame(writer, &[]).await;
+                    return Err(WRONG_SECRET.into());
+                }
+            } else {
+                let len = noise.write_message(&[], &mut buffer).map_err(failed)?;
+                write_frame(writer, &buffer[..len]).await.map_err(|_| ENDED)?;
+            }
+        }
+        noise.into_stateless_transport_mode().map(|keys| Some(Arc::new(keys))).map_err(failed)
+    }
+}
+
+async fn read_frame(reader: &mut (impl AsyncRead + Unpin), max_bytes: usize) -> io::Result<Vec<u8>> {
+    let len = reader.read_u32_le().await? as usize;
+    if len > max_bytes {
+        return Err(io::ErrorKind::InvalidData.into());
+    }
+    let mut frame = vec![0; len];
+    reader.read_exact(&mut frame).await?;
+    Ok(frame)
+}
+
+/// Writes a frame with its length. Returns the number of bytes.
+async fn write_frame(writer: &mut (impl AsyncWrite + Unpin), frame: &[u8]) -> io::Result<usize> {
+    let len = u32::try_from(frame.len()).unwrap_or(u32::MAX);
+    // With a single write, the length and the frame leave in one packet.
+    let bytes = [&len.to_le_bytes(), frame].concat();
+    writer.write_all(&bytes).await?;
+    writer.flush().await?;
+    Ok(bytes.len())
+}
+
+/// One direction of a connection.
+struct Half<S> {
+    stream: S,
+    keys: Option<Arc<StatelessTransportState>>,
+    /// The number of frames so far. Noise uses it as the nonce, so a frame that is repeated or
+    /// missing is noticed.
+    count: u64,
+}
+
+impl<S> Half<S> {
+    fn new(stream: S, keys: Option<Arc<StatelessTransportState>>) -> Self {
+        Half { stream, keys, count: 0 }
+    }
+}
+
+impl<S: AsyncRead + Unpin> Half<S> {
+    async fn read(&mut self) -> io::Result<Vec<u8>> {
+        let frame = read_frame(&mut self.stream, MOST_BYTES).await?;
+        let Some(keys) = &self.keys else { return Ok(frame) };
+        let mut text = vec![0; frame.len()];
+        let len = keys.read_message(self.count, &frame, &mut text).map_err(io::Error::other)?;
+        self.count += 1;
+        text.truncate(len);
+        Ok(text)
+    }
+}
+
+impl<S: AsyncWrite + Unpin> Half<S> {
+    async fn write(&mut self, frame: &[u8]) -> io::Result<usize> {
+        let Some(keys) = &self.keys else { return write_frame(&mut self.stream, frame).await };
+        // Encryption appends a tag of 16 bytes.
+        let mut sealed = vec![0; frame.len() + 16];
+        let len = keys.write_message(self.count, frame, &mut sealed).map_err(io::Error::other)?;
+        self.count += 1;
+        write_frame(&mut self.stream, &sealed[..len]).await
+    }
+}

@@ -1,0 +1,265 @@
+//! The thread with the data, the Redis clients and the links. It works in turns:
+//!
+//! ```text
+//!    +-> take in requests and frames -> store them, with one wait for the disk -> answer clients -> send to peers --+
+//!    +--------------------------------------------------------------------------------------------------------------+
+//! ```
+//!
+//! With the durability `always`, a client is answered after the wait for the disk, so a confirmed
+//! write survives a crash. Links send only events that are stored. Otherwise a node could forget an
+//! event in a crash, and give its dot to another event.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use mio::{Events, Poll, Token, Waker};
+use tokio::sync::oneshot;
+use tracing::{error, info};
+
+use crate::api::redis::Connections;
+use crate::cluster::expiry::Expiry;
+use crate::cluster::replication::Links;
+use crate::db::handle::{Answer, Class, Message, Store};
+use crate::db::inbox::Inbox;
+use crate::db::{Node, Server};
+use crate::jetstream::Places;
+use crate::keyspace::Shards;
+use crate::keyspace::entry::clock;
+use crate::storage::disk::Disk;
+use crate::tls::Tls;
+
+/// The most messages that one turn takes in before it waits for the disk.
+const MOST_AT_ONCE: usize = 1_024;
+/// The most messages that wait in the lane of a peer, or in that of the administration.
+const NARROW: usize = 256;
+/// The time after which a turn leaves the remaining messages to the next one.
+const TURN: Duration = Duration::from_millis(20);
+/// The time between two ticks, which remove expired keys and settle counters.
+pub(crate) const TICK: Duration = Duration::from_millis(100);
+
+const WAKE: Token = Token(0);
+const LISTENER: Token = Token(1);
+const FIRST_CLIENT: usize = 2;
+
+/// Receives the result of the thread when it has ended.
+pub(crate) type Stopped = oneshot::Receiver<Result<(), String>>;
+
+/// Starts the thread.
+pub(crate) fn start(
+    disk: Disk,
+    keys: Shards,
+    node: Node,
+    engine: Option<Places>,
+    redis: Option<SocketAddr>,
+    tls: Arc<Tls>,
+) -> Result<(Store, Stopped), String> {
+    let poll = Poll::new().map_err(|error| format!("no events: {error}"))?;
+    let waker = Waker::new(poll.registry(), WAKE).map_err(|error| format!("no events: {error}"))?;
+    let clients = redis.map(|address| {
+        let clients = Connections::listen(address, tls, poll.registry(), FIRST_CLIENT);
+        clients.map_err(|error| super::in_use(address.port(), &error))
+    });
+    // While the thread is busy, senders wait, so that their messages do not fill the memory.
+    let mut inbox = Inbox::new();
+    let classes = Arc::new([MOST_AT_ONCE, MOST_AT_ONCE, NARROW, NARROW].map(|room| inbox.lane(room)));
+    let messages = classes[Class::Clients as usize].clone();
+    let (end, ended) = oneshot::channel();
+    let links = Links::new(node.name.clone());
+    let (sharding, is_lazy) = (keys.sharding, engine.as_ref().is_some_and(|places| !places.holds_all));
+    let turns = Turns {
+        poll,
+        server: Server { engine, ..Server::new(keys, node) },
+        disk,
+        links,
+        clients: clients.transpose()?,
+        inbox,
+        answers: Vec::new(),
+        later: Vec::new(),
+        tick_at: Instant::now(),
+        begun: Instant::now(),
+    };
+    let thread = thread::Builder::new().name("store".into()).spawn(move || end.send(turns.run()));
+    thread.map_err(|error| format!("no thread: {error}"))?;
+    Ok((Store { messages, classes, waker: Arc::new(waker), sharding, is_lazy }, ended))
+}
+
+struct Turns {
+    poll: Poll,
+    server: Server,
+    disk: Disk,
+    links: Links,
+    clients: Option<Connections>,
+    inbox: Inbox<Message>,
+    /// The answers to the requests of this turn.
+    answers: Vec<Answer>,
+    /// The answers that wait until everything is on the disk.
+    later: Vec<Answer>,
+    /// The time of the next tick.
+    tick_at: Instant,
+    /// The origin of the monotonic clock.
+    begun: Instant,
+}
+
+impl Turns {
+    fn run(mut self) -> Result<(), String> {
+        let mut events = Events::with_capacity(1_024);
+        // The first request needs the size of a quorum, and the standing of this node.
+        self.server.read_list();
+        self.server.begin_catching_up();
+        (self.begun, self.server.expiry) = (Instant::now(), Expiry::new(clock()));
+        while !self.server.is_over {
+            match self.poll.poll(&mut events, Some(self.timeout())) {
+                // A signal may interrupt the wait. Then this turn finds nothing to do.
+                Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error.to_string()),
+                _ => {}
+            }
+            // All requests of a turn see the same time, so a key does not expire between two
+            // commands of a transaction.
+            self.server.set_time(self.uptime(), clock);
+            self.take_in(&events);
+            self.links.survey(&mut self.server);
+            if Instant::now() >= self.tick_at {
+                self.tick();
+            }
+            // Work that earlier turns have begun comes after the new requests, and its writes are
+            // stored with theirs.
+            self.server.open_shards(&mut self.disk, false);
+            self.server.end_agreements();
+            self.server.purge();
+            if let Some(clients) = &mut self.clients {
+                clients.go_on_after_answers(&mut self.server);
+                clients.go_on_removing(&mut self.server);
+                clients.end_waits(&mut self.server);
+                clients.serve_waiting(&mut self.server);
+            }
+            let has_changed = !self.server.keys.unstored.members().is_empty();
+            self.server.engine.iter_mut().for_each(|places| places.wake(&mut self.server.keys));
+            let stored = self.disk.store(&mut self.server.keys).map_err(|error| error.to_string());
+            self.set_problem(stored.as_ref().err());
+            if let Some(clients) = &mut self.clients {
+                clients.answer(
+                    stored.as_ref().err().map(String::as_str),
+                    self.poll.registry(),
+                    &mut self.server,
+                );
+            }
+            self.answers.drain(..).for_each(|answer| answer(stored.clone()));
+            if has_changed {
+                // One notification stands for all writes of the turn.
+                self.server.news.send_replace(());
+            }
+            // Other nodes ask which events are on the disk here. With relaxed durability, some may
+            // not be there yet.
+            if stored.is_ok() && self.disk.timeout().is_none() {
+                self.server.finish_catching_up();
+                self.links.answer(&self.server);
+                self.later.drain(..).for_each(|answer| answer(Ok(())));
+            }
+            self.server.announce();
+            self.links.send(&mut self.server);
+            self.server.usage.end_turn();
+        }
+        self.disk.close().map_err(|error| error.to_string())
+    }
+
+    /// Records why the disk fails, and logs when that begins and when it ends.
+    fn set_problem(&mut self, problem: Option<&String>) {
+        match (&self.server.problem, problem) {
+            (None, Some(problem)) => error!("writes are refused: {problem}"),
+            (Some(_), None) => info!("the disk works again, and writes are accepted"),
+            _ => {}
+        }
+        self.server.problem = problem.cloned();
+    }
+
+    fn uptime(&self) -> u64 {
+        self.begun.elapsed().as_millis() as u64
+    }
+
+    fn timeout(&self) -> Duration {
+        let has_work = self.clients.as_ref().is_some_and(Connections::has_work)
+            || !self.server.removals.is_empty()
+            || !self.server.flushing.is_empty()
+            || self.server.expiry.is_purging();
+        if has_work || !self.inbox.is_empty() {
+            return Duration::ZERO;
+        }
+        let times = [self.disk.timeout(), self.server.engine.as_ref().and_then(Places::timeout)];
+        let at = times.into_iter().flatten().fold(self.tick_at, Instant::min);
+        let timeout = at.saturating_duration_since(Instant::now());
+        self.links.timeout().map_or(timeout, |millis| timeout.min(Duration::from_millis(millis)))
+    }
+
+    /// Carries out the requests that have arrived, first those of Redis clients.
+    fn take_in(&mut self, events: &Events) {
+        if let Some(clients) = &mut self.clients {
+            clients.go_on(self.poll.registry(), &mut self.server);
+            for event in events {
+                match event.token() {
+                    WAKE => {}
+                    LISTENER => clients.accept(self.poll.registry(), &mut self.server),
+                    _ => clients.handle(event, &mut self.server),
+                }
+            }
+        }
+        let begun = Instant::now();
+        for _ in 0..MOST_AT_ONCE {
+            // Redis clients get their next turn even while other nodes send many events.
+            if begun.elapsed() > TURN {
+                break;
+            }
+            let Some(message) = self.inbox.take() else { break };
+            // A message may have the reading of another clock, which was taken before this moment.
+            self.server.expiry.uptime = self.uptime();
+            match message {
+                Message::Work(work) => self.answers.push(work(&mut self.server)),
+                Message::StoredWork(work) => {
+                    self.server.keys.is_awaited = true;
+                    self.later.push(work(&mut self.server));
+                }
+                Message::Connected { connection, answer } => {
+                    // A node without peers keeps no log of recent writes. Its links need one from
+                    // now on.
+                    self.server.keys.keep_logs();
+                    let number = self.links.connect(connection, &mut self.server);
+                    _ = answer.send(number.map(|number| Some((number?, self.inbox.lane(NARROW)))));
+                }
+                Message::Frame { connection, frame } => {
+                    self.links.handle(connection, &frame, &mut self.server)
+                }
+                Message::Written => {}
+                Message::Closed { connection } => self.links.disconnect(connection),
+                Message::Stop => self.server.is_over = true,
+            }
+        }
+    }
+
+    /// Does the periodic work, which need not be done in every turn.
+    fn tick(&mut self) {
+        self.tick_at = Instant::now() + TICK;
+        self.server.open_shards(&mut self.disk, true);
+        self.server.record_engine();
+        let (before, time, after) = (self.uptime(), clock(), self.uptime());
+        self.server.handle_system_clock(time, before, after);
+        // The held requests that this tick releases must see the corrected time.
+        self.server.set_time(after, || time);
+        self.server.keys.changes.rest(self.server.keys.now, self.server.news.receiver_count() > 0);
+        self.server.run_rounds();
+        self.server.limit_memory(self.server.node.memory);
+        self.links.pass(TICK, &mut self.server);
+        self.server.agreements.review(|slot, id| self.clients.as_mut().is_some_and(|all| all.has(slot, id)));
+        self.links.settle(&mut self.server);
+        self.links.update_readiness(&mut self.server);
+        self.server.pass_on_rights();
+        if let Some(clients) = &mut self.clients {
+            clients.expel_idle();
+            clients.release_held(&mut self.server);
+            // Accepting fails while too many files are open. The clients that wait then cause no
+            // other event.
+            clients.accept(self.poll.registry(), &mut self.server);
+        }
+    }
+}

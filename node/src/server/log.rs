@@ -1,0 +1,143 @@
+//! The log of a node: one line on stderr for each event of `tracing`, as text or JSON.
+//!
+//! Fields may contain text from clients and peers. So control characters are escaped, and each
+//! statement may write only so many lines a minute.
+
+use std::collections::HashMap;
+use std::str::FromStr;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+use std::{io, panic, process, thread};
+
+use tracing::callsite::Identifier;
+use tracing::{Event, Level, Subscriber, error, warn};
+use tracing_subscriber::field::MakeExt;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::fmt::{MakeWriter, format};
+use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
+
+/// The most lines that one statement writes within [`WINDOW`].
+const MAX_LINES: u32 = 100;
+const WINDOW: Duration = Duration::from_secs(60);
+/// The most characters of a field in a line of text.
+const MAX_FIELD_CHARS: usize = 1_000;
+/// The exit status after a panic, as in other Rust programs.
+const PANIC_STATUS: i32 = 101;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Format {
+    Text,
+    Json,
+}
+
+impl FromStr for Format {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, &'static str> {
+        match text {
+            "text" => Ok(Format::Text),
+            "json" => Ok(Format::Json),
+            _ => Err("expected text or json"),
+        }
+    }
+}
+
+/// Starts the log. From now on a panic is logged, and ends the process unless it is on the calling
+/// thread, where `tokio` confines it to one connection.
+pub(crate) fn start(format: Format, level: Level) {
+    _ = tracing::subscriber::set_global_default(subscriber(format, level, io::stderr));
+    let main = thread::current().id();
+    panic::set_hook(Box::new(move |panic| {
+        let thread = thread::current();
+        error!("the thread {} has {panic}", thread.name().unwrap_or_default());
+        // Without its event loop or engine, the node would pass health checks and serve nothing.
+        if thread.id() != main {
+            process::exit(PANIC_STATUS);
+        }
+    }));
+}
+
+fn subscriber<W>(format: Format, level: Level, writer: W) -> impl Subscriber + Send + Sync
+where
+    W: for<'a> MakeWriter<'a> + Send + Sync + 'static,
+{
+    let lines = tracing_subscriber::fmt::layer().with_writer(writer).with_target(false);
+    let fields = format::debug_fn(|line, field, value| {
+        if field.name() != "message" {
+            write!(line, "{field}=")?;
+        }
+        format!("{value:?}").chars().take(MAX_FIELD_CHARS).try_for_each(|c| {
+            let is_plain = !c.is_control() && (c == ' ' || !c.is_whitespace());
+            if is_plain { line.write_char(c) } else { write!(line, "{}", c.escape_default()) }
+        })
+    });
+    let lines = match format {
+        Format::Text => lines.fmt_fields(fields.delimited(" ")).boxed(),
+        Format::Json => lines.json().flatten_event(true).boxed(),
+    };
+    // The events of libraries may contain the password of NATS.
+    let own = Targets::new().with_target(env!("CARGO_CRATE_NAME"), level);
+    tracing_subscriber::registry().with(lines).with(RateLimit::default()).with(own)
+}
+
+/// The beginning of each statement's window, and the number of its events since.
+#[derive(Default)]
+struct RateLimit(Mutex<HashMap<Identifier, (Instant, u32)>>);
+
+impl<S: Subscriber> Layer<S> for RateLimit {
+    fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
+        let count = {
+            let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let (begun, count) = all.entry(event.metadata().callsite()).or_insert((Instant::now(), 0));
+            if begun.elapsed() > WINDOW {
+                (*begun, *count) = (Instant::now(), 0);
+            }
+            *count = count.saturating_add(1);
+            *count
+        };
+        if count == MAX_LINES {
+            warn!("further lines like the next one are dropped for up to a minute");
+        }
+        count <= MAX_LINES
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::{self, File};
+    use std::process::Command;
+
+    use super::*;
+
+    #[test]
+    fn text_from_outside_neither_forges_lines_nor_floods_the_log() {
+        for format in [Format::Text, Format::Json] {
+            let path = std::env::temp_dir().join(format!("rejoin-log-{}", process::id()));
+            let subscriber = subscriber(format, Level::INFO, File::create(&path).unwrap());
+            let name = "a\r\nERROR \x1b[2Jforged";
+            tracing::subscriber::with_default(subscriber, || {
+                (0..10 * MAX_LINES).for_each(|_| warn!(%name, "from {name}"));
+                error!("another statement");
+            });
+            let log = fs::read_to_string(&path).unwrap();
+            fs::remove_file(path).unwrap();
+            assert_eq!(log.lines().filter(|line| line.contains("forged")).count(), MAX_LINES as usize);
+            assert!(log.contains("another statement") && !log.contains(['\r', '\x1b']), "{log}");
+        }
+    }
+
+    /// The test runs itself as another process, which panics.
+    #[test]
+    fn a_panic_of_the_event_loop_ends_the_process() {
+        if std::env::var_os("REJOIN_PANIC").is_some() {
+            start(Format::Text, Level::INFO);
+            _ = thread::Builder::new().name("store".into()).spawn(|| panic!("on purpose")).unwrap().join();
+            return;
+        }
+        let mut command = Command::new(std::env::current_exe().unwrap());
+        command.arg("a_panic_of_the_event_loop_ends_the_process").env("REJOIN_PANIC", "");
+        let output = command.output().unwrap();
+        assert_eq!(output.status.code(), Some(PANIC_STATUS));
+        assert!(String::from_utf8_lossy(&output.stderr).contains("ERROR the thread store has panicked"));
+    }
+}

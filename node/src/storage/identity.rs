@@ -1,0 +1,216 @@
+//! The identity of a node. It is in the data directory, and stays when the address changes.
+//!
+//! | a node starts with                             | its id   | among the members            |
+//! |------------------------------------------------|----------|------------------------------|
+//! | its directory, at any address                  | stays    | its address is updated       |
+//! | a copy of a directory, at the same address     | stays    | nothing changes              |
+//! | a copy of a directory, at another address      | is new   | it replaces the member that  |
+//! | an empty directory, a backup, or no disk       | is new   | had this address, if any     |
+//!
+//! Events are not written under this id: each shard has a replica id, which changes more often.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::time::{SystemTime, UNIX_EPOCH};
+use std::{fs, io};
+
+use rejoin::folder::FolderError;
+use rejoin::{Codec, Folder, ReplicaId};
+use serde::{Deserialize, Serialize};
+use tracing::info;
+
+use super::{backup, damage};
+
+pub(crate) const FILE: &str = "identity";
+const LOCK: &str = "lock";
+
+/// The id of a node. It is written as 16 hexadecimal digits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct NodeId(pub(crate) u64);
+
+impl NodeId {
+    fn random() -> Self {
+        // `ReplicaId` has the randomness of the system, which differs between cloned machines.
+        NodeId(ReplicaId::random().digest() as u64 | 1 << 48)
+    }
+
+    /// Returns true if the node has no disk, so that it cannot return with old data.
+    pub(crate) fn is_diskless(self) -> bool {
+        self.0 >> 48 == 0
+    }
+
+    /// Returns the id that stands for a node of which only the address is known.
+    pub(crate) fn of(address: &str) -> Self {
+        NodeId(address.to_owned().digest() as u64)
+    }
+
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        u64::from_str_radix(text, 16).ok().filter(|_| text.len() == 16).map(NodeId)
+    }
+}
+
+impl std::fmt::Display for NodeId {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Identity {
+    pub(crate) id: NodeId,
+    /// The node whose directory was copied for this one.
+    pub(crate) original: Option<NodeId>,
+    /// True if the node has had another address.
+    pub(crate) has_moved: bool,
+    /// The replica ids under which the node has written since it has started from a copy or from nothing;
+    /// `None` once it has [caught up](crate::cluster::catch_up) with all members.
+    pub(crate) copy_writers: Option<BTreeSet<u128>>,
+    /// True once the list has had another member. Damage may destroy that entry.
+    pub(crate) has_had_members: bool,
+    /// True until the node has had the data of a peer: see [`readiness`](crate::cluster::readiness).
+    pub(crate) is_joining: bool,
+    /// The data directory, if there is one.
+    #[serde(skip)]
+    directory: Option<PathBuf>,
+    /// The address at the last start.
+    address: String,
+    /// The place of the directory on the disk. A copy has another one.
+    place: String,
+    /// The time of the last change of the lock's inode. Each start changes it, and no copy can set it.
+    locked_at: i128,
+}
+
+impl Identity {
+    /// Returns a new identity for a node without a disk.
+    pub(crate) fn new(address: &str) -> Self {
+        let (id, copy_writers) = (NodeId(NodeId::random().0 >> 16), Some(BTreeSet::new()));
+        Identity { id, copy_writers, address: address.into(), ..Identity::default() }
+    }
+
+    /// Prepares a data directory for opening. The folder recognises a copy by its place, and so misses
+    /// one that has overwritten the files there.
+    pub(crate) fn prepare(data: &Path) -> Result<(), String> {
+        backup::check_finished(data)?;
+        let is_here = |stored: &Identity| places(data).is_ok_and(|place| place == stored.place);
+        // Opening reports a damaged file.
+        if Identity::read(data)
+            .ok()
+            .flatten()
+            .is_some_and(|stored| is_here(&stored) && !stored.is_unchanged(data))
+        {
+            info!("the files have changed since the last start, so they count as an older copy");
+            let renewed = Folder::open(data).and_then(|mut folder| folder.renew_ids());
+            renewed.map_err(|error| damage::explain(data, error))?;
+        }
+        Ok(())
+    }
+
+    fn is_unchanged(&self, data: &Path) -> bool {
+        changed_at(&data.join(LOCK)).is_ok_and(|time| time == self.locked_at)
+    }
+
+    /// Reads the identity in an open data directory, or creates it.
+    pub(crate) fn open(
+        data: &Path,
+        address: &str,
+        is_retired: impl Fn(NodeId) -> bool,
+    ) -> Result<Self, String> {
+        let path = data.join(FILE);
+        let failed = |error: io::Error| format!("{}: {error}", path.display());
+        let stored = Identity::read(data).map_err(|error| damage::explain(data, error))?;
+        let place = places(data).map_err(failed)?;
+        let is_unchanged = stored.as_ref().is_some_and(|stored| stored.is_unchanged(data));
+        let locked_at = touch_lock(data).map_err(failed)?;
+        let (id, has_moved) = match &stored {
+            Some(stored) if stored.address == address => (stored.id, stored.has_moved),
+            // The data of a retired node must not return under another id.
+            Some(stored) if stored.place == place || is_retired(stored.id) => (stored.id, true),
+            // The directory is new, or a copy whose original may still be running.
+            _ => (NodeId::random(), false),
+        };
+        match &stored {
+            None => info!(%id, "new node id: the directory has none"),
+            Some(stored) if stored.id != id => {
+                info!(%id, before = %stored.id, "new node id: the directory is a copy at another address");
+            }
+            Some(_) => {}
+        }
+        let original = stored
+            .as_ref()
+            .and_then(|stored| if stored.id == id { stored.original } else { Some(stored.id) });
+        let same = stored.as_ref().filter(|stored| stored.place == place && is_unchanged);
+        let copy_writers = same.map_or(Some(BTreeSet::new()), |same| same.copy_writers.clone());
+        let has_had_members = stored.as_ref().is_some_and(|stored| stored.has_had_members);
+        let identity = Identity {
+            id,
+            has_had_members,
+            is_joining: stored.as_ref().is_none_or(|stored| stored.is_joining),
+            original,
+            has_moved,
+            copy_writers,
+            directory: None,
+            address: address.into(),
+            place,
+            locked_at,
+        };
+        identity.store(data).map_err(failed)?;
+        Ok(Identity { directory: Some(data.into()), ..identity })
+    }
+
+    /// Stores a change in the data directory, if there is one.
+    pub(crate) fn save(&self) -> io::Result<()> {
+        self.directory.as_deref().map_or(Ok(()), |data| self.store(data))
+    }
+
+    /// Makes the next start treat a directory as a copy.
+    pub(crate) fn mark_as_copy(data: &Path) -> Result<(), FolderError> {
+        let copy = Identity::read(data)?.map(|identity| Identity { place: String::new(), ..identity });
+        Ok(copy.map_or(Ok(()), |copy| copy.store(data))?)
+    }
+
+    fn read(data: &Path) -> Result<Option<Self>, FolderError> {
+        let parse = |line: String| serde_json::from_str(&line).map_err(|_| FolderError::OtherFormat);
+        damage::read(data, FILE)?.map(parse).transpose()
+    }
+
+    fn store(&self, data: &Path) -> io::Result<()> {
+        damage::write(data, FILE, &serde_json::to_string(self)?)
+    }
+}
+
+/// Changes the lock, so that an identity from before this start no longer matches it.
+fn touch_lock(data: &Path) -> io::Result<i128> {
+    let lock = fs::File::options().write(true).open(data.join(LOCK))?;
+    // Only the owner may set the time. Without it, fewer copies are recognised.
+    _ = lock.set_modified(SystemTime::now());
+    lock.sync_all()?;
+    changed_at(&data.join(LOCK))
+}
+
+fn changed_at(file: &Path) -> io::Result<i128> {
+    let about = fs::metadata(file)?;
+    #[cfg(unix)]
+    {
+        use std::os::unix::fs::MetadataExt;
+        Ok(i128::from(about.ctime()) * 1_000_000_000 + i128::from(about.ctime_nsec()))
+    }
+    #[cfg(not(unix))]
+    Ok(about.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos().cast_signed())
+}
+
+/// Returns the places of the files that the node never replaces. A copy may be unpacked over them.
+fn places(data: &Path) -> io::Result<String> {
+    let places = [LOCK, crate::keyspace::sharding::FILE].map(|name| place(&data.join(name)));
+    Ok(places.into_iter().collect::<io::Result<Vec<_>>>()?.join(" "))
+}
+
+fn place(file: &Path) -> io::Result<String> {
+    let about = fs::metadata(file)?;
+    #[cfg(unix)]
+    let inode = std::os::unix::fs::MetadataExt::ino(&about);
+    #[cfg(not(unix))]
+    let inode = 0;
+    // Some file systems do not record the time.
+    let created = about.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+    Ok(format!("{inode} {}", created.unwrap_or_default().as_nanos()))
+}
