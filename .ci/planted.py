@@ -49,7 +49,7 @@ MISTAKES = [
         "rule 5: deltas are applied before their snapshot",
         "shard_sync.rs",
         "self.session.stream.deltas(self.shard, self.cursor, pace).await?",
-        "{ let all = self.session.stream.deltas(self.shard, self.cursor, pace).await?; self.take_in(all.iter().map(|it| (it.sequence, it.payload.clone()))).await?; all }",
+        "{ let all = self.session.stream.deltas(self.shard, self.cursor, pace).await?; self.apply(all.iter().map(|it| (it.sequence, it.payload.clone()))).await?; all }",
     ),
     (
         "rule 6: a snapshot is written without an audit",
@@ -91,8 +91,8 @@ MISTAKES = [
     ),
     ("an audit holds up the deltas", "shard_sync.rs", "else { due.notify_one() }", "else { return Ok(false) }"),
     ("garbage in a snapshot is not shown to others", "shard_sync.rs", "pointer.parts() > 0", "false"),
-    ("any number of requests wait for shards", "opening.rs", "places.waits.len() >= MOST_WAITING", "false"),
-    ("all shards are opened at once", "opening.rs", "opening >= MOST_OPENING[usize::from(!is_short)]", "false"),
+    ("any number of requests wait for shards", "opening.rs", "cache.waits.len() >= MAX_WAITING", "false"),
+    ("all shards are opened at once", "opening.rs", "opening >= MAX_OPENING[usize::from(!is_short)]", "false"),
 ]
 
 

@@ -15,27 +15,27 @@ use tokio::sync::watch;
 use crate::cluster::breaker::Breaker;
 use crate::cluster::catch_up::CatchUp;
 use crate::cluster::digests::Digests;
-use crate::cluster::escrow::{Claim, Wish};
+use crate::cluster::escrow::{Claim, RightsRequest};
 use crate::cluster::expiry::Expiry;
 use crate::cluster::expiry::rounds::Periods;
-use crate::cluster::membership::{Cluster, Standing, WAY_BACK};
-use crate::cluster::quorum::Agreements;
+use crate::cluster::membership::{Cluster, MemberState, WAY_BACK};
+use crate::cluster::quorum::QuorumWaits;
 use crate::cluster::readiness::Readiness;
 use crate::cluster::swim::Liveness;
 use crate::db::budget::Usage;
 use crate::db::slowlog::SlowLog;
-use crate::jetstream::Places;
-use crate::keyspace::Shards;
+use crate::jetstream::ShardCache;
+use crate::keyspace::Keyspace;
 use crate::keyspace::entry::{Blob, Kind};
 use crate::keyspace::expiry::TOMBSTONE;
 use crate::storage::identity::{Identity, NodeId};
 
 /// The data of a node, and the state that its clients share.
-pub(crate) struct Server {
-    pub(crate) keys: Shards,
+pub(crate) struct Db {
+    pub(crate) keys: Keyspace,
     pub(crate) node: Node,
     /// The state of the shards in an engine, if there is one.
-    pub(crate) engine: Option<Places>,
+    pub(crate) engine: Option<ShardCache>,
     pub(crate) stats: Stats,
     /// The settings that clients can read and change.
     pub(crate) settings: BTreeMap<&'static str, String>,
@@ -60,7 +60,7 @@ pub(crate) struct Server {
     pub(crate) liveness: Liveness,
     /// The breakers, by the addresses of other nodes.
     pub(crate) breakers: BTreeMap<String, Breaker>,
-    pub(crate) agreements: Agreements,
+    pub(crate) quorum_waits: QuorumWaits,
     /// The large keys that are being removed, each with the slot and the id of the client that
     /// removes it.
     pub(crate) removals: VecDeque<(Blob, usize, u64)>,
@@ -69,14 +69,14 @@ pub(crate) struct Server {
     /// Published messages that are still to be sent to the other nodes.
     pub(crate) published: Vec<Message>,
     /// Requests for rights to bounded counters that are still to be sent to the other nodes.
-    pub(crate) wishes: Vec<Wish>,
+    pub(crate) rights_requests: Vec<RightsRequest>,
     pub(crate) claim: Option<Claim>,
     pub(crate) readiness: Readiness,
     pub(crate) expiry: Expiry,
     pub(crate) catch_up: CatchUp,
     pub(crate) digests: Digests,
     /// Notifies waiting tasks that something was written, here or on another node.
-    pub(crate) news: watch::Sender<()>,
+    pub(crate) changed: watch::Sender<()>,
     /// True while the process takes more memory than its limit.
     pub(crate) is_full: bool,
     pub(crate) usage: Usage,
@@ -163,7 +163,7 @@ pub(crate) struct Cursors {
     size: usize,
 }
 
-const MOST_CURSORS: usize = 10_000;
+const MAX_CURSORS: usize = 10_000;
 const MAX_CURSOR_BYTES: usize = 16 << 20;
 
 impl Cursors {
@@ -171,7 +171,7 @@ impl Cursors {
     pub(crate) fn keep(&mut self, last: Blob) -> u64 {
         // Clients may abandon a scan, and nothing says so.
         self.size += last.len();
-        while (self.places.len() >= MOST_CURSORS || self.size > MAX_CURSOR_BYTES)
+        while (self.places.len() >= MAX_CURSORS || self.size > MAX_CURSOR_BYTES)
             && let Some(oldest) = self.places.pop_front()
         {
             self.size -= oldest.len();
@@ -188,9 +188,9 @@ impl Cursors {
     }
 }
 
-impl Server {
-    pub(crate) fn new(keys: Shards, node: Node) -> Self {
-        Server {
+impl Db {
+    pub(crate) fn new(keys: Keyspace, node: Node) -> Self {
+        Db {
             expiry: Expiry::new(keys.now),
             keys,
             liveness: Liveness::new(node.identity.id),
@@ -209,16 +209,16 @@ impl Server {
             peers: Vec::new(),
             cluster: Cluster::default(),
             breakers: BTreeMap::new(),
-            agreements: Agreements::default(),
+            quorum_waits: QuorumWaits::default(),
             removals: VecDeque::new(),
             flushing: Vec::new(),
             published: Vec::new(),
-            wishes: Vec::new(),
+            rights_requests: Vec::new(),
             claim: None,
             readiness: Readiness::default(),
             catch_up: CatchUp::default(),
             digests: Digests::default(),
-            news: watch::Sender::new(()),
+            changed: watch::Sender::new(()),
             is_full: false,
             usage: Usage::default(),
             is_over: false,
@@ -229,10 +229,10 @@ impl Server {
     /// Fails while the disk fails, and from a retirement until this node has caught up again.
     pub(crate) fn may_write(&self) -> Result<(), Cow<'static, str>> {
         match &self.problem {
-            None => match self.standing() {
-                Standing::Member => Ok(()),
-                Standing::Retired => Err(format!("READONLY this node was retired: {WAY_BACK}").into()),
-                Standing::Returning => Err("READONLY this node was retired, and is catching up".into()),
+            None => match self.member_state() {
+                MemberState::Member => Ok(()),
+                MemberState::Retired => Err(format!("READONLY this node was retired: {WAY_BACK}").into()),
+                MemberState::Returning => Err("READONLY this node was retired, and is catching up".into()),
             },
             Some(problem) => {
                 // Redis uses this code when it cannot store its data.
@@ -271,7 +271,7 @@ impl Server {
     }
 
     /// Queues a message for the other nodes, if there are any.
-    pub(crate) fn tell_peers(&mut self, message: &Message) {
+    pub(crate) fn broadcast(&mut self, message: &Message) {
         if !self.peers.is_empty() || self.engine.is_some() {
             self.published.push(message.clone());
         }

@@ -36,6 +36,6 @@ mod tasks;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::opening::{Hold, Opener};
-pub(crate) use self::shard_cache::{OPENING_BOUNDS, Places};
+pub(crate) use self::opening::{Opener, ShardPin};
+pub(crate) use self::shard_cache::{OPENING_BOUNDS, ShardCache};
 pub(crate) use self::tasks::Thread;

@@ -26,7 +26,8 @@ use rejoin::{EditError, Keyed, LwwRegister, OrSet, Rare, Replica, Version};
 use crate::cluster::expiry::rounds::{Periods, Permit};
 use crate::keyspace::changes::Changes;
 use crate::keyspace::entry::{
-    Added, Blob, Entry, Field, Keys, More, NEVER, Place, View, begin, clear, clock, delete, expire, view,
+    Added, Blob, Collections, Entry, Field, Keys, ListPosition, NEVER, View, begin, clear, clock, delete,
+    expire, view,
 };
 use crate::keyspace::expiry::{Index, Slot, TOMBSTONE, deadline_of};
 use crate::keyspace::ranks::Ranks;
@@ -40,15 +41,15 @@ const LOG: usize = 3 << 20;
 pub(crate) const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
 
 /// The most members that one turn removes: some milliseconds of work.
-const MOST_REMOVED: usize = 4_000;
+const MAX_REMOVED_MEMBERS: usize = 4_000;
 
 /// The most entries that one iteration of the event loop purges.
 const MAX_PURGED: usize = 1_000;
 
 /// The most sorted sets whose ranks are cached.
-const MOST_RANKS: usize = 4_096;
+const MAX_CACHED_RANKS: usize = 4_096;
 
-pub(crate) struct Shards {
+pub(crate) struct Keyspace {
     pub(crate) sharding: Sharding,
     pub(crate) all: Vec<Replica<Keys>>,
     /// The list of nodes and the bounded counters, in the same form.
@@ -72,9 +73,9 @@ pub(crate) struct Shards {
     flush: Option<Flush>,
     /// The shards that have events of an earlier run, and whose version no other node has reported
     /// yet.
-    unheard: Roots,
+    unconfirmed: Roots,
     /// True while clients listen for events of new keys, so that these are collected.
-    pub(crate) tells_new: bool,
+    pub(crate) notifies_new_keys: bool,
     pub(crate) new: Vec<Blob>,
     /// The keys whose expired values a write has replaced, until clients are notified.
     pub(crate) expired: Vec<Blob>,
@@ -93,10 +94,10 @@ struct Flush {
     written: BTreeSet<Blob>,
 }
 
-impl Shards {
+impl Keyspace {
     /// Creates empty shards.
     pub(crate) fn new(sharding: Sharding) -> Self {
-        Shards {
+        Keyspace {
             sharding,
             all: sharding.all().map(|_| Replica::new()).collect(),
             cluster: Replica::new(),
@@ -109,8 +110,8 @@ impl Shards {
             logs: None,
             hidden: BTreeSet::new(),
             flush: None,
-            unheard: Roots::default(),
-            tells_new: false,
+            unconfirmed: Roots::default(),
+            notifies_new_keys: false,
             new: Vec::new(),
             expired: Vec::new(),
             changes: Changes::default(),
@@ -125,12 +126,12 @@ impl Shards {
         let has_written = |shard: &Replica<Keys>| shard.version().last(shard.id()) > 0;
         let may_have_written =
             |shard: &usize| !self.loaded.contains(*shard) || has_written(&self.all[*shard]);
-        self.unheard = self.sharding.all().filter(may_have_written).collect();
+        self.unconfirmed = self.sharding.all().filter(may_have_written).collect();
     }
 
     /// Records that another node has reported its version of a shard.
-    pub(crate) fn heard_of(&mut self, shard: usize) {
-        self.unheard.remove(shard);
+    pub(crate) fn record_peer_version(&mut self, shard: usize) {
+        self.unconfirmed.remove(shard);
     }
 
     /// Returns a shard, or the replica with everything else.
@@ -150,7 +151,7 @@ impl Shards {
     fn writer_of(&mut self, shard: usize) -> &mut Replica<Keys> {
         self.changed(shard);
         // If the disk was reset, the next dots under the old id name other events already.
-        if self.unheard.remove(shard) {
+        if self.unconfirmed.remove(shard) {
             self.all[shard].renew_at_next_write();
         }
         &mut self.all[shard]
@@ -240,7 +241,10 @@ impl Shards {
         self.part(key, View::hash)
     }
 
-    pub(crate) fn list(&self, key: &[u8]) -> Result<Option<&Keyed<Place, LwwRegister<Blob>>>, &'static str> {
+    pub(crate) fn list(
+        &self,
+        key: &[u8],
+    ) -> Result<Option<&Keyed<ListPosition, LwwRegister<Blob>>>, &'static str> {
         self.part(key, View::list)
     }
 
@@ -268,7 +272,7 @@ impl Shards {
             // They are derived from the value, and computed again when they are needed.
             self.ranks.remove(key);
         }
-        if self.tells_new && !self.has(key) {
+        if self.notifies_new_keys && !self.has(key) {
             self.new.push(key.into());
         }
         self.record_write(key);
@@ -380,7 +384,7 @@ impl Shards {
     /// Hides a key with many members, so that it can be removed a part at a time. Returns false if
     /// it has few.
     pub(crate) fn hide(&mut self, key: &[u8]) -> bool {
-        let is_large = self.get(key).is_some_and(|entry| entry.view().len() > MOST_REMOVED);
+        let is_large = self.get(key).is_some_and(|entry| entry.view().len() > MAX_REMOVED_MEMBERS);
         if is_large {
             self.hidden.insert(key.into());
             self.ranks.remove(key);
@@ -402,18 +406,19 @@ impl Shards {
             self.remove(key);
             return true;
         };
-        if entry.view().len() <= MOST_REMOVED {
+        if entry.view().len() <= MAX_REMOVED_MEMBERS {
             self.remove(key);
             return true;
         }
-        let members: Vec<Blob> = more.set.iter().take(MOST_REMOVED).cloned().collect();
-        let fields: Vec<Blob> = more.hash.iter().take(MOST_REMOVED).map(|(name, _)| name.clone()).collect();
+        let members: Vec<Blob> = more.set.iter().take(MAX_REMOVED_MEMBERS).cloned().collect();
+        let fields: Vec<Blob> =
+            more.hash.iter().take(MAX_REMOVED_MEMBERS).map(|(name, _)| name.clone()).collect();
         let ranked: Vec<Blob> =
-            more.sorted.iter().take(MOST_REMOVED).map(|(member, _)| member.clone()).collect();
-        let places: Vec<Place> =
-            more.list.iter().take(MOST_REMOVED).map(|(place, _)| place.clone()).collect();
+            more.sorted.iter().take(MAX_REMOVED_MEMBERS).map(|(member, _)| member.clone()).collect();
+        let places: Vec<ListPosition> =
+            more.list.iter().take(MAX_REMOVED_MEMBERS).map(|(place, _)| place.clone()).collect();
         self.writer_of(shard).edit_at(now, |keys| {
-            let write = |more: &mut Handle<'_, More>| {
+            let write = |more: &mut Handle<'_, Collections>| {
                 members.iter().for_each(|member| _ = more.set.remove(member));
                 fields.iter().for_each(|name| _ = more.hash.remove(name));
                 ranked.iter().for_each(|member| _ = more.sorted.remove(member));
@@ -447,7 +452,7 @@ impl Shards {
     /// Hides all keys, so that they can be removed a part at a time. Returns false if there are
     /// few.
     pub(crate) fn hide_all(&mut self) -> bool {
-        if self.stored() <= MOST_REMOVED {
+        if self.stored() <= MAX_REMOVED_MEMBERS {
             return false;
         }
         let before = self.all.iter().map(|shard| shard.version().clone()).collect();
@@ -460,7 +465,7 @@ impl Shards {
     /// Removes some of the keys that were hidden together. Returns true if none is left.
     pub(crate) fn flush_some(&mut self) -> bool {
         let Some(Flush { before, next: (shard, last), written }) = self.flush.take() else { return true };
-        let keys = after(&self.all[shard], last.as_ref()).take(MOST_REMOVED);
+        let keys = after(&self.all[shard], last.as_ref()).take(MAX_REMOVED_MEMBERS);
         let keys: Vec<Blob> = keys.map(|(key, _)| key.clone()).collect();
         let is_old = |key: &&Blob| before[shard].covers(&self.token(key));
         let (old, newer): (Vec<&Blob>, Vec<&Blob>) = keys.iter().partition(is_old);
@@ -573,7 +578,7 @@ impl Shards {
         if !self.ranks.contains_key(key) {
             let ranks = Ranks::of(self.get(key)?.view().sorted()?);
             // Dropping all of them is simple, and a cache this large is rare.
-            if self.ranks.len() >= MOST_RANKS {
+            if self.ranks.len() >= MAX_CACHED_RANKS {
                 self.ranks.clear();
             }
             self.ranks.insert(key.into(), ranks);
@@ -764,20 +769,20 @@ pub(crate) fn random<S>(keys: &Keyed<Blob, S>) -> Option<(&Blob, &S)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::keyspace::entry::{Text, set};
+    use crate::keyspace::entry::{StringValue, set};
 
-    fn shards() -> Shards {
-        Shards::new(Sharding::default())
+    fn shards() -> Keyspace {
+        Keyspace::new(Sharding::default())
     }
 
     #[test]
     fn keys_do_not_count_while_a_flush_removes_them() {
         let (mut shards, mut other) = (shards(), shards());
-        let put = |shards: &mut Shards, n: usize, until| {
-            shards.write(&n.to_be_bytes(), |entry| set(entry, Text::new(&b"x"[..], until)));
+        let put = |shards: &mut Keyspace, n: usize, until| {
+            shards.write(&n.to_be_bytes(), |entry| set(entry, StringValue::new(&b"x"[..], until)));
         };
         let later = shards.now + 100_000;
-        (0..2 * MOST_REMOVED).for_each(|n| put(&mut shards, n, later));
+        (0..2 * MAX_REMOVED_MEMBERS).for_each(|n| put(&mut shards, n, later));
         assert!(shards.hide_all());
         assert_eq!((shards.len(), shards.expiring()), (0, 0));
         put(&mut shards, 1, later);
@@ -796,7 +801,7 @@ mod tests {
     fn pages_have_every_key_once() {
         let mut shards = shards();
         for n in 0..500_u32 {
-            shards.write(&n.to_be_bytes(), |entry| set(entry, Text::new(&b"x"[..], NEVER)));
+            shards.write(&n.to_be_bytes(), |entry| set(entry, StringValue::new(&b"x"[..], NEVER)));
         }
         let (mut found, mut next) = (Vec::new(), Some((0, None)));
         while let Some(position) = next {

@@ -38,12 +38,12 @@ use tracing::{info, warn};
 
 use super::tls::{Stream, Tls};
 use crate::api::http::NEEDS_TLS;
-use crate::cluster::membership::{Standing, Term};
-use crate::cluster::quorum::Level;
-use crate::cluster::replication::{Connection, MOST_FRAMES, same_identity};
+use crate::cluster::membership::{MemberState, Term};
+use crate::cluster::quorum::Consistency;
+use crate::cluster::replication::{Connection, MAX_FRAMES, same_identity};
 use crate::config::Address;
-use crate::db::Server;
-use crate::db::handle::{Class, Store};
+use crate::db::Db;
+use crate::db::handle::{Class, Handle};
 use crate::peers::strangers::Visitor;
 use crate::server::event_loop::TICK;
 use crate::storage::identity::NodeId;
@@ -63,7 +63,7 @@ const ENDED: &str = "the connection has ended during the handshake";
 const WRONG_SECRET: &str = "it does not know the secret: compare --secret of both, or else --password";
 
 /// The largest frame that Noise allows, in bytes. Frames of links have at most 16 KiB.
-const MOST_BYTES: usize = 65_535;
+const MAX_FRAME_BYTES: usize = 65_535;
 /// The largest frame before the other side has proved that it knows the secret.
 const MAX_HANDSHAKE_BYTES: usize = 512;
 /// The timeout for the handshake, and for writing a frame.
@@ -75,12 +75,12 @@ const SILENCE: Duration = Duration::from_secs(15);
 /// The time during which the same error is printed only once.
 const QUIET: Duration = Duration::from_secs(600);
 /// The most errors that are printed during that time.
-const MOST_COMPLAINTS: usize = 1_000;
+const MAX_LOGGED_ERRORS: usize = 1_000;
 
 /// Connects to other nodes, and accepts their connections.
 #[derive(Clone)]
 pub(crate) struct Peers {
-    pub(crate) store: Store,
+    pub(crate) store: Handle,
     pub(crate) id: NodeId,
     /// The address of this node.
     pub(crate) name: Address,
@@ -112,7 +112,7 @@ impl Peers {
     /// only the nodes in the options.
     pub(crate) async fn keep_connected(self, discovers: bool) {
         let (store, mut attempts) = (self.store.of(Class::Peers), JoinSet::new());
-        while let Ok(due) = store.run(move |server| server.poll_attempts(discovers)).await {
+        while let Ok(due) = store.run(move |db| db.poll_attempts(discovers)).await {
             for address in due {
                 attempts.spawn(self.clone().attempt(address));
             }
@@ -125,18 +125,18 @@ impl Peers {
     /// has. An earlier deletion could name some of the increments that were combined in its absence.
     pub(crate) async fn catch_up(self) {
         let store = self.store.of(Class::Peers);
-        let is_returning = |server: &mut Server| server.standing() == Standing::Returning;
+        let is_returning = |db: &mut Db| db.member_state() == MemberState::Returning;
         while let Ok(is_behind) = store.run(is_returning).await {
             if is_behind
                 && let Ok(outcome) =
-                    store.agree(store.sharding.all().collect(), Level::Quorum, false, 60_000).await
+                    store.agree(store.sharding.all().collect(), Consistency::Quorum, false, 60_000).await
                 && outcome.is_enough
             {
                 // The node may have been retired again in the meantime.
-                let finish = move |server: &mut Server| {
-                    is_returning(server).then(|| server.set_standing(server.id(), Standing::Member))
+                let finish = move |db: &mut Db| {
+                    is_returning(db).then(|| db.set_member_state(db.id(), MemberState::Member))
                 };
-                store.tell(finish).await;
+                store.spawn(finish).await;
             }
             sleep(TICK * 5).await;
         }
@@ -145,10 +145,10 @@ impl Peers {
     /// Connects to a node, and tells its breaker when that has failed or ended.
     async fn attempt(self, address: String) {
         let result = async { self.connect(&address.parse()?).await }.await;
-        let end = move |server: &mut Server| {
-            server.breakers.get_mut(&address)?.handle_end();
+        let end = move |db: &mut Db| {
+            db.breakers.get_mut(&address)?.handle_end();
             // An engine also brings the members of other regions, which may be out of reach forever.
-            let is_expected = server.engine.is_some() && !server.node.peers.contains(&address);
+            let is_expected = db.engine.is_some() && !db.node.peers.contains(&address);
             result.err().filter(|_| !is_expected).map(|error| format!("node {address}: {error}"))
         };
         if let Ok(Some(text)) = self.store.of(Class::Peers).run(end).await {
@@ -229,7 +229,7 @@ impl Peers {
     fn complain(&self, text: String) {
         let mut complaints = self.complaints.lock().unwrap_or_else(PoisonError::into_inner);
         complaints.retain(|_, at| at.elapsed() < QUIET);
-        if complaints.len() >= MOST_COMPLAINTS {
+        if complaints.len() >= MAX_LOGGED_ERRORS {
             return;
         }
         complaints.entry(text).or_insert_with_key(|text| {
@@ -290,13 +290,13 @@ impl Peers {
             }
             _ => {}
         }
-        let (frames, mut waiting) = mpsc::channel::<Vec<u8>>(MOST_FRAMES);
+        let (frames, mut waiting) = mpsc::channel::<Vec<u8>>(MAX_FRAMES);
         let connection = Connection { id, terms, name: name.clone(), is_incoming, frames };
         // The options may name this node itself, by another address.
         let connected = if id == self.id { None } else { store.connected(connection).await? };
         // This comes after the connection, so that the node counts at every moment.
         if !is_incoming && called != *name {
-            _ = store.run(move |server| server.found_alias(&called, id)).await;
+            _ = store.run(move |db| db.found_alias(&called, id)).await;
         }
         let Some((connection, store)) = connected else { return Ok(()) };
         info!(peer = %name, %id, "peer connected");
@@ -348,13 +348,13 @@ impl Peers {
         output: &mut Half<impl AsyncWrite + Unpin>,
     ) -> Option<(NodeId, [Term; 2])> {
         let store = self.store.of(Class::Peers);
-        let original = store.run(|server| server.node.identity.original.map(|id| id.0)).await.ok()?;
+        let original = store.run(|db| db.node.identity.original.map(|id| id.0)).await.ok()?;
         output.write(&(self.id.0, original).encode()).await.ok()?;
         let (id, original) = <(u64, Option<u64>)>::decode(&input.read().await.ok()?).ok()?;
         let id = NodeId(id);
-        let terms = move |server: &mut Server| {
-            original.into_iter().for_each(|original| server.check_copy(id, NodeId(original), &address));
-            (server.keys.term(server.id()).0, server.keys.term(id).0)
+        let terms = move |db: &mut Db| {
+            original.into_iter().for_each(|original| db.check_copy(id, NodeId(original), &address));
+            (db.keys.term(db.id()).0, db.keys.term(id).0)
         };
         output.write(&store.run(terms).await.ok()?.encode()).await.ok()?;
         let (theirs, ours) = <(u32, u32)>::decode(&input.read().await.ok()?).ok()?;
@@ -441,7 +441,7 @@ impl<S> Half<S> {
 
 impl<S: AsyncRead + Unpin> Half<S> {
     async fn read(&mut self) -> io::Result<Vec<u8>> {
-        let frame = read_frame(&mut self.stream, MOST_BYTES).await?;
+        let frame = read_frame(&mut self.stream, MAX_FRAME_BYTES).await?;
         let Some(keys) = &self.keys else { return Ok(frame) };
         let mut text = vec![0; frame.len()];
         let len = keys.read_message(self.count, &frame, &mut text).map_err(io::Error::other)?;

@@ -23,8 +23,8 @@ use crate::cluster::expiry::rounds::Periods;
 use crate::cluster::membership;
 use crate::config::{Address, Serve};
 use crate::db::Node;
-use crate::db::handle::{Class, Store};
-use crate::jetstream::Places;
+use crate::db::handle::{Class, Handle};
+use crate::jetstream::ShardCache;
 use crate::keyspace::entry;
 use crate::keyspace::sharding::Sharding;
 use crate::peers::Peers;
@@ -35,7 +35,7 @@ use crate::tls::Tls;
 use crate::{jetstream, peers};
 
 /// The largest size of a key, in bytes.
-pub(crate) const LONGEST_KEY: usize = 1 << 10;
+pub(crate) const MAX_KEY_BYTES: usize = 1 << 10;
 
 /// Runs a node until the process is told to stop.
 pub(crate) fn serve(options: Serve) -> Result<(), String> {
@@ -55,7 +55,7 @@ async fn run(options: Serve) -> Result<(), String> {
 pub(crate) struct Running {
     pub(crate) name: Address,
     pub(crate) data: PathBuf,
-    store: Store,
+    store: Handle,
     stopped: Stopped,
     /// The tasks that serve HTTP and connect to the other nodes.
     tasks: JoinSet<()>,
@@ -75,7 +75,7 @@ impl Running {
         tasks.spawn(peers.clone().catch_up());
         let has_password = password.is_some();
         let routes = http::routes(http::Node::new(peers, others, password, None));
-        tasks.spawn(http::serve(listener, routes, tls, http::MOST_CONNECTIONS, has_password));
+        tasks.spawn(http::serve(listener, routes, tls, http::MAX_CONNECTIONS, has_password));
         Ok(Running { name, data, store, stopped, tasks })
     }
 
@@ -132,8 +132,8 @@ pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Resu
         .map(|servers| jetstream::Thread::connect(servers, options, sharding))
         .transpose()?;
     let sharding = thread.as_ref().map(|thread| thread.sharding).or(sharding);
-    if let Some(sharding) = sharding.filter(|sharding| !is_lazy && sharding.count() > Sharding::MOST_LINKED) {
-        let most = Sharding::MOST_LINKED;
+    if let Some(sharding) = sharding.filter(|sharding| !is_lazy && sharding.count() > Sharding::MAX_LINKED) {
+        let most = Sharding::MAX_LINKED;
         return Err(format!(
             "{sharding} shards: more than {most} need --nats, and no addresses of other nodes"
         ));
@@ -148,7 +148,7 @@ pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Resu
     let (shards, millis) = (keys.sharding.count(), begun.elapsed().as_millis() as u64);
     info!(data = %data.display(), shards, keys = keys.len(), millis, "recovered");
     let (engine, start) =
-        thread.map(|thread| (Places::new(thread.orders, &mut keys, disk.shards()), thread.start)).unzip();
+        thread.map(|thread| (ShardCache::new(thread.orders, &mut keys, disk.shards()), thread.start)).unzip();
     if !others.is_empty() || engine.is_some() || keys.has_list() {
         // Other nodes may have events that this disk has lost. A node without others would only
         // take new ids at each start.

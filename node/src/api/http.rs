@@ -49,26 +49,26 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Duration, Instant, timeout, timeout_at};
 
 use self::accept::Spare;
-pub(crate) use self::accept::{MOST_CONNECTIONS, NEEDS_TLS, serve};
-pub(crate) use self::error::Problem;
-use self::request_parts::Asked;
-use self::session_token::Seen;
+pub(crate) use self::accept::{MAX_CONNECTIONS, NEEDS_TLS, serve};
+pub(crate) use self::error::ApiError;
+use self::request_parts::RequestParts;
+use self::session_token::SessionToken;
 
 use crate::cli::demo::Demo;
 use crate::cluster::catch_up::{BEHIND, HOLD_TIMEOUT};
-use crate::cluster::quorum::{BUSY, Level, MOST_WAITING};
+use crate::cluster::quorum::{BUSY, Consistency, MAX_WAITING};
 use crate::config::Address;
-use crate::db::Server;
-use crate::db::handle::{Class, Store};
-use crate::jetstream::Hold;
+use crate::db::Db;
+use crate::db::handle::{Class, Handle};
+use crate::jetstream::ShardPin;
 use crate::keyspace::sharding::Sharding;
 use crate::peers::strangers::Visitor;
 use crate::peers::{PATH, PROTOCOL, Peers};
 
 /// The shortest wait for shards. Even open ones take a turn of the thread with the data.
-const LEAST_OPENING: Duration = Duration::from_secs(1);
+const MIN_OPEN_TIMEOUT: Duration = Duration::from_secs(1);
 
-type Answer = Result<Response, Problem>;
+type Answer = Result<Response, ApiError>;
 
 /// The node behind the interface.
 #[derive(Clone)]
@@ -121,7 +121,7 @@ impl Node {
             others,
             password,
             sharding,
-            waiting: Semaphore::new(MOST_WAITING),
+            waiting: Semaphore::new(MAX_WAITING),
             answers: Default::default(),
             demo,
             authentic: Mutex::default(),
@@ -134,7 +134,7 @@ impl Node {
         self.peers.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    pub(crate) fn store(&self) -> Store {
+    pub(crate) fn store(&self) -> Handle {
         self.peers().store
     }
 
@@ -143,13 +143,13 @@ impl Node {
         self.sharding.of(key)
     }
 
-    fn admin(&self) -> Store {
+    fn admin(&self) -> Handle {
         self.store().of(Class::Admin)
     }
 
     /// Takes a place for a request that waits for other nodes.
-    fn may_wait(&self) -> Result<SemaphorePermit<'_>, Problem> {
-        self.waiting.try_acquire().map_err(|_| Problem::busy(BUSY))
+    fn may_wait(&self) -> Result<SemaphorePermit<'_>, ApiError> {
+        self.waiting.try_acquire().map_err(|_| ApiError::busy(BUSY))
     }
 
     pub(crate) fn demo(&self) -> Option<&Demo> {
@@ -166,11 +166,11 @@ impl Node {
     /// token includes what the client has seen now in the given shards.
     async fn run<R: Send + 'static>(
         &self,
-        asked: &Asked,
+        asked: &RequestParts,
         shards: &[usize],
-        work: impl FnOnce(&mut Server) -> R + Send + 'static,
-    ) -> Result<(R, Seen), Problem> {
-        let _place = (asked.level != Level::One).then(|| self.may_wait()).transpose()?;
+        work: impl FnOnce(&mut Db) -> R + Send + 'static,
+    ) -> Result<(R, SessionToken), ApiError> {
+        let _place = (asked.level != Consistency::One).then(|| self.may_wait()).transpose()?;
         let _hold = self.open(asked, shards).await?;
         self.agree(asked, shards, false).await?;
         let done = self.run_here(asked, shards, work).await?;
@@ -182,12 +182,18 @@ impl Node {
     }
 
     /// Opens shards. The wait has a limit of its own, unless the client names one.
-    async fn open(&self, asked: &Asked, shards: &[usize]) -> Result<Hold, Problem> {
-        let patience = asked.params.timeout_ms.map_or(Duration::MAX, |_| asked.patience.max(LEAST_OPENING));
-        let hold = timeout(patience, self.store().open(shards)).await;
+    async fn open(&self, asked: &RequestParts, shards: &[usize]) -> Result<ShardPin, ApiError> {
+        let max_wait =
+            asked.params.timeout_ms.map_or(Duration::MAX, |_| asked.max_wait.max(MIN_OPEN_TIMEOUT));
+        let hold = timeout(max_wait, self.store().open(shards)).await;
         hold.unwrap_or_else(|_| Err("the shard is still being opened".into())).map_err(|problem| {
             let message = format!("nothing was done: {problem}");
-            Problem::new(StatusCode::SERVICE_UNAVAILABLE, "closed", message, "try again, or ask another node")
+            ApiError::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "closed",
+                message,
+                "try again, or ask another node",
+            )
         })
     }
 
@@ -199,15 +205,15 @@ impl Node {
 
     /// Waits until enough nodes have reported their versions of some shards, or have confirmed that
     /// the write is on their disks.
-    async fn agree(&self, asked: &Asked, shards: &[usize], is_written: bool) -> Result<(), Problem> {
+    async fn agree(&self, asked: &RequestParts, shards: &[usize], is_written: bool) -> Result<(), ApiError> {
         // The default asks no other node, so it also works on a node that is alone.
-        if asked.level == Level::One {
+        if asked.level == Consistency::One {
             return Ok(());
         }
-        let millis = u64::try_from(asked.patience.as_millis()).unwrap_or(u64::MAX);
+        let millis = u64::try_from(asked.max_wait.as_millis()).unwrap_or(u64::MAX);
         let level = asked.level;
-        if let Err(problem) = self.store().run(move |server| server.offers(level)).await? {
-            return Err(Problem::bad("wrong_parameter", problem, "ask with `?consistency=quorum`"));
+        if let Err(problem) = self.store().run(move |db| db.offers(level)).await? {
+            return Err(ApiError::bad("wrong_parameter", problem, "ask with `?consistency=quorum`"));
         }
         let outcome = self.store().agree(shards.to_vec(), asked.level, is_written, millis).await?;
         if outcome.is_enough {
@@ -221,28 +227,28 @@ impl Node {
                 "start the missing nodes, or ask with `?consistency=one`",
             )
         };
-        Err(Problem::new(StatusCode::GATEWAY_TIMEOUT, "no_quorum", message, help))
+        Err(ApiError::new(StatusCode::GATEWAY_TIMEOUT, "no_quorum", message, help))
     }
 
     /// Runs `work` on the data once this node has everything that the client has seen.
     async fn run_here<R: Send + 'static>(
         &self,
-        asked: &Asked,
+        asked: &RequestParts,
         shards: &[usize],
-        work: impl FnOnce(&mut Server) -> R + Send + 'static,
-    ) -> Result<(R, Seen), Problem> {
+        work: impl FnOnce(&mut Db) -> R + Send + 'static,
+    ) -> Result<(R, SessionToken), ApiError> {
         let (begun, hold) = (Instant::now(), Duration::from_millis(HOLD_TIMEOUT));
         let (mut work, mut seen) = (work, asked.seen.clone());
         loop {
             let (shards, requests) = (shards.to_vec(), asked.requests.clone());
-            let attempt = move |server: &mut Server| {
+            let attempt = move |db: &mut Db| {
                 let delay = match () {
                     // The node ends this wait by itself.
-                    () if server.catch_up.is_starting => Some((Some(2 * hold), "this node is starting")),
-                    () if requests.iter().any(|request| request.would_reset(server)) => {
+                    () if db.catch_up.is_starting => Some((Some(2 * hold), "this node is starting")),
+                    () if requests.iter().any(|request| request.would_reset(db)) => {
                         Some((Some(hold), BEHIND.trim_start_matches("TRYAGAIN ")))
                     }
-                    () if !seen.is_met(server, &shards) => {
+                    () if !seen.is_met(db, &shards) => {
                         Some((None, "this node has not received yet what the Rejoin-Token stands for"))
                     }
                     () => None,
@@ -251,14 +257,14 @@ impl Node {
                 // write. The receiver is created in the same turn as the check, so no write is
                 // missed.
                 if let Some(delay) = delay {
-                    return Err((work, seen, server.news.subscribe(), delay));
+                    return Err((work, seen, db.changed.subscribe(), delay));
                 }
-                let value = work(server);
+                let value = work(db);
                 // The token must include the events that `work` has just added.
-                seen.touch(server, &shards);
+                seen.touch(db, &shards);
                 Ok((value, seen))
             };
-            let (mut news, (limit, reason)) = match self.store().run(attempt).await? {
+            let (mut changed, (limit, reason)) = match self.store().run(attempt).await? {
                 Ok(done) => return Ok(done),
                 Err(later) => {
                     (work, seen) = (later.0, later.1);
@@ -266,10 +272,10 @@ impl Node {
                 }
             };
             // A request at another level has its place already.
-            let _place = (asked.level == Level::One).then(|| self.may_wait()).transpose()?;
+            let _place = (asked.level == Consistency::One).then(|| self.may_wait()).transpose()?;
             // Any write wakes this task. The token is then checked again.
-            if timeout_at(begun + limit.unwrap_or(asked.patience), news.changed()).await.is_err() {
-                return Err(Problem::new(
+            if timeout_at(begun + limit.unwrap_or(asked.max_wait), changed.changed()).await.is_err() {
+                return Err(ApiError::new(
                     StatusCode::SERVICE_UNAVAILABLE,
                     "behind",
                     reason,
@@ -366,8 +372,8 @@ pub(crate) fn routes(node: Node) -> Router {
         router = router.route("/v1/demo", on(MethodFilter::POST, crate::cli::demo::control));
     }
     router
-        .fallback(async || Problem::no_such_address())
-        .method_not_allowed_fallback(async || Problem::wrong_method("a method that /openapi.json lists"))
+        .fallback(async || ApiError::no_such_address())
+        .method_not_allowed_fallback(async || ApiError::wrong_method("a method that /openapi.json lists"))
         .layer(from_fn_with_state(node.clone(), shed))
         .layer(from_fn_with_state(node.clone(), guard::guard))
         // The last layer runs first, so refused requests are counted as well.
@@ -387,10 +393,10 @@ async fn shed(State(node): State<Node>, request: Request, next: Next) -> Answer 
     };
     if matches!(class, Some(Class::Clients)) && request.extensions().get::<Spare>().is_some() {
         let (status, help) = (StatusCode::SERVICE_UNAVAILABLE, "close some, or ask another node");
-        return Err(Problem::new(status, "busy", "too many connections", help));
+        return Err(ApiError::new(status, "busy", "too many connections", help));
     }
     if class.is_some_and(|class| node.store().of(class).is_full()) {
-        return Err(Problem::busy("too many requests wait for this node"));
+        return Err(ApiError::busy("too many requests wait for this node"));
     }
     Ok(next.run(request).await)
 }
@@ -441,13 +447,13 @@ async fn link(
     if request.headers().get(UPGRADE).is_none_or(|protocol| protocol != PROTOCOL) {
         let message = "this address is for other nodes";
         let help = "GET /openapi.json lists the others";
-        return Problem::new(StatusCode::UPGRADE_REQUIRED, "only_nodes", message, help).into_response();
+        return ApiError::new(StatusCode::UPGRADE_REQUIRED, "only_nodes", message, help).into_response();
     }
     if node.store().is_lazy {
         let message = "this node has only some shards in memory, so it cannot be linked";
         let help =
             "give the other node --nats instead of this address, or give this node the addresses of others";
-        return Problem::new(StatusCode::CONFLICT, "no_links", message, help).into_response();
+        return ApiError::new(StatusCode::CONFLICT, "no_links", message, help).into_response();
     }
     let upgrade = hyper::upgrade::on(&mut request);
     // The connection is free for frames only after this answer was sent.

@@ -31,20 +31,20 @@ use mio::{Interest, Registry, Token};
 use self::client::{Client, Clients, Session, Step};
 use self::commands::Call;
 pub(crate) use self::commands::would_reset;
-use self::consistency::must_hear;
+use self::consistency::must_postpone;
 pub(crate) use self::inside::{is_read, may_run, quoted, quoted_len, run};
 use self::parser::Reader;
 use self::reply::Reply;
 use self::stream::Stream;
-use crate::db::Server;
+use crate::db::Db;
 use crate::db::budget;
 use crate::peers::strangers::{self, Strangers};
 use crate::tls::Tls;
 
 /// The most bytes that are read from a client in one turn.
-const MOST_INPUT: usize = 1 << 20;
+const MAX_INPUT_BYTES: usize = 1 << 20;
 /// The size of an unsent reply, in bytes, from which on the client's next requests wait.
-const MOST_OUTPUT: usize = 1 << 20;
+const MAX_OUTPUT_BYTES: usize = 1 << 20;
 /// The same two limits for a client that has not sent the password.
 const MAX_STRANGER_BYTES: usize = 2 << 10;
 /// The time for which a client may read nothing of a large reply while others need the memory.
@@ -57,7 +57,7 @@ const TURN: Duration = Duration::from_millis(20);
 /// The default timeout for the answers of other nodes, in milliseconds.
 const PATIENCE: u64 = 2_000;
 /// The most clients at the same time.
-const MOST_CLIENTS: usize = 10_000;
+const MAX_CLIENTS: usize = 10_000;
 
 /// The connections of all clients.
 pub(crate) struct Connections {
@@ -102,13 +102,13 @@ impl Connections {
     }
 
     /// Accepts the clients that wait for a connection.
-    pub(crate) fn accept(&mut self, registry: &Registry, server: &mut Server) {
+    pub(crate) fn accept(&mut self, registry: &Registry, db: &mut Db) {
         self.has_backlog = false;
         for _ in 0..strangers::MAX_BURST {
             // This fails while too many files are open. The next tick tries again.
             let Ok((mut stream, address)) = self.listener.accept() else { return };
             // Redis answers with the same error.
-            if self.clients.len() >= MOST_CLIENTS {
+            if self.clients.len() >= MAX_CLIENTS {
                 _ = stream.write(b"-ERR max number of clients reached\r\n");
                 continue;
             }
@@ -124,19 +124,19 @@ impl Connections {
                 self.clients.free(slot);
                 continue;
             };
-            let now = server.keys.now;
+            let now = db.keys.now;
             let session = Session {
                 id: self.next_id,
                 slot,
                 address: address.to_string(),
                 times: [now; 2],
-                is_known: server.node.password.is_none(),
-                patience: PATIENCE,
+                is_known: db.node.password.is_none(),
+                max_wait: PATIENCE,
                 ..Session::default()
             };
             let stranger = (!session.is_known).then(|| (slot, session.id, Instant::now()));
             self.next_id += 1;
-            server.stats.connections += 1;
+            db.stats.connections += 1;
             self.clients.put(Box::new(Client::new(stream, session)));
             self.unfinished.push(slot);
             if let Some(stranger) = stranger
@@ -176,7 +176,7 @@ impl Connections {
     }
 
     /// Handles an event of a client.
-    pub(crate) fn handle(&mut self, event: &Event, server: &mut Server) {
+    pub(crate) fn handle(&mut self, event: &Event, db: &mut Db) {
         let slot = event.token().0 - self.first;
         if event.is_writable() {
             // The rest of an answer can be sent now.
@@ -190,21 +190,21 @@ impl Connections {
             self.clients.put(client);
         }
         if event.is_readable() || event.is_read_closed() {
-            self.serve(slot, server);
+            self.serve(slot, db);
         }
     }
 
     /// Continues with the clients whose turn has ended before all of their requests were carried
     /// out.
-    pub(crate) fn go_on(&mut self, registry: &Registry, server: &mut Server) {
+    pub(crate) fn resume(&mut self, registry: &Registry, db: &mut Db) {
         if self.has_backlog {
-            self.accept(registry, server);
+            self.accept(registry, db);
         }
         let mut slots = std::mem::take(&mut self.unfinished);
         // A client may be in the list several times, but has one turn.
         slots.sort_unstable();
         slots.dedup();
-        slots.into_iter().for_each(|slot| self.serve(slot, server));
+        slots.into_iter().for_each(|slot| self.serve(slot, db));
     }
 
     /// Returns true if some client has requests left, so the thread must not wait for events.
@@ -213,21 +213,24 @@ impl Connections {
     }
 
     /// Reads and carries out the requests of a client.
-    fn serve(&mut self, slot: usize, server: &mut Server) {
+    fn serve(&mut self, slot: usize, db: &mut Db) {
         let Some(mut client) = self.clients.take(slot) else { return };
         // Events are not repeated. Until a read finds nothing more, bytes may have arrived.
         client.has_input = true;
         // Reading continues while a client waits for a key. Otherwise the end of its connection
         // would not be noticed.
         let is_waiting = client.session.waiting.is_some();
-        // A single request may be larger than `MOST_INPUT`, and is complete only if reading
+        // A single request may be larger than `MAX_INPUT_BYTES`, and is complete only if reading
         // continues.
-        if client.reader.input.len() < client.session.limit(MOST_INPUT) || !client.has_request || is_waiting {
+        if client.reader.input.len() < client.session.limit(MAX_INPUT_BYTES)
+            || !client.has_request
+            || is_waiting
+        {
             self.read(&mut client);
             client.session.is_over |= is_waiting && client.reader.input.len() > TOO_MUCH;
         }
-        client.session.times[1] = server.keys.now;
-        client.has_request = self.carry_out(&mut client, server);
+        client.session.times[1] = db.keys.now;
+        client.has_request = self.execute(&mut client, db);
         // These waits may have no timeout, and end with the connection.
         let is_blocked = client.session.waiting.is_some() || matches!(client.session.step, Some(Step::Wait));
         let is_done = !client.has_input && !client.has_request || is_blocked;
@@ -236,7 +239,7 @@ impl Connections {
         // A client with a full reply or an open step continues when that ends. In `unfinished`, it
         // would keep the thread from sleeping.
         let has_room =
-            client.reply.has_room(client.session.limit(MOST_OUTPUT)) && client.session.step.is_none();
+            client.reply.has_room(client.session.limit(MAX_OUTPUT_BYTES)) && client.session.step.is_none();
         if client.has_input && has_room && !client.session.is_over {
             self.unfinished.push(slot);
         }
@@ -244,11 +247,11 @@ impl Connections {
         self.clients.put(client);
         // The clients that wait are served before the next client, which could take the new members
         // otherwise.
-        server.serve_waiting(&mut self.clients);
+        db.serve_waiting(&mut self.clients);
     }
 
     fn read(&mut self, client: &mut Client) {
-        let (mut count, max_bytes) = (0, client.session.limit(MOST_INPUT));
+        let (mut count, max_bytes) = (0, client.session.limit(MAX_INPUT_BYTES));
         let len = self.buffer.len().min(max_bytes);
         while count < max_bytes {
             match client.stream.read(&mut self.buffer[..len]) {
@@ -273,15 +276,15 @@ impl Connections {
 
     /// Carries out the requests that have arrived. Returns true if more of them may be in the
     /// input.
-    fn carry_out(&mut self, client: &mut Client, server: &mut Server) -> bool {
+    fn execute(&mut self, client: &mut Client, db: &mut Db) -> bool {
         let Client { reader, session, reply, .. } = client;
-        let (mut has_more, begun) = (true, server.slow.begin());
+        let (mut has_more, begun) = (true, db.slow.begin());
         let mut count = 0_u32;
-        while !session.is_over && !session.must_wait() && reply.has_room(session.limit(MOST_OUTPUT)) {
+        while !session.is_over && !session.must_wait() && reply.has_room(session.limit(MAX_OUTPUT_BYTES)) {
             // Reading the clock takes time as well, so it is read for every fourth request.
             count += 1;
-            if count.is_multiple_of(4) && server.slow.begin() - begun > TURN
-                || count > 1 && server.usage.is_congested()
+            if count.is_multiple_of(4) && db.slow.begin() - begun > TURN
+                || count > 1 && db.usage.is_congested()
             {
                 break;
             }
@@ -302,11 +305,11 @@ impl Connections {
             if args.is_empty() {
                 continue;
             }
-            if must_hear(server, session, reply, &args) {
+            if must_postpone(db, session, reply, &args) {
                 continue;
             }
             let before = reply.bytes.len();
-            commands::run(&mut Call { server, others: &mut self.clients, session, reply, args: &args });
+            commands::run(&mut Call { db, others: &mut self.clients, session, reply, args: &args });
             session.silence(reply, before);
         }
         // This moves the rest of the input, so it is done once for all requests of the turn.
@@ -319,15 +322,15 @@ impl Connections {
     }
 
     /// Ends the waits whose timeout has passed. Returns the next timeout.
-    pub(crate) fn end_waits(&mut self, server: &mut Server) -> Option<u64> {
-        server.end_waits(&mut self.clients)
+    pub(crate) fn end_waits(&mut self, db: &mut Db) -> Option<u64> {
+        db.end_waits(&mut self.clients)
     }
 
     /// Serves the clients that wait for keys to which others have written.
-    pub(crate) fn serve_waiting(&mut self, server: &mut Server) {
-        server.serve_waiting(&mut self.clients);
+    pub(crate) fn serve_waiting(&mut self, db: &mut Db) {
+        db.serve_waiting(&mut self.clients);
         // No request is being carried out, so this session belongs to no client.
-        server.deliver(
+        db.deliver(
             &mut self.clients,
             &Session { slot: usize::MAX, ..Session::default() },
             &mut Reply::default(),
@@ -336,7 +339,7 @@ impl Connections {
 
     /// Sends the answers of this turn. If the disk has a problem, clients that have written get an
     /// error and are disconnected, because part of their requests may be stored later.
-    pub(crate) fn answer(&mut self, problem: Option<&str>, registry: &Registry, server: &mut Server) {
+    pub(crate) fn answer(&mut self, problem: Option<&str>, registry: &Registry, db: &mut Db) {
         while let Some(slot) = self.clients.replied.pop() {
             let Some(mut client) = self.clients.take(slot) else { continue };
             if std::mem::take(&mut client.session.has_written)
@@ -353,7 +356,7 @@ impl Connections {
             // Answers stop by themselves when they are not read, and messages do not.
             let gets_messages = || {
                 client.session.subscriptions() + client.session.shard_channels.len() > 0
-                    || server.channels.monitors.contains(&slot)
+                    || db.channels.monitors.contains(&slot)
             };
             // If a message did not fit, the reply is incomplete, and the client could not read on.
             let is_lost = client.is_broken
@@ -363,7 +366,7 @@ impl Connections {
             if client.session.is_over && !is_stalled || is_lost {
                 client.stream.close();
                 _ = registry.deregister(&mut client.stream.socket);
-                server.forget(&mut client.session);
+                db.forget(&mut client.session);
                 self.clients.free(slot);
                 continue;
             }

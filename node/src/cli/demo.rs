@@ -26,7 +26,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::api::http::{MOST_CONNECTIONS, Node, Problem, routes, serve};
+use crate::api::http::{ApiError, MAX_CONNECTIONS, Node, routes, serve};
 use crate::cli::sim::stage::line;
 use crate::config::{Address, Serve};
 use crate::server::event_loop::Stopped;
@@ -145,7 +145,7 @@ impl Demo {
         }
         for (listener, member) in listeners.into_iter().zip(demo.members()) {
             let tls = member.node.peers().tls;
-            tokio::spawn(serve(listener, routes(member.node.clone()), tls, MOST_CONNECTIONS, false));
+            tokio::spawn(serve(listener, routes(member.node.clone()), tls, MAX_CONNECTIONS, false));
         }
         for one in 0..NODES {
             // One connection carries both directions.
@@ -252,16 +252,16 @@ impl Demo {
 pub(crate) async fn control(
     State(node): State<Node>,
     control: Result<Json<Control>, JsonRejection>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ApiError> {
     let form = |message: String| {
-        Problem::bad(
+        ApiError::bad(
             "wrong_form",
             message,
             "such as {\"cut\": [\"localhost:5000\", \"localhost:5001\"]}, or \"heal\"",
         )
     };
     let Json(control) = control.map_err(|error| form(error.body_text()))?;
-    let Some(demo) = node.demo() else { return Err(Problem::no_such_address()) };
+    let Some(demo) = node.demo() else { return Err(ApiError::no_such_address()) };
     let place = |name: &str| demo.place(name).ok_or_else(|| form(format!("there is no node {name}")));
     let done = match &control {
         Control::Cut([one, other]) | Control::Mend([one, other]) => {
@@ -275,7 +275,7 @@ pub(crate) async fn control(
         Control::Start(name) => demo.start_again(place(name)?).await,
         Control::Heal => demo.heal().await,
     };
-    done.map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "failed", error, "try again"))?;
+    done.map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "failed", error, "try again"))?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 

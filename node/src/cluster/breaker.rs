@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use tracing::{info, warn};
 
-use crate::db::Server;
+use crate::db::Db;
 use crate::storage::identity::NodeId;
 
 /// The time without an answer after which a breaker opens. Requests outlast a quick restart.
@@ -24,7 +24,7 @@ pub(crate) const GRACE: Duration = Duration::from_secs(3);
 /// The first pause before the next attempt to connect, and the longest one.
 const PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(4)];
 /// The most attempts at the same time. The addresses come from other nodes.
-const MOST_ATTEMPTS: usize = 256;
+const MAX_ATTEMPTS: usize = 256;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
@@ -109,7 +109,7 @@ impl Breaker {
     }
 }
 
-impl Server {
+impl Db {
     pub(crate) fn breaker(&self, address: &str) -> State {
         self.breakers.get(address).map_or(State::Closed, Breaker::state)
     }
@@ -145,7 +145,7 @@ impl Server {
     /// Returns the addresses to connect to now. Without `discovers`, they are among the options.
     pub(crate) fn poll_attempts(&mut self, discovers: bool) -> Vec<String> {
         let running = self.breakers.values().filter(|breaker| breaker.is_trying && !breaker.is_connected);
-        let room = MOST_ATTEMPTS.saturating_sub(running.count());
+        let room = MAX_ATTEMPTS.saturating_sub(running.count());
         let all = self.breakers.iter_mut().filter_map(|(address, breaker)| {
             let is_wanted = *address != self.node.name && (discovers || self.node.peers.contains(address));
             breaker.is_tried |= !is_wanted;

@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 use tracing::{error, info, warn};
 
 use self::roll_call::RollCall;
-use crate::db::Server;
+use crate::db::Db;
 use crate::storage::identity::NodeId;
 
 /// The longest time for which a request is held, in milliseconds.
@@ -43,7 +43,7 @@ pub(crate) struct CatchUp {
     pub(crate) held: Vec<(usize, u64)>,
 }
 
-impl Server {
+impl Db {
     /// Prepares the first iteration of the event loop.
     pub(crate) fn begin_catching_up(&mut self) {
         let has_others = !self.cluster.members.is_empty() || self.engine.is_some();
@@ -105,12 +105,12 @@ impl Server {
             if has_answers || self.expiry.uptime >= HOLD_TIMEOUT {
                 info!(has_answers, millis = self.expiry.uptime, "serving clients");
                 self.catch_up.is_starting = false;
-                self.news.send_replace(());
+                self.changed.send_replace(());
             }
         }
         if self.may_have_members(HOLD_TIMEOUT) {
             // Held requests check again.
-            self.news.send_replace(());
+            self.changed.send_replace(());
         }
         self.record_members();
         self.record_writers();
@@ -153,7 +153,7 @@ impl Server {
         self.node.identity.copy_writers = None;
         self.store_identity();
         self.ready.extend(self.awaited.keys().cloned());
-        self.news.send_replace(());
+        self.changed.send_replace(());
     }
 
     fn store_identity(&self) {

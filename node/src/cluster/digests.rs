@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use rejoin::Codec;
 use tracing::{error, info};
 
-use crate::db::Server;
+use crate::db::Db;
 use crate::keyspace::after;
 use crate::keyspace::entry::{Blob, Keys, View};
 use crate::storage::identity::NodeId;
@@ -92,7 +92,7 @@ impl Slice {
     }
 }
 
-impl Server {
+impl Db {
     /// Returns the probes of this second.
     pub(crate) fn poll_probes(&mut self) -> Vec<Probe> {
         let (Digests { next, pass_at, .. }, mut probes, mut items) = (&mut self.digests, Vec::new(), 0);

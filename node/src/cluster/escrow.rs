@@ -26,15 +26,15 @@ use std::collections::BTreeMap;
 use rejoin::{Rare, ReplicaId, Version};
 
 pub(crate) use self::heirs::Claim;
-use crate::db::Server;
-use crate::keyspace::Shards;
+use crate::db::Db;
+use crate::keyspace::Keyspace;
 use crate::keyspace::entry::decimal::integer;
 use crate::keyspace::entry::{Blob, set_field};
 use crate::storage::identity::NodeId;
 
 /// A request for rights, as it is sent to the other nodes: the counter, the number of missing
 /// rights, the holder that needs them, and the id and the address of its node.
-pub(crate) type Wish = (Blob, u64, ReplicaId, u64, String);
+pub(crate) type RightsRequest = (Blob, u64, ReplicaId, u64, String);
 
 const NOBODY: ReplicaId = ReplicaId::from_u128(0);
 
@@ -57,7 +57,7 @@ fn place(key: &[u8]) -> Vec<u8> {
     [b"=", key].concat()
 }
 
-impl Shards {
+impl Keyspace {
     /// Returns the accounts of a counter, with their totals.
     fn accounts(&self, key: &[u8]) -> BTreeMap<[ReplicaId; 2], i64> {
         let hash = self.cluster.get(&*place(key)).and_then(Rare::get).and_then(|entry| entry.view().hash());
@@ -87,7 +87,7 @@ impl Shards {
     }
 
     /// Copies the counters from the cluster's replica of a backup, without its list of members.
-    pub(crate) fn restore_counters(&mut self, backup: &Shards) {
+    pub(crate) fn restore_counters(&mut self, backup: &Keyspace) {
         for key in backup.cluster.iter().filter_map(|(name, _)| name.strip_prefix(b"=")) {
             for (holders, total) in backup.accounts(key) {
                 // The usual field would replace a later total if this node joined the old store.
@@ -98,7 +98,7 @@ impl Shards {
     }
 }
 
-impl Server {
+impl Db {
     pub(crate) fn stock(&self, key: &[u8]) -> Stock {
         let (own, mut count, mut here) = (self.own_holders(), 0, 0);
         for ([from, to], total) in self.keys.accounts(key) {
@@ -147,13 +147,13 @@ impl Server {
         // Otherwise no node has more rights, and asking would be in vain.
         if count > here {
             let missing = u64::try_from(missing).unwrap_or(n);
-            self.wishes.push((key.into(), missing, holder, self.id().0, self.node.name.clone()));
+            self.rights_requests.push((key.into(), missing, holder, self.id().0, self.node.name.clone()));
         }
         Err(format!("NOTENOUGH {count} are left, and this node may take {here} of them"))
     }
 
     /// Transfers a part of this node's rights to another one.
-    pub(crate) fn grant(&mut self, (key, missing, to, node, address): Wish) {
+    pub(crate) fn grant(&mut self, (key, missing, to, node, address): RightsRequest) {
         let holder = self.holder();
         let here = u64::try_from(self.stock(&key).here).unwrap_or_default();
         // Half of the rights, so that a node with many customers does not ask for each unit.
@@ -169,40 +169,40 @@ impl Server {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::membership::Standing;
+    use crate::cluster::membership::MemberState;
     use crate::db::Node;
     use crate::keyspace::sharding::Sharding;
 
     /// Returns one of `count` nodes that name each other in their options.
-    fn server(number: usize, count: usize) -> Server {
+    fn db(number: usize, count: usize) -> Db {
         let peers = (0..count).filter(|other| *other != number).map(|other| other.to_string()).collect();
         let mut node = Node { name: number.to_string(), peers, ..Node::default() };
         node.identity.id = NodeId(u64::MAX - number as u64);
-        let mut server = Server::new(Shards::new(Sharding::default()), node);
-        tick(&mut server);
-        server
+        let mut db = Db::new(Keyspace::new(Sharding::default()), node);
+        tick(&mut db);
+        db
     }
 
-    fn tick(server: &mut Server) {
-        server.read_list();
-        server.register();
-        server.pass_on_rights();
+    fn tick(db: &mut Db) {
+        db.read_list();
+        db.register();
+        db.pass_on_rights();
     }
 
-    fn send(servers: &mut [Server], from: usize, to: usize) {
+    fn send(servers: &mut [Db], from: usize, to: usize) {
         let state = servers[from].keys.cluster.state().clone();
         servers[to].keys.cluster.join(state);
         tick(&mut servers[to]);
     }
 
-    fn retire(server: &mut Server, nodes: &[(NodeId, String)]) {
+    fn retire(db: &mut Db, nodes: &[(NodeId, String)]) {
         for (id, address) in nodes {
-            server.release_address(address);
-            server.set_standing(*id, Standing::Retired);
+            db.release_address(address);
+            db.set_member_state(*id, MemberState::Retired);
         }
     }
 
-    fn meet(servers: &mut [Server]) {
+    fn meet(servers: &mut [Db]) {
         let count = servers.len();
         (0..6 * count * count).for_each(|n| send(servers, n % count, n / count % count));
     }
@@ -211,11 +211,10 @@ mod tests {
     fn copies_and_concurrent_retirements_neither_lose_nor_double_a_unit() {
         for seed in 0..30 {
             let mut rng = fastrand::Rng::with_seed(seed);
-            let mut servers: Vec<Server> = (0..4).map(|number| server(number, 4)).collect();
+            let mut servers: Vec<Db> = (0..4).map(|number| db(number, 4)).collect();
             meet(&mut servers);
-            servers.iter_mut().for_each(|server| _ = server.put(b"tea", 25));
-            let mut copies: Vec<_> =
-                servers.iter().map(|server| server.keys.cluster.state().clone()).collect();
+            servers.iter_mut().for_each(|db| _ = db.put(b"tea", 25));
+            let mut copies: Vec<_> = servers.iter().map(|db| db.keys.cluster.state().clone()).collect();
             let (mut left, mut lost) = (100, Vec::new());
             for _ in 0..150 {
                 let (at, other) = (rng.usize(..servers.len()), rng.usize(..servers.len()));
@@ -225,7 +224,7 @@ mod tests {
                     1 if at != other => {
                         send(&mut servers, at, other);
                         servers[other].keys.cluster.state().clone_into(&mut copies[other]);
-                        servers[at] = server(at, 4);
+                        servers[at] = db(at, 4);
                         servers[at].keys.cluster.join_ref(&copies[at]);
                         tick(&mut servers[at]);
                     }
@@ -233,33 +232,37 @@ mod tests {
                         let (gone, kept) = (servers.len() - 1, other % (servers.len() - 1));
                         send(&mut servers, gone, kept);
                         servers[kept].keys.cluster.state().clone_into(&mut copies[kept]);
-                        lost.extend(servers.pop().map(|server| (server.id(), server.node.name)));
+                        lost.extend(servers.pop().map(|db| (db.id(), db.node.name)));
                     }
                     3..6 => retire(&mut servers[at], &lost),
                     6..10 => {
                         let n = rng.u64(1..9);
                         left -= servers[at].take(b"tea", n).map_or(0, |_| i128::from(n));
-                        servers[at].wishes.pop().into_iter().for_each(|wish| servers[other].grant(wish));
+                        servers[at]
+                            .rights_requests
+                            .pop()
+                            .into_iter()
+                            .for_each(|rights_request| servers[other].grant(rights_request));
                     }
                     _ => send(&mut servers, at, other),
                 }
-                let rights: i128 = servers.iter().map(|server| server.stock(b"tea").here).sum();
+                let rights: i128 = servers.iter().map(|db| db.stock(b"tea").here).sum();
                 assert!(rights <= left, "seed {seed}: {rights} rights for {left} units");
             }
             retire(&mut servers[0], &lost);
             meet(&mut servers);
-            let rights: i128 = servers.iter().map(|server| server.stock(b"tea").here).sum();
+            let rights: i128 = servers.iter().map(|db| db.stock(b"tea").here).sum();
             assert_eq!((rights, servers[0].stock(b"tea").count), (left, left), "seed {seed}");
         }
     }
 
     #[test]
     fn a_restored_node_takes_nothing_from_the_store_that_it_joins() {
-        let mut servers = [server(0, 1), server(1, 1)];
+        let mut servers = [db(0, 1), db(1, 1)];
         let [old, restored] = &mut servers;
         old.put(b"tea", 10).and(old.take(b"tea", 1).or(Err(""))).unwrap();
         restored.node.peers.clear();
-        restored.keys = Shards::new(Sharding::default());
+        restored.keys = Keyspace::new(Sharding::default());
         restored.keys.now += 1_000;
         restored.keys.restore_counters(&old.keys);
         tick(restored);
@@ -268,18 +271,18 @@ mod tests {
         restored.node.peers.push("0".into());
         tick(restored);
         meet(&mut servers);
-        assert_eq!(servers.map(|server| server.stock(b"tea")), [6, 0].map(|here| Stock { count: 6, here }));
+        assert_eq!(servers.map(|db| db.stock(b"tea")), [6, 0].map(|here| Stock { count: 6, here }));
     }
 
     #[test]
     fn a_node_takes_what_it_has_rights_for_and_gets_more() {
-        let mut servers = [0, 1].map(|number| server(number, 2));
+        let mut servers = [0, 1].map(|number| db(number, 2));
         assert_eq!(servers[0].put(b"tea", 10), Ok(Stock { count: 10, here: 10 }));
         meet(&mut servers);
         let refused = servers[1].take(b"tea", 3).unwrap_err();
         assert_eq!(refused, "NOTENOUGH 10 are left, and this node may take 0 of them");
-        let wish = servers[1].wishes.pop().unwrap();
-        servers[0].grant(wish);
+        let rights_request = servers[1].rights_requests.pop().unwrap();
+        servers[0].grant(rights_request);
         meet(&mut servers);
         assert_eq!(servers[1].take(b"tea", 3), Ok(Stock { count: 7, here: 2 }));
         assert_eq!(servers[0].take(b"tea", 5), Ok(Stock { count: 5, here: 0 }));
@@ -289,11 +292,11 @@ mod tests {
 
     #[test]
     fn nobody_is_asked_for_units_that_do_not_exist() {
-        let mut server = server(0, 1);
-        assert!(server.take(b"tea", 1).is_err() && server.wishes.is_empty());
-        server.put(b"tea", 1).unwrap();
-        assert!(server.take(b"tea", 2).is_err() && server.wishes.is_empty());
-        assert!(server.put(b"tea", u64::MAX).is_err());
-        assert_eq!(server.stock(b"tea"), Stock { count: 1, here: 1 });
+        let mut db = db(0, 1);
+        assert!(db.take(b"tea", 1).is_err() && db.rights_requests.is_empty());
+        db.put(b"tea", 1).unwrap();
+        assert!(db.take(b"tea", 2).is_err() && db.rights_requests.is_empty());
+        assert!(db.put(b"tea", u64::MAX).is_err());
+        assert_eq!(db.stock(b"tea"), Stock { count: 1, here: 1 });
     }
 }

@@ -22,9 +22,9 @@ use tracing::{info, warn};
 
 use self::clock::{Clock, Reading};
 use self::rounds::{Periods, Permit, Rounds};
-use super::membership::Standing;
+use super::membership::MemberState;
 use super::quorum::Question;
-use crate::db::Server;
+use crate::db::Db;
 use crate::keyspace::expiry::Slot;
 use crate::storage::identity::NodeId;
 
@@ -84,7 +84,7 @@ impl Expiry {
         self.system_offset.wrapping_add(self.uptime)
     }
 
-    /// Returns true if the event loop must call [`Server::purge`] again at once.
+    /// Returns true if the event loop must call [`Db::purge`] again at once.
     pub(crate) fn is_purging(&self) -> bool {
         !self.purges.is_empty()
     }
@@ -96,7 +96,7 @@ impl Expiry {
     }
 }
 
-impl Server {
+impl Db {
     /// Sets the time from the monotonic clock.
     pub(crate) fn set_uptime(&mut self, uptime: u64) {
         (self.expiry.uptime, self.keys.now) = (uptime, self.expiry.clock.at(uptime));
@@ -152,7 +152,7 @@ impl Server {
     pub(crate) fn run_rounds(&mut self) {
         self.keys.advance_indexes();
         // A purge is a write, and a backup may be a stale copy of a store whose members are not known yet.
-        if self.standing() != Standing::Member || self.may_have_members(self.node.periods.grace) {
+        if self.member_state() != MemberState::Member || self.may_have_members(self.node.periods.grace) {
             self.expiry.purges.clear();
             self.expiry.rounds.clear();
             return;

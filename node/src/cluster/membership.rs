@@ -21,8 +21,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rejoin::{OrSet, Rare};
 
-use crate::db::Server;
-use crate::keyspace::Shards;
+use crate::db::Db;
+use crate::keyspace::Keyspace;
 use crate::keyspace::entry::Entry;
 use crate::keyspace::sharding::CLUSTER;
 use crate::storage::identity::NodeId;
@@ -38,19 +38,19 @@ const SHARED: &str = "shared";
 pub(crate) const WAY_BACK: &str = "start it with an empty data directory, or see `rejoin admit --help`";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum MemberState {
     Member,
     Retired,
     /// Admitted again. The node is a member, and takes writes once it has caught up.
     Returning,
 }
 
-impl Standing {
+impl MemberState {
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Standing::Member => "member",
-            Standing::Retired => "retired",
-            Standing::Returning => "returning",
+            MemberState::Member => "member",
+            MemberState::Retired => "retired",
+            MemberState::Returning => "returning",
         }
     }
 }
@@ -61,21 +61,21 @@ impl Standing {
 pub(crate) struct Term(pub(crate) u32);
 
 impl Term {
-    pub(crate) fn standing(self) -> Standing {
+    pub(crate) fn member_state(self) -> MemberState {
         match self.0 {
             // No term follows this one. A node could claim it, and never be retired.
-            u32::MAX => Standing::Retired,
-            term => [Standing::Member, Standing::Retired, Standing::Returning][term as usize % 3],
+            u32::MAX => MemberState::Retired,
+            term => [MemberState::Member, MemberState::Retired, MemberState::Returning][term as usize % 3],
         }
     }
 
     /// Returns the first term from this one on that has a standing.
-    fn next(self, standing: Standing) -> Term {
-        (self.0..=u32::MAX).map(Term).find(|term| term.standing() == standing).unwrap_or(self)
+    fn next(self, member_state: MemberState) -> Term {
+        (self.0..=u32::MAX).map(Term).find(|term| term.member_state() == member_state).unwrap_or(self)
     }
 }
 
-/// The list, as of the last call of [`Server::read_list`].
+/// The list, as of the last call of [`Db::read_list`].
 #[derive(Debug, Default)]
 pub(crate) struct Cluster {
     /// The other members, with their addresses.
@@ -88,7 +88,7 @@ pub(crate) struct Cluster {
     removed: BTreeSet<(NodeId, String)>,
 }
 
-impl Shards {
+impl Keyspace {
     /// Returns true if this data has belonged to one of several nodes.
     pub(crate) fn has_list(&self) -> bool {
         self.lines(NODES).next().is_some()
@@ -100,7 +100,7 @@ impl Shards {
     }
 
     /// Records whether the store of a backup has had several members. They may still be running.
-    pub(crate) fn restore_origin(&mut self, backup: &Shards) {
+    pub(crate) fn restore_origin(&mut self, backup: &Keyspace) {
         let is_shared = backup.is_from_shared_store() || backup.listed().count() > 1;
         self.set_line(BACKUP, SHARED, is_shared);
     }
@@ -116,7 +116,7 @@ impl Shards {
     }
 
     pub(crate) fn is_retired(&self, id: NodeId) -> bool {
-        self.term(id).standing() == Standing::Retired
+        self.term(id).member_state() == MemberState::Retired
     }
 
     pub(crate) fn lines(&self, set: &[u8]) -> impl Iterator<Item = &str> {
@@ -166,13 +166,13 @@ impl Shards {
     }
 }
 
-impl Server {
+impl Db {
     pub(crate) fn id(&self) -> NodeId {
         self.node.identity.id
     }
 
-    pub(crate) fn standing(&self) -> Standing {
-        self.cluster.term.standing()
+    pub(crate) fn member_state(&self) -> MemberState {
+        self.cluster.term.member_state()
     }
 
     /// Returns the addresses of the other members.
@@ -230,7 +230,7 @@ impl Server {
             }
             if id != me && !id.is_diskless() && !self.store_has_engine() {
                 // Counters will be settled without the replaced node, so its disk must not return unchecked.
-                self.set_standing(id, Standing::Retired);
+                self.set_member_state(id, MemberState::Retired);
             } else {
                 self.keys.set_line(MEMBERS, &format!("{id} {address}"), false);
                 if id == me {
@@ -252,7 +252,7 @@ impl Server {
     pub(crate) fn learn_term(&mut self, id: NodeId, term: Term) {
         let before = self.keys.term(id);
         if term > before {
-            if id == self.id() && term.standing() == Standing::Member {
+            if id == self.id() && term.member_state() == MemberState::Member {
                 // Since the retirement, another node may have inherited the rights of the present id.
                 self.keys.cluster.renew_at_next_write();
             }
@@ -262,8 +262,8 @@ impl Server {
         }
     }
 
-    pub(crate) fn set_standing(&mut self, id: NodeId, standing: Standing) {
-        self.learn_term(id, self.keys.term(id).next(standing));
+    pub(crate) fn set_member_state(&mut self, id: NodeId, member_state: MemberState) {
+        self.learn_term(id, self.keys.term(id).next(member_state));
     }
 
     /// Takes in the terms that a peer has reported in the handshake: its own, and that of this node.

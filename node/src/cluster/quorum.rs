@@ -16,17 +16,17 @@ use rejoin::Version;
 use tokio::sync::oneshot;
 
 use super::breaker::State;
-use crate::db::Server;
+use crate::db::Db;
 use crate::storage::identity::NodeId;
 
 /// The most requests that wait for other nodes. More of them are refused at once, so that a node that
 /// hangs does not tie up all connections of clients.
-pub(crate) const MOST_WAITING: usize = 1_024;
+pub(crate) const MAX_WAITING: usize = 1_024;
 pub(crate) const BUSY: &str = "too many requests wait for other nodes";
 
 /// The number of nodes that take part in a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Level {
+pub(crate) enum Consistency {
     /// This node alone.
     #[default]
     One,
@@ -35,12 +35,12 @@ pub(crate) enum Level {
     All,
 }
 
-impl Level {
+impl Consistency {
     pub(crate) fn named(name: &str) -> Option<Self> {
         match name.to_ascii_lowercase().as_str() {
-            "one" => Some(Level::One),
-            "quorum" => Some(Level::Quorum),
-            "all" => Some(Level::All),
+            "one" => Some(Consistency::One),
+            "quorum" => Some(Consistency::Quorum),
+            "all" => Some(Consistency::All),
             _ => None,
         }
     }
@@ -48,10 +48,10 @@ impl Level {
     /// Returns the number of other nodes that must answer, given the number of all nodes.
     fn others(self, nodes: usize) -> usize {
         match self {
-            Level::One => 0,
+            Consistency::One => 0,
             // With this node, that is more than half.
-            Level::Quorum => nodes / 2,
-            Level::All => nodes.saturating_sub(1),
+            Consistency::Quorum => nodes / 2,
+            Consistency::All => nodes.saturating_sub(1),
         }
     }
 }
@@ -60,13 +60,13 @@ impl Level {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wanted {
     /// The number follows the list of members, which a new node receives while the request waits.
-    Level(Level),
+    Level(Consistency),
     Nodes(usize),
 }
 
 /// A question to the other nodes, with their answers.
 #[derive(Debug)]
-pub(crate) struct Agreement {
+pub(crate) struct QuorumWait {
     /// The shards, each with the version that the others must have on the disk before they answer.
     /// It is empty if they are asked for their versions.
     shards: BTreeMap<usize, Version>,
@@ -124,8 +124,8 @@ impl std::fmt::Display for Outcome {
 
 /// The questions of this node to the others.
 #[derive(Debug, Default)]
-pub(crate) struct Agreements {
-    open: BTreeMap<u64, Agreement>,
+pub(crate) struct QuorumWaits {
+    open: BTreeMap<u64, QuorumWait>,
     /// The number of the next question.
     pub(crate) next: u64,
     /// The questions that the next turn examines. The others wait for an answer, or for a tick.
@@ -144,7 +144,7 @@ pub(crate) struct Question {
     pub(crate) version: Version,
 }
 
-impl Agreements {
+impl QuorumWaits {
     fn end(&mut self, asker: Asker, outcome: Outcome) {
         match asker {
             Asker::Client(slot, id) => self.ended.push((slot, id, outcome)),
@@ -165,7 +165,7 @@ impl Agreements {
 
     /// Returns true if new requests must be refused. A write that was made still gets confirmed.
     pub(crate) fn is_full(&self) -> bool {
-        self.len() >= MOST_WAITING
+        self.len() >= MAX_WAITING
     }
 
     /// Has the next turn examine all questions, and drops those whose client has left: `WAIT` may
@@ -179,7 +179,7 @@ impl Agreements {
     }
 }
 
-impl Agreement {
+impl QuorumWait {
     fn questions(&self, number: u64) -> impl Iterator<Item = Question> {
         self.shards.iter().map(move |(shard, version)| Question {
             number,
@@ -189,18 +189,18 @@ impl Agreement {
     }
 }
 
-impl Server {
+impl Db {
     /// Asks the other nodes for their versions of some shards, or, with a version that is not
     /// empty, whether they have it on the disk.
     pub(crate) fn ask(&mut self, shards: BTreeMap<usize, Version>, wanted: Wanted, until: u64, asker: Asker) {
-        let number = self.agreements.next;
-        self.agreements.next += 1;
-        let agreement = Agreement { shards, wanted, answers: BTreeMap::new(), until, asker };
+        let number = self.quorum_waits.next;
+        self.quorum_waits.next += 1;
+        let agreement = QuorumWait { shards, wanted, answers: BTreeMap::new(), until, asker };
         if self.needed(wanted) > 0 {
-            self.agreements.new.extend(agreement.questions(number));
+            self.quorum_waits.new.extend(agreement.questions(number));
         }
-        self.agreements.open.insert(number, agreement);
-        self.agreements.due.insert(number);
+        self.quorum_waits.open.insert(number, agreement);
+        self.quorum_waits.due.insert(number);
         self.ask_engine();
     }
 
@@ -212,17 +212,17 @@ impl Server {
     }
 
     /// Returns the number of other nodes that a level needs.
-    pub(crate) fn others(&self, level: Level) -> usize {
+    pub(crate) fn others(&self, level: Consistency) -> usize {
         match level {
             // The engine answers for a majority of its servers.
-            Level::Quorum if self.engine.is_some() => 1,
+            Consistency::Quorum if self.engine.is_some() => 1,
             _ => level.others(self.cluster.members.len() + 1),
         }
     }
 
     /// Fails if this node cannot offer a level.
-    pub(crate) fn offers(&self, level: Level) -> Result<(), &'static str> {
-        if level == Level::All && self.engine.is_some() {
+    pub(crate) fn offers(&self, level: Consistency) -> Result<(), &'static str> {
+        if level == Consistency::All && self.engine.is_some() {
             return Err(
                 "the level `all` needs links between all nodes, and these nodes share an engine: use `quorum`",
             );
@@ -243,20 +243,20 @@ impl Server {
         Question { number, shard, version }: Question,
     ) {
         // An answer may arrive after the timeout.
-        if let Some(agreement) = self.agreements.open.get_mut(&number) {
+        if let Some(agreement) = self.quorum_waits.open.get_mut(&number) {
             // A node that has connected again answers again, perhaps from another address, and
             // counts once.
             let (_, versions) = agreement.answers.entry(id).or_insert_with(|| (name.into(), BTreeMap::new()));
             versions.insert(shard, version);
-            self.agreements.due.insert(number);
+            self.quorum_waits.due.insert(number);
         }
     }
 
     /// Ends a question that cannot be answered.
     pub(crate) fn abandon(&mut self, number: u64, problem: String) {
-        if let Some(agreement) = self.agreements.open.remove(&number) {
+        if let Some(agreement) = self.quorum_waits.open.remove(&number) {
             let (answered, missing) = Default::default();
-            self.agreements.end(
+            self.quorum_waits.end(
                 agreement.asker,
                 Outcome { is_enough: false, answered, missing, problem: Some(problem) },
             );
@@ -274,9 +274,9 @@ impl Server {
 
     /// Ends the questions that have enough answers, that will get no more, or whose time is over. An
     /// answer counts once this node covers the version in it.
-    pub(crate) fn end_agreements(&mut self) {
-        for number in std::mem::take(&mut self.agreements.due) {
-            let Some(agreement) = self.agreements.open.get(&number) else { continue };
+    pub(crate) fn end_quorum_waits(&mut self) {
+        for number in std::mem::take(&mut self.quorum_waits.due) {
+            let Some(agreement) = self.quorum_waits.open.get(&number) else { continue };
             let is_here =
                 |(shard, version): (&usize, &Version)| self.keys.all[*shard].version().covers(version);
             // A node that has answered for some of the shards may lack the writes in the others.
@@ -293,15 +293,15 @@ impl Server {
             if !is_enough && !has_failed {
                 // Any turn may bring the missing events.
                 if !ahead.is_empty() {
-                    self.agreements.due.insert(number);
+                    self.quorum_waits.due.insert(number);
                 }
                 continue;
             }
-            let Some(agreement) = self.agreements.open.remove(&number) else { continue };
+            let Some(agreement) = self.quorum_waits.open.remove(&number) else { continue };
             let missing = self.nodes().difference(&answered).cloned().collect();
             let problem =
                 (self.engine.is_some() && !is_enough).then(|| "the engine has not answered in time".into());
-            self.agreements.end(agreement.asker, Outcome { is_enough, answered, missing, problem });
+            self.quorum_waits.end(agreement.asker, Outcome { is_enough, answered, missing, problem });
         }
     }
 }
@@ -312,9 +312,9 @@ mod tests {
 
     #[test]
     fn a_quorum_is_more_than_half() {
-        let others = |level: Level| (1..=5).map(|nodes| level.others(nodes)).collect::<Vec<_>>();
-        assert_eq!(others(Level::One), [0; 5]);
-        assert_eq!(others(Level::Quorum), [0, 1, 1, 2, 2]);
-        assert_eq!(others(Level::All), [0, 1, 2, 3, 4]);
+        let others = |level: Consistency| (1..=5).map(|nodes| level.others(nodes)).collect::<Vec<_>>();
+        assert_eq!(others(Consistency::One), [0; 5]);
+        assert_eq!(others(Consistency::Quorum), [0, 1, 1, 2, 2]);
+        assert_eq!(others(Consistency::All), [0, 1, 2, 3, 4]);
     }
 }

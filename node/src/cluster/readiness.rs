@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use rejoin::Version;
 use tracing::info;
 
-use crate::db::Server;
+use crate::db::Db;
 use crate::keyspace::sharding::CLUSTER;
 use crate::storage::identity::NodeId;
 
@@ -46,7 +46,7 @@ impl Readiness {
     }
 }
 
-impl Server {
+impl Db {
     /// Continues a join that was interrupted.
     pub(crate) fn resume_joining(&mut self) {
         self.readiness.is_joining = self.node.identity.is_joining;
@@ -85,7 +85,7 @@ impl Server {
     pub(crate) fn update_readiness(&mut self, has_reports: bool) {
         self.readiness.is_resuming =
             self.readiness.is_resuming && self.readiness.is_joining && self.knows_members();
-        let Server { readiness, keys, peers, cluster, .. } = self;
+        let Db { readiness, keys, peers, cluster, .. } = self;
         if !readiness.has_started {
             let is_reading = self.engine.as_ref().is_some_and(|places| places.is_reading_all());
             let is_connecting = self.breakers.values().any(|breaker| breaker.is_untried());

@@ -24,19 +24,19 @@ use tokio::sync::mpsc;
 
 use super::breaker::GRACE;
 use super::digests::Probe;
-use super::escrow::Wish;
+use super::escrow::RightsRequest;
 use super::expiry::clock::Reading;
 use super::expiry::rounds::MAX_OPEN;
 use super::membership::Term;
 use super::quorum::Question;
-use crate::db::{Message, Peer, Server};
+use crate::db::{Db, Message, Peer};
 use crate::keyspace::entry::{Blob, Keys};
 use crate::keyspace::sharding::CLUSTER;
 use crate::storage::identity::NodeId;
 
 /// The most frames that wait to be written to a connection. Links produce the next ones only when
 /// there is room.
-pub(crate) const MOST_FRAMES: usize = 64;
+pub(crate) const MAX_FRAMES: usize = 64;
 /// The first byte of a frame with a published message. Frames of links begin with the number of a
 /// shard.
 const MESSAGE: u8 = 0xff;
@@ -61,16 +61,16 @@ const PROBE: u8 = 0xf5;
 const PING_INTERVAL: u64 = 1_000;
 /// The most urgent frames that wait for a connection, so that a peer that does not read cannot fill
 /// the memory.
-const MOST_URGENT: usize = 1_024;
+const MAX_URGENT_FRAMES: usize = 1_024;
 /// The most questions of a node that wait for their answers. More of them are dropped, so that a
 /// peer cannot fill the memory.
-const MOST_QUESTIONS: usize = 10_000;
+const MAX_QUESTIONS: usize = 10_000;
 /// The time for one shard after which the clients are served first. After a long absence of a node,
 /// all facts are compared.
 const LONG: Duration = Duration::from_millis(10);
 /// The largest published message that is passed on, in bytes. It must fit in a frame: see
 /// [`peers`](crate::peers).
-const MOST_TEXT: usize = 60_000;
+const MAX_TEXT_BYTES: usize = 60_000;
 /// The least number of new events for which a shard is settled.
 const FEW: usize = 32;
 
@@ -118,14 +118,14 @@ struct Open {
 impl Open {
     /// Queues a frame, unless the peer does not read them. It must be one that is repeated.
     fn push(&mut self, frame: Vec<u8>) {
-        if self.urgent.len() < MOST_URGENT {
+        if self.urgent.len() < MAX_URGENT_FRAMES {
             self.urgent.push_back(frame);
         }
     }
 
     /// Handles a frame about rounds, clocks, reports or digests; `None` if it is malformed.
-    fn handle_control(&mut self, first: u8, content: &[u8], server: &mut Server) -> Option<()> {
-        let (id, shards) = (self.connection.id, server.keys.all.len());
+    fn handle_control(&mut self, first: u8, content: &[u8], db: &mut Db) -> Option<()> {
+        let (id, shards) = (self.connection.id, db.keys.all.len());
         let question = |(number, shard, version): (u64, u16, Version)| {
             Some(Question { number, shard: shard.into(), version }).filter(|question| question.shard < shards)
         };
@@ -140,31 +140,27 @@ impl Open {
             }
             ROUND_ANSWER => {
                 let (time, answer) = Codec::decode(content).ok()?;
-                server.expiry.handle_answer(id, question(answer)?, time);
+                db.expiry.handle_answer(id, question(answer)?, time);
             }
-            PING => self.push(frame(PONG, &(u64::decode(content).ok()?, server.expiry.system_clock()))),
+            PING => self.push(frame(PONG, &(u64::decode(content).ok()?, db.expiry.system_clock()))),
             PONG => {
                 let (sent, time): (u64, u64) = Codec::decode(content).ok()?;
                 // Later times cannot be written.
                 let time = Some(time).filter(|time| *time < Ticks::LAST_MILLIS / 2)?;
-                server.handle_peer_clock(
-                    id,
-                    &self.connection.name,
-                    Reading::new(time, sent, server.expiry.uptime),
-                );
+                db.handle_peer_clock(id, &self.connection.name, Reading::new(time, sent, db.expiry.uptime));
             }
             FIRST_REPORT => {
                 let Question { shard, version, .. } = question(Codec::decode(content).ok()?)?;
                 self.reports[shard] = Some(Report { met: Version::new(), next: version });
             }
-            _ => server.handle_probe(id, &self.connection.name, Probe::decode(content).ok()?),
+            _ => db.handle_probe(id, &self.connection.name, Probe::decode(content).ok()?),
         }
         Some(())
     }
 
-    fn answers(&self, server: &Server) -> bool {
+    fn answers(&self, db: &Db) -> bool {
         // The verdict of SWIM may come from a node that is cut off, so a recent frame overrules it.
-        self.silence < GRACE || server.liveness.answers(self.connection.id)
+        self.silence < GRACE || db.liveness.answers(self.connection.id)
     }
 }
 
@@ -222,12 +218,8 @@ impl Links {
     /// Adds a connection. Returns its number, or `None` if the node is connected already. If both
     /// nodes have connected at the same time, both keep the connection that the node with the
     /// lesser name has opened.
-    pub(crate) fn connect(
-        &mut self,
-        connection: Connection,
-        server: &mut Server,
-    ) -> Result<Option<u64>, String> {
-        server.meet(connection.id, connection.terms)?;
+    pub(crate) fn connect(&mut self, connection: Connection, db: &mut Db) -> Result<Option<u64>, String> {
+        db.meet(connection.id, connection.terms)?;
         self.drop_closed();
         let mut others = self.all.values().map(|other| &other.connection);
         if let Some(twin) = others.find(|other| other.id == connection.id && other.name != connection.name) {
@@ -235,9 +227,7 @@ impl Links {
         }
         // The new node would take the running one for its predecessor, and retire it.
         let is_rival = |open: &Open| {
-            open.connection.id != connection.id
-                && open.connection.name == connection.name
-                && open.answers(server)
+            open.connection.id != connection.id && open.connection.name == connection.name && open.answers(db)
         };
         if self.all.values().any(is_rival) {
             return Err("it has the address of a running member: give each its own --advertise".into());
@@ -265,7 +255,7 @@ impl Links {
             (hash ^ u128::from(byte)).wrapping_mul(0x0100_0000_0000_0000_0000_013b)
         });
         let name = PeerName::from_u128(name);
-        let shards = server.keys.all.len();
+        let shards = db.keys.all.len();
         let links = (0..=shards).map(|_| Link::random(config.clone()).vouched_for(name)).collect();
         let reports = vec![None; shards];
         self.next += 1;
@@ -301,57 +291,57 @@ impl Links {
 
     /// Handles a frame. While the disk fails, the connection is closed instead: the events could
     /// not be stored.
-    pub(crate) fn handle(&mut self, connection: u64, frame: &[u8], server: &mut Server) {
+    pub(crate) fn handle(&mut self, connection: u64, frame: &[u8], db: &mut Db) {
         let now = self.now();
         let Some(open) = self.all.get_mut(&connection) else { return };
         open.silence = Duration::ZERO;
-        if server.hear(frame) {
+        if db.handle_broadcast(frame) {
             return;
         }
         let Some((first, frame)) = frame.split_first() else { return };
         if *first == SWIM {
-            server.liveness.handle_packet(frame);
+            db.liveness.handle_packet(frame);
             return;
         }
         if (PROBE..=ROUND).contains(first) {
-            open.handle_control(*first, frame, server);
+            open.handle_control(*first, frame, db);
             return;
         }
         if *first == QUESTION || *first == ANSWER {
             let Ok((number, shard, version)) = <(u64, u16, Version)>::decode(frame) else { return };
             // The number comes from another program, and is used as an index below.
             let shard = usize::from(shard);
-            if shard >= server.keys.all.len() {
+            if shard >= db.keys.all.len() {
                 return;
             }
             if *first == ANSWER {
-                server.answered_by(
+                db.answered_by(
                     open.connection.id,
                     &open.connection.name,
                     Question { number, shard, version },
                 );
-            } else if open.owed.len() < MOST_QUESTIONS {
+            } else if open.owed.len() < MAX_QUESTIONS {
                 open.owed.push(Question { number, shard, version });
             }
             return;
         }
         let root = usize::from(*first);
-        let Some(link) = open.links.get_mut(root).filter(|_| server.problem.is_none()) else {
+        let Some(link) = open.links.get_mut(root).filter(|_| db.problem.is_none()) else {
             self.all.remove(&connection);
             return;
         };
         // The link of the cluster follows those of the shards.
-        let root = if root < server.keys.all.len() { root } else { CLUSTER };
+        let root = if root < db.keys.all.len() { root } else { CLUSTER };
         self.has_news |= root == CLUSTER;
-        let before = server.keys.watch(root);
-        let replica = server.keys.replica(root);
+        let before = db.keys.watch(root);
+        let replica = db.keys.replica(root);
         let handled = link.handle_frame(replica, now, frame);
         // The peer has reported its version, or has answered and lacks nothing.
         if !link.heard().is_empty() || link.is_quiet(replica) {
-            server.keys.heard_of(root);
+            db.keys.record_peer_version(root);
         }
-        if root != CLUSTER && *server.keys.all[root].version() != before {
-            server.merged(root, &before);
+        if root != CLUSTER && *db.keys.all[root].version() != before {
+            db.merged(root, &before);
         }
         if let Err(error) = handled {
             tracing::warn!(peer = %open.connection.name, "a frame was refused: {error}");
@@ -364,15 +354,14 @@ impl Links {
     }
 
     /// Passes frames to the connections, as many as there is room for.
-    pub(crate) fn send(&mut self, server: &mut Server) {
+    pub(crate) fn send(&mut self, db: &mut Db) {
         self.drop_closed();
         let now = self.now();
-        let messages: Vec<_> =
-            server.published.drain(..).filter_map(|message| message_frame(&message)).collect();
-        server.agreements.new.clear();
-        let wishes = std::mem::take(&mut server.wishes);
+        let messages: Vec<_> = db.published.drain(..).filter_map(|message| message_frame(&message)).collect();
+        db.quorum_waits.new.clear();
+        let rights_requests = std::mem::take(&mut db.rights_requests);
         self.is_late = false;
-        for question in server.expiry.questions.drain(..) {
+        for question in db.expiry.questions.drain(..) {
             // Without the list, a new node would take itself and this peer for all members.
             self.all
                 .values_mut()
@@ -388,15 +377,20 @@ impl Links {
             // Questions are taken only when there is room, so none pile up for a node that hangs.
             // Without the list, a new node would take itself and this peer for a quorum.
             while *has_list
-                && server.engine.is_none()
-                && urgent.len() < MOST_FRAMES
-                && let Some((number, questions)) = server.agreements.first_from(*asked)
+                && db.engine.is_none()
+                && urgent.len() < MAX_FRAMES
+                && let Some((number, questions)) = db.quorum_waits.first_from(*asked)
             {
                 urgent.extend(questions.map(|question| question.frame(QUESTION)));
                 *asked = number + 1;
             }
             // A request for rights is repeated when the client tries again.
-            urgent.extend(wishes.iter().map(wish_frame).take(MOST_URGENT.saturating_sub(urgent.len())));
+            urgent.extend(
+                rights_requests
+                    .iter()
+                    .map(rights_request_frame)
+                    .take(MAX_URGENT_FRAMES.saturating_sub(urgent.len())),
+            );
             while !urgent.is_empty()
                 && let Ok(place) = connection.frames.try_reserve()
             {
@@ -410,7 +404,7 @@ impl Links {
             for root in (first..links.len()).chain(0..first) {
                 let (link, begun) = (&mut links[root], Instant::now());
                 while let Ok(place) = connection.frames.try_reserve()
-                    && let Some(mut frame) = link.poll_frame(server.keys.replica(root), now)
+                    && let Some(mut frame) = link.poll_frame(db.keys.replica(root), now)
                 {
                     frame.insert(0, u8::try_from(root).unwrap_or(MESSAGE));
                     place.send(frame);
@@ -425,26 +419,26 @@ impl Links {
 
     /// Answers the questions whose version is covered here. It is called when everything is on the
     /// disk.
-    pub(crate) fn answer(&mut self, server: &Server) {
+    pub(crate) fn answer(&mut self, db: &Db) {
         for Open { urgent, owed, owed_rounds, has_vouched, .. } in self.all.values_mut() {
             // An older copy may have forgotten a reset that is still on its way to the peer.
-            if !server.is_older_copy() && !std::mem::replace(has_vouched, true) {
-                urgent.extend(server.keys.all.iter().enumerate().map(|(shard, replica)| {
+            if !db.is_older_copy() && !std::mem::replace(has_vouched, true) {
+                urgent.extend(db.keys.all.iter().enumerate().map(|(shard, replica)| {
                     Question { number: 0, shard, version: replica.version().clone() }.frame(FIRST_REPORT)
                 }));
             }
             owed_rounds.retain(|question| {
-                let version = server.keys.all[question.shard].version();
-                let is_due = urgent.len() < MOST_URGENT && version.covers(&question.version);
+                let version = db.keys.all[question.shard].version();
+                let is_due = urgent.len() < MAX_URGENT_FRAMES && version.covers(&question.version);
                 if is_due {
                     let answer = (question.number, question.shard as u16, version.clone());
-                    urgent.push_back(frame(ROUND_ANSWER, &(server.keys.now, answer)));
+                    urgent.push_back(frame(ROUND_ANSWER, &(db.keys.now, answer)));
                 }
                 !is_due
             });
             owed.retain(|question| {
-                let version = server.keys.all[question.shard].version();
-                let is_due = urgent.len() < MOST_URGENT && version.covers(&question.version);
+                let version = db.keys.all[question.shard].version();
+                let is_due = urgent.len() < MAX_URGENT_FRAMES && version.covers(&question.version);
                 if is_due {
                     let answer = Question { version: version.clone(), ..*question };
                     urgent.push_back(answer.frame(ANSWER));
@@ -469,25 +463,25 @@ impl Links {
     /// Settles one shard: combines the increments of counters that every node has. Before that, a
     /// concurrent deletion on another node may have seen some of them and not others, so each is
     /// kept. While a node is away, nothing is settled.
-    pub(crate) fn settle(&mut self, server: &mut Server) {
+    pub(crate) fn settle(&mut self, db: &mut Db) {
         let ((first, from), begun) = (self.next_settled, Instant::now());
         if begun < from {
             return;
         }
         // Any number of nodes may write to the shards of an engine, and no list has all of them.
-        if server.store_has_engine() || server.own_writers().is_some() {
+        if db.store_has_engine() || db.own_writers().is_some() {
             return;
         }
         // A peer that has not heard of a retirement may still take in events of the retired node.
         let is_informed =
-            |open: &Open| open.has_list && open.links[server.keys.all.len()].heard().covers(&self.retired.1);
+            |open: &Open| open.has_list && open.links[db.keys.all.len()].heard().covers(&self.retired.1);
         let is_ready =
             |id: &NodeId| self.all.values().any(|open| open.connection.id == *id && is_informed(open));
-        if !server.cluster.members.keys().all(is_ready) {
+        if !db.cluster.members.keys().all(is_ready) {
             return;
         }
-        for shard in (first..server.keys.all.len()).chain(0..first) {
-            let replica = &mut server.keys.all[shard];
+        for shard in (first..db.keys.all.len()).chain(0..first) {
+            let replica = &mut db.keys.all[shard];
             let mut stable = replica.version().clone();
             for open in self.all.values_mut() {
                 // This node covers the report now. So every event that is still to arrive was
@@ -501,8 +495,8 @@ impl Links {
             }
             // Settling walks through the whole shard, which is worth it once there are as many new
             // events as keys.
-            let news = stable.difference(replica.state().horizon()).dot_count();
-            if news >= replica.len().max(FEW) as u128 {
+            let changed = stable.difference(replica.state().horizon()).dot_count();
+            if changed >= replica.len().max(FEW) as u128 {
                 // A peer may have received a deletion from the retired node after its report. New
                 // connections begin with new reports.
                 if std::mem::take(&mut self.has_old_reports) {
@@ -511,58 +505,57 @@ impl Links {
                     return;
                 }
                 replica.settle(&stable);
-                server.keys.changed(shard);
+                db.keys.changed(shard);
                 // A hash with a million fields takes tens of milliseconds. The pause limits
                 // settling to a fiftieth of the time.
-                self.next_settled = ((shard + 1) % server.keys.all.len(), begun + begun.elapsed() * 50);
+                self.next_settled = ((shard + 1) % db.keys.all.len(), begun + begun.elapsed() * 50);
                 return;
             }
         }
     }
 
     /// Passes on the first reports of peers, and updates the readiness of the node.
-    pub(crate) fn update_readiness(&mut self, server: &mut Server) {
+    pub(crate) fn update_readiness(&mut self, db: &mut Db) {
         for open in self.all.values_mut().filter(|open| !open.has_reported) {
             open.has_reported = open.links.iter().all(Link::has_heard);
             if open.has_reported {
                 let versions = open.links.iter().map(|link| link.heard().clone()).collect();
-                server.handle_first_report(open.connection.id, versions);
+                db.handle_first_report(open.connection.id, versions);
             }
         }
-        server.update_readiness(self.all.values().all(|open| open.has_reported));
+        db.update_readiness(self.all.values().all(|open| open.has_reported));
     }
 
     /// Advances the time of SWIM and of the breakers.
-    pub(crate) fn pass(&mut self, time: Duration, server: &mut Server) {
+    pub(crate) fn pass(&mut self, time: Duration, db: &mut Db) {
         self.all.values_mut().for_each(|open| open.silence += time);
         let mut open: Vec<&mut Open> = self.all.values_mut().collect();
-        for id in server.liveness.pass(time, open.iter().map(|open| open.connection.id)) {
-            if let Some(breaker) = server.cluster.members.get(&id).and_then(|at| server.breakers.get_mut(at))
-            {
+        for id in db.liveness.pass(time, open.iter().map(|open| open.connection.id)) {
+            if let Some(breaker) = db.cluster.members.get(&id).and_then(|at| db.breakers.get_mut(at)) {
                 breaker.hurry();
             }
         }
-        while let Some((to, packet)) = server.liveness.poll_packet() {
+        while let Some((to, packet)) = db.liveness.poll_packet() {
             if let Some(open) =
-                open.iter_mut().find(|open| open.connection.id == to && open.urgent.len() < MOST_URGENT)
+                open.iter_mut().find(|open| open.connection.id == to && open.urgent.len() < MAX_URGENT_FRAMES)
             {
                 open.urgent.push_back([&[SWIM], &packet[..]].concat());
             }
         }
         self.has_news = true;
-        self.survey(server);
-        server.pass_breakers(time);
-        self.ping(server);
+        self.survey(db);
+        db.pass_breakers(time);
+        self.ping(db);
         let listed = self.all.values().filter(|open| open.has_list);
-        server.update_catch_up(&listed.map(|open| open.connection.id).collect());
+        db.update_catch_up(&listed.map(|open| open.connection.id).collect());
     }
 
     /// Asks the peers for their clocks, and sends them the next digests.
-    fn ping(&mut self, server: &mut Server) {
-        let now = server.expiry.uptime;
+    fn ping(&mut self, db: &mut Db) {
+        let now = db.expiry.uptime;
         if now >= self.ping_at && !self.all.is_empty() {
             self.ping_at = now + PING_INTERVAL;
-            let probes = server.poll_probes();
+            let probes = db.poll_probes();
             for open in self.all.values_mut() {
                 open.push(frame(PING, &now));
                 probes.iter().for_each(|probe| open.push(frame(PROBE, probe)));
@@ -571,11 +564,11 @@ impl Links {
     }
 
     /// Updates the peers, the members and the breakers of the server, if they may have changed.
-    pub(crate) fn survey(&mut self, server: &mut Server) {
+    pub(crate) fn survey(&mut self, db: &mut Db) {
         if !std::mem::take(&mut self.has_news) {
             return;
         }
-        let (keys, is_retired) = (&server.keys, server.keys.is_retired(server.id()));
+        let (keys, is_retired) = (&db.keys, db.keys.is_retired(db.id()));
         // The next handshake tells the reason.
         self.all.retain(|_, open| !is_retired && !keys.is_retired(open.connection.id));
         for open in self.all.values_mut().filter(|open| !open.has_list) {
@@ -584,31 +577,31 @@ impl Links {
             open.has_list = has_reported && keys.cluster.version().covers(link.heard());
             if open.has_list {
                 // Clients may be waiting for the answers of this peer.
-                (server.expiry.next_at, self.ping_at) = (0, 0);
+                (db.expiry.next_at, self.ping_at) = (0, 0);
             }
         }
-        server.peers = self.peers(server);
-        server.read_list();
-        server.register();
-        server.pass_breakers(Duration::ZERO);
-        let retired = server.cluster.retired.keys();
+        db.peers = self.peers(db);
+        db.read_list();
+        db.register();
+        db.pass_breakers(Duration::ZERO);
+        let retired = db.cluster.retired.keys();
         if retired.clone().ne(&self.retired.0) {
             self.has_old_reports = true;
-            self.retired = (retired.copied().collect(), server.keys.cluster.version().clone());
+            self.retired = (retired.copied().collect(), db.keys.cluster.version().clone());
         }
     }
 
     /// Returns the connected nodes, and the number of events that each lacks.
-    fn peers(&self, server: &Server) -> Vec<Peer> {
+    fn peers(&self, db: &Db) -> Vec<Peer> {
         let lacks = |links: &Vec<Link<Keys>>| {
-            let each = links.iter().zip(&server.keys.all);
+            let each = links.iter().zip(&db.keys.all);
             each.map(|(link, shard)| shard.version().difference(link.heard()).dot_count()).sum()
         };
         let peer = |open @ Open { connection, links, .. }: &Open| Peer {
             id: connection.id,
             name: connection.name.clone(),
             lacks: lacks(links),
-            answers: open.answers(server),
+            answers: open.answers(db),
         };
         self.all.values().map(peer).collect()
     }
@@ -625,7 +618,7 @@ pub(crate) fn same_identity(other: &str) -> String {
 /// Returns a published message as it is sent, unless it is too large.
 fn message_frame(message: &Message) -> Option<Vec<u8>> {
     let Message { channel, text, is_shard } = message;
-    let content = (channel.len() + text.len() <= MOST_TEXT)
+    let content = (channel.len() + text.len() <= MAX_TEXT_BYTES)
         .then(|| (*is_shard, channel.clone(), text.clone()).encode());
     content.map(|content| [&[MESSAGE], &content[..]].concat())
 }
@@ -634,19 +627,19 @@ fn frame(first: u8, content: &impl Codec) -> Vec<u8> {
     [&[first], &content.encode()[..]].concat()
 }
 
-fn wish_frame(wish: &Wish) -> Vec<u8> {
-    frame(WISH, wish)
+fn rights_request_frame(rights_request: &RightsRequest) -> Vec<u8> {
+    frame(WISH, rights_request)
 }
 
 /// Returns the published messages and the requests for rights of this turn, as they are sent.
-pub(crate) fn announcements(server: &Server) -> impl Iterator<Item = Vec<u8>> {
-    server.wishes.iter().map(wish_frame).chain(server.published.iter().filter_map(message_frame))
+pub(crate) fn announcements(db: &Db) -> impl Iterator<Item = Vec<u8>> {
+    db.rights_requests.iter().map(rights_request_frame).chain(db.published.iter().filter_map(message_frame))
 }
 
-impl Server {
+impl Db {
     /// Handles a frame with a published message or a request for rights. Returns false if it is
     /// another one.
-    pub(crate) fn hear(&mut self, frame: &[u8]) -> bool {
+    pub(crate) fn handle_broadcast(&mut self, frame: &[u8]) -> bool {
         // A frame that cannot be decoded is ignored: the peer has authenticated itself, and may run a
         // newer version.
         match frame.split_first() {
@@ -657,7 +650,7 @@ impl Server {
                 true
             }
             Some((&WISH, content)) => {
-                _ = Wish::decode(content).map(|wish| self.grant(wish));
+                _ = RightsRequest::decode(content).map(|rights_request| self.grant(rights_request));
                 true
             }
             _ => false,

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::storage::identity::NodeId;
 
 /// The most nodes, timers and waiting packets. A peer can invent any number of nodes.
-const MOST: usize = 4_096;
+const MAX_ENTRIES: usize = 4_096;
 
 /// A node until it is declared down. SWIM never takes that back, so the node continues under the
 /// next number.
@@ -65,12 +65,12 @@ impl Liveness {
     }
 
     pub(crate) fn handle_packet(&mut self, packet: &[u8]) {
-        if self.foca.iter_membership_state().len().max(self.timers.len()) > MOST {
+        if self.foca.iter_membership_state().len().max(self.timers.len()) > MAX_ENTRIES {
             // The real nodes are found again within seconds.
             *self = Liveness::new(self.foca.identity().0);
         }
         // SWIM tolerates the loss of packets, so malformed and surplus ones are dropped.
-        if self.output.backlog() < MOST {
+        if self.output.backlog() < MAX_ENTRIES {
             _ = self.foca.handle_data(packet, &mut self.output);
         }
     }
@@ -95,8 +95,11 @@ impl Liveness {
                 }
             }
         }
-        let news = std::iter::from_fn(|| self.output.to_notify());
-        news.filter_map(|news| if let OwnedNotification::MemberUp(life) = news { Some(life.0) } else { None })
+        let changed = std::iter::from_fn(|| self.output.to_notify());
+        changed
+            .filter_map(
+                |changed| if let OwnedNotification::MemberUp(life) = changed { Some(life.0) } else { None },
+            )
             .collect()
     }
 
@@ -142,7 +145,7 @@ mod tests {
     #[test]
     fn invented_nodes_and_damaged_packets_take_bounded_memory() {
         let mut node = Liveness::new(NodeId(0));
-        for id in 1..MOST as u64 + 100 {
+        for id in 1..MAX_ENTRIES as u64 + 100 {
             let mut stranger = Liveness::new(NodeId(id));
             stranger.pass(Duration::from_secs(1), [NodeId(0)].into_iter());
             let (_, mut packet) = stranger.poll_packet().unwrap();
@@ -152,7 +155,7 @@ mod tests {
             node.handle_packet(&packet);
             node.pass(Duration::ZERO, std::iter::empty());
             while node.poll_packet().is_some() {}
-            assert!(node.foca.iter_membership_state().len() <= MOST + 1);
+            assert!(node.foca.iter_membership_state().len() <= MAX_ENTRIES + 1);
         }
     }
 }

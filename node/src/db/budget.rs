@@ -4,14 +4,14 @@
 //! | memory for                                   | is granted by     | limit                     |
 //! |----------------------------------------------|-------------------|---------------------------|
 //! | answers, bodies, `MULTI`, `WATCH`, and work  | a [`Lease`]       | half of `--memory` in all |
-//! | data that a write adds                       | [`Server::claim`] | 1.5 times `--memory`      |
+//! | data that a write adds                       | [`Db::claim`] | 1.5 times `--memory`      |
 //!
 //! A command asks before it allocates anything that can exceed both its arguments and the values
 //! that it reads.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use super::{Server, resident};
+use super::{Db, resident};
 use crate::keyspace::entry::View;
 
 pub(crate) const TOO_LARGE: &str =
@@ -31,7 +31,7 @@ const COPIES: u64 = 4;
 /// The claims after which the memory is measured again.
 const MAX_UNMEASURED_BYTES: u64 = 1 << 20;
 /// The claims of a turn after which each further client has only one request in it.
-const MAX_TURN_BYTES: u64 = 8 << 20;
+const MAX_ITERATION_BYTES: u64 = 8 << 20;
 /// The unit in which the allocator takes memory from the system.
 const SEGMENT_BYTES: usize = 32 << 20;
 
@@ -132,7 +132,7 @@ pub(crate) struct Usage {
 impl Usage {
     /// Returns true if the writes of this turn should be stored before further ones are executed.
     pub(crate) fn is_congested(&self) -> bool {
-        self.claimed > MAX_TURN_BYTES
+        self.claimed > MAX_ITERATION_BYTES
     }
 
     pub(crate) fn end_transaction(&mut self) {
@@ -140,14 +140,14 @@ impl Usage {
     }
 
     /// Releases the claims. It is called when the writes of a turn are stored and sent.
-    pub(crate) fn end_turn(&mut self) {
+    pub(crate) fn end_iteration(&mut self) {
         if self.claimed > MAX_UNMEASURED_BYTES {
             *self = Usage { measured: resident(), ..Usage::default() };
         }
     }
 }
 
-impl Server {
+impl Db {
     /// Sets the limit for memory. Beyond it, writes that need more memory are refused.
     pub(crate) fn limit_memory(&mut self, limit: Option<u64>) {
         self.node.memory = limit;

@@ -6,10 +6,10 @@ use mio::Waker;
 use rejoin::Version;
 use tokio::sync::{mpsc, oneshot};
 
-use super::Server;
-use crate::cluster::quorum::{Asker, Level, Outcome, Wanted};
+use super::Db;
+use crate::cluster::quorum::{Asker, Consistency, Outcome, Wanted};
 use crate::cluster::replication::Connection;
-use crate::jetstream::{Hold, Opener};
+use crate::jetstream::{Opener, ShardPin};
 use crate::keyspace::sharding::Sharding;
 
 /// A class of work. Each has a lane in the inbox, as each connected node has.
@@ -25,7 +25,7 @@ pub(crate) enum Class {
 
 /// A handle to the thread. It sends messages, and wakes the thread.
 #[derive(Clone)]
-pub(crate) struct Store {
+pub(crate) struct Handle {
     /// The lane of this handle, and those of all classes.
     pub(crate) messages: mpsc::Sender<Message>,
     pub(crate) classes: Arc<[mpsc::Sender<Message>; 4]>,
@@ -37,7 +37,7 @@ pub(crate) struct Store {
 
 /// A closure that runs on the data. It returns the answer, which is sent once the writes of the
 /// turn are stored.
-pub(crate) type Work = Box<dyn FnOnce(&mut Server) -> Answer + Send>;
+pub(crate) type Work = Box<dyn FnOnce(&mut Db) -> Answer + Send>;
 pub(crate) type Answer = Box<dyn FnOnce(Result<(), String>) + Send>;
 
 /// The number of a new connection and its lane, `None` if the node is connected already, or the
@@ -88,10 +88,10 @@ impl From<Failure> for String {
     }
 }
 
-impl Store {
+impl Handle {
     /// Returns a handle for a class of work. The first handle is that of the clients.
-    pub(crate) fn of(&self, class: Class) -> Store {
-        Store { messages: self.classes[class as usize].clone(), ..self.clone() }
+    pub(crate) fn of(&self, class: Class) -> Handle {
+        Handle { messages: self.classes[class as usize].clone(), ..self.clone() }
     }
 
     /// Returns true if another message would have to wait for room in the lane.
@@ -102,7 +102,7 @@ impl Store {
     /// Runs `work` on the data, and returns its result. If it writes, that is on the disk then.
     pub(crate) async fn run<R: Send + 'static>(
         &self,
-        work: impl FnOnce(&mut Server) -> R + Send + 'static,
+        work: impl FnOnce(&mut Db) -> R + Send + 'static,
     ) -> Result<R, Failure> {
         self.run_as(Message::Work, work).await
     }
@@ -111,7 +111,7 @@ impl Store {
     /// disk.
     pub(crate) async fn run_stored<R: Send + 'static>(
         &self,
-        work: impl FnOnce(&mut Server) -> R + Send + 'static,
+        work: impl FnOnce(&mut Db) -> R + Send + 'static,
     ) -> Result<R, Failure> {
         self.run_as(Message::StoredWork, work).await
     }
@@ -119,13 +119,13 @@ impl Store {
     async fn run_as<R: Send + 'static>(
         &self,
         message: impl FnOnce(Work) -> Message,
-        work: impl FnOnce(&mut Server) -> R + Send + 'static,
+        work: impl FnOnce(&mut Db) -> R + Send + 'static,
     ) -> Result<R, Failure> {
         let (answer, result) = oneshot::channel();
-        let work: Work = Box::new(move |server| {
-            let before = server.keys.writes;
-            let value = work(server);
-            let has_written = server.keys.writes != before;
+        let work: Work = Box::new(move |db| {
+            let before = db.keys.writes;
+            let value = work(db);
+            let has_written = db.keys.writes != before;
             Box::new(move |stored| {
                 // A failing disk does not prevent reads.
                 let stored = stored.or_else(|error| if has_written { Err(error) } else { Ok(()) });
@@ -137,36 +137,36 @@ impl Store {
     }
 
     /// Runs `work` on the data, without waiting for it.
-    pub(crate) async fn tell<R>(&self, work: impl FnOnce(&mut Server) -> R + Send + 'static) {
-        let work: Work = Box::new(|server| {
-            work(server);
+    pub(crate) async fn spawn<R>(&self, work: impl FnOnce(&mut Db) -> R + Send + 'static) {
+        let work: Work = Box::new(|db| {
+            work(db);
             Box::new(drop)
         });
         self.send(Message::Work(work)).await;
     }
 
     /// Opens shards for a client.
-    pub(crate) async fn open(&self, shards: &[usize]) -> Result<Hold, String> {
-        self.open_after(shards, Server::touch).await
+    pub(crate) async fn open(&self, shards: &[usize]) -> Result<ShardPin, String> {
+        self.open_after(shards, Db::touch).await
     }
 
     /// Opens a shard without counting that as a use, so that it does not displace those of clients.
-    pub(crate) async fn open_quietly(&self, shard: usize) -> Result<Hold, String> {
+    pub(crate) async fn open_quietly(&self, shard: usize) -> Result<ShardPin, String> {
         self.open_after(&[shard], |_, _| 0).await
     }
 
     async fn open_after(
         &self,
         shards: &[usize],
-        touch: fn(&mut Server, &[usize]) -> usize,
-    ) -> Result<Hold, String> {
+        touch: fn(&mut Db, &[usize]) -> usize,
+    ) -> Result<ShardPin, String> {
         if !self.is_lazy || shards.is_empty() {
-            return Ok(Hold::default());
+            return Ok(ShardPin::default());
         }
         let ((opener, hold), shards) = (oneshot::channel(), shards.to_vec());
-        self.tell(move |server| {
-            touch(server, &shards);
-            server.open(shards, Opener::Task(opener));
+        self.spawn(move |db| {
+            touch(db, &shards);
+            db.open(shards, Opener::Task(opener));
         })
         .await;
         hold.await.map_err(|_| Failure::Stopped)?
@@ -177,29 +177,29 @@ impl Store {
     pub(crate) async fn agree(
         &self,
         shards: Vec<usize>,
-        level: Level,
+        level: Consistency,
         is_written: bool,
         millis: u64,
     ) -> Result<Outcome, Failure> {
         let (answer, outcome) = oneshot::channel();
-        self.run(move |server| {
+        self.run(move |db| {
             let version = |shard: usize| {
-                (shard, if is_written { server.keys.all[shard].version().clone() } else { Version::new() })
+                (shard, if is_written { db.keys.all[shard].version().clone() } else { Version::new() })
             };
             let shards = shards.into_iter().map(version).collect();
-            let (wanted, until) = (Wanted::Level(level), server.keys.now.saturating_add(millis));
-            server.ask(shards, wanted, until, Asker::Task(answer));
+            let (wanted, until) = (Wanted::Level(level), db.keys.now.saturating_add(millis));
+            db.ask(shards, wanted, until, Asker::Task(answer));
         })
         .await?;
         outcome.await.map_err(|_| Failure::Stopped)
     }
 
     /// Adds a connection.
-    pub(crate) async fn connected(&self, connection: Connection) -> Connected<Store> {
+    pub(crate) async fn connected(&self, connection: Connection) -> Connected<Handle> {
         let (answer, result) = oneshot::channel();
         self.send(Message::Connected { connection, answer }).await;
         let connected = result.await.unwrap_or(Ok(None))?;
-        Ok(connected.map(|(number, messages)| (number, Store { messages, ..self.clone() })))
+        Ok(connected.map(|(number, messages)| (number, Handle { messages, ..self.clone() })))
     }
 
     pub(crate) async fn frame(&self, connection: u64, frame: Vec<u8>) {

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use crate::keyspace::entry::clock;
 
 /// The most arguments of a request that are recorded, and the most bytes of each, as in Redis.
-const MOST_ARGUMENTS: usize = 32;
-const LONGEST: usize = 128;
+const MAX_ARGUMENTS: usize = 32;
+const MAX_ARGUMENT_BYTES: usize = 128;
 
 /// The latest slow requests. Each takes some kilobytes at most.
 #[derive(Debug)]
@@ -62,14 +62,14 @@ impl SlowLog {
     }
 
     pub(crate) fn add(&mut self, took: Duration, args: &[&[u8]], client: [String; 2]) {
-        let (shown, more) = match args.len().checked_sub(MOST_ARGUMENTS) {
+        let (shown, more) = match args.len().checked_sub(MAX_ARGUMENTS) {
             None | Some(0) => (args, None),
             // The last place says how many arguments are left out, as in Redis.
-            Some(more) => (&args[..MOST_ARGUMENTS - 1], Some(format!("... ({} more arguments)", more + 1))),
+            Some(more) => (&args[..MAX_ARGUMENTS - 1], Some(format!("... ({} more arguments)", more + 1))),
         };
         let mut args: Vec<Vec<u8>> = shown.iter().map(|argument| shortened(argument)).collect();
         args.extend(more.map(String::into_bytes));
-        let client = client.map(|text| text.chars().take(LONGEST).collect());
+        let client = client.map(|text| text.chars().take(MAX_ARGUMENT_BYTES).collect());
         self.entries.push_front(Entry { id: self.next_id, at: clock(), took, args, client });
         self.next_id += 1;
         self.entries.truncate(self.most);
@@ -83,9 +83,11 @@ impl SlowLog {
 }
 
 fn shortened(argument: &[u8]) -> Vec<u8> {
-    match argument.len().checked_sub(LONGEST) {
+    match argument.len().checked_sub(MAX_ARGUMENT_BYTES) {
         None | Some(0) => argument.into(),
-        Some(more) => [&argument[..LONGEST], format!("... ({more} more bytes)").as_bytes()].concat(),
+        Some(more) => {
+            [&argument[..MAX_ARGUMENT_BYTES], format!("... ({more} more bytes)").as_bytes()].concat()
+        }
     }
 }
 

@@ -27,7 +27,7 @@ pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(20);
 /// The sequence numbers that one step of a gentle purge covers, and the most steps. The servers store
 /// nothing during a purge, which takes them a millisecond for 2,000 messages of any shard.
 const PURGE_STEP: u64 = 2_048;
-const MOST_STEPS: u64 = 16;
+const MAX_STEPS: u64 = 16;
 /// The pause between two of these steps.
 const PURGE_PAUSE: Duration = Duration::from_millis(5);
 
@@ -146,7 +146,7 @@ impl<S: Stream> Session<S> {
         let mut purged = self.purged.borrow().get(&shard).copied().unwrap_or(0);
         let step = match pace {
             Pace::Quick => u64::MAX,
-            Pace::Gentle => PURGE_STEP.max(last.saturating_sub(purged).div_ceil(MOST_STEPS)),
+            Pace::Gentle => PURGE_STEP.max(last.saturating_sub(purged).div_ceil(MAX_STEPS)),
         };
         while purged < last {
             purged = last.min(purged.saturating_add(step));

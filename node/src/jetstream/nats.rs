@@ -36,7 +36,7 @@ use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::stream::{Engine, Heard, Info, MOST_BYTES, Message, Pace, Result, Stream, Subject};
+use super::stream::{Engine, Heard, Info, MAX_MESSAGE_BYTES, Message, Pace, Result, Stream, Subject};
 use crate::config::Serve;
 use crate::keyspace::entry::clock;
 use crate::keyspace::sharding::{CLUSTER, Sharding};
@@ -47,10 +47,10 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// The room for the headers of a message, in bytes.
 const HEADERS: usize = 1 << 10;
 /// The most messages that wait in a subscription. Later ones are dropped.
-const MOST_WAITING: usize = 2_048;
+const MAX_WAITING: usize = 2_048;
 /// The most requests for deltas of one stream at a time. All open shards may read at once, and a server
 /// drops requests when thousands are waiting.
-const MOST_READING: usize = 128;
+const MAX_READS: usize = 128;
 
 /// A connection with NATS.
 pub(super) struct Nats {
@@ -93,7 +93,7 @@ impl Nats {
             // A server that hangs is left for another one after three of these.
             .ping_interval(PATIENCE)
             .connection_timeout(PATIENCE)
-            .subscription_capacity(MOST_WAITING)
+            .subscription_capacity(MAX_WAITING)
             .event_callback(move |event| {
                 match event {
                     Event::Connected | Event::SlowConsumer(_) => record.lock().0 += 1,
@@ -178,7 +178,7 @@ impl Nats {
                 _ => format!("no connection with NATS{}{}", self.events.lock().1, self.advice),
             })?;
         // Only the first snapshot of a large shard would fail, long after the start.
-        if self.client.max_payload() < MOST_BYTES + HEADERS {
+        if self.client.max_payload() < MAX_MESSAGE_BYTES + HEADERS {
             return Err("the max_payload of NATS is too small: leave it at 1MB".into());
         }
         let (name, ours) = (&stream.cached_info().config.name, self.sharding);
@@ -209,7 +209,7 @@ impl Engine for Nats {
             events: self.events.clone(),
             stream,
             number,
-            reading: Semaphore::new(MOST_READING),
+            reading: Semaphore::new(MAX_READS),
         })
     }
 

@@ -6,7 +6,7 @@
 //!   +--the stream has all events-- Closing <--memory is short, and it was not used for longest
 //! ```
 //!
-//! Requests are served in order, and each [holds](Hold) its shards from its turn until it is done.
+//! Requests are served in order, and each [holds](ShardPin) its shards from its turn until it is done.
 //! So a request for several shards ends, however little memory there is.
 
 use std::sync::Arc;
@@ -14,18 +14,18 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
 
-use super::shard_cache::{DiskCopy, Loaded, Phase, Places, unusable};
+use super::shard_cache::{DiskCopy, Loaded, Phase, ShardCache, unusable};
 use super::stream::Result;
 use crate::cluster::expiry::rounds::Periods;
-use crate::cluster::quorum::MOST_WAITING;
-use crate::db::{Server, resident};
-use crate::keyspace::Shards;
+use crate::cluster::quorum::MAX_WAITING;
+use crate::db::{Db, resident};
+use crate::keyspace::Keyspace;
 use crate::keyspace::sharding::CLUSTER;
 use crate::storage::disk::Disk;
 
 /// The most shards that are being opened at a time: while memory is short, and otherwise. This
 /// bulkhead leaves time and memory to the clients of open shards.
-pub(super) const MOST_OPENING: [usize; 2] = [1, 4];
+pub(super) const MAX_OPENING: [usize; 2] = [1, 4];
 /// The longest time for which a request waits for its turn.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// The memory beyond the limit that shards may take while none can be closed, in bytes.
@@ -33,14 +33,14 @@ const RESERVE: u64 = 256 << 20;
 
 /// Keeps shards open until it is dropped.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Hold(Vec<Arc<()>>);
+pub(crate) struct ShardPin(Vec<Arc<()>>);
 
-/// The receiver of a [`Hold`].
+/// The receiver of a [`ShardPin`].
 #[derive(Debug)]
 pub(crate) enum Opener {
     /// A Redis client: its slot and its id.
     Client(usize, u64),
-    Task(oneshot::Sender<Result<Hold>>),
+    Task(oneshot::Sender<Result<ShardPin>>),
 }
 
 /// A request that waits for shards.
@@ -48,54 +48,54 @@ pub(crate) enum Opener {
 pub(super) struct Wait {
     shards: Vec<usize>,
     /// Empty until it is the turn of this request.
-    hold: Hold,
+    hold: ShardPin,
     until: Instant,
     opener: Opener,
 }
 
-impl Server {
+impl Db {
     /// Returns true if clients can use a shard now.
     pub(crate) fn has_open(&self, shard: usize) -> bool {
-        self.engine.as_ref().is_none_or(|places| places.phase(shard) == Some(Phase::Open))
+        self.engine.as_ref().is_none_or(|cache| cache.phase(shard) == Some(Phase::Open))
     }
 
     /// Returns true if clients could use a shard at some time since the node has started.
     pub(crate) fn was_open(&self, shard: usize) -> bool {
-        self.engine.as_ref().is_none_or(|places| places.all[shard].was_open)
+        self.engine.as_ref().is_none_or(|cache| cache.all[shard].was_open)
     }
 
     /// Records that a client asks for shards. Returns the number of those that are not open.
     pub(crate) fn touch(&mut self, shards: &[usize]) -> usize {
-        let Some(places) = &mut self.engine else { return 0 };
-        shards.iter().for_each(|shard| places.all[*shard].used = self.keys.now);
+        let Some(cache) = &mut self.engine else { return 0 };
+        shards.iter().for_each(|shard| cache.all[*shard].used = self.keys.now);
         shards.iter().filter(|shard| !self.has_open(**shard)).count()
     }
 
     /// Keeps shards open that are open now.
-    pub(crate) fn hold(&self, shards: &[usize]) -> Hold {
-        self.engine.as_ref().map(|places| places.hold(shards)).unwrap_or_default()
+    pub(crate) fn hold(&self, shards: &[usize]) -> ShardPin {
+        self.engine.as_ref().map(|cache| cache.hold(shards)).unwrap_or_default()
     }
 
     /// Queues a request for shards of the engine, or refuses it if too many are waiting.
     pub(crate) fn open(&mut self, shards: Vec<usize>, opener: Opener) {
-        let Some(places) = &mut self.engine else { return };
-        if places.are_open(&shards) {
-            places.answer(opener, Ok(places.hold(&shards)));
-        } else if places.waits.len() >= MOST_WAITING {
+        let Some(cache) = &mut self.engine else { return };
+        if cache.are_open(&shards) {
+            cache.answer(opener, Ok(cache.hold(&shards)));
+        } else if cache.waits.len() >= MAX_WAITING {
             // Each turn visits all waits, on the thread that also serves the open shards.
-            places.answer(opener, Err("too many requests wait for shards".into()));
+            cache.answer(opener, Err("too many requests wait for shards".into()));
         } else {
             let until = Instant::now() + PATIENCE;
-            places.waits.push_back(Wait { shards, hold: Hold::default(), until, opener });
+            cache.waits.push_back(Wait { shards, hold: ShardPin::default(), until, opener });
         }
     }
 
     /// Returns the shard that has waited longest for a purge. If that fails, it is due again after the grace.
     pub(super) fn poll_purge(&mut self) -> Option<usize> {
-        let (places, now) = (self.engine.as_mut()?, self.keys.now);
-        let all = self.keys.sharding.all().filter_map(|shard| Some((places.all[shard].purge_at?, shard)));
-        let (_, shard) = all.filter(|(at, shard)| *at <= now && places.problem_of(*shard).is_none()).min()?;
-        places.all[shard].purge_at = Some(now + self.node.periods.grace);
+        let (cache, now) = (self.engine.as_mut()?, self.keys.now);
+        let all = self.keys.sharding.all().filter_map(|shard| Some((cache.all[shard].purge_at?, shard)));
+        let (_, shard) = all.filter(|(at, shard)| *at <= now && cache.problem_of(*shard).is_none()).min()?;
+        cache.all[shard].purge_at = Some(now + self.node.periods.grace);
         Some(shard)
     }
 
@@ -107,12 +107,12 @@ impl Server {
     /// Opens shards for the requests that wait, and ends the waits that are over. At a tick, it
     /// also closes a shard if the open ones have grown.
     pub(crate) fn open_shards(&mut self, disk: &mut Disk, is_tick: bool) {
-        let Some(places) = self.engine.as_mut().filter(|places| is_tick || !places.waits.is_empty()) else {
+        let Some(cache) = self.engine.as_mut().filter(|cache| is_tick || !cache.waits.is_empty()) else {
             return;
         };
-        let limit = self.node.memory.filter(|_| !places.holds_all);
+        let limit = self.node.memory.filter(|_| !cache.holds_all);
         let mut memory = Memory {
-            places,
+            cache,
             keys: &mut self.keys,
             disk,
             problem: self.problem.as_ref(),
@@ -120,11 +120,11 @@ impl Server {
             periods: self.node.periods,
             is_blocked: false,
         };
-        for mut wait in std::mem::take(&mut memory.places.waits) {
+        for mut wait in std::mem::take(&mut memory.cache.waits) {
             match (memory.serve(&mut wait).transpose(), wait.opener) {
-                (Some(hold), opener) => memory.places.answer(opener, hold),
+                (Some(hold), opener) => memory.cache.answer(opener, hold),
                 (None, Opener::Task(task)) if task.is_closed() => {}
-                (None, opener) => memory.places.waits.push_back(Wait { opener, ..wait }),
+                (None, opener) => memory.cache.waits.push_back(Wait { opener, ..wait }),
             }
         }
         if is_tick {
@@ -134,7 +134,7 @@ impl Server {
     }
 }
 
-impl Places {
+impl ShardCache {
     pub(super) fn phase(&self, shard: usize) -> Option<Phase> {
         self.all[shard].loaded.as_ref().map(|loaded| loaded.phase)
     }
@@ -143,15 +143,15 @@ impl Places {
         shards.iter().all(|shard| self.phase(*shard) == Some(Phase::Open))
     }
 
-    fn answer(&mut self, opener: Opener, hold: Result<Hold>) {
+    fn answer(&mut self, opener: Opener, hold: Result<ShardPin>) {
         match opener {
             Opener::Client(slot, id) => self.opened.push((slot, id, hold)),
             Opener::Task(task) => _ = task.send(hold),
         }
     }
 
-    fn hold(&self, shards: &[usize]) -> Hold {
-        Hold(shards.iter().map(|shard| self.all[*shard].holders.clone()).collect())
+    fn hold(&self, shards: &[usize]) -> ShardPin {
+        ShardPin(shards.iter().map(|shard| self.all[*shard].holders.clone()).collect())
     }
 
     /// Returns the reason why a shard cannot be opened: the engine fails, and there is no copy.
@@ -169,8 +169,8 @@ impl Places {
 
 /// The shards in memory, during one turn.
 struct Memory<'a> {
-    places: &'a mut Places,
-    keys: &'a mut Shards,
+    cache: &'a mut ShardCache,
+    keys: &'a mut Keyspace,
     disk: &'a mut Disk,
     /// The error of the disk. No shard can be closed while it fails.
     problem: Option<&'a String>,
@@ -182,11 +182,11 @@ struct Memory<'a> {
 
 impl Memory<'_> {
     /// Takes the next step for a request. Returns its hold once all of its shards are open.
-    fn serve(&mut self, wait: &mut Wait) -> Result<Option<Hold>> {
-        if self.places.are_open(&wait.shards) {
-            return Ok(Some(self.places.hold(&wait.shards)));
+    fn serve(&mut self, wait: &mut Wait) -> Result<Option<ShardPin>> {
+        if self.cache.are_open(&wait.shards) {
+            return Ok(Some(self.cache.hold(&wait.shards)));
         }
-        if let Some(refusal) = wait.shards.iter().find_map(|shard| self.places.refusal(*shard)) {
+        if let Some(refusal) = wait.shards.iter().find_map(|shard| self.cache.refusal(*shard)) {
             return Err(refusal);
         }
         if Instant::now() > wait.until {
@@ -196,10 +196,10 @@ impl Memory<'_> {
             return Ok(None);
         }
         if wait.hold.0.is_empty() {
-            wait.hold = self.places.hold(&wait.shards);
+            wait.hold = self.cache.hold(&wait.shards);
         }
         for &shard in &wait.shards {
-            match self.places.loaded(shard) {
+            match self.cache.loaded(shard) {
                 Some(loaded) if loaded.phase == Phase::Closing => loaded.phase = Phase::Open,
                 Some(_) => {}
                 None => {
@@ -223,7 +223,7 @@ impl Memory<'_> {
         // The allocator returns memory late, so one shard is exchanged for one, and the process
         // keeps its size. Closing shards until it shrinks would close all of them.
         let is_short = self.uses(70);
-        if opening >= MOST_OPENING[usize::from(!is_short)] {
+        if opening >= MAX_OPENING[usize::from(!is_short)] {
             return Ok(false);
         }
         if !is_short {
@@ -245,7 +245,7 @@ impl Memory<'_> {
     fn tidy(&mut self) {
         // Shards that could not be opened would try again forever.
         let failed =
-            self.loaded().map(|(shard, _)| shard).filter(|shard| self.places.refusal(*shard).is_some());
+            self.loaded().map(|(shard, _)| shard).filter(|shard| self.cache.refusal(*shard).is_some());
         let mut shards: Vec<usize> = failed.collect();
         // The last shard stays, however low the limit is.
         if self.uses(90) && self.loaded().count() > 1 {
@@ -262,19 +262,18 @@ impl Memory<'_> {
 
     fn loaded(&self) -> impl Iterator<Item = (usize, &Loaded)> {
         let shards = self.keys.loaded.members().iter().filter(|root| **root != CLUSTER);
-        shards.filter_map(|shard| Some((*shard, self.places.all[*shard].loaded.as_deref()?)))
+        shards.filter_map(|shard| Some((*shard, self.cache.all[*shard].loaded.as_deref()?)))
     }
 
     /// Returns the shard to close next.
     fn victim(&self) -> Option<usize> {
         let may_close = |(shard, loaded): &(usize, &Loaded)| {
-            let is_free =
-                Arc::strong_count(&self.places.all[*shard].holders) == 1 && !self.keys.is_removing();
+            let is_free = Arc::strong_count(&self.cache.all[*shard].holders) == 1 && !self.keys.is_removing();
             let is_stuck = loaded.problem.is_some() && !self.is_clean(*shard, loaded);
             is_free && !is_stuck && self.problem.is_none() && !matches!(loaded.phase, Phase::Opening { .. })
         };
         let rank = |(shard, loaded): &(usize, &Loaded)| {
-            (loaded.phase != Phase::Closing, self.places.all[*shard].used)
+            (loaded.phase != Phase::Closing, self.cache.all[*shard].used)
         };
         self.loaded().filter(may_close).min_by_key(rank).map(|(shard, _)| shard)
     }
@@ -292,21 +291,21 @@ impl Memory<'_> {
         let since = Instant::now();
         let replica =
             self.disk.recover(shard).map_err(|error| format!("shard {shard} cannot be read: {error}"))?;
-        self.places.keep(shard, &replica, Phase::Opening { since });
+        self.cache.keep(shard, &replica, Phase::Opening { since });
         self.keys.load(shard, replica);
         Ok(())
     }
 
     /// Closes a shard. Returns false if that must wait for the stream.
     fn close(&mut self, shard: usize) -> Result<bool> {
-        let Some(loaded) = self.places.all[shard].loaded.as_deref() else { return Ok(true) };
+        let Some(loaded) = self.cache.all[shard].loaded.as_deref() else { return Ok(true) };
         let version = self.keys.all[shard].version();
         let copy = match () {
             () if !self.is_clean(shard, loaded) => {
-                self.places.loaded(shard).into_iter().for_each(Loaded::begin_closing);
+                self.cache.loaded(shard).into_iter().for_each(Loaded::begin_closing);
                 return Ok(false);
             }
-            () if version.is_empty() && !self.places.all[shard].was_open => DiskCopy::Absent,
+            () if version.is_empty() && !self.cache.all[shard].was_open => DiskCopy::Absent,
             () if loaded.is_held(version) => DiskCopy::Held(version.clone()),
             () => DiskCopy::Unchecked,
         };
@@ -314,11 +313,11 @@ impl Memory<'_> {
         let failed = |error| format!("shard {shard} cannot be closed: {error}");
         self.disk.compact(shard, self.keys.replica(shard)).map_err(failed)?;
         // A shard that clients open for moments must not postpone its purge each time.
-        let purge_at = &mut self.places.all[shard].purge_at;
+        let purge_at = &mut self.cache.all[shard].purge_at;
         *purge_at = self.keys.next_purge(shard, self.periods).map(|at| at.min(purge_at.unwrap_or(at)));
         let replica = self.keys.unload(shard);
-        (self.places.all[shard].loaded, self.places.all[shard].copy) = (None, copy);
-        self.places.counts.closed += 1;
+        (self.cache.all[shard].loaded, self.cache.all[shard].copy) = (None, copy);
+        self.cache.counts.closed += 1;
         self.disk.release(shard, replica).map_err(failed)?;
         Ok(true)
     }

@@ -8,14 +8,14 @@ use std::time::{Duration, Instant};
 use rejoin::{Codec, Replica, ReplicaId, Version};
 use tokio::sync::{mpsc, watch};
 
-use super::opening::{Hold, Wait};
+use super::opening::{ShardPin, Wait};
 use super::shard_sync::Report;
 use super::stream::{Result, stream_of};
 use crate::cluster::quorum::Question;
 use crate::cluster::replication;
-use crate::db::Server;
-use crate::keyspace::Shards;
-use crate::keyspace::entry::{Blob, Keys, NEVER, Text, set};
+use crate::db::Db;
+use crate::keyspace::Keyspace;
+use crate::keyspace::entry::{Blob, Keys, NEVER, StringValue, set};
 use crate::keyspace::sharding::CLUSTER;
 
 /// A node with more than [`BUSY`] writes in this time publishes them together at its end. The
@@ -31,16 +31,16 @@ const HAS_ENGINE: &[u8] = b"engine";
 
 /// The shards of a node that has an engine.
 #[derive(Debug)]
-pub(crate) struct Places {
+pub(crate) struct ShardCache {
     /// True if all shards stay in memory, as links need it.
     pub(crate) holds_all: bool,
     /// True once the clock of the engine has been read.
     pub(crate) has_time: bool,
     pub(crate) counts: Counts,
     /// The Redis clients whose wait for shards has ended, by their slots and ids.
-    pub(crate) opened: Vec<(usize, u64, Result<Hold>)>,
+    pub(crate) opened: Vec<(usize, u64, Result<ShardPin>)>,
     /// One place for each shard, and one for the cluster.
-    pub(super) all: Vec<Place>,
+    pub(super) all: Vec<CachedShard>,
     /// The requests that wait for shards, in the order of their arrival.
     pub(super) waits: VecDeque<Wait>,
     /// The streams whose breaker is open, with the reasons.
@@ -73,10 +73,10 @@ pub(crate) struct Counts {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Place {
+pub(super) struct CachedShard {
     pub(super) copy: DiskCopy,
     pub(super) loaded: Option<Box<Loaded>>,
-    /// Each [`Hold`] of the shard has a clone.
+    /// Each [`ShardPin`] of the shard has a clone.
     pub(super) holders: Arc<()>,
     /// The time at which a client has last asked for the shard.
     pub(super) used: u64,
@@ -151,15 +151,15 @@ impl Loaded {
     }
 }
 
-impl Places {
+impl ShardCache {
     /// Creates the places of a node, and starts keepers for the replicas that are in memory.
-    pub(crate) fn new(orders: Orders, keys: &mut Shards, on_disk: impl Iterator<Item = usize>) -> Self {
-        let mut places = Places {
+    pub(crate) fn new(orders: Orders, keys: &mut Keyspace, on_disk: impl Iterator<Item = usize>) -> Self {
+        let mut cache = ShardCache {
             holds_all: keys.loaded.members().len() > keys.all.len(),
             has_time: false,
             counts: Counts::default(),
             opened: Vec::new(),
-            all: (0..=keys.all.len()).map(|_| Place::default()).collect(),
+            all: (0..=keys.all.len()).map(|_| CachedShard::default()).collect(),
             waits: VecDeque::new(),
             problems: BTreeMap::new(),
             complaint: String::new(),
@@ -168,12 +168,12 @@ impl Places {
             writes: [0; 2],
             window_end: Instant::now(),
         };
-        on_disk.for_each(|shard| places.place(shard).copy = DiskCopy::Unchecked);
+        on_disk.for_each(|shard| cache.place(shard).copy = DiskCopy::Unchecked);
         for root in keys.loaded.members().to_vec() {
-            places.keep(root, keys.replica(root), Phase::Open);
-            places.place(root).was_open = true;
+            cache.keep(root, keys.replica(root), Phase::Open);
+            cache.place(root).was_open = true;
         }
-        places
+        cache
     }
 
     /// Returns the number of shards in memory.
@@ -224,8 +224,8 @@ impl Places {
 
     /// Returns the number of events that the engine has not confirmed. A replica that is still to
     /// be audited counts as at least one, so the number is never 0 before the engine has answered.
-    pub(crate) fn unpublished(&self, keys: &Shards) -> u128 {
-        let of = |(place, replica): (&Place, &Replica<Keys>)| match place.loaded.as_deref() {
+    pub(crate) fn unpublished(&self, keys: &Keyspace) -> u128 {
+        let of = |(place, replica): (&CachedShard, &Replica<Keys>)| match place.loaded.as_deref() {
             Some(Loaded { held: Some(held), .. }) => replica.version().difference(held).dot_count(),
             Some(Loaded { at_first, .. }) if place.copy != DiskCopy::Unchecked => {
                 replica.version().difference(at_first).dot_count().max(1)
@@ -238,7 +238,7 @@ impl Places {
 
     /// Wakes the keepers of the shards that this turn has changed. It is called before they are
     /// stored.
-    pub(crate) fn wake(&mut self, keys: &mut Shards) {
+    pub(crate) fn wake(&mut self, keys: &mut Keyspace) {
         let now = Instant::now();
         if now >= self.window_end {
             while let Some(root) = self.lingering.pop_first() {
@@ -297,7 +297,7 @@ impl Places {
         _ = self.orders.keep.send((root, woken));
     }
 
-    pub(super) fn place(&mut self, root: usize) -> &mut Place {
+    pub(super) fn place(&mut self, root: usize) -> &mut CachedShard {
         let cluster = self.all.len() - 1;
         &mut self.all[root.min(cluster)]
     }
@@ -354,10 +354,10 @@ fn last_written(replica: &Replica<Keys>) -> (ReplicaId, u64) {
     (replica.id(), replica.version().last(replica.id()))
 }
 
-impl Server {
+impl Db {
     /// Returns true if this node has only the shards in memory that its clients use.
     pub(crate) fn is_lazy(&self) -> bool {
-        self.engine.as_ref().is_some_and(|places| !places.holds_all)
+        self.engine.as_ref().is_some_and(|cache| !cache.holds_all)
     }
 
     /// Passes on the questions of clients.
@@ -365,9 +365,9 @@ impl Server {
         if self.engine.is_none() {
             return;
         }
-        for Question { number, shard, version } in std::mem::take(&mut self.agreements.new) {
-            let Some(places) = &mut self.engine else { return };
-            match (places.problem_of(shard).cloned(), places.loaded(shard)) {
+        for Question { number, shard, version } in std::mem::take(&mut self.quorum_waits.new) {
+            let Some(cache) = &mut self.engine else { return };
+            match (cache.problem_of(shard).cloned(), cache.loaded(shard)) {
                 (None, Some(loaded)) if version.is_empty() => {
                     loaded.wake.send_modify(|question| *question += 1);
                     loaded.owed.push((number, Owed::Read(*loaded.wake.borrow())));
@@ -385,27 +385,27 @@ impl Server {
     /// Sends the published messages and the requests for rights through the engine, each with the
     /// name of this node if its links carry them as well.
     pub(crate) fn announce(&self) {
-        let Some(places) = &self.engine else { return };
+        let Some(cache) = &self.engine else { return };
         for frame in replication::announcements(self) {
-            let name = places.holds_all.then(|| self.node.name.clone());
+            let name = cache.holds_all.then(|| self.node.name.clone());
             // Announcements have no guarantee, and must not pile up while the engine hangs.
-            _ = places.orders.announce.try_send((name, Blob::from(frame)).encode());
+            _ = cache.orders.announce.try_send((name, Blob::from(frame)).encode());
         }
     }
 
     /// Handles an announcement, unless it also arrives by a link.
-    pub(super) fn hear_announcement(&mut self, bytes: &[u8]) {
+    pub(super) fn handle_announcement(&mut self, bytes: &[u8]) {
         if let Ok((name, frame)) = <(Option<String>, Blob)>::decode(bytes)
             && !self.peers.iter().any(|peer| Some(&peer.name) == name.as_ref())
         {
-            self.hear(&frame);
+            self.handle_broadcast(&frame);
         }
     }
 
     /// Records that the store has an engine. Nodes that only have links learn it in this way.
     pub(crate) fn record_engine(&mut self) {
         if self.engine.is_some() && !self.is_lazy() && self.keys.cluster.get(HAS_ENGINE).is_none() {
-            self.keys.edit_cluster(HAS_ENGINE, |entry| set(entry, Text::new(&b"nats"[..], NEVER)));
+            self.keys.edit_cluster(HAS_ENGINE, |entry| set(entry, StringValue::new(&b"nats"[..], NEVER)));
         }
     }
 
@@ -423,7 +423,7 @@ impl Server {
         let result = merge(self.keys.replica(root));
         if *self.keys.replica(root).version() != before {
             let is_lazy = self.is_lazy();
-            let Some(loaded) = self.engine.as_mut().and_then(|places| places.loaded(root)) else {
+            let Some(loaded) = self.engine.as_mut().and_then(|cache| cache.loaded(root)) else {
                 return Ok(result);
             };
             // The keeper reports it later. A shard that others keep writing would never look clean.
@@ -448,15 +448,15 @@ impl Server {
     }
 
     pub(super) fn handle_report(&mut self, root: usize, report: Report) {
-        let Some(places) = &mut self.engine else { return };
-        let (holds_all, was_open) = (places.holds_all, places.place(root).was_open);
+        let Some(cache) = &mut self.engine else { return };
+        let (holds_all, was_open) = (cache.holds_all, cache.place(root).was_open);
         // The first shard that fails stands for all.
         if let Report::Failed(problem) = &report
-            && places.problem().is_none()
+            && cache.problem().is_none()
         {
-            places.complain(problem);
+            cache.complain(problem);
         }
-        let Some(loaded) = places.loaded(root) else { return };
+        let Some(loaded) = cache.loaded(root) else { return };
         let ended = loaded.owed.extract_if(.., |(_, owed)| match (owed, &report) {
             (Owed::Read(asked), Report::Read(answered)) => *asked <= *answered,
             (Owed::Held(version), Report::Held(held)) => held.covers(version),
@@ -470,8 +470,8 @@ impl Server {
             Report::Read(question) => {
                 loaded.read = question;
                 // The stream had the events that an older copy of the disk lacks.
-                self.keys.heard_of(root);
-                places.open(root);
+                self.keys.record_peer_version(root);
+                cache.open(root);
             }
             Report::Held(held) => {
                 // Only links would need these deltas again. An audit can use a snapshot.
@@ -480,12 +480,12 @@ impl Server {
                 }
                 (loaded.held, loaded.problem) = (Some(held), None);
             }
-            Report::Skipped => places.counts.skipped += 1,
+            Report::Skipped => cache.counts.skipped += 1,
             Report::Failed(problem) => {
                 loaded.problem = Some(problem.clone());
                 // A copy may be stale, as on any node that is cut off.
                 if was_open || !loaded.at_first.is_empty() {
-                    places.open(root);
+                    cache.open(root);
                 }
                 return ended.into_iter().for_each(|number| self.abandon(number, unusable(&problem)));
             }

@@ -27,22 +27,22 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
 use super::breaker::{Breaker, FIRST_PAUSE, Session, jittered};
-use super::stream::{Heard, MOST_BYTES, MOST_INLINE, Pace, Pointer, Result, Stream, Subject};
+use super::stream::{Heard, MAX_INLINE_BYTES, MAX_MESSAGE_BYTES, Pace, Pointer, Result, Stream, Subject};
 use crate::keyspace::entry::Keys;
 
 /// A snapshot is due once the tail costs more than the snapshot, and more than this, in bytes.
-pub(super) const LEAST_TAIL: u64 = 256 << 10;
+pub(super) const MIN_TAIL_BYTES: u64 = 256 << 10;
 /// The cost of reading one more message, in bytes.
 const MESSAGE: u64 = 1 << 10;
 /// The most messages that are taken in together.
-const MOST_HEARD: usize = 128;
+const MAX_BATCH_MESSAGES: usize = 128;
 /// The most parts of a snapshot that are requested together.
-const MOST_PARTS: usize = 4;
+const MAX_PARTS: usize = 4;
 /// The time within which all servers know of a new subscription.
 const SUBSCRIBING: Duration = Duration::from_millis(500);
 /// The longest wait for a turn to read ahead. With a distant engine, one at a time would not keep up.
 const QUEUEING: Duration = Duration::from_secs(5);
-const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+const MAX_BACKOFF: Duration = Duration::from_secs(2);
 
 /// The copy of a shard on a node.
 pub(super) trait Local {
@@ -116,7 +116,7 @@ async fn keep_in<S: Stream>(
         let round = async {
             let mut keeper = match next.take() {
                 Some(keeper) => keeper,
-                None => Keeper::begin(session, shard, local).await?,
+                None => ShardSync::begin(session, shard, local).await?,
             };
             // The subscription comes first, so that no message falls between the two.
             let heard = session.stream.subscribe(shard).await?;
@@ -132,7 +132,7 @@ async fn keep_in<S: Stream>(
                 local.report(Report::Failed(problem)).await;
             }
             sleep(jittered(pause)).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
+            pause = (pause * 2).min(MAX_BACKOFF);
         }
     }
 }
@@ -170,7 +170,7 @@ async fn is_intact(stream: &impl Stream, shard: usize, pointer: &Pointer) -> Res
 }
 
 /// The knowledge about a shard in the stream, for one round.
-struct Keeper<'a, S, L> {
+struct ShardSync<'a, S, L> {
     session: &'a Session<S>,
     shard: usize,
     local: &'a L,
@@ -196,11 +196,11 @@ struct Keeper<'a, S, L> {
     answered: u64,
 }
 
-impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
+impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
     /// Reads the pointer and the snapshot. No sequence number outlives a round (rule 6), since the
     /// stream may count anew.
     async fn begin(session: &'a Session<S>, shard: usize, local: &'a L) -> Result<Self> {
-        let mut keeper = Keeper {
+        let mut keeper = ShardSync {
             session,
             shard,
             local,
@@ -222,7 +222,7 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
     /// Also reads the tail and purges, so that the audit has little left to do.
     async fn read_ahead(session: &'a Session<S>, shard: usize, local: &'a L) -> Result<Self> {
         let _turn = timeout(jittered(QUEUEING), session.turn.lock()).await;
-        let mut keeper = Keeper::begin(session, shard, local).await?;
+        let mut keeper = ShardSync::begin(session, shard, local).await?;
         keeper.catch_up(Pace::Gentle).await?;
         keeper.purge(Pace::Gentle).await?;
         Ok(keeper)
@@ -251,9 +251,9 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
         // Both are polled all the time. If one stood still, it could hold what the other waits for.
         tokio::select! {
             biased;
-            next = due.notified().then(|()| Keeper::read_ahead(session, shard, local)) => next,
+            next = due.notified().then(|()| ShardSync::read_ahead(session, shard, local)) => next,
             is_idle = self.exchange(heard, wake, audit, &due) => {
-                Ok(Keeper { is_idle: is_idle?, ..Keeper::begin(session, shard, local).await? })
+                Ok(ShardSync { is_idle: is_idle?, ..ShardSync::begin(session, shard, local).await? })
             }
         }
     }
@@ -267,11 +267,11 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
         audit: Duration,
         due: &Notify,
     ) -> Result<bool> {
-        let mut heard = pin!(heard.ready_chunks(MOST_HEARD));
+        let mut heard = pin!(heard.ready_chunks(MAX_BATCH_MESSAGES));
         let [mut audit, mut subscribed] =
             [jittered(audit), SUBSCRIBING].map(|time| Box::pin(sleep(time).fuse()));
         // All nodes see the same tail. With the same limit, all would write a snapshot at once.
-        let (cursor, patience) = (self.cursor, 1.0 + fastrand::f64());
+        let (cursor, max_wait) = (self.cursor, 1.0 + fastrand::f64());
         // If another node's snapshot has won against that of the audit, events are left to publish.
         wake.mark_changed();
         let mut reported = None;
@@ -287,7 +287,7 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
                 biased;
                 () = &mut audit => if self.cursor == cursor { return Ok(true) } else { due.notify_one() },
                 () = &mut subscribed => self.catch_up(Pace::Quick).await?,
-                heard = heard.next() => self.hear(heard.ok_or("the connection has ended")?).await?,
+                heard = heard.next() => self.receive(heard.ok_or("the connection has ended")?).await?,
                 Ok(()) = wake.changed() => is_woken = true,
             }
             if is_woken || wake.has_changed().unwrap_or(false) {
@@ -303,7 +303,7 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
                 return Ok(false);
             }
             // Readers leave it to the writers, since the audit before it reads the whole tail.
-            if self.is_writer && self.is_snapshot_due(patience) {
+            if self.is_writer && self.is_snapshot_due(max_wait) {
                 due.notify_one();
             }
         }
@@ -314,10 +314,10 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
         self.session.purge(self.shard, pointer, pace).await
     }
 
-    fn is_snapshot_due(&self, patience: f64) -> bool {
+    fn is_snapshot_due(&self, max_wait: f64) -> bool {
         self.pointer
             .as_ref()
-            .is_none_or(|pointer| self.tail as f64 > pointer.size.max(LEAST_TAIL) as f64 * patience)
+            .is_none_or(|pointer| self.tail as f64 > pointer.size.max(MIN_TAIL_BYTES) as f64 * max_wait)
     }
 
     async fn answer(&mut self, question: u64) -> Result {
@@ -338,7 +338,7 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
         let messages = messages.into_iter().map(|message| (message.sequence, message.payload));
         // One bad message must not stop a shard. If it had events, the audit of their writer finds
         // them missing from the next snapshot, and publishes them again.
-        for _ in 0..self.take_in(messages).await? {
+        for _ in 0..self.apply(messages).await? {
             self.local.report(Report::Skipped).await;
         }
         // The earlier pointer was there before the deltas were read, so none before it is left.
@@ -347,7 +347,7 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
     }
 
     /// Takes in messages from the subscription.
-    async fn hear(&mut self, heard: Vec<Heard>) -> Result {
+    async fn receive(&mut self, heard: Vec<Heard>) -> Result {
         let (mut deltas, mut cursor, mut is_behind) = (Vec::new(), self.cursor, false);
         for heard in heard {
             match heard {
@@ -368,7 +368,7 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
         }
         let before = self.cursor;
         // The sequence number of garbage may be garbage too, and would hide all later deltas.
-        if self.take_in(deltas).await? > 0 {
+        if self.apply(deltas).await? > 0 {
             (self.cursor, is_behind) = (before, true);
         }
         if is_behind { self.catch_up(Pace::Quick).await } else { Ok(()) }
@@ -376,7 +376,7 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
 
     /// Applies the next deltas, each with its sequence number. Returns the number of those that it
     /// has skipped.
-    async fn take_in(&mut self, messages: impl IntoIterator<Item = (u64, Vec<u8>)>) -> Result<usize> {
+    async fn apply(&mut self, messages: impl IntoIterator<Item = (u64, Vec<u8>)>) -> Result<usize> {
         let mut deltas = Vec::new();
         for (sequence, payload) in messages {
             self.cursor = sequence;
@@ -446,7 +446,7 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
         }
         let mut bytes = pointer.inline.clone();
         let parts = (0..pointer.parts()).map(|number| stream.part(self.shard, pointer.snapshot, number));
-        let mut parts = futures_util::stream::iter(parts).buffered(MOST_PARTS);
+        let mut parts = futures_util::stream::iter(parts).buffered(MAX_PARTS);
         while let Some(part) = parts.next().await {
             let Some(part) = part? else { return Ok(false) };
             bytes.extend(part);
@@ -474,7 +474,7 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
             return Ok(true);
         }
         let payload = delta.encode();
-        if payload.len() > MOST_BYTES {
+        if payload.len() > MAX_MESSAGE_BYTES {
             return Ok(false);
         }
         let sequence = self.session.stream.append(self.shard, Subject::Delta, payload).await?;
@@ -498,8 +498,8 @@ impl<'a, S: Stream, L: Local> Keeper<'a, S, L> {
         // With a single event that no delta has, all followers would have to read the snapshot.
         self.append(delta).await?;
         let earlier = self.pointer.as_ref().map(|pointer| pointer.earlier.clone()).unwrap_or_default();
-        let (inline, parts) = state.split_at(if state.len() <= MOST_INLINE { state.len() } else { 0 });
-        for (number, part) in (0..).zip(parts.chunks(MOST_BYTES)) {
+        let (inline, parts) = state.split_at(if state.len() <= MAX_INLINE_BYTES { state.len() } else { 0 });
+        for (number, part) in (0..).zip(parts.chunks(MAX_MESSAGE_BYTES)) {
             stream.append(shard, Subject::Part { snapshot, number }, part.to_vec()).await?;
         }
         let size = state.len() as u64;

@@ -22,9 +22,9 @@ use crate::keyspace::entry::Blob;
 use crate::keyspace::sharding::CLUSTER;
 
 /// The largest message, in bytes. JetStream accepts a megabyte by default, with headers.
-pub(super) const MOST_BYTES: usize = 512 << 10;
+pub(super) const MAX_MESSAGE_BYTES: usize = 512 << 10;
 /// The largest snapshot that a pointer contains. Each audit and each quorum reads the pointer.
-pub(super) const MOST_INLINE: usize = 16 << 10;
+pub(super) const MAX_INLINE_BYTES: usize = 16 << 10;
 /// The most shards in one stream. A stream has one leader, and must fit on the disk of one server.
 pub(super) const SHARDS_IN_STREAM: usize = 256;
 
@@ -150,7 +150,7 @@ pub(super) struct Pointer {
 impl Pointer {
     /// Returns the number of parts.
     pub(super) fn parts(&self) -> u32 {
-        if self.inline.is_empty() { self.size.div_ceil(MOST_BYTES as u64) as u32 } else { 0 }
+        if self.inline.is_empty() { self.size.div_ceil(MAX_MESSAGE_BYTES as u64) as u32 } else { 0 }
     }
 
     pub(super) fn encode(self) -> Vec<u8> {

@@ -17,14 +17,14 @@ use super::shard_sync::{Local, Report, is_held, keep};
 use super::stream::{Engine, Result, SHARDS_IN_STREAM, Stream, Subject, stream_of};
 use crate::cluster::expiry::clock::Reading;
 use crate::config::Serve;
-use crate::db::Server;
-use crate::db::handle::Store;
+use crate::db::Db;
+use crate::db::handle::Handle;
 use crate::keyspace::entry::Keys;
 use crate::keyspace::sharding::{CLUSTER, Sharding};
 use crate::server::event_loop::TICK;
 
 /// The most announcements that wait for the engine.
-const MOST_ANNOUNCEMENTS: usize = 1_024;
+const MAX_ANNOUNCEMENTS: usize = 1_024;
 /// The pause between two shards that are opened for clients that watch all keys.
 const WATCHING: Duration = Duration::from_millis(100);
 /// The pause between two shards that are opened for a purge, and the longest time for one.
@@ -39,7 +39,7 @@ const CLOCK: u64 = 0;
 pub(crate) struct Thread {
     pub(crate) sharding: Sharding,
     pub(crate) orders: Orders,
-    pub(crate) start: oneshot::Sender<Store>,
+    pub(crate) start: oneshot::Sender<Handle>,
 }
 
 impl Thread {
@@ -70,7 +70,7 @@ impl Thread {
         let [audit, sync] =
             [options.nats_audit.get(), options.nats_sync].map(|seconds| Duration::from_secs(seconds.into()));
         let ((keep, kept), (announce, announced)) =
-            (mpsc::unbounded_channel(), mpsc::channel(MOST_ANNOUNCEMENTS));
+            (mpsc::unbounded_channel(), mpsc::channel(MAX_ANNOUNCEMENTS));
         let ((start, started), (connected, connection)) = (oneshot::channel(), std::sync::mpsc::channel());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| format!("no runtime: {error}"))?;
@@ -91,7 +91,7 @@ impl Thread {
 
 async fn run<E: Engine>(
     engine: Rc<E>,
-    store: Store,
+    store: Handle,
     times: Times,
     mut kept: mpsc::UnboundedReceiver<(usize, watch::Receiver<u64>)>,
     announced: mpsc::Receiver<Vec<u8>>,
@@ -121,7 +121,7 @@ async fn run<E: Engine>(
 }
 
 /// Lets the time of the node follow the clock of the engine.
-async fn follow_clock<S: Stream>(breaker: Rc<Breaker<S>>, store: Store) {
+async fn follow_clock<S: Stream>(breaker: Rc<Breaker<S>>, store: Handle) {
     let mut states = breaker.state.subscribe();
     loop {
         let session = states.borrow_and_update().clone().and_then(Result::ok);
@@ -134,31 +134,29 @@ async fn follow_clock<S: Stream>(breaker: Rc<Breaker<S>>, store: Store) {
 }
 
 /// Reads the clock of the engine. It only shows the times of messages, so this appends one.
-async fn read_clock(stream: &impl Stream, store: &Store) -> Result {
-    let sent = store.run(|server| server.expiry.uptime).await?;
+async fn read_clock(stream: &impl Stream, store: &Handle) -> Result {
+    let sent = store.run(|db| db.expiry.uptime).await?;
     let sequence = stream.append(CLUSTER, Subject::Part { snapshot: CLOCK, number: 0 }, Vec::new()).await?;
     let info = stream.info().await?;
     if info.last < sequence || info.time == 0 {
         return Err("the stream has gone back to an earlier state".into());
     }
-    let follow = move |server: &mut Server| {
-        server.expiry.clock.follow(Reading::new(info.time, sent, server.expiry.uptime));
-        server.engine.iter_mut().for_each(|places| places.has_time = true);
+    let follow = move |db: &mut Db| {
+        db.expiry.clock.follow(Reading::new(info.time, sent, db.expiry.uptime));
+        db.engine.iter_mut().for_each(|cache| cache.has_time = true);
     };
-    store.tell(follow).await;
+    store.spawn(follow).await;
     stream.remove_parts(CLUSTER, CLOCK).await
 }
 
 /// Audits the closed shards of a stream (rule 2): when a session begins, and then as often as open
 /// ones. Also passes on the state of the breaker.
-async fn audit_closed<S: Stream>(breaker: &Breaker<S>, store: &Store, shards: Range<usize>) {
+async fn audit_closed<S: Stream>(breaker: &Breaker<S>, store: &Handle, shards: Range<usize>) {
     let (mut states, stream) = (breaker.state.subscribe(), stream_of(shards.start));
     loop {
         let state = states.borrow_and_update().clone();
         let problem = state.clone().and_then(Result::err);
-        _ = store
-            .run(move |server| server.engine.as_mut().map(|places| places.set_problem(stream, problem)))
-            .await;
+        _ = store.run(move |db| db.engine.as_mut().map(|cache| cache.set_problem(stream, problem))).await;
         let audit = async {
             let Some(Ok(session)) = state else { return std::future::pending().await };
             for (count, shard) in shards.clone().cycle().enumerate() {
@@ -177,9 +175,9 @@ async fn audit_closed<S: Stream>(breaker: &Breaker<S>, store: &Store, shards: Ra
 }
 
 /// Opens a closed shard if the stream may lack some of its events. Its keeper then publishes them.
-async fn audit<S: Stream>(session: &Session<S>, store: &Store, shard: usize) -> Result {
-    let copy = store.run(move |server| {
-        let place = server.engine.as_mut()?.place(shard);
+async fn audit<S: Stream>(session: &Session<S>, store: &Handle, shard: usize) -> Result {
+    let copy = store.run(move |db| {
+        let place = db.engine.as_mut()?.place(shard);
         place.loaded.is_none().then(|| place.copy.clone())
     });
     match copy.await? {
@@ -190,29 +188,28 @@ async fn audit<S: Stream>(session: &Session<S>, store: &Store, shard: usize) -> 
 }
 
 /// Opens one shard after another while clients watch all keys: a closed shard hears nothing.
-async fn open_for_watchers(store: Store) {
+async fn open_for_watchers(store: Handle) {
     for shard in store.sharding.all().cycle() {
         sleep(WATCHING).await;
-        if store.run(|server| server.keys.changes.is_on() || !server.events.is_empty()).await.unwrap_or(false)
-        {
+        if store.run(|db| db.keys.changes.is_on() || !db.events.is_empty()).await.unwrap_or(false) {
             _ = store.open_quietly(shard).await;
         }
     }
 }
 
 /// Opens one shard after another whose expired entries may be purged, and holds it for a round.
-async fn open_for_purges(store: Store) {
+async fn open_for_purges(store: Handle) {
     loop {
         sleep(PURGING[0]).await;
         let purge = async {
-            let shard = store.run(Server::poll_purge).await.ok()??;
+            let shard = store.run(Db::poll_purge).await.ok()??;
             let _hold = store.open_quietly(shard).await.ok()?;
-            let first = store.run(|server| server.expiry.number + 1).await.ok()?;
-            while !store.run(move |server| server.has_purged(shard, first)).await.ok()? {
+            let first = store.run(|db| db.expiry.number + 1).await.ok()?;
+            while !store.run(move |db| db.has_purged(shard, first)).await.ok()? {
                 sleep(TICK).await;
             }
             // Closing the shard sets the next time.
-            let end = move |server: &mut Server| Some(server.engine.as_mut()?.place(shard).purge_at.take());
+            let end = move |db: &mut Db| Some(db.engine.as_mut()?.place(shard).purge_at.take());
             store.run(end).await.ok()
         };
         _ = timeout(PURGING[1], purge).await;
@@ -221,7 +218,7 @@ async fn open_for_purges(store: Store) {
 
 async fn exchange_announcements(
     engine: Rc<impl Engine>,
-    store: Store,
+    store: Handle,
     mut announced: mpsc::Receiver<Vec<u8>>,
 ) {
     let send = async {
@@ -229,15 +226,15 @@ async fn exchange_announcements(
             engine.announce(bytes).await;
         }
     };
-    let receive = engine.announcements().await.ready_chunks(MOST_ANNOUNCEMENTS).for_each(async |all| {
-        _ = store.run(move |server| all.iter().for_each(|bytes| server.hear_announcement(bytes))).await;
+    let receive = engine.announcements().await.ready_chunks(MAX_ANNOUNCEMENTS).for_each(async |all| {
+        _ = store.run(move |db| all.iter().for_each(|bytes| db.handle_announcement(bytes))).await;
     });
     tokio::join!(send, receive);
 }
 
 /// A replica on the thread with the data.
 struct InStore {
-    store: Store,
+    store: Handle,
     root: usize,
     wake: watch::Receiver<u64>,
 }
@@ -245,12 +242,12 @@ struct InStore {
 impl InStore {
     /// Returns a closure that does nothing once the shard is closed. The shard may have another
     /// keeper by the time that it runs.
-    fn while_open<R, F: FnOnce(&mut Server, usize) -> R>(
+    fn while_open<R, F: FnOnce(&mut Db, usize) -> R>(
         &self,
         work: F,
-    ) -> impl FnOnce(&mut Server) -> Result<R> + use<R, F> {
+    ) -> impl FnOnce(&mut Db) -> Result<R> + use<R, F> {
         let (root, wake) = (self.root, self.wake.clone());
-        move |server| wake.has_changed().map(|_| work(server, root)).map_err(|_| "the shard is closed".into())
+        move |db| wake.has_changed().map(|_| work(db, root)).map_err(|_| "the shard is closed".into())
     }
 }
 
@@ -259,17 +256,17 @@ impl Local for InStore {
         &self,
         merge: impl FnOnce(&mut Replica<Keys>) -> R + Send + 'static,
     ) -> Result<R> {
-        self.store.run(self.while_open(|server, root| server.merge(root, merge))).await??
+        self.store.run(self.while_open(|db, root| db.merge(root, merge))).await??
     }
 
     async fn stored<R: Send + 'static>(
         &self,
         read: impl FnOnce(&mut Replica<Keys>) -> R + Send + 'static,
     ) -> Result<R> {
-        self.store.run_stored(self.while_open(|server, root| read(server.keys.replica(root)))).await?
+        self.store.run_stored(self.while_open(|db, root| read(db.keys.replica(root)))).await?
     }
 
     async fn report(&self, report: Report) {
-        self.store.tell(self.while_open(|server, root| server.handle_report(root, report))).await;
+        self.store.spawn(self.while_open(|db, root| db.handle_report(root, report))).await;
     }
 }

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::breaker::Times;
 use super::simulated::{DELAY, Node, Operation, Servers, Shard, Traffic, run};
-use super::stream::{MOST_BYTES, MOST_INLINE, Pointer, Subject};
+use super::stream::{MAX_INLINE_BYTES, MAX_MESSAGE_BYTES, Pointer, Subject};
 use crate::keyspace::entry::Keys;
 use crate::keyspace::sharding::Sharding;
 
@@ -56,7 +56,7 @@ async fn fresh(servers: &Servers) -> Rc<Shard> {
     shard
 }
 
-/// Writes a text of some size, and leaves time to publish it. [`MOST_BYTES`] take a snapshot.
+/// Writes a text of some size, and leaves time to publish it. [`MAX_MESSAGE_BYTES`] take a snapshot.
 async fn write(shard: &Shard, key: &str, size: usize) {
     shard.write(key, &vec![b'x'; size]);
     sleep(SECOND / 5).await;
@@ -123,10 +123,10 @@ fn rule_3_a_shard_opens_completely_while_its_tail_is_purged() {
 fn rule_4_the_version_in_the_pointer_spares_audits_the_snapshot() {
     simulate(async |servers| {
         let (_node, oslo) = following(servers, TIMES).await;
-        write(&oslo, "large", MOST_BYTES).await;
+        write(&oslo, "large", MAX_MESSAGE_BYTES).await;
         let before = servers.traffic().bytes;
         sleep(3 * TIMES.audit).await;
-        assert!(servers.traffic().bytes - before < MOST_BYTES as u64);
+        assert!(servers.traffic().bytes - before < MAX_MESSAGE_BYTES as u64);
     });
 }
 
@@ -134,7 +134,7 @@ fn rule_4_the_version_in_the_pointer_spares_audits_the_snapshot() {
 fn rule_5_a_follower_reads_a_snapshot_with_events_that_no_delta_has() {
     simulate(async |servers| {
         let (oslo, lima) = (following(servers, RARELY).await, following(servers, RARELY).await);
-        write(&oslo.1, "large", MOST_BYTES).await;
+        write(&oslo.1, "large", MAX_MESSAGE_BYTES).await;
         assert!(!subjects(servers).contains(&Subject::Delta));
         assert_eq!(keys(&lima.1), ["large"]);
     });
@@ -146,7 +146,7 @@ fn rule_5_a_snapshot_is_joined_before_the_deltas_that_depend_on_it() {
         let (_node, oslo) = following(servers, RARELY).await;
         let (slow, lima) = following(servers, RARELY).await;
         slow.connection.line().stalled = Some(Operation::Deltas);
-        write(&oslo, "large", MOST_BYTES).await;
+        write(&oslo, "large", MAX_MESSAGE_BYTES).await;
         write(&oslo, "a", 1).await;
         slow.connection.line().stalled = None;
         within(SECOND, || lima.read("a").is_some()).await;
@@ -163,7 +163,7 @@ fn rule_6_a_snapshot_does_not_rely_on_an_earlier_cursor() {
         // This delta gets the sequence number of the lost one.
         write(&following(servers, RARELY).await.1, "b", 1).await;
         assert_eq!(keys(&oslo), ["a"]);
-        write(&oslo, "large", MOST_BYTES).await;
+        write(&oslo, "large", MAX_MESSAGE_BYTES).await;
         assert_eq!(keys(&*fresh(servers).await), ["a", "b", "large"]);
     });
 }
@@ -173,8 +173,8 @@ fn rule_7_the_slower_of_two_snapshots_is_refused_and_removed() {
     simulate(async |servers| {
         let (slow, oslo) = following(servers, RARELY).await;
         slow.connection.line().stalled = Some(Operation::Append);
-        write(&oslo, "a", MOST_BYTES).await;
-        write(&following(servers, RARELY).await.1, "b", MOST_BYTES).await;
+        write(&oslo, "a", MAX_MESSAGE_BYTES).await;
+        write(&following(servers, RARELY).await.1, "b", MAX_MESSAGE_BYTES).await;
         slow.connection.line().stalled = Some(Operation::ReplacePointer);
         sleep(SECOND).await;
         let part = subjects(servers).pop().unwrap();
@@ -204,7 +204,7 @@ fn rule_8_deltas_stay_until_their_snapshot_is_on_the_disks() {
 fn rule_9_a_small_idle_shard_becomes_one_message() {
     simulate(async |servers| {
         let (_node, oslo) = following(servers, TIMES).await;
-        write(&oslo, "a", MOST_BYTES).await;
+        write(&oslo, "a", MAX_MESSAGE_BYTES).await;
         // A node has crashed before it wrote the pointer to this part.
         servers.state().append(0, Subject::Part { snapshot: 7, number: 0 }, vec![7]);
         write(&oslo, "a", 1).await;
@@ -221,7 +221,7 @@ fn rule_10_an_audit_finds_any_message_that_was_deleted_without_a_sign() {
     for (deleted, is_closed) in (1..=4).flat_map(|sequence| [(sequence, false), (sequence, true)]) {
         simulate(async |servers| {
             let (_node, oslo) = following(servers, TIMES).await;
-            write(&oslo, "a", MOST_BYTES).await;
+            write(&oslo, "a", MAX_MESSAGE_BYTES).await;
             write(&oslo, "b", 1).await;
             if is_closed {
                 oslo.close();
@@ -384,7 +384,7 @@ fn a_node_with_a_copy_replaces_a_false_pointer() {
 fn a_node_without_a_copy_has_a_snapshot_of_garbage_replaced() {
     simulate(async |servers| {
         let (_node, oslo) = following(servers, TIMES).await;
-        write(&oslo, "a", MOST_BYTES).await;
+        write(&oslo, "a", MAX_MESSAGE_BYTES).await;
         servers.state().shards.get_mut(&0).unwrap()[0].1.payload.fill(0xff);
         let (_node, lima) = opening(servers, TIMES);
         within(2 * TIMES.audit, || lima.is_ready()).await;
@@ -441,7 +441,7 @@ async fn random_faults() -> Traffic {
             12 => _ = servers.state().append(at, Subject::Delta, vec![0xff]),
             13 => _ = servers.state().append(at, Subject::Pointer, vec![0xff]),
             kind => {
-                let text = vec![fastrand::u8(..); if kind == 14 { MOST_INLINE } else { 1 }];
+                let text = vec![fastrand::u8(..); if kind == 14 { MAX_INLINE_BYTES } else { 1 }];
                 oracles[at].apply(shards[at].write(&fastrand::u8(..20).to_string(), &text));
             }
         }

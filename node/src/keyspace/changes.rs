@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, HashMap};
 use super::entry::Blob;
 
 /// The most keys whose latest change is recorded.
-const MOST: usize = 100_000;
+const MAX_KEYS: usize = 100_000;
 /// The time after the last request when recording stops, in milliseconds.
 const IDLE: u64 = 120_000;
 
@@ -43,7 +43,7 @@ impl Changes {
             self.keys.remove(&before);
         }
         self.keys.insert(self.last, key);
-        if self.keys.len() > MOST
+        if self.keys.len() > MAX_KEYS
             && let Some((number, key)) = self.keys.pop_first()
         {
             self.numbers.remove(&key);
@@ -128,9 +128,9 @@ mod tests {
     fn what_is_forgotten_is_not_passed_over() {
         let mut changes = Changes::default();
         let start = changes.now(0);
-        (0..=MOST).for_each(|n| changes.add(&n.to_le_bytes()));
+        (0..=MAX_KEYS).for_each(|n| changes.add(&n.to_le_bytes()));
         assert_eq!(since(&mut changes, start), None);
-        assert_eq!(since(&mut changes, start + 1).unwrap().len(), MOST);
+        assert_eq!(since(&mut changes, start + 1).unwrap().len(), MAX_KEYS);
         changes.rest(IDLE, false);
         assert!(changes.is_on());
         changes.rest(IDLE + 1, true);

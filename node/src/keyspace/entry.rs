@@ -33,7 +33,7 @@ use rejoin::{
 
 pub(crate) use self::blob::{Blob, LongBlob};
 use self::decimal::{Decimal, float, integer, text_of};
-pub(crate) use self::list_position::Place;
+pub(crate) use self::list_position::ListPosition;
 
 /// All keys of a shard. Entries are behind pointers, since the tree nodes of a map that grows in
 /// the order of its keys are half empty. An entry takes 80 bytes.
@@ -43,19 +43,19 @@ record! {
     /// The value of a key.
     #[derive(Clone, Debug, Codec, Observe)]
     pub(crate) struct Entry {
-        pub(crate) text: LwwRegister<Text>,
-        pub(crate) more: Rare<More>,
+        pub(crate) text: LwwRegister<StringValue>,
+        pub(crate) more: Rare<Collections>,
     }
 
     /// The parts that few keys have.
     #[derive(Clone, Debug, Codec, Observe)]
-    pub(crate) struct More {
+    pub(crate) struct Collections {
         pub(crate) added: Added,
         /// The expiry, if it was set without a text. The latest of several concurrent ones applies.
-        pub(crate) until: MvRegister<Until>,
+        pub(crate) until: MvRegister<Deadline>,
         pub(crate) set: OrSet<Blob>,
         pub(crate) hash: Keyed<Blob, Field>,
-        pub(crate) list: Keyed<Place, LwwRegister<Blob>>,
+        pub(crate) list: Keyed<ListPosition, LwwRegister<Blob>>,
         /// The members of a sorted set, with their scores.
         pub(crate) sorted: Keyed<Blob, Field>,
     }
@@ -78,14 +78,14 @@ record! {
 element! {
     /// A text that was set.
     #[derive(Clone, Debug, PartialEq, Eq)]
-    pub(crate) struct Text {
+    pub(crate) struct StringValue {
         pub(crate) bytes: LongBlob,
         /// The expiry in milliseconds since the Unix epoch, shifted left by one bit; 0 if there is
         /// none. The lowest bit marks a JSON value other than a string, and the highest one a file.
         terms: u64,
     }
 
-    /// The text of a field. Its stored form is that of a [`Text`] without an expiry.
+    /// The text of a field. Its stored form is that of a [`StringValue`] without an expiry.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub(crate) struct FieldText {
         bytes: Blob,
@@ -94,7 +94,7 @@ element! {
 
     /// An expiry that was set without a text, as by `EXPIRE`.
     #[derive(Clone, Debug, PartialEq, Eq)]
-    pub(crate) struct Until {
+    pub(crate) struct Deadline {
         /// The time, in milliseconds since the Unix epoch, or [`BIRTH`].
         at: u64,
         /// The time at which the value began, as far as the writer knew. The expiry does not apply to
@@ -105,34 +105,34 @@ element! {
 
 /// The expiry of keys that do not expire.
 pub(crate) const NEVER: u64 = u64::MAX;
-/// Stands for the expiry in an [`Until`] that only records when a value began.
+/// Stands for the expiry in an [`Deadline`] that only records when a value began.
 const BIRTH: u64 = 0;
-/// The latest possible expiry. It leaves room for the two marks in [`Text`].
+/// The latest possible expiry. It leaves room for the two marks in [`StringValue`].
 pub(crate) const LATEST: u64 = u64::MAX >> 2;
-/// The bit that marks a file in [`Text`].
+/// The bit that marks a file in [`StringValue`].
 const FILE: u64 = 1 << 63;
 /// The terms of a text that continues an earlier value, whose expiries still apply. No file is JSON.
 const CONTINUED: u64 = FILE | 1;
 
-impl Text {
+impl StringValue {
     /// Creates a text that expires at a time before [`LATEST`], or [`NEVER`].
     pub(crate) fn new(bytes: impl Into<LongBlob>, until: u64) -> Self {
-        Text { bytes: bytes.into(), terms: if until == NEVER { 0 } else { until << 1 } }
+        StringValue { bytes: bytes.into(), terms: if until == NEVER { 0 } else { until << 1 } }
     }
 
     /// Takes the expiry for a duration, and lets it begin at `now`.
     pub(crate) fn counted_from(self, now: u64) -> Self {
-        Text { terms: self.terms + if self.until() == NEVER { 0 } else { now << 1 }, ..self }
+        StringValue { terms: self.terms + if self.until() == NEVER { 0 } else { now << 1 }, ..self }
     }
 
     /// Marks the text as a JSON value other than a string.
     pub(crate) fn json(self) -> Self {
-        Text { terms: self.terms | 1, ..self }
+        StringValue { terms: self.terms | 1, ..self }
     }
 
     /// Marks the text as a file, which HTTP clients receive byte by byte as it was stored.
     pub(crate) fn file(self) -> Self {
-        Text { terms: self.terms | FILE, ..self }
+        StringValue { terms: self.terms | FILE, ..self }
     }
 
     pub(crate) fn is_json(&self) -> bool {
@@ -271,8 +271,8 @@ impl Kind {
 /// A view of an entry, in the state or in a transaction.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct View<'a> {
-    text: &'a LwwRegister<Text>,
-    more: Option<&'a More>,
+    text: &'a LwwRegister<StringValue>,
+    more: Option<&'a Collections>,
 }
 
 impl Entry {
@@ -305,12 +305,12 @@ impl<'a> View<'a> {
 
     /// Returns true if the text is a JSON value other than a string.
     pub(crate) fn is_json(self) -> bool {
-        self.text.get().is_some_and(Text::is_json)
+        self.text.get().is_some_and(StringValue::is_json)
     }
 
     /// Returns true if the text is a file.
     pub(crate) fn is_file(self) -> bool {
-        self.text.get().is_some_and(Text::is_file)
+        self.text.get().is_some_and(StringValue::is_file)
     }
 
     pub(crate) fn set(self) -> Option<&'a OrSet<Blob>> {
@@ -321,7 +321,7 @@ impl<'a> View<'a> {
         self.more.map(|more| &more.hash).filter(|hash| !hash.is_empty())
     }
 
-    pub(crate) fn list(self) -> Option<&'a Keyed<Place, LwwRegister<Blob>>> {
+    pub(crate) fn list(self) -> Option<&'a Keyed<ListPosition, LwwRegister<Blob>>> {
         self.more.map(|more| &more.list).filter(|items| !items.is_empty())
     }
 
@@ -352,16 +352,20 @@ impl<'a> View<'a> {
 
     /// Returns the expiry, or [`NEVER`].
     pub(crate) fn until(self) -> u64 {
-        let text = self.text.get().map_or(NEVER, Text::until);
+        let text = self.text.get().map_or(NEVER, StringValue::until);
         // Two nodes may have set an expiry concurrently. The longer one counts.
-        let deadline = self.untils().map(|until| until.at).filter(|at| *at != BIRTH).max().unwrap_or(text);
+        let deadline = self.deadlines().map(|until| until.at).filter(|at| *at != BIRTH).max().unwrap_or(text);
         // A deadline that had passed when the value began was that of an earlier value.
-        if self.untils().any(|until| until.at == BIRTH && until.seen >= deadline) { NEVER } else { deadline }
+        if self.deadlines().any(|until| until.at == BIRTH && until.seen >= deadline) {
+            NEVER
+        } else {
+            deadline
+        }
     }
 
     /// Returns the expiries that apply to the text, if there is one. A later SET has an expiry of its
     /// own, or none, so an EXPIRE before it no longer applies.
-    fn untils(self) -> impl Iterator<Item = &'a Until> {
+    fn deadlines(self) -> impl Iterator<Item = &'a Deadline> {
         let all = self.more.into_iter().flat_map(|more| more.until.values());
         all.filter(move |until| self.text.is_empty() || until.seen >= self.began())
     }
@@ -376,7 +380,7 @@ impl<'a> View<'a> {
     }
 
     /// Returns true if there is an expiry or a time of creation beside the value.
-    pub(crate) fn has_until(self) -> bool {
+    pub(crate) fn has_deadline(self) -> bool {
         self.more.is_some_and(|more| !more.until.is_empty())
     }
 
@@ -395,9 +399,9 @@ impl<'a> View<'a> {
     }
 
     /// Returns an expiry that applies to the present value.
-    fn expiry(self, at: u64) -> Until {
-        let began = self.untils().map(|until| until.seen).fold(self.began(), u64::max);
-        Until { at, seen: began }
+    fn expiry(self, at: u64) -> Deadline {
+        let began = self.deadlines().map(|until| until.seen).fold(self.began(), u64::max);
+        Deadline { at, seen: began }
     }
 }
 
@@ -413,7 +417,7 @@ pub(crate) fn clear(entry: &mut Handle<'_, Entry>) {
 /// Removes the value. A deadline that was set beside it stays as a tombstone, so that it applies to
 /// concurrent writes which have not seen it.
 pub(crate) fn delete(entry: &mut Handle<'_, Entry>) {
-    if !view(entry).untils().any(|until| until.at != BIRTH) || view(entry).until() == NEVER {
+    if !view(entry).deadlines().any(|until| until.at != BIRTH) || view(entry).until() == NEVER {
         return clear(entry);
     }
     entry.text.clear();
@@ -425,11 +429,11 @@ pub(crate) fn delete(entry: &mut Handle<'_, Entry>) {
 pub(crate) fn rewrite(entry: &mut Handle<'_, Entry>, bytes: impl Into<LongBlob>) {
     let old = view(entry);
     if old.kind().is_none() {
-        return set(entry, Text::new(bytes, NEVER));
+        return set(entry, StringValue::new(bytes, NEVER));
     }
-    let is_set = old.until() != NEVER || old.untils().any(|until| until.at == NEVER);
+    let is_set = old.until() != NEVER || old.deadlines().any(|until| until.at == NEVER);
     let until = old.expiry(if is_set { old.until() } else { BIRTH });
-    entry.text.set(Text { bytes: bytes.into(), terms: CONTINUED });
+    entry.text.set(StringValue { bytes: bytes.into(), terms: CONTINUED });
     clear_all_but_text_and_expiry(entry);
     entry.more.edit(|more| more.until.set(until));
 }
@@ -449,12 +453,12 @@ fn clear_all_but_text_and_expiry(entry: &mut Handle<'_, Entry>) {
 pub(crate) fn begin(entry: &mut Handle<'_, Entry>, now: u64) {
     if entry.text.is_empty() {
         let at = Some(view(entry).until()).filter(|until| *until != NEVER).unwrap_or(BIRTH);
-        entry.more.edit(|more| more.until.set(Until { at, seen: now }));
+        entry.more.edit(|more| more.until.set(Deadline { at, seen: now }));
     }
 }
 
 /// Replaces everything by a text.
-pub(crate) fn set(entry: &mut Handle<'_, Entry>, text: Text) {
+pub(crate) fn set(entry: &mut Handle<'_, Entry>, text: StringValue) {
     entry.text.set(text);
     if entry.more.get().is_some() {
         entry.more.clear();
@@ -467,7 +471,7 @@ pub(crate) fn copy(entry: &mut Handle<'_, Entry>, from: &Entry) {
     // The copy gets the present sum, and not the increments behind it.
     if let Some(text) = from.read() {
         // The copy is a new value: its increments are part of the text.
-        let text = Text::new(&*text, from.until());
+        let text = StringValue::new(&*text, from.until());
         let text = if from.is_json() { text.json() } else { text };
         entry.text.set(if from.is_file() { text.file() } else { text });
     }
@@ -556,7 +560,7 @@ mod tests {
     #[test]
     fn a_text_keeps_its_expiry_and_its_form() {
         for until in [1, LATEST, NEVER] {
-            let text = || Text::new(&b"a"[..], until);
+            let text = || StringValue::new(&b"a"[..], until);
             let forms = [text(), text().json(), text().file()]
                 .map(|text| (text.until(), text.is_json(), text.is_file()));
             assert_eq!(forms, [(until, false, false), (until, true, false), (until, false, true)]);
@@ -570,7 +574,8 @@ mod tests {
             write(keys, b"n", |entry| entry.more.edit(|more| add(&mut more.added, 1, 0.0)))
         });
         merge(&mut keys);
-        keys[0].edit_at(2, |keys| write(keys, b"n", |entry| set(entry, Text::new(&b"100"[..], NEVER))));
+        keys[0]
+            .edit_at(2, |keys| write(keys, b"n", |entry| set(entry, StringValue::new(&b"100"[..], NEVER))));
         keys[1].edit_at(2, |keys| {
             write(keys, b"n", |entry| entry.more.edit(|more| add(&mut more.added, 5, 0.5)))
         });
@@ -582,7 +587,9 @@ mod tests {
     fn an_appended_text_gets_a_concurrent_expiry() {
         for (first, concurrent) in [(9_000, NEVER), (9_000, 20_000), (NEVER, 5_000)] {
             let mut keys = two();
-            keys[0].edit_at(1_000, |keys| write(keys, b"k", |entry| set(entry, Text::new(&b"a"[..], first))));
+            keys[0].edit_at(1_000, |keys| {
+                write(keys, b"k", |entry| set(entry, StringValue::new(&b"a"[..], first)))
+            });
             merge(&mut keys);
             keys[0].edit_at(2_000, |keys| write(keys, b"k", |entry| expire(entry, concurrent)));
             keys[1].edit_at(3_000, |keys| write(keys, b"k", |entry| rewrite(entry, &b"ab"[..])));
@@ -596,7 +603,8 @@ mod tests {
     #[test]
     fn an_expiry_applies_to_the_text_that_its_writer_has_seen() {
         let mut keys = two();
-        keys[0].edit_at(1_000, |keys| write(keys, b"k", |entry| set(entry, Text::new(&b"a"[..], 9_000))));
+        keys[0]
+            .edit_at(1_000, |keys| write(keys, b"k", |entry| set(entry, StringValue::new(&b"a"[..], 9_000))));
         merge(&mut keys);
         let until = |keys: &Replica<Keys>| keys.get(&b"k"[..]).unwrap().get().unwrap().view().until();
         assert_eq!(until(&keys[1]), 9_000);
@@ -606,7 +614,8 @@ mod tests {
         merge(&mut keys);
         assert_eq!(keys.each_ref().map(until), [4_000; 2], "the longer one");
 
-        keys[0].edit_at(2_500, |keys| write(keys, b"k", |entry| set(entry, Text::new(&b"b"[..], NEVER))));
+        keys[0]
+            .edit_at(2_500, |keys| write(keys, b"k", |entry| set(entry, StringValue::new(&b"b"[..], NEVER))));
         keys[1].edit_at(2_600, |keys| write(keys, b"k", |entry| expire(entry, 2_700)));
         merge(&mut keys);
         assert_eq!(keys.each_ref().map(until), [NEVER; 2], "the expiry was for the text before");

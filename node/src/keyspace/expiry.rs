@@ -31,7 +31,7 @@ pub(crate) struct Index {
 pub(crate) fn deadline_of(entry: View<'_>) -> Option<u64> {
     match entry.kind() {
         Some(_) => Some(entry.until()).filter(|until| *until != NEVER),
-        None => entry.has_until().then_some(TOMBSTONE),
+        None => entry.has_deadline().then_some(TOMBSTONE),
     }
 }
 

@@ -16,7 +16,7 @@ pub(crate) type Row = (Total<f64>, Blob);
 
 /// The most rows in a block. An insertion moves the rows of one block, and a rank adds up the
 /// lengths of the blocks before it.
-const MOST: usize = 256;
+const MAX_BLOCK_ROWS: usize = 256;
 
 /// Sorted rows, in blocks. No block is empty.
 #[derive(Clone, Debug, Default)]
@@ -40,9 +40,9 @@ impl Ranks {
         let Some(block) = self.blocks.get_mut(at) else { return self.blocks.push(vec![row]) };
         let place = block.partition_point(|other| *other < row);
         block.insert(place, row);
-        if block.len() > MOST {
+        if block.len() > MAX_BLOCK_ROWS {
             // Both halves have room for the next insertions.
-            let rest = block.split_off(MOST / 2);
+            let rest = block.split_off(MAX_BLOCK_ROWS / 2);
             self.blocks.insert(at + 1, rest);
         }
     }
@@ -96,9 +96,9 @@ impl FromIterator<Row> for Ranks {
         let mut rows: Vec<Row> = rows.into_iter().collect();
         rows.sort_unstable();
         // Blocks begin half full, so that the next insertions do not split them.
-        let mut blocks = Vec::with_capacity(rows.len().div_ceil(MOST / 2));
+        let mut blocks = Vec::with_capacity(rows.len().div_ceil(MAX_BLOCK_ROWS / 2));
         while !rows.is_empty() {
-            blocks.push(rows.split_off(rows.len().saturating_sub(MOST / 2)));
+            blocks.push(rows.split_off(rows.len().saturating_sub(MAX_BLOCK_ROWS / 2)));
         }
         blocks.reverse();
         Ranks { blocks }

@@ -13,7 +13,7 @@ use crate::storage::damage;
 
 /// The index of the replica with the list of nodes and the bounded counters. It follows the indices
 /// of all shards that a store can have.
-pub(crate) const CLUSTER: usize = Sharding::MOST as usize;
+pub(crate) const CLUSTER: usize = Sharding::MAX as usize;
 
 /// The file in a data directory that has the number of shards.
 pub(crate) const FILE: &str = "shards";
@@ -24,10 +24,10 @@ pub(crate) const FILE: &str = "shards";
 pub(crate) struct Sharding(u32);
 
 impl Sharding {
-    const MOST: u32 = 16_384;
+    const MAX: u32 = 16_384;
     /// The most shards of nodes that are linked. Each turn visits the links of all shards, and a
     /// frame names its shard in one byte.
-    pub(crate) const MOST_LINKED: usize = 128;
+    pub(crate) const MAX_LINKED: usize = 128;
     /// The number for a new store in an engine. With a million keys, each shard has 16,000.
     #[cfg(feature = "nats")]
     pub(crate) const IN_ENGINE: Self = Sharding(64);
@@ -82,10 +82,10 @@ impl TryFrom<u32> for Sharding {
     type Error = String;
 
     fn try_from(count: u32) -> Result<Self, String> {
-        if (1..=Sharding::MOST).contains(&count) {
+        if (1..=Sharding::MAX).contains(&count) {
             Ok(Sharding(count))
         } else {
-            Err(format!("expected a number of shards from 1 to {}", Sharding::MOST))
+            Err(format!("expected a number of shards from 1 to {}", Sharding::MAX))
         }
     }
 }

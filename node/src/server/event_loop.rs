@@ -22,21 +22,21 @@ use tracing::{error, info};
 use crate::api::redis::Connections;
 use crate::cluster::expiry::Expiry;
 use crate::cluster::replication::Links;
-use crate::db::handle::{Answer, Class, Message, Store};
+use crate::db::handle::{Answer, Class, Handle, Message};
 use crate::db::inbox::Inbox;
-use crate::db::{Node, Server};
-use crate::jetstream::Places;
-use crate::keyspace::Shards;
+use crate::db::{Db, Node};
+use crate::jetstream::ShardCache;
+use crate::keyspace::Keyspace;
 use crate::keyspace::entry::clock;
 use crate::storage::disk::Disk;
 use crate::tls::Tls;
 
 /// The most messages that one turn takes in before it waits for the disk.
-const MOST_AT_ONCE: usize = 1_024;
+const MAX_BATCH_MESSAGES: usize = 1_024;
 /// The most messages that wait in the lane of a peer, or in that of the administration.
 const NARROW: usize = 256;
 /// The time after which a turn leaves the remaining messages to the next one.
-const TURN: Duration = Duration::from_millis(20);
+const MAX_ITERATION: Duration = Duration::from_millis(20);
 /// The time between two ticks, which remove expired keys and settle counters.
 pub(crate) const TICK: Duration = Duration::from_millis(100);
 
@@ -50,12 +50,12 @@ pub(crate) type Stopped = oneshot::Receiver<Result<(), String>>;
 /// Starts the thread.
 pub(crate) fn start(
     disk: Disk,
-    keys: Shards,
+    keys: Keyspace,
     node: Node,
-    engine: Option<Places>,
+    engine: Option<ShardCache>,
     redis: Option<SocketAddr>,
     tls: Arc<Tls>,
-) -> Result<(Store, Stopped), String> {
+) -> Result<(Handle, Stopped), String> {
     let poll = Poll::new().map_err(|error| format!("no events: {error}"))?;
     let waker = Waker::new(poll.registry(), WAKE).map_err(|error| format!("no events: {error}"))?;
     let clients = redis.map(|address| {
@@ -64,14 +64,15 @@ pub(crate) fn start(
     });
     // While the thread is busy, senders wait, so that their messages do not fill the memory.
     let mut inbox = Inbox::new();
-    let classes = Arc::new([MOST_AT_ONCE, MOST_AT_ONCE, NARROW, NARROW].map(|room| inbox.lane(room)));
+    let classes =
+        Arc::new([MAX_BATCH_MESSAGES, MAX_BATCH_MESSAGES, NARROW, NARROW].map(|room| inbox.lane(room)));
     let messages = classes[Class::Clients as usize].clone();
     let (end, ended) = oneshot::channel();
     let links = Links::new(node.name.clone());
     let (sharding, is_lazy) = (keys.sharding, engine.as_ref().is_some_and(|places| !places.holds_all));
-    let turns = Turns {
+    let turns = EventLoop {
         poll,
-        server: Server { engine, ..Server::new(keys, node) },
+        db: Db { engine, ..Db::new(keys, node) },
         disk,
         links,
         clients: clients.transpose()?,
@@ -83,12 +84,12 @@ pub(crate) fn start(
     };
     let thread = thread::Builder::new().name("store".into()).spawn(move || end.send(turns.run()));
     thread.map_err(|error| format!("no thread: {error}"))?;
-    Ok((Store { messages, classes, waker: Arc::new(waker), sharding, is_lazy }, ended))
+    Ok((Handle { messages, classes, waker: Arc::new(waker), sharding, is_lazy }, ended))
 }
 
-struct Turns {
+struct EventLoop {
     poll: Poll,
-    server: Server,
+    db: Db,
     disk: Disk,
     links: Links,
     clients: Option<Connections>,
@@ -103,14 +104,14 @@ struct Turns {
     begun: Instant,
 }
 
-impl Turns {
+impl EventLoop {
     fn run(mut self) -> Result<(), String> {
         let mut events = Events::with_capacity(1_024);
         // The first request needs the size of a quorum, and the standing of this node.
-        self.server.read_list();
-        self.server.begin_catching_up();
-        (self.begun, self.server.expiry) = (Instant::now(), Expiry::new(clock()));
-        while !self.server.is_over {
+        self.db.read_list();
+        self.db.begin_catching_up();
+        (self.begun, self.db.expiry) = (Instant::now(), Expiry::new(clock()));
+        while !self.db.is_over {
             match self.poll.poll(&mut events, Some(self.timeout())) {
                 // A signal may interrupt the wait. Then this turn finds nothing to do.
                 Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error.to_string()),
@@ -118,61 +119,57 @@ impl Turns {
             }
             // All requests of a turn see the same time, so a key does not expire between two
             // commands of a transaction.
-            self.server.set_time(self.uptime(), clock);
-            self.take_in(&events);
-            self.links.survey(&mut self.server);
+            self.db.set_time(self.uptime(), clock);
+            self.handle_events(&events);
+            self.links.survey(&mut self.db);
             if Instant::now() >= self.tick_at {
                 self.tick();
             }
             // Work that earlier turns have begun comes after the new requests, and its writes are
             // stored with theirs.
-            self.server.open_shards(&mut self.disk, false);
-            self.server.end_agreements();
-            self.server.purge();
+            self.db.open_shards(&mut self.disk, false);
+            self.db.end_quorum_waits();
+            self.db.purge();
             if let Some(clients) = &mut self.clients {
-                clients.go_on_after_answers(&mut self.server);
-                clients.go_on_removing(&mut self.server);
-                clients.end_waits(&mut self.server);
-                clients.serve_waiting(&mut self.server);
+                clients.resume_after_quorum(&mut self.db);
+                clients.resume_lazy_free(&mut self.db);
+                clients.end_waits(&mut self.db);
+                clients.serve_waiting(&mut self.db);
             }
-            let has_changed = !self.server.keys.unstored.members().is_empty();
-            self.server.engine.iter_mut().for_each(|places| places.wake(&mut self.server.keys));
-            let stored = self.disk.store(&mut self.server.keys).map_err(|error| error.to_string());
+            let has_changed = !self.db.keys.unstored.members().is_empty();
+            self.db.engine.iter_mut().for_each(|places| places.wake(&mut self.db.keys));
+            let stored = self.disk.store(&mut self.db.keys).map_err(|error| error.to_string());
             self.set_problem(stored.as_ref().err());
             if let Some(clients) = &mut self.clients {
-                clients.answer(
-                    stored.as_ref().err().map(String::as_str),
-                    self.poll.registry(),
-                    &mut self.server,
-                );
+                clients.answer(stored.as_ref().err().map(String::as_str), self.poll.registry(), &mut self.db);
             }
             self.answers.drain(..).for_each(|answer| answer(stored.clone()));
             if has_changed {
                 // One notification stands for all writes of the turn.
-                self.server.news.send_replace(());
+                self.db.changed.send_replace(());
             }
             // Other nodes ask which events are on the disk here. With relaxed durability, some may
             // not be there yet.
             if stored.is_ok() && self.disk.timeout().is_none() {
-                self.server.finish_catching_up();
-                self.links.answer(&self.server);
+                self.db.finish_catching_up();
+                self.links.answer(&self.db);
                 self.later.drain(..).for_each(|answer| answer(Ok(())));
             }
-            self.server.announce();
-            self.links.send(&mut self.server);
-            self.server.usage.end_turn();
+            self.db.announce();
+            self.links.send(&mut self.db);
+            self.db.usage.end_iteration();
         }
         self.disk.close().map_err(|error| error.to_string())
     }
 
     /// Records why the disk fails, and logs when that begins and when it ends.
     fn set_problem(&mut self, problem: Option<&String>) {
-        match (&self.server.problem, problem) {
+        match (&self.db.problem, problem) {
             (None, Some(problem)) => error!("writes are refused: {problem}"),
             (Some(_), None) => info!("the disk works again, and writes are accepted"),
             _ => {}
         }
-        self.server.problem = problem.cloned();
+        self.db.problem = problem.cloned();
     }
 
     fn uptime(&self) -> u64 {
@@ -181,58 +178,56 @@ impl Turns {
 
     fn timeout(&self) -> Duration {
         let has_work = self.clients.as_ref().is_some_and(Connections::has_work)
-            || !self.server.removals.is_empty()
-            || !self.server.flushing.is_empty()
-            || self.server.expiry.is_purging();
+            || !self.db.removals.is_empty()
+            || !self.db.flushing.is_empty()
+            || self.db.expiry.is_purging();
         if has_work || !self.inbox.is_empty() {
             return Duration::ZERO;
         }
-        let times = [self.disk.timeout(), self.server.engine.as_ref().and_then(Places::timeout)];
+        let times = [self.disk.timeout(), self.db.engine.as_ref().and_then(ShardCache::timeout)];
         let at = times.into_iter().flatten().fold(self.tick_at, Instant::min);
         let timeout = at.saturating_duration_since(Instant::now());
         self.links.timeout().map_or(timeout, |millis| timeout.min(Duration::from_millis(millis)))
     }
 
     /// Carries out the requests that have arrived, first those of Redis clients.
-    fn take_in(&mut self, events: &Events) {
+    fn handle_events(&mut self, events: &Events) {
         if let Some(clients) = &mut self.clients {
-            clients.go_on(self.poll.registry(), &mut self.server);
+            clients.resume(self.poll.registry(), &mut self.db);
             for event in events {
                 match event.token() {
                     WAKE => {}
-                    LISTENER => clients.accept(self.poll.registry(), &mut self.server),
-                    _ => clients.handle(event, &mut self.server),
+                    LISTENER => clients.accept(self.poll.registry(), &mut self.db),
+                    _ => clients.handle(event, &mut self.db),
                 }
             }
         }
         let begun = Instant::now();
-        for _ in 0..MOST_AT_ONCE {
+        for _ in 0..MAX_BATCH_MESSAGES {
             // Redis clients get their next turn even while other nodes send many events.
-            if begun.elapsed() > TURN {
+            if begun.elapsed() > MAX_ITERATION {
                 break;
             }
             let Some(message) = self.inbox.take() else { break };
             // A message may have the reading of another clock, which was taken before this moment.
-            self.server.expiry.uptime = self.uptime();
+            self.db.expiry.uptime = self.uptime();
             match message {
-                Message::Work(work) => self.answers.push(work(&mut self.server)),
+                Message::Work(work) => self.answers.push(work(&mut self.db)),
                 Message::StoredWork(work) => {
-                    self.server.keys.is_awaited = true;
-                    self.later.push(work(&mut self.server));
+                    self.db.keys.is_awaited = true;
+                    self.later.push(work(&mut self.db));
                 }
                 Message::Connected { connection, answer } => {
                     // A node without peers keeps no log of recent writes. Its links need one from
                     // now on.
-                    self.server.keys.keep_logs();
-                    let number = self.links.connect(connection, &mut self.server);
+                    self.db.keys.keep_logs();
+                    let number = self.links.connect(connection, &mut self.db);
                     _ = answer.send(number.map(|number| Some((number?, self.inbox.lane(NARROW)))));
                 }
-                Message::Frame { connection, frame } => {
-                    self.links.handle(connection, &frame, &mut self.server)
-                }
+                Message::Frame { connection, frame } => self.links.handle(connection, &frame, &mut self.db),
                 Message::Written => {}
                 Message::Closed { connection } => self.links.disconnect(connection),
-                Message::Stop => self.server.is_over = true,
+                Message::Stop => self.db.is_over = true,
             }
         }
     }
@@ -240,26 +235,26 @@ impl Turns {
     /// Does the periodic work, which need not be done in every turn.
     fn tick(&mut self) {
         self.tick_at = Instant::now() + TICK;
-        self.server.open_shards(&mut self.disk, true);
-        self.server.record_engine();
+        self.db.open_shards(&mut self.disk, true);
+        self.db.record_engine();
         let (before, time, after) = (self.uptime(), clock(), self.uptime());
-        self.server.handle_system_clock(time, before, after);
+        self.db.handle_system_clock(time, before, after);
         // The held requests that this tick releases must see the corrected time.
-        self.server.set_time(after, || time);
-        self.server.keys.changes.rest(self.server.keys.now, self.server.news.receiver_count() > 0);
-        self.server.run_rounds();
-        self.server.limit_memory(self.server.node.memory);
-        self.links.pass(TICK, &mut self.server);
-        self.server.agreements.review(|slot, id| self.clients.as_mut().is_some_and(|all| all.has(slot, id)));
-        self.links.settle(&mut self.server);
-        self.links.update_readiness(&mut self.server);
-        self.server.pass_on_rights();
+        self.db.set_time(after, || time);
+        self.db.keys.changes.rest(self.db.keys.now, self.db.changed.receiver_count() > 0);
+        self.db.run_rounds();
+        self.db.limit_memory(self.db.node.memory);
+        self.links.pass(TICK, &mut self.db);
+        self.db.quorum_waits.review(|slot, id| self.clients.as_mut().is_some_and(|all| all.has(slot, id)));
+        self.links.settle(&mut self.db);
+        self.links.update_readiness(&mut self.db);
+        self.db.pass_on_rights();
         if let Some(clients) = &mut self.clients {
             clients.expel_idle();
-            clients.release_held(&mut self.server);
+            clients.release_held(&mut self.db);
             // Accepting fails while too many files are open. The clients that wait then cause no
             // other event.
-            clients.accept(self.poll.registry(), &mut self.server);
+            clients.accept(self.poll.registry(), &mut self.db);
         }
     }
 }

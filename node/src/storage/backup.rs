@@ -21,10 +21,10 @@ use tokio::time::sleep;
 
 use super::damage;
 use super::disk::{Disk, Durability};
-use crate::db::Server;
+use crate::db::Db;
 use crate::db::budget::{self, Lease};
-use crate::db::handle::Store;
-use crate::keyspace::Shards;
+use crate::db::handle::Handle;
+use crate::keyspace::Keyspace;
 use crate::keyspace::entry::{Blob, Keys};
 use crate::keyspace::sharding::{CLUSTER, Sharding};
 use crate::server::event_loop::TICK;
@@ -37,7 +37,7 @@ const CHUNK_BYTES: usize = 1 << 16;
 
 /// Answers a request for a backup. Each shard is encoded in a turn of its own, so other clients
 /// wait for one shard at most.
-pub(crate) fn send(store: Store) -> Response {
+pub(crate) fn send(store: Handle) -> Response {
     let shards = stream::iter(0..=store.sharding.count());
     let parts = shards.then(move |shard| encode(store.clone(), shard));
     let chunks = parts.map_ok(|(head, state, lease)| {
@@ -54,12 +54,12 @@ pub(crate) fn send(store: Store) -> Response {
 
 /// Returns the head and the state of a part, with their lease. A shard may be larger than the whole
 /// [budget], so it only waits until that is not scarce.
-async fn encode(store: Store, shard: usize) -> Result<(Vec<u8>, Bytes, Lease), String> {
+async fn encode(store: Handle, shard: usize) -> Result<(Vec<u8>, Bytes, Lease), String> {
     // The replica of the cluster follows the shards, and is always open.
     let _hold = if shard < store.sharding.count() { Some(store.open_quietly(shard).await?) } else { None };
     loop {
-        let encode = move |server: &mut Server| {
-            let state = (!budget::is_scarce()).then(|| server.keys.replica(shard).state().encode())?;
+        let encode = move |db: &mut Db| {
+            let state = (!budget::is_scarce()).then(|| db.keys.replica(shard).state().encode())?;
             let mut lease = Lease::default();
             lease.set(state.len());
             Some((Blob::from(state), lease))
@@ -175,7 +175,7 @@ pub(crate) fn restore(
     for (old, state) in states.enumerate() {
         let state = decoded(state)?;
         if old == found.count() {
-            let mut backup = Shards::new(Sharding::default());
+            let mut backup = Keyspace::new(Sharding::default());
             backup.cluster.join(state);
             keys.restore_counters(&backup);
             if !is_alone {
@@ -201,12 +201,12 @@ pub(crate) fn restore(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::keyspace::entry::{NEVER, Text, set};
+    use crate::keyspace::entry::{NEVER, StringValue, set};
 
     fn backup() -> Vec<u8> {
-        let mut shards = Shards::new(Sharding::default());
+        let mut shards = Keyspace::new(Sharding::default());
         for n in 0..100_u32 {
-            shards.write(&n.to_le_bytes(), |entry| set(entry, Text::new(&b"x"[..], NEVER)));
+            shards.write(&n.to_le_bytes(), |entry| set(entry, StringValue::new(&b"x"[..], NEVER)));
         }
         shards
             .all

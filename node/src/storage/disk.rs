@@ -10,7 +10,7 @@ use rejoin::{Replica, ReplicaId};
 use tracing::info;
 
 use super::damage;
-use crate::keyspace::Shards;
+use crate::keyspace::Keyspace;
 use crate::keyspace::entry::Keys;
 use crate::keyspace::sharding::{CLUSTER, Roots, Sharding};
 
@@ -51,9 +51,9 @@ impl Disk {
         durability: Durability,
         history: Option<u32>,
         is_lazy: bool,
-    ) -> Result<(Self, Shards), String> {
+    ) -> Result<(Self, Keyspace), String> {
         if durability == Durability::None {
-            return Ok((Disk::new(None, durability), Shards::new(sharding.unwrap_or_default())));
+            return Ok((Disk::new(None, durability), Keyspace::new(sharding.unwrap_or_default())));
         }
         let clear = |error| damage::explain(data, error);
         let found = Sharding::read(data)?;
@@ -84,8 +84,8 @@ impl Disk {
         sharding: Sharding,
         durability: Durability,
         is_lazy: bool,
-    ) -> Result<(Self, Shards), FolderError> {
-        let mut keys = Shards::new(sharding);
+    ) -> Result<(Self, Keyspace), FolderError> {
+        let mut keys = Keyspace::new(sharding);
         if is_lazy {
             keys.loaded = Roots::from_iter([CLUSTER]);
         }
@@ -142,7 +142,7 @@ impl Disk {
     }
 
     /// Stores the writes since the last call. After a failure, the next call tries again.
-    pub(crate) fn store(&mut self, keys: &mut Shards) -> Result<(), FolderError> {
+    pub(crate) fn store(&mut self, keys: &mut Keyspace) -> Result<(), FolderError> {
         while let Some(&root) = keys.unstored.members().last() {
             if let Some(folder) = &mut self.folder {
                 let mark = folder.append(&name(root), keys.replica(root));
@@ -198,15 +198,15 @@ mod tests {
     use rejoin::folder::SimulatedDisk;
 
     use super::*;
-    use crate::keyspace::entry::{NEVER, Text, set};
+    use crate::keyspace::entry::{NEVER, StringValue, set};
 
-    fn open(disk: &SimulatedDisk) -> (Disk, Shards) {
+    fn open(disk: &SimulatedDisk) -> (Disk, Keyspace) {
         Disk::over(Folder::open_simulated(disk).unwrap(), Sharding::default(), Durability::Always, false)
             .unwrap()
     }
 
     /// The numbers grow, so a reader can tell an older text from a newer one.
-    fn read(keys: &Shards, key: u8) -> u32 {
+    fn read(keys: &Keyspace, key: u8) -> u32 {
         let text = keys.text(&[key]).unwrap().unwrap_or_default().into_owned();
         String::from_utf8(text).unwrap().parse().unwrap_or_default()
     }
@@ -214,8 +214,9 @@ mod tests {
     #[test]
     fn only_changes_that_something_waits_for_are_synced_at_once() {
         let disk = SimulatedDisk::default();
-        let ((mut store, mut keys), mut other) = (open(&disk), Shards::new(Sharding::default()));
-        let write = |keys: &mut Shards| keys.write(b"a", |entry| set(entry, Text::new(&b"1"[..], NEVER)));
+        let ((mut store, mut keys), mut other) = (open(&disk), Keyspace::new(Sharding::default()));
+        let write =
+            |keys: &mut Keyspace| keys.write(b"a", |entry| set(entry, StringValue::new(&b"1"[..], NEVER)));
         let shard = keys.of(b"a");
         for _ in 0..2 {
             write(&mut keys);
@@ -246,7 +247,9 @@ mod tests {
             for _ in 0..fastrand::usize(1..20) {
                 last += 1;
                 let key = fastrand::u8(..40);
-                keys.write(&[key], |entry| set(entry, Text::new(last.to_string().into_bytes(), NEVER)));
+                keys.write(&[key], |entry| {
+                    set(entry, StringValue::new(last.to_string().into_bytes(), NEVER))
+                });
                 written.insert(key, last);
                 if fastrand::u8(..10) == 0 {
                     disk.fail_in(fastrand::u32(..8));

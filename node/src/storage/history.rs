@@ -9,11 +9,11 @@ use rejoin::sync::History;
 use rejoin::{Dot, LwwRegister, Newtype, Rare, ReplicaId, Store};
 
 use super::disk::name;
-use crate::keyspace::entry::{Added, Entry, Field, Keys, More, NEVER};
+use crate::keyspace::entry::{Added, Collections, Entry, Field, Keys, NEVER};
 use crate::keyspace::sharding::Sharding;
 
 /// The most characters of a value that are shown.
-const MOST_CHARACTERS: usize = 60;
+const MAX_CHARACTERS: usize = 60;
 
 /// A line of the output: what was written, by which node, and when.
 struct Written {
@@ -111,7 +111,7 @@ fn entry<'a>(keys: &'a Keys, key: &str) -> Option<&'a Entry> {
     keys.get(key.as_bytes()).and_then(Rare::get)
 }
 
-fn more<'a>(keys: &'a Keys, key: &str) -> Option<&'a More> {
+fn more<'a>(keys: &'a Keys, key: &str) -> Option<&'a Collections> {
     entry(keys, key).and_then(|entry| entry.more.get())
 }
 
@@ -177,7 +177,7 @@ fn describe(key: &[u8], diff: &observe::Entry<Diff<Entry>>, value: Option<&Entry
 /// Returns a value as it is printed: in quotation marks, and without its end if it is long.
 fn shown(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(bytes);
-    match text.char_indices().nth(MOST_CHARACTERS) {
+    match text.char_indices().nth(MAX_CHARACTERS) {
         Some((end, _)) => format!("{:?}… ({} bytes)", &text[..end], bytes.len()),
         None => format!("{text:?}"),
     }

@@ -22,9 +22,9 @@ use crate::peers::strangers::{self, Strangers, Visitor};
 use crate::tls::Tls;
 
 /// The most connections at the same time.
-pub(crate) const MOST_CONNECTIONS: usize = 10_000;
+pub(crate) const MAX_CONNECTIONS: usize = 10_000;
 /// The further connections for health checks, the status and other nodes, and their timeout.
-const MOST_SPARE: usize = 64;
+const MAX_SPARE_CONNECTIONS: usize = 64;
 const SPARE_PATIENCE: Duration = Duration::from_secs(2);
 /// The timeout for the head of a request, for an idle connection, and for a client that does not
 /// read its answer.
@@ -65,7 +65,8 @@ pub(crate) async fn serve(
     most: usize,
     has_password: bool,
 ) {
-    let [room, spare] = [most, MOST_SPARE.min(most)].map(|places| Arc::new(Semaphore::new(places)));
+    let [room, spare] =
+        [most, MAX_SPARE_CONNECTIONS.min(most)].map(|places| Arc::new(Semaphore::new(places)));
     let mut strangers = Strangers::new();
     for count in 1_usize.. {
         if count.is_multiple_of(strangers::MAX_BURST) {
@@ -98,7 +99,7 @@ pub(crate) async fn serve(
                 };
                 // The handshake has the same timeout. Otherwise a client that sends nothing would
                 // keep its place.
-                if let Ok(Ok(stream)) = timeout(patience(is_spare), begin(stream, &tls, &visitor)).await {
+                if let Ok(Ok(stream)) = timeout(max_wait(is_spare), begin(stream, &tls, &visitor)).await {
                     answer(stream, routes, is_spare, &visitor).await;
                 }
             };
@@ -108,7 +109,7 @@ pub(crate) async fn serve(
     }
 }
 
-fn patience(is_spare: bool) -> Duration {
+fn max_wait(is_spare: bool) -> Duration {
     if is_spare { SPARE_PATIENCE } else { PATIENCE }
 }
 
@@ -128,7 +129,7 @@ async fn answer(
         routes.call(request)
     });
     let mut builder = Builder::new();
-    builder.timer(TokioTimer::new()).header_read_timeout(patience(is_spare)).keep_alive(!is_spare);
+    builder.timer(TokioTimer::new()).header_read_timeout(max_wait(is_spare)).keep_alive(!is_spare);
     // An error means that the client has left in the middle of a request, which is nothing to
     // report.
     _ = builder.serve_connection(TokioIo::new(stream), service).with_upgrades().await;
@@ -158,7 +159,7 @@ async fn begin(
 /// stay in memory. It reads little from a stranger.
 struct Impatient {
     stream: TcpStream,
-    patience: Duration,
+    max_wait: Duration,
     /// The end of the present wait.
     limit: Option<Pin<Box<Sleep>>>,
     visitor: Visitor,
@@ -167,8 +168,8 @@ struct Impatient {
 }
 
 impl Impatient {
-    fn new(stream: TcpStream, patience: Duration, visitor: Visitor) -> Self {
-        Impatient { stream, patience, limit: None, visitor, allowance: strangers::MAX_BYTES }
+    fn new(stream: TcpStream, max_wait: Duration, visitor: Visitor) -> Self {
+        Impatient { stream, max_wait, limit: None, visitor, allowance: strangers::MAX_BYTES }
     }
 
     fn limited<T>(&mut self, poll: Poll<io::Result<T>>, context: &mut Context<'_>) -> Poll<io::Result<T>> {
@@ -177,7 +178,7 @@ impl Impatient {
             self.limit = None;
             return poll;
         }
-        let limit = self.limit.get_or_insert_with(|| Box::pin(sleep(self.patience)));
+        let limit = self.limit.get_or_insert_with(|| Box::pin(sleep(self.max_wait)));
         limit.as_mut().poll(context).map(|()| Err(io::ErrorKind::TimedOut.into()))
     }
 }

@@ -12,13 +12,13 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use tokio::time::timeout;
 
-use super::Problem;
+use super::ApiError;
 use crate::db::budget::{FREE_BYTES, Lease};
 
 /// The largest JSON, in bytes.
-const LARGEST_JSON: usize = 1 << 20;
+const MAX_JSON_BYTES: usize = 1 << 20;
 /// The largest value of another type, in bytes.
-const LARGEST_BYTES: usize = 64 << 20;
+const MAX_BODY_BYTES: usize = 64 << 20;
 /// The timeout for a whole body.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The time for which the rest of a refused body is read.
@@ -68,29 +68,29 @@ pub(super) enum Content {
 }
 
 /// Reads a value, which is JSON or bytes.
-pub(super) async fn content(headers: &HeaderMap, body: Body, lease: &mut Lease) -> Result<Content, Problem> {
+pub(super) async fn content(headers: &HeaderMap, body: Body, lease: &mut Lease) -> Result<Content, ApiError> {
     match kind(headers).as_deref() {
         Some("application/json") => json(headers, body).await.map(Content::Json),
         // `curl -T` sends no type.
         None | Some("application/octet-stream") => {
-            read(headers, body, LARGEST_BYTES, lease).await.map(Content::Bytes)
+            read(headers, body, MAX_BODY_BYTES, lease).await.map(Content::Bytes)
         }
         Some(other) => Err(wrong_type(other)),
     }
 }
 
 /// Reads JSON, and converts it to a type.
-pub(super) async fn json<T: DeserializeOwned>(headers: &HeaderMap, body: Body) -> Result<T, Problem> {
+pub(super) async fn json<T: DeserializeOwned>(headers: &HeaderMap, body: Body) -> Result<T, ApiError> {
     match kind(headers).as_deref() {
         Some("application/json") => {}
         other => return Err(wrong_type(other.unwrap_or("none"))),
     }
-    let bytes = read(headers, body, LARGEST_JSON, &mut Lease::default()).await?;
+    let bytes = read(headers, body, MAX_JSON_BYTES, &mut Lease::default()).await?;
     // This also protects the parsers that read the value later. They call themselves for each
     // level.
     if depth(&bytes) > DEEPEST {
         let message = format!("the JSON is nested more than {DEEPEST} times");
-        return Err(Problem::bad("too_deep", message, "flatten it, or send it as application/octet-stream"));
+        return Err(ApiError::bad("too_deep", message, "flatten it, or send it as application/octet-stream"));
     }
     serde_json::from_slice(&bytes).map_err(|error| {
         // Valid JSON of another form is a different mistake than invalid JSON.
@@ -99,7 +99,7 @@ pub(super) async fn json<T: DeserializeOwned>(headers: &HeaderMap, body: Body) -
         } else {
             (StatusCode::BAD_REQUEST, "no_json")
         };
-        Problem::new(
+        ApiError::new(
             status,
             code,
             format!("the body: {error}"),
@@ -114,8 +114,8 @@ fn kind(headers: &HeaderMap) -> Option<String> {
     Some(kind.split(';').next()?.trim().to_ascii_lowercase())
 }
 
-fn wrong_type(found: &str) -> Problem {
-    Problem::new(
+fn wrong_type(found: &str) -> ApiError {
+    ApiError::new(
         StatusCode::UNSUPPORTED_MEDIA_TYPE,
         "wrong_content_type",
         format!("the Content-Type is {found}"),
@@ -127,7 +127,7 @@ fn length(headers: &HeaderMap) -> Option<usize> {
     headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
 }
 
-async fn read(headers: &HeaderMap, body: Body, most: usize, lease: &mut Lease) -> Result<Vec<u8>, Problem> {
+async fn read(headers: &HeaderMap, body: Body, most: usize, lease: &mut Lease) -> Result<Vec<u8>, ApiError> {
     let length = length(headers);
     let mut chunks = body.into_data_stream();
     let all = async {
@@ -136,7 +136,7 @@ async fn read(headers: &HeaderMap, body: Body, most: usize, lease: &mut Lease) -
         let mut bytes = Vec::with_capacity(length.unwrap_or_default().min(FREE_BYTES));
         while let Some(chunk) = chunks.next().await {
             let chunk = chunk.map_err(|_| {
-                Problem::bad("cut_off", "the body has ended before its announced length", "send it again")
+                ApiError::bad("cut_off", "the body has ended before its announced length", "send it again")
             })?;
             // The announced length can be missing, so the received bytes are counted as well.
             if length.is_some_and(|len| len > most)
@@ -151,22 +151,22 @@ async fn read(headers: &HeaderMap, body: Body, most: usize, lease: &mut Lease) -
     };
     let read = timeout(PATIENCE, all).await.unwrap_or_else(|_| {
         let message = format!("the body has not arrived within {} s", PATIENCE.as_secs());
-        Err(Problem::new(StatusCode::REQUEST_TIMEOUT, "too_slow", message, "send smaller values"))
+        Err(ApiError::new(StatusCode::REQUEST_TIMEOUT, "too_slow", message, "send smaller values"))
     });
     if let Some(bytes) = read? {
         return Ok(bytes);
     }
     skip(chunks).await;
     if lease.is_short() {
-        return Err(Problem::busy("too many large values are on their way"));
+        return Err(ApiError::busy("too many large values are on their way"));
     }
-    let help = if most < LARGEST_BYTES {
+    let help = if most < MAX_BODY_BYTES {
         "send a larger value as application/octet-stream"
     } else {
         "split it, and store the parts under several keys"
     };
     let message = format!("the body has more than {} MiB", most >> 20);
-    Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", message, help))
+    Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", message, help))
 }
 
 /// Reads the rest of a refused body for a moment. Many clients read the answer only after they have

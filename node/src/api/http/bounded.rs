@@ -6,41 +6,46 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
 
 use super::body::json as json_body;
-use super::request_parts::Asked;
-use super::{Answer, Node, Problem, json};
+use super::request_parts::RequestParts;
+use super::{Answer, ApiError, Node, json};
 use crate::api::redis::may_run;
 use crate::cluster::escrow::Stock;
-use crate::cluster::quorum::Level;
-use crate::db::Server;
+use crate::cluster::quorum::Consistency;
+use crate::db::Db;
 
-pub(super) async fn read(State(node): State<Node>, asked: Asked) -> Answer {
-    run(&node, &asked, |server, key| Ok(server.stock(key))).await
+pub(super) async fn read(State(node): State<Node>, asked: RequestParts) -> Answer {
+    run(&node, &asked, |db, key| Ok(db.stock(key))).await
 }
 
 /// Adds a number. A negative one takes units.
-pub(super) async fn add(State(node): State<Node>, asked: Asked, headers: HeaderMap, body: Body) -> Answer {
+pub(super) async fn add(
+    State(node): State<Node>,
+    asked: RequestParts,
+    headers: HeaderMap,
+    body: Body,
+) -> Answer {
     let more: i64 = json_body(&headers, body).await?;
-    let work = move |server: &mut Server, key: &[u8]| {
-        may_run(server, b"rejoin.bounded")?;
+    let work = move |db: &mut Db, key: &[u8]| {
+        may_run(db, b"rejoin.bounded")?;
         let n = more.unsigned_abs();
-        if more < 0 { server.take(key, n) } else { server.put(key, n).map_err(ToOwned::to_owned) }
+        if more < 0 { db.take(key, n) } else { db.put(key, n).map_err(ToOwned::to_owned) }
     };
     run(&node, &asked, work).await
 }
 
 async fn run(
     node: &Node,
-    asked: &Asked,
-    work: impl FnOnce(&mut Server, &[u8]) -> Result<Stock, String> + Send + 'static,
+    asked: &RequestParts,
+    work: impl FnOnce(&mut Db, &[u8]) -> Result<Stock, String> + Send + 'static,
 ) -> Answer {
     let [key] = asked.names()?;
-    if asked.level != Level::One {
+    if asked.level != Consistency::One {
         let message = "nothing was done: bounded counters have only the level `one`";
-        return Err(Problem::bad("wrong_parameter", message, "leave out `?consistency=`"));
+        return Err(ApiError::bad("wrong_parameter", message, "leave out `?consistency=`"));
     }
-    let work = move |server: &mut Server| (work(server, &key), server.keys.token_of_counter(&key));
+    let work = move |db: &mut Db| (work(db, &key), db.keys.token_of_counter(&key));
     let ((stock, token), mut seen) = node.run(asked, &[], work).await?;
-    let Stock { count, here } = stock.map_err(|problem| Problem::of_command(&problem))?;
+    let Stock { count, here } = stock.map_err(|problem| ApiError::of_command(&problem))?;
     seen.add_of_cluster(&token);
     Ok((seen, json(StatusCode::OK, format!("{{\"count\": {count}, \"here\": {here}}}"))).into_response())
 }

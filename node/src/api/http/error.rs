@@ -13,7 +13,7 @@ use crate::db::handle::Failure;
 /// The reason why a request was not carried out. Nothing was written, unless the message says
 /// otherwise.
 #[derive(Clone, Debug)]
-pub(crate) struct Problem {
+pub(crate) struct ApiError {
     status: StatusCode,
     /// The code, which programs can compare. It does not change.
     code: &'static str,
@@ -24,14 +24,14 @@ pub(crate) struct Problem {
     allow: Option<&'static str>,
 }
 
-impl Problem {
+impl ApiError {
     pub(crate) fn new(
         status: StatusCode,
         code: &'static str,
         message: impl Into<Cow<'static, str>>,
         help: impl Into<Cow<'static, str>>,
     ) -> Self {
-        Problem { status, code, message: message.into(), help: help.into(), allow: None }
+        ApiError { status, code, message: message.into(), help: help.into(), allow: None }
     }
 
     pub(crate) fn bad(
@@ -39,11 +39,11 @@ impl Problem {
         message: impl Into<Cow<'static, str>>,
         help: impl Into<Cow<'static, str>>,
     ) -> Self {
-        Problem::new(StatusCode::BAD_REQUEST, code, message, help)
+        ApiError::new(StatusCode::BAD_REQUEST, code, message, help)
     }
 
     pub(super) fn no_such_key() -> Self {
-        Problem::new(
+        ApiError::new(
             StatusCode::NOT_FOUND,
             "not_found",
             "there is no such key",
@@ -52,7 +52,7 @@ impl Problem {
     }
 
     pub(crate) fn no_such_address() -> Self {
-        Problem::new(
+        ApiError::new(
             StatusCode::NOT_FOUND,
             "no_such_address",
             "there is no such address",
@@ -61,58 +61,58 @@ impl Problem {
     }
 
     pub(super) fn wrong_method(allow: &'static str) -> Self {
-        let problem = Problem::new(
+        let problem = ApiError::new(
             StatusCode::METHOD_NOT_ALLOWED,
             "wrong_method",
             "this address has no such method",
             format!("use {allow}"),
         );
-        Problem { allow: Some(allow), ..problem }
+        ApiError { allow: Some(allow), ..problem }
     }
 
     pub(super) fn busy(message: &'static str) -> Self {
-        Problem::new(StatusCode::TOO_MANY_REQUESTS, "busy", message, "try again in a second")
+        ApiError::new(StatusCode::TOO_MANY_REQUESTS, "busy", message, "try again in a second")
     }
 
     /// Returns the error for an answer that the [budget](crate::db::budget) has no room for.
     pub(super) fn too_long() -> Self {
         let message = "the answer needs more memory than is free for requests";
         let help = "try again, or ask for less: with `?limit=`, or with `Accept: application/octet-stream`";
-        Problem::new(StatusCode::TOO_MANY_REQUESTS, "busy", message, help)
+        ApiError::new(StatusCode::TOO_MANY_REQUESTS, "busy", message, help)
     }
 
     /// Converts the error of a Redis command, whose first word is its code.
     pub(super) fn of_command(message: &str) -> Self {
         let (code, text) = message.split_once(' ').unwrap_or(("ERR", message));
         match code {
-            _ if message == crate::db::budget::TOO_LARGE => Problem::too_long(),
-            "WRONGTYPE" => Problem::new(
+            _ if message == crate::db::budget::TOO_LARGE => ApiError::too_long(),
+            "WRONGTYPE" => ApiError::new(
                 StatusCode::CONFLICT,
                 "wrong_type",
                 "the key holds another type of value",
                 "GET /v1/keys?prefix=KEY tells its type; DELETE the key, or choose another one",
             ),
-            "NOTENOUGH" => Problem::new(
+            "NOTENOUGH" => ApiError::new(
                 StatusCode::CONFLICT,
                 "not_enough",
                 text.to_owned(),
                 "if there are more, other nodes were asked for a part of theirs: try again in a moment",
             ),
             // This status tells clients that a later attempt may succeed.
-            "MISCONF" | "OOM" => Problem::new(
+            "MISCONF" | "OOM" => ApiError::new(
                 StatusCode::SERVICE_UNAVAILABLE,
                 "no_room",
                 text.to_owned(),
                 "nothing was written: see to the disk and the memory of the node, or ask another node",
             ),
-            "READONLY" => Problem::new(
+            "READONLY" => ApiError::new(
                 StatusCode::SERVICE_UNAVAILABLE,
                 "retired",
                 text.to_owned(),
                 "nothing was written: ask another node",
             ),
             // The other errors depend on the present value, so the same request may succeed later.
-            _ => Problem::new(
+            _ => ApiError::new(
                 StatusCode::CONFLICT,
                 "impossible",
                 text.to_owned(),
@@ -128,7 +128,7 @@ impl Problem {
     }
 }
 
-impl From<Failure> for Problem {
+impl From<Failure> for ApiError {
     fn from(failure: Failure) -> Self {
         let (code, help) = match failure {
             // The write is in memory already. If a client repeated an increment, it would count
@@ -136,11 +136,11 @@ impl From<Failure> for Problem {
             Failure::Disk(_) => ("not_stored", "the write will be stored and sent once the disk works again"),
             Failure::Stopped => ("stopped", "start the node, or ask another one"),
         };
-        Problem::new(StatusCode::SERVICE_UNAVAILABLE, code, failure.to_string(), help)
+        ApiError::new(StatusCode::SERVICE_UNAVAILABLE, code, failure.to_string(), help)
     }
 }
 
-impl IntoResponse for Problem {
+impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let text = |text: &str| quoted(text.as_bytes());
         let body = format!(

@@ -10,7 +10,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use subtle::ConstantTimeEq;
 
-use super::{Node, Problem};
+use super::{ApiError, Node};
 use crate::peers::PATH;
 use crate::peers::strangers::Visitor;
 
@@ -41,7 +41,7 @@ pub(super) async fn guard(
     answer
 }
 
-fn check(headers: &HeaderMap, path: &str, password: Option<&str>) -> Result<(), Problem> {
+fn check(headers: &HeaderMap, path: &str, password: Option<&str>) -> Result<(), ApiError> {
     let host = text(headers, HOST).unwrap_or_default();
     // A page of another origin can make a browser send requests, and the browser adds the password
     // that it knows.
@@ -54,7 +54,7 @@ fn check(headers: &HeaderMap, path: &str, password: Option<&str>) -> Result<(), 
     // password need this check.
     let name = host.rsplit_once(':').filter(|(_, port)| !port.ends_with(']')).map_or(host, |(name, _)| name);
     if is_of_page || password.is_none() && !is_this_machine(name) {
-        return Err(Problem::new(
+        return Err(ApiError::new(
             StatusCode::FORBIDDEN,
             "forbidden",
             "only programs on this machine may ask, as http://localhost",
@@ -67,7 +67,7 @@ fn check(headers: &HeaderMap, path: &str, password: Option<&str>) -> Result<(), 
     if is_open || password.is_none_or(|password| knows(headers, password)) {
         return Ok(());
     }
-    Err(Problem::new(
+    Err(ApiError::new(
         StatusCode::UNAUTHORIZED,
         "unauthorized",
         "this node has a password",

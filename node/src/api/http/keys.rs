@@ -13,25 +13,25 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::body::{Content, answer, content, joined, json as json_body};
-use super::request::{Request, carry_out};
-use super::request_parts::{Asked, Params, check, read_tag, tag};
+use super::request::{Request, execute};
+use super::request_parts::{Params, RequestParts, check, read_tag, tag};
 use super::values::{Value, json_of, json_of_text, text_of};
-use super::{Answer, Node, Problem, json};
+use super::{Answer, ApiError, Node, json};
 use crate::api::redis::{may_run, quoted, quoted_len};
-use crate::db::Server;
+use crate::db::Db;
 use crate::db::budget::Lease;
-use crate::keyspace::entry::{Blob, Entry, Keys, NEVER, Text, View, set};
+use crate::keyspace::entry::{Blob, Entry, Keys, NEVER, StringValue, View, set};
 
 /// The most keys in one answer.
-const LONGEST_PAGE: usize = 1_000;
+const MAX_PAGE_KEYS: usize = 1_000;
 /// The size of the values, in bytes, after which the rest of an answer is read in another turn.
-const LARGEST_PAGE: usize = 1 << 20;
+const MAX_PAGE_BYTES: usize = 1 << 20;
 /// The most bytes of keys and values that `GET /replicate` collects.
-const LARGEST_WHOLE: usize = 256 << 20;
+const MAX_DUMP_BYTES: usize = 256 << 20;
 /// The largest value that is listed with its key, in bytes.
-const LONGEST_LISTED: usize = 1 << 16;
+const MAX_LISTED_BYTES: usize = 1 << 16;
 /// The most requests in a batch.
-const LARGEST_BATCH: usize = 10_000;
+const MAX_BATCH_REQUESTS: usize = 10_000;
 
 /// The headers of a value. Anyone with the password may have stored it, so a browser must neither
 /// guess another type for it, nor run it as a page of this node.
@@ -45,7 +45,12 @@ struct Write {
 }
 
 /// Writes a value by `POST /write`. This interface is a common example of eventual consistency.
-pub(super) async fn write(State(node): State<Node>, asked: Asked, headers: HeaderMap, body: Body) -> Answer {
+pub(super) async fn write(
+    State(node): State<Node>,
+    asked: RequestParts,
+    headers: HeaderMap,
+    body: Body,
+) -> Answer {
     let Write { key, value } = json_body(&headers, body).await?;
     check(key.as_bytes())?;
     let (message, text) = (quoted(format!("Key {key} updated").as_bytes()), text_of(&value, NEVER));
@@ -53,45 +58,45 @@ pub(super) async fn write(State(node): State<Node>, asked: Asked, headers: Heade
     // without an end.
     let shard = node.shard_of(key.as_bytes());
     let asked = asked.with([Request::like_set(key.as_bytes())]);
-    let work = move |server: &mut Server| {
-        may_run(server, b"set")?;
-        let old = server.keys.get(key.as_bytes()).map(Entry::view);
+    let work = move |db: &mut Db| {
+        may_run(db, b"set")?;
+        let old = db.keys.get(key.as_bytes()).map(Entry::view);
         let is_equal = |view: View<'_>| {
             view.until() == NEVER
                 && view.is_json() == text.is_json()
                 && view.read().as_deref() == Some(&*text.bytes)
         };
         if !old.is_some_and(is_equal) {
-            server.claim(|_| key.len() + text.bytes.len())?;
-            server.keys.write(key.as_bytes(), |entry| set(entry, text));
-            server.notify(b'$', "set", key.as_bytes());
+            db.claim(|_| key.len() + text.bytes.len())?;
+            db.keys.write(key.as_bytes(), |entry| set(entry, text));
+            db.notify(b'$', "set", key.as_bytes());
         }
         Ok::<(), std::borrow::Cow<'static, str>>(())
     };
     let (written, seen) = node.run(&asked, &[shard], work).await?;
-    written.map_err(|problem| Problem::of_command(&problem))?;
+    written.map_err(|problem| ApiError::of_command(&problem))?;
     Ok((seen, json(StatusCode::OK, format!("{{\"status\":\"success\",\"message\":{message}}}")))
         .into_response())
 }
 
 /// Returns all keys with their values, as an object. It is read in pages, and other clients are
 /// served between two of them.
-pub(super) async fn all(State(node): State<Node>, mut asked: Asked) -> Answer {
+pub(super) async fn all(State(node): State<Node>, mut asked: RequestParts) -> Answer {
     let (mut pairs, mut size) = (Vec::new(), 0);
     let mut lease = Lease::default();
     for shards in node.groups() {
         let (_hold, mut after) = (node.open(&asked, &shards).await?, None);
         loop {
             let (group, page) = (shards.clone(), pairs.len());
-            let work = move |server: &mut Server| (values(server, &group, after.as_ref(), &mut lease), lease);
+            let work = move |db: &mut Db| (values(db, &group, after.as_ref(), &mut lease), lease);
             let ((values, grown), seen) = node.run(&asked, &shards, work).await?;
             let values = values?;
             lease = grown;
             asked.seen = seen;
             size += values.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
             // The store may be far larger than the memory.
-            if size > LARGEST_WHOLE {
-                return Err(Problem::bad(
+            if size > MAX_DUMP_BYTES {
+                return Err(ApiError::bad(
                     "too_many",
                     "the store is too large for one answer",
                     "read it in pages: GET /v1/keys",
@@ -109,24 +114,24 @@ pub(super) async fn all(State(node): State<Node>, mut asked: Asked) -> Answer {
         let value = if is_text { value.json(&mut lease)? } else { "null".into() };
         Ok([quoted(&key), value].join(": "))
     };
-    let members: Vec<String> = pairs.into_iter().map(member).collect::<Result<_, Problem>>()?;
+    let members: Vec<String> = pairs.into_iter().map(member).collect::<Result<_, ApiError>>()?;
     Ok((asked.seen, joined("{", members, "}")).into_response())
 }
 
 /// Returns the next keys of some shards with their values, as many as one turn may read.
 fn values(
-    server: &Server,
+    db: &Db,
     shards: &[usize],
     after: Option<&Blob>,
     lease: &mut Lease,
-) -> Result<Vec<(Blob, Value)>, Problem> {
+) -> Result<Vec<(Blob, Value)>, ApiError> {
     let (mut pairs, mut size) = (Vec::new(), 0);
-    for (key, entry) in page(server, shards, b"", after, LONGEST_PAGE) {
+    for (key, entry) in page(db, shards, b"", after, MAX_PAGE_KEYS) {
         let Some(value) = Value::of(entry.view(), lease)? else { continue };
-        lease.add(quoted_len(key) + size_of::<(Blob, Value)>()).map_err(|_| Problem::too_long())?;
+        lease.add(quoted_len(key) + size_of::<(Blob, Value)>()).map_err(|_| ApiError::too_long())?;
         size += value.len();
         pairs.push((key.clone(), value));
-        if size > LARGEST_PAGE {
+        if size > MAX_PAGE_BYTES {
             break;
         }
     }
@@ -135,7 +140,7 @@ fn values(
 
 /// Returns at most `most` keys after `after`, in order.
 pub(super) fn page<'a>(
-    server: &'a Server,
+    db: &'a Db,
     shards: &[usize],
     prefix: &[u8],
     after: Option<&Blob>,
@@ -149,10 +154,10 @@ pub(super) fn page<'a>(
     let of_shard = |shard: &'a Replica<Keys>| {
         let keys = shard.range::<[u8]>((first, Unbounded)).take_while(|(key, _)| key.starts_with(prefix));
         let keys = keys.filter_map(|(key, entry)| Some((key, entry.get()?)));
-        keys.filter(|(key, entry)| server.keys.shows(key, entry)).peekable()
+        keys.filter(|(key, entry)| db.keys.shows(key, entry)).peekable()
     };
     // Each shard is sorted, so the next key is the least of their first ones.
-    let mut shards: Vec<_> = shards.iter().map(|shard| of_shard(&server.keys.all[*shard])).collect();
+    let mut shards: Vec<_> = shards.iter().map(|shard| of_shard(&db.keys.all[*shard])).collect();
     let next = || {
         let next = shards.iter_mut().filter_map(|shard| Some((shard.peek()?.0, shard)));
         next.min_by_key(|(key, _)| *key)?.1.next()
@@ -161,24 +166,24 @@ pub(super) fn page<'a>(
 }
 
 /// Lists keys with their types and short values.
-pub(super) async fn list(State(node): State<Node>, mut asked: Asked) -> Answer {
-    let most = asked.params.limit.unwrap_or(100).clamp(1, LONGEST_PAGE);
+pub(super) async fn list(State(node): State<Node>, mut asked: RequestParts) -> Answer {
+    let most = asked.params.limit.unwrap_or(100).clamp(1, MAX_PAGE_KEYS);
     let mut found = Vec::<(Blob, String)>::new();
     for shards in node.groups() {
         let (Params { prefix, after, .. }, group) = (asked.params.clone(), shards.clone());
-        let work = move |server: &mut Server| {
+        let work = move |db: &mut Db| {
             let after = after.map(|after| Blob::from(after.as_bytes()));
             let mut lease = Lease::default();
             let one = |(key, entry): (&Blob, &Entry)| {
                 // Redis clients can write keys of any length.
-                lease.add(quoted_len(key)).map_err(|_| Problem::too_long())?;
-                let text = described(key, Some(entry), server.keys.now, LONGEST_LISTED);
-                lease.add(text.len()).map_err(|_| Problem::too_long())?;
+                lease.add(quoted_len(key)).map_err(|_| ApiError::too_long())?;
+                let text = described(key, Some(entry), db.keys.now, MAX_LISTED_BYTES);
+                lease.add(text.len()).map_err(|_| ApiError::too_long())?;
                 Ok((key.clone(), format!("{{{text}}}")))
             };
             // One more key shows whether there is another page.
-            let page = page(server, &group, prefix.as_bytes(), after.as_ref(), most + 1);
-            (page.into_iter().map(one).collect::<Result<Vec<_>, Problem>>(), lease)
+            let page = page(db, &group, prefix.as_bytes(), after.as_ref(), most + 1);
+            (page.into_iter().map(one).collect::<Result<Vec<_>, ApiError>>(), lease)
         };
         let ((more, _lease), seen) = node.run(&asked, &shards, work).await?;
         asked.seen = seen;
@@ -215,7 +220,7 @@ pub(super) fn described(key: &[u8], entry: Option<&Entry>, now: u64, most: usize
 
 /// Returns the value of a key, with a token of it as the `ETag`. A value that was stored as bytes
 /// is returned as bytes.
-pub(super) async fn read(State(node): State<Node>, asked: Asked, headers: HeaderMap) -> Answer {
+pub(super) async fn read(State(node): State<Node>, asked: RequestParts, headers: HeaderMap) -> Answer {
     const BYTES: &str = "application/octet-stream";
 
     let [key] = asked.names()?;
@@ -223,14 +228,14 @@ pub(super) async fn read(State(node): State<Node>, asked: Asked, headers: Header
     let accepts = |kind: &str| headers.get(ACCEPT).is_some_and(|accept| accept.as_bytes() == kind.as_bytes());
     let (wants_bytes, wants_json) = (accepts(BYTES), accepts("application/json"));
     let shard = node.shard_of(&key);
-    let work = move |server: &mut Server| {
-        let (Some(entry), mut lease) = (server.keys.get(&key), Lease::default()) else { return Ok(None) };
+    let work = move |db: &mut Db| {
+        let (Some(entry), mut lease) = (db.keys.get(&key), Lease::default()) else { return Ok(None) };
         let value = Value::of(entry.view(), &mut lease)?;
-        Ok::<_, Problem>(value.map(|value| (value, tag(&server.keys.token(&key)), lease)))
+        Ok::<_, ApiError>(value.map(|value| (value, tag(&db.keys.token(&key)), lease)))
     };
     let (found, seen) = node.run(&asked, &[shard], work).await?;
     let Some((value, tag, mut lease)) = found? else {
-        return Ok((seen, Problem::no_such_key()).into_response());
+        return Ok((seen, ApiError::no_such_key()).into_response());
     };
     let (kind, value) = match value {
         Value::Text { bytes, is_file, .. }
@@ -248,7 +253,7 @@ pub(super) async fn read(State(node): State<Node>, asked: Asked, headers: Header
 pub(super) async fn change(
     State(node): State<Node>,
     method: Method,
-    asked: Asked,
+    asked: RequestParts,
     headers: HeaderMap,
     body: Body,
 ) -> Answer {
@@ -261,16 +266,16 @@ pub(super) async fn change(
     let name = asked.names::<1>()?;
     let asked = asked.with([request]);
     let requests = asked.requests.clone();
-    let work = move |server: &mut Server| {
-        let mut outcomes = carry_out(server, &requests, &mut lease)?;
-        Ok((outcomes.pop().flatten(), is_value.then(|| tag(&server.keys.token(&name[0]))), lease))
+    let work = move |db: &mut Db| {
+        let mut outcomes = execute(db, &requests, &mut lease)?;
+        Ok((outcomes.pop().flatten(), is_value.then(|| tag(&db.keys.token(&name[0]))), lease))
     };
-    let (outcome, seen): (Result<_, Problem>, _) = node.run(&asked, &[shard], work).await?;
+    let (outcome, seen): (Result<_, ApiError>, _) = node.run(&asked, &[shard], work).await?;
     let (outcome, tag, _lease) = outcome?;
     let tag = tag.map(|tag| [(ETAG, tag)]);
     Ok(match outcome {
         // The command returns `null` for a missing key, member or item.
-        Some(value) if value == "null" => (seen, Problem::no_such_key()).into_response(),
+        Some(value) if value == "null" => (seen, ApiError::no_such_key()).into_response(),
         Some(value) => (seen, json(StatusCode::OK, value)).into_response(),
         None => match tag {
             Some(tag) => (seen, tag, StatusCode::NO_CONTENT).into_response(),
@@ -293,11 +298,16 @@ struct Item {
 }
 
 /// Carries out all requests of a batch, or none. Returns their answers.
-pub(super) async fn batch(State(node): State<Node>, asked: Asked, headers: HeaderMap, body: Body) -> Answer {
+pub(super) async fn batch(
+    State(node): State<Node>,
+    asked: RequestParts,
+    headers: HeaderMap,
+    body: Body,
+) -> Answer {
     let items: Vec<Item> = json_body(&headers, body).await?;
-    if items.len() > LARGEST_BATCH {
-        let message = format!("a batch has at most {LARGEST_BATCH} requests");
-        return Err(Problem::bad("too_many", message, "send several batches"));
+    if items.len() > MAX_BATCH_REQUESTS {
+        let message = format!("a batch has at most {MAX_BATCH_REQUESTS} requests");
+        return Err(ApiError::bad("too_many", message, "send several batches"));
     }
     let request = |(at, item): (usize, Item)| {
         let over = item.if_match.map(|tag| read_tag(tag.as_bytes())).transpose();
@@ -314,23 +324,23 @@ pub(super) async fn batch(State(node): State<Node>, asked: Asked, headers: Heade
     let mut lease = Lease::default();
     let asked = asked.with(requests);
     let requests = asked.requests.clone();
-    let work = move |server: &mut Server| (carry_out(server, &requests, &mut lease), lease);
+    let work = move |db: &mut Db| (execute(db, &requests, &mut lease), lease);
     let ((outcomes, _lease), seen) = node.run(&asked, &shards, work).await?;
     let outcomes = outcomes?.into_iter().map(|outcome| outcome.unwrap_or_else(|| "null".into()));
     Ok((seen, joined("[", outcomes, "]")).into_response())
 }
 
 /// Returns the concurrent values of a key, the latest first.
-pub(super) async fn siblings(State(node): State<Node>, asked: Asked) -> Answer {
+pub(super) async fn siblings(State(node): State<Node>, asked: RequestParts) -> Answer {
     let [key] = asked.names()?;
     let shard = node.shard_of(&key);
-    let work = move |server: &mut Server| {
-        let texts = server.keys.all[shard].facts(|keys| Some(keys.get(&key[..])?.get()?.text.inner()));
+    let work = move |db: &mut Db| {
+        let texts = db.keys.all[shard].facts(|keys| Some(keys.get(&key[..])?.get()?.text.inner()));
         let mut lease = Lease::default();
         lease
             .add(texts.map(|(_, (_, text))| quoted_len(&text.bytes)).sum())
-            .map_err(|_| Problem::too_long())?;
-        Ok::<_, Problem>((siblings_of(server, &key, usize::MAX), lease))
+            .map_err(|_| ApiError::too_long())?;
+        Ok::<_, ApiError>((siblings_of(db, &key, usize::MAX), lease))
     };
     let (siblings, seen) = node.run(&asked, &[shard], work).await?;
     let (siblings, _lease) = siblings?;
@@ -342,14 +352,14 @@ fn is_shown(text: &[u8], most: usize) -> bool {
     text.len() <= most && std::str::from_utf8(text).is_ok()
 }
 
-pub(super) fn siblings_of(server: &Server, key: &[u8], most: usize) -> String {
-    let shard = &server.keys.all[server.keys.of(key)];
+pub(super) fn siblings_of(db: &Db, key: &[u8], most: usize) -> String {
+    let shard = &db.keys.all[db.keys.of(key)];
     let writes = shard.facts(|keys| Some(keys.get(key)?.get()?.text.inner()));
     let mut writes: Vec<_> = writes.map(|(dot, (time, text))| (*time, dot.replica(), text)).collect();
     // This is the order in which `LwwRegister` decides, so the first text is the one that clients
     // read.
     writes.sort_by_key(|(time, id, _)| std::cmp::Reverse((*time, *id)));
-    let one = |(time, id, text): &(Ticks, _, &Text)| {
+    let one = |(time, id, text): &(Ticks, _, &StringValue)| {
         let value = is_shown(&text.bytes, most).then(|| json_of_text(&text.bytes, text.is_json()));
         let value = value.unwrap_or_else(|| "null".into());
         format!("{{\"value\": {value}, \"at\": {}, \"by\": \"{id}\"}}", time.millis())

@@ -5,9 +5,9 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header::CONTENT_LENGTH};
 
 use super::nodes::{look_at, version};
-use super::{Answer, Node, Problem, body, json};
+use super::{Answer, ApiError, Node, body, json};
 use crate::cluster::membership::change::{Applicant, Change};
-use crate::db::Server;
+use crate::db::Db;
 use crate::storage::identity::NodeId;
 
 pub(super) async fn change(State(node): State<Node>, mut headers: HeaderMap, body: Body) -> Answer {
@@ -15,16 +15,16 @@ pub(super) async fn change(State(node): State<Node>, mut headers: HeaderMap, bod
     // The headers are passed on for the password, in a request without a body.
     headers.remove(CONTENT_LENGTH);
     let applicant = applicant(&node, &change, &headers).await;
-    let plan = node.admin().run(move |server| server.change(&change, applicant.as_ref())).await?;
+    let plan = node.admin().run(move |db| db.change(&change, applicant.as_ref())).await?;
     let plan =
-        plan.map_err(|why| Problem::new(StatusCode::CONFLICT, "refused", why, "nothing was changed"))?;
+        plan.map_err(|why| ApiError::new(StatusCode::CONFLICT, "refused", why, "nothing was changed"))?;
     Ok(json(StatusCode::OK, serde_json::json!(plan).to_string()))
 }
 
 /// Asks the node that is to be admitted for its state. It may be a retired one at a new address.
 async fn applicant(node: &Node, change: &Change, headers: &HeaderMap) -> Option<Applicant> {
     let name = change.admit.clone()?;
-    let find = move |server: &mut Server| server.find_node(&name).ok();
+    let find = move |db: &mut Db| db.find_node(&name).ok();
     let (_, address) = node.admin().run(find).await.ok()??;
     let address = address.parse().ok()?;
     // The request has the password of the client, and the address may be that of any program.

@@ -24,13 +24,13 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::keys::{INERT, described, page, siblings_of};
-use super::request_parts::{Asked, hex, unhex};
+use super::request_parts::{RequestParts, hex, unhex};
 use super::session_token::TOKEN;
 use super::watch::events;
-use super::{Answer, Node, Problem, json as json_answer};
+use super::{Answer, ApiError, Node, json as json_answer};
 use crate::api::redis::{quoted, quoted_len};
 use crate::config::Address;
-use crate::db::Server;
+use crate::db::Db;
 use crate::db::budget::Lease;
 use crate::keyspace::entry::{Blob, Entry};
 
@@ -41,41 +41,41 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// The time for which a handshake vouches for an address.
 const AUTHENTIC_FOR: Duration = Duration::from_secs(5);
 /// The largest value that is shown, in bytes.
-const LONGEST: usize = 2_000;
+const MAX_VALUE_BYTES: usize = 2_000;
 
 /// Returns the state of this node as JSON: the versions of its shards, and some keys.
-pub(super) async fn here(State(node): State<Node>, asked: Asked) -> Answer {
+pub(super) async fn here(State(node): State<Node>, asked: RequestParts) -> Answer {
     Ok(json_answer(StatusCode::OK, look(&node, &asked).await?))
 }
 
-async fn look(node: &Node, asked: &Asked) -> Result<String, Problem> {
+async fn look(node: &Node, asked: &RequestParts) -> Result<String, ApiError> {
     let (params, name) = (asked.params.clone(), node.short_name());
     let most = params.limit.unwrap_or(20).clamp(1, 100);
-    let work = move |server: &mut Server| {
+    let work = move |db: &mut Db| {
         let after = params.after.map(|after| Blob::from(after.as_bytes()));
         // With an engine, the page shows the shards that clients use, and opens no others.
-        let open: Vec<usize> = server.keys.sharding.all().filter(|shard| server.has_open(*shard)).collect();
-        let page = page(server, &open, params.prefix.as_bytes(), after.as_ref(), most + 1);
+        let open: Vec<usize> = db.keys.sharding.all().filter(|shard| db.has_open(*shard)).collect();
+        let page = page(db, &open, params.prefix.as_bytes(), after.as_ref(), most + 1);
         // Redis clients can write keys of any length.
         let mut lease = Lease::default();
-        lease.add(page.iter().map(|(key, _)| quoted_len(key)).sum()).map_err(|_| Problem::too_long())?;
+        lease.add(page.iter().map(|(key, _)| quoted_len(key)).sum()).map_err(|_| ApiError::too_long())?;
         let key = |(key, entry): &(&Blob, &Entry)| {
-            let key_and_value = described(key, Some(entry), server.keys.now, LONGEST);
-            format!("{{{key_and_value}, \"siblings\": {}}}", siblings_of(server, key, LONGEST))
+            let key_and_value = described(key, Some(entry), db.keys.now, MAX_VALUE_BYTES);
+            format!("{{{key_and_value}, \"siblings\": {}}}", siblings_of(db, key, MAX_VALUE_BYTES))
         };
         let keys: Vec<String> = page.iter().take(most).map(key).collect();
-        let shards = server.keys.all.iter();
+        let shards = db.keys.all.iter();
         let shards =
             shards.map(|shard| format!("[\"{}\", \"{}\"]", shard.id(), hex(&shard.version().encode())));
-        let peers = server.peers.iter().map(|peer| quoted(short(&peer.name).as_bytes()));
+        let peers = db.peers.iter().map(|peer| quoted(short(&peer.name).as_bytes()));
         Ok(format!(
             "{{\"node\": {}, \"id\": \"{}\", \"standing\": \"{}\", \"redis\": {}, \"count\": {}, \
              \"peers\": [{}], \"shards\": [{}], \"keys\": [{}], \"has_more\": {}}}",
             quoted(name.as_bytes()),
-            server.id(),
-            server.standing().name(),
-            server.node.redis.map_or_else(|| "null".into(), |port| port.to_string()),
-            server.keys.len(),
+            db.id(),
+            db.member_state().name(),
+            db.node.redis.map_or_else(|| "null".into(), |port| port.to_string()),
+            db.keys.len(),
             peers.collect::<Vec<_>>().join(", "),
             shards.collect::<Vec<_>>().join(", "),
             keys.join(", "),
@@ -88,7 +88,7 @@ async fn look(node: &Node, asked: &Asked) -> Result<String, Problem> {
 /// An open page that shows all nodes.
 struct Viewer {
     node: Node,
-    asked: Asked,
+    asked: RequestParts,
     headers: HeaderMap,
     /// The versions of the shards of each node, as of its last answer.
     versions: HashMap<String, Vec<Version>>,
@@ -99,7 +99,7 @@ struct Viewer {
 }
 
 /// Sends the state of all nodes, whenever it changes.
-pub(super) async fn watch(State(node): State<Node>, asked: Asked, headers: HeaderMap) -> Answer {
+pub(super) async fn watch(State(node): State<Node>, asked: RequestParts, headers: HeaderMap) -> Answer {
     let viewer =
         Viewer { node, asked, headers, versions: HashMap::new(), writers: HashMap::new(), sent: Value::Null };
     Ok(events(stream::unfold(viewer, |viewer| viewer.next())))
@@ -234,7 +234,7 @@ impl Node {
 
     /// Returns this node, and all others that it knows, by their short names.
     async fn known(&self) -> BTreeMap<String, Address> {
-        let connected = self.store().run(|server| server.nodes()).await.unwrap_or_default();
+        let connected = self.store().run(|db| db.nodes()).await.unwrap_or_default();
         let connected = connected.iter().filter_map(|name| name.parse().ok());
         // The options may name nodes that have never been connected.
         let all = connected.chain(self.others.iter().chain([&self.name]).cloned());
@@ -246,7 +246,7 @@ impl Node {
     /// must pass the handshake as well.
     async fn may_ask(&self, address: &Address) -> bool {
         let name = address.to_string();
-        let is_linked = move |server: &mut Server| server.peers.iter().any(|peer| peer.name == name);
+        let is_linked = move |db: &mut Db| db.peers.iter().any(|peer| peer.name == name);
         // The nodes of a demo are in this process, and the page writes to them while they are apart.
         if self.demo.is_some() {
             return true;
@@ -272,7 +272,7 @@ pub(super) async fn forward(State(node): State<Node>, request: Request) -> Answe
         path.strip_prefix("/v1/nodes/").and_then(|path| path.split_once('/')).unwrap_or_default();
     let may_pass = is_of_page(request.method(), rest);
     let Some(address) = node.known().await.remove(name).filter(|_| may_pass) else {
-        return Err(Problem::new(
+        return Err(ApiError::new(
             StatusCode::NOT_FOUND,
             "no_such_node",
             "there is no such node",
@@ -285,7 +285,7 @@ pub(super) async fn forward(State(node): State<Node>, request: Request) -> Answe
     let passed = hyper::Request::builder().method(request.method()).uri(format!("/v1/{rest}"));
     let headers = request.headers().clone();
     let passed = passed.body(request.into_body());
-    let passed = passed.map_err(|_| Problem::no_such_address())?;
+    let passed = passed.map_err(|_| ApiError::no_such_address())?;
     let (theirs, body) = ask(&node, &address, &headers, passed).await?.into_parts();
     // The answer appears under the origin of this node, so it must not be a page, nor set a cookie.
     let is_json = theirs.headers.get(CONTENT_TYPE).is_some_and(|kind| kind == "application/json");
@@ -307,8 +307,8 @@ fn is_of_page(method: &Method, path: &str) -> bool {
     !may_escape && resource == if method == Method::POST { "count" } else { "keys" }
 }
 
-fn unreachable(address: &Address) -> Problem {
-    Problem::new(
+fn unreachable(address: &Address) -> ApiError {
+    ApiError::new(
         StatusCode::BAD_GATEWAY,
         "unreachable",
         format!("{} does not answer", short(&address.to_string())),
@@ -322,7 +322,7 @@ async fn ask(
     address: &Address,
     headers: &HeaderMap,
     mut request: hyper::Request<Body>,
-) -> Result<Response<hyper::body::Incoming>, Problem> {
+) -> Result<Response<hyper::body::Incoming>, ApiError> {
     let unreachable = || unreachable(address);
     // The password of the client is sent along, so the other node checks it as well.
     for header in [ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, IF_MATCH, TOKEN] {

@@ -12,18 +12,18 @@ use tokio::task::unconstrained;
 use super::*;
 use crate::cluster::quorum::{Asker, Wanted};
 use crate::config::Serve;
-use crate::keyspace::entry::{NEVER, Text, set};
+use crate::keyspace::entry::{NEVER, StringValue, set};
 use crate::storage::disk::Durability;
 
 /// The most connections of clients.
-const MOST: usize = 10;
+const MAX_CONNECTIONS: usize = 10;
 
 async fn start(redis: Option<u16>) -> Node {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let options = Serve { redis, durability: Durability::None, ..Serve::default() };
     let peers = crate::server::open(&options, listener.local_addr().unwrap().port(), None).unwrap().peers;
     let node = Node::new(peers, Vec::new(), None, None);
-    tokio::spawn(serve(listener, routes(node.clone()), node.peers().tls, MOST, false));
+    tokio::spawn(serve(listener, routes(node.clone()), node.peers().tls, MAX_CONNECTIONS, false));
     node
 }
 
@@ -68,7 +68,7 @@ async fn too_many_clients_are_refused_at_once_and_health_checks_are_not() {
 async fn clients_that_take_all_connections_leave_some_for_health_checks_and_nodes() {
     let node = start(None).await;
     let mut clients = Vec::new();
-    for _ in 0..MOST {
+    for _ in 0..MAX_CONNECTIONS {
         clients.push(TcpStream::connect((Ipv4Addr::LOCALHOST, node.name.port)).await.unwrap());
     }
     assert_eq!([get(&node, "/v1/keys/a").await, get(&node, "/health/ready").await], [503, 200]);
@@ -77,11 +77,11 @@ async fn clients_that_take_all_connections_leave_some_for_health_checks_and_node
     tokio::spawn(async move { peers.connect(&name).await });
     other
         .store()
-        .run(|server| server.keys.write(b"a", |entry| set(entry, Text::new(&b"x"[..], NEVER))))
+        .run(|db| db.keys.write(b"a", |entry| set(entry, StringValue::new(&b"x"[..], NEVER))))
         .await
         .unwrap();
     let arrival = async {
-        while !node.store().run(|server| server.keys.has(b"a")).await.unwrap() {
+        while !node.store().run(|db| db.keys.has(b"a")).await.unwrap() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
@@ -96,7 +96,7 @@ async fn a_write_that_changes_nothing_waits_for_a_confirmation() {
     for (method, questions) in [("GET", 1), ("DELETE", 1 + 2)] {
         let request = format!("{method} /v1/keys/a?consistency=quorum HTTP/1.1\r\nHost: localhost\r\n\r\n");
         send(node.name.port, &request, 1).await;
-        assert_eq!(node.store().run(|server| server.agreements.next).await.unwrap(), questions);
+        assert_eq!(node.store().run(|db| db.quorum_waits.next).await.unwrap(), questions);
     }
     node.store().stop().await;
 }
@@ -111,14 +111,14 @@ async fn too_many_waiting_requests_are_refused_at_once_and_local_ones_are_not() 
     assert_eq!(send(redis, commands, 5).await, "+OK\r\n:0\r\n+quorum\r\n:1\r\n+PONG\r\n");
     assert_eq!(statuses().await, [200, 200]);
 
-    let wait = |server: &mut Server| {
+    let wait = |db: &mut Db| {
         let (answer, outcome) = oneshot::channel();
-        server.ask([(0, Version::new())].into(), Wanted::Nodes(1), u64::MAX, Asker::Task(answer));
+        db.ask([(0, Version::new())].into(), Wanted::Nodes(1), u64::MAX, Asker::Task(answer));
         outcome
     };
-    let fill = move |server: &mut Server| (0..MOST_WAITING).map(|_| wait(server)).collect::<Vec<_>>();
+    let fill = move |db: &mut Db| (0..MAX_WAITING).map(|_| wait(db)).collect::<Vec<_>>();
     let _waiting = node.store().run(fill).await.unwrap();
-    let _places: Vec<_> = (0..MOST_WAITING).map(|_| node.may_wait().unwrap()).collect();
+    let _places: Vec<_> = (0..MAX_WAITING).map(|_| node.may_wait().unwrap()).collect();
     let refused = format!("+OK\r\n-BUSY {BUSY}\r\n+quorum\r\n-BUSY nothing was done: {BUSY}\r\n+PONG\r\n");
     assert_eq!(send(redis, commands, 5).await, refused);
     assert_eq!(statuses().await, [200, 429]);

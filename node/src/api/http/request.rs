@@ -15,15 +15,15 @@ use std::collections::{HashMap, HashSet};
 
 use rejoin::Version;
 
-use super::Problem;
+use super::ApiError;
 use super::body::Content;
 use super::request_parts::{End, Order, Params, names};
 use super::values::text_of;
 use crate::api::redis;
-use crate::db::Server;
+use crate::db::Db;
 use crate::db::budget::{Lease, size_of_all};
 use crate::keyspace::entry::decimal::{Decimal, float, integer};
-use crate::keyspace::entry::{Kind, Text, delete, set};
+use crate::keyspace::entry::{Kind, StringValue, delete, set};
 
 #[derive(Debug)]
 pub(super) struct Request {
@@ -34,7 +34,7 @@ pub(super) struct Request {
 #[derive(Debug)]
 enum Act {
     /// Sets the value. With a version, the write replaces only what the version covers.
-    Put(Text, Option<Version>),
+    Put(StringValue, Option<Version>),
     Delete(Option<Version>),
     /// Runs a Redis command for a type of value. Both interfaces therefore agree on the meaning of
     /// each change.
@@ -53,7 +53,7 @@ enum Shape {
 }
 
 /// The outcome of a request: JSON, or `None` for an empty answer.
-pub(super) type Outcome = Result<Option<String>, Problem>;
+pub(super) type Outcome = Result<Option<String>, ApiError>;
 
 const GET: &str = "GET";
 const NO_NUMBER: &str = "ERR the value is not a number";
@@ -66,7 +66,7 @@ impl Request {
         params: &Params,
         over: Option<Version>,
         content: Option<Content>,
-    ) -> Result<Self, Problem> {
+    ) -> Result<Self, ApiError> {
         let resource = path.strip_prefix("/v1/").and_then(|path| path.split('/').next()).unwrap_or_default();
         let run = |kind, command: &str, names: Vec<Vec<u8>>, shape| {
             let args = [vec![command.as_bytes().to_vec()], names].concat();
@@ -77,7 +77,7 @@ impl Request {
             let act = match method {
                 "PUT" => Act::Put(value(content, params)?, over),
                 "DELETE" => Act::Delete(over),
-                _ => return Err(Problem::wrong_method("GET, PUT, DELETE")),
+                _ => return Err(ApiError::wrong_method("GET, PUT, DELETE")),
             };
             return Ok(Request { key, act });
         }
@@ -94,7 +94,7 @@ impl Request {
                     let command = if integer(&more).is_some() { "incrby" } else { "incrbyfloat" };
                     run(Kind::Text, command, vec![key, more], Shape::Number)
                 }
-                ("count", _) => Err(Problem::wrong_method("GET, POST")),
+                ("count", _) => Err(ApiError::wrong_method("GET, POST")),
                 ("sets", GET) => run(Kind::Set, "smembers", vec![key], Shape::Json),
                 ("hashes", GET) => run(Kind::Hash, "hgetall", vec![key], Shape::Json),
                 ("sorted", GET) => {
@@ -102,7 +102,7 @@ impl Request {
                     let args = vec![key, b"0".into(), last(params), b"withscores".into()];
                     run(Kind::Sorted, command, args, Shape::Json)
                 }
-                ("sets" | "hashes" | "sorted", _) => Err(Problem::wrong_method(GET)),
+                ("sets" | "hashes" | "sorted", _) => Err(ApiError::wrong_method(GET)),
                 ("lists", GET) => {
                     run(Kind::List, "lrange", vec![key, b"0".into(), last(params)], Shape::Json)
                 }
@@ -114,8 +114,8 @@ impl Request {
                     let command = if params.at == End::Start { "lpop" } else { "rpop" };
                     run(Kind::List, command, vec![key], Shape::Json)
                 }
-                ("lists", _) => Err(Problem::wrong_method("GET, POST, DELETE")),
-                _ => Err(Problem::no_such_address()),
+                ("lists", _) => Err(ApiError::wrong_method("GET, POST, DELETE")),
+                _ => Err(ApiError::no_such_address()),
             };
         }
         let [key, name] = names(path)?;
@@ -134,9 +134,9 @@ impl Request {
                 run(Kind::Sorted, "zincrby", vec![key, number(content, Some("1"))?, name], Shape::Json)
             }
             ("sorted", "DELETE") => run(Kind::Sorted, "zrem", vec![key, name], Shape::Nothing),
-            ("sets" | "hashes", _) => Err(Problem::wrong_method("GET, PUT, DELETE")),
-            ("sorted", _) => Err(Problem::wrong_method("GET, PUT, POST, DELETE")),
-            _ => Err(Problem::no_such_address()),
+            ("sets" | "hashes", _) => Err(ApiError::wrong_method("GET, PUT, DELETE")),
+            ("sorted", _) => Err(ApiError::wrong_method("GET, PUT, POST, DELETE")),
+            _ => Err(ApiError::no_such_address()),
         }
     }
 }
@@ -147,18 +147,18 @@ fn last(params: &Params) -> Vec<u8> {
 }
 
 /// Returns the new value of a key, with the time until it expires.
-fn value(content: Option<Content>, params: &Params) -> Result<Text, Problem> {
+fn value(content: Option<Content>, params: &Params) -> Result<StringValue, ApiError> {
     // Only the event loop knows the time of the node.
     let until = params.lifetime()?;
     Ok(match content {
         Some(Content::Json(json)) => text_of(&json, until),
-        Some(Content::Bytes(bytes)) => Text::new(bytes, until).file(),
-        None => return Err(Problem::bad("no_body", "there is no value", "send it as the body")),
+        Some(Content::Bytes(bytes)) => StringValue::new(bytes, until).file(),
+        None => return Err(ApiError::bad("no_body", "there is no value", "send it as the body")),
     })
 }
 
 /// Returns the text or number in the body.
-fn text(content: Option<Content>) -> Result<Vec<u8>, Problem> {
+fn text(content: Option<Content>) -> Result<Vec<u8>, ApiError> {
     match content {
         // `curl -T -` sends no JSON, and a text need not be quoted then.
         Some(Content::Bytes(bytes)) => return Ok(bytes),
@@ -169,10 +169,10 @@ fn text(content: Option<Content>) -> Result<Vec<u8>, Problem> {
         },
         None => {}
     }
-    Err(Problem::bad("no_text", "the body is not a text", "send a JSON string or number, or bytes"))
+    Err(ApiError::bad("no_text", "the body is not a text", "send a JSON string or number, or bytes"))
 }
 
-fn number(content: Option<Content>, usual: Option<&str>) -> Result<Vec<u8>, Problem> {
+fn number(content: Option<Content>, usual: Option<&str>) -> Result<Vec<u8>, ApiError> {
     let is_empty = match &content {
         None => true,
         Some(Content::Bytes(bytes)) => bytes.is_empty(),
@@ -182,23 +182,23 @@ fn number(content: Option<Content>, usual: Option<&str>) -> Result<Vec<u8>, Prob
         return Ok(usual.into());
     }
     let text = text(content).ok().filter(|text| float(text).is_some_and(f64::is_finite));
-    text.ok_or_else(|| Problem::bad("no_number", "the body is not a number", "send a number, such as 5"))
+    text.ok_or_else(|| ApiError::bad("no_number", "the body is not a number", "send a number, such as 5"))
 }
 
 /// Carries out all of the requests, or none. Returns the outcome of each, which the lease covers.
-pub(super) fn carry_out(
-    server: &mut Server,
+pub(super) fn execute(
+    db: &mut Db,
     requests: &[Request],
     lease: &mut Lease,
-) -> Result<Vec<Option<String>>, Problem> {
+) -> Result<Vec<Option<String>>, ApiError> {
     for request in requests {
         // A full disk or memory refuses the whole batch, before any part of it is written.
-        redis::may_run(server, request.command()).map_err(|problem| Problem::of_command(&problem))?;
+        redis::may_run(db, request.command()).map_err(|problem| ApiError::of_command(&problem))?;
     }
-    server.claim(|_| requests.iter().map(Request::added_bytes).sum()).map_err(Problem::of_command)?;
+    db.claim(|_| requests.iter().map(Request::added_bytes).sum()).map_err(ApiError::of_command)?;
     // Transactions of several shards cannot be rolled back. So each request is checked against the
     // values that the earlier ones will have left, and only then is anything written.
-    let mut checked = Checked { server, values: HashMap::new(), written: HashSet::new() };
+    let mut checked = Checked { db, values: HashMap::new(), written: HashSet::new() };
     for (at, request) in requests.iter().enumerate() {
         let outcome = checked.check(request);
         outcome.map_err(|problem| {
@@ -207,14 +207,14 @@ pub(super) fn carry_out(
         })?;
     }
     // A read that finds no memory must not stop the writes after it.
-    let outcomes: Vec<Outcome> = requests.iter().map(|request| request.run(server, lease)).collect();
+    let outcomes: Vec<Outcome> = requests.iter().map(|request| request.run(db, lease)).collect();
     let has_writes = requests.iter().any(|request| !redis::is_read(request.command()));
     outcomes.into_iter().collect::<Result<_, _>>().map_err(|problem| {
         if !has_writes || !lease.is_short() {
             return problem;
         }
         let message = "the batch was carried out, but its answer is too long";
-        Problem::new(
+        ApiError::new(
             axum::http::StatusCode::INSUFFICIENT_STORAGE,
             "too_long",
             message,
@@ -225,7 +225,7 @@ pub(super) fn carry_out(
 
 /// The values that the keys will have after the requests that were checked so far.
 struct Checked<'a> {
-    server: &'a Server,
+    db: &'a Db,
     values: HashMap<Vec<u8>, Option<Found>>,
     /// The keys that these requests write to. No token from before the batch covers that.
     written: HashSet<Vec<u8>>,
@@ -250,12 +250,12 @@ impl Checked<'_> {
         if let Some(value) = self.values.get(key) {
             return value.clone();
         }
-        let view = self.server.keys.get(key)?.view();
+        let view = self.db.keys.get(key)?.view();
         let text = view.read().map(|text| Found::text(&text));
         text.or_else(|| view.kind().map(Found::Other))
     }
 
-    fn check(&mut self, request: &Request) -> Result<(), Problem> {
+    fn check(&mut self, request: &Request) -> Result<(), ApiError> {
         let value = match &request.act {
             Act::Put(text, over) => {
                 self.check_token(&request.key, over.as_ref())?;
@@ -264,7 +264,7 @@ impl Checked<'_> {
             Act::Delete(over) => {
                 self.check_token(&request.key, over.as_ref())?;
                 // A text that the token does not cover stays.
-                let is_stale = |over: &Version| !over.covers(&self.server.keys.token(&request.key));
+                let is_stale = |over: &Version| !over.covers(&self.db.keys.token(&request.key));
                 self.value(&request.key)
                     .filter(|_| over.as_ref().is_some_and(is_stale))
                     .map(|_| Found::text(b""))
@@ -275,11 +275,11 @@ impl Checked<'_> {
                 (Some(Found::Text(text)), Kind::Text) => match args.get(2) {
                     Some(more) => Some(Found::Text(sum(&text, more)?)),
                     None if float(&text).is_some_and(f64::is_finite) => Some(Found::Text(text)),
-                    None => return Err(Problem::of_command(NO_NUMBER)),
+                    None => return Err(ApiError::of_command(NO_NUMBER)),
                 },
                 (None, kind) => Some(Found::Other(*kind)).filter(|_| creates(&args[0])),
                 (Some(Found::Other(found)), kind) if found == *kind => Some(Found::Other(found)),
-                _ => return Err(Problem::of_command(crate::keyspace::WRONG_TYPE)),
+                _ => return Err(ApiError::of_command(crate::keyspace::WRONG_TYPE)),
             },
         };
         self.values.insert(request.key.clone(), value);
@@ -289,14 +289,14 @@ impl Checked<'_> {
 
     /// Checks that a write with a token is possible. Of a number that was added to, no part can be
     /// replaced, so such a value must be unchanged.
-    fn check_token(&self, key: &[u8], over: Option<&Version>) -> Result<(), Problem> {
+    fn check_token(&self, key: &[u8], over: Option<&Version>) -> Result<(), ApiError> {
         let Some(over) = over else { return Ok(()) };
         // Plain texts can always be replaced in part: a later text stays as a sibling.
-        let is_plain = self.server.keys.get(key).is_none_or(|entry| entry.more.get().is_none());
-        if !self.written.contains(key) && (is_plain || over.covers(&self.server.keys.token(key))) {
+        let is_plain = self.db.keys.get(key).is_none_or(|entry| entry.more.get().is_none());
+        if !self.written.contains(key) && (is_plain || over.covers(&self.db.keys.token(key))) {
             return Ok(());
         }
-        Err(Problem::new(
+        Err(ApiError::new(
             axum::http::StatusCode::PRECONDITION_FAILED,
             "stale",
             "the key has changed since the ETag was sent",
@@ -311,8 +311,8 @@ fn creates(command: &[u8]) -> bool {
 }
 
 /// Returns the sum of two numbers, or the error that the command would return.
-fn sum(text: &[u8], more: &[u8]) -> Result<Vec<u8>, Problem> {
-    let impossible = |message: &str| Err(Problem::of_command(&format!("ERR {message}")));
+fn sum(text: &[u8], more: &[u8]) -> Result<Vec<u8>, ApiError> {
+    let impossible = |message: &str| Err(ApiError::of_command(&format!("ERR {message}")));
     if let Some(more) = integer(more) {
         // `INCRBY` refuses decimal numbers, as in Redis.
         let Some(old) = integer(text) else { return impossible("the value is not an integer") };
@@ -354,17 +354,20 @@ impl Request {
 
     /// Returns a request that resets the same counters as a write of a text to a key.
     pub(super) fn like_set(key: &[u8]) -> Self {
-        Request { key: key.into(), act: Act::Put(Text::new(&b""[..], crate::keyspace::entry::NEVER), None) }
+        Request {
+            key: key.into(),
+            act: Act::Put(StringValue::new(&b""[..], crate::keyspace::entry::NEVER), None),
+        }
     }
 
     /// Returns true if the request would reset a counter before the node has caught up.
-    pub(super) fn would_reset(&self, server: &Server) -> bool {
+    pub(super) fn would_reset(&self, db: &Db) -> bool {
         match &self.act {
-            _ if server.own_writers().is_none() => false,
+            _ if db.own_writers().is_none() => false,
             Act::Run(_, args, _) => {
-                redis::would_reset(server, &args.iter().map(Vec::as_slice).collect::<Vec<_>>())
+                redis::would_reset(db, &args.iter().map(Vec::as_slice).collect::<Vec<_>>())
             }
-            _ => redis::would_reset(server, &[self.command(), &self.key]),
+            _ => redis::would_reset(db, &[self.command(), &self.key]),
         }
     }
 
@@ -372,27 +375,27 @@ impl Request {
         &self.key
     }
 
-    fn run(&self, server: &mut Server, lease: &mut Lease) -> Outcome {
+    fn run(&self, db: &mut Db, lease: &mut Lease) -> Outcome {
         let key = &self.key[..];
         match &self.act {
             Act::Put(text, over) => {
-                let text = text.clone().counted_from(server.keys.now);
-                let written = server.keys.write_over(key, over.as_ref(), |entry| set(entry, text));
-                written.map_err(|error| Problem::of_command(&error))?;
-                server.notify(b'$', "set", key);
+                let text = text.clone().counted_from(db.keys.now);
+                let written = db.keys.write_over(key, over.as_ref(), |entry| set(entry, text));
+                written.map_err(|error| ApiError::of_command(&error))?;
+                db.notify(b'$', "set", key);
                 Ok(None)
             }
             Act::Delete(over) => {
-                if server.keys.has(key) {
-                    let written = server.keys.write_over(key, over.as_ref(), delete);
-                    written.map_err(|error| Problem::of_command(&error))?;
-                    server.notify(b'g', "del", key);
+                if db.keys.has(key) {
+                    let written = db.keys.write_over(key, over.as_ref(), delete);
+                    written.map_err(|error| ApiError::of_command(&error))?;
+                    db.notify(b'g', "del", key);
                 }
                 Ok(None)
             }
             Act::Run(_, args, shape) => {
                 let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
-                let json = redis::run(server, &args, lease).map_err(|error| Problem::of_command(&error))?;
+                let json = redis::run(db, &args, lease).map_err(|error| ApiError::of_command(&error))?;
                 Ok(match shape {
                     Shape::Json => Some(json),
                     // A count that was never written is 0.
@@ -402,7 +405,7 @@ impl Request {
                         // The key may hold a text that is not a number.
                         float(text.as_bytes())
                             .filter(|number| number.is_finite())
-                            .ok_or_else(|| Problem::of_command(NO_NUMBER))?;
+                            .ok_or_else(|| ApiError::of_command(NO_NUMBER))?;
                         Some(text.into())
                     }
                     Shape::Flag => Some((json == "1").to_string()),

@@ -12,10 +12,10 @@ use rejoin::{Codec, Version};
 use serde::Deserialize;
 
 use super::request::Request;
-use super::session_token::Seen;
-use super::{Node, Problem};
-use crate::cluster::quorum::Level;
-use crate::server::LONGEST_KEY;
+use super::session_token::SessionToken;
+use super::{ApiError, Node};
+use crate::cluster::quorum::Consistency;
+use crate::server::MAX_KEY_BYTES;
 
 /// The parameters of all routes.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -55,20 +55,20 @@ pub(super) enum Order {
 }
 
 /// The longest timeout that a client can set for other nodes, and the default.
-const LONGEST_WAIT: Duration = Duration::from_secs(60);
+const MAX_TIMEOUT: Duration = Duration::from_secs(60);
 const USUAL_WAIT: Duration = Duration::from_secs(2);
 
 /// The path, the parameters and the headers of a request.
 #[derive(Clone, Debug)]
-pub(super) struct Asked {
+pub(super) struct RequestParts {
     path: String,
     query: Option<String>,
     pub(super) params: Params,
-    pub(super) seen: Seen,
+    pub(super) seen: SessionToken,
     /// The time for which the request waits for other nodes.
-    pub(super) patience: Duration,
+    pub(super) max_wait: Duration,
     /// The number of nodes that take part in the request.
-    pub(super) level: Level,
+    pub(super) level: Consistency,
     /// True if the method is one that changes data.
     pub(super) is_write: bool,
     /// The token in `If-Match`. The write replaces only what the token covers.
@@ -77,35 +77,35 @@ pub(super) struct Asked {
     pub(super) requests: Arc<[Request]>,
 }
 
-impl FromRequestParts<Node> for Asked {
-    type Rejection = Problem;
+impl FromRequestParts<Node> for RequestParts {
+    type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, _: &Node) -> Result<Self, Problem> {
+    async fn from_request_parts(parts: &mut Parts, _: &Node) -> Result<Self, ApiError> {
         let Query(params) = Query::<Params>::try_from_uri(&parts.uri).map_err(|error| {
-            Problem::bad("wrong_parameter", error.body_text(), "GET /openapi.json lists the parameters")
+            ApiError::bad("wrong_parameter", error.body_text(), "GET /openapi.json lists the parameters")
         })?;
         // A request occupies a connection while it waits.
-        let patience = params.timeout_ms.map_or(USUAL_WAIT, Duration::from_millis).min(LONGEST_WAIT);
-        let level = params.consistency.as_deref().map_or(Some(Level::One), Level::named);
+        let max_wait = params.timeout_ms.map_or(USUAL_WAIT, Duration::from_millis).min(MAX_TIMEOUT);
+        let level = params.consistency.as_deref().map_or(Some(Consistency::One), Consistency::named);
         let level = level.ok_or_else(|| {
-            Problem::bad("wrong_parameter", "there is no such consistency level", "use one, quorum or all")
+            ApiError::bad("wrong_parameter", "there is no such consistency level", "use one, quorum or all")
         })?;
-        let (seen, over) = (Seen::read(&parts.headers)?, token_of(&parts.headers)?);
+        let (seen, over) = (SessionToken::read(&parts.headers)?, token_of(&parts.headers)?);
         // A request may be forwarded to another node, which needs both as they were sent.
         let (path, query) = (parts.uri.path().into(), parts.uri.query().map(Into::into));
         let (is_write, requests) = (!parts.method.is_safe(), Arc::default());
-        Ok(Asked { path, query, params, seen, patience, level, is_write, over, requests })
+        Ok(RequestParts { path, query, params, seen, max_wait, level, is_write, over, requests })
     }
 }
 
-impl Asked {
+impl RequestParts {
     pub(super) fn with(self, requests: impl Into<Arc<[Request]>>) -> Self {
-        Asked { requests: requests.into(), ..self }
+        RequestParts { requests: requests.into(), ..self }
     }
 
     /// Returns the names in the path after `/v1/` and the type of the resource. Only the last one
     /// may contain a slash.
-    pub(super) fn names<const N: usize>(&self) -> Result<[Vec<u8>; N], Problem> {
+    pub(super) fn names<const N: usize>(&self) -> Result<[Vec<u8>; N], ApiError> {
         names(&self.path)
     }
 
@@ -121,12 +121,12 @@ impl Asked {
 
 /// Returns the last parts of a path such as `/v1/sets/{key}/{member}`. In every part but the last,
 /// a slash is written as `%2F`.
-pub(super) fn names<const N: usize>(path: &str) -> Result<[Vec<u8>; N], Problem> {
+pub(super) fn names<const N: usize>(path: &str) -> Result<[Vec<u8>; N], ApiError> {
     // The first parts are empty, `v1`, and the resource.
     let mut parts = path.splitn(3 + N, '/').skip(3);
     let mut names = [(); N].map(|()| Vec::new());
     for name in &mut names {
-        let part = parts.next().ok_or_else(Problem::no_such_address)?;
+        let part = parts.next().ok_or_else(ApiError::no_such_address)?;
         // Keys are bytes, so the decoded name need not be UTF-8.
         *name = percent_decode_str(part).collect();
         check(name)?;
@@ -135,21 +135,21 @@ pub(super) fn names<const N: usize>(path: &str) -> Result<[Vec<u8>; N], Problem>
 }
 
 /// Checks the length of a key.
-pub(super) fn check(key: &[u8]) -> Result<(), Problem> {
-    if key.len() <= LONGEST_KEY {
+pub(super) fn check(key: &[u8]) -> Result<(), ApiError> {
+    if key.len() <= MAX_KEY_BYTES {
         return Ok(());
     }
-    Err(Problem::new(
+    Err(ApiError::new(
         StatusCode::URI_TOO_LONG,
         "key_too_long",
-        format!("a key has at most {LONGEST_KEY} bytes"),
+        format!("a key has at most {MAX_KEY_BYTES} bytes"),
         "shorten the key, and put the rest into the value",
     ))
 }
 
 impl Params {
     /// Returns the time until a key expires in milliseconds, or `NEVER`.
-    pub(super) fn lifetime(&self) -> Result<u64, Problem> {
+    pub(super) fn lifetime(&self) -> Result<u64, ApiError> {
         use crate::keyspace::entry::{LATEST, NEVER};
 
         let Some(seconds) = self.expires else { return Ok(NEVER) };
@@ -158,7 +158,7 @@ impl Params {
         if millis >= 1.0 && millis < LATEST as f64 / 2.0 {
             return Ok(millis as u64);
         }
-        Err(Problem::bad(
+        Err(ApiError::bad(
             "wrong_expiry",
             "the time until a key expires must be more than 0 seconds",
             "use `?expires=60`",
@@ -182,16 +182,16 @@ pub(super) fn unhex(digits: &[u8]) -> Option<Vec<u8>> {
     digits.chunks(2).map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok()).collect()
 }
 
-fn token_of(headers: &HeaderMap) -> Result<Option<Version>, Problem> {
+fn token_of(headers: &HeaderMap) -> Result<Option<Version>, ApiError> {
     headers.get(IF_MATCH).map(|tag| read_tag(tag.as_bytes())).transpose()
 }
 
 /// Reads the token in an `ETag`.
-pub(super) fn read_tag(tag: &[u8]) -> Result<Version, Problem> {
+pub(super) fn read_tag(tag: &[u8]) -> Result<Version, ApiError> {
     let digits = tag.strip_prefix(b"\"").and_then(|tag| tag.strip_suffix(b"\"")).unwrap_or_default();
     let token = unhex(digits).and_then(|bytes| Version::decode(&bytes).ok());
     token.ok_or_else(|| {
-        Problem::bad(
+        ApiError::bad(
             "wrong_token",
             "If-Match: this is not an ETag of this store",
             "send the ETag of an answer as it came",
@@ -212,6 +212,6 @@ mod tests {
         assert_eq!(all("/v1/sets/a/"), Some(["a".into(), String::new()]));
         assert_eq!(all("/v1/sets/a"), None);
         assert_eq!(names::<1>("/v1/keys/%ff/").ok(), Some([b"\xff/".to_vec()]));
-        assert!(names::<1>(&format!("/v1/keys/{}", "k".repeat(LONGEST_KEY + 1))).is_err());
+        assert!(names::<1>(&format!("/v1/keys/{}", "k".repeat(MAX_KEY_BYTES + 1))).is_err());
     }
 }

@@ -24,8 +24,8 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use rejoin::{Codec, Rare, ReplicaId, Version};
 
-use super::Problem;
-use crate::db::Server;
+use super::ApiError;
+use crate::db::Db;
 use crate::keyspace::entry::set_field;
 use crate::keyspace::sharding::CLUSTER;
 
@@ -37,15 +37,15 @@ const MAX_CHARACTERS: usize = 4_096;
 
 /// For each shard that a client has used, and for [`CLUSTER`], the last event of each writer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Seen(BTreeMap<usize, BTreeMap<u32, u64>>);
+pub(super) struct SessionToken(BTreeMap<usize, BTreeMap<u32, u64>>);
 
-impl Seen {
-    pub(super) fn read(headers: &HeaderMap) -> Result<Self, Problem> {
-        let Some(token) = headers.get(TOKEN) else { return Ok(Seen::default()) };
+impl SessionToken {
+    pub(super) fn read(headers: &HeaderMap) -> Result<Self, ApiError> {
+        let Some(token) = headers.get(TOKEN) else { return Ok(SessionToken::default()) };
         let bytes = Some(token.as_bytes()).filter(|token| token.len() <= MAX_CHARACTERS);
         let bytes = bytes.and_then(|token| URL_SAFE_NO_PAD.decode(token).ok());
-        bytes.and_then(|bytes| Seen::decode(&bytes)).ok_or_else(|| {
-            Problem::bad(
+        bytes.and_then(|bytes| SessionToken::decode(&bytes)).ok_or_else(|| {
+            ApiError::bad(
                 "wrong_token",
                 "this is no Rejoin-Token, or it is too long",
                 "send the Rejoin-Token of an answer as it came, or none",
@@ -54,7 +54,7 @@ impl Seen {
     }
 
     fn decode(mut bytes: &[u8]) -> Option<Self> {
-        let mut seen = Seen::default();
+        let mut seen = SessionToken::default();
         while !bytes.is_empty() {
             let root = usize::try_from(number(&mut bytes)?).ok().filter(|root| *root <= CLUSTER)?;
             for _ in 0..number(&mut bytes).filter(|writers| *writers > 0)? {
@@ -86,16 +86,16 @@ impl Seen {
 
     /// Returns true if this node has everything that the client has seen, for a request that uses
     /// some shards.
-    pub(super) fn is_met(&self, server: &Server, shards: &[usize]) -> bool {
-        let keys = &server.keys;
+    pub(super) fn is_met(&self, db: &Db, shards: &[usize]) -> bool {
+        let keys = &db.keys;
         let covers_checkpoints = |id| {
             let covers =
-                |shard: &usize| checkpoint(server, id, *shard).is_none_or(|at| keys.all[*shard].has(&at));
+                |shard: &usize| checkpoint(db, id, *shard).is_none_or(|at| keys.all[*shard].has(&at));
             shards.iter().all(covers)
         };
         self.0.iter().all(|(root, writers)| match keys.all.get(*root) {
             // The client may have used other shards before, which need not be open for this request.
-            Some(_) if !server.has_open(*root) => true,
+            Some(_) if !db.has_open(*root) => true,
             Some(shard) => writers.iter().all(|writer| find(shard.version(), writer).is_some()),
             None if *root == CLUSTER => writers
                 .iter()
@@ -106,10 +106,10 @@ impl Seen {
     }
 
     /// Adds the present versions of some shards. The token must be [met](Self::is_met).
-    pub(super) fn touch(&mut self, server: &mut Server, shards: &[usize]) {
-        let (me, mut has_checkpoint, mut has_gap) = (server.keys.cluster.id(), false, false);
+    pub(super) fn touch(&mut self, db: &mut Db, shards: &[usize]) {
+        let (me, mut has_checkpoint, mut has_gap) = (db.keys.cluster.id(), false, false);
         for &shard in shards {
-            let (version, stored) = (server.keys.all[shard].version(), checkpoint(server, me, shard));
+            let (version, stored) = (db.keys.all[shard].version(), checkpoint(db, me, shard));
             has_checkpoint |= stored.is_some();
             self.0.remove(&shard);
             for id in version.difference(&stored.unwrap_or_default()).replicas() {
@@ -120,10 +120,10 @@ impl Seen {
             has_gap |= version.intervals().any(|(id, first, _)| first > 1 && is_named(id));
         }
         if has_checkpoint {
-            self.name_checkpoints(server);
+            self.name_checkpoints(db);
         }
-        if (has_gap || self.encode().len() > USUAL_BYTES) && server.may_write().is_ok() {
-            self.store_checkpoints(server);
+        if (has_gap || self.encode().len() > USUAL_BYTES) && db.may_write().is_ok() {
+            self.store_checkpoints(db);
         }
     }
 
@@ -133,26 +133,26 @@ impl Seen {
     }
 
     /// Replaces the entries of the open shards by checkpoints.
-    fn store_checkpoints(&mut self, server: &mut Server) {
+    fn store_checkpoints(&mut self, db: &mut Db) {
         let open: Vec<usize> =
-            self.0.keys().copied().filter(|root| *root != CLUSTER && server.has_open(*root)).collect();
+            self.0.keys().copied().filter(|root| *root != CLUSTER && db.has_open(*root)).collect();
         // The writer must not change between its name in the key and the write.
-        server.keys.cluster.renew_identity();
-        let me = server.keys.cluster.id();
+        db.keys.cluster.renew_identity();
+        let me = db.keys.cluster.id();
         for shard in open {
-            let version = server.keys.all[shard].version().clone();
-            if checkpoint(server, me, shard).as_ref() != Some(&version) {
-                server.keys.edit_cluster(&place(me), |entry| {
+            let version = db.keys.all[shard].version().clone();
+            if checkpoint(db, me, shard).as_ref() != Some(&version) {
+                db.keys.edit_cluster(&place(me), |entry| {
                     entry.more.edit(|more| set_field(&mut more.hash, &field(shard), version.encode()));
                 });
             }
             self.0.remove(&shard);
-            self.name_checkpoints(server);
+            self.name_checkpoints(db);
         }
     }
 
-    fn name_checkpoints(&mut self, server: &Server) {
-        let cluster = &server.keys.cluster;
+    fn name_checkpoints(&mut self, db: &Db) {
+        let cluster = &db.keys.cluster;
         self.add(CLUSTER, short(cluster.id()), cluster.version().last(cluster.id()));
     }
 }
@@ -163,8 +163,8 @@ fn find(version: &Version, (writer, last): (&u32, &u64)) -> Option<ReplicaId> {
     intervals.find(|(id, first, end)| short(*id) == *writer && *first == 1 && end >= last).map(|(id, ..)| id)
 }
 
-fn checkpoint(server: &Server, writer: ReplicaId, shard: usize) -> Option<Version> {
-    let hash = server.keys.cluster.get(&*place(writer)).and_then(Rare::get)?.view().hash()?;
+fn checkpoint(db: &Db, writer: ReplicaId, shard: usize) -> Option<Version> {
+    let hash = db.keys.cluster.get(&*place(writer)).and_then(Rare::get)?.view().hash()?;
     Version::decode(&hash.get(&field(shard)[..])?.read()).ok()
 }
 
@@ -206,7 +206,7 @@ fn number(bytes: &mut &[u8]) -> Option<u64> {
 }
 
 /// Adds the token to the headers of an answer.
-impl IntoResponseParts for Seen {
+impl IntoResponseParts for SessionToken {
     type Error = std::convert::Infallible;
 
     fn into_response_parts(self, mut parts: ResponseParts) -> Result<ResponseParts, Self::Error> {
@@ -221,21 +221,21 @@ impl IntoResponseParts for Seen {
 mod tests {
     use super::*;
     use crate::db::Node;
-    use crate::keyspace::Shards;
-    use crate::keyspace::entry::{NEVER, Text, set};
+    use crate::keyspace::Keyspace;
+    use crate::keyspace::entry::{NEVER, StringValue, set};
     use crate::keyspace::sharding::Sharding;
 
-    fn server() -> Server {
-        Server::new(Shards::new(Sharding::default()), Node::default())
+    fn db() -> Db {
+        Db::new(Keyspace::new(Sharding::default()), Node::default())
     }
 
-    fn write(server: &mut Server, key: u8) {
-        server
-            .keys
-            .write(&[key], |entry| set(entry, Text::new(fastrand::u64(..).to_string().into_bytes(), NEVER)));
+    fn write(db: &mut Db, key: u8) {
+        db.keys.write(&[key], |entry| {
+            set(entry, StringValue::new(fastrand::u64(..).to_string().into_bytes(), NEVER))
+        });
     }
 
-    fn send(from: &mut Server, to: &mut Server, roots: impl IntoIterator<Item = usize>) {
+    fn send(from: &mut Db, to: &mut Db, roots: impl IntoIterator<Item = usize>) {
         roots
             .into_iter()
             .for_each(|root| _ = to.keys.replica(root).join_ref(from.keys.replica(root).state()));
@@ -243,20 +243,20 @@ mod tests {
 
     #[test]
     fn a_token_stays_short_and_forgets_nothing_among_any_number_of_writers() {
-        let (mut here, mut there, all) = (server(), server(), Sharding::default().all());
+        let (mut here, mut there, all) = (db(), db(), Sharding::default().all());
         for _ in 0..30 {
             here.keys.all.iter_mut().for_each(rejoin::Replica::renew_at_next_write);
             (0..40).for_each(|key| write(&mut here, key));
         }
         send(&mut here, &mut there, all.clone());
-        let (mut seen, own) = (Seen::default(), here.keys.of(&[0]));
+        let (mut seen, own) = (SessionToken::default(), here.keys.of(&[0]));
         for _ in 0..3 {
             write(&mut here, 0);
             for shard in [own].into_iter().chain(all.clone()) {
                 assert!(seen.is_met(&here, &[shard]));
                 seen.touch(&mut here, &[shard]);
                 assert!(seen.encode().len() <= USUAL_BYTES);
-                seen = Seen::decode(&seen.encode()).unwrap();
+                seen = SessionToken::decode(&seen.encode()).unwrap();
                 assert!(!seen.is_met(&there, &[own]));
             }
             send(&mut here, &mut there, [CLUSTER]);
@@ -272,7 +272,7 @@ mod tests {
 
     #[test]
     fn a_token_is_exact_about_gaps() {
-        let (mut writer, shard) = (server(), Sharding::default().of(&[0]));
+        let (mut writer, shard) = (db(), Sharding::default().of(&[0]));
         let deltas = [0, 1, 2].map(|_| {
             let before = writer.keys.all[shard].version().clone();
             writer.keys.keep_logs();
@@ -280,15 +280,15 @@ mod tests {
             writer.keys.all[shard].since(&before).unwrap()
         });
         let [mut one, mut other] = [[0, 2], [1, 2]].map(|have| {
-            let mut server = server();
-            have.into_iter().for_each(|at| _ = server.keys.all[shard].apply(deltas[at].clone()));
-            server
+            let mut db = db();
+            have.into_iter().for_each(|at| _ = db.keys.all[shard].apply(deltas[at].clone()));
+            db
         });
-        let mut seen = Seen::default();
+        let mut seen = SessionToken::default();
         seen.touch(&mut one, &[shard]);
         send(&mut one, &mut other, [CLUSTER]);
         send(&mut one, &mut writer, [CLUSTER]);
-        assert_eq!([one, other, writer].map(|server| seen.is_met(&server, &[shard])), [true, false, true]);
+        assert_eq!([one, other, writer].map(|db| seen.is_met(&db, &[shard])), [true, false, true]);
     }
 
     #[test]
@@ -300,8 +300,8 @@ mod tests {
             &[0, 1, 0, 0, 0, 0, 0x80],
             &[[0, 1, 0, 0].as_slice(), &[0xff; 20]].concat(),
         ] {
-            assert_eq!(Seen::decode(bytes), None, "{bytes:?}");
+            assert_eq!(SessionToken::decode(bytes), None, "{bytes:?}");
         }
-        assert_eq!(Seen::decode(&[]), Some(Seen::default()));
+        assert_eq!(SessionToken::decode(&[]), Some(SessionToken::default()));
     }
 }

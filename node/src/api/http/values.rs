@@ -3,20 +3,20 @@
 use rejoin::LwwRegister;
 use serde_json::value::RawValue;
 
-use super::Problem;
+use super::ApiError;
 use crate::api::redis::{quoted, quoted_len};
 use crate::db::budget::Lease;
 use crate::keyspace::entry::decimal;
-use crate::keyspace::entry::{Kind, Text, View};
+use crate::keyspace::entry::{Kind, StringValue, View};
 
 /// Returns the stored text for a JSON value: the content of a string, or the JSON itself for any
 /// other value.
-pub(super) fn text_of(json: &RawValue, until: u64) -> Text {
+pub(super) fn text_of(json: &RawValue, until: u64) -> StringValue {
     match serde_json::from_str::<String>(json.get()) {
         // A string is stored without its quotes, so Redis clients read the same text.
-        Ok(text) => Text::new(text.into_bytes(), until),
+        Ok(text) => StringValue::new(text.into_bytes(), until),
         // The JSON stays as it was written. A float could not hold every number.
-        Err(_) => Text::new(json.get().as_bytes(), until).json(),
+        Err(_) => StringValue::new(json.get().as_bytes(), until).json(),
     }
 }
 
@@ -29,14 +29,14 @@ pub(super) enum Value {
 
 impl Value {
     /// Copies a value, if the lease can cover it.
-    pub(super) fn of(view: View<'_>, lease: &mut Lease) -> Result<Option<Self>, Problem> {
+    pub(super) fn of(view: View<'_>, lease: &mut Lease) -> Result<Option<Self>, ApiError> {
         if let Some(text) = view.read() {
-            lease.add(text.len()).map_err(|_| Problem::too_long())?;
+            lease.add(text.len()).map_err(|_| ApiError::too_long())?;
             let (is_json, is_file) = (view.is_json(), view.is_file());
             return Ok(Some(Value::Text { bytes: text.into_owned(), is_json, is_file }));
         }
         match json_of_collection(view, &mut |bytes| lease.add(bytes).is_ok()) {
-            None if lease.is_short() => Err(Problem::too_long()),
+            None if lease.is_short() => Err(ApiError::too_long()),
             json => Ok(json.map(Value::Json)),
         }
     }
@@ -49,10 +49,10 @@ impl Value {
     }
 
     /// Converts the value, if the lease can cover the escapes as well.
-    pub(super) fn json(self, lease: &mut Lease) -> Result<String, Problem> {
+    pub(super) fn json(self, lease: &mut Lease) -> Result<String, ApiError> {
         match self {
             Value::Text { bytes, is_json, .. } => {
-                lease.add(quoted_len(&bytes) - bytes.len()).map_err(|_| Problem::too_long())?;
+                lease.add(quoted_len(&bytes) - bytes.len()).map_err(|_| ApiError::too_long())?;
                 Ok(json_of_text(&bytes, is_json))
             }
             Value::Json(json) => Ok(json),

@@ -11,19 +11,19 @@ use futures_util::stream;
 use tokio::sync::watch::Receiver;
 
 use super::keys::described;
-use super::request_parts::Asked;
+use super::request_parts::RequestParts;
 use super::{Answer, Node};
 use crate::api::redis::quoted_len;
-use crate::db::Server;
+use crate::db::Db;
 use crate::db::budget::Lease;
-use crate::server::LONGEST_KEY;
+use crate::server::MAX_KEY_BYTES;
 
 /// The most changes that are read in one turn.
-const MOST: usize = 256;
+const MAX_CHANGES: usize = 256;
 /// The size of their keys and values, in bytes, after which the rest is read in another turn.
-const MAX_TURN_BYTES: usize = 1 << 18;
+const MAX_ITERATION_BYTES: usize = 1 << 18;
 /// The largest value that is sent with its change, in bytes.
-const LONGEST: usize = 1 << 16;
+const MAX_VALUE_BYTES: usize = 1 << 16;
 
 /// A client that watches keys. It receives the latest value of each key that has changed since its
 /// last event. So nothing is queued for a slow client.
@@ -33,14 +33,14 @@ struct Watcher {
     /// before the first event.
     known: Option<(u64, u64)>,
     prefix: Vec<u8>,
-    news: Option<Receiver<()>>,
+    changed: Option<Receiver<()>>,
     /// The events that are still to be sent.
     events: VecDeque<Event>,
     lease: Lease,
 }
 
 /// Sends the keys that change from now on, or since the event in `Last-Event-ID`.
-pub(super) async fn watch(State(node): State<Node>, asked: Asked, headers: HeaderMap) -> Answer {
+pub(super) async fn watch(State(node): State<Node>, asked: RequestParts, headers: HeaderMap) -> Answer {
     let last = headers.get("last-event-id").and_then(|id| id.to_str().ok());
     let known = last.map(|id| {
         let (run, number) = id.split_once('-').unwrap_or_default();
@@ -49,13 +49,13 @@ pub(super) async fn watch(State(node): State<Node>, asked: Asked, headers: Heade
     });
     // Changes on other nodes are found by comparison with the copy that this node has of a shard.
     for shard in node.sharding.all().filter(|_| node.store().is_lazy) {
-        if !node.store().run(move |server| server.was_open(shard)).await? {
+        if !node.store().run(move |db| db.was_open(shard)).await? {
             node.open(&asked, &[shard]).await?;
         }
     }
     let prefix = asked.params.prefix.clone().into_bytes();
     let watcher =
-        Watcher { node, known, prefix, news: None, events: VecDeque::new(), lease: Lease::default() };
+        Watcher { node, known, prefix, changed: None, events: VecDeque::new(), lease: Lease::default() };
     Ok(events(stream::unfold(watcher, |watcher| watcher.next())))
 }
 
@@ -73,22 +73,22 @@ impl Watcher {
         while self.events.is_empty() {
             self.lease = Lease::default();
             let _hold = self.node.store().open(closed.as_slice()).await.ok()?;
-            if let Some(news) = self.news.as_mut().filter(|_| closed.is_none()) {
+            if let Some(changed) = self.changed.as_mut().filter(|_| closed.is_none()) {
                 // The sender is dropped when the node stops, and the stream ends.
-                news.changed().await.ok()?;
+                changed.changed().await.ok()?;
             }
             let (known, prefix) = (self.known, self.prefix.clone());
-            let is_new = self.news.is_none();
-            let look = move |server: &mut Server| {
+            let is_new = self.changed.is_none();
+            let look = move |db: &mut Db| {
                 // The receiver is created in the same turn as the first look, so no change is
                 // missed between them.
-                let news = is_new.then(|| server.news.subscribe());
+                let changed = is_new.then(|| db.changed.subscribe());
                 let mut lease = Lease::default();
-                let (events, known) = look(server, known, &prefix, &mut lease);
-                (events, lease, known, next_closed(server, known.1), news)
+                let (events, known) = look(db, known, &prefix, &mut lease);
+                (events, lease, known, next_closed(db, known.1), changed)
             };
-            let (events, lease, known, shard, news) = self.node.store().run(look).await.ok()?;
-            self.news = news.or(self.news);
+            let (events, lease, known, shard, changed) = self.node.store().run(look).await.ok()?;
+            self.changed = changed.or(self.changed);
             (self.events, self.lease, self.known, closed) = (events, lease, Some(known), shard);
         }
         let event = self.events.pop_front()?;
@@ -98,14 +98,14 @@ impl Watcher {
 
 /// Returns the events since the last change that a client has received, and its new position.
 fn look(
-    server: &mut Server,
+    db: &mut Db,
     known: Option<(u64, u64)>,
     prefix: &[u8],
     lease: &mut Lease,
 ) -> (VecDeque<Event>, (u64, u64)) {
     // The numbers of changes begin anew with each start, so the id of an event also names the run.
-    let (run, now) = (server.node.begun, server.keys.now);
-    let last = server.keys.changes.now(now);
+    let (run, now) = (db.node.begun, db.keys.now);
+    let last = db.keys.changes.now(now);
     let at = |number: u64| format!("{run}-{number}");
     let Some((_, number)) = known.filter(|(known, _)| *known == run) else {
         let event = match known {
@@ -114,39 +114,39 @@ fn look(
         };
         return ([event.id(at(last))].into(), (run, last));
     };
-    let Some(changes) = server.keys.changes.since(number, now) else {
+    let Some(changes) = db.keys.changes.since(number, now) else {
         return ([missed().id(at(last))].into(), (run, last));
     };
-    let changes: Vec<u64> = changes.take(MOST).map(|(number, _)| number).collect();
+    let changes: Vec<u64> = changes.take(MAX_CHANGES).map(|(number, _)| number).collect();
     let (mut events, mut size, mut last) = (VecDeque::new(), 0, number);
     for next in &changes {
-        let Some(key) = server.keys.changes.key(*next) else { break };
-        if size > MAX_TURN_BYTES || !server.has_open(server.keys.of(key)) {
+        let Some(key) = db.keys.changes.key(*next) else { break };
+        if size > MAX_ITERATION_BYTES || !db.has_open(db.keys.of(key)) {
             break;
         }
         last = *next;
         // Redis clients can write keys of any length.
-        if key.starts_with(prefix) && key.len() > LONGEST_KEY && lease.add(quoted_len(key)).is_err() {
+        if key.starts_with(prefix) && key.len() > MAX_KEY_BYTES && lease.add(quoted_len(key)).is_err() {
             events.push_back(missed().id(at(last)));
             break;
         } else if key.starts_with(prefix) {
-            let text = described(key, server.keys.get(key), now, LONGEST);
+            let text = described(key, db.keys.get(key), now, MAX_VALUE_BYTES);
             size += text.len();
             events.push_back(Event::default().id(at(last)).data(format!("{{{text}}}")));
         }
     }
-    let has_more = changes.len() == MOST || changes.last().is_some_and(|end| *end != last);
+    let has_more = changes.len() == MAX_CHANGES || changes.last().is_some_and(|end| *end != last);
     // There may be more changes. This notification makes the next look follow at once.
     if has_more {
-        server.news.send_replace(());
+        db.changed.send_replace(());
     }
     (events, (run, last))
 }
 
 /// Returns the shard of the next change, if it was closed before the client could read the value.
-fn next_closed(server: &mut Server, number: u64) -> Option<usize> {
-    let (_, key) = server.keys.changes.since(number, server.keys.now)?.next()?;
-    Some(server.keys.sharding.of(key)).filter(|shard| !server.has_open(*shard))
+fn next_closed(db: &mut Db, number: u64) -> Option<usize> {
+    let (_, key) = db.keys.changes.since(number, db.keys.now)?.next()?;
+    Some(db.keys.sharding.of(key)).filter(|shard| !db.has_open(*shard))
 }
 
 /// Returns the event for a client whose last change is no longer recorded, or belongs to another

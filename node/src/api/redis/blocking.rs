@@ -8,11 +8,11 @@
 use super::client::{Clients, Session, Waiting};
 use super::commands::{Call, find};
 use super::consistency::{borrowed, confirm, shards_of_request};
-use crate::cluster::quorum::Level;
-use crate::db::Server;
+use crate::cluster::quorum::Consistency;
+use crate::db::Db;
 use crate::keyspace::entry::Blob;
 
-impl Server {
+impl Db {
     /// Lets a client wait until one of the keys has members. A request that is tried again keeps
     /// its rank and its timeout.
     pub(super) fn wait(&mut self, session: &mut Session, request: &[&[u8]], keys: &[&[u8]], until: u64) {
@@ -87,7 +87,7 @@ impl Server {
             let args: Vec<&[u8]> = waiting.request.iter().map(Vec::as_slice).collect();
             let (session, reply) = (&mut client.session, &mut client.reply);
             let before = reply.bytes.len();
-            let mut call = Call { server: self, others: clients, session, reply, args: &args };
+            let mut call = Call { db: self, others: clients, session, reply, args: &args };
             if let Err(error) = call.execute(command) {
                 reply.bytes.truncate(before);
                 // The key may still have another type than the command expects. Then the client
@@ -103,7 +103,7 @@ impl Server {
                     let keys: Vec<&[u8]> = waiting.keys.iter().map(|key| &**key).collect();
                     self.wait(session, &args, &keys, waiting.until);
                 }
-            } else if session.level != Level::One && session.waiting.is_none() {
+            } else if session.level != Consistency::One && session.waiting.is_none() {
                 let shards = shards_of_request(self.keys.sharding, &args).unwrap_or_default();
                 confirm(self, session, &shards, reply.bytes.split_off(before));
             }

@@ -6,14 +6,14 @@ use std::time::Instant;
 use rejoin::Codec;
 
 use super::commands::Command;
-use super::multi_shard::Walk;
+use super::multi_shard::MultiShard;
 use super::parser::Reader;
 use super::reply::Reply;
 use super::stream::Stream;
-use crate::cluster::quorum::Level;
+use crate::cluster::quorum::Consistency;
 use crate::db::budget::{ELEMENT_BYTES, Lease};
-use crate::jetstream::Hold;
-use crate::keyspace::Shards;
+use crate::jetstream::ShardPin;
+use crate::keyspace::Keyspace;
 use crate::keyspace::entry::Blob;
 
 /// A connection.
@@ -74,15 +74,15 @@ pub(super) struct Session {
     pub(super) tried: Option<(u64, u64)>,
     /// The number of nodes that take part in each request, and the timeout for their answers, in
     /// milliseconds.
-    pub(super) level: Level,
-    pub(super) patience: u64,
+    pub(super) level: Consistency,
+    pub(super) max_wait: u64,
     /// The request for which the client waits, for other nodes or for a slow removal.
     pub(super) step: Option<Step>,
     /// The monotonic time until which the last request was held.
     pub(super) held_until: Option<u64>,
     /// The shards that the step needs.
-    pub(super) hold: Hold,
-    pub(super) walk: Option<Box<Walk>>,
+    pub(super) hold: ShardPin,
+    pub(super) walk: Option<Box<MultiShard>>,
     /// The answers that `CLIENT REPLY` suppresses.
     pub(super) silence: Silence,
     /// True if the client has written since the last time that all data was stored.
@@ -109,7 +109,7 @@ pub(super) enum Step {
     /// Continue with the request once its shards are open.
     Open(Vec<Vec<u8>>),
     /// Carry out the request.
-    Hear(Vec<Vec<u8>>),
+    ReadQuorum(Vec<Vec<u8>>),
     /// Send this answer.
     Confirm(Vec<u8>),
     /// Send the number of nodes that have answered.
@@ -121,7 +121,7 @@ pub(super) enum Step {
 }
 
 /// The most bytes of a transaction. A larger one fails.
-const LARGEST: usize = 256 << 20;
+const MAX_TRANSACTION_BYTES: usize = 256 << 20;
 
 /// The requests between `MULTI` and `EXEC`.
 #[derive(Debug, Default)]
@@ -142,7 +142,7 @@ pub(super) struct Watched {
 }
 
 impl Watched {
-    pub(super) fn insert(&mut self, shards: &Shards, key: &[u8]) -> Result<(), &'static str> {
+    pub(super) fn insert(&mut self, shards: &Keyspace, key: &[u8]) -> Result<(), &'static str> {
         // A key that is watched again keeps its first token, so a write in between is noticed.
         if !self.tokens.contains_key(key) {
             self.lease.add(key.len() + ELEMENT_BYTES)?;
@@ -159,13 +159,13 @@ impl Watched {
         self.tokens.keys()
     }
 
-    pub(super) fn is_unchanged(&self, shards: &Shards) -> bool {
+    pub(super) fn is_unchanged(&self, shards: &Keyspace) -> bool {
         !self.lease.is_short() && self.tokens.iter().all(|(key, before)| token(shards, key) == *before)
     }
 }
 
 /// Returns the digest of a key's token, which also changes with the writes of other nodes.
-fn token(shards: &Shards, key: &[u8]) -> Option<u128> {
+fn token(shards: &Keyspace, key: &[u8]) -> Option<u128> {
     shards.has(key).then(|| shards.token(key).digest())
 }
 
@@ -179,7 +179,7 @@ pub(super) struct Waiting {
     /// The number of the wait. Clients with lower ones are served first.
     pub(super) number: u64,
     /// Only open shards receive the writes of other nodes.
-    pub(super) _hold: Hold,
+    pub(super) _hold: ShardPin,
 }
 
 impl Session {
@@ -193,7 +193,7 @@ impl Session {
         // The queued requests are dropped at once, since they only take memory now.
         if transaction.is_spoilt
             || transaction.lease.add(size).is_err()
-            || transaction.lease.added() > LARGEST
+            || transaction.lease.added() > MAX_TRANSACTION_BYTES
         {
             // The rest of the requests is still answered with `QUEUED`, and `EXEC` fails.
             *transaction = Transaction { is_spoilt: true, ..Transaction::default() };

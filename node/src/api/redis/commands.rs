@@ -35,7 +35,7 @@ use super::client::{Clients, Session};
 use super::consistency::borrowed;
 use super::reply::Reply;
 use crate::cluster::catch_up::BEHIND;
-use crate::db::Server;
+use crate::db::Db;
 use crate::db::budget::{TOO_LARGE, size_of_all};
 use crate::keyspace::entry::View;
 use crate::keyspace::entry::decimal::{float, integer};
@@ -54,7 +54,7 @@ type Args<'a> = &'a [&'a [u8]];
 
 /// A command that is being run.
 pub(super) struct Call<'a> {
-    pub(super) server: &'a mut Server,
+    pub(super) db: &'a mut Db,
     /// All clients except this one.
     pub(super) others: &'a mut Clients,
     pub(super) session: &'a mut Session,
@@ -202,7 +202,7 @@ pub(super) fn run(call: &mut Call<'_>) {
         call.reply.error(&message);
     }
     // Messages that the command has published follow its answer.
-    call.server.deliver(call.others, call.session, call.reply);
+    call.db.deliver(call.others, call.session, call.reply);
 }
 
 fn try_run(call: &mut Call<'_>) -> Outcome {
@@ -228,7 +228,7 @@ fn try_run(call: &mut Call<'_>) -> Outcome {
         return Err(unknown(call.args));
     };
     call.session.command = command.name;
-    call.server.stats.commands += 1;
+    call.db.stats.commands += 1;
     // These are the commands that Redis allows before the password.
     if !call.session.is_known && !["auth", "hello", "quit", "reset"].contains(&command.name) {
         return Err("NOAUTH Authentication required.".into());
@@ -251,24 +251,24 @@ fn try_run(call: &mut Call<'_>) -> Outcome {
     // In a transaction, subscriptions are queued like other requests.
     let is_control = command.kind == Kind::Control && !command.name.ends_with("subscribe");
     if !is_control && call.session.queue(call.args) {
-        if let Err(problem) = may_run(call.server, command) {
+        if let Err(problem) = may_run(call.db, command) {
             call.session.spoil();
             return Err(problem);
         }
         call.reply.simple("QUEUED");
         return Ok(());
     }
-    carry_out(call, command)
+    execute(call, command)
 }
 
 /// Runs a command that was looked up and checked.
-fn carry_out(call: &mut Call<'_>, command: &Command) -> Outcome {
-    may_run(call.server, command)?;
-    if would_reset(call.server, call.args) {
+fn execute(call: &mut Call<'_>, command: &Command) -> Outcome {
+    may_run(call.db, command)?;
+    if would_reset(call.db, call.args) {
         return Err(BEHIND.into());
     }
-    if call.server.node.memory.is_some() && command.adds_data() {
-        call.server.claim(|_| size_of_all(call.args))?;
+    if call.db.node.memory.is_some() && command.adds_data() {
+        call.db.claim(|_| size_of_all(call.args))?;
     }
     call.session.has_written |= command.kind == Kind::Write;
     let outcome = call.execute(command);
@@ -277,38 +277,37 @@ fn carry_out(call: &mut Call<'_>, command: &Command) -> Outcome {
 }
 
 /// Fails for a write if the disk has failed, or if the memory is full.
-pub(super) fn may_run(server: &Server, command: &Command) -> Outcome {
+pub(super) fn may_run(db: &Db, command: &Command) -> Outcome {
     if command.kind != Kind::Write {
         return Ok(());
     }
-    server.may_write()?;
+    db.may_write()?;
     // Commands that remove data must work, or a full node could never become less full.
-    if server.is_full && command.adds_data() {
+    if db.is_full && command.adds_data() {
         return Err(FULL.into());
     }
     Ok(())
 }
 
 /// Returns true if a request would reset a counter before the node has caught up.
-pub(crate) fn would_reset(server: &Server, args: &[&[u8]]) -> bool {
-    server.own_writers().is_some()
+pub(crate) fn would_reset(db: &Db, args: &[&[u8]]) -> bool {
+    db.own_writers().is_some()
         && find(args[0]).is_some_and(|command| match (command.name, args) {
             ("rejoin.bounded", _) => false,
             // The script of a lock may remove its one key.
-            ("evalsha", [_, _, _, key, ..]) => server.would_reset("del", args, &[key]),
-            (name, _) => command.kind == Kind::Write && server.would_reset(name, args, &keys_of(args)),
+            ("evalsha", [_, _, _, key, ..]) => db.would_reset("del", args, &[key]),
+            (name, _) => command.kind == Kind::Write && db.would_reset(name, args, &keys_of(args)),
         })
 }
 
 /// Returns true if one of the requests of a transaction would. They are checked before the first one
 /// runs, so a deadline that has passed counts as a removal: the next write would replace the key.
-pub(super) fn would_any_reset(server: &Server, requests: &[Vec<Vec<u8>>]) -> bool {
-    server.own_writers().is_some()
+pub(super) fn would_any_reset(db: &Db, requests: &[Vec<Vec<u8>>]) -> bool {
+    db.own_writers().is_some()
         && requests.iter().map(|request| borrowed(request)).any(|args| {
             let name = find(args[0]).map_or("", |command| command.name);
-            would_reset(server, &args)
-                || expiry::ends_at_once(name, &args, server.keys.now)
-                    && would_reset(server, &[b"del", args[1]])
+            would_reset(db, &args)
+                || expiry::ends_at_once(name, &args, db.keys.now) && would_reset(db, &[b"del", args[1]])
         })
 }
 
@@ -386,12 +385,12 @@ impl Call<'_> {
     }
 
     fn view(&self, key: &[u8]) -> Option<View<'_>> {
-        self.server.keys.get(key).map(|entry| entry.view())
+        self.db.keys.get(key).map(|entry| entry.view())
     }
 
     /// Publishes an event of a key, if any client listens.
     fn notify(&mut self, class: u8, event: &'static str, key: &[u8]) {
-        self.server.notify(class, event, key);
+        self.db.notify(class, event, key);
     }
 
     /// Returns an argument in lower case.
@@ -440,13 +439,13 @@ fn range(start: i64, end: i64, len: usize) -> Option<std::ops::Range<usize>> {
 
 /// The most steps of a comparison with a pattern, for each byte. Only a repetitive text that is
 /// longer than this could need more, and it counts as not matching.
-const MOST_STEPS: usize = 256;
+const MAX_STEPS: usize = 256;
 
 /// Returns true if a text matches a pattern with `*`, `?`, `[a-c]`, `[^x]` and `\`. `O(pattern +
 /// text)`.
 pub(super) fn matches(pattern: &[u8], text: &[u8]) -> bool {
     let (mut p, mut t) = (0, 0);
-    let mut steps = MOST_STEPS * (pattern.len() + text.len());
+    let mut steps = MAX_STEPS * (pattern.len() + text.len());
     // The last star, and the position in the text at which to continue if the pattern after the
     // star does not match.
     let mut star = None;

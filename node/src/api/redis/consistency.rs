@@ -17,48 +17,43 @@ use smallvec::{SmallVec, smallvec};
 use super::Connections;
 use super::client::{Client, Session, Step};
 use super::commands::{self, Call, keys_of, shard_of_cursor};
-use super::multi_shard::Walk;
+use super::multi_shard::MultiShard;
 use super::reply::Reply;
 use crate::cluster::catch_up::HOLD_TIMEOUT;
-use crate::cluster::quorum::{Asker, BUSY, Level, Outcome, Wanted};
-use crate::db::Server;
+use crate::cluster::quorum::{Asker, BUSY, Consistency, Outcome, Wanted};
+use crate::db::Db;
 use crate::db::budget::TOO_LARGE;
-use crate::jetstream::{Hold, Opener};
+use crate::jetstream::{Opener, ShardPin};
 use crate::keyspace::sharding::Sharding;
 
 /// The most closed shards that a request opens together, if it could take them one by one: with a limit
 /// for memory, and without. Thousands would not open before the request times out.
-const MOST_TOGETHER: [usize; 2] = [4, 256];
+const MAX_REQUEST_SHARDS: [usize; 2] = [4, 256];
 
 type ShardList = SmallVec<[usize; 4]>;
 
 /// Postpones a request until its shards are open, and other nodes have reported their versions of
 /// them. Refuses it if too many are waiting. Returns false if it can be carried out now.
-pub(super) fn must_hear(
-    server: &mut Server,
-    session: &mut Session,
-    reply: &mut Reply,
-    args: &[&[u8]],
-) -> bool {
-    if must_hold(server, session, args) {
+pub(super) fn must_postpone(db: &mut Db, session: &mut Session, reply: &mut Reply, args: &[&[u8]]) -> bool {
+    if must_hold(db, session, args) {
         session.step = Some(Step::Hold(args.iter().map(|argument| argument.to_vec()).collect()));
-        server.catch_up.held.push((session.slot, session.id));
+        db.catch_up.held.push((session.slot, session.id));
         return true;
     }
     // A client without the password gets an error, and must not make the node open anything.
-    if session.level == Level::One && !server.is_lazy() || !session.is_known {
+    if session.level == Consistency::One && !db.is_lazy() || !session.is_known {
         return false;
     }
     // The requests of a transaction are only queued, and `EXEC` waits for all of them.
     if session.transaction.is_some() && !args[0].eq_ignore_ascii_case(b"exec") {
         return false;
     }
-    let shards = shards_of(server.keys.sharding, session, args);
-    let closed = server.touch(&shards);
-    if shards.is_empty() || session.level == Level::One && closed == 0 {
+    let shards = shards_of(db.keys.sharding, session, args);
+    let closed = db.touch(&shards);
+    if shards.is_empty() || session.level == Consistency::One && closed == 0 {
         return false;
     }
-    if session.level != Level::One && server.agreements.is_full() {
+    if session.level != Consistency::One && db.quorum_waits.is_full() {
         // Clients take any answer to `EXEC` for the end of the transaction.
         if session.transaction.take().is_some() {
             session.watched.clear();
@@ -66,37 +61,37 @@ pub(super) fn must_hear(
         reply.error(&format!("BUSY nothing was done: {BUSY}"));
         return true;
     }
-    if closed > MOST_TOGETHER[usize::from(server.node.memory.is_none())] {
-        session.walk = Walk::new(server.keys.sharding, args).map(Box::new);
+    if closed > MAX_REQUEST_SHARDS[usize::from(db.node.memory.is_none())] {
+        session.walk = MultiShard::new(db.keys.sharding, args).map(Box::new);
     }
-    if !open_next_part(server, session) {
+    if !open_next_part(db, session) {
         let request = args.iter().map(|argument| argument.to_vec()).collect();
         if closed > 0 {
-            open(server, session, shards.to_vec(), request);
+            open(db, session, shards.to_vec(), request);
         } else {
-            session.hold = server.hold(&shards);
-            hear(server, session, request);
+            session.hold = db.hold(&shards);
+            read_quorum(db, session, request);
         }
     }
     true
 }
 
 /// Returns true if a request waits until the node has [caught up](crate::cluster::catch_up).
-fn must_hold(server: &Server, session: &mut Session, args: &[&[u8]]) -> bool {
-    if !server.catch_up.is_starting && server.own_writers().is_none() || !session.is_known {
+fn must_hold(db: &Db, session: &mut Session, args: &[&[u8]]) -> bool {
+    if !db.catch_up.is_starting && db.own_writers().is_none() || !session.is_known {
         return false;
     }
     let is_exec = args[0].eq_ignore_ascii_case(b"exec");
     let would_reset = match &session.transaction {
         Some(_) if !is_exec => return false,
-        Some(all) => commands::would_any_reset(server, &all.requests),
-        None => commands::would_reset(server, args),
+        Some(all) => commands::would_any_reset(db, &all.requests),
+        None => commands::would_reset(db, args),
     };
     if !would_reset {
-        return server.catch_up.is_starting && (is_exec || commands::uses_data(args));
+        return db.catch_up.is_starting && (is_exec || commands::uses_data(args));
     }
     // The requests of a pipeline share one timeout, or the last one would wait for hours.
-    let now = server.expiry.uptime;
+    let now = db.expiry.uptime;
     let until = session.held_until.filter(|until| now < until + 1_000).unwrap_or(now + HOLD_TIMEOUT);
     session.held_until = Some(until.max(now));
     now < until
@@ -146,35 +141,35 @@ pub(super) fn borrowed(request: &[Vec<u8>]) -> SmallVec<[&[u8]; 8]> {
     request.iter().map(Vec::as_slice).collect()
 }
 
-fn open(server: &mut Server, session: &mut Session, shards: Vec<usize>, request: Vec<Vec<u8>>) {
+fn open(db: &mut Db, session: &mut Session, shards: Vec<usize>, request: Vec<Vec<u8>>) {
     session.step = Some(Step::Open(request));
-    server.open(shards, Opener::Client(session.slot, session.id));
+    db.open(shards, Opener::Client(session.slot, session.id));
 }
 
 /// Begins the next part of a walk. Returns false if there is none.
-fn open_next_part(server: &mut Server, session: &mut Session) -> bool {
+fn open_next_part(db: &mut Db, session: &mut Session) -> bool {
     let part = session.walk.as_ref().and_then(|walk| Some((walk.shard()?, walk.request())));
-    part.map(|(shard, request)| open(server, session, vec![shard], request)).is_some()
+    part.map(|(shard, request)| open(db, session, vec![shard], request)).is_some()
 }
 
-fn hear(server: &mut Server, session: &mut Session, request: Vec<Vec<u8>>) {
-    let shards = shards_of(server.keys.sharding, session, &borrowed(&request));
+fn read_quorum(db: &mut Db, session: &mut Session, request: Vec<Vec<u8>>) {
+    let shards = shards_of(db.keys.sharding, session, &borrowed(&request));
     let shards = shards.into_iter().map(|shard| (shard, Version::new())).collect();
-    ask(server, session, shards, Step::Hear(request));
+    ask(db, session, shards, Step::ReadQuorum(request));
 }
 
 /// Withholds the answer to a write until other nodes have its shards on their disks.
-pub(super) fn confirm(server: &mut Server, session: &mut Session, shards: &[usize], answer: Vec<u8>) {
-    let version = |shard: &usize| (*shard, server.keys.all[*shard].version().clone());
+pub(super) fn confirm(db: &mut Db, session: &mut Session, shards: &[usize], answer: Vec<u8>) {
+    let version = |shard: &usize| (*shard, db.keys.all[*shard].version().clone());
     let versions = shards.iter().map(version).collect();
-    session.hold = server.hold(shards);
-    ask(server, session, versions, Step::Confirm(answer));
+    session.hold = db.hold(shards);
+    ask(db, session, versions, Step::Confirm(answer));
 }
 
-fn ask(server: &mut Server, session: &mut Session, shards: BTreeMap<usize, Version>, step: Step) {
-    let (wanted, until) = (Wanted::Level(session.level), server.keys.now + session.patience);
+fn ask(db: &mut Db, session: &mut Session, shards: BTreeMap<usize, Version>, step: Step) {
+    let (wanted, until) = (Wanted::Level(session.level), db.keys.now + session.max_wait);
     session.step = Some(step);
-    server.ask(shards, wanted, until, Asker::Client(session.slot, session.id));
+    db.ask(shards, wanted, until, Asker::Client(session.slot, session.id));
 }
 
 impl Connections {
@@ -184,44 +179,38 @@ impl Connections {
     }
 
     /// Continues with the requests whose waits have ended, whether well or not.
-    pub(crate) fn go_on_after_answers(&mut self, server: &mut Server) {
-        let opened = server.engine.as_mut().map(|places| std::mem::take(&mut places.opened));
+    pub(crate) fn resume_after_quorum(&mut self, db: &mut Db) {
+        let opened = db.engine.as_mut().map(|places| std::mem::take(&mut places.opened));
         for (slot, id, hold) in opened.into_iter().flatten() {
-            self.resume(slot, id, |all, client, step| all.go_on_with_shards(client, step, hold, server));
+            self.resume_step(slot, id, |all, client, step| all.resume_multi_shard(client, step, hold, db));
         }
-        for (slot, id, outcome) in std::mem::take(&mut server.agreements.ended) {
-            self.resume(slot, id, |all, client, step| all.take_step(client, step, &outcome, server));
+        for (slot, id, outcome) in std::mem::take(&mut db.quorum_waits.ended) {
+            self.resume_step(slot, id, |all, client, step| all.take_step(client, step, &outcome, db));
         }
     }
 
     /// Begins the held requests that need not wait any longer.
-    pub(crate) fn release_held(&mut self, server: &mut Server) {
-        for (slot, id) in std::mem::take(&mut server.catch_up.held) {
-            self.resume(slot, id, |all, Client { session, reply, .. }, step| {
+    pub(crate) fn release_held(&mut self, db: &mut Db) {
+        for (slot, id) in std::mem::take(&mut db.catch_up.held) {
+            self.resume_step(slot, id, |all, Client { session, reply, .. }, step| {
                 let Step::Hold(request) = step else { return };
                 let args = borrowed(&request);
-                if !must_hear(server, session, reply, &args) {
-                    server.slow.begin();
-                    commands::run(&mut Call {
-                        server,
-                        others: &mut all.clients,
-                        session,
-                        reply,
-                        args: &args,
-                    });
+                if !must_postpone(db, session, reply, &args) {
+                    db.slow.begin();
+                    commands::run(&mut Call { db, others: &mut all.clients, session, reply, args: &args });
                 }
             });
         }
     }
 
-    fn resume(&mut self, slot: usize, id: u64, go_on: impl FnOnce(&mut Self, &mut Client, Step)) {
+    fn resume_step(&mut self, slot: usize, id: u64, resume: impl FnOnce(&mut Self, &mut Client, Step)) {
         let Some(mut client) = self.clients.take(slot) else { return };
         // The client may have left, and its slot may have another one.
         if client.session.id == id
             && let Some(step) = client.session.step.take()
         {
             let before = client.reply.bytes.len();
-            go_on(self, &mut client, step);
+            resume(self, &mut client, step);
             if client.session.step.is_none() {
                 client.session.silence(&mut client.reply, before);
             }
@@ -231,12 +220,12 @@ impl Connections {
         self.clients.put(client);
     }
 
-    fn go_on_with_shards(
+    fn resume_multi_shard(
         &mut self,
         client: &mut Client,
         step: Step,
-        hold: Result<Hold, String>,
-        server: &mut Server,
+        hold: Result<ShardPin, String>,
+        db: &mut Db,
     ) {
         let Step::Open(request) = step else { return };
         match hold {
@@ -244,23 +233,23 @@ impl Connections {
             // Redis uses this code while it reads its data. Clients try again later.
             Err(problem) => return client.refuse("LOADING", &problem),
         }
-        if client.session.level == Level::One {
-            self.carry_out_postponed(client, &request, server);
+        if client.session.level == Consistency::One {
+            self.execute_postponed(client, &request, db);
         } else {
-            hear(server, &mut client.session, request);
+            read_quorum(db, &mut client.session, request);
         }
     }
 
-    fn take_step(&mut self, client: &mut Client, step: Step, outcome: &Outcome, server: &mut Server) {
+    fn take_step(&mut self, client: &mut Client, step: Step, outcome: &Outcome, db: &mut Db) {
         match step {
-            Step::Hear(request) if outcome.is_enough => self.carry_out_postponed(client, &request, server),
-            Step::Hear(_) => client.refuse("NOQUORUM", &outcome.to_string()),
-            Step::Confirm(answer) if outcome.is_enough => client.finish(&answer, server),
+            Step::ReadQuorum(request) if outcome.is_enough => self.execute_postponed(client, &request, db),
+            Step::ReadQuorum(_) => client.refuse("NOQUORUM", &outcome.to_string()),
+            Step::Confirm(answer) if outcome.is_enough => client.finish(&answer, db),
             Step::Confirm(_) if client.session.walk.is_some() => {
                 client.refuse("NOQUORUM", &outcome.to_string())
             }
             Step::Confirm(_) => {
-                client.session.hold = Hold::default();
+                client.session.hold = ShardPin::default();
                 client.reply.error(&format!("NOQUORUM {}", outcome.unconfirmed()));
             }
             Step::Wait => client.reply.number(outcome.answered.len()),
@@ -271,44 +260,44 @@ impl Connections {
         }
     }
 
-    fn carry_out_postponed(&mut self, client: &mut Client, request: &[Vec<u8>], server: &mut Server) {
+    fn execute_postponed(&mut self, client: &mut Client, request: &[Vec<u8>], db: &mut Db) {
         let (Client { session, reply, .. }, args) = (&mut *client, borrowed(request));
-        let (before, shards) = (reply.bytes.len(), shards_of(server.keys.sharding, session, &args));
+        let (before, shards) = (reply.bytes.len(), shards_of(db.keys.sharding, session, &args));
         // The wait does not count for `SLOWLOG`.
-        server.slow.begin();
+        db.slow.begin();
         // Only the writes of this request need a confirmation.
         let had_written = std::mem::take(&mut session.has_written);
-        commands::run(&mut Call { server, others: &mut self.clients, session, reply, args: &args });
+        commands::run(&mut Call { db, others: &mut self.clients, session, reply, args: &args });
         // An error confirms nothing, so it need not wait for the other nodes. A request that blocks is
         // confirmed when it has its answer.
         let is_done = reply.bytes.get(before) != Some(&b'-') && session.waiting.is_none();
-        let must_confirm = session.level != Level::One && session.has_written && is_done;
+        let must_confirm = session.level != Consistency::One && session.has_written && is_done;
         // Earlier writes of this turn still need the disk.
         session.has_written |= had_written;
         if must_confirm {
-            confirm(server, session, &shards, reply.bytes.split_off(before));
+            confirm(db, session, &shards, reply.bytes.split_off(before));
         } else if session.walk.is_some() {
             let answer = reply.bytes.split_off(before);
-            client.finish(&answer, server);
+            client.finish(&answer, db);
         } else {
             // The answer may be large, and stays where it is.
-            session.hold = Hold::default();
+            session.hold = ShardPin::default();
         }
     }
 }
 
 impl Client {
     /// Answers a postponed request, or continues with the next part of a walk.
-    fn finish(&mut self, answer: &[u8], server: &mut Server) {
+    fn finish(&mut self, answer: &[u8], db: &mut Db) {
         let Client { session, reply, .. } = self;
-        session.hold = Hold::default();
+        session.hold = ShardPin::default();
         // The error of a part is that of the whole request.
         session.walk.take_if(|_| answer.starts_with(b"-"));
         let taken = session.walk.as_mut().map_or(0, |walk| walk.take(answer));
         reply.bytes.extend(&answer[taken..]);
         if session.walk.take_if(|walk| walk.lease.is_short()).is_some() {
             reply.error(TOO_LARGE);
-        } else if !open_next_part(server, session)
+        } else if !open_next_part(db, session)
             && let Some(walk) = session.walk.take()
         {
             walk.answer(reply);
@@ -318,7 +307,7 @@ impl Client {
     /// Ends a request that could not be carried out.
     fn refuse(&mut self, code: &str, problem: &str) {
         let session = &mut self.session;
-        session.hold = Hold::default();
+        session.hold = ShardPin::default();
         // `EXEC` ends a transaction, whatever the outcome is.
         if session.transaction.take().is_some() {
             session.watched.clear();

@@ -6,16 +6,12 @@ use std::str::Utf8Chunk;
 use super::client::{Clients, Session};
 use super::commands::{self, Call, Kind, find};
 use super::reply::Reply;
-use crate::db::Server;
+use crate::db::Db;
 use crate::db::budget::{Lease, TOO_LARGE};
 
 /// Runs a command that neither waits nor concerns a connection. Returns its answer as JSON, which
 /// the lease covers. Only a read fails for want of memory.
-pub(crate) fn run(
-    server: &mut Server,
-    args: &[&[u8]],
-    lease: &mut Lease,
-) -> Result<String, Cow<'static, str>> {
+pub(crate) fn run(db: &mut Db, args: &[&[u8]], lease: &mut Lease) -> Result<String, Cow<'static, str>> {
     let command = find(args[0]).ok_or("ERR unknown command")?;
     // Like JSON, the third version distinguishes maps from lists, and numbers from texts.
     let mut reply = Reply { is_resp3: true, ..Reply::default() };
@@ -23,8 +19,8 @@ pub(crate) fn run(
     if lease.is_short() && command.kind == Kind::Read {
         return Err(TOO_LARGE.into());
     }
-    server.stats.commands += 1;
-    Call { server, others: &mut others, session: &mut session, reply: &mut reply, args }.execute(command)?;
+    db.stats.commands += 1;
+    Call { db, others: &mut others, session: &mut session, reply: &mut reply, args }.execute(command)?;
     // The JSON replaces the reply.
     reply.lease.set(0);
     let size = if reply.is_too_long { usize::MAX } else { quoted_len(&reply.bytes) };
@@ -43,8 +39,8 @@ pub(crate) fn is_read(name: &[u8]) -> bool {
 
 /// Fails if a command would be refused whatever its arguments are, for instance because the disk is
 /// full.
-pub(crate) fn may_run(server: &Server, name: &[u8]) -> Result<(), Cow<'static, str>> {
-    find(name).map_or(Ok(()), |command| commands::may_run(server, command))
+pub(crate) fn may_run(db: &Db, name: &[u8]) -> Result<(), Cow<'static, str>> {
+    find(name).map_or(Ok(()), |command| commands::may_run(db, command))
 }
 
 /// Appends the next part of an answer as JSON.

@@ -9,7 +9,7 @@ use crate::keyspace::sharding::Sharding;
 
 /// A request that is carried out in parts.
 #[derive(Debug)]
-pub(super) struct Walk {
+pub(super) struct MultiShard {
     request: Vec<Vec<u8>>,
     /// The shards that are left, the present one last, each with the positions of its arguments.
     parts: Vec<(usize, Vec<usize>)>,
@@ -31,7 +31,7 @@ enum Answer {
     Any(Vec<u8>),
 }
 
-impl Walk {
+impl MultiShard {
     /// Divides a request. Returns `None` if its command needs all keys at once.
     pub(super) fn new(sharding: Sharding, args: &[&[u8]]) -> Option<Self> {
         // The width is the number of arguments for each key; 0 if the command concerns all keys.
@@ -57,7 +57,7 @@ impl Walk {
         let mut parts = Vec::from_iter(parts);
         // In a fixed order, each walk would close the shards that the next one needs first.
         fastrand::shuffle(&mut parts);
-        Some(Walk {
+        Some(MultiShard {
             request: args.iter().map(|argument| argument.to_vec()).collect(),
             parts,
             answer,

@@ -14,11 +14,11 @@ use smallvec::SmallVec;
 use crate::peers::strangers;
 
 /// The most bytes and parts of a request.
-const LARGEST: usize = 64 << 20;
-const MOST_PARTS: i64 = 1 << 20;
+const MAX_REQUEST_BYTES: usize = 64 << 20;
+const MAX_PARTS: i64 = 1 << 20;
 /// The limit for clients that have not sent the password. It is that of Redis.
-const MOST_PARTS_UNAUTHENTICATED: i64 = 10;
-const LONGEST_LINE: usize = 1 << 16;
+const MAX_PARTS_UNAUTHENTICATED: i64 = 10;
+const MAX_LINE_BYTES: usize = 1 << 16;
 
 /// The input of a client. Each byte is read once, even if the input arrives byte by byte.
 #[derive(Debug, Default)]
@@ -47,9 +47,9 @@ impl Reader {
     /// Returns the next request, or `None` if it is incomplete. An empty request has no answer.
     pub(super) fn request(&mut self, is_unauthenticated: bool) -> Result<Option<Parts<'_>>, String> {
         let (largest, most_parts) = if is_unauthenticated {
-            (strangers::MAX_BYTES, MOST_PARTS_UNAUTHENTICATED)
+            (strangers::MAX_BYTES, MAX_PARTS_UNAUTHENTICATED)
         } else {
-            (LARGEST, MOST_PARTS)
+            (MAX_REQUEST_BYTES, MAX_PARTS)
         };
         if self.missing == 0 {
             self.parts.clear();
@@ -82,7 +82,7 @@ impl Reader {
                 let len = number(len).and_then(|len| usize::try_from(len).ok());
                 let len = len
                     // All parts together must stay within the limit for a request.
-                    .filter(|len| is_unauthenticated || *len <= LARGEST - self.size)
+                    .filter(|len| is_unauthenticated || *len <= MAX_REQUEST_BYTES - self.size)
                     .ok_or("invalid bulk length")?;
                 // With the password, the check above has bounded the length already.
                 if len > largest {
@@ -130,7 +130,7 @@ impl Reader {
         let Some(end) = self.input[begin + self.searched..].iter().position(|byte| *byte == b'\n') else {
             self.searched = self.input.len() - begin;
             // A line that never ends must not fill the memory.
-            return if self.searched < LONGEST_LINE { Ok(None) } else { Err(too_long.into()) };
+            return if self.searched < MAX_LINE_BYTES { Ok(None) } else { Err(too_long.into()) };
         };
         let end = begin + core::mem::take(&mut self.searched) + end;
         self.at = end + 1;

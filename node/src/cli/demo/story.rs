@@ -78,7 +78,7 @@ pub(super) async fn tell(demo: &Demo, seconds: f64) -> Result<bool, String> {
 impl Demo {
     /// Runs a command on a node.
     pub(super) async fn write(&self, at: usize, command: &'static [&'static str]) -> Result<(), String> {
-        let work = move |server: &mut crate::db::Server| {
+        let work = move |server: &mut crate::db::Db| {
             let args: Vec<&[u8]> = command.iter().map(|word| word.as_bytes()).collect();
             redis::run(server, &args, &mut Lease::default()).map(drop)
         };
@@ -92,7 +92,7 @@ impl Demo {
     async fn read(&self, what: &str) -> Result<(), String> {
         let mut all: Vec<[String; 2]> = Vec::new();
         for member in self.members() {
-            let work = |server: &mut crate::db::Server| {
+            let work = |server: &mut crate::db::Db| {
                 KEYS.map(|key| {
                     let text = server.keys.text(key.as_bytes()).ok().flatten();
                     text.map_or_else(|| "-".to_owned(), |text| String::from_utf8_lossy(&text).into_owned())
@@ -117,7 +117,7 @@ impl Demo {
         while begun.elapsed() < PATIENCE {
             let mut all = Vec::new();
             for member in self.members() {
-                let look = |server: &mut crate::db::Server| {
+                let look = |server: &mut crate::db::Db| {
                     let shard = |at: usize| server.keys.all[at].state().clone();
                     // The states are compared, since equal versions alone would not show a wrong
                     // merge.

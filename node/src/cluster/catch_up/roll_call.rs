@@ -16,7 +16,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use rejoin::{Codec, Version};
 
-use crate::db::Server;
+use crate::db::Db;
 use crate::storage::identity::NodeId;
 
 const CALLS: &[u8] = b"calls";
@@ -42,7 +42,7 @@ impl Default for RollCall {
     }
 }
 
-impl Server {
+impl Db {
     /// Takes the next step of this node's call, and replies to those of others. Returns true if this
     /// node has caught up. `connected` are the peers that have delivered their list of members.
     pub(super) fn call_the_roll(&mut self, connected: &BTreeSet<NodeId>) -> bool {

@@ -25,9 +25,9 @@ use base64::engine::general_purpose::STANDARD;
 use rejoin::{Codec, ReplicaId, Version};
 use tracing::info;
 
-use crate::db::Server;
-use crate::jetstream::Places;
-use crate::keyspace::Shards;
+use crate::db::Db;
+use crate::jetstream::ShardCache;
+use crate::keyspace::Keyspace;
 use crate::keyspace::sharding::CLUSTER;
 use crate::storage::identity::NodeId;
 
@@ -58,7 +58,7 @@ fn parse(holder: &str) -> Option<ReplicaId> {
     u128::from_str_radix(holder, 16).ok().map(ReplicaId::from_u128)
 }
 
-impl Shards {
+impl Keyspace {
     /// Returns each holder with the id and the address of its owner.
     pub(crate) fn holders(&self) -> impl Iterator<Item = (ReplicaId, NodeId, &str)> {
         self.pairs(HOLDERS).filter_map(|(node, rest)| {
@@ -85,7 +85,7 @@ impl Shards {
     }
 
     /// Copies the holders and heirs of a backup.
-    pub(super) fn restore_holders(&mut self, backup: &Shards) {
+    pub(super) fn restore_holders(&mut self, backup: &Keyspace) {
         for (holder, ..) in backup.holders() {
             self.set_line(HOLDERS, &format!("{RESTORED} {} ", hex(holder)), true);
         }
@@ -93,7 +93,7 @@ impl Shards {
     }
 }
 
-impl Server {
+impl Db {
     /// Returns the holder under which this node writes from now on.
     pub(super) fn holder(&mut self) -> ReplicaId {
         if self.has_lost_holder() {
@@ -209,7 +209,8 @@ impl Server {
             self.claim = Some(Claim { orphans, version: self.publish_version(CLAIMS), question: None });
             return;
         };
-        let has_read = |places: &mut Places| places.has_read(CLUSTER, &claim.version, &mut claim.question);
+        let has_read =
+            |places: &mut ShardCache| places.has_read(CLUSTER, &claim.version, &mut claim.question);
         if self.engine.as_mut().is_none_or(has_read) && rivals.is_empty() && self.is_acknowledged(&claim) {
             self.begin_booking();
             self.inherit(&orphans);

@@ -3,8 +3,8 @@
 
 use super::*;
 use crate::db::Node;
-use crate::keyspace::Shards;
-use crate::keyspace::entry::{NEVER, Text, add, expire, set, set_field};
+use crate::keyspace::Keyspace;
+use crate::keyspace::entry::{NEVER, StringValue, add, expire, set, set_field};
 use crate::storage::identity::Identity;
 
 const STEP: u64 = 500;
@@ -13,7 +13,7 @@ const HOUR: u64 = 3_600_000;
 const MARGIN: u64 = 100;
 
 struct Member {
-    server: Server,
+    db: Db,
     is_up: bool,
     /// The true time of its start, and the error of its system clock.
     started: u64,
@@ -41,8 +41,8 @@ impl World {
         let mut world =
             World { members: Vec::new(), now: 1_000 * HOUR, periods, side: 0, deaf: 0, mute: 0, random };
         for _ in 0..count {
-            let server = Server::new(Shards::new("1".parse().unwrap()), Node::default());
-            world.members.push(Member { server, is_up: false, started: 0, skew: 0, owed: Vec::new() });
+            let db = Db::new(Keyspace::new("1".parse().unwrap()), Node::default());
+            world.members.push(Member { db, is_up: false, started: 0, skew: 0, owed: Vec::new() });
         }
         (0..count).for_each(|at| world.start(at));
         world
@@ -51,19 +51,19 @@ impl World {
     /// Starts a member with the data that it had.
     fn start(&mut self, at: usize) {
         let (count, member) = (self.members.len(), &mut self.members[at]);
-        let mut keys = std::mem::replace(&mut member.server.keys, Shards::new("1".parse().unwrap()));
+        let mut keys = std::mem::replace(&mut member.db.keys, Keyspace::new("1".parse().unwrap()));
         keys.now = self.now.saturating_add_signed(member.skew);
         let mut identity = Identity::default();
         identity.id = id(at);
-        member.server = Server::new(keys, Node { identity, periods: self.periods, ..Node::default() });
+        member.db = Db::new(keys, Node { identity, periods: self.periods, ..Node::default() });
         let others = (0..count).filter(|other| *other != at);
-        member.server.cluster.members = others.map(|other| (id(other), other.to_string())).collect();
+        member.db.cluster.members = others.map(|other| (id(other), other.to_string())).collect();
         (member.is_up, member.started) = (true, self.now);
         member.owed.clear();
     }
 
-    fn keys(&mut self, at: usize) -> &mut Shards {
-        &mut self.members[at].server.keys
+    fn keys(&mut self, at: usize) -> &mut Keyspace {
+        &mut self.members[at].db.keys
     }
 
     fn reaches(&self, a: usize, b: usize) -> bool {
@@ -78,7 +78,7 @@ impl World {
         let (state, before) =
             (self.keys(from).all[0].state().clone(), self.keys(to).all[0].version().clone());
         if self.keys(to).all[0].join(state) {
-            self.members[to].server.merged(0, &before);
+            self.members[to].db.merged(0, &before);
         }
     }
 
@@ -97,46 +97,41 @@ impl World {
         let up: Vec<usize> = (0..self.members.len()).filter(|at| self.members[*at].is_up).collect();
         for &at in &up {
             let (now, uptime) = (self.now, self.now - self.members[at].started);
-            self.members[at].server.set_uptime(uptime);
+            self.members[at].db.set_uptime(uptime);
             for &other in &up {
                 let time = now.saturating_add_signed(self.members[other].skew);
                 if self.reaches(at, other) {
-                    self.members[at].server.handle_peer_clock(
-                        id(other),
-                        "",
-                        Reading::new(time, uptime, uptime),
-                    );
+                    self.members[at].db.handle_peer_clock(id(other), "", Reading::new(time, uptime, uptime));
                 }
                 if self.carries_data(other, at) && self.random.u8(..4) > 0 {
                     self.send_state(other, at);
                 }
             }
             let member = &mut self.members[at];
-            member.server.handle_system_clock(now.saturating_add_signed(member.skew), uptime, uptime);
-            member.server.set_uptime(uptime);
+            member.db.handle_system_clock(now.saturating_add_signed(member.skew), uptime, uptime);
+            member.db.set_uptime(uptime);
         }
         for &at in &up {
             for (asker, question) in std::mem::take(&mut self.members[at].owed) {
                 let (version, time) = (self.keys(at).all[0].version().clone(), self.keys(at).now);
-                if !self.reaches(at, asker) || question.number + 20 < self.members[asker].server.expiry.number
-                {
+                if !self.reaches(at, asker) || question.number + 20 < self.members[asker].db.expiry.number {
                     // A question ends with its connection.
                 } else if version.covers(&question.version) {
                     let answer = Question { version, ..question };
-                    self.members[asker].server.expiry.handle_answer(id(at), answer, time);
+                    self.members[asker].db.expiry.handle_answer(id(at), answer, time);
                 } else {
                     self.members[at].owed.push((asker, question));
                 }
             }
         }
         for &at in &up {
-            let server = &mut self.members[at].server;
-            server.run_rounds();
-            while server.expiry.is_purging() {
-                server.purge();
+            let db = &mut self.members[at].db;
+            db.run_rounds();
+            while db.expiry.is_purging() {
+                db.purge();
             }
-            server.keys.assert_invariants();
-            for question in std::mem::take(&mut server.expiry.questions) {
+            db.keys.assert_invariants();
+            for question in std::mem::take(&mut db.expiry.questions) {
                 up.iter().for_each(|other| self.members[*other].owed.push((at, question.clone())));
             }
         }
@@ -156,7 +151,7 @@ impl World {
     }
 
     fn stored(&self) -> Vec<usize> {
-        self.members.iter().map(|member| member.server.keys.stored()).collect()
+        self.members.iter().map(|member| member.db.keys.stored()).collect()
     }
 }
 
@@ -164,20 +159,20 @@ fn id(at: usize) -> NodeId {
     NodeId(at as u64 + 1)
 }
 
-fn increment(keys: &mut Shards, key: &[u8]) {
+fn increment(keys: &mut Keyspace, key: &[u8]) {
     keys.update(key, |entry| entry.more.edit(|more| add(&mut more.added, 1, 0.0)));
 }
 
-fn set_in_hash(keys: &mut Shards, key: &[u8], field: &[u8]) {
+fn set_in_hash(keys: &mut Keyspace, key: &[u8], field: &[u8]) {
     keys.update(key, |entry| entry.more.edit(|more| set_field(&mut more.hash, field, &b"x"[..])));
 }
 
-fn expire_in(keys: &mut Shards, key: &[u8], millis: u64) {
+fn expire_in(keys: &mut Keyspace, key: &[u8], millis: u64) {
     let until = keys.now.saturating_add(millis);
     keys.write(key, |entry| expire(entry, until));
 }
 
-fn until(keys: &Shards, key: &[u8]) -> Option<u64> {
+fn until(keys: &Keyspace, key: &[u8]) -> Option<u64> {
     keys.get(key).map(|entry| entry.view().until())
 }
 
@@ -206,7 +201,7 @@ impl Clients {
             }
             0 => {
                 self.short += 1;
-                let text = Text::new(&b"x"[..], keys.now + life);
+                let text = StringValue::new(&b"x"[..], keys.now + life);
                 keys.write(&self.short.to_le_bytes(), |entry| set(entry, text));
             }
             1 if until(keys, &self.short.to_le_bytes()).is_some_and(|until| until > now + MARGIN) => {
@@ -254,7 +249,7 @@ fn run_schedule(seed: u64) {
         let rate = world.random.u8(..4);
         for _ in 0..[2, 10, 30, 70][world.random.usize(..4)] {
             let first = &world.members[0];
-            let is_wrong = first.server.keys.now.abs_diff(world.now) > MARGIN && first.is_up;
+            let is_wrong = first.db.keys.now.abs_diff(world.now) > MARGIN && first.is_up;
             is_unchecked = is_wrong && (is_unchecked || first.started == world.now);
             assert!(is_unchecked || !is_wrong, "a wrong clock has moved the time");
             let at = world.random.usize(..count);
@@ -307,7 +302,7 @@ fn a_majority_frees_values_after_the_grace_and_deadlines_after_the_retention() {
 #[test]
 fn the_grace_begins_again_when_the_majority_was_lost() {
     let mut world = World::new(3, 20_000, HOUR, 0);
-    let text = Text::new(&b"x"[..], world.now + 5_000);
+    let text = StringValue::new(&b"x"[..], world.now + 5_000);
     world.keys(0).write(b"login", |entry| set(entry, text));
     world.pass(3);
     world.side = 1 << 2;
@@ -389,7 +384,7 @@ fn a_removal_leaves_deadlines_for_concurrent_writes() {
 #[test]
 fn a_round_purges_no_tombstone_that_was_written_after_its_question() {
     let mut world = World::new(3, 2_000, 10_000, 0);
-    let leave_tombstone = |keys: &mut Shards, key: &[u8]| {
+    let leave_tombstone = |keys: &mut Keyspace, key: &[u8]| {
         increment(keys, key);
         expire_in(keys, key, 20_000);
         keys.remove(key);
@@ -415,9 +410,9 @@ fn a_restored_node_without_addresses_waits_for_members_before_it_purges_or_reset
     world.send_state(1, 0);
     world.members.truncate(1);
     world.start(0);
-    world.members[0].server.node.identity.copy_writers = Some(BTreeSet::new());
-    world.members[0].server.begin_catching_up();
-    let waits = |world: &World| world.members[0].server.would_reset("set", &[], &[b"rate"]);
+    world.members[0].db.node.identity.copy_writers = Some(BTreeSet::new());
+    world.members[0].db.begin_catching_up();
+    let waits = |world: &World| world.members[0].db.would_reset("set", &[], &[b"rate"]);
     assert!(waits(&world));
     world.pass(19);
     assert!(!waits(&world) && world.stored() == [1]);
@@ -428,7 +423,7 @@ fn a_restored_node_without_addresses_waits_for_members_before_it_purges_or_reset
 #[test]
 fn a_node_that_has_lost_its_list_of_members_purges_nothing() {
     let mut world = World::new(1, 1_000, 1_000, 0);
-    world.members[0].server.node.identity.has_had_members = true;
+    world.members[0].db.node.identity.has_had_members = true;
     increment(world.keys(0), b"rate");
     expire_in(world.keys(0), b"rate", 1_000);
     world.pass(20);
@@ -445,17 +440,17 @@ fn a_write_that_replaces_an_expired_value_publishes_its_end_on_all_nodes() {
     }
     world.pass(3);
     world.side = 1;
-    world.members.iter_mut().for_each(|member| member.server.events = b"Ex$".into());
+    world.members.iter_mut().for_each(|member| member.db.events = b"Ex$".into());
     let before = world.keys(1).all[0].version().clone();
     expire_in(world.keys(0), b"extended", HOUR);
     world.pass(5);
     increment(world.keys(0), b"replaced");
-    world.members[0].server.notify(b'$', "incrby", b"replaced");
+    world.members[0].db.notify(b'$', "incrby", b"replaced");
     let delta = world.keys(0).all[0].since(&before).unwrap();
     world.keys(1).all[0].apply(delta);
-    world.members[1].server.merged(0, &before);
+    world.members[1].db.merged(0, &before);
     let events = |at: usize| -> Vec<String> {
-        let messages = world.members[at].server.channels.messages.iter();
+        let messages = world.members[at].db.channels.messages.iter();
         messages
             .map(|event| [&event.channel[15..], b" ", &event.text].concat().escape_ascii().to_string())
             .collect()

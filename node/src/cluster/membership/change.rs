@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use rejoin::Version;
 use serde::{Deserialize, Serialize};
 
-use super::{ALIASES, MEMBERS, NODES, Standing};
+use super::{ALIASES, MEMBERS, MemberState, NODES};
 use crate::config::Address;
-use crate::db::Server;
+use crate::db::Db;
 use crate::storage::identity::NodeId;
 
 /// A request to retire a node, to admit one, or both. Each is named by its address or its id.
@@ -41,7 +41,7 @@ pub(crate) struct Applicant {
     pub(crate) versions: Vec<Version>,
 }
 
-impl Server {
+impl Db {
     /// Returns the id and the address of a node that is named by one of them.
     pub(crate) fn find_node(&self, name: &str) -> Result<(NodeId, String), String> {
         if let Ok(address) = name.parse::<Address>().map(|address| address.to_string()) {
@@ -197,14 +197,14 @@ impl Server {
             self.keys.set_line(MEMBERS, &format!("{id} {address}"), true);
             self.release_address(address);
         }
-        self.set_standing(id, Standing::Retired);
+        self.set_member_state(id, MemberState::Retired);
     }
 
     fn admit(&mut self, id: NodeId, address: &str) {
         self.keys.set_line(NODES, address, true);
         self.keys.set_line(ALIASES, address, false);
         if self.keys.is_retired(id) {
-            self.set_standing(id, Standing::Returning);
+            self.set_member_state(id, MemberState::Returning);
         }
     }
 }

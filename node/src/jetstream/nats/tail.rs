@@ -15,7 +15,7 @@
 
 use futures_util::future::try_join_all;
 
-use crate::jetstream::stream::{MOST_INLINE, Message, Pace, Result};
+use crate::jetstream::stream::{MAX_INLINE_BYTES, Message, Pace, Result};
 
 /// Returns the messages after `after` and up to `last`, in order.
 pub(super) async fn read(
@@ -40,7 +40,7 @@ pub(super) async fn read(
                 continue;
             };
             // Each cut wastes a request. Large messages fill the connection even one at a time.
-            if 2 * cuts < all.len() && count < most && first.payload.len() <= MOST_INLINE {
+            if 2 * cuts < all.len() && count < most && first.payload.len() <= MAX_INLINE_BYTES {
                 let middle = first.sequence.midpoint(last);
                 ranges.extend([(first.sequence, middle), (middle, last)]);
                 (cuts, count) = (cuts + 1, count + 1);

@@ -19,7 +19,7 @@ use crate::config::Serve;
 use crate::jetstream::breaker::{Breaker, Times};
 use crate::jetstream::shard_sync::{Local, Report, is_held, keep};
 use crate::jetstream::stream::{Result, SHARDS_IN_STREAM, stream_of};
-use crate::keyspace::entry::{Keys, NEVER, Text, set};
+use crate::keyspace::entry::{Keys, NEVER, StringValue, set};
 use crate::keyspace::sharding::Sharding;
 
 type Task = LocalBoxFuture<'static, ()>;
@@ -113,7 +113,7 @@ pub(crate) struct Shard {
 impl Shard {
     /// Sets a key. The write counts as stored and acknowledged at once.
     pub(crate) fn write(&self, key: &str, text: &[u8]) -> Delta<Keys> {
-        let (now, text) = (self.servers.state().now(), Text::new(text, NEVER));
+        let (now, text) = (self.servers.state().now(), StringValue::new(text, NEVER));
         self.wake.borrow().iter().for_each(|wake| wake.send_modify(|_| {}));
         let mut replica = self.replica.borrow_mut();
         replica.edit_at(now, |keys| keys.entry(key.as_bytes().into()).edit(|entry| set(entry, text))).delta

@@ -11,17 +11,17 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::expiry::rounds::Periods;
-use crate::cluster::membership::Standing;
-use crate::cluster::quorum::MOST_WAITING;
+use crate::cluster::membership::MemberState;
+use crate::cluster::quorum::MAX_WAITING;
 use crate::config::Serve;
-use crate::db::Server;
-use crate::db::handle::Store;
-use crate::jetstream::opening::MOST_OPENING;
+use crate::db::Db;
+use crate::db::handle::Handle;
+use crate::jetstream::opening::MAX_OPENING;
 use crate::jetstream::shard_cache::Phase;
 use crate::jetstream::simulated::{Connection, DELAY, Operation, Servers};
-use crate::jetstream::{Opener, Places, Thread};
-use crate::keyspace::Shards;
-use crate::keyspace::entry::{Keys, NEVER, Text, set};
+use crate::jetstream::{Opener, ShardCache, Thread};
+use crate::keyspace::Keyspace;
+use crate::keyspace::entry::{Keys, NEVER, StringValue, set};
 use crate::keyspace::sharding::{CLUSTER, Sharding};
 use crate::server::event_loop::{self};
 use crate::storage::disk::{Disk, Durability};
@@ -33,7 +33,7 @@ struct Node {
     servers: Servers,
     connection: Connection,
     disk: SimulatedDisk,
-    store: Store,
+    store: Handle,
 }
 
 impl Node {
@@ -49,15 +49,15 @@ impl Node {
         let engine = connection.clone();
         let thread = Thread::spawn(&options, async move || Ok((engine, Sharding::default()))).unwrap();
         let (folder, mut keys) = recover(&disk, is_lazy);
-        let places = Places::new(thread.orders, &mut keys, folder.shards());
+        let cache = ShardCache::new(thread.orders, &mut keys, folder.shards());
         keys.expect_nodes();
         let tls = Arc::new(Tls::new(&options).unwrap());
-        let (store, _) = event_loop::start(folder, keys, node, Some(places), None, tls).unwrap();
+        let (store, _) = event_loop::start(folder, keys, node, Some(cache), None, tls).unwrap();
         _ = thread.start.send(store.clone());
         Node { servers, connection, disk, store }
     }
 
-    async fn run<R: Send + 'static>(&self, work: impl FnOnce(&mut Server) -> R + Send + 'static) -> R {
+    async fn run<R: Send + 'static>(&self, work: impl FnOnce(&mut Db) -> R + Send + 'static) -> R {
         self.store.run(work).await.unwrap()
     }
 
@@ -69,10 +69,10 @@ impl Node {
     async fn write_for(&self, millis: u64) -> Version {
         let _hold = self.store.open(&[0]).await.unwrap();
         let key = (0..u32::MAX).map(u32::to_be_bytes).find(|key| self.store.sharding.of(key) == 0).unwrap();
-        let written = self.run(move |server| {
-            let text = Text::new(&b"x"[..], server.keys.now.saturating_add(millis));
-            server.keys.write(&key, |entry| set(entry, text));
-            server.keys.all[0].version().clone()
+        let written = self.run(move |db| {
+            let text = StringValue::new(&b"x"[..], db.keys.now.saturating_add(millis));
+            db.keys.write(&key, |entry| set(entry, text));
+            db.keys.all[0].version().clone()
         });
         written.await
     }
@@ -82,20 +82,20 @@ impl Node {
     }
 
     async fn phase(&self) -> Option<Phase> {
-        self.run(|server| Some(server.engine.as_mut()?.loaded(0)?.phase)).await
+        self.run(|db| Some(db.engine.as_mut()?.loaded(0)?.phase)).await
     }
 
     /// Lets another shard displace shard 0.
     async fn close(&self) {
         let _hold = self.store.open(&[1]).await.unwrap();
-        self.run(|server| server.node.memory = Some(1)).await;
+        self.run(|db| db.node.memory = Some(1)).await;
         until(async || self.phase().await.is_none()).await;
-        self.run(|server| server.node.memory = None).await;
+        self.run(|db| db.node.memory = None).await;
     }
 }
 
 /// Opens a disk. With relaxed durability, there is a time in which a write is only in memory.
-fn recover(disk: &SimulatedDisk, is_lazy: bool) -> (Disk, Shards) {
+fn recover(disk: &SimulatedDisk, is_lazy: bool) -> (Disk, Keyspace) {
     Disk::over(Folder::open_simulated(disk).unwrap(), Sharding::default(), Durability::Relaxed, is_lazy)
         .unwrap()
 }
@@ -170,11 +170,11 @@ async fn a_shard_stays_in_memory_if_the_disk_fails_when_it_is_closed() {
         node.connection.line().stalled = Some(Operation::Append);
         node.servers.state().remove(0, |_, _| true);
         node.disk.fail_in(operations);
-        node.run(|server| server.node.memory = Some(1)).await;
+        node.run(|db| db.node.memory = Some(1)).await;
         until(async || node.store.open(&[1]).await.is_ok() || node.phase().await.is_some()).await;
         until(async || node.store.open(&[0]).await.is_ok()).await;
         let _hold = node.store.open(&[0]).await.unwrap();
-        assert!(node.run(move |server| server.keys.all[0].has(&version)).await, "{operations}");
+        assert!(node.run(move |db| db.keys.all[0].has(&version)).await, "{operations}");
         node.store.stop().await;
     }
 }
@@ -183,13 +183,15 @@ async fn a_shard_stays_in_memory_if_the_disk_fails_when_it_is_closed() {
 async fn events_from_the_stream_never_keep_a_shard_from_closing() {
     let node = Node::start(true, None);
     node.published(&node.write().await).await;
-    let is_clean = |server: &mut Server| server.engine.as_ref().unwrap().unpublished(&server.keys) == 0;
+    let is_clean = |db: &mut Db| db.engine.as_ref().unwrap().unpublished(&db.keys) == 0;
     until(async || node.run(is_clean).await).await;
-    let merge = move |server: &mut Server| {
+    let merge = move |db: &mut Db| {
         let mut other = Replica::<Keys>::new();
-        other.edit(|keys| keys.entry(b"a"[..].into()).edit(|entry| set(entry, Text::new(&b"x"[..], NEVER))));
-        server.merge(0, |replica| replica.join_ref(other.state())).unwrap();
-        is_clean(server)
+        other.edit(|keys| {
+            keys.entry(b"a"[..].into()).edit(|entry| set(entry, StringValue::new(&b"x"[..], NEVER)))
+        });
+        db.merge(0, |replica| replica.join_ref(other.state())).unwrap();
+        is_clean(db)
     };
     assert!(node.run(merge).await);
     node.store.stop().await;
@@ -200,12 +202,12 @@ async fn too_many_waits_for_shards_are_refused_at_once_and_open_shards_are_serve
     let node = Node::start(true, None);
     node.write().await;
     node.connection.line().stalled = Some(Operation::Deltas);
-    let wait = |server: &mut Server| {
+    let wait = |db: &mut Db| {
         let (opener, hold) = oneshot::channel();
-        server.open(vec![1], Opener::Task(opener));
+        db.open(vec![1], Opener::Task(opener));
         hold
     };
-    let _waits = node.run(move |server| (0..MOST_WAITING).map(|_| wait(server)).collect::<Vec<_>>()).await;
+    let _waits = node.run(move |db| (0..MAX_WAITING).map(|_| wait(db)).collect::<Vec<_>>()).await;
     assert!(node.store.open(&[2]).await.unwrap_err().contains("too many requests"));
     node.write().await;
     node.store.stop().await;
@@ -215,7 +217,7 @@ async fn too_many_waits_for_shards_are_refused_at_once_and_open_shards_are_serve
 async fn the_bulkhead_lets_few_shards_wait_for_a_slow_engine() {
     let all: Vec<usize> = Sharding::default().all().collect();
     // A node that holds all shards does not pass the bulkhead.
-    for (is_lazy, expected) in [(true, 1 + MOST_OPENING[1]), (false, all.len())] {
+    for (is_lazy, expected) in [(true, 1 + MAX_OPENING[1]), (false, all.len())] {
         let node = Node::start(is_lazy, None);
         node.write().await;
         node.connection.line().stalled = Some(Operation::Deltas);
@@ -240,13 +242,13 @@ async fn the_bulkhead_lets_few_shards_wait_for_a_slow_engine() {
 async fn a_shard_that_is_never_open_for_the_grace_is_purged() {
     let periods = Periods { grace: 7_000, retention: 7_000, delay: 0 };
     let node = Node::start_at(Servers::new(), true, None, crate::db::Node { periods, ..Default::default() });
-    until(async || !node.run(|server| server.catch_up.is_starting).await).await;
+    until(async || !node.run(|db| db.catch_up.is_starting).await).await;
     node.write_for(1).await;
     let (begun, _other) = (Instant::now(), node.store.open(&[1]).await.unwrap());
     // From now on, shard 0 is closed whenever nothing holds it.
-    node.run(|server| server.node.memory = Some(1)).await;
+    node.run(|db| db.node.memory = Some(1)).await;
     until(async || node.phase().await.is_none()).await;
-    until(async || node.run(|server| server.stats.expired == 1).await).await;
+    until(async || node.run(|db| db.stats.expired == 1).await).await;
     assert!(begun.elapsed() > Duration::from_secs(7));
     node.store.stop().await;
 }
@@ -254,7 +256,7 @@ async fn a_shard_that_is_never_open_for_the_grace_is_purged() {
 #[tokio::test]
 async fn a_lazy_node_holds_its_clients_until_it_has_the_time_of_the_engine() {
     let node = Node::start(true, Some(Operation::Append));
-    let state = async || node.run(|server| (server.catch_up.is_starting, server.keys.now)).await;
+    let state = async || node.run(|db| (db.catch_up.is_starting, db.keys.now)).await;
     let (is_starting, system_time) = state().await;
     assert!(is_starting);
     node.connection.line().stalled = None;
@@ -271,16 +273,16 @@ async fn the_rights_of_a_retired_node_pass_through_the_engine_to_one_heir() {
         let node = crate::db::Node { name: name.into(), identity: Identity::new(name), ..Default::default() };
         Node::start_at(servers.clone(), true, None, node)
     });
-    let stock = async |node: &Node| node.run(|server| server.stock(b"tea")).await;
-    let id = old.run(|server| server.put(b"tea", 100).map(|_| server.id()).unwrap()).await;
+    let stock = async |node: &Node| node.run(|db| db.stock(b"tea")).await;
+    let id = old.run(|db| db.put(b"tea", 100).map(|_| db.id()).unwrap()).await;
     until(async || stock(&one).await.count == 100 && stock(&two).await.count == 100).await;
     // The others do not hear of the last sale before they read the stream.
     [&one, &two].iter().for_each(|node| node.connection.line().is_deaf = true);
-    let sold = old.run(|server| server.take(b"tea", 30).map(|_| server.keys.cluster.version().clone())).await;
+    let sold = old.run(|db| db.take(b"tea", 30).map(|_| db.keys.cluster.version().clone())).await;
     until(async || servers.version(CLUSTER).covers(sold.as_ref().unwrap())).await;
     old.store.stop().await;
     for node in [&one, &two] {
-        node.run(move |server| server.set_standing(id, Standing::Retired)).await;
+        node.run(move |db| db.set_member_state(id, MemberState::Retired)).await;
     }
     let rights = async || stock(&one).await.here + stock(&two).await.here;
     until(async || rights().await > 0).await;

@@ -15,33 +15,33 @@ element! {
     /// Between two places there is always room for another one. Places that two nodes choose
     /// concurrently differ, since each ends with random bytes.
     #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-    pub(crate) struct Place {
+    pub(crate) struct ListPosition {
         at: i64,
         /// The position between two integers. It never ends with a 0, so there is room before it.
         between: Blob,
     }
 }
 
-impl Place {
+impl ListPosition {
     fn new(at: i64, mut between: Vec<u8>) -> Self {
         between.extend(fastrand::u32(..).to_le_bytes());
         // With a 0 at the end, there might be no room for a place right before this one.
         between.push(fastrand::u8(1..));
-        Place { at, between: between.into() }
+        ListPosition { at, between: between.into() }
     }
 
     /// Returns a place between two others. `None` stands for an end of the list.
-    pub(crate) fn between(before: Option<&Place>, after: Option<&Place>) -> Self {
+    pub(crate) fn between(before: Option<&ListPosition>, after: Option<&ListPosition>) -> Self {
         match (before, after) {
-            (None, None) => Place::new(0, Vec::new()),
-            (Some(before), None) => Place::new(before.at.saturating_add(1), Vec::new()),
-            (None, Some(after)) => Place::new(after.at.saturating_sub(1), Vec::new()),
+            (None, None) => ListPosition::new(0, Vec::new()),
+            (Some(before), None) => ListPosition::new(before.at.saturating_add(1), Vec::new()),
+            (None, Some(after)) => ListPosition::new(after.at.saturating_sub(1), Vec::new()),
             (Some(before), Some(after)) => {
                 if let Some(at) = before.at.checked_add(1).filter(|at| *at < after.at) {
-                    return Place::new(at, Vec::new());
+                    return ListPosition::new(at, Vec::new());
                 }
                 let limit = (before.at == after.at).then_some(&*after.between);
-                Place::new(before.at, middle(&before.between, limit))
+                ListPosition::new(before.at, middle(&before.between, limit))
             }
         }
     }
@@ -74,12 +74,12 @@ mod tests {
 
     #[test]
     fn there_is_a_place_between_any_two() {
-        let mut places = vec![Place::between(None, None)];
+        let mut places = vec![ListPosition::between(None, None)];
         let mut random = fastrand::Rng::with_seed(3);
         for step in 0..3_000 {
             // Half of them at one point, so that the places there get long.
             let at = if step % 2 == 0 { random.usize(..=places.len()) } else { places.len() / 2 };
-            let place = Place::between(at.checked_sub(1).map(|at| &places[at]), places.get(at));
+            let place = ListPosition::between(at.checked_sub(1).map(|at| &places[at]), places.get(at));
             places.insert(at, place);
         }
         assert!(places.windows(2).all(|pair| pair[0] < pair[1]));

@@ -34,7 +34,7 @@ fn put(text: &mut [u8], at: usize, is_one: bool) {
 
 fn get(call: &mut Call<'_>) -> Outcome {
     let at = offset(call.args[2])?;
-    let text = call.server.keys.text(call.args[1])?;
+    let text = call.db.keys.text(call.args[1])?;
     call.reply.flag(text.is_some_and(|text| bit(&text, at)));
     Ok(())
 }
@@ -89,7 +89,7 @@ fn count(call: &mut Call<'_>) -> Outcome {
     if call.args.len() == 3 {
         return Err(SYNTAX.into());
     }
-    let text = call.server.keys.text(call.args[1])?.unwrap_or_default();
+    let text = call.db.keys.text(call.args[1])?.unwrap_or_default();
     let range = bits(&call.args[2..], text.len())?;
     call.reply.number(ones(&text, range));
     Ok(())
@@ -101,7 +101,7 @@ fn position(call: &mut Call<'_>) -> Outcome {
         1 => true,
         _ => return Err("ERR The bit argument must be 1 or 0.".into()),
     };
-    let Some(text) = call.server.keys.text(call.args[1])? else {
+    let Some(text) = call.db.keys.text(call.args[1])? else {
         // As in Redis, a missing key counts as an endless row of zeros.
         call.reply.number(if wanted { -1 } else { 0 });
         return Ok(());
@@ -125,7 +125,7 @@ fn position(call: &mut Call<'_>) -> Outcome {
 
 fn combine(call: &mut Call<'_>) -> Outcome {
     let (how, to) = (call.word(1), call.args[2]);
-    let texts = call.args[3..].iter().map(|key| Ok(call.server.keys.text(key)?.unwrap_or_default()));
+    let texts = call.args[3..].iter().map(|key| Ok(call.db.keys.text(key)?.unwrap_or_default()));
     let texts: Vec<_> = texts.collect::<Result<_, &str>>()?;
     let len = texts.iter().map(|text| text.len()).max().unwrap_or_default();
     // As in Redis, zeros follow the shorter texts.
@@ -151,7 +151,7 @@ fn combine(call: &mut Call<'_>) -> Outcome {
     if combined.is_empty() {
         call.delete(to);
     } else {
-        call.server.claim(|_| len)?;
+        call.db.claim(|_| len)?;
         call.put(to, &combined, crate::keyspace::entry::NEVER);
     }
     call.reply.number(len);
@@ -276,7 +276,7 @@ fn field(call: &mut Call<'_>, may_write: bool) -> Outcome {
     let end = writes.map(|(field, ..)| field.at + field.bits).max();
     let mut text = match end {
         Some(end) => call.padded(key, end.div_ceil(8))?,
-        None => call.server.keys.text(key)?.unwrap_or_default().into_owned(),
+        None => call.db.keys.text(key)?.unwrap_or_default().into_owned(),
     };
     call.reply.list(acts.len());
     for (field, act, overflow) in acts {

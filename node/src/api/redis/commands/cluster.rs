@@ -11,9 +11,9 @@ fn bounded(call: &mut Call<'_>) -> Outcome {
         |text: &[u8]| -> Outcome<u64> { u64::try_from(whole(text)?).map_err(|_| NOT_INTEGER.into()) };
     let key = call.args[2];
     let stock = match (call.word(1).as_str(), &call.args[3..]) {
-        ("get", []) => call.server.stock(key),
-        ("incrby", [n]) => call.server.put(key, amount(n)?)?,
-        ("decrby", [n]) => call.server.take(key, amount(n)?)?,
+        ("get", []) => call.db.stock(key),
+        ("incrby", [n]) => call.db.put(key, amount(n)?)?,
+        ("decrby", [n]) => call.db.take(key, amount(n)?)?,
         _ => return no_subcommand(call),
     };
     // A decrement can fail although the count is large enough, so the answer also has the part that

@@ -59,14 +59,14 @@ fn quit(call: &mut Call<'_>) -> Outcome {
 
 fn reset(call: &mut Call<'_>) -> Outcome {
     // Subscriptions and waits refer to the slot of the client.
-    call.server.forget(call.session);
+    call.db.forget(call.session);
     // As in Redis, the client has to send the password again.
-    let is_known = call.server.node.password.is_none();
+    let is_known = call.db.node.password.is_none();
     // Earlier answers of this turn may confirm writes, and still have to wait for the disk.
     let Session { id, slot, address, times, has_written, .. } = std::mem::take(call.session);
-    let patience = PATIENCE;
+    let max_wait = PATIENCE;
     *call.session =
-        Session { id, slot, address, times, is_known, patience, has_written, ..Session::default() };
+        Session { id, slot, address, times, is_known, max_wait, has_written, ..Session::default() };
     call.reply.is_resp3 = false;
     call.reply.simple("RESET");
     Ok(())
@@ -83,7 +83,7 @@ impl Call<'_> {
     /// Authenticates the client.
     fn let_in(&mut self, user: &[u8], password: &[u8]) -> Outcome {
         // As in Redis, any password is right if none is set.
-        let expected = self.server.node.password.as_deref().map(str::as_bytes);
+        let expected = self.db.node.password.as_deref().map(str::as_bytes);
         // The comparison takes the same time for any wrong password, so the time reveals nothing.
         let is_right = user == b"default" && expected.is_none_or(|expected| expected.ct_eq(password).into());
         if !is_right {
@@ -96,7 +96,7 @@ impl Call<'_> {
 
 fn auth(call: &mut Call<'_>) -> Outcome {
     match call.args[1..] {
-        [_] if call.server.node.password.is_none() => {
+        [_] if call.db.node.password.is_none() => {
             return Err("ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?".into());
         }
         [password] => call.let_in(b"default", password)?,
@@ -223,7 +223,7 @@ fn client(call: &mut Call<'_>) -> Outcome {
             }
         }
         ("info", []) => {
-            let line = describe(call.session, call.reply.is_resp3, call.server.keys.now);
+            let line = describe(call.session, call.reply.is_resp3, call.db.keys.now);
             call.reply.text(&line);
         }
         ("list", options) => list(call, options)?,
@@ -274,7 +274,7 @@ fn list(call: &mut Call<'_>, options: &[&[u8]]) -> Outcome {
         }
         _ => return Err(SYNTAX.into()),
     };
-    let now = call.server.keys.now;
+    let now = call.db.keys.now;
     let mut lines = vec![(call.session.id, describe(call.session, call.reply.is_resp3, now))];
     lines.extend(
         call.others
@@ -351,7 +351,7 @@ fn unblock(call: &mut Call<'_>, id: i64, how: &[&[u8]]) -> Outcome {
         .iter_mut()
         .find(|other| other.session.id.cast_signed() == id && other.session.waiting.is_some());
     let slot = found.map(|other| {
-        call.server.give_up(&mut other.session);
+        call.db.give_up(&mut other.session);
         if is_error {
             other.reply.error("UNBLOCKED client unblocked via CLIENT UNBLOCK");
         } else {

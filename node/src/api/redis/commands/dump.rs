@@ -8,7 +8,7 @@ use super::expiry::{Unit, deadline};
 use super::{Call, Command, ONE, Outcome, SYNTAX, read, write};
 use crate::db::budget::{ELEMENT_BYTES, Lease, TOO_LARGE};
 use crate::keyspace::entry::decimal::text_of;
-use crate::keyspace::entry::{NEVER, Text, expire, set, set_field};
+use crate::keyspace::entry::{NEVER, StringValue, expire, set, set_field};
 
 pub(super) const COMMANDS: &[Command] = &[read("dump", 2, ONE, dump), write("restore", -4, ONE, restore)];
 
@@ -206,13 +206,13 @@ impl<'a> Input<'a> {
 }
 
 /// The most bytes that a compressed text may decode to.
-const LARGEST: usize = super::strings::LONGEST;
+const MAX_DECODED_BYTES: usize = super::strings::MAX_STRING_BYTES;
 
 /// Decompresses LZF: literal bytes, and copies of earlier ones.
 fn unpack(bytes: &[u8], len: usize) -> Option<Vec<u8>> {
     let (mut input, mut text) = (Input(bytes), Vec::new());
     // A few bytes can claim any length.
-    if len > LARGEST {
+    if len > MAX_DECODED_BYTES {
         return None;
     }
     while let Some([control]) = input.array() {
@@ -339,7 +339,7 @@ fn restore(call: &mut Call<'_>) -> Outcome {
             _ => return Err(SYNTAX.into()),
         };
     }
-    if !replaces && call.server.keys.has(key) {
+    if !replaces && call.db.keys.has(key) {
         return Err("BUSYKEY Target key name already exists.".into());
     }
     let until = match super::whole(call.args[2])? {
@@ -350,7 +350,7 @@ fn restore(call: &mut Call<'_>) -> Outcome {
     };
     let mut lease = Lease::default();
     let value = parse(call.args[3], &mut lease)?;
-    call.server.claim(|_| lease.added())?;
+    call.db.claim(|_| lease.added())?;
     // Clients may wait for the items, and `put_list` lets them be served.
     if let Value::List(items) = &value {
         call.put_list(key, items, "restore");
@@ -360,9 +360,9 @@ fn restore(call: &mut Call<'_>) -> Outcome {
         call.reply.ok();
         return Ok(());
     }
-    call.server.keys.replace(key, |entry| {
+    call.db.keys.replace(key, |entry| {
         if let Value::Text(text) = value {
-            return set(entry, Text::new(text, until));
+            return set(entry, StringValue::new(text, until));
         }
         entry.more.edit(|more| match value {
             Value::Text(_) | Value::List(_) => {}
@@ -380,7 +380,7 @@ fn restore(call: &mut Call<'_>) -> Outcome {
     });
     call.notify(b'g', "restore", key);
     // Clients may wait for the members of a sorted set.
-    call.server.grown(key);
+    call.db.grown(key);
     call.reply.ok();
     Ok(())
 }

@@ -50,7 +50,7 @@ impl Unit {
 pub(super) fn deadline(call: &Call<'_>, time: &[u8], unit: Unit, is_future: bool) -> Outcome<u64> {
     let time = whole(time)?;
     let millis =
-        time.checked_mul(unit.millis()).and_then(|time| time.checked_add(unit.since(call.server.keys.now)));
+        time.checked_mul(unit.millis()).and_then(|time| time.checked_add(unit.since(call.db.keys.now)));
     // `SET` refuses times that are not positive. `EXPIRE` accepts them, and removes the key.
     let millis = millis.filter(|_| !is_future || time > 0);
     let invalid = || format!("ERR invalid expire time in '{}' command", call.word(0)).into();
@@ -92,11 +92,11 @@ impl Call<'_> {
     /// removed at once.
     pub(super) fn expire(&mut self, key: &[u8], until: u64) {
         // A node that cannot reset a counter yet hides it by the deadline.
-        if until <= self.server.keys.now && !self.server.would_reset("del", &[], &[key]) {
+        if until <= self.db.keys.now && !self.db.would_reset("del", &[], &[key]) {
             self.delete(key);
             return;
         }
-        self.server.keys.write(key, |entry| expire(entry, until.max(1)));
+        self.db.keys.write(key, |entry| expire(entry, until.max(1)));
         self.notify(b'g', if until == NEVER { "persist" } else { "expire" }, key);
     }
 }
@@ -154,7 +154,7 @@ fn time(call: &mut Call<'_>, unit: Unit) -> Outcome {
         None => -2,
         Some(NEVER) => -1,
         Some(until) => {
-            let millis = until.cast_signed() - unit.since(call.server.keys.now);
+            let millis = until.cast_signed() - unit.since(call.db.keys.now);
             // Redis rounds to the nearest second, too.
             (millis + unit.millis() / 2) / unit.millis()
         }

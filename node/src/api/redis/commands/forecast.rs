@@ -6,11 +6,11 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::strings::LONGEST;
+use super::strings::MAX_STRING_BYTES;
 use super::{Args, Call, bits, dump, find, keys_of, positive, sort};
 use crate::api::redis::consistency::borrowed;
 use crate::db::budget::{ELEMENT_BYTES, size_of_all, size_of_value};
-use crate::keyspace::Shards;
+use crate::keyspace::Keyspace;
 
 /// Returns the bytes that some requests write at most. Only `SORT` and the moves of items can write more.
 pub(super) fn written_bytes(call: &mut Call<'_>, requests: &[Vec<Vec<u8>>]) -> usize {
@@ -40,7 +40,7 @@ impl<'a> Forecast<'a> {
         let Some(command) = find(args[0]).filter(|command| command.adds_data()) else { return 0 };
         let (keys, own) = (keys_of(args), size_of_all(args));
         let (Some(&first), Some(&last)) = (keys.first(), keys.last()) else { return own };
-        let shards = &call.server.keys;
+        let shards = &call.db.keys;
         let (target, size) = match command.name {
             "append" => (first, self.size(shards, first).saturating_add(args[2].len())),
             "setrange" | "setbit" | "bitfield" => {
@@ -75,7 +75,7 @@ impl<'a> Forecast<'a> {
         if ["restore", "sort", "copy", "rename", "renamenx"].contains(&command.name) {
             self.copies.insert(target);
         }
-        let grown = size.saturating_sub(self.stored(&call.server.keys, target));
+        let grown = size.saturating_sub(self.stored(&call.db.keys, target));
         self.grown.entry(target).and_modify(|most| *most = grown.max(*most)).or_insert(grown);
         own.saturating_add(size)
     }
@@ -96,22 +96,22 @@ impl<'a> Forecast<'a> {
         *grown = grown.saturating_add(bytes).saturating_add(ELEMENT_BYTES);
     }
 
-    fn stored(&mut self, shards: &Shards, key: &'a [u8]) -> usize {
+    fn stored(&mut self, shards: &Keyspace, key: &'a [u8]) -> usize {
         let measure = || shards.get(key).map_or(0, |entry| size_of_value(entry.view()));
         *self.stored.entry(key).or_insert_with(measure)
     }
 
-    fn size(&mut self, shards: &Shards, key: &'a [u8]) -> usize {
+    fn size(&mut self, shards: &Keyspace, key: &'a [u8]) -> usize {
         self.stored(shards, key).saturating_add(self.grown.get(key).copied().unwrap_or(0))
     }
 
     /// Returns the sizes of the sources, which follow the target.
-    fn sizes(&mut self, shards: &Shards, keys: &[&'a [u8]]) -> impl Iterator<Item = usize> {
+    fn sizes(&mut self, shards: &Keyspace, keys: &[&'a [u8]]) -> impl Iterator<Item = usize> {
         keys[1..].iter().map(|key| self.size(shards, key))
     }
 
     /// Looks for the largest item near the ends of a list.
-    fn search(&mut self, shards: &Shards, key: &'a [u8]) {
+    fn search(&mut self, shards: &Keyspace, key: &'a [u8]) {
         if self.copies.contains(key) {
             self.largest_item = self.largest_item.max(self.size(shards, key));
         } else if self.searched.insert(key)
@@ -132,5 +132,5 @@ fn end_of(name: &str, args: Args<'_>) -> usize {
         "setbit" => offset() / 8 + 1,
         _ => bits::written_len(args),
     };
-    if end <= LONGEST { end + ELEMENT_BYTES } else { 0 }
+    if end <= MAX_STRING_BYTES { end + ELEMENT_BYTES } else { 0 }
 }

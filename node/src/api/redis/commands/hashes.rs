@@ -32,8 +32,8 @@ fn set(call: &mut Call<'_>, counts: bool) -> Outcome {
     }
     let (key, pairs) = (call.args[1], &call.args[2..]);
     // This fails if the key has another type.
-    call.server.keys.hash(key)?;
-    let new = call.server.keys.update(key, |entry| {
+    call.db.keys.hash(key)?;
+    let new = call.db.keys.update(key, |entry| {
         entry.more.edit(|more| {
             let before = more.hash.len();
             pairs.chunks(2).for_each(|pair| set_field(&mut more.hash, pair[0], pair[1]));
@@ -52,9 +52,9 @@ fn set(call: &mut Call<'_>, counts: bool) -> Outcome {
 
 fn set_new(call: &mut Call<'_>) -> Outcome {
     let (key, field, value) = (call.args[1], call.args[2], call.args[3]);
-    let is_new = call.server.keys.hash(key)?.is_none_or(|hash| hash.get(field).is_none());
+    let is_new = call.db.keys.hash(key)?.is_none_or(|hash| hash.get(field).is_none());
     if is_new {
-        call.server.keys.update(key, |entry| entry.more.edit(|more| set_field(&mut more.hash, field, value)));
+        call.db.keys.update(key, |entry| entry.more.edit(|more| set_field(&mut more.hash, field, value)));
         call.notify(b'h', "hset", key);
     }
     call.reply.flag(is_new);
@@ -62,13 +62,13 @@ fn set_new(call: &mut Call<'_>) -> Outcome {
 }
 
 fn get(call: &mut Call<'_>) -> Outcome {
-    let field = call.server.keys.hash(call.args[1])?.and_then(|hash| hash.get(call.args[2]));
+    let field = call.db.keys.hash(call.args[1])?.and_then(|hash| hash.get(call.args[2]));
     call.reply.maybe(field.map(Field::read).as_deref());
     Ok(())
 }
 
 fn get_many(call: &mut Call<'_>) -> Outcome {
-    let hash = call.server.keys.hash(call.args[1])?;
+    let hash = call.db.keys.hash(call.args[1])?;
     call.reply.list(call.args.len() - 2);
     for field in &call.args[2..] {
         call.reply.maybe(hash.and_then(|hash| hash.get(*field)).map(Field::read).as_deref());
@@ -77,7 +77,7 @@ fn get_many(call: &mut Call<'_>) -> Outcome {
 }
 
 fn all(call: &mut Call<'_>, with_names: bool, with_values: bool) -> Outcome {
-    let hash = call.server.keys.hash(call.args[1])?;
+    let hash = call.db.keys.hash(call.args[1])?;
     let len = hash.map_or(0, Keyed::len);
     if with_names && with_values {
         call.reply.map(len)
@@ -96,29 +96,29 @@ fn all(call: &mut Call<'_>, with_names: bool, with_values: bool) -> Outcome {
 }
 
 fn len(call: &mut Call<'_>) -> Outcome {
-    let len = call.server.keys.hash(call.args[1])?.map_or(0, Keyed::len);
+    let len = call.db.keys.hash(call.args[1])?.map_or(0, Keyed::len);
     call.reply.number(len);
     Ok(())
 }
 
 fn exists(call: &mut Call<'_>) -> Outcome {
-    let is_there = call.server.keys.hash(call.args[1])?.is_some_and(|hash| hash.get(call.args[2]).is_some());
+    let is_there = call.db.keys.hash(call.args[1])?.is_some_and(|hash| hash.get(call.args[2]).is_some());
     call.reply.flag(is_there);
     Ok(())
 }
 
 fn value_len(call: &mut Call<'_>) -> Outcome {
-    let field = call.server.keys.hash(call.args[1])?.and_then(|hash| hash.get(call.args[2]));
+    let field = call.db.keys.hash(call.args[1])?.and_then(|hash| hash.get(call.args[2]));
     call.reply.number(field.map_or(0, |field| field.read().len()));
     Ok(())
 }
 
 fn delete(call: &mut Call<'_>) -> Outcome {
     let (key, fields) = (call.args[1], &call.args[2..]);
-    let count = if call.server.keys.hash(key)?.is_none() {
+    let count = if call.db.keys.hash(key)?.is_none() {
         0
     } else {
-        call.server.keys.update(key, |entry| {
+        call.db.keys.update(key, |entry| {
             entry.more.edit(|more| fields.iter().filter(|field| more.hash.remove(**field)).count())
         })
     };
@@ -133,7 +133,7 @@ fn delete(call: &mut Call<'_>) -> Outcome {
 impl Call<'_> {
     /// Publishes the removal of a key, if the key has lost its last member.
     pub(super) fn note_end(&mut self, key: &[u8]) {
-        if !self.server.keys.has(key) {
+        if !self.db.keys.has(key) {
             self.notify(b'g', "del", key);
         }
     }
@@ -141,7 +141,7 @@ impl Call<'_> {
 
 fn add_whole(call: &mut Call<'_>) -> Outcome {
     let (key, field, more) = (call.args[1], call.args[2], whole(call.args[3])?);
-    let old = call.server.keys.hash(key)?.and_then(|hash| hash.get(field)).map(Field::read);
+    let old = call.db.keys.hash(key)?.and_then(|hash| hash.get(field)).map(Field::read);
     let is_new = old.is_none();
     let old = old.map_or(Some(0), |old| integer(&old)).ok_or("ERR hash value is not an integer")?;
     let sum = old.checked_add(more).ok_or(OVERFLOW)?;
@@ -156,7 +156,7 @@ fn add_real(call: &mut Call<'_>) -> Outcome {
     if !more.is_finite() {
         return Err("ERR value is NaN or Infinity".into());
     }
-    let old = call.server.keys.hash(key)?.and_then(|hash| hash.get(field)).map(Field::read);
+    let old = call.db.keys.hash(key)?.and_then(|hash| hash.get(field)).map(Field::read);
     let is_new = old.is_none();
     let old = old.map_or(Some(0.0), |old| float(&old)).ok_or("ERR hash value is not a float")?;
     if !(old + more).is_finite() {
@@ -165,7 +165,7 @@ fn add_real(call: &mut Call<'_>) -> Outcome {
     raise(call, key, field, (0, more), is_new);
     call.notify(b'h', "hincrbyfloat", key);
     // The stored sum is exact, while `old + more` may be rounded.
-    let sum = call.server.keys.hash(key)?.and_then(|hash| hash.get(field)).map(Field::read);
+    let sum = call.db.keys.hash(key)?.and_then(|hash| hash.get(field)).map(Field::read);
     call.reply.maybe(sum.as_deref());
     Ok(())
 }
@@ -173,7 +173,7 @@ fn add_real(call: &mut Call<'_>) -> Outcome {
 /// Adds to a field. If the field is new and the amount is 0, it is set to 0, because adding 0
 /// creates no event.
 fn raise(call: &mut Call<'_>, key: &[u8], field: &[u8], (whole, part): (i64, f64), is_new: bool) {
-    call.server.keys.update(key, |entry| {
+    call.db.keys.update(key, |entry| {
         entry.more.edit(|more| {
             if whole != 0 || part != 0.0 {
                 more.hash.entry(field.into()).added.edit(|added| add(added, whole, part));
@@ -186,7 +186,7 @@ fn raise(call: &mut Call<'_>, key: &[u8], field: &[u8], (whole, part): (i64, f64
 
 fn any(call: &mut Call<'_>) -> Outcome {
     let Some(count) = call.args.get(2) else {
-        let found = call.server.keys.hash(call.args[1])?.and_then(random);
+        let found = call.db.keys.hash(call.args[1])?.and_then(random);
         call.reply.maybe(found.map(|(name, _)| &**name));
         return Ok(());
     };
@@ -200,7 +200,7 @@ fn any(call: &mut Call<'_>) -> Outcome {
     if count < -(i64::MAX / 2) || with_values && count < -(i64::MAX / 4) {
         return Err("ERR value is out of range".into());
     }
-    let hash = call.server.keys.hash(call.args[1])?;
+    let hash = call.db.keys.hash(call.args[1])?;
     let found = hash.map_or_else(Vec::new, |hash| some(hash, count));
     // The older protocol has no pairs here. Names and values alternate in one list.
     if with_values && !call.reply.is_resp3 {
@@ -221,13 +221,13 @@ fn any(call: &mut Call<'_>) -> Outcome {
 }
 
 /// The most members of an answer that may contain a member several times.
-const MOST: u64 = 1 << 20;
+const MAX_SAMPLES: u64 = 1 << 20;
 
 /// Returns `count` different members at random, or all if there are fewer. With a negative count,
 /// members may be repeated.
 pub(super) fn some<S>(members: &Keyed<Blob, S>, count: i64) -> Vec<(&Blob, &S)> {
     if count < 0 {
-        let count = count.unsigned_abs().min(MOST);
+        let count = count.unsigned_abs().min(MAX_SAMPLES);
         // A search for one member passes hundreds of others, so with many searches a list of all
         // members is cheaper.
         if count * 512 < members.len() as u64 {

@@ -11,9 +11,9 @@ use super::{
     no_subcommand, other, positive, read, whole,
 };
 use crate::api::redis::client::Step;
-use crate::cluster::quorum::{Asker, BUSY, Level, Wanted};
+use crate::cluster::quorum::{Asker, BUSY, Consistency, Wanted};
 use crate::config::bytes;
-use crate::db::Server;
+use crate::db::Db;
 use crate::db::budget::size_of_value;
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -24,7 +24,7 @@ pub(super) const COMMANDS: &[Command] = &[
     other("role", 1, role),
     other("lastsave", 1, |call| {
         // Writes are stored all the time, so the latest save is now.
-        call.reply.number(call.server.keys.now / 1_000);
+        call.reply.number(call.db.keys.now / 1_000);
         Ok(())
     }),
     other("save", 1, saved),
@@ -72,11 +72,11 @@ const SETTINGS: &[(&str, &str, bool)] = &[
     ("zset-max-listpack-value", "64", true),
 ];
 
-fn setting(server: &Server, name: &str, default: &str) -> String {
+fn setting(db: &Db, name: &str, default: &str) -> String {
     match name {
         // `--memory` sets the limit as well, so the node has the present value.
-        "maxmemory" => server.node.memory.unwrap_or_default().to_string(),
-        _ => server.settings.get(name).map_or(default, String::as_str).to_owned(),
+        "maxmemory" => db.node.memory.unwrap_or_default().to_string(),
+        _ => db.settings.get(name).map_or(default, String::as_str).to_owned(),
     }
 }
 
@@ -92,7 +92,7 @@ fn config(call: &mut Call<'_>) -> Outcome {
                 {
                     if patterns.iter().any(|pattern| matches(&pattern.to_ascii_lowercase(), known.as_bytes()))
                     {
-                        found.push((known, setting(call.server, name, default)));
+                        found.push((known, setting(call.db, name, default)));
                     }
                 }
             }
@@ -123,23 +123,23 @@ fn config(call: &mut Call<'_>) -> Outcome {
             }
             for (name, mut value) in changes {
                 match name {
-                    "notify-keyspace-events" => value = listen(call.server, &value)?,
+                    "notify-keyspace-events" => value = listen(call.db, &value)?,
                     "maxmemory" => {
                         // As in Redis, a unit may end in `b`.
                         let text = value.trim_end_matches(['b', 'B']);
                         let limit = bytes(text)
                             .map_err(|_| "ERR CONFIG SET failed - argument must be a memory value")?;
-                        call.server.limit_memory(Some(limit).filter(|limit| *limit > 0));
+                        call.db.limit_memory(Some(limit).filter(|limit| *limit > 0));
                         value = limit.to_string();
                     }
                     "slowlog-log-slower-than" => {
                         let micros = whole(value.as_bytes())?;
-                        call.server.slow.limit = u64::try_from(micros).ok().map(Duration::from_micros);
+                        call.db.slow.limit = u64::try_from(micros).ok().map(Duration::from_micros);
                         value = micros.to_string();
                     }
                     "slowlog-max-len" => {
                         let most = positive(value.as_bytes())?;
-                        call.server.slow.bound(most);
+                        call.db.slow.bound(most);
                         value = most.to_string();
                     }
                     "maxmemory-policy" if value != "noeviction" => {
@@ -149,12 +149,12 @@ fn config(call: &mut Call<'_>) -> Outcome {
                     }
                     _ => {}
                 }
-                call.server.settings.insert(name, value);
+                call.db.settings.insert(name, value);
             }
             call.reply.ok();
         }
         ("resetstat", []) => {
-            call.server.stats = crate::db::Stats::default();
+            call.db.stats = crate::db::Stats::default();
             call.reply.ok();
         }
         ("rewrite", []) => return Err("ERR The server is running without a config file".into()),
@@ -164,7 +164,7 @@ fn config(call: &mut Call<'_>) -> Outcome {
 }
 
 /// Sets the classes of events that are published. Returns them in the order that Redis uses.
-fn listen(server: &mut Server, classes: &str) -> Outcome<String> {
+fn listen(db: &mut Db, classes: &str) -> Outcome<String> {
     const EACH: &[u8] = b"g$lshzxetd";
 
     if let Some(wrong) = classes.bytes().find(|class| !b"AKEnm".contains(class) && !EACH.contains(class)) {
@@ -181,8 +181,8 @@ fn listen(server: &mut Server, classes: &str) -> Outcome<String> {
         .filter(|class| **class == b'A' || events.contains(class))
         .map(|class| char::from(*class))
         .collect();
-    server.keys.tells_new = events.contains(&b'n');
-    server.events = events;
+    db.keys.notifies_new_keys = events.contains(&b'n');
+    db.events = events;
     Ok(text)
 }
 
@@ -196,16 +196,16 @@ fn info(call: &mut Call<'_>) -> Outcome {
         let is_any = |wanted: &String| ["all", "default", "everything", section].contains(&wanted.as_str());
         sections.is_empty() || sections.iter().any(is_any)
     };
-    let (server, mut text) = (&*call.server, String::new());
+    let (db, mut text) = (&*call.db, String::new());
     if wants("server") {
         text.push_str("# Server\r\n");
         field(&mut text, "redis_version", super::connection::VERSION);
         field(&mut text, "rejoin_version", env!("CARGO_PKG_VERSION"));
         field(&mut text, "redis_mode", "standalone");
         field(&mut text, "process_id", std::process::id());
-        field(&mut text, "tcp_port", server.node.redis.unwrap_or_default());
-        field(&mut text, "http_port", server.node.port);
-        field(&mut text, "uptime_in_seconds", server.expiry.uptime / 1_000);
+        field(&mut text, "tcp_port", db.node.redis.unwrap_or_default());
+        field(&mut text, "http_port", db.node.port);
+        field(&mut text, "uptime_in_seconds", db.expiry.uptime / 1_000);
         text.push_str("\r\n");
     }
     if wants("clients") {
@@ -218,7 +218,7 @@ fn info(call: &mut Call<'_>) -> Outcome {
     if wants("memory") {
         text.push_str("# Memory\r\n");
         field(&mut text, "used_memory", crate::db::resident());
-        field(&mut text, "maxmemory", server.node.memory.unwrap_or_default());
+        field(&mut text, "maxmemory", db.node.memory.unwrap_or_default());
         field(&mut text, "maxmemory_policy", "noeviction");
         field(&mut text, "mem_allocator", "libc");
         text.push_str("\r\n");
@@ -234,18 +234,18 @@ fn info(call: &mut Call<'_>) -> Outcome {
         field(&mut text, "aof_enabled", 1);
         field(&mut text, "aof_rewrite_in_progress", 0);
         // This is the field in which Redis reports a failing disk.
-        field(&mut text, "aof_last_write_status", if server.problem.is_some() { "err" } else { "ok" });
+        field(&mut text, "aof_last_write_status", if db.problem.is_some() { "err" } else { "ok" });
         text.push_str("\r\n");
     }
     if wants("stats") {
         text.push_str("# Stats\r\n");
-        field(&mut text, "total_connections_received", server.stats.connections);
-        field(&mut text, "total_commands_processed", server.stats.commands);
-        field(&mut text, "expired_keys", server.stats.expired);
-        field(&mut text, "keyspace_hits", server.stats.hits);
-        field(&mut text, "keyspace_misses", server.stats.misses);
-        field(&mut text, "pubsub_channels", server.channels.exact.len());
-        field(&mut text, "pubsub_patterns", server.channels.patterns.len());
+        field(&mut text, "total_connections_received", db.stats.connections);
+        field(&mut text, "total_commands_processed", db.stats.commands);
+        field(&mut text, "expired_keys", db.stats.expired);
+        field(&mut text, "keyspace_hits", db.stats.hits);
+        field(&mut text, "keyspace_misses", db.stats.misses);
+        field(&mut text, "pubsub_channels", db.channels.exact.len());
+        field(&mut text, "pubsub_patterns", db.channels.patterns.len());
         text.push_str("\r\n");
     }
     if wants("replication") {
@@ -253,8 +253,8 @@ fn info(call: &mut Call<'_>) -> Outcome {
         // Every node accepts writes, so clients must see each of them as a master.
         field(&mut text, "role", "master");
         field(&mut text, "connected_slaves", 0);
-        field(&mut text, "rejoin_nodes", server.peers.len());
-        for (at, peer) in server.peers.iter().enumerate() {
+        field(&mut text, "rejoin_nodes", db.peers.len());
+        for (at, peer) in db.peers.iter().enumerate() {
             _ = write!(text, "rejoin_node{at}:name={},lacks={}\r\n", peer.name, peer.lacks);
         }
         text.push_str("\r\n");
@@ -264,13 +264,8 @@ fn info(call: &mut Call<'_>) -> Outcome {
     }
     if wants("keyspace") {
         text.push_str("# Keyspace\r\n");
-        if server.keys.len() > 0 {
-            _ = write!(
-                text,
-                "db0:keys={},expires={},avg_ttl=0\r\n",
-                server.keys.len(),
-                server.keys.expiring()
-            );
+        if db.keys.len() > 0 {
+            _ = write!(text, "db0:keys={},expires={},avg_ttl=0\r\n", db.keys.len(), db.keys.expiring());
         }
     }
     call.reply.text(&text);
@@ -377,7 +372,7 @@ fn shut_down(call: &mut Call<'_>) -> Outcome {
     }
     // As in Redis, the client gets no answer, and its connection ends.
     tracing::info!(client = %call.session.address, "stopping after SHUTDOWN");
-    call.server.is_over = true;
+    call.db.is_over = true;
     call.session.is_over = true;
     Ok(())
 }
@@ -421,8 +416,8 @@ fn wait(call: &mut Call<'_>) -> Outcome {
     let (wanted, timeout) = (positive(call.args[1])?, whole(call.args[2])?);
     let timeout = u64::try_from(timeout).map_err(|_| "ERR timeout is negative")?;
     // As in Redis, 0 means to wait without a limit.
-    let until = if timeout == 0 { u64::MAX } else { call.server.keys.now.saturating_add(timeout) };
-    let versions = call.server.keys.all.iter().map(|shard| shard.version().clone()).enumerate();
+    let until = if timeout == 0 { u64::MAX } else { call.db.keys.now.saturating_add(timeout) };
+    let versions = call.db.keys.all.iter().map(|shard| shard.version().clone()).enumerate();
     let shards: BTreeMap<usize, Version> = versions.filter(|(_, version)| !version.is_empty()).collect();
     // A transaction cannot wait. Redis answers at once as well.
     if call.session.is_in_transaction {
@@ -431,22 +426,22 @@ fn wait(call: &mut Call<'_>) -> Outcome {
     }
     // Without writes, every connected node has everything.
     if shards.is_empty() {
-        call.reply.number(if call.server.engine.is_some() { 1 } else { call.server.peers.len() });
+        call.reply.number(if call.db.engine.is_some() { 1 } else { call.db.peers.len() });
         return Ok(());
     }
-    if call.server.agreements.is_full() {
+    if call.db.quorum_waits.is_full() {
         return Err(format!("BUSY {BUSY}").into());
     }
     call.session.step = Some(Step::Wait);
-    call.server.ask(shards, Wanted::Nodes(wanted), until, Asker::Client(call.session.slot, call.session.id));
+    call.db.ask(shards, Wanted::Nodes(wanted), until, Asker::Client(call.session.slot, call.session.id));
     Ok(())
 }
 
 /// Reads or sets the number of nodes that take part in each request of this connection.
 fn consistency(call: &mut Call<'_>) -> Outcome {
-    let named = |level: &[u8]| -> Outcome<Level> {
-        let level = Level::named(&String::from_utf8_lossy(level)).ok_or(SYNTAX)?;
-        call.server.offers(level).map_err(|problem| format!("ERR {problem}"))?;
+    let named = |level: &[u8]| -> Outcome<Consistency> {
+        let level = Consistency::named(&String::from_utf8_lossy(level)).ok_or(SYNTAX)?;
+        call.db.offers(level).map_err(|problem| format!("ERR {problem}"))?;
         Ok(level)
     };
     match call.args[1..] {
@@ -454,17 +449,17 @@ fn consistency(call: &mut Call<'_>) -> Outcome {
         [level] => call.session.level = named(level)?,
         [level, timeout] => {
             // A wrong timeout must not change the level.
-            let patience = positive(timeout)?;
+            let max_wait = positive(timeout)?;
             call.session.level = named(level)?;
             // The limit keeps the sum with the present time in range.
-            call.session.patience = u64::try_from(patience).unwrap_or(u64::MAX).min(1 << 40);
+            call.session.max_wait = u64::try_from(max_wait).unwrap_or(u64::MAX).min(1 << 40);
         }
         _ => return Err(SYNTAX.into()),
     }
     call.reply.simple(match call.session.level {
-        Level::One => "one",
-        Level::Quorum => "quorum",
-        Level::All => "all",
+        Consistency::One => "one",
+        Consistency::Quorum => "quorum",
+        Consistency::All => "all",
     });
     Ok(())
 }
@@ -498,7 +493,7 @@ fn run_script(call: &mut Call<'_>) -> Outcome {
     }
     let [_, _, b"1", key, token, rest @ ..] = call.args else { return Err(SYNTAX.into()) };
     // Only the owner of a lock may release or extend it. The token proves the ownership.
-    if call.server.keys.text(key)?.as_deref() != Some(token) {
+    if call.db.keys.text(key)?.as_deref() != Some(token) {
         call.reply.number(0);
         return Ok(());
     }
@@ -515,13 +510,13 @@ fn run_script(call: &mut Call<'_>) -> Outcome {
             }
             // With 0, the time is added to the rest of the expiry. Otherwise it replaces that.
             if rest.get(1) == Some(&&b"0"[..]) {
-                time = time.saturating_add((until - call.server.keys.now).cast_signed());
+                time = time.saturating_add((until - call.db.keys.now).cast_signed());
             }
         }
         if let Ok(time) = u64::try_from(time)
             && time > 0
         {
-            call.expire(key, call.server.keys.now.saturating_add(time).min(crate::keyspace::entry::LATEST));
+            call.expire(key, call.db.keys.now.saturating_add(time).min(crate::keyspace::entry::LATEST));
         }
     }
     call.reply.number(1);

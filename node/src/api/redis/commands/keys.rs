@@ -28,12 +28,12 @@ pub(super) const COMMANDS: &[Command] = &[
 impl Call<'_> {
     /// Returns the shards that a command for all keys concerns.
     fn shards(&self) -> std::ops::Range<usize> {
-        self.session.only_shard().map_or(self.server.keys.sharding.all(), |shard| shard..shard + 1)
+        self.session.only_shard().map_or(self.db.keys.sharding.all(), |shard| shard..shard + 1)
     }
 
     /// Removes a key. Returns true if it existed.
     pub(super) fn delete(&mut self, key: &[u8]) -> bool {
-        let was_there = self.server.keys.remove(key);
+        let was_there = self.db.keys.remove(key);
         if was_there {
             self.notify(b'g', "del", key);
         }
@@ -46,7 +46,7 @@ fn delete(call: &mut Call<'_>) -> Outcome {
     let (mut count, mut large) = (0, 0);
     for key in &args[1..] {
         // A key with many members is removed in later turns, and the answer waits for that.
-        if call.remove_slowly(key) {
+        if call.remove_lazily(key) {
             call.notify(b'g', "del", key);
             (count, large) = (count + 1, large + 1);
         } else {
@@ -63,7 +63,7 @@ fn delete(call: &mut Call<'_>) -> Outcome {
 
 fn count(call: &mut Call<'_>) -> Outcome {
     // As in Redis, a key that is named twice counts twice.
-    let count = call.args[1..].iter().filter(|key| call.server.keys.has(key)).count();
+    let count = call.args[1..].iter().filter(|key| call.db.keys.has(key)).count();
     call.reply.number(count);
     Ok(())
 }
@@ -76,25 +76,20 @@ fn kind(call: &mut Call<'_>) -> Outcome {
 
 fn keys(call: &mut Call<'_>) -> Outcome {
     let pattern = call.args[1];
-    let found: Vec<&Blob> = call
-        .server
-        .keys
-        .iter(call.shards())
-        .map(|(key, _)| key)
-        .filter(|key| matches(pattern, key))
-        .collect();
+    let found: Vec<&Blob> =
+        call.db.keys.iter(call.shards()).map(|(key, _)| key).filter(|key| matches(pattern, key)).collect();
     call.reply.list(found.len());
     found.iter().for_each(|key| call.reply.bulk(key));
     Ok(())
 }
 
 fn random(call: &mut Call<'_>) -> Outcome {
-    call.reply.maybe(call.server.keys.random().map(|key| &**key));
+    call.reply.maybe(call.db.keys.random().map(|key| &**key));
     Ok(())
 }
 
 fn len(call: &mut Call<'_>) -> Outcome {
-    call.reply.number(call.server.keys.count(call.shards()));
+    call.reply.number(call.db.keys.count(call.shards()));
     Ok(())
 }
 
@@ -102,11 +97,11 @@ fn rename(call: &mut Call<'_>, replaces: bool) -> Outcome {
     let (from, to) = (call.args[1], call.args[2]);
     // The entry is copied as a whole, so it keeps its type and its expiry.
     let entry = clone_entry(call, from)?.ok_or(NO_KEY)?;
-    let is_done = replaces || !call.server.keys.has(to);
+    let is_done = replaces || !call.db.keys.has(to);
     // As in Redis, a key that is renamed to itself stays as it is.
     if is_done && from != to {
         put_copy(call, to, &entry);
-        call.server.keys.remove(from);
+        call.db.keys.remove(from);
         call.notify(b'g', "rename_from", from);
         call.notify(b'g', "rename_to", to);
     }
@@ -119,16 +114,16 @@ fn rename(call: &mut Call<'_>, replaces: bool) -> Outcome {
 }
 
 fn clone_entry(call: &mut Call<'_>, key: &[u8]) -> Outcome<Option<Entry>> {
-    call.server.claim(|server| server.keys.get(key).map_or(0, |entry| size_of_value(entry.view())))?;
-    Ok(call.server.keys.get(key).cloned())
+    call.db.claim(|db| db.keys.get(key).map_or(0, |entry| size_of_value(entry.view())))?;
+    Ok(call.db.keys.get(key).cloned())
 }
 
 /// Copies an entry to another key.
 fn put_copy(call: &mut Call<'_>, key: &[u8], from: &Entry) {
-    call.server.keys.replace(key, |entry| copy(entry, from));
+    call.db.keys.replace(key, |entry| copy(entry, from));
     // Clients can only wait for lists and sorted sets.
     if from.view().sorted().is_some() || from.view().list().is_some() {
-        call.server.grown(key);
+        call.db.grown(key);
     }
 }
 
@@ -153,7 +148,7 @@ fn copy_(call: &mut Call<'_>) -> Outcome {
     }
     let entry = clone_entry(call, from)?;
     // The target must not exist, unless the client replaces it.
-    let entry = entry.filter(|_| replaces || !call.server.keys.has(to));
+    let entry = entry.filter(|_| replaces || !call.db.keys.has(to));
     if let Some(entry) = &entry {
         put_copy(call, to, entry);
         call.notify(b'g', "copy_to", to);
@@ -167,8 +162,8 @@ fn flush(call: &mut Call<'_>) -> Outcome {
     if call.args.len() > 2 || call.args.len() == 2 && !["sync", "async"].contains(&call.word(1).as_str()) {
         return Err(SYNTAX.into());
     }
-    if !call.flush_slowly() {
-        call.server.keys.clear(call.shards());
+    if !call.flush_lazily() {
+        call.db.keys.clear(call.shards());
         call.reply.ok();
     }
     Ok(())
@@ -183,7 +178,7 @@ fn object(call: &mut Call<'_>) -> Outcome {
         return no_subcommand(call);
     };
     // Redis answers so for a missing key.
-    let Some(entry) = call.server.keys.get(key) else {
+    let Some(entry) = call.db.keys.get(key) else {
         call.reply.null();
         return Ok(());
     };
@@ -209,7 +204,7 @@ fn encoding(call: &Call<'_>, entry: &Entry) -> &'static str {
     let is_within = |kind: &str, len: usize, longest: usize| {
         let limit = |name: &str, default| {
             let name = format!("{kind}-max-listpack-{name}");
-            let value = call.server.settings.get(name.as_str()).and_then(|value| value.parse().ok());
+            let value = call.db.settings.get(name.as_str()).and_then(|value| value.parse().ok());
             value.unwrap_or(default)
         };
         len <= limit("entries", 128_usize) && longest <= limit("value", 64)
@@ -224,7 +219,7 @@ fn encoding(call: &Call<'_>, entry: &Entry) -> &'static str {
         };
     }
     if let Some(set) = view.set() {
-        let most = call.server.settings.get("set-max-intset-entries").and_then(|most| most.parse().ok());
+        let most = call.db.settings.get("set-max-intset-entries").and_then(|most| most.parse().ok());
         let are_whole = set.iter().all(|member| crate::keyspace::entry::decimal::integer(member).is_some());
         return if are_whole && set.len() <= most.unwrap_or(512) { "intset" } else { "hashtable" };
     }

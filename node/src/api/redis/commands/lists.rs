@@ -6,7 +6,7 @@ use core::ops::Range;
 use rejoin::{Edit, Keyed, LwwRegister};
 
 use super::{Call, Command, ONE, Outcome, SYNTAX, TWO, numbered_keys, positive, range, read, whole, write};
-use crate::keyspace::entry::{Blob, Place};
+use crate::keyspace::entry::{Blob, ListPosition};
 
 pub(super) const COMMANDS: &[Command] = &[
     write("lpush", -3, ONE, |call| push(call, End::Left, false)),
@@ -42,7 +42,7 @@ pub(super) const COMMANDS: &[Command] = &[
     write("blmpop", -5, super::COUNTED_AFTER_TIMEOUT, |call| pop_from_any(call, 2)),
 ];
 
-type Items = Keyed<Place, LwwRegister<Blob>>;
+type Items = Keyed<ListPosition, LwwRegister<Blob>>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
@@ -67,8 +67,8 @@ fn ends(call: &Call<'_>) -> Outcome<[End; 2]> {
 fn add(items: &mut Edit<'_, Items>, end: End, item: &[u8]) {
     // The new place is beyond the end, so the other items keep their places.
     let place = match end {
-        End::Left => Place::between(None, items.iter().next().map(|(place, _)| place)),
-        End::Right => Place::between(items.iter().next_back().map(|(place, _)| place), None),
+        End::Left => ListPosition::between(None, items.iter().next().map(|(place, _)| place)),
+        End::Right => ListPosition::between(items.iter().next_back().map(|(place, _)| place), None),
     };
     items.entry(place).set(item.into());
 }
@@ -79,13 +79,13 @@ fn item(register: &LwwRegister<Blob>) -> &[u8] {
 
 fn push(call: &mut Call<'_>, end: End, only_old: bool) -> Outcome {
     let (key, items) = (call.args[1], &call.args[2..]);
-    let is_there = call.server.keys.list(key)?.is_some();
+    let is_there = call.db.keys.list(key)?.is_some();
     // `LPUSHX` and `RPUSHX` only push to existing lists.
     if !is_there && only_old {
         call.reply.number(0);
         return Ok(());
     }
-    let len = call.server.keys.update(key, |entry| {
+    let len = call.db.keys.update(key, |entry| {
         entry.more.edit(|more| {
             items.iter().for_each(|item| add(&mut more.list, end, item));
             more.list.len()
@@ -93,7 +93,7 @@ fn push(call: &mut Call<'_>, end: End, only_old: bool) -> Outcome {
     });
     call.notify(b'l', if end == End::Left { "lpush" } else { "rpush" }, key);
     // Other clients may be waiting for an item of this list.
-    call.server.grown(key);
+    call.db.grown(key);
     call.reply.number(len);
     Ok(())
 }
@@ -101,7 +101,7 @@ fn push(call: &mut Call<'_>, end: End, only_old: bool) -> Outcome {
 /// Removes up to `count` items from an end. Returns them.
 fn take(call: &mut Call<'_>, key: &[u8], end: End, count: usize) -> Vec<Blob> {
     let mut taken = Vec::new();
-    call.server.keys.update(key, |entry| {
+    call.db.keys.update(key, |entry| {
         entry.more.edit(|more| {
             while taken.len() < count {
                 let next =
@@ -128,7 +128,7 @@ fn pop(call: &mut Call<'_>, end: End) -> Outcome {
         _ => return Err(super::wrong_number(&call.word(0))),
     };
     // As in Redis, a client that gave a count gets a missing list, and not a missing text.
-    if call.server.keys.list(key)?.is_none() {
+    if call.db.keys.list(key)?.is_none() {
         if count.is_some() {
             call.reply.no_list()
         } else {
@@ -145,14 +145,14 @@ fn pop(call: &mut Call<'_>, end: End) -> Outcome {
 }
 
 fn len(call: &mut Call<'_>) -> Outcome {
-    let len = call.server.keys.list(call.args[1])?.map_or(0, Keyed::len);
+    let len = call.db.keys.list(call.args[1])?.map_or(0, Keyed::len);
     call.reply.number(len);
     Ok(())
 }
 
 fn get_range(call: &mut Call<'_>) -> Outcome {
     let (start, end) = (whole(call.args[2])?, whole(call.args[3])?);
-    let items = call.server.keys.list(call.args[1])?;
+    let items = call.db.keys.list(call.args[1])?;
     let range = items.and_then(|items| range(start, end, items.len())).unwrap_or(0..0);
     call.reply.list(range.len());
     let wanted = items.into_iter().flat_map(Keyed::iter).skip(range.start).take(range.len());
@@ -161,7 +161,7 @@ fn get_range(call: &mut Call<'_>) -> Outcome {
 }
 
 /// Returns the place of the item with an index. A negative index counts from the end.
-fn find(items: &Items, index: i64) -> Option<&Place> {
+fn find(items: &Items, index: i64) -> Option<&ListPosition> {
     let found = match usize::try_from(index) {
         Ok(index) => items.iter().nth(index),
         // -1 is the last item. The addition comes first, since the least number cannot be negated.
@@ -172,7 +172,7 @@ fn find(items: &Items, index: i64) -> Option<&Place> {
 
 fn get(call: &mut Call<'_>) -> Outcome {
     let index = whole(call.args[2])?;
-    let items = call.server.keys.list(call.args[1])?;
+    let items = call.db.keys.list(call.args[1])?;
     let found = items.and_then(|items| items.get(find(items, index)?));
     call.reply.maybe(found.map(item));
     Ok(())
@@ -180,9 +180,9 @@ fn get(call: &mut Call<'_>) -> Outcome {
 
 fn set(call: &mut Call<'_>) -> Outcome {
     let (key, index, new) = (call.args[1], whole(call.args[2])?, call.args[3]);
-    let items = call.server.keys.list(key)?.ok_or(super::NO_KEY)?;
+    let items = call.db.keys.list(key)?.ok_or(super::NO_KEY)?;
     let place = find(items, index).cloned().ok_or("ERR index out of range")?;
-    call.server.keys.update(key, |entry| entry.more.edit(|more| more.list.entry(place).set(new.into())));
+    call.db.keys.update(key, |entry| entry.more.edit(|more| more.list.entry(place).set(new.into())));
     call.notify(b'l', "lset", key);
     call.reply.ok();
     Ok(())
@@ -196,7 +196,7 @@ fn insert(call: &mut Call<'_>) -> Outcome {
         _ => return Err(SYNTAX.into()),
     };
     // As in Redis, 0 stands for a missing list, and -1 for a missing pivot.
-    let Some(items) = call.server.keys.list(key)? else {
+    let Some(items) = call.db.keys.list(key)? else {
         call.reply.number(0);
         return Ok(());
     };
@@ -206,11 +206,17 @@ fn insert(call: &mut Call<'_>) -> Outcome {
     };
     // The new place is between the pivot and its neighbour.
     let place = if is_before {
-        Place::between(items.range::<Place>(..place).next_back().map(|(place, _)| place), Some(place))
+        ListPosition::between(
+            items.range::<ListPosition>(..place).next_back().map(|(place, _)| place),
+            Some(place),
+        )
     } else {
-        Place::between(Some(place), items.range::<Place>(place..).nth(1).map(|(place, _)| place))
+        ListPosition::between(
+            Some(place),
+            items.range::<ListPosition>(place..).nth(1).map(|(place, _)| place),
+        )
     };
-    let len = call.server.keys.update(key, |entry| {
+    let len = call.db.keys.update(key, |entry| {
         entry.more.edit(|more| {
             more.list.entry(place).set(new.into());
             more.list.len()
@@ -222,8 +228,8 @@ fn insert(call: &mut Call<'_>) -> Outcome {
 }
 
 /// Removes the items at some places.
-fn remove_all(call: &mut Call<'_>, key: &[u8], places: &[Place], event: &'static str) {
-    call.server.keys.update(key, |entry| {
+fn remove_all(call: &mut Call<'_>, key: &[u8], places: &[ListPosition], event: &'static str) {
+    call.db.keys.update(key, |entry| {
         entry.more.edit(|more| places.iter().for_each(|place| _ = more.list.remove(place)));
     });
     call.notify(b'l', event, key);
@@ -235,13 +241,13 @@ fn remove(call: &mut Call<'_>) -> Outcome {
     // As in Redis, a count of 0 removes all matching items.
     let most =
         if count == 0 { usize::MAX } else { usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX) };
-    let Some(items) = call.server.keys.list(key)? else {
+    let Some(items) = call.db.keys.list(key)? else {
         call.reply.number(0);
         return Ok(());
     };
-    let is_wanted = |(_, register): &(&Place, &LwwRegister<Blob>)| item(register) == wanted;
+    let is_wanted = |(_, register): &(&ListPosition, &LwwRegister<Blob>)| item(register) == wanted;
     // A negative count removes the last matching items.
-    let places: Vec<Place> = if count < 0 {
+    let places: Vec<ListPosition> = if count < 0 {
         items.iter().rev().filter(is_wanted).take(most).map(|(place, _)| place.clone()).collect()
     } else {
         items.iter().filter(is_wanted).take(most).map(|(place, _)| place.clone()).collect()
@@ -255,10 +261,10 @@ fn remove(call: &mut Call<'_>) -> Outcome {
 
 fn trim(call: &mut Call<'_>) -> Outcome {
     let (key, start, end) = (call.args[1], whole(call.args[2])?, whole(call.args[3])?);
-    if let Some(items) = call.server.keys.list(key)? {
+    if let Some(items) = call.db.keys.list(key)? {
         let stays: Range<usize> = range(start, end, items.len()).unwrap_or(0..0);
         let gone = (0..).zip(items.iter()).filter(|(at, _)| !stays.contains(at));
-        let places: Vec<Place> = gone.map(|(_, (place, _))| place.clone()).collect();
+        let places: Vec<ListPosition> = gone.map(|(_, (place, _))| place.clone()).collect();
         // As in Redis, the event is published even if all items stay.
         remove_all(call, key, &places, "ltrim");
     }
@@ -287,7 +293,7 @@ fn position(call: &mut Call<'_>) -> Outcome {
             _ => return Err(SYNTAX.into()),
         }
     }
-    let items = call.server.keys.list(key)?;
+    let items = call.db.keys.list(key)?;
     let len = items.map_or(0, Keyed::len);
     // As in Redis, 0 means that there is no limit, both for `MAXLEN` and for `COUNT`.
     let most = if most == 0 { usize::MAX } else { most };
@@ -319,7 +325,7 @@ fn position(call: &mut Call<'_>) -> Outcome {
 
 fn move_(call: &mut Call<'_>, [from_end, to_end]: [End; 2], until: Option<u64>) -> Outcome {
     let (from, to) = (call.args[1], call.args[2]);
-    if call.server.keys.list(from)?.is_none() {
+    if call.db.keys.list(from)?.is_none() {
         match until {
             Some(until) => call.wait(&[from], until),
             // Without a timeout, the command must not wait.
@@ -328,8 +334,8 @@ fn move_(call: &mut Call<'_>, [from_end, to_end]: [End; 2], until: Option<u64>) 
         return Ok(());
     }
     // The item must not be taken if the other key cannot hold it.
-    call.server.keys.list(to)?;
-    let only = call.server.keys.list(from)?.filter(|items| items.len() == 1 && from == to);
+    call.db.keys.list(to)?;
+    let only = call.db.keys.list(from)?.filter(|items| items.len() == 1 && from == to);
     if let Some((_, register)) = only.and_then(|items| items.iter().next()) {
         // Taking out the only item would remove the key, and its expiry.
         let item = item(register).to_vec();
@@ -338,15 +344,15 @@ fn move_(call: &mut Call<'_>, [from_end, to_end]: [End; 2], until: Option<u64>) 
         call.reply.bulk(&item);
         return Ok(());
     }
-    call.server.claim(|server| {
-        let mut items = server.keys.list(from).ok().flatten().into_iter().flat_map(|items| items.iter());
+    call.db.claim(|db| {
+        let mut items = db.keys.list(from).ok().flatten().into_iter().flat_map(|items| items.iter());
         let next = if from_end == End::Left { items.next() } else { items.next_back() };
         next.map_or(0, |(_, register)| item(register).len())
     })?;
     let Some(item) = take(call, from, from_end, 1).pop() else { return Ok(()) };
-    call.server.keys.update(to, |entry| entry.more.edit(|more| add(&mut more.list, to_end, &item)));
+    call.db.keys.update(to, |entry| entry.more.edit(|more| add(&mut more.list, to_end, &item)));
     call.notify(b'l', if to_end == End::Left { "lpush" } else { "rpush" }, to);
-    call.server.grown(to);
+    call.db.grown(to);
     call.reply.bulk(&item);
     Ok(())
 }
@@ -355,7 +361,7 @@ fn pop_or_wait(call: &mut Call<'_>, end: End) -> Outcome {
     let args = call.args;
     let (until, keys) = (call.timeout(args[args.len() - 1])?, &args[1..args.len() - 1]);
     for key in keys {
-        if call.server.keys.list(key)?.is_some()
+        if call.db.keys.list(key)?.is_some()
             && let Some(item) = take(call, key, end, 1).first()
         {
             call.reply.list(2);
@@ -383,7 +389,7 @@ fn pop_from_any(call: &mut Call<'_>, at: usize) -> Outcome {
         _ => return Err(SYNTAX.into()),
     };
     for key in keys {
-        if call.server.keys.list(key)?.is_some() {
+        if call.db.keys.list(key)?.is_some() {
             let taken = take(call, key, end, count);
             call.reply.list(2);
             call.reply.bulk(key);
@@ -406,10 +412,10 @@ impl Call<'_> {
             self.delete(key);
             return;
         }
-        self.server.keys.replace(key, |entry| {
+        self.db.keys.replace(key, |entry| {
             entry.more.edit(|more| items.iter().for_each(|item| add(&mut more.list, End::Right, item)));
         });
         self.notify(b'l', event, key);
-        self.server.grown(key);
+        self.db.grown(key);
     }
 }

@@ -4,7 +4,7 @@
 
 use super::{Call, Command, NOT_INTEGER, ONE, Outcome, real, whole, write};
 use crate::keyspace::WRONG_TYPE;
-use crate::keyspace::entry::{Kind, NEVER, Text, View, add, set};
+use crate::keyspace::entry::{Kind, NEVER, StringValue, View, add, set};
 
 pub(super) const COMMANDS: &[Command] = &[
     write("incr", 2, ONE, |call| add_whole(call, 1)),
@@ -32,12 +32,12 @@ fn add_whole(call: &mut Call<'_>, more: i64) -> Outcome {
     }
     let old = old.map_or(Some(0), View::whole).ok_or(NOT_INTEGER)?;
     let sum = old.checked_add(more).ok_or(OVERFLOW)?;
-    call.server.keys.update(key, |entry| {
+    call.db.keys.update(key, |entry| {
         if more != 0 {
             entry.more.edit(|parts| add(&mut parts.added, more, 0.0));
         // Adding 0 creates no event, but the command must create the key.
         } else if is_new {
-            set(entry, Text::new(&b"0"[..], NEVER));
+            set(entry, StringValue::new(&b"0"[..], NEVER));
         }
     });
     call.notify(b'$', "incrby", key);
@@ -47,23 +47,23 @@ fn add_whole(call: &mut Call<'_>, more: i64) -> Outcome {
 
 fn add_real(call: &mut Call<'_>) -> Outcome {
     let key = call.args[1];
-    let old = call.server.keys.text(key)?;
+    let old = call.db.keys.text(key)?;
     let (is_new, old) = (old.is_none(), old.as_deref().map_or(Ok(0.0), real)?);
     let more = real(call.args[2])?;
     if !(old + more).is_finite() {
         return Err(NOT_FINITE.into());
     }
-    call.server.keys.update(key, |entry| {
+    call.db.keys.update(key, |entry| {
         if more != 0.0 {
             entry.more.edit(|parts| add(&mut parts.added, 0, more));
         // As above.
         } else if is_new {
-            set(entry, Text::new(&b"0"[..], NEVER));
+            set(entry, StringValue::new(&b"0"[..], NEVER));
         }
     });
     call.notify(b'$', "incrbyfloat", key);
     // The stored sum is exact, while `old + more` may be rounded.
-    let sum = call.server.keys.text(key)?;
+    let sum = call.db.keys.text(key)?;
     call.reply.maybe(sum.as_deref());
     Ok(())
 }

@@ -32,13 +32,13 @@ fn monitor(call: &mut Call<'_>) -> Outcome {
     if call.session.is_in_transaction {
         return Err("ERR MONITOR isn't allowed in a transaction".into());
     }
-    call.server.channels.monitors.insert(call.session.slot);
+    call.db.channels.monitors.insert(call.session.slot);
     call.reply.ok();
     Ok(())
 }
 
 fn slowlog(call: &mut Call<'_>) -> Outcome {
-    let log = &mut call.server.slow;
+    let log = &mut call.db.slow;
     match (&*call.args[1].to_ascii_lowercase(), &call.args[2..]) {
         (b"len", []) => call.reply.number(log.entries.len()),
         (b"reset", []) => {
@@ -73,13 +73,13 @@ impl Call<'_> {
     /// Records a request that was carried out, for `SLOWLOG` and for the clients that monitor.
     pub(super) fn observe(&mut self, command: &Command) {
         // Reading the clock takes 4 % of the time of such a request.
-        let is_quick = self.server.slow.is_coarse() && self.is_quick(command);
+        let is_quick = self.db.slow.is_coarse() && self.is_quick(command);
         // The clock is read for every request that is not quick.
-        if !is_quick && let Some(took) = self.server.slow.end() {
+        if !is_quick && let Some(took) = self.db.slow.end() {
             let client = [self.session.address.clone(), self.session.name.clone()];
-            self.server.slow.add(took, &without_secrets(command, self.args), client);
+            self.db.slow.add(took, &without_secrets(command, self.args), client);
         }
-        if !self.server.channels.monitors.is_empty() && !HIDDEN.contains(&command.name) {
+        if !self.db.channels.monitors.is_empty() && !HIDDEN.contains(&command.name) {
             self.show(command);
         }
     }
@@ -103,7 +103,7 @@ impl Call<'_> {
             quote(argument, &mut line);
         }
         line.extend(b"\r\n");
-        for slot in &self.server.channels.monitors {
+        for slot in &self.db.channels.monitors {
             // The client of the request is taken out of the list, so its reply comes separately.
             let is_own = *slot == self.session.slot;
             let reply = if is_own { Some(&mut *self.reply) } else { self.others.reply(*slot) };

@@ -6,7 +6,7 @@ use super::{Call, Command, Kind, NONE, Outcome, matches, no_subcommand, other};
 use crate::api::redis::client::{Clients, Session};
 use crate::api::redis::reply::Reply;
 use crate::db::budget::{FREE_BYTES, size_of_all};
-use crate::db::{Channels, Message, Server};
+use crate::db::{Channels, Db, Message};
 use crate::keyspace::entry::Blob;
 
 const fn control(name: &'static str, arity: i32, run: fn(&mut Call<'_>) -> Outcome) -> Command {
@@ -61,11 +61,11 @@ fn subscribe(call: &mut Call<'_>, way: &Way) -> Outcome {
     // A full node still accepts ordinary subscriptions.
     let size = size_of_all(call.args);
     if size > FREE_BYTES {
-        call.server.claim(|_| size)?;
+        call.db.claim(|_| size)?;
     }
     for channel in &call.args[1..] {
         (way.own)(call.session).insert((*channel).into());
-        let subscribers = (way.all)(&mut call.server.channels).entry((*channel).into()).or_default();
+        let subscribers = (way.all)(&mut call.db.channels).entry((*channel).into()).or_default();
         subscribers.insert(call.session.slot);
         confirm(call, way.words[0], Some(channel), way);
     }
@@ -90,7 +90,7 @@ fn unsubscribe(call: &mut Call<'_>, way: &Way) -> Outcome {
     }
     for channel in &named {
         (way.own)(call.session).remove(channel);
-        leave((way.all)(&mut call.server.channels), channel, call.session.slot);
+        leave((way.all)(&mut call.db.channels), channel, call.session.slot);
         confirm(call, way.words[1], Some(channel), way);
     }
     Ok(())
@@ -109,9 +109,9 @@ fn leave(all: &mut BTreeMap<Blob, BTreeSet<usize>>, channel: &Blob, slot: usize)
 fn publish(call: &mut Call<'_>, is_shard: bool) -> Outcome {
     let message = Message { channel: call.args[1].into(), text: call.args[2].into(), is_shard };
     // The clients of other nodes cannot be counted without asking these.
-    call.reply.number(call.server.channels.receivers(&message).count());
-    call.server.tell_peers(&message);
-    call.server.channels.messages.push_back(message);
+    call.reply.number(call.db.channels.receivers(&message).count());
+    call.db.broadcast(&message);
+    call.db.channels.messages.push_back(message);
     Ok(())
 }
 
@@ -130,7 +130,7 @@ impl Channels {
     }
 }
 
-impl Server {
+impl Db {
     /// Delivers published messages to the client whose request is being carried out, and to the
     /// others.
     pub(in crate::api::redis) fn deliver(
@@ -140,7 +140,7 @@ impl Server {
         reply: &mut Reply,
     ) {
         // The creation of keys is published here, since it is known only after a command.
-        if self.keys.tells_new {
+        if self.keys.notifies_new_keys {
             for key in std::mem::take(&mut self.keys.new) {
                 self.notify(b'n', "new", &key);
             }
@@ -180,7 +180,7 @@ impl Server {
 }
 
 fn pubsub(call: &mut Call<'_>) -> Outcome {
-    let channels = &call.server.channels;
+    let channels = &call.db.channels;
     match (call.word(1).as_str(), &call.args[2..]) {
         (what @ ("channels" | "shardchannels"), patterns @ ([] | [_])) => {
             let all = if what == "channels" { &channels.exact } else { &channels.shards };

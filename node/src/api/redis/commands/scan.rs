@@ -8,7 +8,7 @@
 use rejoin::{Keyed, Newtype};
 
 use super::{Call, Command, NONE, ONE, Outcome, SYNTAX, matches, positive, read};
-use crate::cluster::quorum::Level;
+use crate::cluster::quorum::Consistency;
 use crate::keyspace::entry::decimal::text_of;
 use crate::keyspace::entry::{Blob, Kind};
 use crate::keyspace::sharding::Sharding;
@@ -18,20 +18,19 @@ pub(super) const COMMANDS: &[Command] = &[
     read("scan", -2, NONE, scan),
     read("sscan", -3, ONE, |call| {
         scan_members(call, |call, page| {
-            let set = call.server.keys.set(call.args[1])?.map(Newtype::inner);
+            let set = call.db.keys.set(call.args[1])?.map(Newtype::inner);
             Ok(page.of(set, |_, _| None))
         })
     }),
     read("hscan", -3, ONE, |call| {
         scan_members(call, |call, page| {
-            Ok(page.of(call.server.keys.hash(call.args[1])?, |_, field| Some(field.read().into_owned())))
+            Ok(page.of(call.db.keys.hash(call.args[1])?, |_, field| Some(field.read().into_owned())))
         })
     }),
     read("zscan", -3, ONE, |call| {
         scan_members(call, |call, page| {
-            Ok(page.of(call.server.keys.sorted(call.args[1])?, |_, field| {
-                Some(text_of(field.score()).into_bytes())
-            }))
+            Ok(page
+                .of(call.db.keys.sorted(call.args[1])?, |_, field| Some(text_of(field.score()).into_bytes())))
         })
     }),
 ];
@@ -105,16 +104,16 @@ pub(in crate::api::redis) fn shard_of_cursor(sharding: Sharding, cursor: &[u8]) 
 
 fn scan(call: &mut Call<'_>) -> Outcome {
     let (cursor, page) = (cursor(call, 1)?, Page::read(call, 2)?);
-    let shards = call.server.keys.all.len() as u64;
-    let last = call.server.cursors.find(cursor / shards).cloned();
+    let shards = call.db.keys.all.len() as u64;
+    let last = call.db.cursors.find(cursor / shards).cloned();
     let mut next: Option<Position> = Some(((cursor % shards) as usize, last));
     let (mut found, mut seen) = (Vec::new(), 0);
     // Only the first shard was opened for this request, and only about it were other nodes asked.
     let is_ready = |shard: usize| {
-        shard as u64 == cursor % shards || call.session.level == Level::One && call.server.has_open(shard)
+        shard as u64 == cursor % shards || call.session.level == Consistency::One && call.db.has_open(shard)
     };
     while let Some(place) = next.take_if(|(shard, _)| seen < page.most && is_ready(*shard)) {
-        let (keys, more) = call.server.keys.page(place, page.most - seen);
+        let (keys, more) = call.db.keys.page(place, page.most - seen);
         seen += keys.len();
         found.extend(keys.into_iter().filter(|key| page.wants(key)).cloned());
         next = more;
@@ -126,9 +125,8 @@ fn scan(call: &mut Call<'_>) -> Outcome {
         found.retain(is_wanted);
     }
     // At the beginning of a shard there is no last key, and 0 stands for its number.
-    let cursor = next.map_or(0, |(shard, last)| {
-        last.map_or(0, |last| call.server.cursors.keep(last)) * shards + shard as u64
-    });
+    let cursor = next
+        .map_or(0, |(shard, last)| last.map_or(0, |last| call.db.cursors.keep(last)) * shards + shard as u64);
     call.reply.list(2);
     call.reply.bulk(cursor.to_string().as_bytes());
     call.reply.list(found.len());
@@ -138,9 +136,9 @@ fn scan(call: &mut Call<'_>) -> Outcome {
 
 fn scan_members(call: &mut Call<'_>, find: fn(&Call<'_>, &Page<'_>) -> Outcome<Found>) -> Outcome {
     let (cursor, mut page) = (cursor(call, 2)?, Page::read(call, 3)?);
-    page.last = call.server.cursors.find(cursor).cloned();
+    page.last = call.db.cursors.find(cursor).cloned();
     let (found, last) = find(call, &page)?;
-    let cursor = last.map_or(0, |last| call.server.cursors.keep(last));
+    let cursor = last.map_or(0, |last| call.db.cursors.keep(last));
     call.reply.list(2);
     call.reply.bulk(cursor.to_string().as_bytes());
     call.reply.list(found.iter().map(|(_, value)| 1 + usize::from(value.is_some())).sum());

@@ -31,10 +31,10 @@ pub(super) const COMMANDS: &[Command] = &[
 
 fn add(call: &mut Call<'_>) -> Outcome {
     let (key, members) = (call.args[1], &call.args[2..]);
-    call.server.keys.set(key)?;
+    call.db.keys.set(key)?;
     // Members that are already present are added again. Otherwise a concurrent removal on another
     // node would remove them.
-    let new = call.server.keys.update(key, |entry| {
+    let new = call.db.keys.update(key, |entry| {
         entry.more.edit(|more| {
             let before = more.set.len();
             more.set.extend(members.iter().map(|member| Blob::from(*member)));
@@ -50,7 +50,7 @@ fn add(call: &mut Call<'_>) -> Outcome {
 
 /// Removes members. Returns how many of them were in the set.
 fn take(call: &mut Call<'_>, key: &[u8], members: &[&[u8]], event: &'static str) -> usize {
-    let count = call.server.keys.update(key, |entry| {
+    let count = call.db.keys.update(key, |entry| {
         entry.more.edit(|more| members.iter().filter(|member| more.set.remove(**member)).count())
     });
     if count > 0 {
@@ -62,40 +62,40 @@ fn take(call: &mut Call<'_>, key: &[u8], members: &[&[u8]], event: &'static str)
 
 fn remove(call: &mut Call<'_>) -> Outcome {
     let args = call.args;
-    let is_there = call.server.keys.set(args[1])?.is_some();
+    let is_there = call.db.keys.set(args[1])?.is_some();
     let count = if is_there { take(call, args[1], &args[2..], "srem") } else { 0 };
     call.reply.number(count);
     Ok(())
 }
 
 fn len(call: &mut Call<'_>) -> Outcome {
-    let len = call.server.keys.set(call.args[1])?.map_or(0, OrSet::len);
+    let len = call.db.keys.set(call.args[1])?.map_or(0, OrSet::len);
     call.reply.number(len);
     Ok(())
 }
 
 fn contains(call: &mut Call<'_>) -> Outcome {
-    let set = call.server.keys.set(call.args[1])?;
+    let set = call.db.keys.set(call.args[1])?;
     call.reply.flag(set.is_some_and(|set| set.contains(call.args[2])));
     Ok(())
 }
 
 fn contains_each(call: &mut Call<'_>) -> Outcome {
-    let set = call.server.keys.set(call.args[1])?;
+    let set = call.db.keys.set(call.args[1])?;
     call.reply.list(call.args.len() - 2);
     call.args[2..].iter().for_each(|member| call.reply.flag(set.is_some_and(|set| set.contains(*member))));
     Ok(())
 }
 
 fn members(call: &mut Call<'_>) -> Outcome {
-    let set = call.server.keys.set(call.args[1])?;
+    let set = call.db.keys.set(call.args[1])?;
     call.reply.set(set.map_or(0, OrSet::len));
     set.into_iter().flat_map(OrSet::iter).for_each(|member| call.reply.bulk(member));
     Ok(())
 }
 
 fn any(call: &mut Call<'_>) -> Outcome {
-    let set = call.server.keys.set(call.args[1]);
+    let set = call.db.keys.set(call.args[1]);
     match call.args[2..] {
         [] => {
             let found = set?.and_then(|set| random(set.inner()));
@@ -122,7 +122,7 @@ fn pop(call: &mut Call<'_>) -> Outcome {
         [count] => Some(positive(count)?),
         _ => return Err(SYNTAX.into()),
     };
-    let set = call.server.keys.set(key)?;
+    let set = call.db.keys.set(key)?;
     let wanted = i64::try_from(count.unwrap_or(1)).unwrap_or(i64::MAX);
     let found: Vec<Blob> = set.map_or_else(Vec::new, |set| {
         some(set.inner(), wanted).into_iter().map(|(member, _)| member.clone()).collect()
@@ -143,10 +143,10 @@ fn pop(call: &mut Call<'_>) -> Outcome {
 fn move_(call: &mut Call<'_>) -> Outcome {
     let (from, to, member) = (call.args[1], call.args[2], call.args[3]);
     // The types of both keys are checked before anything changes.
-    let is_there = call.server.keys.set(from)?.map(|set| set.contains(member));
+    let is_there = call.db.keys.set(from)?.map(|set| set.contains(member));
     // As in Redis, the other key may have any type if the first one is missing.
     if is_there.is_some() {
-        call.server.keys.set(to)?;
+        call.db.keys.set(to)?;
     }
     let is_there = is_there == Some(true);
     // As in Redis, a move within one set changes nothing.
@@ -154,7 +154,7 @@ fn move_(call: &mut Call<'_>) -> Outcome {
         take(call, from, &[member], "srem");
         // A member that is already present is added again, as SADD does.
         let is_new =
-            call.server.keys.update(to, |entry| entry.more.edit(|more| more.set.insert(Blob::from(member))));
+            call.db.keys.update(to, |entry| entry.more.edit(|more| more.set.insert(Blob::from(member))));
         if is_new {
             call.notify(b's', "sadd", to);
         }
@@ -176,7 +176,7 @@ fn combined(call: &Call<'_>, keys: &[&[u8]], how: Combined, most: usize) -> Outc
     let mut seen = BTreeSet::new();
     let keys = keys.iter().enumerate().filter(|(at, key)| *at == 0 || seen.insert(**key));
     let sets: Vec<Option<&OrSet<Blob>>> =
-        keys.map(|(_, key)| call.server.keys.set(key)).collect::<Result<_, _>>()?;
+        keys.map(|(_, key)| call.db.keys.set(key)).collect::<Result<_, _>>()?;
     Ok(match how {
         Combined::Union => {
             let all: BTreeSet<&Blob> = sets.into_iter().flatten().flat_map(OrSet::iter).collect();
@@ -214,8 +214,8 @@ fn store(call: &mut Call<'_>, how: Combined, event: &'static str) -> Outcome {
     if found.is_empty() {
         call.delete(key);
     } else {
-        call.server.claim(|_| size_of_all(&found))?;
-        call.server.keys.replace(key, |entry| entry.more.edit(|more| more.set.extend(found)));
+        call.db.claim(|_| size_of_all(&found))?;
+        call.db.keys.replace(key, |entry| entry.more.edit(|more| more.set.extend(found)));
         call.notify(b's', event, key);
     }
     call.reply.number(len);

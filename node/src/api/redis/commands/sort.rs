@@ -78,10 +78,10 @@ fn look_up<'a>(call: &'a Call<'_>, pattern: &[u8], member: &'a [u8]) -> Option<C
     match arrow {
         Some(arrow) => {
             let key = [before, member, &after[..arrow]].concat();
-            let hash = call.server.keys.hash(&key).ok()??;
+            let hash = call.db.keys.hash(&key).ok()??;
             hash.get(&after[arrow + 2..]).map(Field::read)
         }
-        None => call.server.keys.text(&[before, member, after].concat()).ok()?,
+        None => call.db.keys.text(&[before, member, after].concat()).ok()?,
     }
 }
 
@@ -89,7 +89,7 @@ fn sort(call: &mut Call<'_>, may_store: bool) -> Outcome {
     let options = Options::read(call.args, may_store)?;
     let (rows, lease) = rows(call, call.args[1], &options)?;
     if let Some(to) = options.store {
-        call.server.claim(|_| lease.added())?;
+        call.db.claim(|_| lease.added())?;
         let items: Vec<Vec<u8>> = rows.into_iter().map(Option::unwrap_or_default).collect();
         call.put_list(to, &items, "sortstore");
         call.reply.number(items.len());
@@ -114,7 +114,7 @@ fn rows(call: &mut Call<'_>, key: &[u8], options: &Options<'_>) -> Outcome<(Vec<
     let is_sorted = options.by.is_none_or(|by| by.contains(&b'*'));
     let is_ranked = call.view(key).is_some_and(|view| view.sorted().is_some());
     let members: Vec<Blob> = if is_ranked {
-        let ranks = call.server.keys.ranks(key);
+        let ranks = call.db.keys.ranks(key);
         ranks.map_or_else(Vec::new, |ranks| {
             ranks.rows(0..ranks.len()).map(|(_, member)| member.clone()).collect()
         })
@@ -150,7 +150,7 @@ fn rows(call: &mut Call<'_>, key: &[u8], options: &Options<'_>) -> Outcome<(Vec<
             by_weight.then_with(|| members[*a].cmp(&members[*b]))
         });
     }
-    let is_list = matches!(call.server.keys.list(key), Ok(Some(_)));
+    let is_list = matches!(call.db.keys.list(key), Ok(Some(_)));
     // The members of a set that is not sorted have no order to reverse.
     if options.is_descending && (is_sorted || is_ranked || is_list) {
         order.reverse();

@@ -28,12 +28,12 @@ pub(super) const COMMANDS: &[Command] = &[
     read("zrank", 3, ONE, |call| rank(call, false)),
     read("zrevrank", 3, ONE, |call| rank(call, true)),
     read("zrandmember", -2, ONE, any),
-    read("zrange", -4, ONE, |call| ranges::range(call, ranges::Asked::Any)),
-    read("zrevrange", -4, ONE, |call| ranges::range(call, ranges::Asked::RanksBackwards)),
-    read("zrangebyscore", -4, ONE, |call| ranges::range(call, ranges::Asked::Scores)),
-    read("zrevrangebyscore", -4, ONE, |call| ranges::range(call, ranges::Asked::ScoresBackwards)),
-    read("zrangebylex", -4, ONE, |call| ranges::range(call, ranges::Asked::Names)),
-    read("zrevrangebylex", -4, ONE, |call| ranges::range(call, ranges::Asked::NamesBackwards)),
+    read("zrange", -4, ONE, |call| ranges::range(call, ranges::Variant::Any)),
+    read("zrevrange", -4, ONE, |call| ranges::range(call, ranges::Variant::RanksBackwards)),
+    read("zrangebyscore", -4, ONE, |call| ranges::range(call, ranges::Variant::Scores)),
+    read("zrevrangebyscore", -4, ONE, |call| ranges::range(call, ranges::Variant::ScoresBackwards)),
+    read("zrangebylex", -4, ONE, |call| ranges::range(call, ranges::Variant::Names)),
+    read("zrevrangebylex", -4, ONE, |call| ranges::range(call, ranges::Variant::NamesBackwards)),
     write("zrangestore", -5, super::TWO, ranges::store),
     read("zcount", 4, ONE, |call| ranges::count(call, ranges::By::Score)),
     read("zlexcount", 4, ONE, |call| ranges::count(call, ranges::By::Name)),
@@ -118,7 +118,7 @@ fn add(call: &mut Call<'_>) -> Outcome {
     if options.adds {
         return add_one(call, pairs[0], options);
     }
-    call.server.keys.sorted(key)?;
+    call.db.keys.sorted(key)?;
     let (new, changed) = put(call, key, &pairs, options);
     if new + changed > 0 {
         call.notify(b'z', "zadd", key);
@@ -129,8 +129,8 @@ fn add(call: &mut Call<'_>) -> Outcome {
 
 /// Sets the scores of members. Returns how many members are new, and how many have another score.
 fn put(call: &mut Call<'_>, key: &[u8], pairs: &[(f64, &[u8])], options: Options) -> (usize, usize) {
-    let mut ranks = call.server.keys.take_ranks(key);
-    let counts = call.server.keys.update(key, |entry| {
+    let mut ranks = call.db.keys.take_ranks(key);
+    let counts = call.db.keys.update(key, |entry| {
         entry.more.edit(|more| {
             let (mut new, mut changed) = (0, 0);
             for (score, member) in pairs {
@@ -154,9 +154,9 @@ fn put(call: &mut Call<'_>, key: &[u8], pairs: &[(f64, &[u8])], options: Options
             (new, changed)
         })
     });
-    call.server.keys.put_ranks(key, ranks);
+    call.db.keys.put_ranks(key, ranks);
     if counts.0 > 0 {
-        call.server.grown(key);
+        call.db.grown(key);
     }
     counts
 }
@@ -164,7 +164,7 @@ fn put(call: &mut Call<'_>, key: &[u8], pairs: &[(f64, &[u8])], options: Options
 /// Adds to the score of a member. Concurrent additions on several nodes add up.
 fn add_one(call: &mut Call<'_>, (more, member): (f64, &[u8]), options: Options) -> Outcome {
     let key = call.args[1];
-    let old = call.server.keys.sorted(key)?.and_then(|members| members.get(member)).map(Field::score);
+    let old = call.db.keys.sorted(key)?.and_then(|members| members.get(member)).map(Field::score);
     let new = old.unwrap_or_default() + more;
     if new.is_nan() {
         return Err(NOT_A_NUMBER.into());
@@ -174,8 +174,8 @@ fn add_one(call: &mut Call<'_>, (more, member): (f64, &[u8]), options: Options) 
         call.reply.null();
         return Ok(());
     }
-    let mut ranks = call.server.keys.take_ranks(key);
-    let score = call.server.keys.update(key, |entry| {
+    let mut ranks = call.db.keys.take_ranks(key);
+    let score = call.db.keys.update(key, |entry| {
         entry.more.edit(|parts| {
             // Infinity cannot be added as an event of its own, so it replaces the score. Adding 0
             // creates no event.
@@ -192,9 +192,9 @@ fn add_one(call: &mut Call<'_>, (more, member): (f64, &[u8]), options: Options) 
         old.into_iter().for_each(|old| ranks.remove(&(Total::new(old), member.into())));
         ranks.insert((Total::new(score), member.into()));
     }
-    call.server.keys.put_ranks(key, ranks);
+    call.db.keys.put_ranks(key, ranks);
     if old.is_none() {
-        call.server.grown(key);
+        call.db.grown(key);
     }
     call.notify(b'z', "zincr", key);
     call.reply.float(score);
@@ -208,8 +208,8 @@ fn raise(call: &mut Call<'_>) -> Outcome {
 
 /// Removes members. Returns how many of them were in the set.
 fn take(call: &mut Call<'_>, key: &[u8], members: &[&[u8]], event: &'static str) -> usize {
-    let mut ranks = call.server.keys.take_ranks(key);
-    let count = call.server.keys.update(key, |entry| {
+    let mut ranks = call.db.keys.take_ranks(key);
+    let count = call.db.keys.update(key, |entry| {
         entry.more.edit(|more| {
             let mut count = 0;
             for member in members {
@@ -222,7 +222,7 @@ fn take(call: &mut Call<'_>, key: &[u8], members: &[&[u8]], event: &'static str)
         })
     });
     // A set without members does not exist, and has no ranks.
-    call.server.keys.put_ranks(key, ranks.filter(|ranks| ranks.len() > 0));
+    call.db.keys.put_ranks(key, ranks.filter(|ranks| ranks.len() > 0));
     if count > 0 {
         call.notify(b'z', event, key);
         call.note_end(key);
@@ -232,20 +232,20 @@ fn take(call: &mut Call<'_>, key: &[u8], members: &[&[u8]], event: &'static str)
 
 fn remove(call: &mut Call<'_>) -> Outcome {
     let args = call.args;
-    let is_there = call.server.keys.sorted(args[1])?.is_some();
+    let is_there = call.db.keys.sorted(args[1])?.is_some();
     let count = if is_there { take(call, args[1], &args[2..], "zrem") } else { 0 };
     call.reply.number(count);
     Ok(())
 }
 
 fn len(call: &mut Call<'_>) -> Outcome {
-    let len = call.server.keys.sorted(call.args[1])?.map_or(0, Keyed::len);
+    let len = call.db.keys.sorted(call.args[1])?.map_or(0, Keyed::len);
     call.reply.number(len);
     Ok(())
 }
 
 fn score(call: &mut Call<'_>) -> Outcome {
-    match call.server.keys.sorted(call.args[1])?.and_then(|members| members.get(call.args[2])) {
+    match call.db.keys.sorted(call.args[1])?.and_then(|members| members.get(call.args[2])) {
         Some(member) => call.reply.float(member.score()),
         None => call.reply.null(),
     }
@@ -253,7 +253,7 @@ fn score(call: &mut Call<'_>) -> Outcome {
 }
 
 fn scores(call: &mut Call<'_>) -> Outcome {
-    let members = call.server.keys.sorted(call.args[1])?;
+    let members = call.db.keys.sorted(call.args[1])?;
     call.reply.list(call.args.len() - 2);
     for member in &call.args[2..] {
         match members.and_then(|members| members.get(*member)) {
@@ -266,8 +266,8 @@ fn scores(call: &mut Call<'_>) -> Outcome {
 
 fn rank(call: &mut Call<'_>, is_backwards: bool) -> Outcome {
     let (key, member) = (call.args[1], call.args[2]);
-    let score = call.server.keys.sorted(key)?.and_then(|members| members.get(member)).map(Field::score);
-    let Some((score, ranks)) = score.zip(call.server.keys.ranks(key)) else {
+    let score = call.db.keys.sorted(key)?.and_then(|members| members.get(member)).map(Field::score);
+    let Some((score, ranks)) = score.zip(call.db.keys.ranks(key)) else {
         call.reply.null();
         return Ok(());
     };
@@ -279,7 +279,7 @@ fn rank(call: &mut Call<'_>, is_backwards: bool) -> Outcome {
 }
 
 fn any(call: &mut Call<'_>) -> Outcome {
-    let members = call.server.keys.sorted(call.args[1]);
+    let members = call.db.keys.sorted(call.args[1]);
     let Some(count) = call.args.get(2) else {
         call.reply.maybe(members?.and_then(random).map(|(member, _)| &**member));
         return Ok(());

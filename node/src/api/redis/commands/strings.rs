@@ -6,7 +6,7 @@ use super::{
 };
 use crate::db::budget::Lease;
 use crate::keyspace::WRONG_TYPE;
-use crate::keyspace::entry::{NEVER, Text, rewrite, set};
+use crate::keyspace::entry::{NEVER, StringValue, rewrite, set};
 
 pub(super) const COMMANDS: &[Command] = &[
     read("get", 2, ONE, get),
@@ -30,13 +30,13 @@ pub(super) const COMMANDS: &[Command] = &[
 ];
 
 /// The most bytes of a string.
-pub(super) const LONGEST: usize = 64 << 20;
+pub(super) const MAX_STRING_BYTES: usize = 64 << 20;
 const TOO_LONG: &str = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
 
 impl Call<'_> {
     /// Sets a string with its expiry, or [`NEVER`].
     pub(super) fn put(&mut self, key: &[u8], text: &[u8], until: u64) {
-        self.server.keys.write(key, |entry| set(entry, Text::new(text, until)));
+        self.db.keys.write(key, |entry| set(entry, StringValue::new(text, until)));
         self.notify(b'$', "set", key);
         if until != NEVER {
             self.notify(b'g', "expire", key);
@@ -45,28 +45,28 @@ impl Call<'_> {
 
     /// Returns a copy of a string that is to be changed, with zeros appended up to `len` bytes.
     pub(super) fn padded(&mut self, key: &[u8], len: usize) -> Outcome<Vec<u8>> {
-        let len = self.server.keys.text(key)?.map_or(0, |text| text.len()).max(len);
-        if len > LONGEST {
+        let len = self.db.keys.text(key)?.map_or(0, |text| text.len()).max(len);
+        if len > MAX_STRING_BYTES {
             return Err(TOO_LONG.into());
         }
-        self.server.claim(|_| len)?;
+        self.db.claim(|_| len)?;
         let mut text = Vec::with_capacity(len);
-        text.extend_from_slice(&self.server.keys.text(key)?.unwrap_or_default());
+        text.extend_from_slice(&self.db.keys.text(key)?.unwrap_or_default());
         text.resize(len, 0);
         Ok(text)
     }
 
     /// Replaces a string by one that was made from it. The expiry stays.
     pub(super) fn change(&mut self, key: &[u8], text: Vec<u8>, event: &'static str) {
-        self.server.keys.write(key, |entry| rewrite(entry, text));
+        self.db.keys.write(key, |entry| rewrite(entry, text));
         self.notify(b'$', event, key);
     }
 }
 
 fn get(call: &mut Call<'_>) -> Outcome {
-    let text = call.server.keys.text(call.args[1])?;
+    let text = call.db.keys.text(call.args[1])?;
     call.reply.maybe(text.as_deref());
-    let count = if text.is_some() { &mut call.server.stats.hits } else { &mut call.server.stats.misses };
+    let count = if text.is_some() { &mut call.db.stats.hits } else { &mut call.db.stats.misses };
     *count += 1;
     Ok(())
 }
@@ -128,7 +128,7 @@ fn set_(call: &mut Call<'_>) -> Outcome {
 }
 
 fn set_new(call: &mut Call<'_>) -> Outcome {
-    let is_new = !call.server.keys.has(call.args[1]);
+    let is_new = !call.db.keys.has(call.args[1]);
     if is_new {
         call.put(call.args[1], call.args[2], NEVER);
     }
@@ -144,14 +144,14 @@ fn set_for(call: &mut Call<'_>, unit: Unit) -> Outcome {
 }
 
 fn get_set(call: &mut Call<'_>) -> Outcome {
-    let old = call.server.keys.text(call.args[1])?.map(std::borrow::Cow::into_owned);
+    let old = call.db.keys.text(call.args[1])?.map(std::borrow::Cow::into_owned);
     call.put(call.args[1], call.args[2], NEVER);
     call.reply.maybe(old.as_deref());
     Ok(())
 }
 
 fn get_delete(call: &mut Call<'_>) -> Outcome {
-    let old = call.server.keys.text(call.args[1])?.map(std::borrow::Cow::into_owned);
+    let old = call.db.keys.text(call.args[1])?.map(std::borrow::Cow::into_owned);
     if old.is_some() {
         call.delete(call.args[1]);
     }
@@ -162,7 +162,7 @@ fn get_delete(call: &mut Call<'_>) -> Outcome {
 fn get_and_expire(call: &mut Call<'_>) -> Outcome {
     let key = call.args[1];
     let until = options(call, 2)?;
-    let old = call.server.keys.text(key)?.map(std::borrow::Cow::into_owned);
+    let old = call.db.keys.text(key)?.map(std::borrow::Cow::into_owned);
     if old.is_some()
         && let Some(until) = until
     {
@@ -173,7 +173,7 @@ fn get_and_expire(call: &mut Call<'_>) -> Outcome {
 }
 
 fn delete_if_equal(call: &mut Call<'_>) -> Outcome {
-    let is_equal = call.server.keys.text(call.args[1])?.as_deref() == Some(call.args[2]);
+    let is_equal = call.db.keys.text(call.args[1])?.as_deref() == Some(call.args[2]);
     let is_gone = is_equal && call.delete(call.args[1]);
     call.reply.flag(is_gone);
     Ok(())
@@ -183,7 +183,7 @@ fn get_many(call: &mut Call<'_>) -> Outcome {
     call.reply.list(call.args.len() - 1);
     for key in &call.args[1..] {
         // As in Redis, a value of another type counts as missing.
-        let text = call.server.keys.get(key).and_then(|entry| entry.view().read());
+        let text = call.db.keys.get(key).and_then(|entry| entry.view().read());
         call.reply.maybe(text.as_deref());
     }
     Ok(())
@@ -206,7 +206,7 @@ fn set_many_new(call: &mut Call<'_>) -> Outcome {
         return Err(wrong_number("msetnx"));
     }
     // The keys are set only if all of them are new.
-    let is_new = call.args[1..].chunks(2).all(|pair| !call.server.keys.has(pair[0]));
+    let is_new = call.args[1..].chunks(2).all(|pair| !call.db.keys.has(pair[0]));
     if is_new {
         for pair in call.args[1..].chunks(2) {
             call.put(pair[0], pair[1], NEVER);
@@ -218,7 +218,7 @@ fn set_many_new(call: &mut Call<'_>) -> Outcome {
 
 fn append(call: &mut Call<'_>) -> Outcome {
     let (key, more) = (call.args[1], call.args[2]);
-    let end = call.server.keys.text(key)?.map_or(0, |text| text.len());
+    let end = call.db.keys.text(key)?.map_or(0, |text| text.len());
     let mut text = call.padded(key, end + more.len())?;
     text[end..].copy_from_slice(more);
     let len = text.len();
@@ -228,14 +228,14 @@ fn append(call: &mut Call<'_>) -> Outcome {
 }
 
 fn len(call: &mut Call<'_>) -> Outcome {
-    let len = call.server.keys.text(call.args[1])?.map_or(0, |text| text.len());
+    let len = call.db.keys.text(call.args[1])?.map_or(0, |text| text.len());
     call.reply.number(len);
     Ok(())
 }
 
 fn get_range(call: &mut Call<'_>) -> Outcome {
     let (start, end) = (whole(call.args[2])?, whole(call.args[3])?);
-    let text = call.server.keys.text(call.args[1])?.unwrap_or_default();
+    let text = call.db.keys.text(call.args[1])?.unwrap_or_default();
     call.reply.bulk(range(start, end, text.len()).map_or(&[], |range| &text[range]));
     Ok(())
 }
@@ -243,7 +243,7 @@ fn get_range(call: &mut Call<'_>) -> Outcome {
 fn set_range(call: &mut Call<'_>) -> Outcome {
     let (key, part) = (call.args[1], call.args[3]);
     let offset = usize::try_from(whole(call.args[2])?).map_err(|_| "ERR offset is out of range")?;
-    let old = call.server.keys.text(key)?;
+    let old = call.db.keys.text(key)?;
     // Redis does not create or lengthen a text for an empty part.
     if part.is_empty() {
         let len = old.map_or(0, |text| text.len());
@@ -265,11 +265,10 @@ fn set_range(call: &mut Call<'_>) -> Outcome {
 fn common(call: &mut Call<'_>) -> Outcome {
     /// The most pairs of bytes that are compared. The table below has an entry of four bytes for
     /// each.
-    const MOST: usize = 16 << 20;
+    const MAX_PAIRS: usize = 16 << 20;
 
     let read = |key: &[u8]| -> Outcome<Vec<u8>> {
-        let text =
-            call.server.keys.text(key).map_err(|_| "ERR The specified keys must contain string values")?;
+        let text = call.db.keys.text(key).map_err(|_| "ERR The specified keys must contain string values")?;
         Ok(text.unwrap_or_default().into_owned())
     };
     let (a, b) = (read(call.args[1])?, read(call.args[2])?);
@@ -292,7 +291,7 @@ fn common(call: &mut Call<'_>) -> Outcome {
     if wants_len && wants_places {
         return Err("ERR If you want both the length and indexes, please just use IDX.".into());
     }
-    if a.len().saturating_mul(b.len()) > MOST {
+    if a.len().saturating_mul(b.len()) > MAX_PAIRS {
         return Err("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len".into());
     }
     let width = b.len() + 1;

@@ -2,7 +2,7 @@
 
 use smallvec::SmallVec;
 
-use super::{Call, Command, Kind, NONE, Outcome, carry_out, find, forecast, may_run, would_any_reset};
+use super::{Call, Command, Kind, NONE, Outcome, execute, find, forecast, may_run, would_any_reset};
 use crate::api::redis::client::Transaction;
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -35,7 +35,7 @@ fn watch(call: &mut Call<'_>) -> Outcome {
     if call.session.transaction.is_some() {
         return Err("ERR WATCH inside MULTI is not allowed".into());
     }
-    call.args[1..].iter().try_for_each(|key| call.session.watched.insert(&call.server.keys, key))?;
+    call.args[1..].iter().try_for_each(|key| call.session.watched.insert(&call.db.keys, key))?;
     call.reply.ok();
     Ok(())
 }
@@ -56,19 +56,19 @@ fn exec(call: &mut Call<'_>) -> Outcome {
     // If one write is refused now, none of them is carried out.
     let abort = |problem: &str| format!("EXECABORT Transaction discarded because of: {problem}");
     for command in transaction.requests.iter().filter_map(|request| find(&request[0])) {
-        may_run(call.server, command).map_err(|problem| abort(&problem))?;
+        may_run(call.db, command).map_err(|problem| abort(&problem))?;
     }
-    if would_any_reset(call.server, &transaction.requests) {
+    if would_any_reset(call.db, &transaction.requests) {
         return Err(crate::cluster::catch_up::BEHIND.into());
     }
     // An empty answer tells the client that a watched key has changed.
-    if !watched.is_unchanged(&call.server.keys) {
+    if !watched.is_unchanged(&call.db.keys) {
         call.reply.no_list();
         return Ok(());
     }
-    if call.server.node.memory.is_some() {
+    if call.db.node.memory.is_some() {
         let bytes = forecast::written_bytes(call, &transaction.requests);
-        call.server.claim_ahead(bytes).map_err(abort)?;
+        call.db.claim_ahead(bytes).map_err(abort)?;
     }
     call.reply.list(transaction.requests.len());
     call.session.is_in_transaction = true;
@@ -76,7 +76,7 @@ fn exec(call: &mut Call<'_>) -> Outcome {
         let args: SmallVec<[&[u8]; 8]> = request.iter().map(Vec::as_slice).collect();
         let before = call.reply.bytes.len();
         let mut inner = Call {
-            server: &mut *call.server,
+            db: &mut *call.db,
             others: &mut *call.others,
             session: &mut *call.session,
             reply: &mut *call.reply,
@@ -85,7 +85,7 @@ fn exec(call: &mut Call<'_>) -> Outcome {
         // A read is useless once the answer is lost.
         if let Some(command) = find(&request[0])
             && !(inner.reply.is_too_long && command.kind == Kind::Read)
-            && let Err(message) = carry_out(&mut inner, command)
+            && let Err(message) = execute(&mut inner, command)
         {
             // As in Redis, the other requests are carried out although one has failed.
             call.reply.bytes.truncate(before);
@@ -93,6 +93,6 @@ fn exec(call: &mut Call<'_>) -> Outcome {
         }
     }
     call.session.is_in_transaction = false;
-    call.server.usage.end_transaction();
+    call.db.usage.end_transaction();
     Ok(())
 }

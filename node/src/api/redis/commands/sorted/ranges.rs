@@ -19,7 +19,7 @@ pub(super) enum By {
 
 /// The command that has asked for a range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Asked {
+pub(super) enum Variant {
     Any,
     RanksBackwards,
     Scores,
@@ -38,23 +38,23 @@ struct Wanted {
 }
 
 impl Wanted {
-    fn read(asked: Asked, rest: &[&[u8]]) -> Outcome<Self> {
-        let (by, is_backwards) = match asked {
-            Asked::Any => (By::Rank, false),
-            Asked::RanksBackwards => (By::Rank, true),
-            Asked::Scores => (By::Score, false),
-            Asked::ScoresBackwards => (By::Score, true),
-            Asked::Names => (By::Name, false),
-            Asked::NamesBackwards => (By::Name, true),
+    fn read(variant: Variant, rest: &[&[u8]]) -> Outcome<Self> {
+        let (by, is_backwards) = match variant {
+            Variant::Any => (By::Rank, false),
+            Variant::RanksBackwards => (By::Rank, true),
+            Variant::Scores => (By::Score, false),
+            Variant::ScoresBackwards => (By::Score, true),
+            Variant::Names => (By::Name, false),
+            Variant::NamesBackwards => (By::Name, true),
         };
         let mut wanted = Wanted { by, is_backwards, with_scores: false, limit: None };
         let mut rest = rest.iter();
         while let Some(option) = rest.next() {
             match option.to_ascii_lowercase().as_slice() {
                 b"withscores" => wanted.with_scores = true,
-                b"byscore" if asked == Asked::Any => wanted.by = By::Score,
-                b"bylex" if asked == Asked::Any => wanted.by = By::Name,
-                b"rev" if asked == Asked::Any => wanted.is_backwards = true,
+                b"byscore" if variant == Variant::Any => wanted.by = By::Score,
+                b"bylex" if variant == Variant::Any => wanted.by = By::Name,
+                b"rev" if variant == Variant::Any => wanted.is_backwards = true,
                 b"limit" => {
                     let (offset, count) = rest.next().zip(rest.next()).ok_or(SYNTAX)?;
                     wanted.limit = Some((whole(offset)?, whole(count)?));
@@ -176,12 +176,12 @@ impl<'a> Ends<'a> {
     }
 }
 
-pub(super) fn range(call: &mut Call<'_>, asked: Asked) -> Outcome {
+pub(super) fn range(call: &mut Call<'_>, variant: Variant) -> Outcome {
     let (key, first, second) = (call.args[1], call.args[2], call.args[3]);
-    let wanted = Wanted::read(asked, &call.args[4..])?;
+    let wanted = Wanted::read(variant, &call.args[4..])?;
     let ends = wanted.ends(first, second)?;
-    call.server.keys.sorted(key)?;
-    let Some(ranks) = call.server.keys.ranks(key) else {
+    call.db.keys.sorted(key)?;
+    let Some(ranks) = call.db.keys.ranks(key) else {
         call.reply.list(0);
         return Ok(());
     };
@@ -197,14 +197,14 @@ pub(super) fn range(call: &mut Call<'_>, asked: Asked) -> Outcome {
 
 pub(super) fn store(call: &mut Call<'_>) -> Outcome {
     let (to, from) = (call.args[1], call.args[2]);
-    let wanted = Wanted::read(Asked::Any, &call.args[5..])?;
+    let wanted = Wanted::read(Variant::Any, &call.args[5..])?;
     // As in Redis, this option is refused, since the scores are always stored.
     if wanted.with_scores {
         return Err(SYNTAX.into());
     }
     let ends = wanted.ends(call.args[3], call.args[4])?;
-    call.server.keys.sorted(from)?;
-    let rows: Vec<Row> = call.server.keys.ranks(from).map_or_else(Vec::new, |ranks| {
+    call.db.keys.sorted(from)?;
+    let rows: Vec<Row> = call.db.keys.ranks(from).map_or_else(Vec::new, |ranks| {
         let range = wanted.find(&ends, ranks);
         ranks.rows(range).cloned().collect()
     });
@@ -215,9 +215,9 @@ pub(super) fn store(call: &mut Call<'_>) -> Outcome {
 
 /// Replaces the value of a key by a sorted set.
 pub(super) fn replace(call: &mut Call<'_>, key: &[u8], rows: &[Row], event: &'static str) -> Outcome {
-    call.server.claim(|_| size_of_all(rows.iter().map(|(_, member)| member)))?;
+    call.db.claim(|_| size_of_all(rows.iter().map(|(_, member)| member)))?;
     // The old value may have another type, or members that are not in the new one.
-    let was_there = call.server.keys.remove(key);
+    let was_there = call.db.keys.remove(key);
     if rows.is_empty() {
         if was_there {
             call.notify(b'g', "del", key);
@@ -232,17 +232,17 @@ pub(super) fn replace(call: &mut Call<'_>, key: &[u8], rows: &[Row], event: &'st
 
 pub(super) fn count(call: &mut Call<'_>, by: By) -> Outcome {
     let (key, ends) = (call.args[1], Ends::read(by, call.args[2], call.args[3])?);
-    call.server.keys.sorted(key)?;
-    let count = call.server.keys.ranks(key).map_or(0, |ranks| ends.find(ranks).len());
+    call.db.keys.sorted(key)?;
+    let count = call.db.keys.ranks(key).map_or(0, |ranks| ends.find(ranks).len());
     call.reply.number(count);
     Ok(())
 }
 
 pub(super) fn remove(call: &mut Call<'_>, by: By, event: &'static str) -> Outcome {
     let (key, ends) = (call.args[1], Ends::read(by, call.args[2], call.args[3])?);
-    call.server.keys.sorted(key)?;
+    call.db.keys.sorted(key)?;
     let rows: Vec<Row> = call
-        .server
+        .db
         .keys
         .ranks(key)
         .map_or_else(Vec::new, |ranks| ranks.rows(ends.find(ranks)).cloned().collect());
@@ -256,8 +256,8 @@ pub(super) fn remove(call: &mut Call<'_>, by: By, event: &'static str) -> Outcom
 
 /// Removes the first or the last members of a sorted set. Returns them.
 fn pop_from(call: &mut Call<'_>, key: &[u8], count: usize, is_last: bool) -> Outcome<Vec<Row>> {
-    call.server.keys.sorted(key)?;
-    let rows: Vec<Row> = match call.server.keys.ranks(key) {
+    call.db.keys.sorted(key)?;
+    let rows: Vec<Row> = match call.db.keys.ranks(key) {
         None => Vec::new(),
         Some(ranks) if is_last => {
             ranks.rows(ranks.len() - count.min(ranks.len())..ranks.len()).rev().cloned().collect()
@@ -368,7 +368,7 @@ impl Call<'_> {
         #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is in bounds")]
         let millis = millis.ceil() as u64;
         // As in Redis, 0 means to wait without a limit.
-        Ok(if millis == 0 { u64::MAX } else { self.server.keys.now + millis })
+        Ok(if millis == 0 { u64::MAX } else { self.db.keys.now + millis })
     }
 
     /// Lets the client wait until one of the keys has members. In a transaction, it gets an empty
@@ -378,6 +378,6 @@ impl Call<'_> {
             self.reply.no_list();
             return;
         }
-        self.server.wait(self.session, self.args, keys, until);
+        self.db.wait(self.session, self.args, keys, until);
     }
 }
