@@ -4,9 +4,9 @@
 pub(crate) mod budget;
 pub(crate) mod handle;
 pub(crate) mod inbox;
+pub(crate) mod lazy_free;
 pub(crate) mod slowlog;
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
 use rejoin::Version;
@@ -18,16 +18,17 @@ use crate::cluster::digests::Digests;
 use crate::cluster::escrow::{Claim, RightsRequest};
 use crate::cluster::expiry::Expiry;
 use crate::cluster::expiry::rounds::Periods;
-use crate::cluster::membership::{Cluster, MemberState, WAY_BACK};
+use crate::cluster::membership::{Cluster, MemberState};
 use crate::cluster::quorum::QuorumWaits;
 use crate::cluster::readiness::Readiness;
 use crate::cluster::swim::Liveness;
 use crate::db::budget::Usage;
+use crate::db::lazy_free::LazyFree;
 use crate::db::slowlog::SlowLog;
+use crate::error::Error;
 use crate::jetstream::ShardCache;
 use crate::keyspace::Keyspace;
-use crate::keyspace::entry::{Blob, Kind};
-use crate::keyspace::expiry::TOMBSTONE;
+use crate::keyspace::entry::Blob;
 use crate::storage::identity::{Identity, NodeId};
 
 /// The data of a node, and the state that its clients share.
@@ -43,8 +44,6 @@ pub(crate) struct Db {
     pub(crate) slow: SlowLog,
     /// The keys after which scans continue, by the number in their cursors.
     pub(crate) cursors: Cursors,
-    /// The letters of the classes of events that are published, as in `notify-keyspace-events`.
-    pub(crate) events: Vec<u8>,
     /// The clients that wait for each key: their numbers, in whose order they are served, and their
     /// slots.
     pub(crate) awaited: HashMap<Blob, BTreeSet<(u64, usize)>>,
@@ -52,8 +51,6 @@ pub(crate) struct Db {
     pub(crate) last_wait: u64,
     /// The number of waiting clients.
     pub(crate) waits: usize,
-    /// The awaited keys that have members now.
-    pub(crate) ready: Vec<Blob>,
     /// The other nodes that are connected, as of the last turn.
     pub(crate) peers: Vec<Peer>,
     pub(crate) cluster: Cluster,
@@ -61,11 +58,7 @@ pub(crate) struct Db {
     /// The breakers, by the addresses of other nodes.
     pub(crate) breakers: BTreeMap<String, Breaker>,
     pub(crate) quorum_waits: QuorumWaits,
-    /// The large keys that are being removed, each with the slot and the id of the client that
-    /// removes it.
-    pub(crate) removals: VecDeque<(Blob, usize, u64)>,
-    /// The clients that wait until all keys are removed: their slots and ids.
-    pub(crate) flushing: Vec<(usize, u64)>,
+    pub(crate) lazy_free: LazyFree,
     /// Published messages that are still to be sent to the other nodes.
     pub(crate) published: Vec<Message>,
     /// Requests for rights to bounded counters that are still to be sent to the other nodes.
@@ -127,9 +120,6 @@ pub(crate) fn resident() -> u64 {
 pub(crate) struct Stats {
     pub(crate) commands: u64,
     pub(crate) connections: u64,
-    pub(crate) expired: u64,
-    pub(crate) hits: u64,
-    pub(crate) misses: u64,
 }
 
 /// The subscribers of each channel, by their slots.
@@ -201,17 +191,14 @@ impl Db {
             channels: Channels::default(),
             slow: SlowLog::new(),
             cursors: Cursors::default(),
-            events: Vec::new(),
             awaited: HashMap::new(),
             last_wait: 0,
             waits: 0,
-            ready: Vec::new(),
             peers: Vec::new(),
             cluster: Cluster::default(),
             breakers: BTreeMap::new(),
             quorum_waits: QuorumWaits::default(),
-            removals: VecDeque::new(),
-            flushing: Vec::new(),
+            lazy_free: LazyFree::default(),
             published: Vec::new(),
             rights_requests: Vec::new(),
             claim: None,
@@ -227,45 +214,36 @@ impl Db {
     }
 
     /// Fails while the disk fails, and from a retirement until this node has caught up again.
-    pub(crate) fn may_write(&self) -> Result<(), Cow<'static, str>> {
-        match &self.problem {
-            None => match self.member_state() {
-                MemberState::Member => Ok(()),
-                MemberState::Retired => Err(format!("READONLY this node was retired: {WAY_BACK}").into()),
-                MemberState::Returning => Err("READONLY this node was retired, and is catching up".into()),
-            },
-            Some(problem) => {
-                // Redis uses this code when it cannot store its data.
-                Err(format!("MISCONF writes are refused while the disk fails: {problem}").into())
-            }
+    pub(crate) fn may_write(&self) -> Result<(), Error> {
+        match (&self.problem, self.member_state()) {
+            (Some(problem), _) => Err(Error::DiskFailed(problem.as_str().into())),
+            (None, MemberState::Member) => Ok(()),
+            (None, MemberState::Retired) => Err(Error::Retired),
+            (None, MemberState::Returning) => Err(Error::Returning),
         }
     }
 
-    /// Publishes an event of a key, if its class is enabled.
-    pub(crate) fn notify(&mut self, class: u8, event: &str, key: &[u8]) {
-        // The end of an old value precedes the event of the write that has replaced it.
-        self.notify_expired();
-        // By default no class is enabled, and a write must not pay for the channels.
-        if !self.events.contains(&class) {
-            return;
-        }
-        let mut publish = |letter, name: &str, about: &[u8], text: &[u8]| {
-            if self.events.contains(&letter) {
-                let channel = [format!("__{name}@0__:").as_bytes(), about].concat().into();
-                self.channels.messages.push_back(Message { channel, text: text.into(), is_shard: false });
-            }
-        };
-        // The letters K and E in the setting enable these two kinds of channels.
-        publish(b'K', "keyspace", key, event.as_bytes());
-        publish(b'E', "keyevent", event.as_bytes(), key);
+    /// Fails if a write cannot be accepted now, whatever its arguments are.
+    pub(crate) fn admit_write(&self, adds_data: bool) -> Result<(), Error> {
+        self.may_write()?;
+        // Removals must work, or a full node could never become less full.
+        if self.is_full && adds_data { Err(Error::MemoryFull) } else { Ok(()) }
     }
 
-    /// Counts the expired values that are gone, and publishes their events.
-    pub(crate) fn notify_expired(&mut self) {
-        if !self.keys.expired.is_empty() {
-            for key in std::mem::take(&mut self.keys.expired) {
-                self.stats.expired += 1;
-                self.notify(b'x', "expired", &key);
+    /// Queues the pending keyspace notifications for their subscribers.
+    pub(crate) fn publish_events(&mut self) {
+        let (events, messages) = (&mut self.keys.events, &mut self.channels.messages);
+        if !events.pending.is_empty() {
+            for (event, key) in std::mem::take(&mut events.pending) {
+                // The letters K and E in the setting enable these two kinds of channels.
+                let kinds = [
+                    (b'K', "keyspace", &*key, event.as_bytes()),
+                    (b'E', "keyevent", event.as_bytes(), &*key),
+                ];
+                for (_, name, about, text) in kinds.into_iter().filter(|kind| events.is_enabled(kind.0)) {
+                    let channel = [format!("__{name}@0__:").as_bytes(), about].concat().into();
+                    messages.push_back(Message { channel, text: text.into(), is_shard: false });
+                }
             }
         }
     }
@@ -277,44 +255,13 @@ impl Db {
         }
     }
 
-    /// Records that a key has new members. Clients may be waiting for them.
-    pub(crate) fn grown(&mut self, key: &[u8]) {
-        if !self.awaited.is_empty() && self.awaited.contains_key(key) {
-            self.ready.push(key.into());
-        }
-    }
-
-    /// Updates the index after another node has written since `before`, and notifies clients.
+    /// Updates the keyspace after another node has written since `before`, and notifies clients.
     pub(crate) fn merged(&mut self, shard: usize, before: &Version) {
-        let Some(touched) = self.keys.touched(shard, before) else {
-            // The events came as a state, so any key may have changed.
-            self.ready.extend(self.awaited.keys().filter(|key| self.keys.of(key) == shard).cloned());
-            return;
-        };
-        if self.awaited.is_empty() && self.events.is_empty() {
-            return;
+        if let Some(touched) = self.keys.touched(shard, before) {
+            return self.keys.notify_merged(touched);
         }
-        for (key, deadline) in touched {
-            // A value that has begun after the deadline has replaced an expired one.
-            if let Some(deadline) = deadline.filter(|deadline| *deadline != TOMBSTONE)
-                && self.keys.get(&key).is_some_and(|entry| entry.view().began() >= deadline)
-            {
-                self.notify(b'x', "expired", &key);
-            }
-            // The delta shows which keys have changed, but not by which command. So the event is
-            // that of the usual command for the type.
-            let (class, event) = match self.keys.get(&key).and_then(|entry| entry.view().kind()) {
-                None if deadline == Some(TOMBSTONE) => continue,
-                None if deadline.is_some_and(|deadline| deadline <= self.keys.now) => (b'x', "expired"),
-                None => (b'g', "del"),
-                Some(Kind::Text) => (b'$', "set"),
-                Some(Kind::Set) => (b's', "sadd"),
-                Some(Kind::Hash) => (b'h', "hset"),
-                Some(Kind::List) => (b'l', "rpush"),
-                Some(Kind::Sorted) => (b'z', "zadd"),
-            };
-            self.notify(class, event, &key);
-            self.grown(&key);
-        }
+        // The events came as a state, so any key may have changed.
+        let awaited = self.awaited.keys().filter(|key| self.keys.sharding.of(key) == shard);
+        self.keys.events.ready.extend(awaited.cloned());
     }
 }

@@ -6,13 +6,17 @@
 //!                 cluster               the list of nodes, and the bounded counters
 //! ```
 //!
-//! Large removals take several turns. Meanwhile the keys are hidden from readers.
+//! Only the operations in [`types`] write values. Each records its own [`events`], so all protocols
+//! behave alike.
 
 pub(crate) mod changes;
 pub(crate) mod entry;
+pub(crate) mod events;
 pub(crate) mod expiry;
+mod lazy_free;
 pub(crate) mod ranks;
 pub(crate) mod sharding;
+pub(crate) mod types;
 
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};
@@ -24,24 +28,20 @@ use rejoin::sync::LogBudget;
 use rejoin::{EditError, Keyed, LwwRegister, OrSet, Rare, Replica, Version};
 
 use crate::cluster::expiry::rounds::{Periods, Permit};
+use crate::error::Error;
 use crate::keyspace::changes::Changes;
 use crate::keyspace::entry::{
-    Added, Blob, Collections, Entry, Field, Keys, ListPosition, NEVER, View, begin, clear, clock, delete,
-    expire, view,
+    Added, Blob, Entry, Field, Keys, ListPosition, NEVER, View, begin, clear, clock, delete, expire, view,
 };
+use crate::keyspace::events::{Events, Stats};
 use crate::keyspace::expiry::{Index, Slot, TOMBSTONE, deadline_of};
+use crate::keyspace::lazy_free::Flush;
 use crate::keyspace::ranks::Ranks;
 use crate::keyspace::sharding::{CLUSTER, Roots, Sharding};
 
 /// The size of the log of recent writes, in bytes. In memory they take about four times as much. A
 /// node that has missed more than the log holds is brought up to date by a comparison of all facts.
 const LOG: usize = 3 << 20;
-
-/// The error of a command that does not apply to the type of the key's value.
-pub(crate) const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
-
-/// The most members that one turn removes: some milliseconds of work.
-const MAX_REMOVED_MEMBERS: usize = 4_000;
 
 /// The most entries that one iteration of the event loop purges.
 const MAX_PURGED: usize = 1_000;
@@ -74,24 +74,11 @@ pub(crate) struct Keyspace {
     /// The shards that have events of an earlier run, and whose version no other node has reported
     /// yet.
     unconfirmed: Roots,
-    /// True while clients listen for events of new keys, so that these are collected.
-    pub(crate) notifies_new_keys: bool,
-    pub(crate) new: Vec<Blob>,
-    /// The keys whose expired values a write has replaced, until clients are notified.
-    pub(crate) expired: Vec<Blob>,
+    pub(crate) events: Events,
+    pub(crate) stats: Stats,
     pub(crate) changes: Changes,
     /// An index for each shard. Every change of an entry updates it.
     indexes: Vec<Index>,
-}
-
-/// A removal of all keys, which takes several turns.
-struct Flush {
-    /// The version of each shard when it began. Later writes stay.
-    before: Vec<Version>,
-    /// The position of the next keys to remove.
-    next: Position,
-    /// The keys that were written since it began. No others are visible.
-    written: BTreeSet<Blob>,
 }
 
 impl Keyspace {
@@ -111,9 +98,8 @@ impl Keyspace {
             hidden: BTreeSet::new(),
             flush: None,
             unconfirmed: Roots::default(),
-            notifies_new_keys: false,
-            new: Vec::new(),
-            expired: Vec::new(),
+            events: Events::default(),
+            stats: Stats::default(),
             changes: Changes::default(),
             indexes: sharding.all().map(|_| Index::default()).collect(),
         }
@@ -186,11 +172,6 @@ impl Keyspace {
         std::mem::replace(&mut self.all[shard], Replica::new())
     }
 
-    /// Returns true while keys are removed a part at a time.
-    pub(crate) fn is_removing(&self) -> bool {
-        !self.hidden.is_empty() || self.flush.is_some()
-    }
-
     /// Returns the shard of a key.
     pub(crate) fn of(&self, key: &[u8]) -> usize {
         self.sharding.of(key)
@@ -212,43 +193,34 @@ impl Keyspace {
             && !self.is_flushed(key)
     }
 
-    /// Returns true if a removal of all keys is under way that has not reached this one, and
-    /// nothing was written to the key since it began.
-    fn is_flushed(&self, key: &[u8]) -> bool {
-        self.flush.as_ref().is_some_and(|flush| flush.before[self.of(key)].covers(&self.token(key)))
-    }
-
     /// Returns a part of a key's value; `None` if there is no such key. Fails if the value has
     /// another type.
     fn part<'a, T>(
         &'a self,
         key: &[u8],
         part: impl FnOnce(View<'a>) -> Option<T>,
-    ) -> Result<Option<T>, &'static str> {
-        self.get(key).map(|entry| part(entry.view()).ok_or(WRONG_TYPE)).transpose()
+    ) -> Result<Option<T>, Error> {
+        self.get(key).map(|entry| part(entry.view()).ok_or(Error::WrongType)).transpose()
     }
 
     /// Returns the text or number of a key.
-    pub(crate) fn text(&self, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>, &'static str> {
+    pub(crate) fn text(&self, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>, Error> {
         self.part(key, View::read)
     }
 
-    pub(crate) fn set(&self, key: &[u8]) -> Result<Option<&OrSet<Blob>>, &'static str> {
+    pub(crate) fn set(&self, key: &[u8]) -> Result<Option<&OrSet<Blob>>, Error> {
         self.part(key, View::set)
     }
 
-    pub(crate) fn hash(&self, key: &[u8]) -> Result<Option<&Keyed<Blob, Field>>, &'static str> {
+    pub(crate) fn hash(&self, key: &[u8]) -> Result<Option<&Keyed<Blob, Field>>, Error> {
         self.part(key, View::hash)
     }
 
-    pub(crate) fn list(
-        &self,
-        key: &[u8],
-    ) -> Result<Option<&Keyed<ListPosition, LwwRegister<Blob>>>, &'static str> {
+    pub(crate) fn list(&self, key: &[u8]) -> Result<Option<&Keyed<ListPosition, LwwRegister<Blob>>>, Error> {
         self.part(key, View::list)
     }
 
-    pub(crate) fn sorted(&self, key: &[u8]) -> Result<Option<&Keyed<Blob, Field>>, &'static str> {
+    pub(crate) fn sorted(&self, key: &[u8]) -> Result<Option<&Keyed<Blob, Field>>, Error> {
         self.part(key, View::sorted)
     }
 
@@ -257,12 +229,12 @@ impl Keyspace {
     }
 
     /// Writes to a key. If it is invisible, the write finds it empty.
-    pub(crate) fn write<R>(&mut self, key: &[u8], write: impl FnOnce(&mut Handle<'_, Entry>) -> R) -> R {
+    fn write<R>(&mut self, key: &[u8], write: impl FnOnce(&mut Handle<'_, Entry>) -> R) -> R {
         self.edit(key, false, write)
     }
 
     /// Replaces a key by a new value.
-    pub(crate) fn replace(&mut self, key: &[u8], write: impl FnOnce(&mut Handle<'_, Entry>)) {
+    fn replace(&mut self, key: &[u8], write: impl FnOnce(&mut Handle<'_, Entry>)) {
         self.edit(key, true, write);
     }
 
@@ -272,9 +244,7 @@ impl Keyspace {
             // They are derived from the value, and computed again when they are needed.
             self.ranks.remove(key);
         }
-        if self.notifies_new_keys && !self.has(key) {
-            self.new.push(key.into());
-        }
+        let was_absent = self.events.is_enabled(b'n') && !self.has(key);
         self.record_write(key);
         let is_hidden = !self.hidden.is_empty() && self.hidden.remove(key) || self.is_flushed(key);
         let written = self.writer_of(shard).try_edit_at(now, |keys| {
@@ -303,7 +273,10 @@ impl Keyspace {
                     self.indexes[shard].set(key, after);
                 }
                 if !is_hidden && before.is_some_and(|deadline| deadline != TOMBSTONE && deadline <= now) {
-                    self.expired.push(key.into());
+                    self.notify_expired(key);
+                }
+                if was_absent && self.has(key) {
+                    self.notify(b'n', "new", key);
                 }
                 value
             }
@@ -320,7 +293,7 @@ impl Keyspace {
     /// Writes to a key without changing its expiry. The expiry is written again beside the value:
     /// if another node concurrently removes the expired key, this write survives the removal, and
     /// must expire as well.
-    pub(crate) fn update<R>(&mut self, key: &[u8], write: impl FnOnce(&mut Handle<'_, Entry>) -> R) -> R {
+    fn update<R>(&mut self, key: &[u8], write: impl FnOnce(&mut Handle<'_, Entry>) -> R) -> R {
         self.write(key, |entry| {
             let until = view(entry).until();
             let value = write(entry);
@@ -334,27 +307,12 @@ impl Keyspace {
         })
     }
 
-    /// Writes to a key. With a token, the write replaces only what a client has read under it.
-    pub(crate) fn write_over(
-        &mut self,
-        key: &[u8],
-        token: Option<&Version>,
-        write: impl FnOnce(&mut Handle<'_, Entry>),
-    ) -> Result<(), Cow<'static, str>> {
-        // No client has read what is left of an invisible value, and it must not become visible again.
-        let Some(token) = token.filter(|_| self.has(key)) else {
-            self.write(key, write);
-            return Ok(());
-        };
-        self.write_within(key, token, write)
-    }
-
     fn write_within(
         &mut self,
         key: &[u8],
         token: &Version,
         write: impl FnOnce(&mut Handle<'_, Entry>),
-    ) -> Result<(), Cow<'static, str>> {
+    ) -> Result<(), Error> {
         let shard = self.of(key);
         self.ranks.remove(key);
         self.record_write(key);
@@ -364,11 +322,11 @@ impl Keyspace {
             Ok::<(), Infallible>(())
         });
         self.index(shard, key);
-        written.map(drop).map_err(|error| error.to_string().into())
+        written.map(drop).map_err(|_| Error::Stale)
     }
 
     /// Removes a key. Returns true if a reader saw it.
-    pub(crate) fn remove(&mut self, key: &[u8]) -> bool {
+    fn remove(&mut self, key: &[u8]) -> bool {
         let was_visible = self.has(key);
         // A key that looks expired may have been prolonged on another node.
         if was_visible | self.hidden.remove(key) {
@@ -379,114 +337,6 @@ impl Keyspace {
             self.index(shard, key);
         }
         was_visible
-    }
-
-    /// Hides a key with many members, so that it can be removed a part at a time. Returns false if
-    /// it has few.
-    pub(crate) fn hide(&mut self, key: &[u8]) -> bool {
-        let is_large = self.get(key).is_some_and(|entry| entry.view().len() > MAX_REMOVED_MEMBERS);
-        if is_large {
-            self.hidden.insert(key.into());
-            self.ranks.remove(key);
-            self.changes.add(key);
-        }
-        is_large
-    }
-
-    /// Removes some members of a hidden key. Returns true if the key is gone, or was written to
-    /// again.
-    pub(crate) fn remove_some(&mut self, key: &Blob) -> bool {
-        if !self.hidden.contains(key) {
-            return true;
-        }
-        let (shard, now) = (self.of(key), self.now);
-        let entry = self.all[shard].get(key).and_then(Rare::get);
-        // Another node may have replaced the collection by a text in between.
-        let Some((entry, more)) = entry.and_then(|entry| Some((entry, entry.more.get()?))) else {
-            self.remove(key);
-            return true;
-        };
-        if entry.view().len() <= MAX_REMOVED_MEMBERS {
-            self.remove(key);
-            return true;
-        }
-        let members: Vec<Blob> = more.set.iter().take(MAX_REMOVED_MEMBERS).cloned().collect();
-        let fields: Vec<Blob> =
-            more.hash.iter().take(MAX_REMOVED_MEMBERS).map(|(name, _)| name.clone()).collect();
-        let ranked: Vec<Blob> =
-            more.sorted.iter().take(MAX_REMOVED_MEMBERS).map(|(member, _)| member.clone()).collect();
-        let places: Vec<ListPosition> =
-            more.list.iter().take(MAX_REMOVED_MEMBERS).map(|(place, _)| place.clone()).collect();
-        self.writer_of(shard).edit_at(now, |keys| {
-            let write = |more: &mut Handle<'_, Collections>| {
-                members.iter().for_each(|member| _ = more.set.remove(member));
-                fields.iter().for_each(|name| _ = more.hash.remove(name));
-                ranked.iter().for_each(|member| _ = more.sorted.remove(member));
-                places.iter().for_each(|place| _ = more.list.remove(place));
-            };
-            keys.entry(key.clone()).edit(|entry| entry.more.edit(write));
-        });
-        self.index(shard, key);
-        false
-    }
-
-    /// Removes all keys of some shards.
-    pub(crate) fn clear(&mut self, shards: Range<usize>) {
-        // This removes everything that an unfinished flush would remove.
-        self.flush.take_if(|_| shards.len() == self.all.len());
-        self.ranks.clear();
-        self.changes.add_all();
-        let now = self.now;
-        for shard in shards {
-            // Deadlines stay as tombstones, as with `DEL`.
-            let dated: Vec<Blob> =
-                self.indexes[shard].due(Bound::Unbounded, NEVER).map(|(_, key)| key.clone()).collect();
-            self.writer_of(shard).edit_at(now, |keys| {
-                keys.retain(|_, entry| entry.get().is_some_and(|entry| deadline_of(entry.view()).is_some()));
-                dated.into_iter().for_each(|key| keys.entry(key).edit(delete));
-            });
-            self.reindex(shard);
-        }
-    }
-
-    /// Hides all keys, so that they can be removed a part at a time. Returns false if there are
-    /// few.
-    pub(crate) fn hide_all(&mut self) -> bool {
-        if self.stored() <= MAX_REMOVED_MEMBERS {
-            return false;
-        }
-        let before = self.all.iter().map(|shard| shard.version().clone()).collect();
-        self.flush = Some(Flush { before, next: (0, None), written: BTreeSet::new() });
-        self.ranks.clear();
-        self.changes.add_all();
-        true
-    }
-
-    /// Removes some of the keys that were hidden together. Returns true if none is left.
-    pub(crate) fn flush_some(&mut self) -> bool {
-        let Some(Flush { before, next: (shard, last), written }) = self.flush.take() else { return true };
-        let keys = after(&self.all[shard], last.as_ref()).take(MAX_REMOVED_MEMBERS);
-        let keys: Vec<Blob> = keys.map(|(key, _)| key.clone()).collect();
-        let is_old = |key: &&Blob| before[shard].covers(&self.token(key));
-        let (old, newer): (Vec<&Blob>, Vec<&Blob>) = keys.iter().partition(is_old);
-        let now = self.now;
-        if !old.is_empty() {
-            self.writer_of(shard)
-                .edit_at(now, |keys| old.iter().for_each(|key| keys.entry((*key).clone()).edit(delete)));
-            old.iter().for_each(|key| _ = self.index(shard, key));
-        }
-        for key in newer {
-            // Another node has written to the key since the flush began. That write stays, and the
-            // older parts are removed. This fails for a number that was added to, which stays as a
-            // whole.
-            _ = self.write_within(key, &before[shard], clear);
-        }
-        let next = match keys.last() {
-            Some(last) => (shard, Some(last.clone())),
-            None => (shard + 1, None),
-        };
-        self.flush = (next.0 < self.all.len()).then_some(Flush { before, next, written });
-        self.flush.is_none()
     }
 
     /// Returns the keys that have not expired, shard by shard, and in order within each.
@@ -586,17 +436,6 @@ impl Keyspace {
         self.ranks.get(key)
     }
 
-    /// Takes the ranks out of the cache, so that the caller can update them together with the set.
-    pub(crate) fn take_ranks(&mut self, key: &[u8]) -> Option<Ranks> {
-        self.ranks.remove(key)
-    }
-
-    pub(crate) fn put_ranks(&mut self, key: &[u8], ranks: Option<Ranks>) {
-        if let Some(ranks) = ranks {
-            self.ranks.insert(key.into(), ranks);
-        }
-    }
-
     /// Returns a token of a key's value. It changes with each write to the key, also on other
     /// nodes.
     pub(crate) fn token(&self, key: &[u8]) -> Version {
@@ -683,15 +522,15 @@ impl Keyspace {
         entry.increments(member).any(writers)
     }
 
-    /// Purges the next entries after `last` that a permit covers. Returns the keys whose values have
-    /// gone, and the position to continue at. With `own`, the counters of other writers stay.
+    /// Purges the next entries after `last` that a permit covers. Returns the position to
+    /// continue at. With `own`, the counters of other writers stay.
     pub(crate) fn purge(
         &mut self,
         shard: usize,
         permit: &Permit,
         last: Option<&Slot>,
         own: Option<&BTreeSet<u128>>,
-    ) -> (Vec<Blob>, Option<Slot>) {
+    ) -> Option<Slot> {
         let first = (TOMBSTONE + u64::from(permit.keeps_deadlines), Blob::EMPTY);
         let from = last.map_or(Bound::Included(&first), Bound::Excluded);
         // The time may have gone back since the round.
@@ -710,12 +549,15 @@ impl Keyspace {
                 due.iter().for_each(|(_, key)| keys.entry(key.clone()).edit(remove));
             });
         }
-        for (_, key) in &due {
+        for (deadline, key) in &due {
             self.ranks.remove(key);
             self.changes.add(key);
             self.index(shard, key);
+            if *deadline != TOMBSTONE {
+                self.notify_expired(key);
+            }
         }
-        (due.into_iter().filter(|(deadline, _)| *deadline != TOMBSTONE).map(|(_, key)| key).collect(), next)
+        next
     }
 
     #[cfg(test)]
@@ -769,7 +611,7 @@ pub(crate) fn random<S>(keys: &Keyed<Blob, S>) -> Option<(&Blob, &S)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::keyspace::entry::{StringValue, set};
+    use crate::keyspace::entry::StringValue;
 
     fn shards() -> Keyspace {
         Keyspace::new(Sharding::default())
@@ -779,10 +621,10 @@ mod tests {
     fn keys_do_not_count_while_a_flush_removes_them() {
         let (mut shards, mut other) = (shards(), shards());
         let put = |shards: &mut Keyspace, n: usize, until| {
-            shards.write(&n.to_be_bytes(), |entry| set(entry, StringValue::new(&b"x"[..], until)));
+            shards.set_string(&n.to_be_bytes(), StringValue::new(&b"x"[..], until));
         };
         let later = shards.now + 100_000;
-        (0..2 * MAX_REMOVED_MEMBERS).for_each(|n| put(&mut shards, n, later));
+        (0..2 * lazy_free::MAX_REMOVED_MEMBERS).for_each(|n| put(&mut shards, n, later));
         assert!(shards.hide_all());
         assert_eq!((shards.len(), shards.expiring()), (0, 0));
         put(&mut shards, 1, later);
@@ -801,7 +643,7 @@ mod tests {
     fn pages_have_every_key_once() {
         let mut shards = shards();
         for n in 0..500_u32 {
-            shards.write(&n.to_be_bytes(), |entry| set(entry, StringValue::new(&b"x"[..], NEVER)));
+            shards.set_string(&n.to_be_bytes(), StringValue::new(&b"x"[..], NEVER));
         }
         let (mut found, mut next) = (Vec::new(), Some((0, None)));
         while let Some(position) = next {

@@ -20,7 +20,6 @@ use self::event_loop::Stopped;
 use crate::api::http;
 use crate::cli::sim::stage::line;
 use crate::cluster::expiry::rounds::Periods;
-use crate::cluster::membership;
 use crate::config::{Address, Serve};
 use crate::db::Node;
 use crate::db::handle::{Class, Handle};
@@ -163,7 +162,7 @@ pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Resu
     let id = identity.id;
     // Without links, nothing would refuse this node, and it would publish its unchecked data.
     if is_lazy && keys.is_retired(id) {
-        return Err(format!("this node was retired: {}", membership::WAY_BACK));
+        return Err(format!("this node was retired: {}", crate::error::WAY_BACK));
     }
     let [grace, retention] =
         [options.expiry_grace.get(), options.expiry_retention].map(|seconds| u64::from(seconds) * 1_000);

@@ -53,9 +53,10 @@ pub(crate) use self::accept::{MAX_CONNECTIONS, NEEDS_TLS, serve};
 pub(crate) use self::error::ApiError;
 use self::request_parts::RequestParts;
 use self::session_token::SessionToken;
+use crate::error::Error;
 
 use crate::cli::demo::Demo;
-use crate::cluster::catch_up::{BEHIND, HOLD_TIMEOUT};
+use crate::cluster::catch_up::HOLD_TIMEOUT;
 use crate::cluster::quorum::{BUSY, Consistency, MAX_WAITING};
 use crate::config::Address;
 use crate::db::Db;
@@ -244,12 +245,12 @@ impl Node {
             let attempt = move |db: &mut Db| {
                 let delay = match () {
                     // The node ends this wait by itself.
-                    () if db.catch_up.is_starting => Some((Some(2 * hold), "this node is starting")),
+                    () if db.catch_up.is_starting => Some((Some(2 * hold), "this node is starting".into())),
                     () if requests.iter().any(|request| request.would_reset(db)) => {
-                        Some((Some(hold), BEHIND.trim_start_matches("TRYAGAIN ")))
+                        Some((Some(hold), Error::Behind.to_string()))
                     }
                     () if !seen.is_met(db, &shards) => {
-                        Some((None, "this node has not received yet what the Rejoin-Token stands for"))
+                        Some((None, "this node has not received yet what the Rejoin-Token stands for".into()))
                     }
                     () => None,
                 };

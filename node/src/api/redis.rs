@@ -12,7 +12,7 @@ mod blocking;
 mod client;
 mod commands;
 mod consistency;
-mod inside;
+mod error;
 mod lazy_free;
 mod multi_shard;
 mod parser;
@@ -30,9 +30,9 @@ use mio::{Interest, Registry, Token};
 
 use self::client::{Client, Clients, Session, Step};
 use self::commands::Call;
+#[cfg(test)]
 pub(crate) use self::commands::would_reset;
 use self::consistency::must_postpone;
-pub(crate) use self::inside::{is_read, may_run, quoted, quoted_len, run};
 use self::parser::Reader;
 use self::reply::Reply;
 use self::stream::Stream;

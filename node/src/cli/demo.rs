@@ -309,9 +309,9 @@ impl Demo {
         if let Some(seconds) = seconds {
             return story::tell(self, seconds).await;
         }
-        self.write(0, &["SET", "city", "Bergen"]).await?;
-        self.write(1, &["INCRBY", "visits", "12"]).await?;
-        self.write(2, &["SADD", "guests", "Ada", "Ben"]).await?;
+        self.set_city(0, "Bergen").await?;
+        self.add_visits(1, 12).await?;
+        self.write(2, |keys| keys.add_members(b"guests", &[b"Ada", b"Ben"]).map(drop)).await?;
         line(&format!(
             "\n\
             Cut a line on that page, write on both sides, and mend it. Or try these commands in another terminal:\n\n  \

@@ -25,11 +25,6 @@ pub(crate) const HOLD_TIMEOUT: u64 = 5_000;
 /// The time within which running members usually connect to a node. It ends before a held request fails.
 const CALL_TIMEOUT: u64 = HOLD_TIMEOUT - 500;
 
-/// The error of a request that would reset a counter.
-pub(crate) const BEHIND: &str = "TRYAGAIN nothing was done: this node has started from a copy, a backup or an \
-    empty directory, and cannot reset a counter until it has caught up with all members: start or retire the \
-    missing ones, or ask another node";
-
 #[derive(Debug, Default)]
 pub(crate) struct CatchUp {
     /// True while all requests for data are held.
@@ -152,7 +147,7 @@ impl Db {
         info!("caught up with all members");
         self.node.identity.copy_writers = None;
         self.store_identity();
-        self.ready.extend(self.awaited.keys().cloned());
+        self.keys.events.ready.extend(self.awaited.keys().cloned());
         self.changed.send_replace(());
     }
 

@@ -27,6 +27,7 @@ use rejoin::{Rare, ReplicaId, Version};
 
 pub(crate) use self::heirs::Claim;
 use crate::db::Db;
+use crate::error::Error;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::decimal::integer;
 use crate::keyspace::entry::{Blob, set_field};
@@ -115,27 +116,23 @@ impl Db {
 
     /// Adds to an account of this node. Each account has one writer, so the latest total is always
     /// right.
-    fn book(&mut self, key: &[u8], to: ReplicaId, n: u64) -> Result<(), &'static str> {
+    fn book(&mut self, key: &[u8], to: ReplicaId, n: u64) -> Result<(), Error> {
         let holders = [self.begin_booking(), to];
         let before = self.keys.accounts(key).get(&holders).copied().unwrap_or(0);
         let total = i64::try_from(n).ok().and_then(|n| before.checked_add(n));
-        self.keys.set_total(
-            key,
-            &account(holders),
-            total.ok_or("ERR increment or decrement would overflow")?,
-        );
+        self.keys.set_total(key, &account(holders), total.ok_or(Error::Overflow)?);
         Ok(())
     }
 
     /// Adds units to a counter.
-    pub(crate) fn put(&mut self, key: &[u8], n: u64) -> Result<Stock, &'static str> {
+    pub(crate) fn put(&mut self, key: &[u8], n: u64) -> Result<Stock, Error> {
         let holder = self.holder();
         self.book(key, holder, n)?;
         Ok(self.stock(key))
     }
 
     /// Takes units. With too few rights, nothing is taken, and the other nodes are asked for more.
-    pub(crate) fn take(&mut self, key: &[u8], n: u64) -> Result<Stock, String> {
+    pub(crate) fn take(&mut self, key: &[u8], n: u64) -> Result<Stock, Error> {
         // The rights are those of the holder that will write.
         let holder = self.holder();
         let Stock { count, here } = self.stock(key);
@@ -149,7 +146,8 @@ impl Db {
             let missing = u64::try_from(missing).unwrap_or(n);
             self.rights_requests.push((key.into(), missing, holder, self.id().0, self.node.name.clone()));
         }
-        Err(format!("NOTENOUGH {count} are left, and this node may take {here} of them"))
+        let [count, here] = [count, here].map(|units| u64::try_from(units).unwrap_or(u64::MAX));
+        Err(Error::NotEnough { count, here })
     }
 
     /// Transfers a part of this node's rights to another one.
@@ -260,7 +258,7 @@ mod tests {
     fn a_restored_node_takes_nothing_from_the_store_that_it_joins() {
         let mut servers = [db(0, 1), db(1, 1)];
         let [old, restored] = &mut servers;
-        old.put(b"tea", 10).and(old.take(b"tea", 1).or(Err(""))).unwrap();
+        old.put(b"tea", 10).and(old.take(b"tea", 1)).unwrap();
         restored.node.peers.clear();
         restored.keys = Keyspace::new(Sharding::default());
         restored.keys.now += 1_000;
@@ -280,7 +278,7 @@ mod tests {
         assert_eq!(servers[0].put(b"tea", 10), Ok(Stock { count: 10, here: 10 }));
         meet(&mut servers);
         let refused = servers[1].take(b"tea", 3).unwrap_err();
-        assert_eq!(refused, "NOTENOUGH 10 are left, and this node may take 0 of them");
+        assert_eq!(refused, Error::NotEnough { count: 10, here: 0 });
         let rights_request = servers[1].rights_requests.pop().unwrap();
         servers[0].grant(rights_request);
         meet(&mut servers);

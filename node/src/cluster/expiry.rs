@@ -243,17 +243,14 @@ impl Db {
 
     /// Purges some entries: a few milliseconds of work.
     pub(crate) fn purge(&mut self) {
-        self.notify_expired();
         let Some((shard, permit, last)) = self.expiry.purges.pop_front() else { return };
         if self.may_write().is_err() {
             return;
         }
         let own = self.own_writers().cloned();
-        let (expired, last) = self.keys.purge(shard, &permit, last.as_ref(), own.as_ref());
+        let last = self.keys.purge(shard, &permit, last.as_ref(), own.as_ref());
         if last.is_some() {
             self.expiry.purges.push_back((shard, permit, last));
         }
-        self.keys.expired = expired;
-        self.notify_expired();
     }
 }

@@ -22,6 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use rejoin::{OrSet, Rare};
 
 use crate::db::Db;
+use crate::error::WAY_BACK;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::Entry;
 use crate::keyspace::sharding::CLUSTER;
@@ -33,9 +34,6 @@ const NODES: &[u8] = b"nodes";
 const ALIASES: &[u8] = b"aliases";
 const BACKUP: &[u8] = b"backup";
 const SHARED: &str = "shared";
-
-/// The advice for a retired node.
-pub(crate) const WAY_BACK: &str = "start it with an empty data directory, or see `rejoin admit --help`";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MemberState {

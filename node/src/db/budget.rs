@@ -12,10 +12,8 @@
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use super::{Db, resident};
+use crate::error::Error;
 use crate::keyspace::entry::View;
-
-pub(crate) const TOO_LARGE: &str =
-    "OOM the request or its answer needs more memory than is free for requests";
 
 /// The estimated memory for an element of a collection, apart from its bytes.
 pub(crate) const ELEMENT_BYTES: usize = 96;
@@ -78,10 +76,10 @@ impl Lease {
     }
 
     /// Asks for further bytes. After a failure, all later calls fail as well.
-    pub(crate) fn add(&mut self, bytes: usize) -> Result<(), &'static str> {
+    pub(crate) fn add(&mut self, bytes: usize) -> Result<(), Error> {
         let was_short = self.is_short();
         self.added = self.added.saturating_add(bytes);
-        if !was_short && self.cover(self.added) { Ok(()) } else { Err(TOO_LARGE) }
+        if !was_short && self.cover(self.added) { Ok(()) } else { Err(Error::RequestTooLarge) }
     }
 
     /// Returns the size to which the lease could grow now.
@@ -167,14 +165,14 @@ impl Db {
 
     /// Fails if a write would take the process far beyond its limit. `is_full` cannot prevent that,
     /// since it changes only at a tick. `bytes` is called only if there is a limit.
-    pub(crate) fn claim(&mut self, bytes: impl FnOnce(&Self) -> usize) -> Result<(), &'static str> {
+    pub(crate) fn claim(&mut self, bytes: impl FnOnce(&Self) -> usize) -> Result<(), Error> {
         let Some(limit) = self.node.memory else { return Ok(()) };
         let bytes = bytes(self);
         let ahead = bytes.min(self.usage.ahead);
         let bytes = ((bytes - ahead) as u64).saturating_mul(COPIES);
         let ceiling = limit.saturating_add(limit / 2).saturating_add(self.reserve());
         if bytes > ceiling.saturating_sub(self.usage.measured + self.usage.claimed) {
-            return Err("OOM command not allowed when it would use far more memory than 'maxmemory'.");
+            return Err(Error::WriteTooLarge);
         }
         (self.usage.claimed, self.usage.ahead) = (self.usage.claimed + bytes, self.usage.ahead - ahead);
         Ok(())
@@ -182,7 +180,7 @@ impl Db {
 
     /// Claims the memory for a transaction. Claims within that amount succeed until it
     /// [ends](Usage::end_transaction).
-    pub(crate) fn claim_ahead(&mut self, bytes: usize) -> Result<(), &'static str> {
+    pub(crate) fn claim_ahead(&mut self, bytes: usize) -> Result<(), Error> {
         self.claim(|_| bytes)?;
         self.usage.ahead = bytes;
         Ok(())

@@ -191,7 +191,11 @@ async fn audit<S: Stream>(session: &Session<S>, store: &Handle, shard: usize) ->
 async fn open_for_watchers(store: Handle) {
     for shard in store.sharding.all().cycle() {
         sleep(WATCHING).await;
-        if store.run(|db| db.keys.changes.is_on() || !db.events.is_empty()).await.unwrap_or(false) {
+        if store
+            .run(|db| db.keys.changes.is_on() || !db.keys.events.classes.is_empty())
+            .await
+            .unwrap_or(false)
+        {
             _ = store.open_quietly(shard).await;
         }
     }

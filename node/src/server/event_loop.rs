@@ -130,6 +130,7 @@ impl EventLoop {
             self.db.open_shards(&mut self.disk, false);
             self.db.end_quorum_waits();
             self.db.purge();
+            self.db.free_some();
             if let Some(clients) = &mut self.clients {
                 clients.resume_after_quorum(&mut self.db);
                 clients.resume_lazy_free(&mut self.db);
@@ -178,8 +179,7 @@ impl EventLoop {
 
     fn timeout(&self) -> Duration {
         let has_work = self.clients.as_ref().is_some_and(Connections::has_work)
-            || !self.db.removals.is_empty()
-            || !self.db.flushing.is_empty()
+            || self.db.lazy_free.has_work()
             || self.db.expiry.is_purging();
         if has_work || !self.inbox.is_empty() {
             return Duration::ZERO;

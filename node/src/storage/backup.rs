@@ -201,12 +201,12 @@ pub(crate) fn restore(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::keyspace::entry::{NEVER, StringValue, set};
+    use crate::keyspace::entry::{NEVER, StringValue};
 
     fn backup() -> Vec<u8> {
         let mut shards = Keyspace::new(Sharding::default());
         for n in 0..100_u32 {
-            shards.write(&n.to_le_bytes(), |entry| set(entry, StringValue::new(&b"x"[..], NEVER)));
+            shards.set_string(&n.to_le_bytes(), StringValue::new(&b"x"[..], NEVER));
         }
         shards
             .all

@@ -198,7 +198,7 @@ mod tests {
     use rejoin::folder::SimulatedDisk;
 
     use super::*;
-    use crate::keyspace::entry::{NEVER, StringValue, set};
+    use crate::keyspace::entry::{NEVER, StringValue};
 
     fn open(disk: &SimulatedDisk) -> (Disk, Keyspace) {
         Disk::over(Folder::open_simulated(disk).unwrap(), Sharding::default(), Durability::Always, false)
@@ -215,8 +215,7 @@ mod tests {
     fn only_changes_that_something_waits_for_are_synced_at_once() {
         let disk = SimulatedDisk::default();
         let ((mut store, mut keys), mut other) = (open(&disk), Keyspace::new(Sharding::default()));
-        let write =
-            |keys: &mut Keyspace| keys.write(b"a", |entry| set(entry, StringValue::new(&b"1"[..], NEVER)));
+        let write = |keys: &mut Keyspace| keys.set_string(b"a", StringValue::new(&b"1"[..], NEVER));
         let shard = keys.of(b"a");
         for _ in 0..2 {
             write(&mut keys);
@@ -247,9 +246,7 @@ mod tests {
             for _ in 0..fastrand::usize(1..20) {
                 last += 1;
                 let key = fastrand::u8(..40);
-                keys.write(&[key], |entry| {
-                    set(entry, StringValue::new(last.to_string().into_bytes(), NEVER))
-                });
+                keys.set_string(&[key], StringValue::new(last.to_string().into_bytes(), NEVER));
                 written.insert(key, last);
                 if fastrand::u8(..10) == 0 {
                     disk.fail_in(fastrand::u32(..8));

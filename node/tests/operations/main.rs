@@ -11,6 +11,7 @@ mod history;
 mod log;
 mod members;
 mod nodes;
+mod protocols;
 mod random;
 mod strangers;
 mod writes;

@@ -8,10 +8,10 @@ use axum::response::IntoResponse;
 use super::body::json as json_body;
 use super::request_parts::RequestParts;
 use super::{Answer, ApiError, Node, json};
-use crate::api::redis::may_run;
 use crate::cluster::escrow::Stock;
 use crate::cluster::quorum::Consistency;
 use crate::db::Db;
+use crate::error::Error;
 
 pub(super) async fn read(State(node): State<Node>, asked: RequestParts) -> Answer {
     run(&node, &asked, |db, key| Ok(db.stock(key))).await
@@ -26,9 +26,9 @@ pub(super) async fn add(
 ) -> Answer {
     let more: i64 = json_body(&headers, body).await?;
     let work = move |db: &mut Db, key: &[u8]| {
-        may_run(db, b"rejoin.bounded")?;
+        db.admit_write(true)?;
         let n = more.unsigned_abs();
-        if more < 0 { db.take(key, n) } else { db.put(key, n).map_err(ToOwned::to_owned) }
+        if more < 0 { db.take(key, n) } else { db.put(key, n) }
     };
     run(&node, &asked, work).await
 }
@@ -36,7 +36,7 @@ pub(super) async fn add(
 async fn run(
     node: &Node,
     asked: &RequestParts,
-    work: impl FnOnce(&mut Db, &[u8]) -> Result<Stock, String> + Send + 'static,
+    work: impl FnOnce(&mut Db, &[u8]) -> Result<Stock, Error> + Send + 'static,
 ) -> Answer {
     let [key] = asked.names()?;
     if asked.level != Consistency::One {
@@ -45,7 +45,7 @@ async fn run(
     }
     let work = move |db: &mut Db| (work(db, &key), db.keys.token_of_counter(&key));
     let ((stock, token), mut seen) = node.run(asked, &[], work).await?;
-    let Stock { count, here } = stock.map_err(|problem| ApiError::of_command(&problem))?;
+    let Stock { count, here } = stock?;
     seen.add_of_cluster(&token);
     Ok((seen, json(StatusCode::OK, format!("{{\"count\": {count}, \"here\": {here}}}"))).into_response())
 }

@@ -7,8 +7,9 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 
 use super::json;
-use crate::api::redis::quoted;
+use super::values::quoted;
 use crate::db::handle::Failure;
+use crate::error::Error;
 
 /// The reason why a request was not carried out. Nothing was written, unless the message says
 /// otherwise.
@@ -81,50 +82,50 @@ impl ApiError {
         ApiError::new(StatusCode::TOO_MANY_REQUESTS, "busy", message, help)
     }
 
-    /// Converts the error of a Redis command, whose first word is its code.
-    pub(super) fn of_command(message: &str) -> Self {
-        let (code, text) = message.split_once(' ').unwrap_or(("ERR", message));
-        match code {
-            _ if message == crate::db::budget::TOO_LARGE => ApiError::too_long(),
-            "WRONGTYPE" => ApiError::new(
-                StatusCode::CONFLICT,
-                "wrong_type",
-                "the key holds another type of value",
-                "GET /v1/keys?prefix=KEY tells its type; DELETE the key, or choose another one",
-            ),
-            "NOTENOUGH" => ApiError::new(
-                StatusCode::CONFLICT,
-                "not_enough",
-                text.to_owned(),
-                "if there are more, other nodes were asked for a part of theirs: try again in a moment",
-            ),
-            // This status tells clients that a later attempt may succeed.
-            "MISCONF" | "OOM" => ApiError::new(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "no_room",
-                text.to_owned(),
-                "nothing was written: see to the disk and the memory of the node, or ask another node",
-            ),
-            "READONLY" => ApiError::new(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "retired",
-                text.to_owned(),
-                "nothing was written: ask another node",
-            ),
-            // The other errors depend on the present value, so the same request may succeed later.
-            _ => ApiError::new(
-                StatusCode::CONFLICT,
-                "impossible",
-                text.to_owned(),
-                "nothing was written: read the key first",
-            ),
-        }
-    }
-
     /// Adds the place of the error before its message, such as the number of a request in a batch.
     pub(super) fn in_place(mut self, place: &str) -> Self {
         self.message = format!("{place}: {}", self.message).into();
         self
+    }
+}
+
+impl From<Error> for ApiError {
+    fn from(error: Error) -> Self {
+        let (status, code, help) = match error {
+            Error::RequestTooLarge => return ApiError::too_long(),
+            Error::WrongType => (
+                StatusCode::CONFLICT,
+                "wrong_type",
+                "GET /v1/keys?prefix=KEY returns its type; DELETE the key, or choose another one",
+            ),
+            // These depend on the present value, so the same request may succeed later.
+            Error::NotInteger
+            | Error::NotNumber
+            | Error::FieldNotInteger
+            | Error::FieldNotNumber
+            | Error::Overflow
+            | Error::NotFinite
+            | Error::ScoreNotNumber => {
+                (StatusCode::CONFLICT, "impossible", "nothing was written: read the key first")
+            }
+            Error::Stale => (StatusCode::PRECONDITION_FAILED, "stale", "read the key again"),
+            Error::NotEnough { .. } => (
+                StatusCode::CONFLICT,
+                "not_enough",
+                "if there are more, other nodes were asked for a part of theirs: try again in a moment",
+            ),
+            // This status tells clients that a later attempt may succeed.
+            Error::MemoryFull | Error::WriteTooLarge | Error::DiskFailed(_) => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "no_room",
+                "nothing was written: free disk space or memory on this node, or ask another node",
+            ),
+            Error::Retired | Error::Returning => {
+                (StatusCode::SERVICE_UNAVAILABLE, "retired", "nothing was written: ask another node")
+            }
+            Error::Behind => (StatusCode::SERVICE_UNAVAILABLE, "behind", "try again, or ask another node"),
+        };
+        ApiError::new(status, code, error.to_string(), help)
     }
 }
 

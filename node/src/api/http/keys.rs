@@ -16,11 +16,15 @@ use super::body::{Content, answer, content, joined, json as json_body};
 use super::request::{Request, execute};
 use super::request_parts::{Params, RequestParts, check, read_tag, tag};
 use super::values::{Value, json_of, json_of_text, text_of};
+use super::values::{quoted, quoted_len};
 use super::{Answer, ApiError, Node, json};
-use crate::api::redis::{may_run, quoted, quoted_len};
+use crate::cluster::quorum::Consistency;
 use crate::db::Db;
 use crate::db::budget::Lease;
-use crate::keyspace::entry::{Blob, Entry, Keys, NEVER, StringValue, View, set};
+use crate::db::handle::Failure;
+use crate::db::lazy_free::Waiter;
+use crate::error::Error;
+use crate::keyspace::entry::{Blob, Entry, Keys, NEVER, StringValue, View};
 
 /// The most keys in one answer.
 const MAX_PAGE_KEYS: usize = 1_000;
@@ -59,7 +63,8 @@ pub(super) async fn write(
     let shard = node.shard_of(key.as_bytes());
     let asked = asked.with([Request::like_set(key.as_bytes())]);
     let work = move |db: &mut Db| {
-        may_run(db, b"set")?;
+        db.stats.commands += 1;
+        db.admit_write(true)?;
         let old = db.keys.get(key.as_bytes()).map(Entry::view);
         let is_equal = |view: View<'_>| {
             view.until() == NEVER
@@ -68,13 +73,12 @@ pub(super) async fn write(
         };
         if !old.is_some_and(is_equal) {
             db.claim(|_| key.len() + text.bytes.len())?;
-            db.keys.write(key.as_bytes(), |entry| set(entry, text));
-            db.notify(b'$', "set", key.as_bytes());
+            db.keys.set_string(key.as_bytes(), text);
         }
-        Ok::<(), std::borrow::Cow<'static, str>>(())
+        Ok::<(), Error>(())
     };
     let (written, seen) = node.run(&asked, &[shard], work).await?;
-    written.map_err(|problem| ApiError::of_command(&problem))?;
+    written?;
     Ok((seen, json(StatusCode::OK, format!("{{\"status\":\"success\",\"message\":{message}}}")))
         .into_response())
 }
@@ -229,6 +233,8 @@ pub(super) async fn read(State(node): State<Node>, asked: RequestParts, headers:
     let (wants_bytes, wants_json) = (accepts(BYTES), accepts("application/json"));
     let shard = node.shard_of(&key);
     let work = move |db: &mut Db| {
+        db.stats.commands += 1;
+        db.keys.count_read(db.keys.has(&key));
         let (Some(entry), mut lease) = (db.keys.get(&key), Lease::default()) else { return Ok(None) };
         let value = Value::of(entry.view(), &mut lease)?;
         Ok::<_, ApiError>(value.map(|value| (value, tag(&db.keys.token(&key)), lease)))
@@ -264,7 +270,12 @@ pub(super) async fn change(
     let request = Request::new(method.as_str(), asked.path(), &asked.params, asked.over.clone(), content)?;
     let (shard, is_value) = (node.shard_of(request.key()), asked.path().starts_with("/v1/keys/"));
     let name = asked.names::<1>()?;
+    // A quorum confirms only complete requests, so there a large key is removed at once.
+    let is_lazy = request.deletes_key() && asked.level == Consistency::One;
     let asked = asked.with([request]);
+    if is_lazy {
+        return delete(&node, &asked, name).await;
+    }
     let requests = asked.requests.clone();
     let work = move |db: &mut Db| {
         let mut outcomes = execute(db, &requests, &mut lease)?;
@@ -274,7 +285,7 @@ pub(super) async fn change(
     let (outcome, tag, _lease) = outcome?;
     let tag = tag.map(|tag| [(ETAG, tag)]);
     Ok(match outcome {
-        // The command returns `null` for a missing key, member or item.
+        // The outcome is `null` for a missing key, member or item.
         Some(value) if value == "null" => (seen, ApiError::no_such_key()).into_response(),
         Some(value) => (seen, json(StatusCode::OK, value)).into_response(),
         None => match tag {
@@ -282,6 +293,31 @@ pub(super) async fn change(
             None => (seen, StatusCode::NO_CONTENT).into_response(),
         },
     })
+}
+
+/// Removes a key. Other clients are served while the members of a large one are removed.
+async fn delete(node: &Node, asked: &RequestParts, [key]: [Vec<u8>; 1]) -> Answer {
+    let (shards, (sender, removed)) = ([node.shard_of(&key)], tokio::sync::oneshot::channel());
+    let name = key.clone();
+    let work = move |db: &mut Db| {
+        db.stats.commands += 1;
+        db.admit_write(false)?;
+        let is_large = db.delete_lazily(&name, Waiter::Task(sender));
+        if !is_large {
+            db.keys.delete(&name);
+        }
+        Ok::<_, Error>((is_large, tag(&db.keys.token(&name))))
+    };
+    let (outcome, mut seen) = node.run(asked, &shards, work).await?;
+    let (is_large, mut etag) = outcome?;
+    if is_large {
+        removed.await.map_err(|_| Failure::Stopped)?;
+        // This answer follows the commit of the last part, and its token covers that.
+        let work = move |db: &mut Db| db.may_write().map(|()| tag(&db.keys.token(&key)));
+        let (last, token) = node.run(asked, &shards, work).await?;
+        (etag, seen) = (last.map_err(|error| Failure::Disk(error.to_string()))?, token);
+    }
+    Ok((seen, [(ETAG, etag)], StatusCode::NO_CONTENT).into_response())
 }
 
 #[derive(Deserialize)]

@@ -12,7 +12,7 @@ use tokio::task::unconstrained;
 use super::*;
 use crate::cluster::quorum::{Asker, Wanted};
 use crate::config::Serve;
-use crate::keyspace::entry::{NEVER, StringValue, set};
+use crate::keyspace::entry::{NEVER, StringValue};
 use crate::storage::disk::Durability;
 
 /// The most connections of clients.
@@ -75,11 +75,7 @@ async fn clients_that_take_all_connections_leave_some_for_health_checks_and_node
     let other = start(None).await;
     let (peers, name) = (other.peers(), node.name.clone());
     tokio::spawn(async move { peers.connect(&name).await });
-    other
-        .store()
-        .run(|db| db.keys.write(b"a", |entry| set(entry, StringValue::new(&b"x"[..], NEVER))))
-        .await
-        .unwrap();
+    other.store().run(|db| db.keys.set_string(b"a", StringValue::new(&b"x"[..], NEVER))).await.unwrap();
     let arrival = async {
         while !node.store().run(|db| db.keys.has(b"a")).await.unwrap() {
             tokio::time::sleep(Duration::from_millis(10)).await;

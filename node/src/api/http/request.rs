@@ -17,17 +17,23 @@ use rejoin::Version;
 
 use super::ApiError;
 use super::body::Content;
-use super::request_parts::{End, Order, Params, names};
-use super::values::text_of;
-use crate::api::redis;
+use super::request_parts::{self, Order, Params, names};
+use super::values::{self, joined, json_of_collection, quoted, quoted_len, text_of};
 use crate::db::Db;
 use crate::db::budget::{Lease, size_of_all};
+use crate::error::Error;
+use crate::keyspace::Keyspace;
 use crate::keyspace::entry::decimal::{Decimal, float, integer};
-use crate::keyspace::entry::{Kind, StringValue, delete, set};
+use crate::keyspace::entry::{Kind, StringValue};
+use crate::keyspace::ranks::Row;
+use crate::keyspace::types::list::{End, item};
+use crate::keyspace::types::zset::Condition;
 
 #[derive(Debug)]
 pub(super) struct Request {
     key: Vec<u8>,
+    /// The member or the field; empty if the request is for the whole value.
+    part: Vec<u8>,
     act: Act,
 }
 
@@ -36,27 +42,50 @@ enum Act {
     /// Sets the value. With a version, the write replaces only what the version covers.
     Put(StringValue, Option<Version>),
     Delete(Option<Version>),
-    /// Runs a Redis command for a type of value. Both interfaces therefore agree on the meaning of
-    /// each change.
-    Run(Kind, Vec<Vec<u8>>, Shape),
+    Count,
+    /// Adds a number, as it was written: an integer, or a decimal one.
+    Increment(Vec<u8>),
+    /// Reads a whole set or hash.
+    All(Kind),
+    /// Reads, or removes, a member or a field.
+    Get(Kind),
+    Remove(Kind),
+    AddMember,
+    SetField(Vec<u8>),
+    /// Reads at most so many members, in the order of their scores.
+    Ranks(Order, usize),
+    SetScore(f64),
+    IncrementScore(f64),
+    /// Reads at most so many items.
+    Items(usize),
+    Push(End, Vec<u8>),
+    Pop(End),
 }
 
-/// The conversion of a command's answer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Shape {
-    Json,
-    /// A number that the command returns as a text. A missing key counts as 0.
-    Number,
-    Flag,
-    /// The answer is dropped.
-    Nothing,
-}
+impl Act {
+    /// Returns the type that the key must have, if it exists.
+    fn kind(&self) -> Kind {
+        match self {
+            Act::Put(..) | Act::Delete(_) | Act::Count | Act::Increment(_) => Kind::Text,
+            Act::All(kind) | Act::Get(kind) | Act::Remove(kind) => *kind,
+            Act::AddMember => Kind::Set,
+            Act::SetField(_) => Kind::Hash,
+            Act::Ranks(..) | Act::SetScore(_) | Act::IncrementScore(_) => Kind::Sorted,
+            Act::Items(_) | Act::Push(..) | Act::Pop(_) => Kind::List,
+        }
+    }
 
-/// The outcome of a request: JSON, or `None` for an empty answer.
-pub(super) type Outcome = Result<Option<String>, ApiError>;
+    fn is_write(&self) -> bool {
+        !matches!(self, Act::Count | Act::All(_) | Act::Get(_) | Act::Ranks(..) | Act::Items(_))
+    }
+
+    /// Returns true if this creates a missing key.
+    fn adds_data(&self) -> bool {
+        self.is_write() && !matches!(self, Act::Delete(_) | Act::Remove(_) | Act::Pop(_))
+    }
+}
 
 const GET: &str = "GET";
-const NO_NUMBER: &str = "ERR the value is not a number";
 
 impl Request {
     /// Reads a request.
@@ -68,82 +97,44 @@ impl Request {
         content: Option<Content>,
     ) -> Result<Self, ApiError> {
         let resource = path.strip_prefix("/v1/").and_then(|path| path.split('/').next()).unwrap_or_default();
-        let run = |kind, command: &str, names: Vec<Vec<u8>>, shape| {
-            let args = [vec![command.as_bytes().to_vec()], names].concat();
-            Ok(Request { key: args[1].clone(), act: Act::Run(kind, args, shape) })
+        // These have no parts, so everything after their name is the key.
+        let parts = names::<2>(path).ok().filter(|_| !["keys", "count", "lists"].contains(&resource));
+        let has_part = parts.is_some();
+        let [key, part] = parts.map_or_else(|| names(path).map(|[key]| [key, Vec::new()]), Ok)?;
+        let limit = params.limit.map_or(usize::MAX, |limit| limit.max(1));
+        let end = if params.at == request_parts::End::Start { End::Left } else { End::Right };
+        let score = |text: Vec<u8>| float(&text).unwrap_or_default();
+        let act = match (resource, has_part, method) {
+            ("keys", _, "PUT") => Act::Put(value(content, params)?, over),
+            ("keys", _, "DELETE") => Act::Delete(over),
+            ("count", _, GET) => Act::Count,
+            // Most counts are raised by 1, so the body may be missing.
+            ("count", _, "POST") => Act::Increment(number(content, Some("1"))?),
+            ("sets", false, GET) => Act::All(Kind::Set),
+            ("sets", true, GET) => Act::Get(Kind::Set),
+            ("sets", true, "PUT") => Act::AddMember,
+            ("sets", true, "DELETE") => Act::Remove(Kind::Set),
+            ("hashes", false, GET) => Act::All(Kind::Hash),
+            ("hashes", true, GET) => Act::Get(Kind::Hash),
+            ("hashes", true, "PUT") => Act::SetField(text(content)?),
+            ("hashes", true, "DELETE") => Act::Remove(Kind::Hash),
+            ("sorted", false, GET) => Act::Ranks(params.order, limit),
+            ("sorted", true, GET) => Act::Get(Kind::Sorted),
+            ("sorted", true, "PUT") => Act::SetScore(score(number(content, None)?)),
+            ("sorted", true, "POST") => Act::IncrementScore(score(number(content, Some("1"))?)),
+            ("sorted", true, "DELETE") => Act::Remove(Kind::Sorted),
+            ("lists", _, GET) => Act::Items(limit),
+            ("lists", _, "POST") => Act::Push(end, text(content)?),
+            ("lists", _, "DELETE") => Act::Pop(end),
+            ("sets" | "hashes" | "sorted", false, _) => return Err(ApiError::wrong_method(GET)),
+            ("keys" | "sets" | "hashes", ..) => return Err(ApiError::wrong_method("GET, PUT, DELETE")),
+            ("count", ..) => return Err(ApiError::wrong_method("GET, POST")),
+            ("sorted", ..) => return Err(ApiError::wrong_method("GET, PUT, POST, DELETE")),
+            ("lists", ..) => return Err(ApiError::wrong_method("GET, POST, DELETE")),
+            _ => return Err(ApiError::no_such_address()),
         };
-        if resource == "keys" {
-            let [key] = names(path)?;
-            let act = match method {
-                "PUT" => Act::Put(value(content, params)?, over),
-                "DELETE" => Act::Delete(over),
-                _ => return Err(ApiError::wrong_method("GET, PUT, DELETE")),
-            };
-            return Ok(Request { key, act });
-        }
-        // `count` and `lists` have no parts, so everything after their name is the key.
-        let is_whole = names::<2>(path).is_err() || ["count", "lists"].contains(&resource);
-        if is_whole {
-            let [key] = names(path)?;
-            return match (resource, method) {
-                ("count", GET) => run(Kind::Text, "get", vec![key], Shape::Number),
-                ("count", "POST") => {
-                    // Most counts are raised by 1, so the body may be missing.
-                    let more = number(content, Some("1"))?;
-                    // A fraction needs the other command, which also accepts decimal values.
-                    let command = if integer(&more).is_some() { "incrby" } else { "incrbyfloat" };
-                    run(Kind::Text, command, vec![key, more], Shape::Number)
-                }
-                ("count", _) => Err(ApiError::wrong_method("GET, POST")),
-                ("sets", GET) => run(Kind::Set, "smembers", vec![key], Shape::Json),
-                ("hashes", GET) => run(Kind::Hash, "hgetall", vec![key], Shape::Json),
-                ("sorted", GET) => {
-                    let command = if params.order == Order::Descending { "zrevrange" } else { "zrange" };
-                    let args = vec![key, b"0".into(), last(params), b"withscores".into()];
-                    run(Kind::Sorted, command, args, Shape::Json)
-                }
-                ("sets" | "hashes" | "sorted", _) => Err(ApiError::wrong_method(GET)),
-                ("lists", GET) => {
-                    run(Kind::List, "lrange", vec![key, b"0".into(), last(params)], Shape::Json)
-                }
-                ("lists", "POST") => {
-                    let command = if params.at == End::Start { "lpush" } else { "rpush" };
-                    run(Kind::List, command, vec![key, text(content)?], Shape::Json)
-                }
-                ("lists", "DELETE") => {
-                    let command = if params.at == End::Start { "lpop" } else { "rpop" };
-                    run(Kind::List, command, vec![key], Shape::Json)
-                }
-                ("lists", _) => Err(ApiError::wrong_method("GET, POST, DELETE")),
-                _ => Err(ApiError::no_such_address()),
-            };
-        }
-        let [key, name] = names(path)?;
-        match (resource, method) {
-            ("sets", GET) => run(Kind::Set, "sismember", vec![key, name], Shape::Flag),
-            ("sets", "PUT") => run(Kind::Set, "sadd", vec![key, name], Shape::Nothing),
-            ("sets", "DELETE") => run(Kind::Set, "srem", vec![key, name], Shape::Nothing),
-            ("hashes", GET) => run(Kind::Hash, "hget", vec![key, name], Shape::Json),
-            ("hashes", "PUT") => run(Kind::Hash, "hset", vec![key, name, text(content)?], Shape::Nothing),
-            ("hashes", "DELETE") => run(Kind::Hash, "hdel", vec![key, name], Shape::Nothing),
-            ("sorted", GET) => run(Kind::Sorted, "zscore", vec![key, name], Shape::Json),
-            ("sorted", "PUT") => {
-                run(Kind::Sorted, "zadd", vec![key, number(content, None)?, name], Shape::Nothing)
-            }
-            ("sorted", "POST") => {
-                run(Kind::Sorted, "zincrby", vec![key, number(content, Some("1"))?, name], Shape::Json)
-            }
-            ("sorted", "DELETE") => run(Kind::Sorted, "zrem", vec![key, name], Shape::Nothing),
-            ("sets" | "hashes", _) => Err(ApiError::wrong_method("GET, PUT, DELETE")),
-            ("sorted", _) => Err(ApiError::wrong_method("GET, PUT, POST, DELETE")),
-            _ => Err(ApiError::no_such_address()),
-        }
+        Ok(Request { key, part, act })
     }
-}
-
-/// Returns the index of the last item or member to return; -1 stands for the end.
-fn last(params: &Params) -> Vec<u8> {
-    params.limit.map_or(-1, |limit| i64::try_from(limit.max(1) - 1).unwrap_or(-1)).to_string().into()
 }
 
 /// Returns the new value of a key, with the time until it expires.
@@ -185,17 +176,17 @@ fn number(content: Option<Content>, usual: Option<&str>) -> Result<Vec<u8>, ApiE
     text.ok_or_else(|| ApiError::bad("no_number", "the body is not a number", "send a number, such as 5"))
 }
 
-/// Carries out all of the requests, or none. Returns the outcome of each, which the lease covers.
+/// Executes all of the requests, or none. Returns the outcome of each, which the lease covers.
 pub(super) fn execute(
     db: &mut Db,
     requests: &[Request],
     lease: &mut Lease,
 ) -> Result<Vec<Option<String>>, ApiError> {
-    for request in requests {
+    for request in requests.iter().filter(|request| request.act.is_write()) {
         // A full disk or memory refuses the whole batch, before any part of it is written.
-        redis::may_run(db, request.command()).map_err(|problem| ApiError::of_command(&problem))?;
+        db.admit_write(request.act.adds_data())?;
     }
-    db.claim(|_| requests.iter().map(Request::added_bytes).sum()).map_err(ApiError::of_command)?;
+    db.claim(|_| requests.iter().map(Request::added_bytes).sum())?;
     // Transactions of several shards cannot be rolled back. So each request is checked against the
     // values that the earlier ones will have left, and only then is anything written.
     let mut checked = Checked { db, values: HashMap::new(), written: HashSet::new() };
@@ -207,11 +198,12 @@ pub(super) fn execute(
         })?;
     }
     // A read that finds no memory must not stop the writes after it.
-    let outcomes: Vec<Outcome> = requests.iter().map(|request| request.run(db, lease)).collect();
-    let has_writes = requests.iter().any(|request| !redis::is_read(request.command()));
+    db.stats.commands += requests.len() as u64;
+    let outcomes: Vec<_> = requests.iter().map(|request| request.run(&mut db.keys, lease)).collect();
+    let has_writes = requests.iter().any(|request| request.act.is_write());
     outcomes.into_iter().collect::<Result<_, _>>().map_err(|problem| {
         if !has_writes || !lease.is_short() {
-            return problem;
+            return problem.into();
         }
         let message = "the batch was carried out, but its answer is too long";
         ApiError::new(
@@ -269,21 +261,18 @@ impl Checked<'_> {
                     .filter(|_| over.as_ref().is_some_and(is_stale))
                     .map(|_| Found::text(b""))
             }
-            Act::Run(kind, args, _) => match (self.value(&request.key), kind) {
-                // A missing count is 0, so it becomes the number that is added. A read leaves it missing.
-                (None, Kind::Text) => args.get(2).cloned().map(Found::Text),
-                (Some(Found::Text(text)), Kind::Text) => match args.get(2) {
-                    Some(more) => Some(Found::Text(sum(&text, more)?)),
-                    None if float(&text).is_some_and(f64::is_finite) => Some(Found::Text(text)),
-                    None => return Err(ApiError::of_command(NO_NUMBER)),
-                },
-                (None, kind) => Some(Found::Other(*kind)).filter(|_| creates(&args[0])),
-                (Some(Found::Other(found)), kind) if found == *kind => Some(Found::Other(found)),
-                _ => return Err(ApiError::of_command(crate::keyspace::WRONG_TYPE)),
+            act => match (self.value(&request.key), act) {
+                // A missing count is 0, so it becomes the number that is added.
+                (None, Act::Increment(by)) => Some(Found::Text(by.clone())),
+                (None, _) => act.adds_data().then_some(Found::Other(act.kind())),
+                (Some(Found::Text(text)), Act::Increment(by)) => Some(Found::Text(sum(&text, by)?)),
+                (Some(Found::Text(text)), Act::Count) => Some(Found::Text(finite(&text)?.into())),
+                (Some(Found::Other(kind)), _) if kind == act.kind() => Some(Found::Other(kind)),
+                _ => return Err(Error::WrongType.into()),
             },
         };
         self.values.insert(request.key.clone(), value);
-        self.written.extend((!redis::is_read(request.command())).then(|| request.key.clone()));
+        self.written.extend(request.act.is_write().then(|| request.key.clone()));
         Ok(())
     }
 
@@ -296,122 +285,150 @@ impl Checked<'_> {
         if !self.written.contains(key) && (is_plain || over.covers(&self.db.keys.token(key))) {
             return Ok(());
         }
-        Err(ApiError::new(
-            axum::http::StatusCode::PRECONDITION_FAILED,
-            "stale",
-            "the key has changed since the ETag was sent",
-            "read the key again",
-        ))
+        Err(Error::Stale.into())
     }
 }
 
-/// Returns true if a command creates a missing key. The others read or remove.
-fn creates(command: &[u8]) -> bool {
-    [&b"sadd"[..], b"hset", b"lpush", b"rpush", b"zadd", b"zincrby"].contains(&command)
+/// Returns a text that is a finite number.
+fn finite(text: &[u8]) -> Result<&[u8], Error> {
+    Some(text).filter(|text| float(text).is_some_and(f64::is_finite)).ok_or(Error::NotNumber)
 }
 
-/// Returns the sum of two numbers, or the error that the command would return.
-fn sum(text: &[u8], more: &[u8]) -> Result<Vec<u8>, ApiError> {
-    let impossible = |message: &str| Err(ApiError::of_command(&format!("ERR {message}")));
-    if let Some(more) = integer(more) {
-        // `INCRBY` refuses decimal numbers, as in Redis.
-        let Some(old) = integer(text) else { return impossible("the value is not an integer") };
-        return match old.checked_add(more) {
-            Some(sum) => Ok(sum.to_string().into()),
-            None => impossible("the sum would be too large"),
-        };
+/// Returns the sum of two numbers, or the error that the increment would return.
+fn sum(text: &[u8], by: &[u8]) -> Result<Vec<u8>, Error> {
+    if let Some(by) = integer(by) {
+        let sum = integer(text).ok_or(Error::NotInteger)?.checked_add(by).ok_or(Error::Overflow)?;
+        return Ok(sum.to_string().into());
     }
-    match (float(text), float(more)) {
-        (Some(old), Some(more)) if (old + more).is_finite() => {
-            // The sum of decimal numbers is exact, and a float may round it to an integer.
-            let exact =
-                Decimal::parse(text).zip(Decimal::of(more)).and_then(|(old, more)| old.checked_add(more));
-            Ok(exact.map_or_else(|| format!("{:e}", old + more), |sum| sum.to_string()).into())
-        }
-        (Some(_), _) => impossible("the sum would be too large"),
-        _ => impossible("the value is not a number"),
+    let (old, by) = float(text).zip(float(by)).ok_or(Error::NotNumber)?;
+    if !(old + by).is_finite() {
+        return Err(Error::NotFinite);
     }
+    // The sum of decimal numbers is exact, and a float may round it to an integer.
+    let exact = Decimal::parse(text).zip(Decimal::of(by)).and_then(|(old, by)| old.checked_add(by));
+    Ok(exact.map_or_else(|| format!("{:e}", old + by), |sum| sum.to_string()).into())
 }
 
 impl Request {
-    /// Returns the name of the Redis command that does the same.
-    fn command(&self) -> &[u8] {
-        match &self.act {
-            Act::Put(..) => b"set",
-            Act::Delete(_) => b"del",
-            Act::Run(_, args, _) => &args[0],
-        }
-    }
-
     /// Returns the estimated size of the data that the request adds.
     fn added_bytes(&self) -> usize {
-        match &self.act {
-            Act::Put(text, _) => size_of_all([&self.key[..], &text.bytes]),
-            Act::Run(_, args, _) if creates(&args[0]) => size_of_all(args),
-            Act::Run(..) | Act::Delete(_) => 0,
-        }
+        let value: &[u8] = match &self.act {
+            Act::Put(text, _) => &text.bytes,
+            Act::SetField(bytes) | Act::Push(_, bytes) => bytes,
+            _ => &[],
+        };
+        if self.act.adds_data() { size_of_all([&self.key[..], &self.part, value]) } else { 0 }
     }
 
     /// Returns a request that resets the same counters as a write of a text to a key.
     pub(super) fn like_set(key: &[u8]) -> Self {
-        Request {
-            key: key.into(),
-            act: Act::Put(StringValue::new(&b""[..], crate::keyspace::entry::NEVER), None),
-        }
+        let act = Act::Put(StringValue::new(&b""[..], crate::keyspace::entry::NEVER), None);
+        Request { key: key.into(), part: Vec::new(), act }
     }
 
     /// Returns true if the request would reset a counter before the node has caught up.
     pub(super) fn would_reset(&self, db: &Db) -> bool {
-        match &self.act {
-            _ if db.own_writers().is_none() => false,
-            Act::Run(_, args, _) => {
-                redis::would_reset(db, &args.iter().map(Vec::as_slice).collect::<Vec<_>>())
+        let Some(own) = db.own_writers().filter(|_| self.act.is_write()) else { return false };
+        let part = match (&self.act, db.keys.has(&self.key)) {
+            (Act::Delete(_) | Act::Remove(_) | Act::Pop(_), false)
+            | (Act::Increment(_) | Act::IncrementScore(_), true) => return false,
+            (Act::SetField(_) | Act::SetScore(_) | Act::Remove(Kind::Hash | Kind::Sorted), true) => {
+                Some(&*self.part)
             }
-            _ => redis::would_reset(db, &[self.command(), &self.key]),
-        }
+            // A write replaces what is left of an invisible key.
+            _ => None,
+        };
+        db.keys.has_foreign_increments(&self.key, part, own)
+    }
+
+    /// Returns true if the request removes its key, whatever the value is.
+    pub(super) fn deletes_key(&self) -> bool {
+        matches!(self.act, Act::Delete(None))
     }
 
     pub(super) fn key(&self) -> &[u8] {
         &self.key
     }
 
-    fn run(&self, db: &mut Db, lease: &mut Lease) -> Outcome {
-        let key = &self.key[..];
+    /// Executes the request. Returns JSON, or `None` for an empty answer.
+    fn run(&self, keys: &mut Keyspace, lease: &mut Lease) -> Result<Option<String>, Error> {
+        let (key, part) = (&*self.key, &*self.part);
+        let null = || String::from("null");
         match &self.act {
-            Act::Put(text, over) => {
-                let text = text.clone().counted_from(db.keys.now);
-                let written = db.keys.write_over(key, over.as_ref(), |entry| set(entry, text));
-                written.map_err(|error| ApiError::of_command(&error))?;
-                db.notify(b'$', "set", key);
-                Ok(None)
+            Act::Put(text, None) => keys.set_string(key, text.clone().counted_from(keys.now)),
+            Act::Put(text, Some(token)) => {
+                keys.set_string_over(key, text.clone().counted_from(keys.now), token)?
             }
-            Act::Delete(over) => {
-                if db.keys.has(key) {
-                    let written = db.keys.write_over(key, over.as_ref(), delete);
-                    written.map_err(|error| ApiError::of_command(&error))?;
-                    db.notify(b'g', "del", key);
-                }
-                Ok(None)
-            }
-            Act::Run(_, args, shape) => {
-                let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
-                let json = redis::run(db, &args, lease).map_err(|error| ApiError::of_command(&error))?;
-                Ok(match shape {
-                    Shape::Json => Some(json),
-                    // A count that was never written is 0.
-                    Shape::Number if json == "null" => Some("0".into()),
-                    Shape::Number => {
-                        let text = json.trim_matches('"');
-                        // The key may hold a text that is not a number.
-                        float(text.as_bytes())
-                            .filter(|number| number.is_finite())
-                            .ok_or_else(|| ApiError::of_command(NO_NUMBER))?;
-                        Some(text.into())
+            Act::Delete(None) => _ = keys.delete(key),
+            Act::Delete(Some(token)) => keys.delete_over(key, token)?,
+            Act::AddMember => _ = keys.add_members(key, &[part])?,
+            Act::SetField(value) => _ = keys.set_fields(key, &[[part, value]])?,
+            Act::SetScore(score) => _ = keys.set_scores(key, &[(*score, part)], Condition::default())?,
+            Act::Remove(Kind::Set) => _ = keys.remove_members(key, &[part], "srem")?,
+            Act::Remove(Kind::Hash) => _ = keys.remove_fields(key, &[part])?,
+            Act::Remove(_) => _ = keys.remove_scores(key, &[part], "zrem")?,
+            Act::Increment(by) => {
+                return Ok(Some(match integer(by) {
+                    Some(by) => keys.increment(key, by)?.to_string(),
+                    None => {
+                        String::from_utf8_lossy(&keys.increment_float(key, float(by).unwrap_or_default())?)
+                            .into()
                     }
-                    Shape::Flag => Some((json == "1").to_string()),
-                    Shape::Nothing => None,
-                })
+                }));
+            }
+            Act::IncrementScore(by) => {
+                return Ok(keys.increment_score(key, part, *by, Condition::default())?.map(values::number));
+            }
+            Act::Push(end, item) => return Ok(Some(keys.push(key, *end, &[item])?.to_string())),
+            Act::Pop(end) => {
+                let taken = keys.pop(key, *end, 1)?.and_then(|mut taken| taken.pop());
+                // The answer is all that is left of the item, so it is sent beyond the limit, too.
+                _ = lease.add(taken.as_deref().map_or(0, quoted_len));
+                return Ok(Some(taken.as_deref().map_or_else(null, quoted)));
+            }
+            Act::Count | Act::All(_) | Act::Get(_) | Act::Ranks(..) | Act::Items(_) => {
+                return self.read(keys, lease)?.ok_or(Error::RequestTooLarge).map(Some);
             }
         }
+        Ok(None)
+    }
+
+    /// Returns the JSON for a read; `None` if the lease cannot cover it.
+    fn read(&self, keys: &mut Keyspace, lease: &mut Lease) -> Result<Option<String>, Error> {
+        let (key, part) = (&*self.key, &*self.part);
+        let mut fits = |bytes| lease.add(bytes).is_ok();
+        let mut quote = |text: &[u8]| fits(quoted_len(text)).then(|| quoted(text));
+        let null = || Some(String::from("null"));
+        Ok(match self.act {
+            Act::All(kind) => match keys.get(key) {
+                Some(entry) => json_of_collection(entry.view(), &mut fits),
+                None => Some(if kind == Kind::Hash { "{}" } else { "[]" }.into()),
+            },
+            Act::Get(Kind::Set) => Some(keys.set(key)?.is_some_and(|set| set.contains(part)).to_string()),
+            Act::Get(Kind::Hash) => keys.field(key, part)?.as_deref().map_or_else(null, quote),
+            Act::Get(_) => keys.score(key, part)?.map(values::number).or_else(null),
+            Act::Ranks(order, limit) => {
+                let Some(ranks) = keys.ranks(key) else { return Ok(Some("[]".into())) };
+                let pair = |(score, member): &Row| {
+                    Some(format!("[{}, {}]", quote(member)?, values::number(score.get())))
+                };
+                let (len, count) = (ranks.len(), limit.min(ranks.len()));
+                match order {
+                    Order::Descending => joined('[', ranks.rows(len - count..len).rev().map(pair), ']'),
+                    Order::Ascending => joined('[', ranks.rows(0..count).map(pair), ']'),
+                }
+            }
+            Act::Items(limit) => {
+                let items = keys.list(key)?.into_iter().flat_map(|items| items.iter()).take(limit);
+                joined('[', items.map(|(_, register)| quote(item(register))), ']')
+            }
+            _ => {
+                keys.count_read(keys.has(key));
+                // A count that was never written is 0.
+                let text = keys.text(key)?.unwrap_or(b"0".into());
+                let text = finite(&text)?;
+                fits(text.len()).then(|| String::from_utf8_lossy(text).into())
+            }
+        })
     }
 }

@@ -222,7 +222,7 @@ mod tests {
     use super::*;
     use crate::db::Node;
     use crate::keyspace::Keyspace;
-    use crate::keyspace::entry::{NEVER, StringValue, set};
+    use crate::keyspace::entry::{NEVER, StringValue};
     use crate::keyspace::sharding::Sharding;
 
     fn db() -> Db {
@@ -230,9 +230,7 @@ mod tests {
     }
 
     fn write(db: &mut Db, key: u8) {
-        db.keys.write(&[key], |entry| {
-            set(entry, StringValue::new(fastrand::u64(..).to_string().into_bytes(), NEVER))
-        });
+        db.keys.set_string(&[key], StringValue::new(fastrand::u64(..).to_string().into_bytes(), NEVER));
     }
 
     fn send(from: &mut Db, to: &mut Db, roots: impl IntoIterator<Item = usize>) {

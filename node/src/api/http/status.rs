@@ -9,8 +9,8 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use rejoin::{Codec, Replica};
 
+use super::values::quoted;
 use super::{Answer, ApiError, Node, json};
-use crate::api::redis::quoted;
 use crate::db::{Db, resident};
 use crate::jetstream::{OPENING_BOUNDS, ShardCache};
 use crate::keyspace::entry::Keys;
@@ -127,7 +127,7 @@ pub(super) async fn ready(State(node): State<Node>) -> Result<&'static str, ApiE
     }
     // This also fails if the thread with the data has ended.
     let ready = node.admin().run(|db| db.may_write().map(|()| db.readiness.is_ready())).await?;
-    if ready.map_err(|problem| ApiError::of_command(&problem))? {
+    if ready? {
         return Ok("ok\n");
     }
     let message = "this node is catching up with the others";
@@ -163,9 +163,14 @@ pub(super) async fn metrics(State(node): State<Node>) -> Result<Response, ApiErr
             "The connections of Redis clients.",
             stats.connections.into(),
         );
-        add("expired_keys_total", "counter", "The keys that this node has removed.", stats.expired.into());
-        add("hits_total", "counter", "The reads that have found a key.", stats.hits.into());
-        add("misses_total", "counter", "The reads that have found none.", stats.misses.into());
+        add(
+            "expired_keys_total",
+            "counter",
+            "The keys that this node has removed.",
+            db.keys.stats.expired.into(),
+        );
+        add("hits_total", "counter", "The reads that have found a key.", db.keys.stats.hits.into());
+        add("misses_total", "counter", "The reads that have found none.", db.keys.stats.misses.into());
         add("memory_bytes", "gauge", "The resident memory of the process.", resident().into());
         add("disk_failed", "gauge", "1 while nothing can be stored.", db.problem.is_some().into());
         let members = db.cluster.members.len() + 1;

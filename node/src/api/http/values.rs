@@ -1,10 +1,11 @@
 //! The conversion of values to JSON, and from it.
 
+use std::str::Utf8Chunk;
+
 use rejoin::LwwRegister;
 use serde_json::value::RawValue;
 
 use super::ApiError;
-use crate::api::redis::{quoted, quoted_len};
 use crate::db::budget::Lease;
 use crate::keyspace::entry::decimal;
 use crate::keyspace::entry::{Kind, StringValue, View};
@@ -80,7 +81,7 @@ pub(super) fn json_of(view: View<'_>, most: usize) -> Option<String> {
 
 /// Returns a collection as JSON. `fits` is asked for each text before that is converted, so a large
 /// collection that is refused costs no more than a small one.
-fn json_of_collection(view: View<'_>, fits: &mut dyn FnMut(usize) -> bool) -> Option<String> {
+pub(super) fn json_of_collection(view: View<'_>, fits: &mut dyn FnMut(usize) -> bool) -> Option<String> {
     // The escapes are counted only if the text itself fits.
     let mut quote =
         |text: &[u8]| (fits(text.len()) && fits(quoted_len(text) - text.len())).then(|| quoted(text));
@@ -106,20 +107,54 @@ fn json_of_collection(view: View<'_>, fits: &mut dyn FnMut(usize) -> bool) -> Op
     }
 }
 
-fn joined(open: char, items: impl Iterator<Item = Option<String>>, close: char) -> Option<String> {
+pub(super) fn joined(open: char, items: impl Iterator<Item = Option<String>>, close: char) -> Option<String> {
     let mut all = String::from(open);
     for item in items {
+        // With room for the closing bracket, a long last item is not copied once more.
+        let item = item?;
+        all.reserve(item.len() + 3);
         if all.len() > 1 {
             all.push_str(", ");
         }
-        all.push_str(&item?);
+        all.push_str(&item);
     }
     all.push(close);
+    all.shrink_to_fit();
     Some(all)
 }
 
 /// Returns a number as JSON. An infinite one becomes a string, since JSON has none.
-fn number(number: f64) -> String {
+pub(super) fn number(number: f64) -> String {
     let text = decimal::text_of(number);
     if number.is_finite() { text } else { quoted(text.as_bytes()) }
+}
+
+/// Returns a text as a JSON string. Bytes that are not UTF-8 are replaced.
+pub(super) fn quoted(text: &[u8]) -> String {
+    serde_json::to_string(&String::from_utf8_lossy(text)).unwrap_or_default()
+}
+
+/// Returns the length of [`quoted`], which can be six times that of the text.
+pub(super) fn quoted_len(text: &[u8]) -> usize {
+    let escaped = |byte: u8| match byte {
+        b'"' | b'\\' | b'\x08' | b'\t' | b'\n' | b'\x0c' | b'\r' => 2,
+        ..b' ' => 6,
+        _ => 1,
+    };
+    let len = |chunk: Utf8Chunk<'_>| {
+        let replacement = if chunk.invalid().is_empty() { 0 } else { char::REPLACEMENT_CHARACTER.len_utf8() };
+        chunk.valid().bytes().map(escaped).sum::<usize>() + replacement
+    };
+    2 + text.utf8_chunks().map(len).sum::<usize>()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_length_of_a_json_string_is_known_in_advance() {
+        let text: Vec<u8> = (0..=u8::MAX).chain("é€".bytes()).collect();
+        assert_eq!(quoted_len(&text), quoted(&text).len());
+    }
 }

@@ -12,8 +12,8 @@ use tokio::sync::watch::Receiver;
 
 use super::keys::described;
 use super::request_parts::RequestParts;
+use super::values::quoted_len;
 use super::{Answer, Node};
-use crate::api::redis::quoted_len;
 use crate::db::Db;
 use crate::db::budget::Lease;
 use crate::server::MAX_KEY_BYTES;

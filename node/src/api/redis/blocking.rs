@@ -27,6 +27,7 @@ impl Db {
         let hold = self.hold(&shards_of_request(self.keys.sharding, request).unwrap_or_default());
         let request = request.iter().map(|argument| argument.to_vec()).collect();
         self.waits += 1;
+        self.keys.events.has_waiters = !self.awaited.is_empty();
         session.waiting = Some(Waiting { request, keys, until, number, _hold: hold });
     }
 
@@ -42,15 +43,19 @@ impl Db {
                 }
             }
         }
+        self.keys.events.has_waiters = !self.awaited.is_empty();
         Some(waiting)
     }
 
     /// Serves the clients that wait for keys which now have members. Those that have waited longest
     /// come first.
     pub(super) fn serve_waiting(&mut self, clients: &mut Clients) {
-        while !self.ready.is_empty() {
+        while !self.keys.events.ready.is_empty() {
             // Serving a client may write to other keys for which clients wait.
-            for key in std::mem::take(&mut self.ready) {
+            for key in std::mem::take(&mut self.keys.events.ready) {
+                if !self.awaited.contains_key(&key) {
+                    continue;
+                }
                 let is_sorted = matches!(self.keys.sorted(&key), Ok(Some(_)));
                 // The key may be gone again, or have a type for which no client waits.
                 if !is_sorted && !matches!(self.keys.list(&key), Ok(Some(_))) {
@@ -73,7 +78,7 @@ impl Db {
     fn try_again(&mut self, clients: &mut Clients, slot: usize, is_sorted: bool) {
         let Some(mut client) = clients.take(slot) else { return };
         let command = client.session.waiting.as_ref().and_then(|waiting| find(&waiting.request[0]));
-        let would_reset = |waiting: &Waiting| super::would_reset(self, &borrowed(&waiting.request));
+        let would_reset = |waiting: &Waiting| super::commands::would_reset(self, &borrowed(&waiting.request));
         if command.is_some_and(|command| command.name.starts_with("bz") != is_sorted)
             || is_sorted && client.session.waiting.as_ref().is_some_and(would_reset)
         {

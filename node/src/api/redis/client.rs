@@ -12,6 +12,7 @@ use super::reply::Reply;
 use super::stream::Stream;
 use crate::cluster::quorum::Consistency;
 use crate::db::budget::{ELEMENT_BYTES, Lease};
+use crate::error::Error;
 use crate::jetstream::ShardPin;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::Blob;
@@ -142,7 +143,7 @@ pub(super) struct Watched {
 }
 
 impl Watched {
-    pub(super) fn insert(&mut self, shards: &Keyspace, key: &[u8]) -> Result<(), &'static str> {
+    pub(super) fn insert(&mut self, shards: &Keyspace, key: &[u8]) -> Result<(), Error> {
         // A key that is watched again keeps its first token, so a write in between is noticed.
         if !self.tokens.contains_key(key) {
             self.lease.add(key.len() + ELEMENT_BYTES)?;

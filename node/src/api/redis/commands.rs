@@ -26,7 +26,6 @@ mod transactions;
 
 pub(super) use self::scan::shard_of_cursor;
 
-use std::borrow::Cow;
 use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::sync::LazyLock;
@@ -34,18 +33,17 @@ use std::sync::LazyLock;
 use super::client::{Clients, Session};
 use super::consistency::borrowed;
 use super::reply::Reply;
-use crate::cluster::catch_up::BEHIND;
+use crate::api::redis::error::ErrorReply;
 use crate::db::Db;
-use crate::db::budget::{TOO_LARGE, size_of_all};
+use crate::db::budget::size_of_all;
+use crate::error::Error;
 use crate::keyspace::entry::View;
 use crate::keyspace::entry::decimal::{float, integer};
 
 /// The result of a command. Its answer is in the reply, unless it has failed.
-pub(super) type Outcome<T = ()> = Result<T, Cow<'static, str>>;
+pub(super) type Outcome<T = ()> = Result<T, ErrorReply>;
 
 pub(super) const SYNTAX: &str = "ERR syntax error";
-pub(super) const NOT_INTEGER: &str = "ERR value is not an integer or out of range";
-pub(super) const NOT_FLOAT: &str = "ERR value is not a valid float";
 pub(super) const NO_KEY: &str = "ERR no such key";
 const OUT_OF_RANGE: &str = "ERR value is out of range, must be positive";
 
@@ -62,8 +60,6 @@ pub(super) struct Call<'a> {
     /// The arguments. The first one is the name of the command.
     pub(super) args: &'a [&'a [u8]],
 }
-
-const FULL: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 
 const EXECUTED: &str = "ERR the transaction was executed, but its answer is too long";
 
@@ -194,7 +190,8 @@ pub(super) fn run(call: &mut Call<'_>) {
     let mut outcome = try_run(call);
     if call.reply.is_too_long {
         call.reply.discard(before);
-        outcome = Err(if call.session.command == "exec" { EXECUTED } else { TOO_LARGE }.into());
+        outcome =
+            Err(if call.session.command == "exec" { EXECUTED.into() } else { Error::RequestTooLarge.into() });
     }
     if let Err(message) = outcome {
         // The command may have begun its answer before it has failed.
@@ -253,7 +250,7 @@ fn try_run(call: &mut Call<'_>) -> Outcome {
     if !is_control && call.session.queue(call.args) {
         if let Err(problem) = may_run(call.db, command) {
             call.session.spoil();
-            return Err(problem);
+            return Err(problem.into());
         }
         call.reply.simple("QUEUED");
         return Ok(());
@@ -265,7 +262,7 @@ fn try_run(call: &mut Call<'_>) -> Outcome {
 fn execute(call: &mut Call<'_>, command: &Command) -> Outcome {
     may_run(call.db, command)?;
     if would_reset(call.db, call.args) {
-        return Err(BEHIND.into());
+        return Err(Error::Behind.into());
     }
     if call.db.node.memory.is_some() && command.adds_data() {
         call.db.claim(|_| size_of_all(call.args))?;
@@ -277,16 +274,8 @@ fn execute(call: &mut Call<'_>, command: &Command) -> Outcome {
 }
 
 /// Fails for a write if the disk has failed, or if the memory is full.
-pub(super) fn may_run(db: &Db, command: &Command) -> Outcome {
-    if command.kind != Kind::Write {
-        return Ok(());
-    }
-    db.may_write()?;
-    // Commands that remove data must work, or a full node could never become less full.
-    if db.is_full && command.adds_data() {
-        return Err(FULL.into());
-    }
-    Ok(())
+pub(super) fn may_run(db: &Db, command: &Command) -> Result<(), Error> {
+    if command.kind == Kind::Write { db.admit_write(command.adds_data()) } else { Ok(()) }
 }
 
 /// Returns true if a request would reset a counter before the node has caught up.
@@ -317,7 +306,7 @@ pub(super) fn uses_data(args: &[&[u8]]) -> bool {
         .is_some_and(|command| [Kind::Read, Kind::Write].contains(&command.kind) || command.keys != NONE)
 }
 
-fn unknown(args: &[&[u8]]) -> Cow<'static, str> {
+fn unknown(args: &[&[u8]]) -> ErrorReply {
     let name = String::from_utf8_lossy(args[0]);
     if let Some(command) = find(args[0]) {
         return wrong_number(command.name);
@@ -335,7 +324,7 @@ fn unknown(args: &[&[u8]]) -> Cow<'static, str> {
     message.into()
 }
 
-fn wrong_number(command: &str) -> Cow<'static, str> {
+fn wrong_number(command: &str) -> ErrorReply {
     format!("ERR wrong number of arguments for '{command}' command").into()
 }
 
@@ -388,11 +377,6 @@ impl Call<'_> {
         self.db.keys.get(key).map(|entry| entry.view())
     }
 
-    /// Publishes an event of a key, if any client listens.
-    fn notify(&mut self, class: u8, event: &'static str, key: &[u8]) {
-        self.db.notify(class, event, key);
-    }
-
     /// Returns an argument in lower case.
     fn word(&self, at: usize) -> String {
         String::from_utf8_lossy(self.args.get(at).copied().unwrap_or_default()).to_lowercase()
@@ -400,11 +384,11 @@ impl Call<'_> {
 }
 
 fn whole(text: &[u8]) -> Outcome<i64> {
-    integer(text).ok_or_else(|| NOT_INTEGER.into())
+    integer(text).ok_or_else(|| Error::NotInteger.into())
 }
 
 fn real(text: &[u8]) -> Outcome<f64> {
-    float(text).ok_or_else(|| NOT_FLOAT.into())
+    float(text).ok_or_else(|| Error::NotNumber.into())
 }
 
 /// Returns a number that must be positive.

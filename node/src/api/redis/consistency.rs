@@ -19,10 +19,11 @@ use super::client::{Client, Session, Step};
 use super::commands::{self, Call, keys_of, shard_of_cursor};
 use super::multi_shard::MultiShard;
 use super::reply::Reply;
+use crate::api::redis::error::ErrorReply;
 use crate::cluster::catch_up::HOLD_TIMEOUT;
 use crate::cluster::quorum::{Asker, BUSY, Consistency, Outcome, Wanted};
 use crate::db::Db;
-use crate::db::budget::TOO_LARGE;
+use crate::error::Error;
 use crate::jetstream::{Opener, ShardPin};
 use crate::keyspace::sharding::Sharding;
 
@@ -296,7 +297,7 @@ impl Client {
         let taken = session.walk.as_mut().map_or(0, |walk| walk.take(answer));
         reply.bytes.extend(&answer[taken..]);
         if session.walk.take_if(|walk| walk.lease.is_short()).is_some() {
-            reply.error(TOO_LARGE);
+            reply.error(&ErrorReply::from(Error::RequestTooLarge));
         } else if !open_next_part(db, session)
             && let Some(walk) = session.walk.take()
         {

@@ -1,76 +1,37 @@
-//! The removal of keys with many members, in several turns. Other clients are served in between,
-//! and no longer see the key. The client that removes it waits, since after a crash the remaining
-//! members would be back.
+//! Clients that wait for [large removals](crate::db::lazy_free).
 
 use super::Connections;
-use super::client::{Client, Step};
+use super::client::Step;
 use super::commands::Call;
 use crate::cluster::quorum::Consistency;
 use crate::db::Db;
+use crate::db::lazy_free::Waiter;
 
 impl Call<'_> {
-    /// Starts to remove a key with many members. Returns false if the key can be removed at once.
-    pub(super) fn remove_lazily(&mut self, key: &[u8]) -> bool {
-        let begins = self.may_free_lazily() && self.db.keys.hide(key);
-        if begins {
-            self.db.removals.push_back((key.into(), self.session.slot, self.session.id));
-        }
-        begins
-    }
-
-    /// Starts to remove all keys. Returns false if they can be removed at once.
-    pub(super) fn flush_lazily(&mut self) -> bool {
-        let begins = self.may_free_lazily() && self.db.keys.hide_all();
-        if begins {
-            self.db.flushing.push((self.session.slot, self.session.id));
-            self.session.step = Some(Step::Flush);
-        }
-        begins
-    }
-
-    fn may_free_lazily(&self) -> bool {
-        // A transaction and a walk cannot wait, and a quorum confirms only complete requests.
-        !self.session.is_in_transaction
-            && self.session.walk.is_none()
-            && self.session.level == Consistency::One
+    /// Returns this client, if it can wait for a removal.
+    pub(super) fn waiter(&self) -> Option<Waiter> {
+        // Transactions and requests in parts cannot wait, and a quorum confirms only complete ones.
+        let session = &self.session;
+        let can_wait =
+            !session.is_in_transaction && session.walk.is_none() && session.level == Consistency::One;
+        can_wait.then_some(Waiter::Client(session.slot, session.id))
     }
 }
 
 impl Connections {
-    /// Removes the next members. Answers the client when the last of its keys is gone.
+    /// Answers the clients whose last large key is gone, and continues with their requests.
     pub(crate) fn resume_lazy_free(&mut self, db: &mut Db) {
-        if !db.flushing.is_empty() && db.keys.flush_some() {
-            for (slot, id) in std::mem::take(&mut db.flushing) {
-                self.end_step(slot, id, |client| client.reply.ok());
-            }
-        }
-        // One key at a time, so that the work of a turn stays bounded.
-        let Some((key, slot, id)) = db.removals.front().cloned() else { return };
-        if !db.keys.remove_some(&key) {
-            return;
-        }
-        db.removals.pop_front();
-        // A client that has left gets no answer, but its keys are still removed.
-        let is_last = self.clients.get_mut(slot, id).is_some_and(|client| match &mut client.session.step {
-            Some(Step::Remove { large, .. }) => {
-                *large -= 1;
-                *large == 0
-            }
-            _ => false,
-        });
-        if is_last {
-            self.end_step(slot, id, |client| {
-                if let Some(Step::Remove { count, .. }) = client.session.step {
-                    client.reply.number(count);
+        for (slot, id) in std::mem::take(&mut db.lazy_free.finished) {
+            let Some(client) = self.clients.get_mut(slot, id) else { continue };
+            match &mut client.session.step {
+                Some(Step::Remove { large: large @ 2.., .. }) => {
+                    *large -= 1;
+                    continue;
                 }
-            });
-        }
-    }
-
-    /// Answers a client that has waited, and continues with its requests.
-    fn end_step(&mut self, slot: usize, id: u64, answer: impl FnOnce(&mut Client)) {
-        if let Some(client) = self.clients.get_mut(slot, id) {
-            answer(client);
+                Some(Step::Remove { count, .. }) => client.reply.number(*count),
+                Some(Step::Flush) => client.reply.ok(),
+                _ => continue,
+            }
             client.session.step = None;
             // The answer must wait until the last part is on the disk.
             client.session.has_written = true;

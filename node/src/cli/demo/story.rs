@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 use super::Demo;
-use crate::api::redis;
 use crate::cli::sim::stage::line;
-use crate::db::budget::Lease;
+use crate::error::Error;
+use crate::keyspace::Keyspace;
+use crate::keyspace::entry::{NEVER, StringValue};
 
 /// The keys in the story, and the width of their columns.
 const KEYS: [&str; 2] = ["city", "visits"];
@@ -29,12 +30,12 @@ pub(super) async fn tell(demo: &Demo, seconds: f64) -> Result<bool, String> {
     let [one, two, three] = demo.ports;
     // The nodes may still be connecting.
     demo.until_equal().await;
-    demo.write(0, &["SET", "city", "Oslo"]).await?;
+    demo.set_city(0, "Oslo").await?;
     demo.until_equal().await;
     demo.read(&format!("a client of {one} writes Oslo")).await?;
     sleep(pause).await;
 
-    demo.write(1, &["INCRBY", "visits", "10"]).await?;
+    demo.add_visits(1, 10).await?;
     demo.until_equal().await;
     demo.read(&format!("another client adds 10 visits on {two}")).await?;
     sleep(pause).await;
@@ -45,15 +46,15 @@ pub(super) async fn tell(demo: &Demo, seconds: f64) -> Result<bool, String> {
     demo.read(&format!("the lines to {three} are cut")).await?;
     sleep(pause).await;
 
-    demo.write(0, &["SET", "city", "Lima"]).await?;
-    demo.write(0, &["INCRBY", "visits", "5"]).await?;
+    demo.set_city(0, "Lima").await?;
+    demo.add_visits(0, 5).await?;
     // The second node is still connected, and receives the writes in this time.
     sleep(Duration::from_millis(100).min(pause)).await;
     demo.read(&format!("{one}: Lima, and 5 visits")).await?;
     sleep(pause).await;
 
-    demo.write(2, &["SET", "city", "Rome"]).await?;
-    demo.write(2, &["INCRBY", "visits", "7"]).await?;
+    demo.set_city(2, "Rome").await?;
+    demo.add_visits(2, 7).await?;
     demo.read(&format!("{three}: Rome, and 7 visits")).await?;
     sleep(pause).await;
 
@@ -76,15 +77,26 @@ pub(super) async fn tell(demo: &Demo, seconds: f64) -> Result<bool, String> {
 }
 
 impl Demo {
-    /// Runs a command on a node.
-    pub(super) async fn write(&self, at: usize, command: &'static [&'static str]) -> Result<(), String> {
-        let work = move |server: &mut crate::db::Db| {
-            let args: Vec<&[u8]> = command.iter().map(|word| word.as_bytes()).collect();
-            redis::run(server, &args, &mut Lease::default()).map(drop)
+    pub(super) async fn set_city(&self, at: usize, city: &'static str) -> Result<(), String> {
+        let set = move |keys: &mut Keyspace| {
+            keys.set_string(b"city", StringValue::new(city.as_bytes(), NEVER));
+            Ok(())
         };
-        let outcome =
-            self.members()[at].node.store().run(work).await.map_err(|failure| failure.to_string())?;
-        outcome.map_err(|error| error.into())
+        self.write(at, set).await
+    }
+
+    pub(super) async fn add_visits(&self, at: usize, visits: i64) -> Result<(), String> {
+        self.write(at, move |keys| keys.increment(b"visits", visits).map(drop)).await
+    }
+
+    /// Runs an operation on a node.
+    pub(super) async fn write(
+        &self,
+        at: usize,
+        operation: impl FnOnce(&mut Keyspace) -> Result<(), Error> + Send + 'static,
+    ) -> Result<(), String> {
+        let store = self.members()[at].node.store();
+        store.run(|db| operation(&mut db.keys)).await?.map_err(|error| error.to_string())
     }
 
     /// Prints an event of the story, and what each node reads after it. Values that differ from

@@ -4,7 +4,7 @@
 use super::*;
 use crate::db::Node;
 use crate::keyspace::Keyspace;
-use crate::keyspace::entry::{NEVER, StringValue, add, expire, set, set_field};
+use crate::keyspace::entry::{NEVER, StringValue};
 use crate::storage::identity::Identity;
 
 const STEP: u64 = 500;
@@ -160,16 +160,16 @@ fn id(at: usize) -> NodeId {
 }
 
 fn increment(keys: &mut Keyspace, key: &[u8]) {
-    keys.update(key, |entry| entry.more.edit(|more| add(&mut more.added, 1, 0.0)));
+    keys.increment(key, 1).unwrap();
 }
 
 fn set_in_hash(keys: &mut Keyspace, key: &[u8], field: &[u8]) {
-    keys.update(key, |entry| entry.more.edit(|more| set_field(&mut more.hash, field, &b"x"[..])));
+    keys.set_fields(key, &[[field, b"x"]]).unwrap();
 }
 
 fn expire_in(keys: &mut Keyspace, key: &[u8], millis: u64) {
     let until = keys.now.saturating_add(millis);
-    keys.write(key, |entry| expire(entry, until));
+    keys.expire(key, until);
 }
 
 fn until(keys: &Keyspace, key: &[u8]) -> Option<u64> {
@@ -202,13 +202,13 @@ impl Clients {
             0 => {
                 self.short += 1;
                 let text = StringValue::new(&b"x"[..], keys.now + life);
-                keys.write(&self.short.to_le_bytes(), |entry| set(entry, text));
+                keys.set_string(&self.short.to_le_bytes(), text);
             }
             1 if until(keys, &self.short.to_le_bytes()).is_some_and(|until| until > now + MARGIN) => {
                 expire_in(keys, &self.short.to_le_bytes(), NEVER);
                 self.persisted.insert(self.short);
             }
-            2 => _ = keys.remove(b"limiter"),
+            2 => _ = keys.delete(b"limiter"),
             3 => {
                 let is_new = !keys.has(b"reused");
                 set_in_hash(keys, b"reused", &now.to_le_bytes());
@@ -303,7 +303,7 @@ fn a_majority_frees_values_after_the_grace_and_deadlines_after_the_retention() {
 fn the_grace_begins_again_when_the_majority_was_lost() {
     let mut world = World::new(3, 20_000, HOUR, 0);
     let text = StringValue::new(&b"x"[..], world.now + 5_000);
-    world.keys(0).write(b"login", |entry| set(entry, text));
+    world.keys(0).set_string(b"login", text);
     world.pass(3);
     world.side = 1 << 2;
     expire_in(world.keys(2), b"login", NEVER);
@@ -336,7 +336,7 @@ fn a_deadline_does_not_apply_to_a_value_that_began_after_it() {
     world.pass(3);
     world.side = 1;
     expire_in(world.keys(0), b"n", 2_000);
-    world.keys(1).remove(b"n");
+    world.keys(1).delete(b"n");
     world.pass(5);
     increment(world.keys(1), b"n");
     world.heal();
@@ -353,8 +353,8 @@ fn requests_that_change_nothing_leave_an_expired_key_to_the_rounds() {
     world.side = 1;
     expire_in(world.keys(1), b"h", NEVER);
     world.pass(5);
-    assert!(!world.keys(0).remove(b"h"));
-    world.keys(0).update(b"h", |entry| entry.more.edit(|more| more.hash.remove(&b"other"[..])));
+    assert!(!world.keys(0).delete(b"h"));
+    world.keys(0).remove_fields(b"h", &[b"other"]).unwrap();
     world.heal();
     world.pass(5);
     assert!(world.keys(0).has(b"h"));
@@ -371,7 +371,7 @@ fn a_removal_leaves_deadlines_for_concurrent_writes() {
         if is_flush {
             world.keys(0).clear(0..1);
         } else {
-            assert!(world.keys(0).remove(b"rate") && world.keys(0).remove(b"other"));
+            assert!(world.keys(0).delete(b"rate") && world.keys(0).delete(b"other"));
         }
         assert_eq!((world.keys(0).len(), world.stored()[0]), (0, 1));
         increment(world.keys(1), b"rate");
@@ -387,7 +387,7 @@ fn a_round_purges_no_tombstone_that_was_written_after_its_question() {
     let leave_tombstone = |keys: &mut Keyspace, key: &[u8]| {
         increment(keys, key);
         expire_in(keys, key, 20_000);
-        keys.remove(key);
+        keys.delete(key);
     };
     world.side = 1 << 2;
     // The retention of the first tombstone ends soon after the second one is written.
@@ -440,20 +440,17 @@ fn a_write_that_replaces_an_expired_value_publishes_its_end_on_all_nodes() {
     }
     world.pass(3);
     world.side = 1;
-    world.members.iter_mut().for_each(|member| member.db.events = b"Ex$".into());
+    world.members.iter_mut().for_each(|member| member.db.keys.events.classes = b"Ex$".into());
     let before = world.keys(1).all[0].version().clone();
     expire_in(world.keys(0), b"extended", HOUR);
     world.pass(5);
-    increment(world.keys(0), b"replaced");
-    world.members[0].db.notify(b'$', "incrby", b"replaced");
+    world.keys(0).increment(b"replaced", 1).unwrap();
     let delta = world.keys(0).all[0].since(&before).unwrap();
     world.keys(1).all[0].apply(delta);
     world.members[1].db.merged(0, &before);
     let events = |at: usize| -> Vec<String> {
-        let messages = world.members[at].db.channels.messages.iter();
-        messages
-            .map(|event| [&event.channel[15..], b" ", &event.text].concat().escape_ascii().to_string())
-            .collect()
+        let pending = world.members[at].db.keys.events.pending.iter();
+        pending.map(|(event, key)| format!("{event} {}", key.escape_ascii())).collect()
     };
     assert_eq!(events(0), ["expired replaced", "incrby replaced"]);
     assert_eq!(events(1), ["set extended", "expired replaced", "set replaced"]);

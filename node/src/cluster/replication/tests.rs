@@ -8,7 +8,7 @@ use crate::cluster::membership::MemberState;
 use crate::cluster::quorum::{Asker, Consistency, Outcome, Wanted};
 use crate::db::Node;
 use crate::keyspace::Keyspace;
-use crate::keyspace::entry::{NEVER, StringValue, add, set};
+use crate::keyspace::entry::{NEVER, StringValue};
 use crate::keyspace::sharding::Sharding;
 use crate::server::event_loop::TICK;
 use crate::storage::identity::Identity;
@@ -181,8 +181,7 @@ fn an_address_names_the_lost_one_of_two_members() {
 fn reports_from_before_a_retirement_settle_nothing() {
     let (mut sides, mut ends) = pair();
     sides[0].db.keys.cluster.join_ref(Side::new("c", &["a"]).db.keys.cluster.state());
-    (0..FEW)
-        .for_each(|_| sides[0].db.keys.write(b"a", |entry| set(entry, StringValue::new(&b"x"[..], NEVER))));
+    (0..FEW).for_each(|_| sides[0].db.keys.set_string(b"a", StringValue::new(&b"x"[..], NEVER)));
     exchange(&mut sides, &mut ends);
     let (lost, shard) = (sides[0].db.id_at("c").unwrap(), sides[0].db.keys.of(b"a"));
     sides[0].db.set_member_state(lost, MemberState::Retired);
@@ -217,7 +216,7 @@ fn a_late_report_of_a_retirement_does_not_undo_an_admission() {
 }
 
 fn increment(side: &mut Side, key: &[u8]) {
-    side.db.keys.update(key, |entry| entry.more.edit(|more| add(&mut more.added, 1, 0.0)));
+    side.db.keys.increment(key, 1).unwrap();
 }
 
 /// Lets some seconds pass for two connected nodes.
@@ -279,9 +278,7 @@ fn the_reports_of_an_older_copy_settle_nothing() {
 #[test]
 fn different_data_at_equal_versions_is_noticed_until_it_is_overwritten() {
     let mut sides = [Side::new("a", &["b"]), Side::new("b", &["a"])];
-    let write = |side: &mut Side, text: &[u8]| {
-        side.db.keys.write(b"k", |entry| set(entry, StringValue::new(text, NEVER)))
-    };
+    let write = |side: &mut Side, text: &[u8]| side.db.keys.set_string(b"k", StringValue::new(text, NEVER));
     // Both write under one id, as a disk does that was rolled back.
     let shard = sides[0].db.keys.of(b"k");
     for (side, text) in sides.iter_mut().zip([b"one", b"two"]) {

@@ -71,7 +71,7 @@ impl Node {
         let key = (0..u32::MAX).map(u32::to_be_bytes).find(|key| self.store.sharding.of(key) == 0).unwrap();
         let written = self.run(move |db| {
             let text = StringValue::new(&b"x"[..], db.keys.now.saturating_add(millis));
-            db.keys.write(&key, |entry| set(entry, text));
+            db.keys.set_string(&key, text);
             db.keys.all[0].version().clone()
         });
         written.await
@@ -248,7 +248,7 @@ async fn a_shard_that_is_never_open_for_the_grace_is_purged() {
     // From now on, shard 0 is closed whenever nothing holds it.
     node.run(|db| db.node.memory = Some(1)).await;
     until(async || node.phase().await.is_none()).await;
-    until(async || node.run(|db| db.stats.expired == 1).await).await;
+    until(async || node.run(|db| db.keys.stats.expired == 1).await).await;
     assert!(begun.elapsed() > Duration::from_secs(7));
     node.store.stop().await;
 }

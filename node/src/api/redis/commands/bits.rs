@@ -4,6 +4,7 @@
 use core::ops::Range;
 
 use super::{Call, Command, ONE, Outcome, SYNTAX, range, read, whole, write};
+use crate::error::Error;
 
 pub(super) const COMMANDS: &[Command] = &[
     read("getbit", 3, ONE, get),
@@ -49,7 +50,7 @@ fn set(call: &mut Call<'_>) -> Outcome {
     let mut text = call.padded(key, at / 8 + 1)?;
     let was_one = bit(&text, at);
     put(&mut text, at, is_one);
-    call.change(key, text, "setbit");
+    call.db.keys.rewrite_string(key, text, "setbit");
     call.reply.flag(was_one);
     Ok(())
 }
@@ -126,7 +127,7 @@ fn position(call: &mut Call<'_>) -> Outcome {
 fn combine(call: &mut Call<'_>) -> Outcome {
     let (how, to) = (call.word(1), call.args[2]);
     let texts = call.args[3..].iter().map(|key| Ok(call.db.keys.text(key)?.unwrap_or_default()));
-    let texts: Vec<_> = texts.collect::<Result<_, &str>>()?;
+    let texts: Vec<_> = texts.collect::<Result<_, Error>>()?;
     let len = texts.iter().map(|text| text.len()).max().unwrap_or_default();
     // As in Redis, zeros follow the shorter texts.
     let byte = |text: &[u8], at: usize| text.get(at).copied().unwrap_or_default();
@@ -149,7 +150,7 @@ fn combine(call: &mut Call<'_>) -> Outcome {
     };
     // As in Redis, an empty result removes the key.
     if combined.is_empty() {
-        call.delete(to);
+        call.db.keys.delete(to);
     } else {
         call.db.claim(|_| len)?;
         call.put(to, &combined, crate::keyspace::entry::NEVER);
@@ -299,7 +300,7 @@ fn field(call: &mut Call<'_>, may_write: bool) -> Outcome {
         }
     }
     if end.is_some() {
-        call.change(key, text, "setbit");
+        call.db.keys.rewrite_string(key, text, "setbit");
     }
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! Commands about all nodes. Redis does not have them.
 
-use super::{Call, Command, Kind, NOT_INTEGER, Outcome, no_subcommand, whole};
+use super::{Call, Command, Kind, Outcome, no_subcommand, whole};
+use crate::error::Error;
 
 pub(super) const COMMANDS: &[Command] =
     &[Command { name: "rejoin.bounded", arity: -3, kind: Kind::Write, keys: (2, 2, 1), run: bounded }];
@@ -8,7 +9,7 @@ pub(super) const COMMANDS: &[Command] =
 /// Reads or changes a counter that never falls below zero.
 fn bounded(call: &mut Call<'_>) -> Outcome {
     let amount =
-        |text: &[u8]| -> Outcome<u64> { u64::try_from(whole(text)?).map_err(|_| NOT_INTEGER.into()) };
+        |text: &[u8]| -> Outcome<u64> { u64::try_from(whole(text)?).map_err(|_| Error::NotInteger.into()) };
     let key = call.args[2];
     let stock = match (call.word(1).as_str(), &call.args[3..]) {
         ("get", []) => call.db.stock(key),

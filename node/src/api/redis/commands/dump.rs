@@ -6,9 +6,10 @@
 
 use super::expiry::{Unit, deadline};
 use super::{Call, Command, ONE, Outcome, SYNTAX, read, write};
-use crate::db::budget::{ELEMENT_BYTES, Lease, TOO_LARGE};
-use crate::keyspace::entry::decimal::text_of;
-use crate::keyspace::entry::{NEVER, StringValue, expire, set, set_field};
+use crate::db::budget::{ELEMENT_BYTES, Lease};
+use crate::error::Error;
+use crate::keyspace::entry::NEVER;
+use crate::keyspace::types::Value;
 
 pub(super) const COMMANDS: &[Command] = &[read("dump", 2, ONE, dump), write("restore", -4, ONE, restore)];
 
@@ -93,16 +94,6 @@ fn dump(call: &mut Call<'_>) -> Outcome {
     out.extend(checksum(&out).to_le_bytes());
     call.reply.bulk(&out);
     Ok(())
-}
-
-/// A decoded value.
-#[derive(Debug, PartialEq)]
-enum Value {
-    Text(Vec<u8>),
-    List(Vec<Vec<u8>>),
-    Set(Vec<Vec<u8>>),
-    Hash(Vec<Vec<u8>>),
-    Sorted(Vec<(f64, Vec<u8>)>),
 }
 
 /// The bytes that have not been read yet.
@@ -312,7 +303,9 @@ fn parse(bytes: &[u8], lease: &mut Lease) -> Outcome<Value> {
     }
     let mut input = Input(value);
     let value = input.value(lease).filter(|_| input.0.is_empty());
-    Ok(value.ok_or(if lease.is_short() { TOO_LARGE } else { "ERR Bad data format" })?)
+    value.ok_or_else(|| {
+        if lease.is_short() { Error::RequestTooLarge.into() } else { "ERR Bad data format".into() }
+    })
 }
 
 /// Returns the estimated memory for the value in a payload; 0 if it is refused.
@@ -351,36 +344,7 @@ fn restore(call: &mut Call<'_>) -> Outcome {
     let mut lease = Lease::default();
     let value = parse(call.args[3], &mut lease)?;
     call.db.claim(|_| lease.added())?;
-    // Clients may wait for the items, and `put_list` lets them be served.
-    if let Value::List(items) = &value {
-        call.put_list(key, items, "restore");
-        if until != NEVER {
-            call.expire(key, until);
-        }
-        call.reply.ok();
-        return Ok(());
-    }
-    call.db.keys.replace(key, |entry| {
-        if let Value::Text(text) = value {
-            return set(entry, StringValue::new(text, until));
-        }
-        entry.more.edit(|more| match value {
-            Value::Text(_) | Value::List(_) => {}
-            Value::Set(members) => more.set.extend(members.into_iter().map(Into::into)),
-            Value::Hash(all) => {
-                all.chunks_exact(2).for_each(|pair| set_field(&mut more.hash, &pair[0], &*pair[1]))
-            }
-            Value::Sorted(members) => members.into_iter().for_each(|(score, member)| {
-                set_field(&mut more.sorted, &member, text_of(score).into_bytes())
-            }),
-        });
-        if until != NEVER {
-            expire(entry, until);
-        }
-    });
-    call.notify(b'g', "restore", key);
-    // Clients may wait for the members of a sorted set.
-    call.db.grown(key);
+    call.db.keys.restore(key, value, until);
     call.reply.ok();
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! Commands about the expiry of keys.
 
 use super::{Call, Command, ONE, Outcome, SYNTAX, read, whole, write};
-use crate::keyspace::entry::{LATEST, NEVER, expire};
+use crate::keyspace::entry::{LATEST, NEVER};
 
 pub(super) const COMMANDS: &[Command] = &[
     write("expire", -3, ONE, |call| expire_in(call, Unit::Seconds)),
@@ -93,11 +93,10 @@ impl Call<'_> {
     pub(super) fn expire(&mut self, key: &[u8], until: u64) {
         // A node that cannot reset a counter yet hides it by the deadline.
         if until <= self.db.keys.now && !self.db.would_reset("del", &[], &[key]) {
-            self.delete(key);
+            self.db.keys.delete(key);
             return;
         }
-        self.db.keys.write(key, |entry| expire(entry, until.max(1)));
-        self.notify(b'g', if until == NEVER { "persist" } else { "expire" }, key);
+        self.db.keys.expire(key, until);
     }
 }
 

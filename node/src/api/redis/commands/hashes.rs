@@ -2,10 +2,8 @@
 
 use rejoin::Keyed;
 
-use super::numbers::{NOT_FINITE, OVERFLOW};
 use super::{Call, Command, ONE, Outcome, SYNTAX, read, real, whole, write, wrong_number};
-use crate::keyspace::entry::decimal::{float, integer};
-use crate::keyspace::entry::{Blob, Field, add, set_field};
+use crate::keyspace::entry::{Blob, Field};
 use crate::keyspace::random;
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -30,17 +28,7 @@ fn set(call: &mut Call<'_>, counts: bool) -> Outcome {
     if !call.args.len().is_multiple_of(2) {
         return Err(wrong_number(&call.word(0)));
     }
-    let (key, pairs) = (call.args[1], &call.args[2..]);
-    // This fails if the key has another type.
-    call.db.keys.hash(key)?;
-    let new = call.db.keys.update(key, |entry| {
-        entry.more.edit(|more| {
-            let before = more.hash.len();
-            pairs.chunks(2).for_each(|pair| set_field(&mut more.hash, pair[0], pair[1]));
-            more.hash.len() - before
-        })
-    });
-    call.notify(b'h', "hset", key);
+    let new = call.db.keys.set_fields(call.args[1], call.args[2..].as_chunks().0)?;
     // As in Redis, only `HSET` tells the number of new fields.
     if counts {
         call.reply.number(new)
@@ -52,18 +40,16 @@ fn set(call: &mut Call<'_>, counts: bool) -> Outcome {
 
 fn set_new(call: &mut Call<'_>) -> Outcome {
     let (key, field, value) = (call.args[1], call.args[2], call.args[3]);
-    let is_new = call.db.keys.hash(key)?.is_none_or(|hash| hash.get(field).is_none());
+    let is_new = call.db.keys.field(key, field)?.is_none();
     if is_new {
-        call.db.keys.update(key, |entry| entry.more.edit(|more| set_field(&mut more.hash, field, value)));
-        call.notify(b'h', "hset", key);
+        call.db.keys.set_fields(key, &[[field, value]])?;
     }
     call.reply.flag(is_new);
     Ok(())
 }
 
 fn get(call: &mut Call<'_>) -> Outcome {
-    let field = call.db.keys.hash(call.args[1])?.and_then(|hash| hash.get(call.args[2]));
-    call.reply.maybe(field.map(Field::read).as_deref());
+    call.reply.maybe(call.db.keys.field(call.args[1], call.args[2])?.as_deref());
     Ok(())
 }
 
@@ -114,74 +100,19 @@ fn value_len(call: &mut Call<'_>) -> Outcome {
 }
 
 fn delete(call: &mut Call<'_>) -> Outcome {
-    let (key, fields) = (call.args[1], &call.args[2..]);
-    let count = if call.db.keys.hash(key)?.is_none() {
-        0
-    } else {
-        call.db.keys.update(key, |entry| {
-            entry.more.edit(|more| fields.iter().filter(|field| more.hash.remove(**field)).count())
-        })
-    };
-    if count > 0 {
-        call.notify(b'h', "hdel", key);
-        call.note_end(key);
-    }
-    call.reply.number(count);
+    call.reply.number(call.db.keys.remove_fields(call.args[1], &call.args[2..])?);
     Ok(())
 }
 
-impl Call<'_> {
-    /// Publishes the removal of a key, if the key has lost its last member.
-    pub(super) fn note_end(&mut self, key: &[u8]) {
-        if !self.db.keys.has(key) {
-            self.notify(b'g', "del", key);
-        }
-    }
-}
-
 fn add_whole(call: &mut Call<'_>) -> Outcome {
-    let (key, field, more) = (call.args[1], call.args[2], whole(call.args[3])?);
-    let old = call.db.keys.hash(key)?.and_then(|hash| hash.get(field)).map(Field::read);
-    let is_new = old.is_none();
-    let old = old.map_or(Some(0), |old| integer(&old)).ok_or("ERR hash value is not an integer")?;
-    let sum = old.checked_add(more).ok_or(OVERFLOW)?;
-    raise(call, key, field, (more, 0.0), is_new);
-    call.notify(b'h', "hincrby", key);
-    call.reply.number(sum);
+    call.reply.number(call.db.keys.increment_field(call.args[1], call.args[2], whole(call.args[3])?)?);
     Ok(())
 }
 
 fn add_real(call: &mut Call<'_>) -> Outcome {
-    let (key, field, more) = (call.args[1], call.args[2], real(call.args[3])?);
-    if !more.is_finite() {
-        return Err("ERR value is NaN or Infinity".into());
-    }
-    let old = call.db.keys.hash(key)?.and_then(|hash| hash.get(field)).map(Field::read);
-    let is_new = old.is_none();
-    let old = old.map_or(Some(0.0), |old| float(&old)).ok_or("ERR hash value is not a float")?;
-    if !(old + more).is_finite() {
-        return Err(NOT_FINITE.into());
-    }
-    raise(call, key, field, (0, more), is_new);
-    call.notify(b'h', "hincrbyfloat", key);
-    // The stored sum is exact, while `old + more` may be rounded.
-    let sum = call.db.keys.hash(key)?.and_then(|hash| hash.get(field)).map(Field::read);
-    call.reply.maybe(sum.as_deref());
+    let by = Some(real(call.args[3])?).filter(|by| by.is_finite()).ok_or("ERR value is NaN or Infinity")?;
+    call.reply.bulk(&call.db.keys.increment_field_float(call.args[1], call.args[2], by)?);
     Ok(())
-}
-
-/// Adds to a field. If the field is new and the amount is 0, it is set to 0, because adding 0
-/// creates no event.
-fn raise(call: &mut Call<'_>, key: &[u8], field: &[u8], (whole, part): (i64, f64), is_new: bool) {
-    call.db.keys.update(key, |entry| {
-        entry.more.edit(|more| {
-            if whole != 0 || part != 0.0 {
-                more.hash.entry(field.into()).added.edit(|added| add(added, whole, part));
-            } else if is_new {
-                set_field(&mut more.hash, field, &b"0"[..]);
-            }
-        });
-    });
 }
 
 fn any(call: &mut Call<'_>) -> Outcome {

@@ -154,7 +154,7 @@ fn config(call: &mut Call<'_>) -> Outcome {
             call.reply.ok();
         }
         ("resetstat", []) => {
-            call.db.stats = crate::db::Stats::default();
+            (call.db.stats, call.db.keys.stats) = Default::default();
             call.reply.ok();
         }
         ("rewrite", []) => return Err("ERR The server is running without a config file".into()),
@@ -181,8 +181,7 @@ fn listen(db: &mut Db, classes: &str) -> Outcome<String> {
         .filter(|class| **class == b'A' || events.contains(class))
         .map(|class| char::from(*class))
         .collect();
-    db.keys.notifies_new_keys = events.contains(&b'n');
-    db.events = events;
+    db.keys.events.classes = events;
     Ok(text)
 }
 
@@ -241,9 +240,9 @@ fn info(call: &mut Call<'_>) -> Outcome {
         text.push_str("# Stats\r\n");
         field(&mut text, "total_connections_received", db.stats.connections);
         field(&mut text, "total_commands_processed", db.stats.commands);
-        field(&mut text, "expired_keys", db.stats.expired);
-        field(&mut text, "keyspace_hits", db.stats.hits);
-        field(&mut text, "keyspace_misses", db.stats.misses);
+        field(&mut text, "expired_keys", db.keys.stats.expired);
+        field(&mut text, "keyspace_hits", db.keys.stats.hits);
+        field(&mut text, "keyspace_misses", db.keys.stats.misses);
         field(&mut text, "pubsub_channels", db.channels.exact.len());
         field(&mut text, "pubsub_patterns", db.channels.patterns.len());
         text.push_str("\r\n");
@@ -498,7 +497,7 @@ fn run_script(call: &mut Call<'_>) -> Outcome {
         return Ok(());
     }
     if RELEASE.contains(&&*hash) {
-        call.delete(key);
+        call.db.keys.delete(key);
     } else {
         let mut time = whole(rest.first().ok_or(SYNTAX)?)?;
         if hash == EXTEND {

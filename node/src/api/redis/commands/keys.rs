@@ -5,7 +5,7 @@ use super::{
 };
 use crate::api::redis::client::Step;
 use crate::db::budget::size_of_value;
-use crate::keyspace::entry::{Blob, Entry, Kind, copy};
+use crate::keyspace::entry::{Blob, Entry, Kind};
 
 pub(super) const COMMANDS: &[Command] = &[
     write("del", -2, ALL, delete),
@@ -30,27 +30,17 @@ impl Call<'_> {
     fn shards(&self) -> std::ops::Range<usize> {
         self.session.only_shard().map_or(self.db.keys.sharding.all(), |shard| shard..shard + 1)
     }
-
-    /// Removes a key. Returns true if it existed.
-    pub(super) fn delete(&mut self, key: &[u8]) -> bool {
-        let was_there = self.db.keys.remove(key);
-        if was_there {
-            self.notify(b'g', "del", key);
-        }
-        was_there
-    }
 }
 
 fn delete(call: &mut Call<'_>) -> Outcome {
     let args = call.args;
     let (mut count, mut large) = (0, 0);
     for key in &args[1..] {
-        // A key with many members is removed in later turns, and the answer waits for that.
-        if call.remove_lazily(key) {
-            call.notify(b'g', "del", key);
+        // A key with many members is removed in later iterations, and the answer waits for that.
+        if call.waiter().is_some_and(|waiter| call.db.delete_lazily(key, waiter)) {
             (count, large) = (count + 1, large + 1);
         } else {
-            count += usize::from(call.delete(key));
+            count += usize::from(call.db.keys.delete(key));
         }
     }
     if large > 0 {
@@ -95,15 +85,10 @@ fn len(call: &mut Call<'_>) -> Outcome {
 
 fn rename(call: &mut Call<'_>, replaces: bool) -> Outcome {
     let (from, to) = (call.args[1], call.args[2]);
-    // The entry is copied as a whole, so it keeps its type and its expiry.
-    let entry = clone_entry(call, from)?.ok_or(NO_KEY)?;
+    claim_copy(call, from)?.then_some(()).ok_or(NO_KEY)?;
     let is_done = replaces || !call.db.keys.has(to);
-    // As in Redis, a key that is renamed to itself stays as it is.
-    if is_done && from != to {
-        put_copy(call, to, &entry);
-        call.db.keys.remove(from);
-        call.notify(b'g', "rename_from", from);
-        call.notify(b'g', "rename_to", to);
+    if is_done {
+        call.db.keys.rename(from, to);
     }
     if replaces {
         call.reply.ok()
@@ -113,18 +98,10 @@ fn rename(call: &mut Call<'_>, replaces: bool) -> Outcome {
     Ok(())
 }
 
-fn clone_entry(call: &mut Call<'_>, key: &[u8]) -> Outcome<Option<Entry>> {
+/// Claims the memory for a copy of a value. Returns false if there is none.
+fn claim_copy(call: &mut Call<'_>, key: &[u8]) -> Outcome<bool> {
     call.db.claim(|db| db.keys.get(key).map_or(0, |entry| size_of_value(entry.view())))?;
-    Ok(call.db.keys.get(key).cloned())
-}
-
-/// Copies an entry to another key.
-fn put_copy(call: &mut Call<'_>, key: &[u8], from: &Entry) {
-    call.db.keys.replace(key, |entry| copy(entry, from));
-    // Clients can only wait for lists and sorted sets.
-    if from.view().sorted().is_some() || from.view().list().is_some() {
-        call.db.grown(key);
-    }
+    Ok(call.db.keys.has(key))
 }
 
 fn copy_(call: &mut Call<'_>) -> Outcome {
@@ -146,14 +123,12 @@ fn copy_(call: &mut Call<'_>) -> Outcome {
     if from == to {
         return Err("ERR source and destination objects are the same".into());
     }
-    let entry = clone_entry(call, from)?;
     // The target must not exist, unless the client replaces it.
-    let entry = entry.filter(|_| replaces || !call.db.keys.has(to));
-    if let Some(entry) = &entry {
-        put_copy(call, to, entry);
-        call.notify(b'g', "copy_to", to);
+    let is_done = claim_copy(call, from)? && (replaces || !call.db.keys.has(to));
+    if is_done {
+        call.db.keys.copy(from, to);
     }
-    call.reply.flag(entry.is_some());
+    call.reply.flag(is_done);
     Ok(())
 }
 
@@ -162,7 +137,9 @@ fn flush(call: &mut Call<'_>) -> Outcome {
     if call.args.len() > 2 || call.args.len() == 2 && !["sync", "async"].contains(&call.word(1).as_str()) {
         return Err(SYNTAX.into());
     }
-    if !call.flush_lazily() {
+    if call.waiter().is_some_and(|waiter| call.db.flush_lazily(waiter)) {
+        call.session.step = Some(Step::Flush);
+    } else {
         call.db.keys.clear(call.shards());
         call.reply.ok();
     }

@@ -1,12 +1,12 @@
-//! Lists. An item is a register under a place between the places of its neighbours, so items can be
-//! inserted concurrently.
+//! The commands for lists.
 
 use core::ops::Range;
 
-use rejoin::{Edit, Keyed, LwwRegister};
+use rejoin::{Keyed, LwwRegister};
 
 use super::{Call, Command, ONE, Outcome, SYNTAX, TWO, numbered_keys, positive, range, read, whole, write};
 use crate::keyspace::entry::{Blob, ListPosition};
+use crate::keyspace::types::list::{End, Items, item};
 
 pub(super) const COMMANDS: &[Command] = &[
     write("lpush", -3, ONE, |call| push(call, End::Left, false)),
@@ -42,82 +42,27 @@ pub(super) const COMMANDS: &[Command] = &[
     write("blmpop", -5, super::COUNTED_AFTER_TIMEOUT, |call| pop_from_any(call, 2)),
 ];
 
-type Items = Keyed<ListPosition, LwwRegister<Blob>>;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum End {
-    Left,
-    Right,
-}
-
-impl End {
-    fn named(name: &[u8]) -> Outcome<Self> {
-        match name.to_ascii_lowercase().as_slice() {
-            b"left" => Ok(End::Left),
-            b"right" => Ok(End::Right),
-            _ => Err(SYNTAX.into()),
-        }
+fn end_named(name: &[u8]) -> Outcome<End> {
+    match name.to_ascii_lowercase().as_slice() {
+        b"left" => Ok(End::Left),
+        b"right" => Ok(End::Right),
+        _ => Err(SYNTAX.into()),
     }
 }
 
 fn ends(call: &Call<'_>) -> Outcome<[End; 2]> {
-    Ok([End::named(call.args[3])?, End::named(call.args[4])?])
-}
-
-fn add(items: &mut Edit<'_, Items>, end: End, item: &[u8]) {
-    // The new place is beyond the end, so the other items keep their places.
-    let place = match end {
-        End::Left => ListPosition::between(None, items.iter().next().map(|(place, _)| place)),
-        End::Right => ListPosition::between(items.iter().next_back().map(|(place, _)| place), None),
-    };
-    items.entry(place).set(item.into());
-}
-
-fn item(register: &LwwRegister<Blob>) -> &[u8] {
-    register.get().map_or(&[], |item| item)
+    Ok([end_named(call.args[3])?, end_named(call.args[4])?])
 }
 
 fn push(call: &mut Call<'_>, end: End, only_old: bool) -> Outcome {
-    let (key, items) = (call.args[1], &call.args[2..]);
-    let is_there = call.db.keys.list(key)?.is_some();
+    let (keys, key) = (&mut call.db.keys, call.args[1]);
     // `LPUSHX` and `RPUSHX` only push to existing lists.
-    if !is_there && only_old {
-        call.reply.number(0);
-        return Ok(());
-    }
-    let len = call.db.keys.update(key, |entry| {
-        entry.more.edit(|more| {
-            items.iter().for_each(|item| add(&mut more.list, end, item));
-            more.list.len()
-        })
+    call.reply.number(if only_old && keys.list(key)?.is_none() {
+        0
+    } else {
+        keys.push(key, end, &call.args[2..])?
     });
-    call.notify(b'l', if end == End::Left { "lpush" } else { "rpush" }, key);
-    // Other clients may be waiting for an item of this list.
-    call.db.grown(key);
-    call.reply.number(len);
     Ok(())
-}
-
-/// Removes up to `count` items from an end. Returns them.
-fn take(call: &mut Call<'_>, key: &[u8], end: End, count: usize) -> Vec<Blob> {
-    let mut taken = Vec::new();
-    call.db.keys.update(key, |entry| {
-        entry.more.edit(|more| {
-            while taken.len() < count {
-                let next =
-                    if end == End::Left { more.list.iter().next() } else { more.list.iter().next_back() };
-                let Some((place, register)) = next else { break };
-                taken.push(register.get().cloned().unwrap_or(Blob::EMPTY));
-                let place = place.clone();
-                more.list.remove(&place);
-            }
-        });
-    });
-    if !taken.is_empty() {
-        call.notify(b'l', if end == End::Left { "lpop" } else { "rpop" }, key);
-        call.note_end(key);
-    }
-    taken
 }
 
 fn pop(call: &mut Call<'_>, end: End) -> Outcome {
@@ -127,19 +72,11 @@ fn pop(call: &mut Call<'_>, end: End) -> Outcome {
         [count] => Some(positive(count)?),
         _ => return Err(super::wrong_number(&call.word(0))),
     };
-    // As in Redis, a client that gave a count gets a missing list, and not a missing text.
-    if call.db.keys.list(key)?.is_none() {
-        if count.is_some() {
-            call.reply.no_list()
-        } else {
-            call.reply.null()
-        }
-        return Ok(());
-    }
-    let taken = take(call, key, end, count.unwrap_or(1));
-    match count {
-        Some(_) => call.reply.bulks(&taken),
-        None => call.reply.maybe(taken.first().map(|item| &**item)),
+    match (call.db.keys.pop(key, end, count.unwrap_or(1))?, count) {
+        // As in Redis, a client that gave a count gets a missing list, and not a missing text.
+        (None, Some(_)) => call.reply.no_list(),
+        (Some(taken), Some(_)) => call.reply.bulks(&taken),
+        (taken, None) => call.reply.maybe(taken.unwrap_or_default().first().map(|item| &**item)),
     }
     Ok(())
 }
@@ -182,8 +119,7 @@ fn set(call: &mut Call<'_>) -> Outcome {
     let (key, index, new) = (call.args[1], whole(call.args[2])?, call.args[3]);
     let items = call.db.keys.list(key)?.ok_or(super::NO_KEY)?;
     let place = find(items, index).cloned().ok_or("ERR index out of range")?;
-    call.db.keys.update(key, |entry| entry.more.edit(|more| more.list.entry(place).set(new.into())));
-    call.notify(b'l', "lset", key);
+    call.db.keys.set_item(key, place, new, "lset");
     call.reply.ok();
     Ok(())
 }
@@ -216,24 +152,8 @@ fn insert(call: &mut Call<'_>) -> Outcome {
             items.range::<ListPosition>(place..).nth(1).map(|(place, _)| place),
         )
     };
-    let len = call.db.keys.update(key, |entry| {
-        entry.more.edit(|more| {
-            more.list.entry(place).set(new.into());
-            more.list.len()
-        })
-    });
-    call.notify(b'l', "linsert", key);
-    call.reply.number(len);
+    call.reply.number(call.db.keys.set_item(key, place, new, "linsert"));
     Ok(())
-}
-
-/// Removes the items at some places.
-fn remove_all(call: &mut Call<'_>, key: &[u8], places: &[ListPosition], event: &'static str) {
-    call.db.keys.update(key, |entry| {
-        entry.more.edit(|more| places.iter().for_each(|place| _ = more.list.remove(place)));
-    });
-    call.notify(b'l', event, key);
-    call.note_end(key);
 }
 
 fn remove(call: &mut Call<'_>) -> Outcome {
@@ -253,7 +173,7 @@ fn remove(call: &mut Call<'_>) -> Outcome {
         items.iter().filter(is_wanted).take(most).map(|(place, _)| place.clone()).collect()
     };
     if !places.is_empty() {
-        remove_all(call, key, &places, "lrem");
+        call.db.keys.remove_items(key, &places, "lrem");
     }
     call.reply.number(places.len());
     Ok(())
@@ -266,7 +186,7 @@ fn trim(call: &mut Call<'_>) -> Outcome {
         let gone = (0..).zip(items.iter()).filter(|(at, _)| !stays.contains(at));
         let places: Vec<ListPosition> = gone.map(|(_, (place, _))| place.clone()).collect();
         // As in Redis, the event is published even if all items stay.
-        remove_all(call, key, &places, "ltrim");
+        call.db.keys.remove_items(key, &places, "ltrim");
     }
     call.reply.ok();
     Ok(())
@@ -323,37 +243,16 @@ fn position(call: &mut Call<'_>) -> Outcome {
     Ok(())
 }
 
-fn move_(call: &mut Call<'_>, [from_end, to_end]: [End; 2], until: Option<u64>) -> Outcome {
+fn move_(call: &mut Call<'_>, ends: [End; 2], until: Option<u64>) -> Outcome {
     let (from, to) = (call.args[1], call.args[2]);
-    if call.db.keys.list(from)?.is_none() {
-        match until {
-            Some(until) => call.wait(&[from], until),
-            // Without a timeout, the command must not wait.
-            None => call.reply.null(),
-        }
-        return Ok(());
-    }
-    // The item must not be taken if the other key cannot hold it.
-    call.db.keys.list(to)?;
-    let only = call.db.keys.list(from)?.filter(|items| items.len() == 1 && from == to);
-    if let Some((_, register)) = only.and_then(|items| items.iter().next()) {
-        // Taking out the only item would remove the key, and its expiry.
-        let item = item(register).to_vec();
-        call.notify(b'l', if from_end == End::Left { "lpop" } else { "rpop" }, from);
-        call.notify(b'l', if to_end == End::Left { "lpush" } else { "rpush" }, to);
-        call.reply.bulk(&item);
-        return Ok(());
-    }
     call.db.claim(|db| {
-        let mut items = db.keys.list(from).ok().flatten().into_iter().flat_map(|items| items.iter());
-        let next = if from_end == End::Left { items.next() } else { items.next_back() };
+        let next = db.keys.list(from).ok().flatten().and_then(|items| ends[0].of(items));
         next.map_or(0, |(_, register)| item(register).len())
     })?;
-    let Some(item) = take(call, from, from_end, 1).pop() else { return Ok(()) };
-    call.db.keys.update(to, |entry| entry.more.edit(|more| add(&mut more.list, to_end, &item)));
-    call.notify(b'l', if to_end == End::Left { "lpush" } else { "rpush" }, to);
-    call.db.grown(to);
-    call.reply.bulk(&item);
+    match (call.db.keys.move_item([from, to], ends)?, until) {
+        (None, Some(until)) => call.wait(&[from], until),
+        (moved, _) => call.reply.maybe(moved.as_deref()),
+    }
     Ok(())
 }
 
@@ -361,9 +260,7 @@ fn pop_or_wait(call: &mut Call<'_>, end: End) -> Outcome {
     let args = call.args;
     let (until, keys) = (call.timeout(args[args.len() - 1])?, &args[1..args.len() - 1]);
     for key in keys {
-        if call.db.keys.list(key)?.is_some()
-            && let Some(item) = take(call, key, end, 1).first()
-        {
+        if let Some(item) = call.db.keys.pop(key, end, 1)?.unwrap_or_default().first() {
             call.reply.list(2);
             call.reply.bulk(key);
             call.reply.bulk(item);
@@ -379,7 +276,7 @@ fn pop_from_any(call: &mut Call<'_>, at: usize) -> Outcome {
     // `BLMPOP` has a timeout before the number of keys.
     let until = if at == 2 { Some(call.timeout(call.args[1])?) } else { None };
     let (keys, rest) = numbered_keys(call, at)?;
-    let end = End::named(rest.first().ok_or(SYNTAX)?)?;
+    let end = end_named(rest.first().ok_or(SYNTAX)?)?;
     let count = match &rest[1..] {
         [] => 1,
         [word, count] if word.eq_ignore_ascii_case(b"count") => {
@@ -389,8 +286,7 @@ fn pop_from_any(call: &mut Call<'_>, at: usize) -> Outcome {
         _ => return Err(SYNTAX.into()),
     };
     for key in keys {
-        if call.db.keys.list(key)?.is_some() {
-            let taken = take(call, key, end, count);
+        if let Some(taken) = call.db.keys.pop(key, end, count)? {
             call.reply.list(2);
             call.reply.bulk(key);
             call.reply.bulks(&taken);
@@ -402,20 +298,4 @@ fn pop_from_any(call: &mut Call<'_>, at: usize) -> Outcome {
         None => call.reply.no_list(),
     }
     Ok(())
-}
-
-impl Call<'_> {
-    /// Replaces the value of a key by a list.
-    pub(super) fn put_list(&mut self, key: &[u8], items: &[Vec<u8>], event: &'static str) {
-        // As in Redis, there are no empty lists, so the key is removed.
-        if items.is_empty() {
-            self.delete(key);
-            return;
-        }
-        self.db.keys.replace(key, |entry| {
-            entry.more.edit(|more| items.iter().for_each(|item| add(&mut more.list, End::Right, item)));
-        });
-        self.notify(b'l', event, key);
-        self.db.grown(key);
-    }
 }

@@ -1,10 +1,6 @@
 //! Commands that add to numbers.
-//!
-//! An increment is stored as an event of its own, so concurrent ones add up.
 
-use super::{Call, Command, NOT_INTEGER, ONE, Outcome, real, whole, write};
-use crate::keyspace::WRONG_TYPE;
-use crate::keyspace::entry::{Kind, NEVER, StringValue, View, add, set};
+use super::{Call, Command, ONE, Outcome, real, whole, write};
 
 pub(super) const COMMANDS: &[Command] = &[
     write("incr", 2, ONE, |call| add_whole(call, 1)),
@@ -20,50 +16,14 @@ pub(super) const COMMANDS: &[Command] = &[
     write("incrbyfloat", 3, ONE, add_real),
 ];
 
-pub(super) const OVERFLOW: &str = "ERR increment or decrement would overflow";
-pub(super) const NOT_FINITE: &str = "ERR increment would produce NaN or Infinity";
-
-fn add_whole(call: &mut Call<'_>, more: i64) -> Outcome {
-    let key = call.args[1];
-    let old = call.view(key);
-    let is_new = old.is_none();
-    if old.is_some_and(|view| view.kind() != Some(Kind::Text)) {
-        return Err(WRONG_TYPE.into());
-    }
-    let old = old.map_or(Some(0), View::whole).ok_or(NOT_INTEGER)?;
-    let sum = old.checked_add(more).ok_or(OVERFLOW)?;
-    call.db.keys.update(key, |entry| {
-        if more != 0 {
-            entry.more.edit(|parts| add(&mut parts.added, more, 0.0));
-        // Adding 0 creates no event, but the command must create the key.
-        } else if is_new {
-            set(entry, StringValue::new(&b"0"[..], NEVER));
-        }
-    });
-    call.notify(b'$', "incrby", key);
-    call.reply.number(sum);
+fn add_whole(call: &mut Call<'_>, by: i64) -> Outcome {
+    call.reply.number(call.db.keys.increment(call.args[1], by)?);
     Ok(())
 }
 
 fn add_real(call: &mut Call<'_>) -> Outcome {
-    let key = call.args[1];
-    let old = call.db.keys.text(key)?;
-    let (is_new, old) = (old.is_none(), old.as_deref().map_or(Ok(0.0), real)?);
-    let more = real(call.args[2])?;
-    if !(old + more).is_finite() {
-        return Err(NOT_FINITE.into());
-    }
-    call.db.keys.update(key, |entry| {
-        if more != 0.0 {
-            entry.more.edit(|parts| add(&mut parts.added, 0, more));
-        // As above.
-        } else if is_new {
-            set(entry, StringValue::new(&b"0"[..], NEVER));
-        }
-    });
-    call.notify(b'$', "incrbyfloat", key);
-    // The stored sum is exact, while `old + more` may be rounded.
-    let sum = call.db.keys.text(key)?;
-    call.reply.maybe(sum.as_deref());
+    // As in Redis, a wrong type is reported before a wrong argument.
+    call.db.keys.text(call.args[1])?;
+    call.reply.bulk(&call.db.keys.increment_float(call.args[1], real(call.args[2])?)?);
     Ok(())
 }

@@ -111,6 +111,8 @@ fn publish(call: &mut Call<'_>, is_shard: bool) -> Outcome {
     // The clients of other nodes cannot be counted without asking these.
     call.reply.number(call.db.channels.receivers(&message).count());
     call.db.broadcast(&message);
+    // In a transaction, the notifications of earlier commands come first.
+    call.db.publish_events();
     call.db.channels.messages.push_back(message);
     Ok(())
 }
@@ -139,12 +141,7 @@ impl Db {
         session: &Session,
         reply: &mut Reply,
     ) {
-        // The creation of keys is published here, since it is known only after a command.
-        if self.keys.notifies_new_keys {
-            for key in std::mem::take(&mut self.keys.new) {
-                self.notify(b'n', "new", &key);
-            }
-        }
+        self.publish_events();
         while let Some(message) = self.channels.messages.pop_front() {
             for (slot, pattern) in self.channels.receivers(&message) {
                 // The client of the present request is taken out of the list, so its reply comes

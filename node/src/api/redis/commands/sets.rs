@@ -30,41 +30,12 @@ pub(super) const COMMANDS: &[Command] = &[
 ];
 
 fn add(call: &mut Call<'_>) -> Outcome {
-    let (key, members) = (call.args[1], &call.args[2..]);
-    call.db.keys.set(key)?;
-    // Members that are already present are added again. Otherwise a concurrent removal on another
-    // node would remove them.
-    let new = call.db.keys.update(key, |entry| {
-        entry.more.edit(|more| {
-            let before = more.set.len();
-            more.set.extend(members.iter().map(|member| Blob::from(*member)));
-            more.set.len() - before
-        })
-    });
-    if new > 0 {
-        call.notify(b's', "sadd", key);
-    }
-    call.reply.number(new);
+    call.reply.number(call.db.keys.add_members(call.args[1], &call.args[2..])?);
     Ok(())
 }
 
-/// Removes members. Returns how many of them were in the set.
-fn take(call: &mut Call<'_>, key: &[u8], members: &[&[u8]], event: &'static str) -> usize {
-    let count = call.db.keys.update(key, |entry| {
-        entry.more.edit(|more| members.iter().filter(|member| more.set.remove(**member)).count())
-    });
-    if count > 0 {
-        call.notify(b's', event, key);
-        call.note_end(key);
-    }
-    count
-}
-
 fn remove(call: &mut Call<'_>) -> Outcome {
-    let args = call.args;
-    let is_there = call.db.keys.set(args[1])?.is_some();
-    let count = if is_there { take(call, args[1], &args[2..], "srem") } else { 0 };
-    call.reply.number(count);
+    call.reply.number(call.db.keys.remove_members(call.args[1], &call.args[2..], "srem")?);
     Ok(())
 }
 
@@ -128,9 +99,7 @@ fn pop(call: &mut Call<'_>) -> Outcome {
         some(set.inner(), wanted).into_iter().map(|(member, _)| member.clone()).collect()
     });
     let members: Vec<&[u8]> = found.iter().map(|member| &**member).collect();
-    if !members.is_empty() {
-        take(call, key, &members, "spop");
-    }
+    call.db.keys.remove_members(key, &members, "spop")?;
     if count.is_some() {
         call.reply.set(members.len());
         members.iter().for_each(|member| call.reply.bulk(member));
@@ -151,13 +120,8 @@ fn move_(call: &mut Call<'_>) -> Outcome {
     let is_there = is_there == Some(true);
     // As in Redis, a move within one set changes nothing.
     if is_there && from != to {
-        take(call, from, &[member], "srem");
-        // A member that is already present is added again, as SADD does.
-        let is_new =
-            call.db.keys.update(to, |entry| entry.more.edit(|more| more.set.insert(Blob::from(member))));
-        if is_new {
-            call.notify(b's', "sadd", to);
-        }
+        call.db.keys.remove_members(from, &[member], "srem")?;
+        call.db.keys.add_members(to, &[member])?;
     }
     call.reply.flag(is_there);
     Ok(())
@@ -210,14 +174,8 @@ fn store(call: &mut Call<'_>, how: Combined, event: &'static str) -> Outcome {
     let (key, keys) = (call.args[1], &call.args[2..]);
     let found = combined(call, keys, how, usize::MAX)?;
     let len = found.len();
-    // As in Redis, an empty result removes the key.
-    if found.is_empty() {
-        call.delete(key);
-    } else {
-        call.db.claim(|_| size_of_all(&found))?;
-        call.db.keys.replace(key, |entry| entry.more.edit(|more| more.set.extend(found)));
-        call.notify(b's', event, key);
-    }
+    call.db.claim(|_| size_of_all(&found))?;
+    call.db.keys.store_set(key, found, event);
     call.reply.number(len);
     Ok(())
 }

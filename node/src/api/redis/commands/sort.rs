@@ -7,7 +7,7 @@ use rejoin::{Keyed, OrSet};
 
 use super::{Call, Command, ONE, Outcome, SYNTAX, read, whole, write};
 use crate::db::budget::{ELEMENT_BYTES, Lease};
-use crate::keyspace::WRONG_TYPE;
+use crate::error::Error;
 use crate::keyspace::entry::decimal::float;
 use crate::keyspace::entry::{Blob, Field};
 
@@ -91,7 +91,7 @@ fn sort(call: &mut Call<'_>, may_store: bool) -> Outcome {
     if let Some(to) = options.store {
         call.db.claim(|_| lease.added())?;
         let items: Vec<Vec<u8>> = rows.into_iter().map(Option::unwrap_or_default).collect();
-        call.put_list(to, &items, "sortstore");
+        call.db.keys.store_list(to, &items, "sortstore");
         call.reply.number(items.len());
     } else {
         // The reply has a lease of its own, and the rows are freed as it grows.
@@ -122,7 +122,7 @@ fn rows(call: &mut Call<'_>, key: &[u8], options: &Options<'_>) -> Outcome<(Vec<
         let items = view.list().into_iter().flat_map(Keyed::iter).filter_map(|(_, item)| item.get());
         let members = view.set().into_iter().flat_map(OrSet::iter);
         if view.list().is_none() && view.set().is_none() {
-            return Err(WRONG_TYPE.into());
+            return Err(Error::WrongType.into());
         }
         items.chain(members).cloned().collect()
     } else {

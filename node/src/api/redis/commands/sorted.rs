@@ -1,7 +1,4 @@
-//! Sorted sets: members with a score each.
-//!
-//! The ranks of a set are cached. Each command that changes scores takes the cache out, updates it,
-//! and puts it back.
+//! The commands for sorted sets.
 
 mod combined;
 mod ranges;
@@ -11,12 +8,14 @@ use std::borrow::Borrow;
 use rejoin::{Keyed, Total};
 
 use super::hashes::some;
-use super::{Call, Command, NOT_FLOAT, ONE, Outcome, SYNTAX, positive, read, whole, write};
+use super::{Call, Command, ONE, Outcome, SYNTAX, positive, read, whole, write};
 use crate::api::redis::reply::Reply;
-use crate::keyspace::entry::decimal::{float, text_of};
-use crate::keyspace::entry::{Field, add as add_to, set_field};
+use crate::error::Error;
+use crate::keyspace::entry::Field;
+use crate::keyspace::entry::decimal::float;
 use crate::keyspace::random;
 use crate::keyspace::ranks::Row;
+use crate::keyspace::types::zset::Condition;
 
 pub(super) const COMMANDS: &[Command] = &[
     write("zadd", -4, ONE, add),
@@ -55,42 +54,17 @@ pub(super) const COMMANDS: &[Command] = &[
     write("zdiffstore", -4, ONE, |call| combined::store(call, combined::How::Difference, "zdiffstore")),
 ];
 
-const NOT_A_NUMBER: &str = "ERR resulting score is not a number (NaN)";
-
-/// The options of `ZADD`.
-#[allow(clippy::struct_excessive_bools, reason = "each is a word of the request")]
-#[derive(Clone, Copy, Debug, Default)]
-struct Options {
-    only_new: bool,
-    only_old: bool,
-    only_greater: bool,
-    only_less: bool,
-    counts_changes: bool,
-    adds: bool,
-}
-
-impl Options {
-    /// Returns true if the options let a member with this score get the new one.
-    fn allow(self, old: Option<f64>, new: f64) -> bool {
-        match old {
-            None => !self.only_old,
-            Some(old) => {
-                !self.only_new && (!self.only_greater || new > old) && (!self.only_less || new < old)
-            }
-        }
-    }
-}
-
 fn add(call: &mut Call<'_>) -> Outcome {
-    let (key, mut options, mut at) = (call.args[1], Options::default(), 2);
+    let (key, mut options, mut at) = (call.args[1], Condition::default(), 2);
+    let (mut counts_changes, mut adds) = (false, false);
     while at < call.args.len() {
         match call.word(at).as_str() {
             "nx" => options.only_new = true,
             "xx" => options.only_old = true,
             "gt" => options.only_greater = true,
             "lt" => options.only_less = true,
-            "ch" => options.counts_changes = true,
-            "incr" => options.adds = true,
+            "ch" => counts_changes = true,
+            "incr" => adds = true,
             // The options end at the first score.
             _ => break,
         }
@@ -109,132 +83,35 @@ fn add(call: &mut Call<'_>) -> Outcome {
     {
         return Err("ERR GT, LT, and/or NX options at the same time are not compatible".into());
     }
-    if options.adds && pairs.len() > 2 {
+    if adds && pairs.len() > 2 {
         return Err("ERR INCR option supports a single increment-element pair".into());
     }
     // All scores are read before anything changes, so a wrong one refuses the whole request.
-    let pairs = pairs.chunks(2).map(|pair| Ok((float(pair[0]).ok_or(NOT_FLOAT)?, pair[1])));
-    let pairs: Vec<(f64, &[u8])> = pairs.collect::<Result<_, &str>>()?;
-    if options.adds {
+    let pairs = pairs.chunks(2).map(|pair| Ok((float(pair[0]).ok_or(Error::NotNumber)?, pair[1])));
+    let pairs: Vec<(f64, &[u8])> = pairs.collect::<Result<_, Error>>()?;
+    if adds {
         return add_one(call, pairs[0], options);
     }
-    call.db.keys.sorted(key)?;
-    let (new, changed) = put(call, key, &pairs, options);
-    if new + changed > 0 {
-        call.notify(b'z', "zadd", key);
-    }
-    call.reply.number(if options.counts_changes { new + changed } else { new });
+    let (new, changed) = call.db.keys.set_scores(key, &pairs, options)?;
+    call.reply.number(if counts_changes { new + changed } else { new });
     Ok(())
 }
 
-/// Sets the scores of members. Returns how many members are new, and how many have another score.
-fn put(call: &mut Call<'_>, key: &[u8], pairs: &[(f64, &[u8])], options: Options) -> (usize, usize) {
-    let mut ranks = call.db.keys.take_ranks(key);
-    let counts = call.db.keys.update(key, |entry| {
-        entry.more.edit(|more| {
-            let (mut new, mut changed) = (0, 0);
-            for (score, member) in pairs {
-                let old = more.sorted.get(*member).map(Field::score);
-                if !options.allow(old, *score) {
-                    continue;
-                }
-                // An equal score is written as well. Otherwise a concurrent removal on another node
-                // would remove the member.
-                set_field(&mut more.sorted, member, text_of(*score).into_bytes());
-                match old {
-                    None => new += 1,
-                    Some(old) if Total::new(old) != Total::new(*score) => changed += 1,
-                    Some(_) => {}
-                }
-                if let Some(ranks) = &mut ranks {
-                    old.into_iter().for_each(|old| ranks.remove(&(Total::new(old), (*member).into())));
-                    ranks.insert((Total::new(*score), (*member).into()));
-                }
-            }
-            (new, changed)
-        })
-    });
-    call.db.keys.put_ranks(key, ranks);
-    if counts.0 > 0 {
-        call.db.grown(key);
+fn add_one(call: &mut Call<'_>, (by, member): (f64, &[u8]), condition: Condition) -> Outcome {
+    match call.db.keys.increment_score(call.args[1], member, by, condition)? {
+        Some(score) => call.reply.float(score),
+        None => call.reply.null(),
     }
-    counts
-}
-
-/// Adds to the score of a member. Concurrent additions on several nodes add up.
-fn add_one(call: &mut Call<'_>, (more, member): (f64, &[u8]), options: Options) -> Outcome {
-    let key = call.args[1];
-    let old = call.db.keys.sorted(key)?.and_then(|members| members.get(member)).map(Field::score);
-    let new = old.unwrap_or_default() + more;
-    if new.is_nan() {
-        return Err(NOT_A_NUMBER.into());
-    }
-    // As in Redis, the answer is null if the options forbid the new score.
-    if !options.allow(old, new) {
-        call.reply.null();
-        return Ok(());
-    }
-    let mut ranks = call.db.keys.take_ranks(key);
-    let score = call.db.keys.update(key, |entry| {
-        entry.more.edit(|parts| {
-            // Infinity cannot be added as an event of its own, so it replaces the score. Adding 0
-            // creates no event.
-            if more.is_finite() && more != 0.0 {
-                parts.sorted.entry(member.into()).added.edit(|added| add_to(added, 0, more));
-            } else if old != Some(new) {
-                set_field(&mut parts.sorted, member, text_of(new).into_bytes());
-            }
-            // The stored sum is exact, while `new` may be rounded.
-            parts.sorted.get(member).map_or(new, Field::score)
-        })
-    });
-    if let Some(ranks) = &mut ranks {
-        old.into_iter().for_each(|old| ranks.remove(&(Total::new(old), member.into())));
-        ranks.insert((Total::new(score), member.into()));
-    }
-    call.db.keys.put_ranks(key, ranks);
-    if old.is_none() {
-        call.db.grown(key);
-    }
-    call.notify(b'z', "zincr", key);
-    call.reply.float(score);
     Ok(())
 }
 
 fn raise(call: &mut Call<'_>) -> Outcome {
-    let more = float(call.args[2]).ok_or(NOT_FLOAT)?;
-    add_one(call, (more, call.args[3]), Options::default())
-}
-
-/// Removes members. Returns how many of them were in the set.
-fn take(call: &mut Call<'_>, key: &[u8], members: &[&[u8]], event: &'static str) -> usize {
-    let mut ranks = call.db.keys.take_ranks(key);
-    let count = call.db.keys.update(key, |entry| {
-        entry.more.edit(|more| {
-            let mut count = 0;
-            for member in members {
-                let Some(score) = more.sorted.get(*member).map(Field::score) else { continue };
-                more.sorted.remove(*member);
-                count += 1;
-                ranks.iter_mut().for_each(|ranks| ranks.remove(&(Total::new(score), (*member).into())));
-            }
-            count
-        })
-    });
-    // A set without members does not exist, and has no ranks.
-    call.db.keys.put_ranks(key, ranks.filter(|ranks| ranks.len() > 0));
-    if count > 0 {
-        call.notify(b'z', event, key);
-        call.note_end(key);
-    }
-    count
+    let more = float(call.args[2]).ok_or(Error::NotNumber)?;
+    add_one(call, (more, call.args[3]), Condition::default())
 }
 
 fn remove(call: &mut Call<'_>) -> Outcome {
-    let args = call.args;
-    let is_there = call.db.keys.sorted(args[1])?.is_some();
-    let count = if is_there { take(call, args[1], &args[2..], "zrem") } else { 0 };
-    call.reply.number(count);
+    call.reply.number(call.db.keys.remove_scores(call.args[1], &call.args[2..], "zrem")?);
     Ok(())
 }
 

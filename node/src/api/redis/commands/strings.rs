@@ -5,8 +5,8 @@ use super::{
     ALL, Call, Command, ONE, Outcome, SYNTAX, TWO, positive, range, read, whole, write, wrong_number,
 };
 use crate::db::budget::Lease;
-use crate::keyspace::WRONG_TYPE;
-use crate::keyspace::entry::{NEVER, StringValue, rewrite, set};
+use crate::error::Error;
+use crate::keyspace::entry::{NEVER, StringValue};
 
 pub(super) const COMMANDS: &[Command] = &[
     read("get", 2, ONE, get),
@@ -36,11 +36,7 @@ const TOO_LONG: &str = "ERR string exceeds maximum allowed size (proto-max-bulk-
 impl Call<'_> {
     /// Sets a string with its expiry, or [`NEVER`].
     pub(super) fn put(&mut self, key: &[u8], text: &[u8], until: u64) {
-        self.db.keys.write(key, |entry| set(entry, StringValue::new(text, until)));
-        self.notify(b'$', "set", key);
-        if until != NEVER {
-            self.notify(b'g', "expire", key);
-        }
+        self.db.keys.set_string(key, StringValue::new(text, until));
     }
 
     /// Returns a copy of a string that is to be changed, with zeros appended up to `len` bytes.
@@ -55,19 +51,12 @@ impl Call<'_> {
         text.resize(len, 0);
         Ok(text)
     }
-
-    /// Replaces a string by one that was made from it. The expiry stays.
-    pub(super) fn change(&mut self, key: &[u8], text: Vec<u8>, event: &'static str) {
-        self.db.keys.write(key, |entry| rewrite(entry, text));
-        self.notify(b'$', event, key);
-    }
 }
 
 fn get(call: &mut Call<'_>) -> Outcome {
     let text = call.db.keys.text(call.args[1])?;
     call.reply.maybe(text.as_deref());
-    let count = if text.is_some() { &mut call.db.stats.hits } else { &mut call.db.stats.misses };
-    *count += 1;
+    call.db.keys.count_read(text.is_some());
     Ok(())
 }
 
@@ -107,14 +96,14 @@ fn set_(call: &mut Call<'_>) -> Outcome {
     let view = call.view(key);
     let is_text = view.is_none_or(|view| view.read().is_some());
     if (returns_old || if_equal.is_some()) && !is_text {
-        return Err(WRONG_TYPE.into());
+        return Err(Error::WrongType.into());
     }
     let old = view.and_then(|view| view.read().map(std::borrow::Cow::into_owned));
     // Both conditions hold only on this node: see `docs/redis.md`.
     let is_set = if_present.is_none_or(|is_present| is_present == view.is_some())
         && if_equal.is_none_or(|expected| old.as_deref() == Some(expected));
     if is_set && keeps {
-        call.change(key, text.into(), "set");
+        call.db.keys.rewrite_string(key, text.into(), "set");
     } else if is_set {
         call.put(key, text, until.unwrap_or(NEVER));
     }
@@ -153,7 +142,7 @@ fn get_set(call: &mut Call<'_>) -> Outcome {
 fn get_delete(call: &mut Call<'_>) -> Outcome {
     let old = call.db.keys.text(call.args[1])?.map(std::borrow::Cow::into_owned);
     if old.is_some() {
-        call.delete(call.args[1]);
+        call.db.keys.delete(call.args[1]);
     }
     call.reply.maybe(old.as_deref());
     Ok(())
@@ -174,7 +163,7 @@ fn get_and_expire(call: &mut Call<'_>) -> Outcome {
 
 fn delete_if_equal(call: &mut Call<'_>) -> Outcome {
     let is_equal = call.db.keys.text(call.args[1])?.as_deref() == Some(call.args[2]);
-    let is_gone = is_equal && call.delete(call.args[1]);
+    let is_gone = is_equal && call.db.keys.delete(call.args[1]);
     call.reply.flag(is_gone);
     Ok(())
 }
@@ -222,7 +211,7 @@ fn append(call: &mut Call<'_>) -> Outcome {
     let mut text = call.padded(key, end + more.len())?;
     text[end..].copy_from_slice(more);
     let len = text.len();
-    call.change(key, text, "append");
+    call.db.keys.rewrite_string(key, text, "append");
     call.reply.number(len);
     Ok(())
 }
@@ -255,7 +244,7 @@ fn set_range(call: &mut Call<'_>) -> Outcome {
     let mut text = call.padded(key, end)?;
     text[offset..end].copy_from_slice(part);
     let len = text.len();
-    call.change(key, text, "setrange");
+    call.db.keys.rewrite_string(key, text, "setrange");
     call.reply.number(len);
     Ok(())
 }

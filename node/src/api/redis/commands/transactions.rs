@@ -4,6 +4,8 @@ use smallvec::SmallVec;
 
 use super::{Call, Command, Kind, NONE, Outcome, execute, find, forecast, may_run, would_any_reset};
 use crate::api::redis::client::Transaction;
+use crate::api::redis::error::ErrorReply;
+use crate::error::Error;
 
 pub(super) const COMMANDS: &[Command] = &[
     Command { name: "multi", arity: 1, kind: Kind::Control, keys: NONE, run: multi },
@@ -54,12 +56,13 @@ fn exec(call: &mut Call<'_>) -> Outcome {
         return Err("EXECABORT Transaction discarded because of previous errors.".into());
     }
     // If one write is refused now, none of them is carried out.
-    let abort = |problem: &str| format!("EXECABORT Transaction discarded because of: {problem}");
+    let abort =
+        |error: Error| format!("EXECABORT Transaction discarded because of: {}", &*ErrorReply::from(error));
     for command in transaction.requests.iter().filter_map(|request| find(&request[0])) {
-        may_run(call.db, command).map_err(|problem| abort(&problem))?;
+        may_run(call.db, command).map_err(abort)?;
     }
     if would_any_reset(call.db, &transaction.requests) {
-        return Err(crate::cluster::catch_up::BEHIND.into());
+        return Err(Error::Behind.into());
     }
     // An empty answer tells the client that a watched key has changed.
     if !watched.is_unchanged(&call.db.keys) {

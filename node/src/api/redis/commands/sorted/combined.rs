@@ -8,7 +8,7 @@ use rejoin::Total;
 use super::ranges::replace;
 use super::{answer, count_of};
 use crate::api::redis::commands::{Args, Call, Outcome, SYNTAX, whole};
-use crate::keyspace::WRONG_TYPE;
+use crate::error::Error;
 use crate::keyspace::entry::Blob;
 use crate::keyspace::entry::decimal::float;
 use crate::keyspace::ranks::Row;
@@ -59,7 +59,7 @@ fn members(call: &Call<'_>, key: &[u8], weight: f64) -> Outcome<Members> {
     if let Some(members) = view.sorted() {
         return Ok(members.iter().map(|(member, score)| (member.clone(), weighted(score.score()))).collect());
     }
-    let set = view.set().ok_or(WRONG_TYPE)?;
+    let set = view.set().ok_or(Error::WrongType)?;
     Ok(set.iter().map(|member| (member.clone(), weighted(1.0))).collect())
 }
 

@@ -4,7 +4,7 @@ use core::ops::Range;
 
 use rejoin::Total;
 
-use super::{Options, answer, count_of, put, take};
+use super::{answer, count_of};
 use crate::api::redis::commands::{self, Call, Outcome, SYNTAX, numbered_keys, positive, whole};
 use crate::db::budget::size_of_all;
 use crate::keyspace::entry::decimal::float;
@@ -216,17 +216,7 @@ pub(super) fn store(call: &mut Call<'_>) -> Outcome {
 /// Replaces the value of a key by a sorted set.
 pub(super) fn replace(call: &mut Call<'_>, key: &[u8], rows: &[Row], event: &'static str) -> Outcome {
     call.db.claim(|_| size_of_all(rows.iter().map(|(_, member)| member)))?;
-    // The old value may have another type, or members that are not in the new one.
-    let was_there = call.db.keys.remove(key);
-    if rows.is_empty() {
-        if was_there {
-            call.notify(b'g', "del", key);
-        }
-        return Ok(());
-    }
-    let pairs: Vec<(f64, &[u8])> = rows.iter().map(|(score, member)| (score.get(), &**member)).collect();
-    put(call, key, &pairs, Options::default());
-    call.notify(b'z', event, key);
+    call.db.keys.store_sorted(key, rows, event);
     Ok(())
 }
 
@@ -247,9 +237,7 @@ pub(super) fn remove(call: &mut Call<'_>, by: By, event: &'static str) -> Outcom
         .ranks(key)
         .map_or_else(Vec::new, |ranks| ranks.rows(ends.find(ranks)).cloned().collect());
     let members: Vec<&[u8]> = rows.iter().map(|(_, member)| &**member).collect();
-    if !members.is_empty() {
-        take(call, key, &members, event);
-    }
+    call.db.keys.remove_scores(key, &members, event)?;
     call.reply.number(members.len());
     Ok(())
 }
@@ -265,9 +253,7 @@ fn pop_from(call: &mut Call<'_>, key: &[u8], count: usize, is_last: bool) -> Out
         Some(ranks) => ranks.rows(0..count.min(ranks.len())).cloned().collect(),
     };
     let members: Vec<&[u8]> = rows.iter().map(|(_, member)| &**member).collect();
-    if !members.is_empty() {
-        take(call, key, &members, if is_last { "zpopmax" } else { "zpopmin" });
-    }
+    call.db.keys.remove_scores(key, &members, if is_last { "zpopmax" } else { "zpopmin" })?;
     Ok(rows)
 }
 

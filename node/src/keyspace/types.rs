@@ -1,0 +1,105 @@
+//! The operations on values, in a file for each type. Those for values of any type are here.
+//!
+//! An operation checks the type of its key, writes, and records its notification. If it fails,
+//! nothing is written.
+
+mod counter;
+mod hash;
+pub(crate) mod list;
+mod set;
+mod string;
+pub(crate) mod zset;
+
+use rejoin::Version;
+
+use super::Keyspace;
+use super::entry::decimal::text_of;
+use super::entry::{Entry, NEVER, StringValue, copy, delete, expire, set, set_field};
+use crate::error::Error;
+
+/// A whole value.
+#[derive(Debug, PartialEq)]
+pub(crate) enum Value {
+    Text(Vec<u8>),
+    List(Vec<Vec<u8>>),
+    Set(Vec<Vec<u8>>),
+    /// Names and values, alternating.
+    Hash(Vec<Vec<u8>>),
+    Sorted(Vec<(f64, Vec<u8>)>),
+}
+
+impl Keyspace {
+    /// Removes a key. Returns true if it existed.
+    pub(crate) fn delete(&mut self, key: &[u8]) -> bool {
+        let was_there = self.remove(key);
+        if was_there {
+            self.notify(b'g', "del", key);
+        }
+        was_there
+    }
+
+    /// Removes the parts of a value that a token covers.
+    pub(crate) fn delete_over(&mut self, key: &[u8], token: &Version) -> Result<(), Error> {
+        if self.has(key) {
+            self.write_within(key, token, delete)?;
+            self.notify(b'g', "del", key);
+        }
+        Ok(())
+    }
+
+    /// Sets the expiry of a key, or removes it with [`NEVER`].
+    pub(crate) fn expire(&mut self, key: &[u8], expires_at: u64) {
+        self.write(key, |entry| expire(entry, expires_at.max(1)));
+        self.notify(b'g', if expires_at == NEVER { "persist" } else { "expire" }, key);
+    }
+
+    /// Copies the value of a key, with its type and its expiry. Does nothing if there is none.
+    pub(crate) fn copy(&mut self, from: &[u8], to: &[u8]) {
+        if let Some(entry) = self.get(from).cloned() {
+            self.put_copy(to, &entry);
+            self.notify(b'g', "copy_to", to);
+        }
+    }
+
+    /// Moves a value to another key, with its type and its expiry. Does nothing if there is none.
+    pub(crate) fn rename(&mut self, from: &[u8], to: &[u8]) {
+        if let Some(entry) = self.get(from).filter(|_| from != to).cloned() {
+            self.put_copy(to, &entry);
+            self.remove(from);
+            self.notify(b'g', "rename_from", from);
+            self.notify(b'g', "rename_to", to);
+        }
+    }
+
+    fn put_copy(&mut self, key: &[u8], from: &Entry) {
+        self.replace(key, |entry| copy(entry, from));
+        self.signal_ready(key);
+    }
+
+    /// Replaces a key by a whole value.
+    pub(crate) fn restore(&mut self, key: &[u8], value: Value, expires_at: u64) {
+        self.replace(key, |entry| {
+            if let Value::Text(text) = value {
+                return set(entry, StringValue::new(text, expires_at));
+            }
+            entry.more.edit(|more| match value {
+                Value::Text(_) => {}
+                Value::List(items) => {
+                    items.iter().for_each(|item| list::add(&mut more.list, list::End::Right, item))
+                }
+                Value::Set(members) => more.set.extend(members.into_iter().map(Into::into)),
+                Value::Hash(all) => {
+                    all.chunks_exact(2).for_each(|pair| set_field(&mut more.hash, &pair[0], &*pair[1]))
+                }
+                Value::Sorted(members) => members.into_iter().for_each(|(score, member)| {
+                    set_field(&mut more.sorted, &member, text_of(score).into_bytes())
+                }),
+            });
+            if expires_at != NEVER {
+                expire(entry, expires_at);
+            }
+        });
+        self.notify(b'g', "restore", key);
+        self.signal_ready(key);
+    }
+}

@@ -1,0 +1,88 @@
+//! Hashes. Each field is merged like a string, or a counter, of its own.
+//!
+//! | one node | another node, concurrently | both read |
+//! |---|---|---|
+//! | sets `f` | sets `g` | both fields |
+//! | sets `f` | removes `f`, or deletes the key | `f` |
+//! | adds 1 to `f` | adds 2 to `f` | 3 more |
+
+use std::borrow::Cow;
+
+use crate::error::Error;
+use crate::keyspace::Keyspace;
+use crate::keyspace::entry::decimal::{float, integer};
+use crate::keyspace::entry::{Field, add, set_field};
+
+impl Keyspace {
+    /// Returns the value of a field.
+    pub(crate) fn field(&self, key: &[u8], field: &[u8]) -> Result<Option<Cow<'_, [u8]>>, Error> {
+        Ok(self.hash(key)?.and_then(|hash| hash.get(field)).map(Field::read))
+    }
+
+    /// Sets fields to values. Returns the number of new ones.
+    pub(crate) fn set_fields(&mut self, key: &[u8], pairs: &[[&[u8]; 2]]) -> Result<usize, Error> {
+        self.hash(key)?;
+        let new = self.update(key, |entry| {
+            entry.more.edit(|more| {
+                let before = more.hash.len();
+                pairs.iter().for_each(|[field, value]| set_field(&mut more.hash, field, *value));
+                more.hash.len() - before
+            })
+        });
+        self.notify(b'h', "hset", key);
+        Ok(new)
+    }
+
+    /// Removes fields. Returns the number of those that were in the hash.
+    pub(crate) fn remove_fields(&mut self, key: &[u8], fields: &[&[u8]]) -> Result<usize, Error> {
+        if self.hash(key)?.is_none() {
+            return Ok(0);
+        }
+        let count = self.update(key, |entry| {
+            entry.more.edit(|more| fields.iter().filter(|field| more.hash.remove(**field)).count())
+        });
+        if count > 0 {
+            self.notify_removal(b'h', "hdel", key);
+        }
+        Ok(count)
+    }
+
+    /// Adds an integer to a field. Returns the sum.
+    pub(crate) fn increment_field(&mut self, key: &[u8], field: &[u8], by: i64) -> Result<i64, Error> {
+        let old = self.field(key, field)?;
+        let sum = old.as_deref().map_or(Some(0), integer).ok_or(Error::FieldNotInteger)?.checked_add(by);
+        let sum = sum.ok_or(Error::Overflow)?;
+        self.add_to_field(key, field, (by, 0.0), old.is_none());
+        self.notify(b'h', "hincrby", key);
+        Ok(sum)
+    }
+
+    /// Adds a decimal number to a field. Returns the sum, which is exact where a float would be rounded.
+    pub(crate) fn increment_field_float(
+        &mut self,
+        key: &[u8],
+        field: &[u8],
+        by: f64,
+    ) -> Result<Cow<'_, [u8]>, Error> {
+        let old = self.field(key, field)?;
+        if !(old.as_deref().map_or(Some(0.0), float).ok_or(Error::FieldNotNumber)? + by).is_finite() {
+            return Err(Error::NotFinite);
+        }
+        self.add_to_field(key, field, (0, by), old.is_none());
+        self.notify(b'h', "hincrbyfloat", key);
+        Ok(self.field(key, field)?.unwrap_or_default())
+    }
+
+    fn add_to_field(&mut self, key: &[u8], field: &[u8], (whole, part): (i64, f64), is_new: bool) {
+        self.update(key, |entry| {
+            entry.more.edit(|more| {
+                if whole != 0 || part != 0.0 {
+                    more.hash.entry(field.into()).added.edit(|added| add(added, whole, part));
+                } else if is_new {
+                    // Adding 0 creates no event, but must create the field.
+                    set_field(&mut more.hash, field, &b"0"[..]);
+                }
+            });
+        });
+    }
+}

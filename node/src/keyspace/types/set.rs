@@ -1,0 +1,59 @@
+//! Sets of strings.
+//!
+//! | one node | another node, concurrently | both read |
+//! |---|---|---|
+//! | adds `a` | adds `b` | `a` and `b` |
+//! | adds `a` | removes `a`, or deletes the key | `a` |
+
+use crate::error::Error;
+use crate::keyspace::Keyspace;
+use crate::keyspace::entry::Blob;
+
+impl Keyspace {
+    /// Adds members. Returns the number of new ones.
+    pub(crate) fn add_members(&mut self, key: &[u8], members: &[&[u8]]) -> Result<usize, Error> {
+        self.set(key)?;
+        // Members that are already present are added again. Otherwise a concurrent removal on another
+        // node would remove them.
+        let new = self.update(key, |entry| {
+            entry.more.edit(|more| {
+                let before = more.set.len();
+                more.set.extend(members.iter().map(|member| Blob::from(*member)));
+                more.set.len() - before
+            })
+        });
+        if new > 0 {
+            self.notify(b's', "sadd", key);
+        }
+        Ok(new)
+    }
+
+    /// Removes members. Returns the number of those that were in the set.
+    pub(crate) fn remove_members(
+        &mut self,
+        key: &[u8],
+        members: &[&[u8]],
+        event: &'static str,
+    ) -> Result<usize, Error> {
+        if self.set(key)?.is_none() || members.is_empty() {
+            return Ok(0);
+        }
+        let count = self.update(key, |entry| {
+            entry.more.edit(|more| members.iter().filter(|member| more.set.remove(**member)).count())
+        });
+        if count > 0 {
+            self.notify_removal(b's', event, key);
+        }
+        Ok(count)
+    }
+
+    /// Replaces a value of any type by a set. There are no empty sets, so the key may be deleted.
+    pub(crate) fn store_set(&mut self, key: &[u8], members: Vec<Blob>, event: &'static str) {
+        if members.is_empty() {
+            self.delete(key);
+        } else {
+            self.replace(key, |entry| entry.more.edit(|more| more.set.extend(members)));
+            self.notify(b's', event, key);
+        }
+    }
+}
