@@ -51,7 +51,7 @@ pub(crate) struct Db {
     pub(crate) last_wait: u64,
     /// The number of waiting clients.
     pub(crate) waits: usize,
-    /// The other nodes that are connected, as of the last turn.
+    /// The other nodes that are connected, as of the last iteration.
     pub(crate) peers: Vec<Peer>,
     pub(crate) cluster: Cluster,
     pub(crate) liveness: Liveness,

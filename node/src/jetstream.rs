@@ -18,9 +18,9 @@
 //!   nats         these operations in JetStream
 //!   simulated    the same in memory, with faults
 //! breaker      finds a stream, and notices when it fails or was replaced
-//! keeper       keeps one open shard in step with its stream
-//! tasks        runs the breakers and keepers of a node, on a thread of their own
-//! places       the state of each shard, on the thread with the data
+//! shard_sync   a task that keeps one open shard in step with its stream
+//! tasks        runs the breakers and sync tasks of a node, on a thread of their own
+//! shard_cache  the state of each shard, in the event loop
 //! opening      opens and closes shards, within the limit for memory
 //! ```
 

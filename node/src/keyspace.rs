@@ -43,10 +43,10 @@ use crate::keyspace::sharding::{CLUSTER, Roots, Sharding};
 /// node that has missed more than the log holds is brought up to date by a comparison of all facts.
 const LOG: usize = 3 << 20;
 
-/// The most entries that one iteration of the event loop purges.
+/// The maximum number of entries that one iteration of the event loop purges.
 const MAX_PURGED: usize = 1_000;
 
-/// The most sorted sets whose ranks are cached.
+/// The maximum number of sorted sets whose ranks are cached.
 const MAX_CACHED_RANKS: usize = 4_096;
 
 pub(crate) struct Keyspace {
@@ -62,7 +62,7 @@ pub(crate) struct Keyspace {
     pub(crate) writes: u64,
     /// The replicas that are in memory. With an engine, the others are empty here.
     pub(crate) loaded: Roots,
-    /// The time of this turn, in milliseconds since the Unix epoch.
+    /// The time of this iteration, in milliseconds since the Unix epoch.
     pub(crate) now: u64,
     ranks: HashMap<Blob, Ranks>,
     /// The budget that the logs of the shards share; `None` while there are no logs.

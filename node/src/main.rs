@@ -35,7 +35,7 @@ use storage::private;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    // The exit status is 2 for a command that was not understood or carried out, and 1 for a bad
+    // The exit status is 2 for a command that was not understood or executed, and 1 for a bad
     // result, such as nodes that differ.
     match args::parse(lexopt::Parser::from_env()) {
         Ok(Command::Help(text)) => {

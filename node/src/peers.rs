@@ -74,7 +74,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const SILENCE: Duration = Duration::from_secs(15);
 /// The time during which the same error is printed only once.
 const QUIET: Duration = Duration::from_secs(600);
-/// The most errors that are printed during that time.
+/// The maximum number of errors that are printed during that time.
 const MAX_LOGGED_ERRORS: usize = 1_000;
 
 /// Connects to other nodes, and accepts their connections.
@@ -238,7 +238,7 @@ impl Peers {
         });
     }
 
-    /// Carries out the handshake, and transfers frames until the connection ends. Only an incoming
+    /// Performs the handshake, and transfers frames until the connection ends. Only an incoming
     /// connection has a visitor.
     async fn talk(
         &self,

@@ -36,7 +36,7 @@ use crate::{jetstream, peers};
 /// The largest size of a key, in bytes.
 pub(crate) const MAX_KEY_BYTES: usize = 1 << 10;
 
-/// Runs a node until the process is told to stop.
+/// Runs a node until the process receives a signal to stop.
 pub(crate) fn serve(options: Serve) -> Result<(), String> {
     log::start(options.log_format, options.log_level);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -209,7 +209,7 @@ fn in_use(port: u16, error: &io::Error) -> String {
     }
 }
 
-/// Waits until the process is told to stop.
+/// Waits until the process receives a signal to stop.
 pub(crate) async fn stop() {
     #[cfg(unix)]
     // systemd and containers end a process with this signal.

@@ -1,18 +1,18 @@
 //! The HTTP interface for clients, and the page.
 //!
 //! ```text
-//! accept    connections: their number, timeouts, and TLS
-//! guard     the check of passwords and origins
-//! asked     the path, the parameters and the headers of a request
-//! body      the content of a request, and of large answers
-//! seen      the token with which a client finds its writes on other nodes
-//! keys      keys and their values
-//! request   changes of keys and their parts, alone and in batches
-//! watch     changes, as they happen
-//! nodes     all nodes as seen from this one, for the page
-//! members   retiring and admitting nodes
-//! status    the state of the node, and its figures
-//! problem   errors
+//! accept          connections: their number, timeouts, and TLS
+//! guard           the check of passwords and origins
+//! request_parts   the path, the parameters and the headers of a request
+//! body            the content of a request, and of large answers
+//! session_token   the token with which a client finds its writes on other nodes
+//! keys            keys and their values
+//! request         operations on keys and their parts, alone and in batches
+//! watch           changes, as they happen
+//! nodes           all nodes as seen from this one, for the page
+//! members         retiring and admitting nodes
+//! status          the state of the node, and its metrics
+//! error           the form of errors
 //! ```
 
 mod accept;
@@ -66,7 +66,7 @@ use crate::keyspace::sharding::Sharding;
 use crate::peers::strangers::Visitor;
 use crate::peers::{PATH, PROTOCOL, Peers};
 
-/// The shortest wait for shards. Even open ones take a turn of the thread with the data.
+/// The shortest wait for shards. Even open ones take an iteration of the event loop.
 const MIN_OPEN_TIMEOUT: Duration = Duration::from_secs(1);
 
 type Answer = Result<Response, ApiError>;
@@ -255,7 +255,7 @@ impl Node {
                     () => None,
                 };
                 // The closure comes back with its receiver, and is tried again after the next
-                // write. The receiver is created in the same turn as the check, so no write is
+                // write. The receiver is created in the same iteration as the check, so no write is
                 // missed.
                 if let Some(delay) = delay {
                     return Err((work, seen, db.changed.subscribe(), delay));

@@ -5,8 +5,8 @@
 //!           (TLS)     (input)   (the data)  (output)
 //! ```
 //!
-//! All clients share the thread that has the data. In each turn a client is served for a limited
-//! time, and its answers are sent after the writes of the turn are on the disk.
+//! All clients share the event loop. In each iteration a client is served for a limited time, and
+//! its answers are sent after the writes of the iteration are on the disk.
 
 mod blocking;
 mod client;
@@ -41,7 +41,7 @@ use crate::db::budget;
 use crate::peers::strangers::{self, Strangers};
 use crate::tls::Tls;
 
-/// The most bytes that are read from a client in one turn.
+/// The maximum number of bytes that are read from a client in one iteration.
 const MAX_INPUT_BYTES: usize = 1 << 20;
 /// The size of an unsent reply, in bytes, from which on the client's next requests wait.
 const MAX_OUTPUT_BYTES: usize = 1 << 20;
@@ -49,14 +49,14 @@ const MAX_OUTPUT_BYTES: usize = 1 << 20;
 const MAX_STRANGER_BYTES: usize = 2 << 10;
 /// The time for which a client may read nothing of a large reply while others need the memory.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// The most bytes that a subscriber may leave unread before it is disconnected, and the most that a
-/// client may send while it waits for a key.
+/// The maximum number of bytes that a subscriber may leave unread before it is disconnected, and
+/// the number that a client may send while it waits for a key.
 const TOO_MUCH: usize = 64 << 20;
-/// The longest time for which the requests of one client are carried out in one turn.
+/// The longest time for which the requests of one client are executed in one iteration.
 const TURN: Duration = Duration::from_millis(20);
 /// The default timeout for the answers of other nodes, in milliseconds.
 const PATIENCE: u64 = 2_000;
-/// The most clients at the same time.
+/// The maximum number of clients at the same time.
 const MAX_CLIENTS: usize = 10_000;
 
 /// The connections of all clients.
@@ -64,7 +64,7 @@ pub(crate) struct Connections {
     listener: TcpListener,
     tls: Arc<Tls>,
     clients: Clients,
-    /// The clients whose requests were not all carried out in their turn.
+    /// The clients whose requests were not all executed in their turn.
     unfinished: Vec<usize>,
     /// The clients that had not sent the password at first: slots, ids, and times of connection.
     strangers: Strangers<(usize, u64, Instant)>,
@@ -167,7 +167,7 @@ impl Connections {
         }
     }
 
-    /// Disconnects a client at the end of the turn, unless it has authenticated or left.
+    /// Disconnects a client at the end of the iteration, unless it has authenticated or left.
     fn expel(&mut self, slot: usize, id: u64) {
         if let Some(client) = self.clients.stranger(slot, id) {
             client.is_broken = true;
@@ -194,8 +194,8 @@ impl Connections {
         }
     }
 
-    /// Continues with the clients whose turn has ended before all of their requests were carried
-    /// out.
+    /// Continues with the clients whose time slice has ended before all of their requests were
+    /// executed.
     pub(crate) fn resume(&mut self, registry: &Registry, db: &mut Db) {
         if self.has_backlog {
             self.accept(registry, db);
@@ -212,7 +212,7 @@ impl Connections {
         !self.unfinished.is_empty() || self.has_backlog
     }
 
-    /// Reads and carries out the requests of a client.
+    /// Reads and executes the requests of a client.
     fn serve(&mut self, slot: usize, db: &mut Db) {
         let Some(mut client) = self.clients.take(slot) else { return };
         // Events are not repeated. Until a read finds nothing more, bytes may have arrived.
@@ -274,8 +274,7 @@ impl Connections {
         }
     }
 
-    /// Carries out the requests that have arrived. Returns true if more of them may be in the
-    /// input.
+    /// Executes the requests that have arrived. Returns true if more of them may be in the input.
     fn execute(&mut self, client: &mut Client, db: &mut Db) -> bool {
         let Client { reader, session, reply, .. } = client;
         let (mut has_more, begun) = (true, db.slow.begin());
@@ -312,7 +311,7 @@ impl Connections {
             commands::run(&mut Call { db, others: &mut self.clients, session, reply, args: &args });
             session.silence(reply, before);
         }
-        // This moves the rest of the input, so it is done once for all requests of the turn.
+        // This moves the rest of the input, so it is done once for all requests of the iteration.
         reader.forget();
         if !has_more && !session.is_known && reader.input.len() > strangers::MAX_BYTES {
             reply.error("ERR Protocol error: unauthenticated request length");
@@ -329,7 +328,7 @@ impl Connections {
     /// Serves the clients that wait for keys to which others have written.
     pub(crate) fn serve_waiting(&mut self, db: &mut Db) {
         db.serve_waiting(&mut self.clients);
-        // No request is being carried out, so this session belongs to no client.
+        // No request is being executed, so this session belongs to no client.
         db.deliver(
             &mut self.clients,
             &Session { slot: usize::MAX, ..Session::default() },
@@ -337,15 +336,15 @@ impl Connections {
         );
     }
 
-    /// Sends the answers of this turn. If the disk has a problem, clients that have written get an
-    /// error and are disconnected, because part of their requests may be stored later.
+    /// Sends the answers of this iteration. If the disk has a problem, clients that have written
+    /// get an error and are disconnected, because part of their requests may be stored later.
     pub(crate) fn answer(&mut self, problem: Option<&str>, registry: &Registry, db: &mut Db) {
         while let Some(slot) = self.clients.replied.pop() {
             let Some(mut client) = self.clients.take(slot) else { continue };
             if std::mem::take(&mut client.session.has_written)
                 && let Some(problem) = problem
             {
-                // No answer of this turn may confirm a write that is not stored.
+                // No answer of this iteration may confirm a write that is not stored.
                 client.reply.bytes.truncate(client.answered);
                 client.reply.error(&format!("MISCONF the write is not stored yet: {problem}"));
                 client.session.is_over = true;
@@ -370,7 +369,7 @@ impl Connections {
                 self.clients.free(slot);
                 continue;
             }
-            // The requests that waited for room in the reply can be carried out now.
+            // The requests that waited for room in the reply can be executed now.
             if !is_stalled && client.has_request && !client.session.must_wait() {
                 self.unfinished.push(slot);
             }

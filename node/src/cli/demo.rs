@@ -100,8 +100,8 @@ pub(crate) enum Control {
     Heal,
 }
 
-/// Runs the demo until the process is told to stop. With a duration, it plays a story, and returns
-/// true if all nodes are equal at the end.
+/// Runs the demo until the process receives a signal to stop. With a duration, it plays a story,
+/// and returns true if all nodes are equal at the end.
 pub(crate) fn run(seconds: Option<f64>) -> Result<bool, String> {
     // The demo cuts connections on purpose, and says so itself.
     log::start(log::Format::Text, tracing::Level::ERROR);
@@ -248,7 +248,7 @@ impl Demo {
     }
 }
 
-/// Carries out a command of the page.
+/// Executes a command of the page.
 pub(crate) async fn control(
     State(node): State<Node>,
     control: Result<Json<Control>, JsonRejection>,
@@ -323,7 +323,7 @@ impl Demo {
             Press Ctrl-C to stop.",
             one + REDIS
         ));
-        // `run` drops this when the process is told to stop.
+        // `run` drops this when the process receives a signal to stop.
         std::future::pending().await
     }
 }

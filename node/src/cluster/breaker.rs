@@ -23,7 +23,7 @@ use crate::storage::identity::NodeId;
 pub(crate) const GRACE: Duration = Duration::from_secs(3);
 /// The first pause before the next attempt to connect, and the longest one.
 const PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(4)];
-/// The most attempts at the same time. The addresses come from other nodes.
+/// The maximum number of attempts at the same time. The addresses come from other nodes.
 const MAX_ATTEMPTS: usize = 256;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -14,9 +14,9 @@ use crate::keyspace::after;
 use crate::keyspace::entry::{Blob, Keys, View};
 use crate::storage::identity::NodeId;
 
-/// The most keys and members that are digested each second.
+/// The maximum number of keys and members that are digested each second.
 const MAX_ITEMS: usize = 2_000;
-/// The most bytes of one text that are digested, and the bytes that count as one item.
+/// The maximum number of bytes of one text that are digested, and the bytes that count as one item.
 const MAX_TEXT_BYTES: usize = 16 << 10;
 const ITEM_BYTES: usize = 128;
 /// The least time between two passes over the keys, in milliseconds.

@@ -56,7 +56,8 @@ pub(crate) struct Expiry {
     pub(crate) next_at: u64,
     /// The questions that are still to be sent to the other nodes.
     pub(crate) questions: Vec<Question>,
-    /// The round of each shard that waits for the engine, with the number of its request to the keeper.
+    /// The round of each shard that waits for the engine, with the number of its request to the
+    /// sync task.
     at_engine: BTreeMap<usize, (Question, Option<u64>)>,
     /// The purges under way: the shard, the permit, and the last entry that was visited.
     purges: VecDeque<(usize, Permit, Option<Slot>)>,

@@ -53,8 +53,8 @@ impl MemberState {
     }
 }
 
-/// A number that grows with each change of a node's standing. Two nodes that disagree about a
-/// standing can therefore tell which of them is right.
+/// A number that grows with each change of a member's state. Two nodes that disagree about that
+/// state can therefore tell which of them is right.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Term(pub(crate) u32);
 
@@ -67,7 +67,7 @@ impl Term {
         }
     }
 
-    /// Returns the first term from this one on that has a standing.
+    /// Returns the first term from this one on that stands for a state.
     fn next(self, member_state: MemberState) -> Term {
         (self.0..=u32::MAX).map(Term).find(|term| term.member_state() == member_state).unwrap_or(self)
     }
@@ -264,7 +264,7 @@ impl Db {
         self.learn_term(id, self.keys.term(id).next(member_state));
     }
 
-    /// Takes in the terms that a peer has reported in the handshake: its own, and that of this node.
+    /// Applies the terms that a peer has reported in the handshake: its own, and that of this node.
     /// Fails if one of the two is retired.
     pub(crate) fn meet(&mut self, id: NodeId, [theirs, ours]: [Term; 2]) -> Result<(), String> {
         self.learn_term(id, theirs);

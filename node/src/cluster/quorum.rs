@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! a request  ->  ask the others for their versions of its shards      until enough have answered, and this node covers them
-//!            ->  carry it out
+//!            ->  execute it
 //!            ->  ask the others whether the write is on their disks   until enough have confirmed it
 //! ```
 //!
@@ -19,8 +19,8 @@ use super::breaker::State;
 use crate::db::Db;
 use crate::storage::identity::NodeId;
 
-/// The most requests that wait for other nodes. More of them are refused at once, so that a node that
-/// hangs does not tie up all connections of clients.
+/// The maximum number of requests that wait for other nodes. More of them are refused at once, so
+/// that a node that hangs does not tie up all connections of clients.
 pub(crate) const MAX_WAITING: usize = 1_024;
 pub(crate) const BUSY: &str = "too many requests wait for other nodes";
 
@@ -128,9 +128,10 @@ pub(crate) struct QuorumWaits {
     open: BTreeMap<u64, QuorumWait>,
     /// The number of the next question.
     pub(crate) next: u64,
-    /// The questions that the next turn examines. The others wait for an answer, or for a tick.
+    /// The questions that the next iteration examines. The others wait for an answer, or for a
+    /// tick.
     due: BTreeSet<u64>,
-    /// The questions of this turn, for the engine.
+    /// The questions of this iteration, for the engine.
     pub(crate) new: Vec<Question>,
     /// The Redis clients whose questions have ended, with the outcomes.
     pub(crate) ended: Vec<(usize, u64, Outcome)>,
@@ -168,8 +169,8 @@ impl QuorumWaits {
         self.len() >= MAX_WAITING
     }
 
-    /// Has the next turn examine all questions, and drops those whose client has left: `WAIT` may
-    /// have no timeout.
+    /// Schedules all pending quorum requests for a check, and drops those whose client has left:
+    /// `WAIT` may have no timeout.
     pub(crate) fn review(&mut self, mut has_client: impl FnMut(usize, u64) -> bool) {
         self.open.retain(|_, agreement| match &agreement.asker {
             Asker::Client(slot, id) => has_client(*slot, *id),
@@ -266,7 +267,7 @@ impl Db {
     /// Returns true if all members have answered but those whose breakers are open.
     fn is_hopeless(&self, wanted: Wanted, answered: &BTreeSet<String>) -> bool {
         let is_done = |name: &String| answered.contains(name) || self.breaker(name) != State::Closed;
-        // `WAIT` waits as long as it was told to, as in Redis.
+        // `WAIT` waits as long as it was asked to, as in Redis.
         matches!(wanted, Wanted::Level(_))
             && self.engine.is_none()
             && self.cluster.members.values().all(is_done)
@@ -291,7 +292,7 @@ impl Db {
             let has_failed =
                 agreement.until <= self.keys.now || self.is_hopeless(agreement.wanted, &answered);
             if !is_enough && !has_failed {
-                // Any turn may bring the missing events.
+                // Any iteration may bring the missing events.
                 if !ahead.is_empty() {
                     self.quorum_waits.due.insert(number);
                 }

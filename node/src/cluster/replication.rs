@@ -34,8 +34,8 @@ use crate::keyspace::entry::{Blob, Keys};
 use crate::keyspace::sharding::CLUSTER;
 use crate::storage::identity::NodeId;
 
-/// The most frames that wait to be written to a connection. Links produce the next ones only when
-/// there is room.
+/// The maximum number of frames that wait to be written to a connection. Links produce the next
+/// ones only when there is room.
 pub(crate) const MAX_FRAMES: usize = 64;
 /// The first byte of a frame with a published message. Frames of links begin with the number of a
 /// shard.
@@ -59,11 +59,11 @@ const FIRST_REPORT: u8 = 0xf6;
 const PROBE: u8 = 0xf5;
 /// The time between two requests for a peer's clock, and between two digests, in milliseconds.
 const PING_INTERVAL: u64 = 1_000;
-/// The most urgent frames that wait for a connection, so that a peer that does not read cannot fill
-/// the memory.
+/// The maximum number of urgent frames that wait for a connection, so that a peer that does not
+/// read cannot fill the memory.
 const MAX_URGENT_FRAMES: usize = 1_024;
-/// The most questions of a node that wait for their answers. More of them are dropped, so that a
-/// peer cannot fill the memory.
+/// The maximum number of questions of a node that wait for their answers. More of them are dropped,
+/// so that a peer cannot fill the memory.
 const MAX_QUESTIONS: usize = 10_000;
 /// The time for one shard after which the clients are served first. After a long absence of a node,
 /// all facts are compared.
@@ -103,7 +103,7 @@ struct Open {
     owed: Vec<Question>,
     /// The same for the questions of rounds.
     owed_rounds: Vec<Question>,
-    /// The shard with which the next turn begins.
+    /// The shard with which the next iteration begins.
     next: usize,
     /// The number of the first request whose questions were not sent yet.
     asked: u64,
@@ -180,7 +180,7 @@ pub(crate) struct Links {
     /// The number of the next connection.
     next: u64,
     begun: Instant,
-    /// True if the last turn had no time for all shards.
+    /// True if the last iteration had no time for all shards.
     is_late: bool,
     /// The shard that is settled next, and the earliest time for that.
     next_settled: (usize, Instant),
@@ -398,8 +398,8 @@ impl Links {
                     place.send(frame);
                 }
             }
-            // A turn begins where the last one has ended, so that a busy shard does not hold up the
-            // others.
+            // An iteration begins where the last one has ended, so that a busy shard does not hold
+            // up the others.
             let first = *next;
             for root in (first..links.len()).chain(0..first) {
                 let (link, begun) = (&mut links[root], Instant::now());
@@ -472,7 +472,7 @@ impl Links {
         if db.store_has_engine() || db.own_writers().is_some() {
             return;
         }
-        // A peer that has not heard of a retirement may still take in events of the retired node.
+        // A peer that has not received a retirement may still apply events of the retired node.
         let is_informed =
             |open: &Open| open.has_list && open.links[db.keys.all.len()].heard().covers(&self.retired.1);
         let is_ready =
@@ -569,7 +569,7 @@ impl Links {
             return;
         }
         let (keys, is_retired) = (&db.keys, db.keys.is_retired(db.id()));
-        // The next handshake tells the reason.
+        // The next handshake reports the reason.
         self.all.retain(|_, open| !is_retired && !keys.is_retired(open.connection.id));
         for open in self.all.values_mut().filter(|open| !open.has_list) {
             let link = &open.links[keys.all.len()];
@@ -631,7 +631,7 @@ fn rights_request_frame(rights_request: &RightsRequest) -> Vec<u8> {
     frame(WISH, rights_request)
 }
 
-/// Returns the published messages and the requests for rights of this turn, as they are sent.
+/// Returns the published messages and the requests for rights of this iteration, as they are sent.
 pub(crate) fn announcements(db: &Db) -> impl Iterator<Item = Vec<u8>> {
     db.rights_requests.iter().map(rights_request_frame).chain(db.published.iter().filter_map(message_frame))
 }

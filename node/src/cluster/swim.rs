@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::storage::identity::NodeId;
 
-/// The most nodes, timers and waiting packets. A peer can invent any number of nodes.
+/// The maximum number of nodes, timers and waiting packets. A peer can invent any number of nodes.
 const MAX_ENTRIES: usize = 4_096;
 
 /// A node until it is declared down. SWIM never takes that back, so the node continues under the

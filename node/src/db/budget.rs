@@ -28,7 +28,7 @@ const MAX_POOL_BYTES: usize = 2 << 30;
 const COPIES: u64 = 4;
 /// The claims after which the memory is measured again.
 const MAX_UNMEASURED_BYTES: u64 = 1 << 20;
-/// The claims of a turn after which each further client has only one request in it.
+/// The claims of an iteration after which each further client has only one request in it.
 const MAX_ITERATION_BYTES: u64 = 8 << 20;
 /// The unit in which the allocator takes memory from the system.
 const SEGMENT_BYTES: usize = 32 << 20;
@@ -121,14 +121,15 @@ pub(crate) fn size_of_value(view: View<'_>) -> usize {
 #[derive(Debug, Default)]
 pub(crate) struct Usage {
     measured: u64,
-    /// The claims since then. Their copies may not exist before the end of the turn.
+    /// The claims since then. Their copies may not exist before the end of the iteration.
     claimed: u64,
     /// The bytes that the running transaction has claimed ahead, and not yet written.
     ahead: usize,
 }
 
 impl Usage {
-    /// Returns true if the writes of this turn should be stored before further ones are executed.
+    /// Returns true if the writes of this iteration should be stored before further ones are
+    /// executed.
     pub(crate) fn is_congested(&self) -> bool {
         self.claimed > MAX_ITERATION_BYTES
     }
@@ -137,7 +138,7 @@ impl Usage {
         self.ahead = 0;
     }
 
-    /// Releases the claims. It is called when the writes of a turn are stored and sent.
+    /// Releases the claims. It is called when the writes of an iteration are stored and sent.
     pub(crate) fn end_iteration(&mut self) {
         if self.claimed > MAX_UNMEASURED_BYTES {
             *self = Usage { measured: resident(), ..Usage::default() };

@@ -36,7 +36,7 @@ pub(crate) struct Handle {
 }
 
 /// A closure that runs on the data. It returns the answer, which is sent once the writes of the
-/// turn are stored.
+/// iteration are stored.
 pub(crate) type Work = Box<dyn FnOnce(&mut Db) -> Answer + Send>;
 pub(crate) type Answer = Box<dyn FnOnce(Result<(), String>) + Send>;
 
@@ -64,7 +64,7 @@ pub(crate) enum Message {
     Stop,
 }
 
-/// The reason why a request was not carried out.
+/// The reason why a request was not executed.
 #[derive(Clone, Debug)]
 pub(crate) enum Failure {
     /// The disk has failed. The write is in memory, and is stored and sent once the disk works
@@ -214,7 +214,7 @@ impl Handle {
         self.send(Message::Closed { connection }).await;
     }
 
-    /// Ends the thread after this turn.
+    /// Ends the event loop after this iteration.
     pub(crate) async fn stop(&self) {
         self.send(Message::Stop).await;
     }

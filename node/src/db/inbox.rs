@@ -1,5 +1,5 @@
-//! The messages for the thread with the data, in bounded lanes that are served in turn. A sender
-//! that fills its lane delays the others by one message each time.
+//! The messages for the event loop, in bounded lanes that are served in turn. A sender that fills
+//! its lane delays the others by one message each time.
 
 use std::collections::VecDeque;
 

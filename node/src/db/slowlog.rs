@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use crate::keyspace::entry::clock;
 
-/// The most arguments of a request that are recorded, and the most bytes of each, as in Redis.
+/// The maximum number of arguments of a request that are recorded, and of bytes in each, as in
+/// Redis.
 const MAX_ARGUMENTS: usize = 32;
 const MAX_ARGUMENT_BYTES: usize = 128;
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!              two probes fail
-//!    closed  ------------------->  open       keepers send nothing; requests that need the stream fail at once
+//!    closed  ------------------->  open       sync tasks send nothing; requests that need the stream fail at once
 //!      ^                           |  ^
 //!      | a probe succeeds          v  | a probe fails
 //!      +----------------------  half-open     one probe, after a pause that grows
@@ -24,8 +24,9 @@ use crate::keyspace::sharding::Sharding;
 
 /// The first pause after a failure.
 pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(20);
-/// The sequence numbers that one step of a gentle purge covers, and the most steps. The servers store
-/// nothing during a purge, which takes them a millisecond for 2,000 messages of any shard.
+/// The sequence numbers that one step of a gentle purge covers, and the maximum number of steps.
+/// The servers store nothing during a purge, which takes them a millisecond for 2,000 messages of
+/// any shard.
 const PURGE_STEP: u64 = 2_048;
 const MAX_STEPS: u64 = 16;
 /// The pause between two of these steps.
@@ -84,7 +85,7 @@ impl<S: Stream> Breaker<S> {
                     pause = FIRST_PAUSE;
                 }
                 Err(problem) => {
-                    // Each change wakes all keepers.
+                    // Each change wakes all sync tasks.
                     if !matches!(&*self.state.borrow(), Some(Err(before)) if *before == problem) {
                         self.state.send_replace(Some(Err(problem)));
                     }
@@ -112,7 +113,7 @@ impl<S: Stream> Breaker<S> {
 /// A stream, for as long as there is no sign that it has lost anything.
 pub(super) struct Session<S> {
     pub(super) stream: S,
-    /// Keepers take turns at gentle work, unless that makes them wait for long.
+    /// Sync tasks take turns at gentle work, unless that makes them wait for long.
     pub(super) turn: Mutex<()>,
     sync: Duration,
     /// A time that the clock of the engine has shown, and a moment after that.

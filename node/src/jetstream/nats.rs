@@ -46,10 +46,10 @@ const NEWS: &str = "rejoin.news";
 const PATIENCE: Duration = Duration::from_secs(2);
 /// The room for the headers of a message, in bytes.
 const HEADERS: usize = 1 << 10;
-/// The most messages that wait in a subscription. Later ones are dropped.
+/// The maximum number of messages that wait in a subscription. Later ones are dropped.
 const MAX_WAITING: usize = 2_048;
-/// The most requests for deltas of one stream at a time. All open shards may read at once, and a server
-/// drops requests when thousands are waiting.
+/// The maximum number of requests for deltas of one stream at a time. All open shards may read at
+/// once, and a server drops requests when thousands are waiting.
 const MAX_READS: usize = 128;
 
 /// A connection with NATS.

@@ -23,8 +23,8 @@ use crate::keyspace::Keyspace;
 use crate::keyspace::sharding::CLUSTER;
 use crate::storage::disk::Disk;
 
-/// The most shards that are being opened at a time: while memory is short, and otherwise. This
-/// bulkhead leaves time and memory to the clients of open shards.
+/// The maximum number of shards that are being opened at a time: while memory is short, and
+/// otherwise. This bulkhead leaves time and memory to the clients of open shards.
 pub(super) const MAX_OPENING: [usize; 2] = [1, 4];
 /// The longest time for which a request waits for its turn.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -82,7 +82,7 @@ impl Db {
         if cache.are_open(&shards) {
             cache.answer(opener, Ok(cache.hold(&shards)));
         } else if cache.waits.len() >= MAX_WAITING {
-            // Each turn visits all waits, on the thread that also serves the open shards.
+            // Each iteration visits all waits, on the thread that also serves the open shards.
             cache.answer(opener, Err("too many requests wait for shards".into()));
         } else {
             let until = Instant::now() + PATIENCE;
@@ -167,7 +167,7 @@ impl ShardCache {
     }
 }
 
-/// The shards in memory, during one turn.
+/// The shards in memory, during one iteration.
 struct Memory<'a> {
     cache: &'a mut ShardCache,
     keys: &'a mut Keyspace,
@@ -176,7 +176,7 @@ struct Memory<'a> {
     problem: Option<&'a String>,
     limit: Option<u64>,
     periods: Periods,
-    /// True once no further shard may be loaded in this turn.
+    /// True once no further shard may be loaded in this iteration.
     is_blocked: bool,
 }
 
@@ -203,7 +203,8 @@ impl Memory<'_> {
                 Some(loaded) if loaded.phase == Phase::Closing => loaded.phase = Phase::Open,
                 Some(_) => {}
                 None => {
-                    // Reading a shard from the disk stops all clients, so a turn reads only one.
+                    // Reading a shard from the disk stops all clients, so an iteration reads only
+                    // one.
                     self.is_blocked = true;
                     if self.make_room()? {
                         self.load(shard)?;

@@ -1,5 +1,5 @@
-//! The state of each shard in an engine, on the thread with the data. It wakes the keepers after
-//! writes, takes their reports, and answers the questions of clients with the level `quorum`.
+//! The state of each shard in an engine, in the event loop. It wakes the sync tasks after writes,
+//! takes their reports, and answers the questions of clients with the level `quorum`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -48,7 +48,7 @@ pub(crate) struct ShardCache {
     /// The last problem that was printed.
     complaint: String,
     orders: Orders,
-    /// The shards whose keepers are woken at the end of the window.
+    /// The shards whose sync tasks are woken at the end of the window.
     lingering: BTreeSet<usize>,
     /// The number of writes in the previous window and in this one.
     writes: [u64; 2],
@@ -58,7 +58,7 @@ pub(crate) struct ShardCache {
 /// The channels to the thread of the engine.
 #[derive(Debug)]
 pub(crate) struct Orders {
-    /// Starts a keeper. Only a few shards are being opened at a time, which bounds the channel.
+    /// Starts a sync task. Only a few shards are being opened at a time, which bounds the channel.
     pub(super) keep: mpsc::UnboundedSender<(usize, watch::Receiver<u64>)>,
     pub(super) announce: mpsc::Sender<Vec<u8>>,
 }
@@ -105,12 +105,12 @@ pub(super) struct Loaded {
     pub(super) at_first: Version,
     /// The events that the stream has; `None` until the first audit is over.
     pub(super) held: Option<Version>,
-    /// The reason why the keeper cannot use the stream.
+    /// The reason why the sync task cannot use the stream.
     pub(super) problem: Option<String>,
     pub(super) owed: Vec<(u64, Owed)>,
-    /// The number of the last question that the keeper has answered.
+    /// The number of the last question that the sync task has answered.
     read: u64,
-    /// Wakes the keeper, which ends when this is dropped.
+    /// Wakes the sync task, which ends when this is dropped.
     wake: watch::Sender<u64>,
     /// True if the events that the opening has brought are still to be stored.
     is_unstored: bool,
@@ -131,7 +131,7 @@ pub(super) enum Phase {
 /// The condition under which the engine has answered a question.
 #[derive(Debug)]
 pub(super) enum Owed {
-    /// The keeper has reported this number as read.
+    /// The sync task has reported this number as read.
     Read(u64),
     /// The stream has these events.
     Held(Version),
@@ -152,7 +152,7 @@ impl Loaded {
 }
 
 impl ShardCache {
-    /// Creates the places of a node, and starts keepers for the replicas that are in memory.
+    /// Creates the cache of a node, and starts sync tasks for the replicas that are in memory.
     pub(crate) fn new(orders: Orders, keys: &mut Keyspace, on_disk: impl Iterator<Item = usize>) -> Self {
         let mut cache = ShardCache {
             holds_all: keys.loaded.members().len() > keys.all.len(),
@@ -236,8 +236,8 @@ impl ShardCache {
         self.all.iter().zip(keys.all.iter().chain([&keys.cluster])).map(of).sum()
     }
 
-    /// Wakes the keepers of the shards that this turn has changed. It is called before they are
-    /// stored.
+    /// Wakes the sync tasks of the shards that this iteration has changed. It is called before they
+    /// are stored.
     pub(crate) fn wake(&mut self, keys: &mut Keyspace) {
         let now = Instant::now();
         if now >= self.window_end {
@@ -265,7 +265,7 @@ impl ShardCache {
         }
     }
 
-    /// Returns the latest time for the next turn.
+    /// Returns the latest time for the next iteration.
     pub(crate) fn timeout(&self) -> Option<Instant> {
         if !self.opened.is_empty() {
             return Some(Instant::now());
@@ -277,7 +277,7 @@ impl ShardCache {
         (!self.lingering.is_empty()).then_some(self.window_end)
     }
 
-    /// Starts the keeper of a replica that is in memory now.
+    /// Starts the sync task of a replica that is in memory now.
     pub(super) fn keep(&mut self, root: usize, replica: &Replica<Keys>, phase: Phase) {
         let (wake, woken) = watch::channel(0);
         let (at_first, written) = (replica.version().clone(), last_written(replica));
@@ -414,7 +414,7 @@ impl Db {
         self.engine.is_some() || self.keys.cluster.get(HAS_ENGINE).is_some()
     }
 
-    /// Lets a keeper add events to a replica.
+    /// Lets a sync task add events to a replica.
     pub(super) fn merge<R>(&mut self, root: usize, merge: impl FnOnce(&mut Replica<Keys>) -> R) -> Result<R> {
         if let Some(problem) = &self.problem {
             return Err(format!("the disk of this node fails: {problem}"));
@@ -426,14 +426,15 @@ impl Db {
             let Some(loaded) = self.engine.as_mut().and_then(|cache| cache.loaded(root)) else {
                 return Ok(result);
             };
-            // The keeper reports it later. A shard that others keep writing would never look clean.
+            // The sync task reports it later. A shard that others keep writing would never look
+            // clean.
             if let Some(held) = &mut loaded.held {
                 held.union(&self.keys.replica(root).version().difference(&before));
             }
             match loaded.phase {
                 // The shard is stored once, after the waiting clients have their answers.
                 Phase::Opening { .. } => loaded.is_unstored = true,
-                // The stream has these events, so readers need not wait for the disk. Links must.
+                // The stream has these events, so readers need not wait for the fsync. Links must.
                 _ if is_lazy => self.keys.unstored.insert(root),
                 _ => self.keys.changed(root),
             }

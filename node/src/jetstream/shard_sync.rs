@@ -1,14 +1,14 @@
-//! A keeper keeps one open shard in step with its stream.
+//! A `ShardSync` keeps one open shard in step with its stream.
 //!
 //! ```text
-//!    +-> audit     read the pointer, the snapshot if it has news, the tail, and the pointer again
+//!    +-> audit     read the pointer, the snapshot if it has unknown events, the tail, and the pointer again
 //!    |             publish what the stream lacks: as a delta, or as a snapshot if one is due
-//!    |   follow    take in the deltas of others, and publish those of this node,
+//!    |   follow    apply the deltas of others, and publish those of this node,
 //!    +------------ for a minute, or until a snapshot is due, or something looks wrong
 //! ```
 //!
-//! Each round has a new keeper. A long tail takes time to read, so the next keeper reads it while the
-//! present one still follows.
+//! Each round has a new sync task. A long tail takes time to read, so the next sync task reads it
+//! while the present one still follows.
 //!
 //! A stream may lose messages without any sign: when servers restart from older disks, or when
 //! somebody deletes some. So an audit trusts nothing that was known before it. Opening a shard,
@@ -34,9 +34,9 @@ use crate::keyspace::entry::Keys;
 pub(super) const MIN_TAIL_BYTES: u64 = 256 << 10;
 /// The cost of reading one more message, in bytes.
 const MESSAGE: u64 = 1 << 10;
-/// The most messages that are taken in together.
+/// The maximum number of messages that are applied together.
 const MAX_BATCH_MESSAGES: usize = 128;
-/// The most parts of a snapshot that are requested together.
+/// The maximum number of parts of a snapshot that are requested together.
 const MAX_PARTS: usize = 4;
 /// The time within which all servers know of a new subscription.
 const SUBSCRIBING: Duration = Duration::from_millis(500);
@@ -62,7 +62,7 @@ pub(super) trait Local {
     async fn report(&self, report: Report);
 }
 
-/// A message from a keeper to its node.
+/// A message from a sync task to its node.
 #[derive(Debug)]
 pub(super) enum Report {
     /// The copy has everything that the stream had when the node asked the question with this number.
@@ -176,7 +176,7 @@ struct ShardSync<'a, S, L> {
     local: &'a L,
     /// The events that the stream has.
     held: Version,
-    /// The events that the copy had when this keeper began.
+    /// The events that the copy had when this sync task began.
     known: Version,
     /// True if this node has published a delta.
     is_writer: bool,
@@ -240,7 +240,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         Ok(())
     }
 
-    /// Exchanges deltas until another audit is needed. Returns the keeper for it.
+    /// Exchanges deltas until another audit is needed. Returns the sync task for it.
     async fn follow(
         mut self,
         heard: impl futures_util::Stream<Item = Heard>,
@@ -276,7 +276,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         wake.mark_changed();
         let mut reported = None;
         loop {
-            // Each report wakes the thread with the data.
+            // Each report wakes the event loop.
             if reported.as_ref() != Some(&self.held) {
                 self.local.report(Report::Held(reported.insert(self.held.clone()).clone())).await;
             }
@@ -346,7 +346,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         Ok(())
     }
 
-    /// Takes in messages from the subscription.
+    /// Applies messages from the subscription.
     async fn receive(&mut self, heard: Vec<Heard>) -> Result {
         let (mut deltas, mut cursor, mut is_behind) = (Vec::new(), self.cursor, false);
         for heard in heard {
@@ -383,7 +383,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
             self.tail += MESSAGE + payload.len() as u64;
             if !self.own.remove(&sequence) {
                 match Delta::<Keys>::decode(&payload).ok() {
-                    // An audit finds little else, and need not burden the thread with the data.
+                    // An audit finds little else, and need not burden the event loop.
                     Some(delta) if self.known.covers(delta.events()) => _ = self.held.union(delta.events()),
                     delta => deltas.push(delta),
                 }
@@ -405,7 +405,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         Ok(count - applied.len())
     }
 
-    /// Reads the latest pointer, and its snapshot if that has news.
+    /// Reads the latest pointer, and its snapshot if that has unknown events.
     async fn read_pointer(&mut self) -> Result {
         // A snapshot may be purged while it is read. It is damaged only if no newer one follows.
         while let Some(message) = self.session.stream.pointer(self.shard).await?
@@ -451,7 +451,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
             let Some(part) = part? else { return Ok(false) };
             bytes.extend(part);
         }
-        // Decoding takes some milliseconds, so it is not left to the thread with the data.
+        // Decoding takes some milliseconds, so it is not left to the event loop.
         match Causal::<Keys>::decode(&bytes) {
             Ok(state) if *state.version() == pointer.version => {
                 self.local.merge(|replica| replica.try_join(Cow::Owned(state)).is_ok()).await

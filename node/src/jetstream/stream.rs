@@ -25,7 +25,8 @@ use crate::keyspace::sharding::CLUSTER;
 pub(super) const MAX_MESSAGE_BYTES: usize = 512 << 10;
 /// The largest snapshot that a pointer contains. Each audit and each quorum reads the pointer.
 pub(super) const MAX_INLINE_BYTES: usize = 16 << 10;
-/// The most shards in one stream. A stream has one leader, and must fit on the disk of one server.
+/// The maximum number of shards in one stream. A stream has one leader, and must fit on the disk of
+/// one server.
 pub(super) const SHARDS_IN_STREAM: usize = 256;
 
 /// The result of an operation. An error is a text for people: all are handled alike.

@@ -23,7 +23,7 @@ use crate::keyspace::entry::Keys;
 use crate::keyspace::sharding::{CLUSTER, Sharding};
 use crate::server::event_loop::TICK;
 
-/// The most announcements that wait for the engine.
+/// The maximum number of announcements that wait for the engine.
 const MAX_ANNOUNCEMENTS: usize = 1_024;
 /// The pause between two shards that are opened for clients that watch all keys.
 const WATCHING: Duration = Duration::from_millis(100);
@@ -35,7 +35,7 @@ const CLOCK_INTERVALS: [Duration; 2] = [Duration::from_secs(1), Duration::from_s
 /// The name of the message that is appended for that, among those of snapshots.
 const CLOCK: u64 = 0;
 
-/// The thread of the engine, before the data is open. It ends with the thread that has the data.
+/// The thread of the engine, before the data is open. It ends with the event loop.
 pub(crate) struct Thread {
     pub(crate) sharding: Sharding,
     pub(crate) orders: Orders,
@@ -174,7 +174,8 @@ async fn audit_closed<S: Stream>(breaker: &Breaker<S>, store: &Handle, shards: R
     }
 }
 
-/// Opens a closed shard if the stream may lack some of its events. Its keeper then publishes them.
+/// Opens a closed shard if the stream may lack some of its events. Its sync task then publishes
+/// them.
 async fn audit<S: Stream>(session: &Session<S>, store: &Handle, shard: usize) -> Result {
     let copy = store.run(move |db| {
         let place = db.engine.as_mut()?.place(shard);
@@ -187,7 +188,7 @@ async fn audit<S: Stream>(session: &Session<S>, store: &Handle, shard: usize) ->
     }
 }
 
-/// Opens one shard after another while clients watch all keys: a closed shard hears nothing.
+/// Opens one shard after another while clients watch all keys: a closed shard receives nothing.
 async fn open_for_watchers(store: Handle) {
     for shard in store.sharding.all().cycle() {
         sleep(WATCHING).await;
@@ -236,7 +237,7 @@ async fn exchange_announcements(
     tokio::join!(send, receive);
 }
 
-/// A replica on the thread with the data.
+/// A replica in the event loop.
 struct InStore {
     store: Handle,
     root: usize,
@@ -245,7 +246,7 @@ struct InStore {
 
 impl InStore {
     /// Returns a closure that does nothing once the shard is closed. The shard may have another
-    /// keeper by the time that it runs.
+    /// sync task by the time that it runs.
     fn while_open<R, F: FnOnce(&mut Db, usize) -> R>(
         &self,
         work: F,

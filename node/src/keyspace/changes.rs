@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use super::entry::Blob;
 
-/// The most keys whose latest change is recorded.
+/// The maximum number of keys whose latest change is recorded.
 const MAX_KEYS: usize = 100_000;
 /// The time after the last request when recording stops, in milliseconds.
 const IDLE: u64 = 120_000;

@@ -10,7 +10,8 @@ use super::entry::{Blob, Collections, ListPosition, NEVER, clear, delete};
 use super::expiry::deadline_of;
 use super::{Keyspace, Position, after};
 
-/// The most members that one iteration of the event loop removes: some milliseconds of work.
+/// The maximum number of members that one iteration of the event loop removes: some milliseconds of
+/// work.
 pub(super) const MAX_REMOVED_MEMBERS: usize = 4_000;
 
 /// A removal of all keys, which takes several iterations.

@@ -14,8 +14,8 @@ use super::entry::{Blob, Field};
 /// A score and a member. Members with equal scores are in the order of their bytes.
 pub(crate) type Row = (Total<f64>, Blob);
 
-/// The most rows in a block. An insertion moves the rows of one block, and a rank adds up the
-/// lengths of the blocks before it.
+/// The maximum number of rows in a block. An insertion moves the rows of one block, and a rank adds
+/// up the lengths of the blocks before it.
 const MAX_BLOCK_ROWS: usize = 256;
 
 /// Sorted rows, in blocks. No block is empty.

@@ -25,8 +25,8 @@ pub(crate) struct Sharding(u32);
 
 impl Sharding {
     const MAX: u32 = 16_384;
-    /// The most shards of nodes that are linked. Each turn visits the links of all shards, and a
-    /// frame names its shard in one byte.
+    /// The maximum number of shards of nodes that are linked. Each iteration visits the links of
+    /// all shards, and a frame names its shard in one byte.
     pub(crate) const MAX_LINKED: usize = 128;
     /// The number for a new store in an engine. With a million keys, each shard has 16,000.
     #[cfg(feature = "nats")]

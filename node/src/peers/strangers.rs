@@ -10,13 +10,13 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-/// The most bytes of a TLS handshake, and of the input that waits for authentication.
+/// The maximum number of bytes of a TLS handshake, and of the input that waits for authentication.
 pub(crate) const MAX_BYTES: usize = 16 << 10;
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
-/// The most connections that are accepted before the earlier ones are served. A burst of real
-/// clients thus authenticates before it displaces itself.
+/// The maximum number of connections that are accepted before the earlier ones are served. A burst
+/// of real clients thus authenticates before it displaces itself.
 pub(crate) const MAX_BURST: usize = 32;
-/// The most strangers on one port.
+/// The maximum number of strangers on one port.
 const MAX_STRANGERS: u64 = 512;
 
 /// The strangers on a port, the oldest first.

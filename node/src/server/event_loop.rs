@@ -1,13 +1,13 @@
-//! The thread with the data, the Redis clients and the links. It works in turns:
+//! The event loop: one thread that owns the data, the Redis clients and the links.
 //!
 //! ```text
-//!    +-> take in requests and frames -> store them, with one wait for the disk -> answer clients -> send to peers --+
-//!    +--------------------------------------------------------------------------------------------------------------+
+//!    +-> poll -> execute requests -> one fsync (group commit) -> reply -> replicate --+
+//!    +--------------------------------------------------------------------------------+
 //! ```
 //!
-//! With the durability `always`, a client is answered after the wait for the disk, so a confirmed
-//! write survives a crash. Links send only events that are stored. Otherwise a node could forget an
-//! event in a crash, and give its dot to another event.
+//! With the durability `always`, a client is answered after the fsync, so a confirmed write
+//! survives a crash. Links send only events that are stored. Otherwise a node could forget an event
+//! in a crash, and give its dot to another event.
 
 use std::io;
 use std::net::SocketAddr;
@@ -31,11 +31,12 @@ use crate::keyspace::entry::clock;
 use crate::storage::disk::Disk;
 use crate::tls::Tls;
 
-/// The most messages that one turn takes in before it waits for the disk.
+/// The maximum number of messages that one iteration handles before its fsync.
 const MAX_BATCH_MESSAGES: usize = 1_024;
-/// The most messages that wait in the lane of a peer, or in that of the administration.
+/// The maximum number of messages that wait in the lane of a peer, or in that of the
+/// administration.
 const NARROW: usize = 256;
-/// The time after which a turn leaves the remaining messages to the next one.
+/// The time after which an iteration leaves the remaining messages to the next one.
 const MAX_ITERATION: Duration = Duration::from_millis(20);
 /// The time between two ticks, which remove expired keys and settle counters.
 pub(crate) const TICK: Duration = Duration::from_millis(100);
@@ -70,7 +71,7 @@ pub(crate) fn start(
     let (end, ended) = oneshot::channel();
     let links = Links::new(node.name.clone());
     let (sharding, is_lazy) = (keys.sharding, engine.as_ref().is_some_and(|places| !places.holds_all));
-    let turns = EventLoop {
+    let event_loop = EventLoop {
         poll,
         db: Db { engine, ..Db::new(keys, node) },
         disk,
@@ -82,7 +83,7 @@ pub(crate) fn start(
         tick_at: Instant::now(),
         begun: Instant::now(),
     };
-    let thread = thread::Builder::new().name("store".into()).spawn(move || end.send(turns.run()));
+    let thread = thread::Builder::new().name("store".into()).spawn(move || end.send(event_loop.run()));
     thread.map_err(|error| format!("no thread: {error}"))?;
     Ok((Handle { messages, classes, waker: Arc::new(waker), sharding, is_lazy }, ended))
 }
@@ -94,7 +95,7 @@ struct EventLoop {
     links: Links,
     clients: Option<Connections>,
     inbox: Inbox<Message>,
-    /// The answers to the requests of this turn.
+    /// The answers to the requests of this iteration.
     answers: Vec<Answer>,
     /// The answers that wait until everything is on the disk.
     later: Vec<Answer>,
@@ -107,17 +108,17 @@ struct EventLoop {
 impl EventLoop {
     fn run(mut self) -> Result<(), String> {
         let mut events = Events::with_capacity(1_024);
-        // The first request needs the size of a quorum, and the standing of this node.
+        // The first request needs the size of a quorum, and the member state of this node.
         self.db.read_list();
         self.db.begin_catching_up();
         (self.begun, self.db.expiry) = (Instant::now(), Expiry::new(clock()));
         while !self.db.is_over {
             match self.poll.poll(&mut events, Some(self.timeout())) {
-                // A signal may interrupt the wait. Then this turn finds nothing to do.
+                // A signal may interrupt the wait. Then this iteration finds nothing to do.
                 Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error.to_string()),
                 _ => {}
             }
-            // All requests of a turn see the same time, so a key does not expire between two
+            // All requests of an iteration see the same time, so a key does not expire between two
             // commands of a transaction.
             self.db.set_time(self.uptime(), clock);
             self.handle_events(&events);
@@ -125,8 +126,8 @@ impl EventLoop {
             if Instant::now() >= self.tick_at {
                 self.tick();
             }
-            // Work that earlier turns have begun comes after the new requests, and its writes are
-            // stored with theirs.
+            // Work that earlier iterations have begun comes after the new requests, and its writes
+            // are stored with theirs.
             self.db.open_shards(&mut self.disk, false);
             self.db.end_quorum_waits();
             self.db.purge();
@@ -146,7 +147,7 @@ impl EventLoop {
             }
             self.answers.drain(..).for_each(|answer| answer(stored.clone()));
             if has_changed {
-                // One notification stands for all writes of the turn.
+                // One notification stands for all writes of the iteration.
                 self.db.changed.send_replace(());
             }
             // Other nodes ask which events are on the disk here. With relaxed durability, some may
@@ -190,7 +191,7 @@ impl EventLoop {
         self.links.timeout().map_or(timeout, |millis| timeout.min(Duration::from_millis(millis)))
     }
 
-    /// Carries out the requests that have arrived, first those of Redis clients.
+    /// Executes the requests that have arrived, first those of Redis clients.
     fn handle_events(&mut self, events: &Events) {
         if let Some(clients) = &mut self.clients {
             clients.resume(self.poll.registry(), &mut self.db);
@@ -232,7 +233,7 @@ impl EventLoop {
         }
     }
 
-    /// Does the periodic work, which need not be done in every turn.
+    /// Does the periodic work, which need not be done in every iteration.
     fn tick(&mut self) {
         self.tick_at = Instant::now() + TICK;
         self.db.open_shards(&mut self.disk, true);

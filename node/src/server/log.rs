@@ -16,10 +16,10 @@ use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::{MakeWriter, format};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
-/// The most lines that one statement writes within [`WINDOW`].
+/// The maximum number of lines that one statement writes within [`WINDOW`].
 const MAX_LINES: u32 = 100;
 const WINDOW: Duration = Duration::from_secs(60);
-/// The most characters of a field in a line of text.
+/// The maximum number of characters of a field in a line of text.
 const MAX_FIELD_CHARS: usize = 1_000;
 /// The exit status after a panic, as in other Rust programs.
 const PANIC_STATUS: i32 = 101;

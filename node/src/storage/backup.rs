@@ -32,11 +32,11 @@ use crate::server::event_loop::TICK;
 const HEAD: &str = "rejoin backup 2";
 /// The file that marks a directory during a restore. Some of the shards would look like a whole store.
 const UNFINISHED: &str = "restoring";
-/// The most bytes that are passed to the connection at a time.
+/// The maximum number of bytes that are passed to the connection at a time.
 const CHUNK_BYTES: usize = 1 << 16;
 
-/// Answers a request for a backup. Each shard is encoded in a turn of its own, so other clients
-/// wait for one shard at most.
+/// Answers a request for a backup. Each shard is encoded in an iteration of its own, so other
+/// clients wait for one shard at most.
 pub(crate) fn send(store: Handle) -> Response {
     let shards = stream::iter(0..=store.sharding.count());
     let parts = shards.then(move |shard| encode(store.clone(), shard));

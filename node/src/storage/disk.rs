@@ -36,7 +36,7 @@ pub(crate) struct Disk {
     durability: Durability,
     /// For each shard, the last record that was appended and is not known to be on the disk.
     marks: BTreeMap<usize, Mark>,
-    /// The time of the next wait for the disk, if anything was appended.
+    /// The time of the next fsync, if anything was appended.
     sync_at: Option<Instant>,
     /// For each shard, the replica id under which this node has last written.
     ids: BTreeMap<usize, ReplicaId>,

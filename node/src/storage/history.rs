@@ -12,7 +12,7 @@ use super::disk::name;
 use crate::keyspace::entry::{Added, Collections, Entry, Field, Keys, NEVER};
 use crate::keyspace::sharding::Sharding;
 
-/// The most characters of a value that are shown.
+/// The maximum number of characters of a value that are shown.
 const MAX_CHARACTERS: usize = 60;
 
 /// A line of the output: what was written, by which node, and when.

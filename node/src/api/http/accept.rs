@@ -21,7 +21,7 @@ use tokio_rustls::server::TlsStream;
 use crate::peers::strangers::{self, Strangers, Visitor};
 use crate::tls::Tls;
 
-/// The most connections at the same time.
+/// The maximum number of connections at the same time.
 pub(crate) const MAX_CONNECTIONS: usize = 10_000;
 /// The further connections for health checks, the status and other nodes, and their timeout.
 const MAX_SPARE_CONNECTIONS: usize = 64;

@@ -11,7 +11,7 @@ use super::values::quoted;
 use crate::db::handle::Failure;
 use crate::error::Error;
 
-/// The reason why a request was not carried out. Nothing was written, unless the message says
+/// The reason why a request was not executed. Nothing was written, unless the message says
 /// otherwise.
 #[derive(Clone, Debug)]
 pub(crate) struct ApiError {

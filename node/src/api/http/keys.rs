@@ -26,15 +26,16 @@ use crate::db::lazy_free::Waiter;
 use crate::error::Error;
 use crate::keyspace::entry::{Blob, Entry, Keys, NEVER, StringValue, View};
 
-/// The most keys in one answer.
+/// The maximum number of keys in one answer.
 const MAX_PAGE_KEYS: usize = 1_000;
-/// The size of the values, in bytes, after which the rest of an answer is read in another turn.
+/// The size of the values, in bytes, after which the rest of an answer is read in another
+/// iteration.
 const MAX_PAGE_BYTES: usize = 1 << 20;
-/// The most bytes of keys and values that `GET /replicate` collects.
+/// The maximum number of bytes of keys and values that `GET /replicate` collects.
 const MAX_DUMP_BYTES: usize = 256 << 20;
 /// The largest value that is listed with its key, in bytes.
 const MAX_LISTED_BYTES: usize = 1 << 16;
-/// The most requests in a batch.
+/// The maximum number of requests in a batch.
 const MAX_BATCH_REQUESTS: usize = 10_000;
 
 /// The headers of a value. Anyone with the password may have stored it, so a browser must neither
@@ -122,7 +123,7 @@ pub(super) async fn all(State(node): State<Node>, mut asked: RequestParts) -> An
     Ok((asked.seen, joined("{", members, "}")).into_response())
 }
 
-/// Returns the next keys of some shards with their values, as many as one turn may read.
+/// Returns the next keys of some shards with their values, as many as one iteration may read.
 fn values(
     db: &Db,
     shards: &[usize],
@@ -228,7 +229,7 @@ pub(super) async fn read(State(node): State<Node>, asked: RequestParts, headers:
     const BYTES: &str = "application/octet-stream";
 
     let [key] = asked.names()?;
-    // A header with several types, as browsers send it, is not a wish for one of them.
+    // A header with several types, as browsers send it, requests none of them in particular.
     let accepts = |kind: &str| headers.get(ACCEPT).is_some_and(|accept| accept.as_bytes() == kind.as_bytes());
     let (wants_bytes, wants_json) = (accepts(BYTES), accepts("application/json"));
     let shard = node.shard_of(&key);
@@ -255,7 +256,7 @@ pub(super) async fn read(State(node): State<Node>, asked: RequestParts, headers:
     Ok((seen, [(ETAG, tag)], [(CONTENT_TYPE, kind)], length, INERT, body).into_response())
 }
 
-/// Carries out a request for a key or a part of it.
+/// Executes a request for a key or a part of it.
 pub(super) async fn change(
     State(node): State<Node>,
     method: Method,
@@ -333,7 +334,7 @@ struct Item {
     if_match: Option<String>,
 }
 
-/// Carries out all requests of a batch, or none. Returns their answers.
+/// Executes all requests of a batch, or none. Returns their answers.
 pub(super) async fn batch(
     State(node): State<Node>,
     asked: RequestParts,

@@ -15,7 +15,7 @@ use crate::config::Serve;
 use crate::keyspace::entry::{NEVER, StringValue};
 use crate::storage::disk::Durability;
 
-/// The most connections of clients.
+/// The maximum number of connections of clients.
 const MAX_CONNECTIONS: usize = 10;
 
 async fn start(redis: Option<u16>) -> Node {

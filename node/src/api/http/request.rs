@@ -205,7 +205,7 @@ pub(super) fn execute(
         if !has_writes || !lease.is_short() {
             return problem.into();
         }
-        let message = "the batch was carried out, but its answer is too long";
+        let message = "the batch was executed, but its answer is too long";
         ApiError::new(
             axum::http::StatusCode::INSUFFICIENT_STORAGE,
             "too_long",

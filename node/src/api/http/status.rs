@@ -17,7 +17,7 @@ use crate::keyspace::entry::Keys;
 use crate::server::event_loop::TICK;
 use crate::storage::identity::NodeId;
 
-/// The most ticks for which `/health/ready` waits for the first attempts to connect.
+/// The maximum number of ticks for which `/health/ready` waits for the first attempts to connect.
 const MAX_START_TICKS: usize = 8;
 
 pub(super) async fn status(State(node): State<Node>) -> Answer {
@@ -125,7 +125,7 @@ pub(super) async fn ready(State(node): State<Node>) -> Result<&'static str, ApiE
         }
         tokio::time::sleep(TICK).await;
     }
-    // This also fails if the thread with the data has ended.
+    // This also fails if the event loop has ended.
     let ready = node.admin().run(|db| db.may_write().map(|()| db.readiness.is_ready())).await?;
     if ready? {
         return Ok("ok\n");
@@ -156,7 +156,7 @@ pub(super) async fn metrics(State(node): State<Node>) -> Result<Response, ApiErr
         add("events_total", "counter", "The writes that the node knows.", events(db));
         let help = "The writes that some node may lack. Grows while one is away.";
         add("unsettled_events", "gauge", help, unsettled(db));
-        add("commands_total", "counter", "The commands that were carried out.", stats.commands.into());
+        add("commands_total", "counter", "The commands that were executed.", stats.commands.into());
         add(
             "redis_connections_total",
             "counter",
@@ -207,7 +207,7 @@ pub(super) async fn metrics(State(node): State<Node>) -> Result<Response, ApiErr
         text
     };
     let mut text = node.admin().run(work).await?;
-    // The tasks of the connections count this, outside of the thread with the data.
+    // The tasks of the connections count this, outside the event loop.
     let sent = node.peers().sent.load(Relaxed);
     _ = write!(
         text,

@@ -21,8 +21,8 @@ pub(super) fn text_of(json: &RawValue, until: u64) -> StringValue {
     }
 }
 
-/// A value as it leaves the thread with the data. Texts are converted to JSON later: for a long
-/// one, that takes time in which other clients would wait.
+/// A value as it leaves the event loop. Texts are converted to JSON later: for a long one, that
+/// takes time in which other clients would wait.
 pub(super) enum Value {
     Text { bytes: Vec<u8>, is_json: bool, is_file: bool },
     Json(String),

@@ -18,9 +18,9 @@ use crate::db::Db;
 use crate::db::budget::Lease;
 use crate::server::MAX_KEY_BYTES;
 
-/// The most changes that are read in one turn.
+/// The maximum number of changes that are read in one iteration.
 const MAX_CHANGES: usize = 256;
-/// The size of their keys and values, in bytes, after which the rest is read in another turn.
+/// The size of their keys and values, in bytes, after which the rest is read in another iteration.
 const MAX_ITERATION_BYTES: usize = 1 << 18;
 /// The largest value that is sent with its change, in bytes.
 const MAX_VALUE_BYTES: usize = 1 << 16;
@@ -80,7 +80,7 @@ impl Watcher {
             let (known, prefix) = (self.known, self.prefix.clone());
             let is_new = self.changed.is_none();
             let look = move |db: &mut Db| {
-                // The receiver is created in the same turn as the first look, so no change is
+                // The receiver is created in the same iteration as the first look, so no change is
                 // missed between them.
                 let changed = is_new.then(|| db.changed.subscribe());
                 let mut lease = Lease::default();

@@ -113,7 +113,7 @@ impl Db {
                 confirm(self, session, &shards, reply.bytes.split_off(before));
             }
             session.tried = None;
-            // An answer means that members were removed, and must wait for the disk.
+            // An answer means that members were removed, and must wait for the fsync.
             session.has_written |= session.waiting.is_none();
             self.deliver(clients, &client.session, &mut client.reply);
         }
@@ -123,7 +123,7 @@ impl Db {
 
     /// Answers the clients whose timeout has passed. Returns the next timeout.
     pub(super) fn end_waits(&mut self, clients: &mut Clients) -> Option<u64> {
-        // This runs in every turn, and a visit to all clients takes time.
+        // This runs in every iteration, and a visit to all clients takes time.
         if self.waits == 0 {
             return None;
         }

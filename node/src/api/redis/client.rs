@@ -27,12 +27,12 @@ pub(super) struct Client {
     pub(super) session: Session,
     /// The number of bytes of the reply that have been sent.
     pub(super) sent: usize,
-    /// The number of bytes of the reply that belong to earlier turns, and may be sent whatever
+    /// The number of bytes of the reply that belong to earlier iterations, and may be sent whatever
     /// happens to the disk.
     pub(super) answered: usize,
     /// True if the connection may have bytes that have not been read.
     pub(super) has_input: bool,
-    /// True if the input may contain requests that have not been carried out.
+    /// True if the input may contain requests that have not been executed.
     pub(super) has_request: bool,
     /// True if the client has closed its side of the connection.
     pub(super) has_left: bool,
@@ -64,7 +64,7 @@ pub(super) struct Session {
     /// True if there is no password, or the client has sent it.
     pub(super) is_known: bool,
     pub(super) transaction: Option<Transaction>,
-    /// True while the requests of a transaction are carried out.
+    /// True while the requests of a transaction are executed.
     pub(super) is_in_transaction: bool,
     pub(super) watched: Watched,
     pub(super) channels: BTreeSet<Blob>,
@@ -101,7 +101,7 @@ pub(super) enum Silence {
     On,
 }
 
-/// The rest of a request, which is carried out once other nodes have answered or a large key is
+/// The rest of a request, which is executed once other nodes have answered or a large key is
 /// removed.
 #[derive(Debug)]
 pub(super) enum Step {
@@ -109,7 +109,7 @@ pub(super) enum Step {
     Hold(Vec<Vec<u8>>),
     /// Continue with the request once its shards are open.
     Open(Vec<Vec<u8>>),
-    /// Carry out the request.
+    /// Execute the request.
     ReadQuorum(Vec<Vec<u8>>),
     /// Send this answer.
     Confirm(Vec<u8>),
@@ -121,7 +121,7 @@ pub(super) enum Step {
     Flush,
 }
 
-/// The most bytes of a transaction. A larger one fails.
+/// The maximum number of bytes of a transaction. A larger one fails.
 const MAX_TRANSACTION_BYTES: usize = 256 << 20;
 
 /// The requests between `MULTI` and `EXEC`.
@@ -130,7 +130,7 @@ pub(super) struct Transaction {
     pub(super) requests: Vec<Vec<Vec<u8>>>,
     /// The memory of the requests.
     lease: Lease,
-    /// True if one of the requests cannot be carried out. Then none of them is.
+    /// True if one of the requests cannot be executed. Then none of them is.
     pub(super) is_spoilt: bool,
 }
 
@@ -227,7 +227,8 @@ impl Session {
         };
     }
 
-    /// Returns the shard to which the present request is limited, as a part of a walk.
+    /// Returns the shard to which the present request is limited, as a part of a multi-shard
+    /// request.
     pub(super) fn only_shard(&self) -> Option<usize> {
         self.walk.as_ref()?.shard()
     }
@@ -248,8 +249,8 @@ impl Session {
     }
 }
 
-/// All clients. Each one is taken out while its requests are carried out, so that these can change
-/// the others.
+/// All clients. Each one is taken out while its requests are executed, so that these can change the
+/// others.
 #[derive(Debug, Default)]
 pub(super) struct Clients {
     all: Vec<Option<Box<Client>>>,
@@ -307,7 +308,7 @@ impl Clients {
     /// Returns the reply of a client, to append a message that no request has asked for.
     pub(super) fn reply(&mut self, slot: usize) -> Option<&mut Reply> {
         let client = self.all.get_mut(slot)?.as_mut()?;
-        // The client may be idle, and would not be visited at the end of this turn.
+        // The client may be idle, and would not be visited at the end of this iteration.
         self.replied.push(slot);
         Some(&mut client.reply)
     }

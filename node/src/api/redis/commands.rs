@@ -63,7 +63,7 @@ pub(super) struct Call<'a> {
 
 const EXECUTED: &str = "ERR the transaction was executed, but its answer is too long";
 
-/// The writes that free memory. They are carried out when the memory is full.
+/// The writes that free memory. They are executed when the memory is full.
 const FREEING: &[&str] = &[
     "blmpop",
     "blpop",
@@ -123,8 +123,8 @@ pub(super) enum Kind {
     Write,
     /// A command about the connection or the server.
     Other,
-    /// A command that is carried out at once even in a transaction, and for clients that only
-    /// listen to messages.
+    /// A command that is executed at once even in a transaction, and for clients that only listen
+    /// to messages.
     Control,
 }
 
@@ -421,8 +421,8 @@ fn range(start: i64, end: i64, len: usize) -> Option<std::ops::Range<usize>> {
     Some(usize::try_from(start).ok()?..usize::try_from(end).ok()? + 1)
 }
 
-/// The most steps of a comparison with a pattern, for each byte. Only a repetitive text that is
-/// longer than this could need more, and it counts as not matching.
+/// The maximum number of steps of a comparison with a pattern, for each byte. Only a repetitive
+/// text that is longer than this could need more, and it counts as not matching.
 const MAX_STEPS: usize = 256;
 
 /// Returns true if a text matches a pattern with `*`, `?`, `[a-c]`, `[^x]` and `\`. `O(pattern +

@@ -4,9 +4,9 @@
 //! ```text
 //! Hold: the node has caught up after its start
 //!   |
-//! Open: its shards are in memory -> Hear: other nodes have reported their versions -> it is carried out
+//! Open: its shards are in memory -> ReadQuorum: other nodes have reported their versions -> it is executed
 //!   ^                                                                                   |
-//!   +-- the next part of a walk, or the answer <- Confirm: they have the write <--------+
+//!   +-- the next part of a multi-shard request, or the answer <- Confirm: they have the write <--------+
 //! ```
 
 use std::collections::BTreeMap;
@@ -27,14 +27,15 @@ use crate::error::Error;
 use crate::jetstream::{Opener, ShardPin};
 use crate::keyspace::sharding::Sharding;
 
-/// The most closed shards that a request opens together, if it could take them one by one: with a limit
-/// for memory, and without. Thousands would not open before the request times out.
+/// The maximum number of closed shards that a request opens together, if it could take them one by
+/// one: with a limit for memory, and without. Thousands would not open before the request times
+/// out.
 const MAX_REQUEST_SHARDS: [usize; 2] = [4, 256];
 
 type ShardList = SmallVec<[usize; 4]>;
 
 /// Postpones a request until its shards are open, and other nodes have reported their versions of
-/// them. Refuses it if too many are waiting. Returns false if it can be carried out now.
+/// them. Refuses it if too many are waiting. Returns false if it can be executed now.
 pub(super) fn must_postpone(db: &mut Db, session: &mut Session, reply: &mut Reply, args: &[&[u8]]) -> bool {
     if must_hold(db, session, args) {
         session.step = Some(Step::Hold(args.iter().map(|argument| argument.to_vec()).collect()));
@@ -147,7 +148,7 @@ fn open(db: &mut Db, session: &mut Session, shards: Vec<usize>, request: Vec<Vec
     db.open(shards, Opener::Client(session.slot, session.id));
 }
 
-/// Begins the next part of a walk. Returns false if there is none.
+/// Begins the next part of a multi-shard request. Returns false if there is none.
 fn open_next_part(db: &mut Db, session: &mut Session) -> bool {
     let part = session.walk.as_ref().and_then(|walk| Some((walk.shard()?, walk.request())));
     part.map(|(shard, request)| open(db, session, vec![shard], request)).is_some()
@@ -273,7 +274,7 @@ impl Connections {
         // confirmed when it has its answer.
         let is_done = reply.bytes.get(before) != Some(&b'-') && session.waiting.is_none();
         let must_confirm = session.level != Consistency::One && session.has_written && is_done;
-        // Earlier writes of this turn still need the disk.
+        // Earlier writes of this iteration still need the disk.
         session.has_written |= had_written;
         if must_confirm {
             confirm(db, session, &shards, reply.bytes.split_off(before));
@@ -288,7 +289,7 @@ impl Connections {
 }
 
 impl Client {
-    /// Answers a postponed request, or continues with the next part of a walk.
+    /// Answers a postponed request, or continues with the next part of a multi-shard request.
     fn finish(&mut self, answer: &[u8], db: &mut Db) {
         let Client { session, reply, .. } = self;
         session.hold = ShardPin::default();
@@ -305,7 +306,7 @@ impl Client {
         }
     }
 
-    /// Ends a request that could not be carried out.
+    /// Ends a request that could not be executed.
     fn refuse(&mut self, code: &str, problem: &str) {
         let session = &mut self.session;
         session.hold = ShardPin::default();

@@ -1,5 +1,5 @@
-//! Requests for more shards than fit in memory. They are carried out one shard after another, and
-//! the answers are combined. Other clients may see such a request half done.
+//! Requests for more shards than fit in memory. They are executed one shard after another, and the
+//! answers are combined. Other clients may see such a request half done.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use super::reply::Reply;
 use crate::db::budget::Lease;
 use crate::keyspace::sharding::Sharding;
 
-/// A request that is carried out in parts.
+/// A request that is executed in parts.
 #[derive(Debug)]
 pub(super) struct MultiShard {
     request: Vec<Vec<u8>>,
@@ -55,7 +55,7 @@ impl MultiShard {
                 .for_each(|at| parts.entry(sharding.of(args[at])).or_default().extend(at..at + width));
         }
         let mut parts = Vec::from_iter(parts);
-        // In a fixed order, each walk would close the shards that the next one needs first.
+        // In a fixed order, each such request would close the shards that the next one needs first.
         fastrand::shuffle(&mut parts);
         Some(MultiShard {
             request: args.iter().map(|argument| argument.to_vec()).collect(),

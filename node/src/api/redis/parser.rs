@@ -13,7 +13,7 @@ use smallvec::SmallVec;
 
 use crate::peers::strangers;
 
-/// The most bytes and parts of a request.
+/// The maximum number of bytes and parts of a request.
 const MAX_REQUEST_BYTES: usize = 64 << 20;
 const MAX_PARTS: i64 = 1 << 20;
 /// The limit for clients that have not sent the password. It is that of Redis.

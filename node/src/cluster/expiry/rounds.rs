@@ -23,7 +23,7 @@ use crate::storage::identity::NodeId;
 /// The longest pause between two rounds that a majority answers, in milliseconds. After a longer one,
 /// the grace begins again: this node may just have returned with a stale copy.
 const MAX_GAP: u64 = 6_000;
-/// The most rounds that wait for answers.
+/// The maximum number of rounds that wait for answers.
 pub(crate) const MAX_OPEN: usize = 12;
 /// The number of rounds that are kept for each waiting period, which limits their memory.
 const STEPS: u64 = 64;

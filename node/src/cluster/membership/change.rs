@@ -1,5 +1,5 @@
 //! Changes of the list that people ask for: `rejoin retire`, `admit` and `replace`. Each is planned
-//! and explained first, and carried out only if it is confirmed.
+//! and explained first, and executed only if it is confirmed.
 
 use std::collections::BTreeSet;
 
@@ -70,7 +70,7 @@ impl Db {
         owners.filter(|(id, address)| *id != self.id() && !address.is_empty() && !self.keys.is_retired(*id))
     }
 
-    /// Plans a change, and carries it out if it is confirmed. After an error, nothing has changed.
+    /// Plans a change, and executes it if it is confirmed. After an error, nothing has changed.
     pub(crate) fn change(&mut self, change: &Change, applicant: Option<&Applicant>) -> Result<Plan, String> {
         if self.is_lazy() && change.admit.is_some() {
             return Err("this node holds only some shards, and is no member: ask a member".into());

@@ -1,4 +1,4 @@
-//! Nodes without sockets and clocks: each turn is a tick, and passes the frames on by hand.
+//! Nodes without sockets and clocks: each iteration is a tick, and passes the frames on by hand.
 
 use tokio::sync::oneshot;
 

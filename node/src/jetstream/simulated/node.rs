@@ -1,4 +1,5 @@
-//! A simulated node: the real breakers and keepers, over replicas that stand for memory and disk.
+//! A simulated node: the real breakers and sync tasks, over replicas that stand for memory and
+//! disk.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -104,7 +105,7 @@ pub(crate) struct Shard {
     pub(crate) replica: RefCell<Replica<Keys>>,
     /// `None` while the shard is closed.
     pub(in crate::jetstream) wake: RefCell<Option<watch::Sender<u64>>>,
-    /// The last question that the keeper has answered.
+    /// The last question that the sync task has answered.
     answered: Cell<Option<u64>>,
     pub(in crate::jetstream) has_failed: Cell<bool>,
     pub(in crate::jetstream) skipped: Cell<u64>,
@@ -127,7 +128,8 @@ impl Shard {
         self.replica.borrow().has(events)
     }
 
-    /// Returns true if the shard is open, and its keeper has read the stream since the last question.
+    /// Returns true if the shard is open, and its sync task has read the stream since the last
+    /// question.
     pub(crate) fn is_ready(&self) -> bool {
         self.wake.borrow().as_ref().is_some_and(|wake| self.answered.get() == Some(*wake.borrow()))
     }

@@ -276,7 +276,7 @@ async fn the_rights_of_a_retired_node_pass_through_the_engine_to_one_heir() {
     let stock = async |node: &Node| node.run(|db| db.stock(b"tea")).await;
     let id = old.run(|db| db.put(b"tea", 100).map(|_| db.id()).unwrap()).await;
     until(async || stock(&one).await.count == 100 && stock(&two).await.count == 100).await;
-    // The others do not hear of the last sale before they read the stream.
+    // The others do not receive the last sale before they read the stream.
     [&one, &two].iter().for_each(|node| node.connection.line().is_deaf = true);
     let sold = old.run(|db| db.take(b"tea", 30).map(|_| db.keys.cluster.version().clone())).await;
     until(async || servers.version(CLUSTER).covers(sold.as_ref().unwrap())).await;

@@ -62,7 +62,7 @@ fn reset(call: &mut Call<'_>) -> Outcome {
     call.db.forget(call.session);
     // As in Redis, the client has to send the password again.
     let is_known = call.db.node.password.is_none();
-    // Earlier answers of this turn may confirm writes, and still have to wait for the disk.
+    // Earlier answers of this iteration may confirm writes, and still need the fsync.
     let Session { id, slot, address, times, has_written, .. } = std::mem::take(call.session);
     let max_wait = PATIENCE;
     *call.session =

@@ -196,7 +196,7 @@ impl<'a> Input<'a> {
     }
 }
 
-/// The most bytes that a compressed text may decode to.
+/// The maximum number of bytes that a compressed text may decode to.
 const MAX_DECODED_BYTES: usize = super::strings::MAX_STRING_BYTES;
 
 /// Decompresses LZF: literal bytes, and copies of earlier ones.

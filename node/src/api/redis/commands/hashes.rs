@@ -29,7 +29,7 @@ fn set(call: &mut Call<'_>, counts: bool) -> Outcome {
         return Err(wrong_number(&call.word(0)));
     }
     let new = call.db.keys.set_fields(call.args[1], call.args[2..].as_chunks().0)?;
-    // As in Redis, only `HSET` tells the number of new fields.
+    // As in Redis, only `HSET` returns the number of new fields.
     if counts {
         call.reply.number(new)
     } else {
@@ -151,7 +151,7 @@ fn any(call: &mut Call<'_>) -> Outcome {
     Ok(())
 }
 
-/// The most members of an answer that may contain a member several times.
+/// The maximum number of members of an answer that may contain a member several times.
 const MAX_SAMPLES: u64 = 1 << 20;
 
 /// Returns `count` different members at random, or all if there are fewer. With a negative count,

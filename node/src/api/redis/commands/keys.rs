@@ -133,7 +133,7 @@ fn copy_(call: &mut Call<'_>) -> Outcome {
 }
 
 fn flush(call: &mut Call<'_>) -> Outcome {
-    // Both options are accepted. The removal is carried out in parts in any case.
+    // Both options are accepted. The removal is executed in parts in any case.
     if call.args.len() > 2 || call.args.len() == 2 && !["sync", "async"].contains(&call.word(1).as_str()) {
         return Err(SYNTAX.into());
     }

@@ -1,5 +1,5 @@
 //! Commands that observe the requests of other clients: `MONITOR` shows each one after it was
-//! carried out, and `SLOWLOG` those that took long.
+//! executed, and `SLOWLOG` those that took long.
 
 use std::borrow::Cow;
 use std::io::Write as _;
@@ -70,7 +70,7 @@ fn slowlog(call: &mut Call<'_>) -> Outcome {
 }
 
 impl Call<'_> {
-    /// Records a request that was carried out, for `SLOWLOG` and for the clients that monitor.
+    /// Records a request that was executed, for `SLOWLOG` and for the clients that monitor.
     pub(super) fn observe(&mut self, command: &Command) {
         // Reading the clock takes 4 % of the time of such a request.
         let is_quick = self.db.slow.is_coarse() && self.is_quick(command);

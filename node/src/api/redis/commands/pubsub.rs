@@ -133,7 +133,7 @@ impl Channels {
 }
 
 impl Db {
-    /// Delivers published messages to the client whose request is being carried out, and to the
+    /// Delivers published messages to the client whose request is being executed, and to the
     /// others.
     pub(in crate::api::redis) fn deliver(
         &mut self,

@@ -29,7 +29,7 @@ pub(super) const COMMANDS: &[Command] = &[
     read("lcs", -3, TWO, common),
 ];
 
-/// The most bytes of a string.
+/// The maximum number of bytes of a string.
 pub(super) const MAX_STRING_BYTES: usize = 64 << 20;
 const TOO_LONG: &str = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
 
@@ -252,8 +252,8 @@ fn set_range(call: &mut Call<'_>) -> Outcome {
 /// Finds the longest common subsequence of two strings.
 #[allow(clippy::many_single_char_names, reason = "the usual ones of this algorithm")]
 fn common(call: &mut Call<'_>) -> Outcome {
-    /// The most pairs of bytes that are compared. The table below has an entry of four bytes for
-    /// each.
+    /// The maximum number of pairs of bytes that are compared. The table below has an entry of four
+    /// bytes for each.
     const MAX_PAIRS: usize = 16 << 20;
 
     let read = |key: &[u8]| -> Outcome<Vec<u8>> {

@@ -1,4 +1,4 @@
-//! Transactions: requests between `MULTI` and `EXEC`, which are carried out together.
+//! Transactions: requests between `MULTI` and `EXEC`, which are executed together.
 
 use smallvec::SmallVec;
 
@@ -55,7 +55,7 @@ fn exec(call: &mut Call<'_>) -> Outcome {
     if transaction.is_spoilt {
         return Err("EXECABORT Transaction discarded because of previous errors.".into());
     }
-    // If one write is refused now, none of them is carried out.
+    // If one write is refused now, none of them is executed.
     let abort =
         |error: Error| format!("EXECABORT Transaction discarded because of: {}", &*ErrorReply::from(error));
     for command in transaction.requests.iter().filter_map(|request| find(&request[0])) {
@@ -90,7 +90,7 @@ fn exec(call: &mut Call<'_>) -> Outcome {
             && !(inner.reply.is_too_long && command.kind == Kind::Read)
             && let Err(message) = execute(&mut inner, command)
         {
-            // As in Redis, the other requests are carried out although one has failed.
+            // As in Redis, the other requests are executed although one has failed.
             call.reply.bytes.truncate(before);
             call.reply.error(&message);
         }

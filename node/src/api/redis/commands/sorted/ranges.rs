@@ -33,7 +33,7 @@ struct Wanted {
     by: By,
     is_backwards: bool,
     with_scores: bool,
-    /// The number of members to skip, and the most members after them.
+    /// The number of members to skip, and the maximum number of members after them.
     limit: Option<(i64, i64)>,
 }
 
