@@ -107,7 +107,7 @@ def unknown_names():
     sources = (file.read_text() for folder in ("src", "tests", "node") for file in (ROOT / folder).rglob("*.rs"))
     known = {word for source in sources for word in re.findall(r"\w+", re.sub(r"//.*", "", source))}
     errors = []
-    for file in [ROOT / "README.md", ROOT / "ARCHITECTURE.md", *(ROOT / "docs").glob("*.md")]:
+    for file in [ROOT / "README.md", ROOT / "ARCHITECTURE.md", *(ROOT / "docs").rglob("*.md")]:
         if file.name == "compared.md":  # it names items of other libraries
             continue
         for path, name, cut in re.findall(r"`((?:\w+::)+)(\w+)(…?)", file.read_text()):

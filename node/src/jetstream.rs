@@ -10,8 +10,8 @@
 //! ```
 //!
 //! The disk of a node keeps every shard that it has opened. So the node continues while the engine
-//! is away, and publishes again what the engine has lost. ARCHITECTURE.md lists the rules, to which
-//! comments refer by number.
+//! is away, and publishes again what the engine has lost. `docs/decisions/jetstream.md` lists the
+//! rules, to which comments refer by number.
 //!
 //! ```text
 //! stream       the operations of an engine, and the pointer to a snapshot

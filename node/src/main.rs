@@ -30,7 +30,7 @@ use cli::sim::summary::{self, Summary};
 use cli::sim::{figures, plot};
 use storage::private;
 
-/// The allocator. It takes less memory and time than the system's: see ARCHITECTURE.md.
+/// The allocator. It takes less memory and time than the system's: see `docs/decisions/server.md`.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
