@@ -38,9 +38,9 @@ fn write(desk: &mut Handle<'_, Desk>, random: &mut Random) {
         10 => _ = desk.visits.remove(&key),
         11 => _ = desk.banned.insert(key),
         12 | 13 => _ = desk.banned.remove(key),
-        14 => _ = desk.open.enable(),
-        15 => _ = desk.open.disable(),
-        16 => _ = desk.cursor.set(key),
+        14 => desk.open.enable(),
+        15 => desk.open.disable(),
+        16 => desk.cursor.set(key),
         _ => desk.visits.entry(key).add([-1, 0, 1][random.below(3)]),
     }
 }

@@ -637,7 +637,7 @@ mod tests {
 
     fn show(slots: &mut Slots, name: u32, number: u32) {
         let item = slots.intern(place(name));
-        slots.show(item, (name % 3 == 0).then_some(number));
+        slots.show(item, name.is_multiple_of(3).then_some(number));
     }
 
     proptest! {

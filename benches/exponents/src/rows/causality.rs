@@ -59,7 +59,7 @@ pub const VERSIONS: &[Row] = &[
         times(order, |n| version.union(&[dot(2 * n, 0), dot(2 * n + 1, 0)].into_iter().collect()));
     }),
     row(
-        "Version::union subtract difference intersects covers join apply partial_cmp",
+        "Version::union subtract difference intersection intersects covers join apply partial_cmp",
         "two of n replicas",
         |order| {
             let (a, b) = (many(order), order.iter().map(|n| dot(3 * n, 0)).collect::<Version>());
@@ -67,17 +67,17 @@ pub const VERSIONS: &[Row] = &[
                 let mut union = a.clone();
                 let _ = (union.union(&b), union.join(b.clone()), union.apply(b.clone()));
                 union.subtract(&b);
-                (union.intersects(&b), a.difference(&b), a.covers(&b), a < b, union)
+                (union.intersects(&b), a.intersection(&b), a.difference(&b), a.covers(&b), a < b, union)
             });
         },
     ),
-    row("Version::union subtract difference intersects covers", "two with n gaps", |order| {
+    row("Version::union subtract difference intersection intersects covers", "two with n gaps", |order| {
         let (a, b) = (gaps(order), order.iter().map(|n| dot(0, 3 * n)).collect::<Version>());
         measured(|| {
             let mut union = a.clone();
             union.union(&b);
             union.subtract(&b);
-            (union.intersects(&b), a.difference(&b), a.covers(&b), union)
+            (union.intersects(&b), a.intersection(&b), a.difference(&b), a.covers(&b), union)
         });
     }),
     row("Version::contains last is_empty interval_count", "n gaps and n replicas, n times", |order| {

@@ -3,6 +3,7 @@
 use super::*;
 use crate::sync::compare::{Message as Part, Outcome};
 use crate::sync::link::Names;
+use crate::sync::link::allowance::Allowance;
 use crate::sync::link::exchange::{Exchange, With};
 use crate::sync::link::push::Push;
 
@@ -248,7 +249,7 @@ fn a_peer_that_keeps_settling_is_asked_for_its_state() {
         let Some(Message::Compare(again @ Part::Again(_))) = server.next() else { panic!("a horizon") };
         assert!(!asker.take(again).unwrap());
         for side in [&mut asker, &mut server] {
-            side.here.allowance = Default::default();
+            side.here.allowance = Allowance::default();
         }
         match asker.next() {
             Some(Message::Compare(question)) if last < 4 => assert!(!server.take(question).unwrap()),
