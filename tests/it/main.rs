@@ -12,8 +12,8 @@ mod forgeries;
 mod formats;
 mod fuzz_regressions;
 mod history;
-#[cfg(feature = "serde")]
 mod horizons;
+#[cfg(feature = "serde")]
 mod hostile;
 mod identity;
 mod inbox;
