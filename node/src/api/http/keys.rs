@@ -303,21 +303,22 @@ async fn delete(node: &Node, asked: &RequestParts, [key]: [Vec<u8>; 1]) -> Answe
     let work = move |db: &mut Db| {
         db.stats.commands += 1;
         db.admit_write(false)?;
-        let is_large = db.delete_lazily(&name, Waiter::Task(sender));
-        if !is_large {
-            db.keys.delete(&name);
+        if db.delete_lazily(&name, Waiter::Task(sender)) {
+            return Ok(None);
         }
-        Ok::<_, Error>((is_large, tag(&db.keys.token(&name))))
+        db.keys.delete(&name);
+        Ok::<_, Error>(Some(tag(&db.keys.token(&name))))
     };
-    let (outcome, mut seen) = node.run(asked, &shards, work).await?;
-    let (is_large, mut etag) = outcome?;
-    if is_large {
+    let (outcome, seen) = node.run(asked, &shards, work).await?;
+    let (etag, seen) = if let Some(etag) = outcome? {
+        (etag, seen)
+    } else {
         removed.await.map_err(|_| Failure::Stopped)?;
         // This answer follows the commit of the last part, and its token covers that.
         let work = move |db: &mut Db| db.may_write().map(|()| tag(&db.keys.token(&key)));
-        let (last, token) = node.run(asked, &shards, work).await?;
-        (etag, seen) = (last.map_err(|error| Failure::Disk(error.to_string()))?, token);
-    }
+        let (etag, seen) = node.run(asked, &shards, work).await?;
+        (etag.map_err(|error| Failure::Disk(error.to_string()))?, seen)
+    };
     Ok((seen, [(ETAG, etag)], StatusCode::NO_CONTENT).into_response())
 }
 
