@@ -22,7 +22,7 @@ use super::{
     BLOCK, Columns, DecodeError, Element, FactList, Few, Input, Output, Shape, Wrong, few, pack, shape,
 };
 use crate::Dot;
-use crate::store::seq::{Chain, Direction, MOST_ELEMENTS, Victims, give_values};
+use crate::store::seq::{Chain, Direction, MAX_ELEMENTS, Victims, give_values};
 use crate::store::{Chars, Deletion, Run, Seq, SeqChange, Values};
 
 /// Values that can be encoded together.
@@ -156,7 +156,7 @@ fn read_all<V: Stretch>(reader: &mut FactReader<'_, '_>) -> Result<Vec<Run<V>>, 
                 UNKNOWN => Some(Dot::read(reader.input)?),
                 _ => return Err(reader.input.error(Wrong::Number)),
             };
-            reader.input.check(len <= MOST_ELEMENTS, Wrong::Limit("elements"))?;
+            reader.input.check(len <= MAX_ELEMENTS, Wrong::Limit("elements"))?;
             reader.input.check(sort < 32 && parent.is_some() == (sort & TOP == 0), Wrong::Number)?;
             let run = Run {
                 first,

@@ -64,7 +64,7 @@ use core::ops::Range;
 use smallvec::{SmallVec, smallvec};
 
 pub use self::anchor::Anchor;
-pub(crate) use self::change::MOST_ELEMENTS;
+pub(crate) use self::change::MAX_ELEMENTS;
 pub(crate) use self::change::give_values;
 use self::change::{Lost, whole};
 pub use self::change::{Run, SeqChange};

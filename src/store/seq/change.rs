@@ -30,7 +30,7 @@ pub struct Run<V> {
 
 /// The most elements of a run. A state can have more, because a few bytes can encode as many
 /// deleted ones as that.
-pub(crate) const MOST_ELEMENTS: u64 = u32::MAX as u64;
+pub(crate) const MAX_ELEMENTS: u64 = u32::MAX as u64;
 
 impl<V: Values> Run<V> {
     /// Returns the dot of an element.
@@ -64,7 +64,7 @@ impl<V: Values> Run<V> {
             && next.first.counter() == self.first.counter() + self.len
             // The elements of a run are all deleted, or none is.
             && self.values.is_some() == next.values.is_some()
-            && self.len.checked_add(next.len).is_some_and(|len| len <= MOST_ELEMENTS)
+            && self.len.checked_add(next.len).is_some_and(|len| len <= MAX_ELEMENTS)
     }
 
     /// Adds a run that continues this one.
@@ -356,7 +356,7 @@ mod wire {
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-    use super::{Deletion, Direction, MOST_ELEMENTS, Run, SeqChange, Values, whole};
+    use super::{Deletion, Direction, MAX_ELEMENTS, Run, SeqChange, Values, whole};
     use crate::Dot;
     use crate::store::fields::{ReadChange, read_whole};
 
@@ -384,7 +384,7 @@ mod wire {
         fn read_change<D: Deserializer<'de>>(deserializer: D, _: u32) -> Result<Self, D::Error> {
             let Wire { runs, deletions } = Wire::<Vec<Run<V>>, Vec<Deletion>>::deserialize(deserializer)?;
             let elements = |run: &Run<V>| {
-                run.len <= MOST_ELEMENTS
+                run.len <= MAX_ELEMENTS
                     // At the top of the tree there is no element to be left of.
                     && (run.parent.is_some() || !run.is_left)
                     && run.values.as_ref().is_none_or(|values| values.len() == whole(run.len))

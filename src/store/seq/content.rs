@@ -19,9 +19,9 @@ use crate::causality::{Names, Tag};
 use crate::{Dot, Version};
 
 /// The most spans of a leaf.
-pub(super) const MOST_SPANS: usize = 32;
+pub(super) const MAX_SPANS: usize = 32;
 /// The most visible elements of a span, and of a leaf with several spans.
-pub(super) const MOST_VALUES: usize = 1_024;
+pub(super) const MAX_VALUES: usize = 1_024;
 
 #[derive(Clone)]
 pub(super) struct Content<V> {
@@ -255,7 +255,7 @@ impl<V: Values> Content<V> {
         let leaf = &mut self.leaves[position.leaf as usize];
         let len = leaf.spans.len();
         // A leaf is split between spans, so one with a single span stays whole.
-        if len < MOST_SPANS && (len < 2 || leaf.values.len() <= MOST_VALUES) {
+        if len < MAX_SPANS && (len < 2 || leaf.values.len() <= MAX_VALUES) {
             return position;
         }
         // At the end of a text, only the last span moves to the new leaf. So the leaves of a text
@@ -424,7 +424,7 @@ impl<V: Values> Content<V> {
     ) {
         let (first, last) = (run.first, run.last());
         // A long text becomes several spans, which needs a copy to cut.
-        if V::count(values) > MOST_VALUES {
+        if V::count(values) > MAX_VALUES {
             run.values.get_or_insert_default().insert_copy(0, values);
             self.put_one(names, run, parent);
         } else {
@@ -451,11 +451,11 @@ impl<V: Values> Content<V> {
             return;
         };
         let len = values.len();
-        if len <= MOST_VALUES {
+        if len <= MAX_VALUES {
             self.put_span(position, span, |all, at| all.insert_all(at, values));
             return;
         }
-        let lens = (0..len).step_by(MOST_VALUES).map(|from| MOST_VALUES.min(len - from));
+        let lens = (0..len).step_by(MAX_VALUES).map(|from| MAX_VALUES.min(len - from));
         // A pasted text becomes spans that each fit into a leaf.
         values.into_parts(lens).for_each(|values| {
             let rest = (span.len as usize > values.len()).then(|| span.rest(small(values.len())));
@@ -505,7 +505,7 @@ impl<V: Values> Content<V> {
         let (leaf, span) = (self.leaf(position), self.span(position));
         // A leaf may have twice its values until writing goes on elsewhere, so typing does not
         // split it.
-        let room = (MOST_VALUES - span.visible()).min((2 * MOST_VALUES).saturating_sub(leaf.values.len()));
+        let room = (MAX_VALUES - span.visible()).min((2 * MAX_VALUES).saturating_sub(leaf.values.len()));
         self.typing = Some(Typing { position, end, last: span.last(), room, stride: span.stride });
     }
 

@@ -11,13 +11,13 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use super::change::Run;
-use super::content::{Content, Leaf, MOST_SPANS, MOST_VALUES, small};
+use super::content::{Content, Leaf, MAX_SPANS, MAX_VALUES, small};
 use super::span::Span;
 use super::{Chain, Saved, Seq, Values, radix};
 use crate::causality::{Names, Tag};
 
 /// The spans of a new leaf, which has room for more.
-const SPANS: usize = MOST_SPANS * 3 / 4;
+const SPANS: usize = MAX_SPANS * 3 / 4;
 
 /// A run at its parent.
 #[derive(Clone, Copy)]
@@ -109,11 +109,11 @@ pub(super) fn add(spans: &mut Vec<Span>, span: Span) {
         _ => spans.push(span),
     }
     while let Some(last) = spans.last_mut()
-        && last.visible() > MOST_VALUES
+        && last.visible() > MAX_VALUES
     {
         // The values of a span must fit into a leaf.
-        let rest = last.rest(small(MOST_VALUES));
-        last.len = small(MOST_VALUES);
+        let rest = last.rest(small(MAX_VALUES));
+        last.len = small(MAX_VALUES);
         spans.push(rest);
     }
 }
@@ -184,7 +184,7 @@ fn leaves<V: Values>(mut spans: &[Span]) -> Vec<Leaf<V>> {
         let mut visible = 0;
         let fits = |span: &&Span| {
             visible += span.visible();
-            visible <= MOST_VALUES
+            visible <= MAX_VALUES
         };
         let (of_leaf, rest) = spans.split_at(spans.iter().take(SPANS).take_while(fits).count());
         leaves.push(Leaf { spans: of_leaf.to_vec(), values: V::default() });

@@ -1,7 +1,7 @@
 //! The unit in which a sequence keeps its elements.
 
 use super::change::Run;
-use super::content::{MOST_VALUES, is_next, later, small};
+use super::content::{MAX_VALUES, is_next, later, small};
 use crate::causality::{Names, Tag};
 
 /// Neighbouring elements, each the right child of the one before.
@@ -78,7 +78,7 @@ impl Span {
     /// Returns true if `next` can be appended to this span.
     pub(super) fn goes_on(&self, next: &Span) -> bool {
         // Deleted elements have no values, so a leaf has room for any number of them.
-        let most = if self.is_deleted { u32::MAX } else { small(MOST_VALUES) };
+        let most = if self.is_deleted { u32::MAX } else { small(MAX_VALUES) };
         self.continues(next) && self.len.checked_add(next.len).is_some_and(|len| len <= most)
     }
 

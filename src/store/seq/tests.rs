@@ -8,7 +8,7 @@ use core::cell::Cell;
 
 use proptest::prelude::*;
 
-use super::content::{Leaf, MOST_SPANS};
+use super::content::{Leaf, MAX_SPANS};
 use super::span::Span;
 use super::*;
 use crate::store::Newtype;
@@ -65,7 +65,7 @@ impl<V: Values + Eq + fmt::Debug> Content<V> {
         for leaf in self.order.leaves() {
             let Leaf { spans, values } = &self.leaves[leaf as usize];
             assert_eq!(values.len(), spans.iter().map(Span::visible).sum::<usize>());
-            assert!(spans.len() <= MOST_SPANS + 1);
+            assert!(spans.len() <= MAX_SPANS + 1);
             for span in spans {
                 for at in [0, span.len - 1] {
                     let spot = self.find(span.at(at)).expect("the index has it");
