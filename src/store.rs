@@ -214,10 +214,10 @@ pub trait Store: Editable<Change: Change> + Clone {
     #[doc(hidden)]
     fn witness(&self, names: &Names, own: &Version) -> Option<Self::Change>;
 
-    /// Returns an inverse that releases the nodes which undo logs have removed from trees before a
-    /// time, in milliseconds, so that settling can drop them.
+    /// Returns an inverse that releases what undo logs have removed from trees and sequences before
+    /// a day, so that settling can drop it.
     #[doc(hidden)]
-    fn expired(&self, _before: u64) -> Self::Change {
+    fn expired(&self, _names: &Names, _before: u32) -> Self::Change {
         Self::Change::default()
     }
 

@@ -18,7 +18,7 @@ use alloc::vec::Vec;
 use core::convert::Infallible;
 use core::fmt;
 
-use crate::store::reverting::Inverse;
+use crate::store::reverting::{DAY_MILLIS, Inverse};
 use crate::store::{Change, Commit, EditError, Handle, Reverting, Successors};
 use crate::{Delta, Lattice, Replica, Store, Version};
 
@@ -84,7 +84,8 @@ use crate::{Delta, Lattice, Replica, Store, Version};
 /// it undoes. In memory, the log has what they have replaced, and some 100 bytes for each place.
 ///
 /// The first edit through a log, and then one a day, walks through the data in `O(n)`. It releases
-/// the nodes that were removed from [trees](crate::MovableTree) more than 30 days ago.
+/// what was removed more than 30 days ago: the nodes of [trees](crate::MovableTree), and the places
+/// of characters.
 ///
 /// # Not for
 ///
@@ -96,12 +97,14 @@ pub struct UndoLog<S: Store> {
     to_redo: Vec<Inverse<S>>,
     successors: Successors,
     /// The size of `successors` at which it is cleaned.
-    most_successors: usize,
+    max_successors: usize,
     config: Config,
     /// The time of the last edit, unless the next one is undone apart from it.
     last_edit: Option<u64>,
-    /// The time from which on an edit looks for expired removals.
-    next_expiry: u64,
+    /// The day of the last edit, from the Unix epoch.
+    day: u32,
+    /// True if the expired removals were released on that day.
+    has_expired: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,10 +132,11 @@ impl<S: Store + 'static> UndoLog<S> {
             to_undo: VecDeque::new(),
             to_redo: Vec::new(),
             successors: Successors::default(),
-            most_successors: MOST_SUCCESSORS,
+            max_successors: MAX_SUCCESSORS,
             config: Config { window: 500, limit: 100, goes_over_others: false },
             last_edit: None,
-            next_expiry: 0,
+            day: 0,
+            has_expired: false,
         }
     }
 
@@ -234,7 +238,8 @@ impl<S: Store + 'static> UndoLog<S> {
         now: u64,
         write: impl FnOnce(&mut Handle<'_, S>) -> Result<R, E>,
     ) -> Result<Commit<R, Delta<S>>, EditError<E>> {
-        let mut commit = replica.transact(Some(now), true, write)?;
+        let day = u32::try_from(now / DAY_MILLIS).unwrap_or(u32::MAX);
+        let mut commit = replica.transact(Some(now), Some(day), write)?;
         // An edit that changes nothing is not a step, and does not end the possibility to redo.
         if commit.delta.is_empty() {
             return Ok(commit);
@@ -250,18 +255,18 @@ impl<S: Store + 'static> UndoLog<S> {
         while self.to_undo.len() > self.config.limit {
             self.to_undo.pop_front();
         }
-        // Only types with levels can contain a tree.
-        if !S::Change::IS_FLAT && now >= self.next_expiry {
-            self.next_expiry = now + DAY_MILLIS;
-            commit.delta.join(Self::expire(replica, now.saturating_sub(TRASH_DAYS * DAY_MILLIS)));
+        if !self.has_expired || day != self.day {
+            (self.day, self.has_expired) = (day, true);
+            commit.delta.join(Self::expire(replica, day.saturating_sub(UNDO_DAYS)));
         }
         Ok(commit)
     }
 
-    /// Ends the undo of all removals from trees before a time, so that settling drops their nodes.
+    /// Releases what was removed from trees and sequences before a day, so that settling drops it.
     /// The expiry is an event, because replicas must agree whether an undo has come in time.
-    fn expire(replica: &mut Replica<S>, before: u64) -> Delta<S> {
-        let (inverse, successors) = (S::expired(replica.state(), before), Successors::default());
+    fn expire(replica: &mut Replica<S>, before: u32) -> Delta<S> {
+        let state = replica.state();
+        let (inverse, successors) = (S::expired(state, state.names(), before), Successors::default());
         if inverse.is_empty() {
             return Delta::default();
         }
@@ -269,7 +274,7 @@ impl<S: Store + 'static> UndoLog<S> {
             S::revert(edit, inverse, &mut Reverting::new(Version::EMPTY, &successors, false));
             Ok::<(), Infallible>(())
         };
-        replica.transact(None, false, write).map(|commit| commit.delta).unwrap_or_default()
+        replica.transact(None, None, write).map(|commit| commit.delta).unwrap_or_default()
     }
 
     /// Ends a step: the next edit is undone apart from those before.
@@ -353,7 +358,7 @@ impl<S: Store + 'static> UndoLog<S> {
             Ok::<(), Infallible>(())
         };
         // Values return with their former times, so the transaction needs none.
-        let mut delta = replica.transact(None, true, write).unwrap_or_else(EditError::raise).delta;
+        let mut delta = replica.transact(None, Some(self.day), write).unwrap_or_else(EditError::raise).delta;
         let Reverting { put_back, blocked, .. } = reverting;
         let mut inverse = Inverse::default();
         replica.state().capture(&mut delta, &mut inverse);
@@ -361,11 +366,11 @@ impl<S: Store + 'static> UndoLog<S> {
         let inverse = (!delta.is_empty()).then_some(inverse);
         // Each undo and redo adds successors. Without this, going back and forth would take more
         // and more memory.
-        if self.successors.runs.len() > self.most_successors {
+        if self.successors.runs.len() > self.max_successors {
             self.successors = self.successors.for_inverses(self.inverses().chain(&inverse));
             // The search visits all steps, so it must be as rare as there are many.
-            let least = MOST_SUCCESSORS.max(self.inverses().count());
-            self.most_successors = least.max(2 * self.successors.runs.len());
+            let least = MAX_SUCCESSORS.max(self.inverses().count());
+            self.max_successors = least.max(2 * self.successors.runs.len());
         }
         (Undone { delta, blocked }, inverse)
     }
@@ -375,13 +380,11 @@ impl<S: Store + 'static> UndoLog<S> {
     }
 }
 
-const DAY_MILLIS: u64 = 24 * 3_600_000;
-
-/// The days for which a removal from a tree can be undone.
-const TRASH_DAYS: u64 = 30;
+/// The days for which trees keep removed nodes, and sequences the places of removed elements.
+const UNDO_DAYS: u32 = 30;
 
 /// The number of facts that were put back before the log looks for those that it can forget.
-const MOST_SUCCESSORS: usize = if cfg!(test) { 4 } else { 1_024 };
+const MAX_SUCCESSORS: usize = if cfg!(test) { 4 } else { 1_024 };
 
 impl<S: Store + 'static> Default for UndoLog<S> {
     fn default() -> Self {

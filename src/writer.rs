@@ -146,10 +146,10 @@ impl<T: Root> Writer<T> {
         self.author.keep_lost(keeps_lost);
     }
 
-    /// Sets whether an undo log follows the transactions.
+    /// Sets the day, if an undo log follows the transactions.
     #[inline]
-    pub(crate) fn set_undoable(&mut self, is_undoable: bool) {
-        self.author.set_undoable(is_undoable);
+    pub(crate) fn set_undoable(&mut self, day: Option<u32>) {
+        self.author.set_undoable(day);
     }
 
     /// Runs a transaction. `admit` may refuse its delta as too deep.

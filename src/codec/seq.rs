@@ -5,7 +5,7 @@
 //! runs        number of runs, then for each block of them:
 //!             first dots, lengths, sorts, parents (of those that need one written)
 //! values      of all runs that are not deleted
-//! deletions   number of deletions, then for each block: dots, forms, first dots and lengths of the victims
+//! deletions   number of deletions, then for each block: dots, forms, first dots and lengths of the victims, holds
 //! ```
 
 mod state;
@@ -22,7 +22,7 @@ use super::{
     BLOCK, Columns, DecodeError, Element, FactList, Few, Input, Output, Shape, Wrong, few, pack, shape,
 };
 use crate::Dot;
-use crate::store::seq::{Chain, Direction, MAX_ELEMENTS, Victims, give_values};
+use crate::store::seq::{Chain, Direction, Hold, MAX_ELEMENTS, Victims, give_values};
 use crate::store::{Chars, Deletion, Run, Seq, SeqChange, Values};
 
 /// Values that can be encoded together.
@@ -108,6 +108,8 @@ const TOP: u8 = 4;
 const NEXT: u8 = 8;
 /// The parent has not arrived, and neither has any event of its writer.
 const UNKNOWN: u8 = 16;
+/// The first element is adjacent to its parent.
+const ADJACENT: u8 = 32;
 
 fn sort<V>(run: &Run<V>, is_known: impl FnOnce(Dot) -> bool) -> u8 {
     // The first form that applies is the shortest, and the reader refuses the others.
@@ -117,7 +119,8 @@ fn sort<V>(run: &Run<V>, is_known: impl FnOnce(Dot) -> bool) -> u8 {
         Some(parent) if is_known(parent) => 0,
         Some(_) => UNKNOWN,
     };
-    parent | if run.is_left { LEFT } else { 0 } | if run.values.is_none() { DELETED } else { 0 }
+    let flag = |is_set, flag| if is_set { flag } else { 0 };
+    parent | flag(run.is_left, LEFT) | flag(run.is_adjacent, ADJACENT) | flag(run.values.is_none(), DELETED)
 }
 
 fn write_all<V: Stretch>(all: &[Run<V>], writer: &mut FactWriter<'_, '_>) {
@@ -157,12 +160,13 @@ fn read_all<V: Stretch>(reader: &mut FactReader<'_, '_>) -> Result<Vec<Run<V>>, 
                 _ => return Err(reader.input.error(Wrong::Number)),
             };
             reader.input.check(len <= MAX_ELEMENTS, Wrong::Limit("elements"))?;
-            reader.input.check(sort < 32 && parent.is_some() == (sort & TOP == 0), Wrong::Number)?;
+            reader.input.check(parent.is_some() == (sort & TOP == 0), Wrong::Number)?;
             let run = Run {
                 first,
                 len,
                 parent,
                 is_left: sort & LEFT > 0 && parent.is_some(),
+                is_adjacent: sort & ADJACENT > 0 && parent.is_some(),
                 values: (sort & DELETED == 0).then(V::default),
             };
             // The parent must be written in the shortest of its forms.
@@ -264,6 +268,10 @@ impl<V: Stretch> Columns for Seq<V> {
                 runs(block.iter().map(form), writer.out);
                 let victims: Few<_> = block.iter().flat_map(|deletion| &deletion.victims).copied().collect();
                 victims.chunks(BLOCK).for_each(|victims| writer.runs(victims.iter().copied()));
+                block
+                    .iter()
+                    .filter_map(|deletion| deletion.hold)
+                    .for_each(|hold| write_hold(hold, writer.out));
             }
         }
     }
@@ -289,7 +297,7 @@ impl<V: Stretch> Columns for Seq<V> {
                 let count = BLOCK.min(n - deletions.len());
                 let dots: Few<Dot> = few(reader.events(count)?.into_iter().map(|tag| reader.full(tag)));
                 let forms: Few<u64> = read_runs(count, reader.input)?;
-                let sizes = few(forms.iter().map(|form| form.saturating_sub(BACKWARDS).max(1)));
+                let sizes = few(forms.iter().map(|form| (form / 2).max(1)));
                 // The deleted elements may not have arrived yet, so these can be any dots.
                 let mut all = read_victims(&sizes, reader)?.into_iter();
                 for ((dot, size), form) in dots.into_iter().zip(sizes).zip(forms) {
@@ -311,7 +319,9 @@ impl<V: Stretch> Columns for Seq<V> {
                             dot.next().and_then(|next| reader.tag(next)).filter(|_| is_of_state && more > 0);
                         reader.claim(reader.input.ok(next, Wrong::Number)?, more)?;
                     }
-                    deletions.push(Deletion { dot, victims, direction });
+                    let has_hold = direction == Direction::Together && form % 2 == 1;
+                    let hold = has_hold.then(|| read_hold(reader.input)).transpose()?;
+                    deletions.push(Deletion { dot, victims, direction, hold });
                 }
             }
             take(SeqChange::of_parts(runs, deletions));
@@ -329,7 +339,8 @@ impl<V: Stretch> Columns for Seq<V> {
         }
         // One event either inserts an element or deletes some.
         for deletion in &change.deletions {
-            out.put(&[DELETION]);
+            out.put(&[DELETION + u8::from(deletion.hold.is_some())]);
+            deletion.hold.into_iter().for_each(|hold| write_hold(hold, out));
             out.count(deletion.victims.len());
             for (first, len) in &deletion.victims {
                 first.write(out);
@@ -340,7 +351,8 @@ impl<V: Stretch> Columns for Seq<V> {
 
     fn read_event(dot: Dot, input: &mut Input<'_>) -> Result<SeqChange<V>, DecodeError> {
         let sort = input.byte()?;
-        if sort == DELETION {
+        if sort & !1 == DELETION {
+            let hold = (sort > DELETION).then(|| read_hold(input)).transpose()?;
             let n = input.count()?;
             input.room::<(Dot, u64)>(n)?;
             let mut victims = SmallVec::with_capacity(n);
@@ -349,11 +361,14 @@ impl<V: Stretch> Columns for Seq<V> {
                 push_victim((first, len), &mut victims, input)?;
             }
             input.check(!victims.is_empty(), Wrong::Empty)?;
-            return Ok(SeqChange::of_parts(Vec::new(), Vec::from([Deletion::new(dot, victims)])));
+            return Ok(SeqChange::of_parts(
+                Vec::new(),
+                Vec::from([Deletion { hold, ..Deletion::new(dot, victims) }]),
+            ));
         }
         // A part of a state may be a single tombstone.
         let is_deleted = input.is_of_state && sort & DELETED > 0;
-        let parent = match sort & !LEFT & if is_deleted { !DELETED } else { !0 } {
+        let parent = match sort & !(LEFT | ADJACENT) & if is_deleted { !DELETED } else { !0 } {
             0 => Some(Dot::read(input)?),
             TOP => None,
             // The first event of a replica has none before it, and 0 is refused as a counter.
@@ -365,6 +380,7 @@ impl<V: Stretch> Columns for Seq<V> {
             len: 1,
             parent,
             is_left: sort & LEFT > 0 && parent.is_some(),
+            is_adjacent: sort & ADJACENT > 0 && parent.is_some(),
             values: if is_deleted { None } else { Some(V::read(1, input)?) },
         };
         input.check(sort == self::sort(&run, |_| true), Wrong::Number)?;
@@ -372,11 +388,11 @@ impl<V: Stretch> Columns for Seq<V> {
     }
 }
 
-/// The sort of an event that deletes elements.
+/// The sort of an event that deletes elements. The next one is that of such an event with a hold.
 const DELETION: u8 = UNKNOWN;
 
-/// The forms of several deletions in a part of a state. Greater forms count the runs of victims of
-/// one event.
+/// The forms of several deletions in a part of a state. The form of one event is twice its runs of
+/// victims, plus 1 if it has a hold.
 const FORWARDS: u64 = 0;
 const BACKWARDS: u64 = 1;
 
@@ -384,8 +400,17 @@ fn form(deletion: &Deletion) -> u64 {
     match deletion.direction {
         Direction::Forwards => FORWARDS,
         Direction::Backwards => BACKWARDS,
-        Direction::Together => BACKWARDS + deletion.victims.len() as u64,
+        Direction::Together => 2 * deletion.victims.len() as u64 + u64::from(deletion.hold.is_some()),
     }
+}
+
+fn write_hold(hold: Hold, out: &mut Output<'_>) {
+    out.number(if let Hold::Begin { day } = hold { u64::from(day) + 1 } else { 0 });
+}
+
+fn read_hold(input: &mut Input<'_>) -> Result<Hold, DecodeError> {
+    let Some(day) = input.number::<u64>()?.checked_sub(1) else { return Ok(Hold::End) };
+    Ok(Hold::Begin { day: input.ok(day.try_into().ok(), Wrong::Number)? })
 }
 
 /// Reads the victims of several deletions.

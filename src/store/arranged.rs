@@ -41,6 +41,7 @@ pub(crate) use self::observing::Rearranged;
 pub use self::place::Place;
 use self::slots::{Iter, List, Slot};
 pub(crate) use self::tree::TreeRules;
+use super::reverting::DAY_MILLIS;
 use super::{
     Applying, Capturing, Change, Comparison, Earlier, Edit, Editable, Keyed, KeyedChange, Merging, Pen,
     Reverting, Selection, Settled, Settling, Store, Translation,
@@ -500,10 +501,11 @@ impl<R: Rules, S: Store> Store for Arranged<R, S> {
         self.walk(None).find_map(|(_, item)| self.witness_in(item, names, own))
     }
 
-    fn expired(&self, before: u64) -> Self::Change {
-        let removals = self.layout().map(|layout| layout.rules.expired(before, &layout.board));
+    fn expired(&self, names: &Names, before: u32) -> Self::Change {
+        let removals =
+            self.layout().map(|layout| layout.rules.expired(u64::from(before) * DAY_MILLIS, &layout.board));
         let facts = removals.into_iter().flatten().map(|removal| (removal, Fact::Expire { removal }));
-        ArrangedChange::new(facts.collect(), self.contents.expired(before))
+        ArrangedChange::new(facts.collect(), self.contents.expired(names, before))
     }
 
     fn revert(edit: &mut Edit<'_, Self>, inverse: Self::Change, reverting: &mut Reverting<'_>) {

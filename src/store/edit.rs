@@ -124,13 +124,13 @@ pub struct Author {
     is_untold: bool,
     /// True if deltas keep the facts that their transactions have killed.
     keeps_lost: bool,
-    /// True if an undo log follows the transactions.
-    is_undoable: bool,
+    /// The day, if an undo log follows the transactions.
+    undoable_on: Option<u32>,
 }
 
 impl Author {
     pub(crate) fn new(clock: HybridClock) -> Self {
-        Author { clock, now: None, is_untold: false, keeps_lost: false, is_undoable: false }
+        Author { clock, now: None, is_untold: false, keeps_lost: false, undoable_on: None }
     }
 
     pub(crate) fn replica(&self) -> ReplicaId {
@@ -159,9 +159,9 @@ impl Author {
         self.keeps_lost = keeps_lost;
     }
 
-    /// Sets whether an undo log follows the transactions.
-    pub(crate) fn set_undoable(&mut self, is_undoable: bool) {
-        self.is_undoable = is_undoable;
+    /// Sets the day, if an undo log follows the transactions.
+    pub(crate) fn set_undoable(&mut self, day: Option<u32>) {
+        self.undoable_on = day;
     }
 
     pub(super) fn keeps_lost(&self) -> bool {
@@ -233,7 +233,7 @@ pub struct Pen<'a> {
     /// True if changes hold facts that this transaction has killed.
     has_killed: Cell<bool>,
     keeps_lost: bool,
-    is_undoable: bool,
+    undoable_on: Option<u32>,
 }
 
 impl<'a> Pen<'a> {
@@ -261,7 +261,7 @@ impl<'a> Pen<'a> {
             rarely: OnceCell::new(),
             has_killed: Cell::new(false),
             keeps_lost: author.keeps_lost,
-            is_undoable: author.is_undoable,
+            undoable_on: author.undoable_on,
         }
     }
 
@@ -354,7 +354,12 @@ impl<'a> Pen<'a> {
 
     /// Returns true if an undo log follows this transaction.
     pub(super) fn is_undoable(&self) -> bool {
-        self.is_undoable
+        self.undoable_on.is_some()
+    }
+
+    /// Returns the day, if an undo log follows this transaction.
+    pub(super) fn undoable_on(&self) -> Option<u32> {
+        self.undoable_on
     }
 
     /// Returns true if the fact is settled.

@@ -526,8 +526,8 @@ impl<K: Ord + Clone, S: Store> Store for Keyed<K, S> {
         present.find_map(|(key, child)| Some(KeyedChange::of_one(key.clone(), child.witness(names, own)?)))
     }
 
-    fn expired(&self, before: u64) -> Self::Change {
-        let all = self.children.iter().map(|(key, child)| (key, child.expired(before)));
+    fn expired(&self, names: &Names, before: u32) -> Self::Change {
+        let all = self.children.iter().map(|(key, child)| (key, child.expired(names, before)));
         let some = all.filter(|(_, change)| !change.is_empty());
         KeyedChange { keys: some.map(|(key, change)| (key.clone(), change)).collect(), presence: None }
     }

@@ -250,8 +250,8 @@ impl<T: Newtype> Store for T {
         self.find_witness(names, own)
     }
 
-    fn expired(&self, before: u64) -> Self::Change {
-        self.inner().expired(before)
+    fn expired(&self, names: &Names, before: u32) -> Self::Change {
+        self.inner().expired(names, before)
     }
 
     fn revert(edit: &mut Edit<'_, Self>, inverse: Self::Change, reverting: &mut Reverting<'_>) {

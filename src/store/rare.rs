@@ -256,8 +256,8 @@ impl<S: Store> Store for Rare<S> {
         self.get()?.witness(names, own)
     }
 
-    fn expired(&self, before: u64) -> Self::Change {
-        self.get().map(|content| content.expired(before)).unwrap_or_default()
+    fn expired(&self, names: &Names, before: u32) -> Self::Change {
+        self.get().map(|content| content.expired(names, before)).unwrap_or_default()
     }
 
     fn revert(edit: &mut Edit<'_, Self>, inverse: Self::Change, reverting: &mut Reverting<'_>) {

@@ -607,10 +607,10 @@ macro_rules! __record {
                 }
 
                 #[allow(unused_variables, reason = "a record may have no fields")]
-                fn expired(&self, before: u64) -> Self::Change {
+                fn expired(&self, names: &$crate::causality::Names, before: u32) -> Self::Change {
                     let fields = self.__fields();
                     __RecordChange {
-                        $($field: $crate::store::Store::expired(fields.$field, before),)*
+                        $($field: $crate::store::Store::expired(fields.$field, names, before),)*
                         __record: ::core::marker::PhantomData,
                     }
                 }

@@ -19,6 +19,8 @@ use super::{Causal, Change, Delta, Pen, Selection, Settled, Store};
 use crate::causality::Names;
 use crate::{Dot, Version};
 
+pub(crate) const DAY_MILLIS: u64 = 24 * 3_600_000;
+
 /// The way in which the facts of a leaf are undone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
@@ -66,8 +68,6 @@ pub struct Capturing<'a> {
     pub(super) events: &'a Version,
     /// These events, and those of the transactions that are undone together with it.
     pub(crate) all: &'a Version,
-    /// True if some of these are settled.
-    pub(super) has_settled: bool,
     pub(super) rule: Rule,
 }
 
@@ -97,8 +97,7 @@ impl<S: Store> Causal<S> {
     pub(crate) fn capture(&self, delta: &mut Delta<S>, inverse: &mut Inverse<S>) {
         inverse.events.union(&delta.events);
         let (names, events, all) = (self.names(), &delta.events, &inverse.events);
-        let has_settled = self.context.horizon.intersects(all);
-        let capturing = Capturing { names, events, all, has_settled, rule: Rule::Leaf };
+        let capturing = Capturing { names, events, all, rule: Rule::Leaf };
         self.store.capture(&mut delta.change, &mut inverse.change, capturing);
     }
 }
@@ -138,6 +137,11 @@ impl<'a> Reverting<'a> {
             rule: Rule::Leaf,
             goes_over_others,
         }
+    }
+
+    /// Returns true if the inverse undoes nothing, and only releases what has expired.
+    pub(super) fn is_expiry(&self) -> bool {
+        self.events.is_empty()
     }
 
     /// Undoes a part under its own rule, if it has one.
@@ -181,19 +185,6 @@ impl<'a> Reverting<'a> {
     /// Calls `take` for the runs of events that stand for some events now.
     pub(super) fn each_now(&self, first: Dot, len: u64, take: impl FnMut(Dot, u64)) {
         self.successors.of(first, len, take);
-    }
-
-    /// Returns the event that stands for this one now. An event that was replaced before these
-    /// transactions stands for itself: they have found it dead.
-    pub(crate) fn now_since(&self, dot: Dot) -> Dot {
-        let is_older = |new: Dot| {
-            let mut own = self.events.intervals().filter(|(replica, ..)| *replica == new.replica());
-            own.next().is_some_and(|(_, first, _)| new.counter() < first)
-        };
-        match self.successors.next(dot) {
-            Some((new, _)) if is_older(new) => dot,
-            _ => self.now(dot),
-        }
     }
 
     /// Returns true if the user has written the event, under the present id or the id of these

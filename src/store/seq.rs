@@ -16,7 +16,7 @@
 //! the right subtree of the first, and otherwise the first one. So the characters that one writer
 //! types in a row stay together, forwards and backwards, whatever others type there at the same
 //! time. Siblings are ordered by their dots: ascending on the left side, descending on the right
-//! one.
+//! one. The elements that an undo puts back are *adjacent*: closer to their parent than all others.
 //!
 //! A deleted element loses its value and keeps its place, because other elements may hang on it.
 //! The state is therefore a union of elements, of which some are deleted, and it does not depend on
@@ -39,6 +39,7 @@ mod capturing;
 mod change;
 mod content;
 mod deletion;
+mod holds;
 mod index;
 mod loading;
 mod order;
@@ -70,7 +71,7 @@ use self::change::{Lost, whole};
 pub use self::change::{Run, SeqChange};
 use self::content::{Content, later, small};
 pub use self::deletion::Deletion;
-pub(crate) use self::deletion::{Direction, Victims};
+pub(crate) use self::deletion::{Direction, Hold, Victims};
 use self::removed::{Entry, Removed};
 pub(crate) use self::reverting::Pins;
 pub(crate) use self::saved::{Chain, Saved};
@@ -246,7 +247,8 @@ impl<V: Values + Eq> Edit<'_, Seq<V>> {
         let (spot, is_left) = place;
         let parent = spot.map(|spot| names.dot(content.tag(spot)));
         self.change.insert(first, len, (parent, is_left), values);
-        let run = Run { first, len: len as u64, parent, is_left, values: Some(V::default()) };
+        let run =
+            Run { first, len: len as u64, parent, is_left, is_adjacent: false, values: Some(V::default()) };
         content.put_copy(names, run, spot, values);
     }
 
@@ -282,7 +284,7 @@ impl<V: Values + Eq> Edit<'_, Seq<V>> {
             victims.push(victim);
             left -= count as usize;
         }
-        self.state.write_deletion(dot, &mut victims, self.change, self.pen);
+        self.state.write_deletion(dot, &mut victims, None, self.change, self.pen);
     }
 
     /// Deletes the tombstones among some elements once more, so that they stay until this
@@ -297,7 +299,13 @@ impl<V: Values + Eq> Edit<'_, Seq<V>> {
         let is_tombstone = |tag: &Tag| content.find(*tag).is_some_and(|spot| !content.is_visible(spot));
         let mut victims: Vec<_> = elements.into_iter().filter(is_tombstone).map(|tag| (tag, 1)).collect();
         if !victims.is_empty() {
-            self.state.write_deletion(self.pen.dot(self.pen.mint()), &mut victims, self.change, self.pen);
+            self.state.write_deletion(
+                self.pen.dot(self.pen.mint()),
+                &mut victims,
+                None,
+                self.change,
+                self.pen,
+            );
         }
     }
 }
@@ -321,7 +329,7 @@ impl<V: Values> Seq<V> {
         let lost = change.lost();
         lost.runs.extend_from_slice(&victims);
         lost.values.append(values);
-        self.write_deletion(pen.dot(pen.mint()), &mut victims, change, pen);
+        self.write_deletion(pen.dot(pen.mint()), &mut victims, None, change, pen);
         true
     }
 
@@ -330,6 +338,7 @@ impl<V: Values> Seq<V> {
         &mut self,
         dot: Dot,
         victims: &mut [(Tag, u64)],
+        hold: Option<Hold>,
         change: &mut SeqChange<V>,
         pen: &Pen<'_>,
     ) {
@@ -348,7 +357,10 @@ impl<V: Values> Seq<V> {
                 _ => runs.push((dot, *len)),
             }
         }
-        let deletion = Deletion::new(dot, runs);
+        // An undo log begins one hold a day.
+        let day = pen.undoable_on().filter(|day| self.held_since(pen.names(), dot) < Some(*day));
+        let deletion =
+            Deletion { hold: hold.or(day.map(|day| Hold::Begin { day })), ..Deletion::new(dot, runs) };
         self.keep_deletion(pen.names(), &deletion);
         change.deletions.push(deletion);
         let lost = change.lost();
@@ -492,6 +504,7 @@ impl<V: Values + Eq> Store for Seq<V> {
                 self.add(names, run);
             });
         }
+        self.drop_holds(names, &other, &there.names, &there.horizon);
         news.deletions.iter().for_each(|deletion| self.keep_deletion(names, deletion));
         self.pack();
     }
@@ -569,12 +582,16 @@ impl<V: Values + Eq> Store for Seq<V> {
 
     fn capture(&self, change: &mut Self::Change, inverse: &mut Self::Change, capturing: Capturing<'_>) {
         if !change.is_empty() {
-            self.capture_elements(change, inverse, capturing);
+            change.capture(inverse, capturing);
         }
     }
 
     fn witness(&self, names: &Names, own: &Version) -> Option<Self::Change> {
         self.other_element(names, own)
+    }
+
+    fn expired(&self, names: &Names, before: u32) -> Self::Change {
+        self.expired_holds(names, before)
     }
 
     fn revert(edit: &mut Edit<'_, Self>, inverse: Self::Change, reverting: &mut Reverting<'_>) {

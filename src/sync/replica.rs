@@ -142,7 +142,7 @@ impl<D: Data> Replica<D> {
     ///
     /// As [`edit_at`](Self::edit_at).
     pub fn edit<R>(&mut self, write: impl FnOnce(&mut Handle<'_, D>) -> R) -> Commit<R, DeltaOf<D>> {
-        self.transact(None, false, surely::<D, R>(write)).unwrap_or_else(EditError::raise)
+        self.transact(None, None, surely::<D, R>(write)).unwrap_or_else(EditError::raise)
     }
 
     /// Runs a transaction that may fail, at the system's time.
@@ -154,7 +154,7 @@ impl<D: Data> Replica<D> {
         &mut self,
         write: impl FnOnce(&mut Handle<'_, D>) -> Result<R, E>,
     ) -> Result<Commit<R, DeltaOf<D>>, EditError<E>> {
-        self.transact(None, false, write)
+        self.transact(None, None, write)
     }
 }
 
@@ -326,7 +326,7 @@ impl<D: Data> Replica<D> {
         now: u64,
         write: impl FnOnce(&mut Handle<'_, D>) -> R,
     ) -> Commit<R, DeltaOf<D>> {
-        self.transact(Some(now), false, surely::<D, R>(write)).unwrap_or_else(EditError::raise)
+        self.transact(Some(now), None, surely::<D, R>(write)).unwrap_or_else(EditError::raise)
     }
 
     /// Runs a transaction that may fail at the given time, in milliseconds since the Unix epoch.
@@ -377,23 +377,24 @@ impl<D: Data> Replica<D> {
         now: u64,
         write: impl FnOnce(&mut Handle<'_, D>) -> Result<R, E>,
     ) -> Result<Commit<R, DeltaOf<D>>, EditError<E>> {
-        self.transact(Some(now), false, write)
+        self.transact(Some(now), None, write)
     }
 
-    /// Runs a transaction, and appends its delta to the log. The delta that it returns has the
-    /// facts that were killed, if `keeps_lost` is true.
+    /// Runs a transaction, and appends its delta to the log. An undo log passes the day, and gets
+    /// a delta with the facts that were killed.
     pub(crate) fn transact<R, E>(
         &mut self,
         now: Option<u64>,
-        keeps_lost: bool,
+        undoable_on: Option<u32>,
         write: impl FnOnce(&mut Handle<'_, D>) -> Result<R, E>,
     ) -> Result<Commit<R, DeltaOf<D>>, EditError<E>> {
         self.stop_observing_for_nobody();
         let mut growing = Growing { replica: self, is_unlogged: false };
         let Replica { writer, log, observer, .. } = &mut *growing.replica;
         // Watchers compare the readings before and after, which takes the replaced facts.
+        let keeps_lost = undoable_on.is_some();
         writer.keep_lost(keeps_lost || observer.is_some());
-        writer.set_undoable(keeps_lost);
+        writer.set_undoable(undoable_on);
         if !log.is_on() {
             let mut commit = writer.transact(now, write, |_| true)?;
             // Links cannot send this write from a log, so they compare states instead.

@@ -1,7 +1,7 @@
 //! The binary format of an undo log.
 //!
 //! ```text
-//! window, limit, whether registers return over later writes   steps to undo   steps to redo   successors
+//! window, limit, whether registers return over later writes, day   steps to undo   steps to redo   successors
 //! step          its events, and its inverse as a delta
 //! successors    runs of events, with the first ones of those that stand for them
 //! ```
@@ -9,7 +9,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use super::{Config, Inverse, MOST_SUCCESSORS, UndoLog};
+use super::{Config, Inverse, MAX_SUCCESSORS, UndoLog};
 use crate::codec::{Codec, Columns, DecodeError, Element, Input, Kind, Output, Shape, Wrong};
 use crate::store::{Change, Successors};
 use crate::{Delta, Dot, Version};
@@ -28,6 +28,7 @@ impl<S: Columns + 'static> Codec for UndoLog<S> {
         out.number(window);
         out.count(limit);
         goes_over_others.write(out);
+        out.number(self.day);
         out.count(self.to_undo.len());
         self.to_undo.iter().for_each(|inverse| write(inverse, out));
         out.count(self.to_redo.len());
@@ -38,6 +39,7 @@ impl<S: Columns + 'static> Codec for UndoLog<S> {
     fn read_body(_: Kind, input: &mut Input<'_>) -> Result<Self, DecodeError> {
         let (window, limit) = (input.number()?, input.number()?);
         let config = Config { window, limit, goes_over_others: bool::read(input)? };
+        let day = input.number()?;
         let (to_undo, to_redo) = (read_all(input)?, read_all(input)?);
         let runs = BTreeMap::<Dot, (u64, Dot)>::read(input)?;
         // The runs may be forged, and must not go beyond the greatest counter.
@@ -53,11 +55,12 @@ impl<S: Columns + 'static> Codec for UndoLog<S> {
         Ok(UndoLog {
             to_undo: to_undo.into(),
             to_redo,
-            most_successors: MOST_SUCCESSORS.max(2 * runs.len()),
+            max_successors: MAX_SUCCESSORS.max(2 * runs.len()),
             successors: Successors { runs },
             config,
             last_edit: None,
-            next_expiry: 0,
+            day,
+            has_expired: false,
         })
     }
 }

@@ -36,6 +36,7 @@ mod tokens;
 mod tombstones;
 mod undo;
 mod undo_marks;
+mod undo_order;
 mod watchers;
 mod whole;
 

@@ -148,7 +148,8 @@ fn replicas_that_settle_at_different_times_read_as_one_that_never_does() {
             let (state, what) = (writers[other].replica.state().clone(), random.below(20));
             let versions = writers.each_ref().map(|writer| writer.replica.version().clone());
             let Writer { replica, undo, .. } = &mut writers[this];
-            let now = step * 300;
+            // In the first third, edits are joined into steps. Later, each ends the earlier holds.
+            let now = step * 300 + step.saturating_sub(40) * 10 * 24 * 3_600_000;
             let mut delta = Delta::default();
             match what {
                 0..=6 => {
@@ -214,7 +215,7 @@ fn replicas_that_settle_at_different_times_read_as_one_that_never_does() {
 }
 
 #[test]
-fn undo_restores_each_earlier_text_although_tombstones_are_dropped() {
+fn undo_restores_each_earlier_text_although_all_is_settled() {
     for seed in 0..crate::cases(300) {
         let (mut random, mut book, mut undo) = (Random(seed), new::<Book>(1), UndoLog::new());
         let texts = |book: &Replica<Book>| (read(book.state()).0, book.page.text().to_string());

@@ -23,7 +23,7 @@ use super::super::{BLOCK, DecodeError, Element, Few, Input, Output, Wrong, pack}
 use crate::Dot;
 use crate::causality::{Names, Tag};
 use crate::store::Deletion;
-use crate::store::seq::{Chain, Direction, Saved};
+use crate::store::seq::{Chain, Direction, Hold, Saved};
 
 /// The lowest bits of a kind tell what the entry is.
 const SORT: u8 = 7;
@@ -51,6 +51,9 @@ const NEAR: u8 = 64;
 /// The reference is a replica and a counter. The number after the last replica is followed by an id.
 const FAR: u8 = 128;
 
+/// No kind, but the prefix of one: the chain is adjacent to its parent, or the deletion has a hold.
+const PREFIX: u8 = NEAR | FAR;
+
 /// The most elements of a chain.
 const MAX_LEN: u64 = u32::MAX as u64;
 
@@ -66,6 +69,8 @@ struct Entry {
     target: Option<Tag>,
     /// True if these are elements that can be read. Others take too much memory to be in a stride.
     is_visible: bool,
+    is_adjacent: bool,
+    hold: Option<Hold>,
 }
 
 /// Returns a tag of the same replica, if there is such a counter.
@@ -102,7 +107,10 @@ impl Entry {
 
     /// Returns the distance from `last`, if this is a chain that hangs on the right of that one.
     fn distance_from(&self, last: &Entry) -> Option<u8> {
-        let follows = self.kind & SORT == RIGHT && last.is_chain() && self.first.slot() == last.first.slot();
+        let follows = self.kind & SORT == RIGHT
+            && !self.is_adjacent
+            && last.is_chain()
+            && self.first.slot() == last.first.slot();
         (follows && self.target == Some(last.cursor()))
             .then(|| (self.first.counter() - last.last()).try_into().ok())?
     }
@@ -124,7 +132,7 @@ impl Entry {
 /// Returns the entries of a sequence.
 fn entries(saved: &Saved, table: &Names) -> Vec<Entry> {
     let tag = |dot| table.tag(dot).expect("victims were seen, or are ahead");
-    let deletions = saved.deletions.iter().flat_map(|Deletion { dot, victims, direction }| {
+    let deletions = saved.deletions.iter().flat_map(|Deletion { dot, victims, direction, hold }| {
         victims.iter().enumerate().map(move |(at, (victim, len))| {
             let kind = match direction {
                 Direction::Together if at > 0 => MORE,
@@ -139,32 +147,39 @@ fn entries(saved: &Saved, table: &Names) -> Vec<Entry> {
                 stride: 1,
                 target: Some(tag(*victim)),
                 is_visible: false,
+                is_adjacent: false,
+                hold: hold.filter(|_| at == 0),
             }
         })
     });
     let (mut all, mut deletions) = (Vec::<Entry>::new(), deletions.peekable());
-    saved.cut(table, |Chain { first, parent, len, is_left, is_deleted, is_waiting, .. }, is_named| {
-        all.extend(core::iter::from_fn(|| deletions.next_if(|deletion| deletion.first < first)));
-        let sort = parent.map_or(TOP, |_| if is_left { LEFT } else { RIGHT });
-        let kind = sort | if is_deleted && !is_named { DELETED } else { 0 };
-        let mut entry = Entry {
-            kind,
-            first,
-            len: len.into(),
-            stride: 1,
-            target: parent,
-            is_visible: !is_deleted && !is_waiting,
-        };
-        if let Some(last) = all.last_mut().filter(|last| entry.continues(last)) {
-            let taken = entry.len.min(MAX_LEN - last.len);
-            (last.len, entry.len) = (last.len + taken, entry.len - taken);
-            if entry.len == 0 {
-                return;
+    saved.cut(
+        table,
+        |Chain { first, parent, len, is_left, is_adjacent, is_deleted, is_waiting, .. }, is_named| {
+            all.extend(core::iter::from_fn(|| deletions.next_if(|deletion| deletion.first < first)));
+            let sort = parent.map_or(TOP, |_| if is_left { LEFT } else { RIGHT });
+            let kind = sort | if is_deleted && !is_named { DELETED } else { 0 };
+            let mut entry = Entry {
+                kind,
+                first,
+                len: len.into(),
+                stride: 1,
+                target: parent,
+                is_visible: !is_deleted && !is_waiting,
+                is_adjacent,
+                hold: None,
+            };
+            if let Some(last) = all.last_mut().filter(|last| entry.continues(last)) {
+                let taken = entry.len.min(MAX_LEN - last.len);
+                (last.len, entry.len) = (last.len + taken, entry.len - taken);
+                if entry.len == 0 {
+                    return;
+                }
+                (entry.first, entry.target) = (Tag::new(first.slot(), last.last() + 1), Some(last.cursor()));
             }
-            (entry.first, entry.target) = (Tag::new(first.slot(), last.last() + 1), Some(last.cursor()));
-        }
-        all.push(entry);
-    });
+            all.push(entry);
+        },
+    );
     all.extend(deletions);
     // Whether an element is single is known only now.
     all.dedup_by(|entry, last| {
@@ -191,6 +206,8 @@ pub(super) fn write(saved: &Saved, table: &Names, writer: &mut FactWriter<'_, '_
     let mut last: Option<&Entry> = None;
     for entry in &entries {
         let mut kind = entry.kind;
+        kinds.extend((entry.is_adjacent || entry.hold.is_some()).then_some(PREFIX));
+        entry.hold.into_iter().for_each(|hold| super::write_hold(hold, &mut lengths));
         if entry.len == 1 {
             kind |= ONE;
         } else {
@@ -223,13 +240,13 @@ pub(super) fn write(saved: &Saved, table: &Names, writer: &mut FactWriter<'_, '_
         kinds.push(kind);
         last = Some(entry);
     }
-    let mut packed = Output::default();
+    let (mut packed, count) = (Output::default(), kinds.len());
     for column in [kinds, lengths.finish(), gaps.finish(), references.finish()] {
         pack::write(&column, &mut packed);
     }
     let mut packed = packed.finish();
     // A reader grants memory for each byte, and an entry needs as much as that.
-    packed.resize(packed.len().max(entries.len()), 0);
+    packed.resize(packed.len().max(count), 0);
     writer.out.put(&packed);
 }
 
@@ -250,8 +267,14 @@ struct Reading<'a> {
 
 impl Reading<'_> {
     #[inline]
-    fn entry(&mut self, kind: u8, last: Option<&Entry>) -> Option<Entry> {
+    fn entry(&mut self, kind: u8, has_prefix: bool, last: Option<&Entry>) -> Option<Entry> {
         let (sort, has) = (kind & SORT, |flag: u8| kind & flag > 0);
+        let (is_adjacent, hold) = match sort {
+            _ if !has_prefix => (false, None),
+            RIGHT | LEFT => (true, None),
+            TOGETHER => (false, Some(super::read_hold(&mut self.lengths).ok()?)),
+            _ => return None,
+        };
         let len = if has(ONE) { 1 } else { self.lengths.number::<u64>().ok()?.checked_add(2)? };
         let gap = if has(GAP) { Some(self.gaps.number::<u64>().ok()?) } else { None };
         let first = match (last, gap) {
@@ -261,8 +284,16 @@ impl Reading<'_> {
             (Some(last), gap) => with_counter(last.first, (last.last() + 1).checked_add(gap.unwrap_or(0)))?,
             (None, Some(_)) => return None,
         };
-        let mut entry =
-            Entry { kind: kind & (SORT | DELETED), first, len, stride: 1, target: None, is_visible: false };
+        let mut entry = Entry {
+            kind: kind & (SORT | DELETED),
+            first,
+            len,
+            stride: 1,
+            target: None,
+            is_visible: false,
+            is_adjacent,
+            hold,
+        };
         let most = if entry.is_chain() { MAX_LEN } else { Dot::MAX_COUNTER };
         if len > most || has(DELETED) && sort > TOP || len == 1 && sort >= FORWARDS {
             return None;
@@ -306,7 +337,7 @@ impl Reading<'_> {
 
     #[inline]
     fn add(&mut self, entry: &Entry, last: Option<&Entry>) -> Option<()> {
-        let (Entry { kind, first, len, stride, target, .. }, table) = (*entry, self.table);
+        let (Entry { kind, first, len, stride, target, is_adjacent, hold, .. }, table) = (*entry, self.table);
         if entry.is_chain() {
             let parent = match (kind, last) {
                 (STRIDE, Some(last)) if last.is_chain() && last.stride != stride => Some(last.cursor()),
@@ -322,6 +353,7 @@ impl Reading<'_> {
                 len: len.try_into().ok()?,
                 stride,
                 is_left,
+                is_adjacent,
                 is_deleted,
                 is_waiting: false,
             });
@@ -342,6 +374,7 @@ impl Reading<'_> {
             dot: table.dot(first),
             victims: SmallVec::from_buf([(victim, len)]),
             direction,
+            hold,
         });
         Some(())
     }
@@ -405,9 +438,12 @@ pub(super) fn read(table: &Names, reader: &mut FactReader<'_, '_>) -> Result<(Sa
     };
     let mut reading =
         Reading { lengths, gaps, references, starts: &starts, table, saved, singles: Vec::new() };
-    let mut last = None;
-    for kind in &kinds {
-        let entry = reader.input.ok(reading.entry(*kind, last.as_ref()), Wrong::Number)?;
+    let (mut last, mut rest) = (None, kinds.iter());
+    while let Some(first) = rest.next() {
+        let has_prefix = *first == PREFIX;
+        let kind = if has_prefix { rest.next() } else { Some(first) };
+        let entry = kind.and_then(|kind| reading.entry(*kind, has_prefix, last.as_ref()));
+        let entry = reader.input.ok(entry, Wrong::Number)?;
         let Entry { first, len, stride, .. } = entry;
         match entry.kind {
             MORE => {}

@@ -139,7 +139,12 @@ impl<R: Rules, S: Store> Edit<'_, Arranged<R, S>> {
             {
                 continue;
             }
-            if self.has(Some(&item)) {
+            if reverting.is_expiry() {
+                // A tree drops the contents of a removed node as a whole.
+                if !R::HAS_PARENTS || self.has(Some(&item)) {
+                    S::revert(&mut self.contents().entry(item), part, reverting);
+                }
+            } else if self.has(Some(&item)) {
                 R::open(self, item, AT_ONCE);
                 S::revert(&mut self.contents().entry(item), part, reverting);
             } else {

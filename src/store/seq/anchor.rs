@@ -122,7 +122,7 @@ impl<V: Values> Seq<V> {
                 runs.range(..=dot).next_back().filter(|(_, (last, _))| dot <= *last)?;
             (root, next) = (*first, *parent);
         }
-        let Position { leaf, at } = content.at_top(names, names.tag(root)?);
+        let Position { leaf, at } = content.at_top(names, (false, names.tag(root)?));
         Some(content.order.before(leaf) + content.leaves[leaf as usize].before(at))
     }
 

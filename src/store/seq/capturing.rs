@@ -3,19 +3,18 @@
 //! ```text
 //! before       a b c d
 //! afterwards   a x (b) (c) d       x was inserted, and b and c were deleted
-//! inverse      run b c, parent a   elements to be put back, under their former events
+//! inverse      run b c             elements to be put back, under their former events
 //!              deletion of x       elements that were there afterwards
 //! ```
 //!
-//! The parent of a run is its left neighbour before the transactions. It gives the run a place when
-//! the tombstones are settled.
+//! In place of a parent, a run has the first event that has deleted a part of it. That event tells
+//! whether the tombstones are still [held](super::holds).
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
 use super::change::{Lost, Run, whole};
-use super::content::{Content, Spot, later, small};
+use super::content::{Content, Spot, small};
 use super::{Anchor, Deletion, Seq, SeqChange, Values, Victims};
 use crate::causality::Names;
 use crate::store::Capturing;
@@ -35,69 +34,49 @@ impl<V: Values> SeqChange<V> {
         SeqChange::of_parts(Vec::new(), deletion.into_iter().collect())
     }
 
-    /// Adds sorted runs. Of the earlier ones, only those among them are sorted again.
+    /// Adds deleted runs to an inverse. Of the earlier ones, only those among them are sorted again.
     fn merge_runs(&mut self, mut runs: Vec<Run<V>>) {
-        let Some((first, last)) = runs.first().zip(runs.last()) else { return };
-        let from = self.runs.partition_point(|run| run.first < first.first).saturating_sub(1);
-        let to = self.runs.len().min(self.runs.partition_point(|run| run.first < last.first) + 1);
+        let firsts = || runs.iter().map(|run| run.first);
+        let Some((first, last)) = firsts().min().zip(firsts().max()) else { return };
+        let from = self.runs.partition_point(|run| run.first < first).saturating_sub(1);
+        let to = self.runs.len().min(self.runs.partition_point(|run| run.first < last) + 1);
         runs.extend(self.runs[from..to].iter_mut().map(|run| Run { values: run.values.take(), ..*run }));
-        let runs = SeqChange::of_runs(runs).runs;
+        runs.sort_unstable_by_key(|run| run.first);
+        runs.dedup_by(|next, last| {
+            let goes_on = last.last().next() == Some(next.first);
+            if let Some((all, more)) = last.values.as_mut().zip(next.values.take_if(|_| goes_on)) {
+                all.append(more);
+                (last.len, last.parent) = (last.len + next.len, last.parent.min(next.parent));
+            }
+            goes_on
+        });
         if self.runs.is_empty() { self.runs = runs } else { _ = self.runs.splice(from..to, runs) }
+    }
+
+    /// Adds this change of the last transaction to an inverse.
+    pub(super) fn capture(&mut self, inverse: &mut Self, Capturing { names, all, .. }: Capturing<'_>) {
+        let Lost { runs: lost, values, .. } = self.take_lost();
+        let inserted = self.runs.iter().map(|run| (run.first, run.len));
+        let mut left = Version::from_runs(inverse.victims().chain(inserted));
+        if !left.is_empty() {
+            left.subtract(&Version::from_runs(lost.iter().map(|(tag, len)| (names.dot(*tag), *len))));
+        }
+        inverse.deletions = Self::naming(&left).deletions;
+        let parent = self.deletions.first().map(|deletion| deletion.dot);
+        let mut runs = Vec::with_capacity(lost.len());
+        for ((tag, len), values) in
+            lost.iter().zip(values.into_parts(lost.iter().map(|(_, len)| whole(*len))))
+        {
+            let (first, values) = (names.dot(*tag), Some(values));
+            let run = Run { first, len: *len, parent, is_left: false, is_adjacent: false, values };
+            // Elements that the same step has inserted do not return.
+            run.split_by(all, |run, is_own| runs.extend((!is_own).then(|| Run { parent, ..run })));
+        }
+        inverse.merge_runs(runs);
     }
 }
 
 impl<V: Values> Seq<V> {
-    /// Adds the last transaction to an inverse.
-    pub(super) fn capture_elements(
-        &self,
-        change: &mut SeqChange<V>,
-        inverse: &mut SeqChange<V>,
-        capturing: Capturing<'_>,
-    ) {
-        let Capturing { names, all, .. } = capturing;
-        let Lost { runs: lost, values, emptied } = change.take_lost();
-        let inserted = change.runs.iter().map(|run| (run.first, run.len));
-        let mut left = Version::from_runs(inverse.victims().chain(inserted));
-        left.subtract(&Version::from_runs(lost.iter().map(|(tag, len)| (names.dot(*tag), *len))));
-        inverse.deletions = SeqChange::<V>::naming(&left).deletions;
-        let Some(content) = emptied.as_ref().or(self.content.as_ref()).filter(|_| !lost.is_empty()) else {
-            return;
-        };
-        // Parts whose tombstones are neighbours, each with the first of these unless the step has
-        // inserted it.
-        let mut parts = Vec::new();
-        for (tag, len) in lost {
-            let end = tag.counter() + (len - 1);
-            for (from, to, is_own) in all.parts(names.dot(tag).replica(), tag.counter(), end) {
-                let first = later(tag, from - tag.counter());
-                content.parts(first, to - from + 1, |at, len, spot| {
-                    parts.push((later(first, at), len, spot.filter(|_| !is_own)));
-                });
-            }
-        }
-        let mut runs = Vec::with_capacity(parts.len());
-        let values = values.into_parts(parts.iter().map(|(_, len, _)| whole(*len)));
-        for ((tag, len, _), values) in parts.iter().zip(values).filter(|((.., spot), _)| spot.is_some()) {
-            runs.push(Run {
-                first: names.dot(*tag),
-                len: *len,
-                parent: None,
-                is_left: false,
-                values: Some(values),
-            });
-        }
-        runs.sort_unstable_by_key(|run| run.first);
-        parts.sort_unstable_by_key(|(tag, ..)| names.dot(*tag));
-        for (at, spot) in parts.into_iter().filter_map(|(.., spot)| spot).enumerate() {
-            let former = Former { content, names, own: all, deleted: [&inverse.runs, &runs] };
-            runs[at].parent = former.nearest(content.before(spot), false);
-        }
-        if capturing.has_settled {
-            content.follow_dropped(names, &inverse.runs, &mut runs);
-        }
-        inverse.merge_runs(runs);
-    }
-
     /// Returns an anchor that was at the same position before the transactions of an inverse, at an
     /// element that was visible then. The sequence must be unpacked.
     pub(crate) fn former_anchor(
@@ -110,7 +89,7 @@ impl<V: Values> Seq<V> {
         let Some(spot) = anchor.element().and_then(|dot| content.find(names.tag(dot)?)) else {
             return anchor;
         };
-        let former = Former { content, names, own: all, deleted: [&inverse.runs, &[]] };
+        let former = Former { content, names, own: all, deleted: &inverse.runs };
         match anchor {
             Anchor::After(_) => Anchor::After(former.nearest(Some(spot), false)),
             Anchor::Before(_) => Anchor::Before(former.nearest(Some(spot), true)),
@@ -128,23 +107,6 @@ impl<V: Values> Seq<V> {
     }
 }
 
-impl<V: Values> Content<V> {
-    /// Corrects the left neighbours of new runs, which were found without the tombstones that
-    /// settling has dropped since earlier transactions.
-    fn follow_dropped(&self, names: &Names, earlier: &[Run<V>], runs: &mut [Run<V>]) {
-        let is_dropped = |run: &&Run<V>| names.tag(run.last()).and_then(|tag| self.find(tag)).is_none();
-        let mut next: BTreeMap<_, _> =
-            earlier.iter().filter(is_dropped).map(|run| (run.parent, run.last())).collect();
-        for Run { parent, .. } in runs {
-            let around = parent.and_then(|left| overlapping(earlier, &(left..=left)).first());
-            *parent = around.filter(is_dropped).map(Run::last).or(*parent);
-            while let Some(last) = next.remove(parent) {
-                *parent = Some(last);
-            }
-        }
-    }
-}
-
 /// Returns those of some sorted runs that have events in a range.
 fn overlapping<'a, V: Values>(runs: &'a [Run<V>], dots: &RangeInclusive<Dot>) -> &'a [Run<V>] {
     let runs = &runs[..runs.partition_point(|run| run.first <= *dots.end())];
@@ -157,13 +119,12 @@ struct Former<'a, V> {
     names: &'a Names,
     /// The events of the transactions.
     own: &'a Version,
-    /// The elements that they have deleted, in two sorted lists.
-    deleted: [&'a [Run<V>]; 2],
+    /// The elements that they have deleted, sorted.
+    deleted: &'a [Run<V>],
 }
 
 impl<V: Values> Former<'_, V> {
     /// Returns the first one from a spot on, forwards or backwards.
-    #[inline]
     fn nearest(&self, mut next: Option<Spot>, is_forwards: bool) -> Option<Dot> {
         let (content, mut steps) = (self.content, 0);
         loop {
@@ -177,11 +138,11 @@ impl<V: Values> Former<'_, V> {
             let (first, last) = (dot(*offsets.start()), dot(*offsets.end()));
             let end = Spot { position, offset: if is_forwards { span.len - 1 } else { 0 } };
             let found = if span.is_deleted {
-                let runs = self.deleted.map(|runs| overlapping(runs, &(first..=last))).into_iter();
+                let runs = overlapping(self.deleted, &(first..=last));
                 if is_forwards {
-                    runs.filter_map(|runs| Some(runs.first()?.first.max(first))).min()
+                    runs.first().map(|run| run.first.max(first))
                 } else {
-                    runs.filter_map(|runs| Some(runs.last()?.last().min(last))).max()
+                    runs.last().map(|run| run.last().min(last))
                 }
             } else if self.own.has_run(first.replica(), first.counter(), last.counter()) {
                 None
@@ -194,7 +155,7 @@ impl<V: Values> Former<'_, V> {
             }
             steps += 1;
             // A place that is rewritten again and again has ever more tombstones.
-            next = match steps % (16 * (1 + self.deleted[0].len() + self.deleted[1].len())) {
+            next = match steps % (16 * (1 + self.deleted.len())) {
                 0 => self.jump(end, is_forwards),
                 _ if is_forwards => content.after(end),
                 _ => content.before(end),
@@ -212,7 +173,7 @@ impl<V: Values> Former<'_, V> {
             content.count_before(from).wrapping_sub(1)
         };
         let mut spots = Vec::from_iter((at < content.len).then(|| content.visible(at)));
-        for run in self.deleted.into_iter().flatten() {
+        for run in self.deleted {
             content.parts(self.names.tag(run.first)?, run.len, |_, len, spot| {
                 let skipped = if is_forwards { 0 } else { small(len - 1) };
                 spots.extend(spot.map(|spot| Spot { offset: spot.offset + skipped, ..spot }));

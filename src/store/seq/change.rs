@@ -24,6 +24,10 @@ pub struct Run<V> {
     pub(crate) parent: Option<Dot>,
     /// True if the first element is a left child.
     pub(crate) is_left: bool,
+    /// True if the first element is closer to its parent than all siblings without this flag. An
+    /// undo puts elements back in this way, next to their tombstones.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub(crate) is_adjacent: bool,
     /// `None` if the elements were deleted.
     pub(crate) values: Option<V>,
 }
@@ -42,6 +46,12 @@ impl<V: Values> Run<V> {
         self.dot(self.len - 1)
     }
 
+    /// Returns the same run without its values.
+    pub(super) fn place(&self) -> Run<()> {
+        let Run { first, len, parent, is_left, is_adjacent, .. } = *self;
+        Run { first, len, parent, is_left, is_adjacent, values: self.values.as_ref().map(|_| ()) }
+    }
+
     /// Removes and returns the elements from `at` on, which must not be 0.
     pub(crate) fn split_off(&mut self, at: u64) -> Self {
         let values = self.values.as_mut().map(|values| values.split_off(whole(at)));
@@ -50,6 +60,7 @@ impl<V: Values> Run<V> {
             len: self.len - at,
             parent: Some(self.dot(at - 1)),
             is_left: false,
+            is_adjacent: false,
             values,
         };
         self.len = at;
@@ -60,6 +71,7 @@ impl<V: Values> Run<V> {
     pub(crate) fn goes_on(&self, next: &Self) -> bool {
         next.parent == Some(self.last())
             && !next.is_left
+            && !next.is_adjacent
             && next.first.replica() == self.first.replica()
             && next.first.counter() == self.first.counter() + self.len
             // The elements of a run are all deleted, or none is.
@@ -225,7 +237,14 @@ impl<V: Values> SeqChange<V> {
         }
         let mut all = V::default();
         all.insert_copy(0, values);
-        self.runs.push(Run { first, len: len as u64, parent, is_left, values: Some(all) });
+        self.runs.push(Run {
+            first,
+            len: len as u64,
+            parent,
+            is_left,
+            is_adjacent: false,
+            values: Some(all),
+        });
     }
 
     /// Adds a run that comes after all others. Elements that are there already are left out.
@@ -332,7 +351,7 @@ impl<V: Values> Change for SeqChange<V> {
                 is_of_state: run.values.is_none(),
             });
         }
-        for deletion @ Deletion { dot, victims, direction } in &self.deletions {
+        for deletion @ Deletion { dot, victims, direction, .. } in &self.deletions {
             // A run of victims may have four thousand million elements, so it is named by its first
             // one.
             let names: SmallVec<[Dot; 1]> = victims.iter().map(|(first, _)| *first).collect();
@@ -386,7 +405,7 @@ mod wire {
             let elements = |run: &Run<V>| {
                 run.len <= MAX_ELEMENTS
                     // At the top of the tree there is no element to be left of.
-                    && (run.parent.is_some() || !run.is_left)
+                    && (run.parent.is_some() || !run.is_left && !run.is_adjacent)
                     && run.values.as_ref().is_none_or(|values| values.len() == whole(run.len))
             };
             let fits = |first: Dot, len: u64| {
@@ -409,7 +428,8 @@ mod wire {
                     && victims.iter().all(|(first, len)| fits(*first, *len))
                     && victims.windows(2).all(are_apart)
                     && (deletion.direction == Direction::Together
-                        || matches!(victims[..], [(_, len @ 2..)] if fits(deletion.dot, len)))
+                        || matches!(victims[..], [(_, len @ 2..)] if fits(deletion.dot, len))
+                            && deletion.hold.is_none())
             });
             if !is_sound || !has_victims || !is_sorted() {
                 return Err(D::Error::custom("these are not the changes of a sequence"));

@@ -372,6 +372,7 @@ impl<V: Values> Content<V> {
     fn type_run(&mut self, names: &Names, run: &mut Run<V>) -> bool {
         let (Some(typing), Some(first)) = (&self.typing, names.tag(run.first)) else { return false };
         let continues = !run.is_left
+            && !run.is_adjacent
             && run.parent == Some(Dot::trusted(run.first.replica(), typing.last.counter()))
             && self.takes(typing, (first, run.first), whole(run.len));
         let Some(values) = run.values.take_if(|_| continues) else { return false };
@@ -438,10 +439,13 @@ impl<V: Values> Content<V> {
     fn position(&mut self, names: &Names, run: &Run<V>, parent: Option<Spot>) -> (Position, Span) {
         let first = names.tag(run.first).expect("the replicas of all events have names");
         let above = parent.map(|parent| self.tag(parent));
-        let (position, rights, lefts) = self.open(names, first, parent, run.is_left);
+        let (position, rights, lefts) = self.open(names, (run.is_adjacent, first), parent, run.is_left);
         let len = u32::try_from(run.len).expect("a sequence has at most 2³² elements");
-        let (is_left, is_deleted) = (run.is_left, run.values.is_none());
-        (position, Span { first, stride: 1, parent: above, len, rights, lefts, is_left, is_deleted })
+        let (is_left, is_adjacent, is_deleted) = (run.is_left, run.is_adjacent, run.values.is_none());
+        (
+            position,
+            Span { first, stride: 1, parent: above, len, rights, lefts, is_left, is_adjacent, is_deleted },
+        )
     }
 
     fn put_one(&mut self, names: &Names, run: Run<V>, parent: Option<Spot>) {
@@ -640,6 +644,7 @@ impl<V: Values> Content<V> {
                             Some(Dot::trusted(first.replica(), from - 1))
                         },
                         is_left: is_first && span.is_left,
+                        is_adjacent: is_first && span.is_adjacent,
                         values: (!span.is_deleted)
                             .then(|| leaf.values.copy(position(from)..position(to) + 1)),
                     });

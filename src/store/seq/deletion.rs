@@ -25,6 +25,19 @@ pub struct Deletion {
     /// Unless this is `Together`, the victims are one run of at least two elements.
     #[cfg_attr(feature = "serde", serde(default))]
     pub(crate) direction: Direction,
+    /// Only a single event has one.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub(crate) hold: Option<Hold>,
+}
+
+/// The effect of a deletion on the [holds](super::holds) of its sequence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(deny_unknown_fields))]
+pub(crate) enum Hold {
+    /// Settling keeps this deletion and the later ones of its writer. Days count from the Unix epoch.
+    Begin { day: u32 },
+    /// Ends the holds that the writer of each victim has begun up to that victim.
+    End,
 }
 
 /// The order in which the events of a [`Deletion`] delete its victims.
@@ -40,7 +53,7 @@ pub(crate) enum Direction {
 impl Deletion {
     /// Creates the deletion by one event.
     pub(crate) fn new(dot: Dot, victims: Victims) -> Self {
-        Deletion { dot, victims, direction: Direction::Together }
+        Deletion { dot, victims, direction: Direction::Together, hold: None }
     }
 
     /// Returns the number of events.
@@ -61,6 +74,7 @@ impl Deletion {
             dot: self.dot.plus(at),
             victims: SmallVec::from_buf([(first.plus(skipped), len)]),
             direction: if len == 1 { Direction::Together } else { self.direction },
+            hold: None,
         }
     }
 
@@ -81,7 +95,7 @@ impl Deletion {
     pub(crate) fn ends(&self) -> Option<[Dot; 2]> {
         let [(first, len)] = self.victims[..] else { return None };
         match self.direction {
-            Direction::Together => (len == 1).then_some([first, first]),
+            Direction::Together => (len == 1 && self.hold.is_none()).then_some([first, first]),
             Direction::Forwards => Some([first, first.plus(len - 1)]),
             Direction::Backwards => Some([first.plus(len - 1), first]),
         }

@@ -24,6 +24,7 @@ const SPANS: usize = MAX_SPANS * 3 / 4;
 struct Child {
     parent: Option<Tag>,
     is_right: bool,
+    is_adjacent: bool,
     run: u32,
 }
 
@@ -37,12 +38,18 @@ struct Visit {
 
 /// Returns the spans of all runs that are connected to the top of the tree, in reading order.
 fn walk(runs: &[Chain]) -> Vec<Span> {
-    let child = |(run, chain): (u32, &Chain)| Child { parent: chain.parent, is_right: !chain.is_left, run };
+    let child = |(run, chain): (u32, &Chain)| Child {
+        parent: chain.parent,
+        is_right: !chain.is_left,
+        is_adjacent: chain.is_adjacent,
+        run,
+    };
     let all = || (0..).zip(runs).map(child);
     let mut children: Vec<Child> = Vec::with_capacity(runs.len());
-    // The sort is stable: left children come before right ones, each in the order of their dots.
-    children.extend(all().filter(|child| !child.is_right));
-    children.extend(all().filter(|child| child.is_right));
+    // The sort is stable: left children come before right ones, each in ascending order.
+    for side in [(false, false), (false, true), (true, false), (true, true)] {
+        children.extend(all().filter(|child| (child.is_right, child.is_adjacent) == side));
+    }
     radix::sort(&mut children, |child| child.parent.map_or(0, Tag::bits));
     let mut next = 0;
     let first_child = |run: &Chain| {
@@ -90,7 +97,8 @@ fn walk(runs: &[Chain]) -> Vec<Span> {
         if *is_right {
             // The rest of the run is one of the siblings.
             // Right siblings are read in descending order, and the last visit is the next one.
-            let (lesser, greater) = siblings.split_at(siblings.partition_point(|child| child.run < run));
+            let (lesser, greater) =
+                siblings.split_at(siblings.partition_point(|child| !child.is_adjacent && child.run < run));
             visits.extend(lesser.iter().map(visit));
             visits.extend(after);
             visits.extend(greater.iter().map(visit));

@@ -5,8 +5,16 @@ use super::span::Span;
 use super::values::Values;
 use crate::causality::{Names, Tag};
 
-fn is_greater(names: &Names, a: Tag, b: Tag) -> bool {
-    if a.slot() == b.slot() { a.counter() > b.counter() } else { names.id(a.slot()) > names.id(b.slot()) }
+/// An element among its siblings: whether it is adjacent, and its event.
+type Sibling = (bool, Tag);
+
+/// Returns true if `a` is closer to the parent than `b`.
+fn is_greater(names: &Names, a: Sibling, b: Sibling) -> bool {
+    match (a, b) {
+        ((a, _), (b, _)) if a != b => a,
+        ((_, a), (_, b)) if a.slot() == b.slot() => a.counter() > b.counter(),
+        ((_, a), (_, b)) => names.id(a.slot()) > names.id(b.slot()),
+    }
 }
 
 /// The number of spans after which a search among siblings skips leaves.
@@ -17,11 +25,11 @@ impl<V: Values> Content<V> {
     pub(super) fn open(
         &mut self,
         names: &Names,
-        tag: Tag,
+        new: Sibling,
         parent: Option<Spot>,
         is_left: bool,
     ) -> (Position, u64, u32) {
-        let Some(spot) = parent else { return (self.at_top(names, tag), 1, 0) };
+        let Some(spot) = parent else { return (self.at_top(names, new), 1, 0) };
         let span = self.span(spot.position);
         let (rights, lefts) = (span.rights + u64::from(spot.offset), span.lefts);
         let parent = span.at(spot.offset);
@@ -29,26 +37,26 @@ impl<V: Values> Content<V> {
             // An element within a run has no left children yet, or the run would end before it.
             let before = self.split(spot);
             let position =
-                if spot.offset > 0 { before } else { self.before_parent(names, tag, parent, before, lefts) };
+                if spot.offset > 0 { before } else { self.before_parent(names, new, parent, before, lefts) };
             return (position, rights, lefts + 1);
         }
         let next = spot.offset + 1;
         let after = Position { at: spot.position.at + 1, ..spot.position };
         let position = if next == span.len {
-            self.after_parent(names, tag, Some(parent), after, rights, false)
-        } else if is_greater(names, tag, span.at(next)) {
+            self.after_parent(names, new, Some(parent), after, rights, false)
+        } else if is_greater(names, new, (false, span.at(next))) {
             self.split(Spot { offset: next, ..spot })
         } else {
             // The run goes on with a greater sibling.
-            self.after_parent(names, tag, Some(parent), after, rights, true)
+            self.after_parent(names, new, Some(parent), after, rights, true)
         };
         (position, rights + 1, lefts)
     }
 
     /// Returns the position of a new element without a parent.
-    pub(super) fn at_top(&self, names: &Names, tag: Tag) -> Position {
+    pub(super) fn at_top(&self, names: &Names, new: Sibling) -> Position {
         let first = Position { leaf: self.order.leaves().next().unwrap_or_default(), at: 0 };
-        self.after_parent(names, tag, None, first, 0, false)
+        self.after_parent(names, new, None, first, 0, false)
     }
 
     /// Returns the position of a new right child, given the one after its parent: after the
@@ -57,7 +65,7 @@ impl<V: Values> Content<V> {
     fn after_parent(
         &self,
         names: &Names,
-        tag: Tag,
+        new: Sibling,
         parent: Option<Tag>,
         from: Position,
         rights: u64,
@@ -68,7 +76,7 @@ impl<V: Values> Content<V> {
         while let Some(position) = self.next(at) {
             steps += 1;
             if steps % MANY == 0
-                && let Some(greater) = self.greater_sibling(names, tag, parent, position.leaf, false)
+                && let Some(greater) = self.greater_sibling(names, new, parent, position.leaf, false)
             {
                 (at, is_inside) = (Position { at: greater.at + 1, ..greater }, true);
                 continue;
@@ -84,7 +92,7 @@ impl<V: Values> Content<V> {
                     end = at;
                 }
                 if !span.is_left {
-                    if is_greater(names, tag, span.first) {
+                    if is_greater(names, new, (span.is_adjacent, span.first)) {
                         return end;
                     }
                     is_inside = true;
@@ -97,12 +105,19 @@ impl<V: Values> Content<V> {
 
     /// Returns the position of a new left child, given the one before its parent: before the
     /// subtrees of greater siblings.
-    fn before_parent(&self, names: &Names, tag: Tag, parent: Tag, from: Position, lefts: u32) -> Position {
+    fn before_parent(
+        &self,
+        names: &Names,
+        new: Sibling,
+        parent: Tag,
+        from: Position,
+        lefts: u32,
+    ) -> Position {
         let (mut begin, mut at, mut is_inside, mut steps) = (from, from, false, 0);
         while let Some(position) = self.previous(at) {
             steps += 1;
             if steps % MANY == 0
-                && let Some(greater) = self.greater_sibling(names, tag, Some(parent), position.leaf, true)
+                && let Some(greater) = self.greater_sibling(names, new, Some(parent), position.leaf, true)
             {
                 (at, is_inside) = (greater, true);
                 continue;
@@ -116,7 +131,7 @@ impl<V: Values> Content<V> {
                     begin = at;
                 }
                 if span.is_left {
-                    if is_greater(names, tag, span.first) {
+                    if is_greater(names, new, (span.is_adjacent, span.first)) {
                         return begin;
                     }
                     is_inside = true;
@@ -132,7 +147,7 @@ impl<V: Values> Content<V> {
     fn greater_sibling(
         &self,
         names: &Names,
-        tag: Tag,
+        new: Sibling,
         parent: Option<Tag>,
         mut leaf: u32,
         is_left: bool,
@@ -143,7 +158,8 @@ impl<V: Values> Content<V> {
         while step > 0 {
             let next = if is_left { self.order.back(leaf, step) } else { self.order.ahead(leaf, step) };
             let is_greater = |span: &Span| {
-                (span.parent, span.is_left) == (parent, is_left) && is_greater(names, span.first, tag)
+                (span.parent, span.is_left) == (parent, is_left)
+                    && is_greater(names, (span.is_adjacent, span.first), new)
             };
             let position = next.and_then(|leaf| {
                 let mut spans = self.leaves[leaf as usize].spans.iter();

@@ -2,16 +2,20 @@
 //!
 //! ```text
 //! deletion     kind and length, event, victim     then kind, length and victim for each further run
+//! hold         kind and day                       before its deletion
 //! tombstone    kind and length, first element, parent
 //! ```
 //!
 //! Dots are differences to the ones before, so a backspace takes three bytes. Entries are only
 //! appended, and are never searched: exporting, merging and settling read all of them.
 
+use alloc::boxed::Box;
+
 use smallvec::SmallVec;
 
 use super::change::Run;
-use super::deletion::{Deletion, Direction, Victims};
+use super::deletion::{Deletion, Direction, Hold, Victims};
+use super::holds::Holds;
 use super::span::Span;
 use crate::causality::{Names, Tag};
 use crate::{Dot, ReplicaId};
@@ -23,6 +27,7 @@ pub(super) struct Removed {
     bytes: Bytes,
     last: Last,
     pub(super) has_tombstones: bool,
+    pub(super) holds: Option<Box<Holds>>,
 }
 
 /// A removed note fits without an allocation.
@@ -45,16 +50,26 @@ const TOGETHER: u64 = 0;
 const MORE: u64 = 1;
 const FORWARDS: u64 = 2;
 const BACKWARDS: u64 = 3;
-const TOP: u64 = 4;
-const LEFT: u64 = 5;
-const RIGHT: u64 = 6;
 /// Marks a victim whose replica has no name, because none of its events has arrived. The dot follows
 /// in full.
-const UNNAMED: u64 = 8;
+const UNNAMED: u64 = 4;
+/// Tombstones with a parent. The two lowest bits are `LEFT` and `ADJACENT`.
+const CHILD: u64 = 8;
+const LEFT: u64 = 1;
+const ADJACENT: u64 = 2;
+const TOP: u64 = 12;
+const BEGIN: u64 = 13;
+const END: u64 = 14;
 const KINDS: u64 = 16;
 
 impl Removed {
     pub(super) fn push_deletion(&mut self, names: &Names, deletion: &Deletion) {
+        let event = names.tag(deletion.dot).expect("the replicas of all events have names");
+        if let Some(hold) = deletion.hold {
+            self.holds.get_or_insert_default().add(event, hold, &deletion.victims);
+            let head = if let Hold::Begin { day } = hold { u64::from(day) * KINDS + BEGIN } else { END };
+            put(&mut self.bytes, head);
+        }
         for (at, (first, len)) in deletion.victims.iter().enumerate() {
             let kind = match deletion.direction {
                 Direction::Together if at + 1 < deletion.victims.len() => MORE,
@@ -65,7 +80,6 @@ impl Removed {
             let tag = names.tag(*first);
             put(&mut self.bytes, len * KINDS + kind + tag.map_or(UNNAMED, |_| 0));
             if at == 0 {
-                let event = names.tag(deletion.dot).expect("the replicas of all events have names");
                 put(&mut self.bytes, step(&mut self.last.event, event));
             }
             if let Some(tag) = tag {
@@ -78,7 +92,8 @@ impl Removed {
     }
 
     pub(super) fn push_tombstones(&mut self, span: &Span) {
-        let kind = span.parent.map_or(TOP, |_| if span.is_left { LEFT } else { RIGHT });
+        let side = u64::from(span.is_left) * LEFT + u64::from(span.is_adjacent) * ADJACENT;
+        let kind = span.parent.map_or(TOP, |_| CHILD + side);
         put(&mut self.bytes, u64::from(span.len) * KINDS + kind);
         for element in [span.first].into_iter().chain(span.parent) {
             put(&mut self.bytes, step(&mut self.last.element, element));
@@ -123,10 +138,26 @@ struct Reader<'a> {
 impl Reader<'_> {
     fn entry<V>(&mut self) -> Option<Entry<V>> {
         let (mut kind, mut len) = self.head()?;
-        if matches!(kind, TOP | LEFT | RIGHT) {
-            let first = self.element(kind)?;
-            let parent = if kind == TOP { None } else { Some(self.element(kind)?) };
-            return Some(Entry::Tombstones(Run { first, len, parent, is_left: kind == LEFT, values: None }));
+        let hold = match kind {
+            CHILD..=TOP => {
+                let first = self.element(CHILD)?;
+                let parent = if kind == TOP { None } else { Some(self.element(CHILD)?) };
+                let (is_left, is_adjacent) = (kind & LEFT > 0, kind & ADJACENT > 0);
+                return Some(Entry::Tombstones(Run {
+                    first,
+                    len,
+                    parent,
+                    is_left,
+                    is_adjacent,
+                    values: None,
+                }));
+            }
+            BEGIN => Some(Hold::Begin { day: len.try_into().ok()? }),
+            END => Some(Hold::End),
+            _ => None,
+        };
+        if hold.is_some() {
+            (kind, len) = self.head()?;
         }
         let step = self.number()?;
         let (dot, mut victims) = (self.names.dot(follow(&mut self.last.event, step)?), Victims::new());
@@ -140,7 +171,7 @@ impl Reader<'_> {
             BACKWARDS => Direction::Backwards,
             _ => Direction::Together,
         };
-        Some(Entry::Deletion(Deletion { dot, victims, direction }))
+        Some(Entry::Deletion(Deletion { dot, victims, direction, hold }))
     }
 
     fn head(&mut self) -> Option<(u64, u64)> {

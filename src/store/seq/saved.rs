@@ -29,6 +29,7 @@ pub(crate) struct Chain {
     pub(crate) len: u32,
     pub(crate) stride: u8,
     pub(crate) is_left: bool,
+    pub(crate) is_adjacent: bool,
     pub(crate) is_deleted: bool,
     /// True if the elements are known to wait for their parents.
     pub(crate) is_waiting: bool,
@@ -36,8 +37,8 @@ pub(crate) struct Chain {
 
 impl Chain {
     pub(super) fn span(self, rights: u64, lefts: u32) -> Span {
-        let Chain { first, parent, len, stride, is_left, is_deleted, .. } = self;
-        Span { first, stride, parent, len, rights, lefts, is_left, is_deleted }
+        let Chain { first, parent, len, stride, is_left, is_adjacent, is_deleted, .. } = self;
+        Span { first, stride, parent, len, rights, lefts, is_left, is_adjacent, is_deleted }
     }
 
     pub(crate) fn last(self) -> Tag {
@@ -63,7 +64,14 @@ impl Chain {
         let (span, len) = (self.span(0, 0), offsets.end - offsets.start);
         (len > 0).then(|| match offsets.start {
             0 => Chain { len, ..self },
-            at => Chain { first: span.at(at), parent: Some(span.at(at - 1)), len, is_left: false, ..self },
+            at => Chain {
+                first: span.at(at),
+                parent: Some(span.at(at - 1)),
+                len,
+                is_left: false,
+                is_adjacent: false,
+                ..self
+            },
         })
     }
 }
@@ -129,6 +137,7 @@ impl<V: Values> Seq<V> {
                 len: small(run.len),
                 stride: 1,
                 is_left: run.is_left,
+                is_adjacent: run.is_adjacent,
                 is_deleted: run.values.is_none(),
                 is_waiting,
             });
@@ -136,27 +145,9 @@ impl<V: Values> Seq<V> {
         if let Some(content) = &self.content {
             let spans = content.spans().flat_map(|span| span.pieces());
             spans.for_each(|span| add(span.run(names, (!span.is_deleted).then_some(())), false));
-            for Run { first, len, parent, is_left, values } in content.waiting.iter() {
-                add(
-                    Run {
-                        first: *first,
-                        len: *len,
-                        parent: *parent,
-                        is_left: *is_left,
-                        values: values.as_ref().map(|_| ()),
-                    },
-                    true,
-                );
-            }
+            content.waiting.iter().for_each(|run| add(run.place(), true));
         }
-        let deletions = self.removed_events(
-            names,
-            Version::EMPTY,
-            false,
-            |Run { first, len, parent, is_left, .. }| {
-                add(Run { first, len, parent, is_left, values: None }, false);
-            },
-        );
+        let deletions = self.removed_events(names, Version::EMPTY, false, |run| add(run.place(), false));
         radix::sort(&mut chains, |chain| chain.first.bits());
         Saved { chains, unnamed, deletions }
     }

@@ -21,6 +21,7 @@ pub(super) struct Span {
     pub(super) rights: u64,
     pub(super) lefts: u32,
     pub(super) is_left: bool,
+    pub(super) is_adjacent: bool,
     pub(super) is_deleted: bool,
 }
 
@@ -62,6 +63,7 @@ impl Span {
             len: self.len - at,
             rights: self.rights + u64::from(at),
             is_left: false,
+            is_adjacent: false,
             ..*self
         }
     }
@@ -70,6 +72,7 @@ impl Span {
     pub(super) fn continues(&self, next: &Span) -> bool {
         next.parent == Some(self.last())
             && !next.is_left
+            && !next.is_adjacent
             && self.is_deleted == next.is_deleted
             && (self.stride, next.stride) == (1, 1)
             && is_next(self.last(), next.first)
@@ -89,6 +92,7 @@ impl Span {
             len: self.len.into(),
             parent: self.parent.map(|tag| names.dot(tag)),
             is_left: self.is_left,
+            is_adjacent: self.is_adjacent,
             values,
         }
     }

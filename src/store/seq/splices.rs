@@ -282,7 +282,10 @@ impl<V: Values> Seq<V> {
         let mut runs = Vec::new();
         let mut add = |spot, len, values| {
             let first = names.dot(content.tag(spot));
-            runs.push((content.rank(spot), Run { first, len, parent: None, is_left: false, values }));
+            runs.push((
+                content.rank(spot),
+                Run { first, len, parent: None, is_left: false, is_adjacent: false, values },
+            ));
         };
         if earlier.is_past() {
             // The transaction is done, but its change still has the values that it has deleted.

@@ -19,8 +19,8 @@ type Event = Delta<Text>;
 /// The order by its definition: a tree, and a walk through it.
 #[derive(Default)]
 struct Oracle {
-    /// Each element with its parent, its side, and its value.
-    elements: BTreeMap<Dot, (Option<Dot>, bool, char)>,
+    /// Each element with its parent, its side, whether it is adjacent, and its value.
+    elements: BTreeMap<Dot, (Option<Dot>, (bool, bool), char)>,
     deleted: BTreeSet<Dot>,
 }
 
@@ -28,7 +28,11 @@ impl Oracle {
     fn add(&mut self, event: &Event) {
         for run in &event.change().runs {
             for (at, char) in (0..).zip(run.values.as_ref().unwrap().as_str().chars()) {
-                let place = if at == 0 { (run.parent, run.is_left) } else { (Some(run.dot(at - 1)), false) };
+                let place = if at == 0 {
+                    (run.parent, (run.is_left, run.is_adjacent))
+                } else {
+                    (Some(run.dot(at - 1)), (false, false))
+                };
                 self.elements.insert(run.dot(at), (place.0, place.1, char));
             }
         }
@@ -45,11 +49,12 @@ impl Oracle {
 
     fn walk(&self, node: Option<Dot>, text: &mut String) {
         let children = |side: bool| {
-            let of_node = self
-                .elements
-                .iter()
-                .filter(move |(_, (parent, is_left, _))| (*parent, *is_left) == (node, side));
-            of_node.map(|(dot, _)| *dot)
+            [false, true].into_iter().flat_map(move |is_adjacent| {
+                let all = self.elements.iter();
+                let of_node = all
+                    .filter(move |(_, (parent, place, _))| (*parent, *place) == (node, (side, is_adjacent)));
+                of_node.map(|(dot, _)| *dot)
+            })
         };
         children(true).for_each(|child| self.walk(Some(child), text));
         if let Some(dot) = node.filter(|dot| !self.deleted.contains(dot)) {
@@ -226,7 +231,14 @@ fn strange(dot: Dot, len: u64, place: Option<(Dot, bool)>, victims: &[(Dot, u64)
     if victims.is_empty() {
         let values = Some(Chars::new("xyz"[..len as usize].into()));
         let (parent, is_left) = place.map_or((None, false), |(parent, is_left)| (Some(parent), is_left));
-        change.runs.push(Run { first: dot, len, parent, is_left, values });
+        change.runs.push(Run {
+            first: dot,
+            len,
+            parent,
+            is_left,
+            is_adjacent: dot.counter() % 3 == 0 && parent.is_some(),
+            values,
+        });
     } else {
         let victims = Version::from_runs(victims.iter().copied());
         let victims = victims

@@ -6,8 +6,9 @@
 //! settled   a - (b) - c                   b stays, because c hangs on it
 //! ```
 //!
-//! A writer names only elements that it sees, and tombstones that it sees pinned. Every event that
-//! has not arrived was written after the stable deletions, so none needs a dropped tombstone.
+//! A writer names only elements that it sees, and tombstones that it sees pinned or
+//! [held](super::holds). Every event that has not arrived was written after the stable deletions, so
+//! none needs a dropped tombstone.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -82,10 +83,12 @@ impl<V: Values> Seq<V> {
     /// element stays until that transaction is settled.
     pub(crate) fn settle_except(&mut self, settling: &Settling, pins: impl IntoIterator<Item = Dot>) {
         let (names, horizon) = (&settling.names, &*settling.horizon);
-        if !self.may_drop(settling) {
+        let unheld = self.holds().map(|_| self.unheld(names, horizon));
+        let unheld = unheld.as_ref().unwrap_or(horizon);
+        if !self.may_drop(settling, unheld) {
             return;
         }
-        self.unpack_without(names, horizon);
+        self.unpack_without(names, unheld);
         let victims = self.deletions(names).flat_map(|deletion| deletion.victims);
         let referred = Version::from_runs(victims.chain(pins.into_iter().map(|pin| (pin, 1))));
         if let Some(content) = &mut self.content {
@@ -107,9 +110,14 @@ impl<V: Values> Seq<V> {
     }
 
     /// Returns false if settling certainly changes nothing here, as in most texts most of the time.
-    fn may_drop(&self, settling: &Settling) -> bool {
-        let is_due = |span: &Span| span.is_deleted && (settling.is_join || settling.is_news(span.last()));
-        self.removed.is_some() || self.content.iter().flat_map(|content| content.spans()).any(is_due)
+    fn may_drop(&self, settling: &Settling, unheld: &Version) -> bool {
+        let is_news = |last: Tag| settling.is_join || settling.is_news(last);
+        let is_due = |entry: Entry<V>| match entry {
+            Entry::Deletion(deletion) => unheld.contains(deletion.dot),
+            Entry::Tombstones(run) => settling.names.tag(run.last()).is_some_and(is_news),
+        };
+        let mut spans = self.content.iter().flat_map(|content| content.spans());
+        self.entries(&settling.names).any(is_due) || spans.any(|span| span.is_deleted && is_news(span.last()))
     }
 }
 

@@ -98,15 +98,12 @@ pub(super) fn revert<K: Key, V: Value>(
     let mut parts = edit.inner();
     let (pen, names, before) = (parts.marks.pen, parts.marks.pen.names(), reverting.put_back.len());
     let (mut pinned, mut released) = (Pins::default(), BTreeMap::new());
-    for (dot, mark @ (_, (from, to, _))) in parts.marks.iter().flat_map(|(_, marks)| marks.with_dots(names)) {
+    for (dot, mark @ (_, (from, ..))) in parts.marks.iter().flat_map(|(_, marks)| marks.with_dots(names)) {
         released.insert(dot, pins(mark));
         pinned.elements.extend(pins(mark));
         // Marks of others cannot be moved, so characters return on the right side of their ends.
-        if let Some((_, start, end)) = former.get(&dot).filter(|_| !reverting.is_of_user(dot, pen)) {
+        if former.contains_key(&dot) && !reverting.is_of_user(dot, pen) {
             pinned.before_marks.extend(from.element().filter(|_| matches!(from, Anchor::After(_))));
-            pinned
-                .former
-                .extend(from.element().zip(Some(*start)).into_iter().chain(to.element().zip(Some(*end))));
         }
     }
     parts.text.inner().revert_elements(inverse.text, &pinned, reverting);
