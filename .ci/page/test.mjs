@@ -1,4 +1,4 @@
-// The page of `rejoin demo` in headless Chromium. A line is cut, both sides write, and the nodes become equal
+// The page of `rejoin demo` in headless Chromium. A connection is cut, both sides write, and the nodes become equal
 // again.
 //
 // The first argument is the program, and the second one a directory for pictures.
@@ -109,9 +109,9 @@ test("three nodes drift apart and agree, on one page", { timeout: 120_000 }, asy
   await page.write("city", "Oslo", 0);
   await page.reads("city", "Oslo", "Oslo", "Oslo");
 
-  await page.click(`Cut the line between ${one} and ${three}`);
-  await page.says("A line is cut. All nodes are still equal.");
-  await page.click(`Cut the line between ${two} and ${three}`);
+  await page.click(`Cut the connection between ${one} and ${three}`);
+  await page.says("A connection is cut. All nodes are still equal.");
+  await page.click(`Cut the connection between ${two} and ${three}`);
   await page.write("city", "Lima", 1);
   await page.reads("city", "Lima", "Lima", "Oslo*");
   await page.says(`${three} is cut off. Both sides go on.`);
@@ -133,14 +133,14 @@ test("three nodes drift apart and agree, on one page", { timeout: 120_000 }, asy
   await page.picture("apart-small");
 
   await page.resize(1120, 800);
-  await page.click("Mend everything");
+  await page.click("Heal all partitions");
   await page.says("All nodes are equal.");
   await page.reads("city", "Rome", "Rome", "Rome");
   await page.reads("greeting", "Hei", "Hei", "Hei");
   await page.reads("visits", "17", "17", "17");
   await until("a tick in each circle", () => page.run(() => document.querySelectorAll(".circle svg").length === 3));
   await page.run(() => document.querySelector(".open").click());
-  await page.picture("mended");
+  await page.picture("healed");
 
   await page.click(`Stop node ${one}`); // this node serves the page
   await page.says(`${one} is down. The others go on.`);

@@ -1,6 +1,77 @@
 //! The command line: its parser, and the commands other than `rejoin serve`.
 
-pub(crate) mod admin;
-pub(crate) mod args;
-pub(crate) mod demo;
-pub(crate) mod sim;
+mod admin;
+mod args;
+#[cfg(feature = "demo")]
+mod demo;
+mod output;
+#[cfg(feature = "demo")]
+mod sim;
+
+use std::io::{self, Write};
+use std::process::ExitCode;
+
+use clap::CommandFactory;
+use clap::error::ErrorKind;
+
+use self::args::Command;
+use self::output::line;
+
+/// The exit status for a command that was not understood or executed. It is 1 for a bad result,
+/// such as nodes that differ.
+const FAILED: u8 = 2;
+
+/// Runs the command that the arguments of the process name.
+pub(crate) fn run() -> ExitCode {
+    let outcome = match args::parse(std::env::args_os()) {
+        Ok(command) => execute(command),
+        Err(help)
+            if !help.use_stderr() || help.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand =>
+        {
+            line(help.to_string().trim_end());
+            Ok(ExitCode::SUCCESS)
+        }
+        Err(error) => Err(without_passwords(error.to_string().trim_start_matches("error: ").trim_end())),
+    };
+    outcome.unwrap_or_else(|message| {
+        eprintln!("rejoin: {message}");
+        ExitCode::from(FAILED)
+    })
+}
+
+/// Returns the exit status, or the reason why the command has failed.
+fn execute(command: Command) -> Result<ExitCode, String> {
+    match command {
+        #[cfg(feature = "demo")]
+        Command::Demo(options) => return demo::run(&options),
+        #[cfg(feature = "demo")]
+        Command::Sim(options) => return options.run(),
+        #[cfg(feature = "demo")]
+        Command::Plots(options) => return options.run(),
+        Command::Admin(operation) => return operation.run(),
+        Command::Serve(options) => {
+            if let Err(error) = crate::server::serve(*options) {
+                // The log may be JSON.
+                tracing::error!("{error}");
+                return Ok(ExitCode::from(FAILED));
+            }
+        }
+        Command::Completions { shell } => {
+            // The generator would panic on a closed pipe.
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut Command::command(), "rejoin", &mut script);
+            _ = io::stdout().write_all(&script);
+        }
+        Command::Man { dir: None } => _ = clap_mangen::Man::new(Command::command()).render(&mut io::stdout()),
+        Command::Man { dir: Some(dir) } => std::fs::create_dir_all(&dir)
+            .and_then(|()| clap_mangen::generate_to(Command::command(), &dir))
+            .map_err(|error| output::unwritable(&dir, &error))?,
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Removes users and passwords from the addresses that a message repeats. It may end up in a log.
+fn without_passwords(message: &str) -> String {
+    let words = message.split(' ').map(|word| word.rsplit_once('@').map_or(word, |(_, host)| host));
+    words.collect::<Vec<_>>().join(" ")
+}

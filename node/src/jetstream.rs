@@ -30,6 +30,7 @@ mod nats;
 mod opening;
 mod shard_cache;
 mod shard_sync;
+#[cfg(any(test, feature = "demo"))]
 pub(crate) mod simulated;
 mod stream;
 mod tasks;

@@ -144,7 +144,9 @@ impl Peers {
 
     /// Connects to a node, and tells its breaker when that has failed or ended.
     async fn attempt(self, address: String) {
-        let result = async { self.connect(&address.parse()?).await }.await;
+        let result =
+            async { self.connect(&address.parse::<Address>().map_err(|error| error.to_string())?).await }
+                .await;
         let end = move |db: &mut Db| {
             db.breakers.get_mut(&address)?.handle_end();
             // An engine also brings the members of other regions, which may be out of reach forever.

@@ -6,7 +6,7 @@
 pub(crate) mod event_loop;
 pub(crate) mod log;
 
-use std::io;
+use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,16 +18,15 @@ use tracing::info;
 
 use self::event_loop::Stopped;
 use crate::api::http;
-use crate::cli::sim::stage::line;
 use crate::cluster::expiry::rounds::Periods;
-use crate::config::{Address, Serve};
+use crate::config::{Address, Durability, Serve};
 use crate::db::Node;
 use crate::db::handle::{Class, Handle};
 use crate::jetstream::ShardCache;
 use crate::keyspace::entry;
 use crate::keyspace::sharding::Sharding;
 use crate::peers::Peers;
-use crate::storage::disk::{Disk, Durability};
+use crate::storage::disk::Disk;
 use crate::storage::identity::Identity;
 use crate::storage::private;
 use crate::tls::Tls;
@@ -46,7 +45,8 @@ pub(crate) fn serve(options: Serve) -> Result<(), String> {
 async fn run(options: Serve) -> Result<(), String> {
     info!(version = %env!("CARGO_PKG_VERSION"), pid = std::process::id(), "starting");
     let node = Running::start(&options).await?;
-    line(&format!("rejoin: {}, data in {}", node.name, node.data.display()));
+    // A closed stdout must not stop the node.
+    _ = writeln!(io::stdout(), "rejoin: {}, data in {}", node.name, node.data.display());
     node.run_until(stop()).await.inspect(|()| info!("stopped"))
 }
 
@@ -113,7 +113,7 @@ pub(crate) struct Opened {
 
 pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Result<Opened, String> {
     let Serve { bind, durability, redis, memory, .. } = *options;
-    let tls = Arc::new(Tls::new(options)?);
+    let tls = Arc::new(Tls::new(options).map_err(|error| error.to_string())?);
     let local = Address { is_https: tls.is_on(), ..Address::local(port) };
     let name = options.advertise.clone().unwrap_or(local);
     let secret = options.secret.as_deref().map(peers::read_secret).transpose()?;

@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use tokio_rustls::rustls::server::WebPkiClientVerifier;
+use tokio_rustls::rustls::server::{VerifierBuilderError, WebPkiClientVerifier};
 use tokio_rustls::rustls::{
     CertificateError, ClientConfig, ClientConnection, ConfigBuilder, Error, InvalidMessage, RootCertStore,
     ServerConfig, StreamOwned, WantsVerifier,
@@ -35,6 +35,23 @@ const SYSTEM: [&str; 4] = [
     "/etc/ssl/ca-bundle.pem",
     "/etc/ssl/cert.pem",
 ];
+
+/// The reason why the files that the options name cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TlsError {
+    #[error("{0} {1}: {2}")]
+    Unreadable(&'static str, PathBuf, io::Error),
+    #[error("{0} {1}: there is no certificate in PEM format")]
+    NoCertificate(&'static str, PathBuf),
+    #[error("{0} {1}: {2}")]
+    Unusable(&'static str, PathBuf, Error),
+    #[error("--tls-key {0}: there is no private key in PEM format")]
+    NoKey(PathBuf),
+    #[error("--tls-key {key}: it does not belong to {cert}")]
+    WrongKey { key: PathBuf, cert: PathBuf },
+    #[error("--tls-ca: {0}")]
+    Verifier(#[from] VerifierBuilderError),
+}
 
 /// The certificates of a node. Without a certificate of its own, the ports of the node do not speak
 /// TLS.
@@ -78,7 +95,7 @@ impl<S: Read + Write> BlockingStream for S {}
 
 impl Tls {
     /// Reads the files that the options name.
-    pub(crate) fn new(options: &Serve) -> Result<Self, String> {
+    pub(crate) fn new(options: &Serve) -> Result<Self, TlsError> {
         let own = options.tls_cert.clone().zip(options.tls_key.clone()).map(|(cert, key)| [cert, key]);
         let files = Files { own, authority: options.tls_ca.clone() };
         let current = RwLock::new(Arc::new(files.settings(files.read()?)?));
@@ -106,9 +123,9 @@ impl Tls {
                 }
                 // While the files are being replaced, the certificate and the key do not match. The
                 // next attempt finds both. Each error is printed once.
-                Err(error) if error != complaint => {
+                Err(error) if error.to_string() != complaint => {
                     tracing::warn!("the previous certificates stay in use: {error}");
-                    complaint = error;
+                    complaint = error.to_string();
                 }
                 Err(_) => {}
             }
@@ -151,7 +168,7 @@ impl Tls {
 }
 
 impl Files {
-    fn read(&self) -> Result<Content, String> {
+    fn read(&self) -> Result<Content, TlsError> {
         let own = match &self.own {
             Some([cert, key]) => Some([read("--tls-cert", cert)?, read("--tls-key", key)?]),
             None => None,
@@ -160,7 +177,7 @@ impl Files {
         Ok(Content { own, authority })
     }
 
-    fn settings(&self, content: Content) -> Result<Current, String> {
+    fn settings(&self, content: Content) -> Result<Current, TlsError> {
         let authority = match (&self.authority, &content.authority) {
             (Some(file), Some(pem)) => Some(Arc::new(authorities(file, pem)?)),
             _ => None,
@@ -170,14 +187,12 @@ impl Files {
             return Ok(Current { content, http: None, redis: None, client });
         };
         let chain = certificates("--tls-cert", cert_file, cert)?;
-        let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| {
-            format!("--tls-key {}: there is no private key in PEM format", key_file.display())
-        })?;
+        let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| TlsError::NoKey(key_file.clone()))?;
         let unusable = |error: Error| match error {
             Error::InconsistentKeys(_) => {
-                format!("--tls-key {}: it does not belong to {}", key_file.display(), cert_file.display())
+                TlsError::WrongKey { key: key_file.clone(), cert: cert_file.clone() }
             }
-            _ => format!("--tls-cert {}: {error}", cert_file.display()),
+            _ => TlsError::Unusable("--tls-cert", cert_file.clone(), error),
         };
         // Browsers and `curl` usually have no certificate. The password protects the port.
         let http = server().with_no_client_auth();
@@ -187,8 +202,7 @@ impl Files {
             None => http.clone(),
             Some(authority) => {
                 let verifier =
-                    WebPkiClientVerifier::builder_with_provider(authority, PROVIDER.clone()).build();
-                let verifier = verifier.map_err(|error| format!("--tls-ca: {error}"))?;
+                    WebPkiClientVerifier::builder_with_provider(authority, PROVIDER.clone()).build()?;
                 let redis = server().with_client_cert_verifier(verifier);
                 Arc::new(redis.with_single_cert(chain, key).map_err(unusable)?)
             }
@@ -227,7 +241,7 @@ fn trusting(authorities: Arc<RootCertStore>) -> Arc<ClientConfig> {
 }
 
 /// Returns the settings for connections to nodes whose certificate is from the given authority.
-pub(crate) fn client(authority: &Path) -> Result<Arc<ClientConfig>, String> {
+pub(crate) fn client(authority: &Path) -> Result<Arc<ClientConfig>, TlsError> {
     Ok(trusting(Arc::new(authorities(authority, &read("--tls-ca", authority)?)?)))
 }
 
@@ -253,24 +267,28 @@ fn name(address: &Address) -> io::Result<ServerName<'static>> {
     ServerName::try_from(address.bare_host().to_owned()).map_err(io::Error::other)
 }
 
-fn read(option: &str, file: &Path) -> Result<Vec<u8>, String> {
-    fs::read(file).map_err(|error| format!("{option} {}: {error}", file.display()))
+fn read(option: &'static str, file: &Path) -> Result<Vec<u8>, TlsError> {
+    fs::read(file).map_err(|error| TlsError::Unreadable(option, file.into(), error))
 }
 
-fn authorities(file: &Path, pem: &[u8]) -> Result<RootCertStore, String> {
+fn authorities(file: &Path, pem: &[u8]) -> Result<RootCertStore, TlsError> {
     let mut authorities = RootCertStore::empty();
     for certificate in certificates("--tls-ca", file, pem)? {
         // The user has named this file, so an unusable certificate in it is an error. Those of the
         // system are left out instead.
-        authorities.add(certificate).map_err(|error| format!("--tls-ca {}: {error}", file.display()))?;
+        authorities.add(certificate).map_err(|error| TlsError::Unusable("--tls-ca", file.into(), error))?;
     }
     Ok(authorities)
 }
 
-fn certificates(option: &str, file: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
+fn certificates(
+    option: &'static str,
+    file: &Path,
+    pem: &[u8],
+) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     let all = all.ok().filter(|all| !all.is_empty());
-    all.ok_or_else(|| format!("{option} {}: there is no certificate in PEM format", file.display()))
+    all.ok_or_else(|| TlsError::NoCertificate(option, file.into()))
 }
 
 /// Adds advice to an error with a usual cause.

@@ -21,7 +21,7 @@ fn the_demo_ends_with_equal_nodes() {
             let row = text.lines().find(|line| line.starts_with(begin)).unwrap();
             row[44..].split_whitespace().collect()
         };
-        assert_eq!(row("the lines are mended"), ["Rome", "22", "Rome", "22", "Rome", "22"], "{text}");
+        assert_eq!(row("the partition is healed"), ["Rome", "22", "Rome", "22", "Rome", "22"], "{text}");
         assert!(text.contains(": Rome, and 7 visits") && text.contains("Rome *"), "{text}");
     }
 }

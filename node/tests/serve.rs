@@ -150,6 +150,29 @@ fn options_come_from_a_file_and_those_of_the_command_line_replace_them() {
 }
 
 #[test]
+fn the_command_line_describes_itself() {
+    let run = |args: &[&str]| Command::new(env!("CARGO_BIN_EXE_rejoin")).args(args).output().unwrap();
+    for (args, says) in [
+        (&[][..], "Usage: rejoin"),
+        (&["completions", "bash"], "--keep-history"),
+        (&["completions", "fish"], "relaxed"),
+        (&["man"], ".TH rejoin 1"),
+    ] {
+        let output = run(args);
+        assert!(
+            output.status.success() && String::from_utf8_lossy(&output.stdout).contains(says),
+            "{args:?}"
+        );
+    }
+    let data = Data::new("man");
+    assert!(run(&["man", "--dir", &data.at("man1")]).status.success());
+    assert!(std::fs::read_to_string(data.at("man1/rejoin-serve.1")).unwrap().contains("durability"));
+    // The message may end up in a log.
+    let error = String::from_utf8(run(&["serve", "5000", "nats://user:hidden@here:4222"]).stderr).unwrap();
+    assert!(error.contains("here:4222") && !error.contains("hidden"), "{error}");
+}
+
+#[test]
 fn redis_commands_answer_as_in_redis() {
     let (data, [port, redis]) = (Data::new("redis"), free_ports());
     let (node, mut client) = with_redis(&data, port, redis, &[]);

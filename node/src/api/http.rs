@@ -51,11 +51,11 @@ use tokio::time::{Duration, Instant, timeout, timeout_at};
 use self::accept::Spare;
 pub(crate) use self::accept::{MAX_CONNECTIONS, NEEDS_TLS, serve};
 pub(crate) use self::error::ApiError;
+pub(crate) use self::nodes::{Demo, Faults};
 use self::request_parts::RequestParts;
 use self::session_token::SessionToken;
 use crate::error::Error;
 
-use crate::cli::demo::Demo;
 use crate::cluster::catch_up::HOLD_TIMEOUT;
 use crate::cluster::quorum::{BUSY, Consistency, MAX_WAITING};
 use crate::config::Address;
@@ -88,7 +88,7 @@ pub(crate) struct Inner {
     waiting: Semaphore,
     /// The number of answers for each first digit of the status.
     answers: [AtomicU64; 5],
-    demo: Option<Arc<Demo>>,
+    demo: Option<Arc<dyn Demo>>,
     /// The addresses that have lately passed the handshake of nodes, and when.
     authentic: Mutex<Vec<(Address, Instant)>>,
 }
@@ -112,7 +112,7 @@ impl Node {
         peers: Peers,
         others: Vec<Address>,
         password: Option<String>,
-        demo: Option<Arc<Demo>>,
+        demo: Option<Arc<dyn Demo>>,
     ) -> Self {
         let sharding = peers.store.sharding;
         let (name, peers) = (peers.name.clone(), RwLock::new(peers));
@@ -151,10 +151,6 @@ impl Node {
     /// Takes a place for a request that waits for other nodes.
     fn may_wait(&self) -> Result<SemaphorePermit<'_>, ApiError> {
         self.waiting.try_acquire().map_err(|_| ApiError::busy(BUSY))
-    }
-
-    pub(crate) fn demo(&self) -> Option<&Demo> {
-        self.demo.as_deref()
     }
 
     /// Continues with other data, after the node was started again.
@@ -368,9 +364,9 @@ fn addresses() -> Routes {
 pub(crate) fn routes(node: Node) -> Router {
     // This route is for nodes only, so `openapi.json` does not list it.
     let mut router = addresses().router.route(PATH, on(MethodFilter::GET, link));
-    if node.demo.is_some() {
+    if let Some(demo) = node.demo.clone() {
         // A node of a real store has no such route.
-        router = router.route("/v1/demo", on(MethodFilter::POST, crate::cli::demo::control));
+        router = router.merge(demo.routes());
     }
     router
         .fallback(async || ApiError::no_such_address())

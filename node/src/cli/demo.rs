@@ -1,7 +1,7 @@
 //! `rejoin demo`: three nodes in one process, with connections that can be cut.
 //!
 //! ```text
-//! 5000 ---- 5001      each connection is a task, `keep_line`, which closes it while the connection is cut
+//! 5000 ---- 5001      each connection has a task, `keep_connected`, which closes it while it is cut
 //!    \      /         or one of its nodes is stopped
 //!     5002
 //! ```
@@ -13,39 +13,42 @@ mod story;
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, TcpListener as StdListener};
 use std::path::PathBuf;
+use std::process::ExitCode;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use axum::Json;
 use axum::extract::State;
 use axum::extract::rejection::JsonRejection;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use axum::routing::post;
+use axum::{Json, Router};
 use serde::Deserialize;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::api::http::{ApiError, MAX_CONNECTIONS, Node, routes, serve};
-use crate::cli::sim::stage::line;
-use crate::config::{Address, Serve};
+use crate::api::http::{self, ApiError, Faults, MAX_CONNECTIONS, Node, routes, serve};
+use crate::cli::args::seconds;
+use crate::cli::output::line;
+use crate::config::{Address, LogFormat, Serve};
 use crate::server::event_loop::Stopped;
 use crate::server::{Opened, log, open};
 
-pub(crate) const HELP: &str = "\
-Runs three nodes of a key-value store in one process, with a page that shows them. Cut a line
-there, write on both sides, and mend it: all nodes agree again.
-
-Usage: rejoin demo [OPTIONS]
-
-Options:
-      --for SECONDS  Play a short story without the page, and end. The exit status is 0 if all nodes
-                     are equal at the end
-  -h, --help         Print this
-
-The data is in a temporary directory, which is removed at the end. `rejoin serve --help` shows how
-to run nodes that keep their data.
-";
+/// Run three nodes, with a page that shows them. Begin here
+///
+/// The nodes run in one process. Cut a connection on the page, write on both sides, and heal the
+/// partition: all nodes converge.
+///
+/// The data is in a temporary directory, which is removed at the end. `rejoin serve --help` shows
+/// how to run nodes that keep their data.
+#[derive(Debug, PartialEq, clap::Args)]
+pub(super) struct Options {
+    /// Play a short story without the page, and end. The exit status is 0 if all nodes are equal at
+    /// the end
+    #[arg(long = "for", allow_negative_numbers = true, value_parser = |text: &str| seconds(text, 86_400.0))]
+    pub(super) seconds: Option<f64>,
+}
 
 const NODES: usize = 3;
 /// The distance between the port of a node and the port for its Redis clients.
@@ -53,14 +56,14 @@ const REDIS: u16 = 1_000;
 
 /// Three nodes, and the faults between them.
 #[derive(Debug)]
-pub(crate) struct Demo {
+struct Demo {
     ports: [u16; NODES],
     directory: PathBuf,
     broken: watch::Sender<Broken>,
     /// The nodes. They are set once, since each of them needs a pointer to the demo.
     nodes: OnceLock<[Member; NODES]>,
     /// Held while a node is being stopped or started, so that a node is not started twice.
-    turn: tokio::sync::Mutex<()>,
+    restart_lock: tokio::sync::Mutex<()>,
 }
 
 #[derive(Debug)]
@@ -73,7 +76,7 @@ struct Member {
 /// are stopped.
 #[derive(Clone, Debug, Default)]
 struct Broken {
-    lines: BTreeSet<(usize, usize)>,
+    cuts: BTreeSet<(usize, usize)>,
     nodes: BTreeSet<usize>,
 }
 
@@ -84,16 +87,16 @@ fn name_of(port: u16) -> String {
 
 impl Broken {
     fn has(&self, (one, other): (usize, usize)) -> bool {
-        self.lines.contains(&(one, other)) || self.nodes.contains(&one) || self.nodes.contains(&other)
+        self.cuts.contains(&(one, other)) || self.nodes.contains(&one) || self.nodes.contains(&other)
     }
 }
 
 /// A command of the page, for the nodes and their connections.
 #[derive(Deserialize)]
 #[serde(rename_all = "lowercase", deny_unknown_fields)]
-pub(crate) enum Control {
+enum Control {
     Cut([String; 2]),
-    Mend([String; 2]),
+    Reconnect([String; 2]),
     Stop(String),
     Start(String),
     /// Restores all connections, and starts all nodes.
@@ -101,15 +104,15 @@ pub(crate) enum Control {
 }
 
 /// Runs the demo until the process receives a signal to stop. With a duration, it plays a story,
-/// and returns true if all nodes are equal at the end.
-pub(crate) fn run(seconds: Option<f64>) -> Result<bool, String> {
+/// and succeeds if all nodes are equal at the end.
+pub(super) fn run(options: &Options) -> Result<ExitCode, String> {
     // The demo cuts connections on purpose, and says so itself.
-    log::start(log::Format::Text, tracing::Level::ERROR);
+    log::start(LogFormat::Text, tracing::Level::ERROR);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.map_err(|error| format!("no runtime: {error}"))?.block_on(async {
         let demo = Demo::start().await?;
         let outcome = tokio::select! {
-            outcome = demo.show(seconds) => outcome,
+            outcome = demo.show(options.seconds) => outcome,
             // A demo that the user ends has not failed.
             () = crate::server::stop() => Ok(true),
         };
@@ -118,7 +121,7 @@ pub(crate) fn run(seconds: Option<f64>) -> Result<bool, String> {
             demo.stop(at).await;
         }
         _ = std::fs::remove_dir_all(&demo.directory);
-        outcome
+        outcome.map(|is_equal| ExitCode::from(u8::from(!is_equal)))
     })
 }
 
@@ -132,7 +135,7 @@ impl Demo {
             directory,
             broken: watch::Sender::default(),
             nodes: OnceLock::new(),
-            turn: tokio::sync::Mutex::new(()),
+            restart_lock: tokio::sync::Mutex::new(()),
         });
         let mut members = Vec::new();
         for port in ports {
@@ -150,7 +153,7 @@ impl Demo {
         for one in 0..NODES {
             // One connection carries both directions.
             for other in one + 1..NODES {
-                tokio::spawn(demo.clone().keep_line(one, other));
+                tokio::spawn(demo.clone().keep_connected(one, other));
             }
         }
         Ok(demo)
@@ -174,7 +177,7 @@ impl Demo {
     }
 
     /// Keeps two nodes connected while there is no fault between them.
-    async fn keep_line(self: Arc<Self>, one: usize, other: usize) {
+    async fn keep_connected(self: Arc<Self>, one: usize, other: usize) {
         let mut broken = self.broken.subscribe();
         loop {
             if broken.wait_for(|broken| !broken.has((one, other))).await.is_err() {
@@ -195,9 +198,9 @@ impl Demo {
     }
 
     async fn stop(&self, at: usize) {
-        let _turn = self.turn.lock().await;
+        let _lock = self.restart_lock.lock().await;
         let Some(member) = self.members().get(at) else { return };
-        // First the connections end, so that `keep_line` does not connect to a node that is being
+        // First the connections end, so that `keep_connected` does not connect to a node that is being
         // stopped.
         self.broken.send_modify(|broken| _ = broken.nodes.insert(at));
         let ended = member.ended.lock().unwrap_or_else(PoisonError::into_inner).take();
@@ -210,7 +213,7 @@ impl Demo {
     }
 
     async fn start_again(&self, at: usize) -> Result<(), String> {
-        let _turn = self.turn.lock().await;
+        let _lock = self.restart_lock.lock().await;
         let Some(member) = self.members().get(at) else { return Ok(()) };
         // The page can send the command twice.
         let is_stopped = member.ended.lock().unwrap_or_else(PoisonError::into_inner).is_none();
@@ -224,33 +227,38 @@ impl Demo {
     }
 
     /// Cuts or restores the connection between two nodes.
-    fn set_line(&self, one: usize, other: usize, is_cut: bool) {
-        let line = (one.min(other), one.max(other));
+    fn set_cut(&self, one: usize, other: usize, is_cut: bool) {
+        let pair = (one.min(other), one.max(other));
         self.broken.send_modify(|broken| {
-            _ = if is_cut { broken.lines.insert(line) } else { broken.lines.remove(&line) };
+            _ = if is_cut { broken.cuts.insert(pair) } else { broken.cuts.remove(&pair) };
         });
     }
 
     async fn heal(&self) -> Result<(), String> {
-        self.broken.send_modify(|broken| broken.lines.clear());
+        self.broken.send_modify(|broken| broken.cuts.clear());
         for at in 0..NODES {
             self.start_again(at).await?;
         }
         Ok(())
     }
+}
 
-    /// Returns the present faults, for the page.
-    pub(crate) fn state(&self) -> serde_json::Value {
+impl http::Demo for Demo {
+    fn routes(self: Arc<Self>) -> Router<Node> {
+        Router::new().route("/v1/demo", post(control)).with_state(self)
+    }
+
+    fn faults(&self) -> Faults {
         let (broken, name) = (self.broken.borrow().clone(), |at: usize| name_of(self.ports[at]));
-        let cut: Vec<_> = broken.lines.iter().map(|(one, other)| [name(*one), name(*other)]).collect();
+        let cut: Vec<_> = broken.cuts.iter().map(|(one, other)| [name(*one), name(*other)]).collect();
         let stopped: Vec<_> = broken.nodes.iter().map(|at| name(*at)).collect();
-        serde_json::json!({ "cut": cut, "stopped": stopped })
+        Faults { cut, stopped }
     }
 }
 
 /// Executes a command of the page.
-pub(crate) async fn control(
-    State(node): State<Node>,
+async fn control(
+    State(demo): State<Arc<Demo>>,
     control: Result<Json<Control>, JsonRejection>,
 ) -> Result<Response, ApiError> {
     let form = |message: String| {
@@ -261,11 +269,10 @@ pub(crate) async fn control(
         )
     };
     let Json(control) = control.map_err(|error| form(error.body_text()))?;
-    let Some(demo) = node.demo() else { return Err(ApiError::no_such_address()) };
     let place = |name: &str| demo.place(name).ok_or_else(|| form(format!("there is no node {name}")));
     let done = match &control {
-        Control::Cut([one, other]) | Control::Mend([one, other]) => {
-            demo.set_line(place(one)?, place(other)?, matches!(control, Control::Cut(_)));
+        Control::Cut([one, other]) | Control::Reconnect([one, other]) => {
+            demo.set_cut(place(one)?, place(other)?, matches!(control, Control::Cut(_)));
             Ok(())
         }
         Control::Stop(name) => {
@@ -285,7 +292,7 @@ async fn listen() -> Result<(Vec<TcpListener>, [u16; NODES]), String> {
     for first in (5_000..20_000).step_by(100) {
         let ports = [first, first + 1, first + 2];
         let is_free = |port: u16| StdListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-        // The threads with the data open these ports later, when a failure would end the demo.
+        // The event loops open these ports later, when a failure would end the demo.
         if !ports.iter().all(|port| is_free(port + REDIS)) {
             continue;
         }
@@ -307,14 +314,15 @@ impl Demo {
         let [one, two, three] = self.ports;
         line(&format!("Three nodes are running: see http://localhost:{one}"));
         if let Some(seconds) = seconds {
-            return story::tell(self, seconds).await;
+            return story::play(self, seconds).await;
         }
         self.set_city(0, "Bergen").await?;
         self.add_visits(1, 12).await?;
         self.write(2, |keys| keys.add_members(b"guests", &[b"Ada", b"Ben"]).map(drop)).await?;
         line(&format!(
             "\n\
-            Cut a line on that page, write on both sides, and mend it. Or try these commands in another terminal:\n\n  \
+            Cut a connection on that page, write on both sides, and heal the partition.\n\
+            Or try these commands in another terminal:\n\n  \
             curl -T README.md http://localhost:{one}/v1/keys/readme\n  \
             curl -X POST http://localhost:{two}/v1/count/visits\n  \
             curl http://localhost:{three}/replicate\n  \

@@ -8,12 +8,11 @@ use std::str::FromStr;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 
-use super::{Serve, bytes};
+use super::{ConfigError, Serve, bytes};
 
 /// Reads the options in a file. Options that are missing there have their defaults.
-pub(crate) fn read(file: &Path) -> Result<Serve, String> {
-    let named = |error: &dyn fmt::Display| format!("--config {}: {error}", file.display());
-    let text = fs::read_to_string(file).map_err(|error| named(&error))?;
+pub(crate) fn read(file: &Path) -> Result<Serve, ConfigError> {
+    let text = fs::read_to_string(file).map_err(|error| ConfigError::Unreadable(file.into(), error))?;
     toml::from_str(&text).map_err(|error| {
         // The parser reports a byte offset, and people look for a line.
         let begin = error.span().map_or(0, |span| span.start.min(text.len()));
@@ -23,9 +22,9 @@ pub(crate) fn read(file: &Path) -> Result<Serve, String> {
         let problem = error.message().replace("u16", "a port").replace("path string", "the name of a file");
         // The address of NATS may contain a password.
         if line.contains('@') {
-            return named(&format!("line {}: expected a known option with a valid value", number + 1));
+            return ConfigError::SecretLine { file: file.into(), number: number + 1 };
         }
-        named(&format!("line {}, `{line}`: {problem}", number + 1))
+        ConfigError::Line { file: file.into(), number: number + 1, line: line.into(), problem }
     })
 }
 
@@ -46,16 +45,17 @@ pub(crate) fn memory<'de, D: Deserializer<'de>>(value: D) -> Result<Option<u64>,
 
 #[cfg(test)]
 mod tests {
+    use clap::CommandFactory;
+
     use super::*;
-    use crate::config::{Address, HELP};
-    use crate::storage::disk::Durability;
+    use crate::config::{Address, Durability};
 
     fn parse(text: &str) -> Result<Serve, String> {
         static NEXT: std::sync::atomic::AtomicU32 = std::sync::atomic::AtomicU32::new(0);
         let number = NEXT.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         let file = std::env::temp_dir().join(format!("rejoin-config-{}-{number}", std::process::id()));
         fs::write(&file, text).unwrap();
-        let options = read(&file);
+        let options = read(&file).map_err(|error| error.to_string());
         fs::remove_file(&file).unwrap();
         options
     }
@@ -92,7 +92,8 @@ mod tests {
         let options = read(&file).unwrap();
         assert_eq!((options.port, options.peers.len(), options.redis), (5000, 2, Some(6379)));
         let text = fs::read_to_string(file).unwrap();
-        let names = HELP.lines().filter_map(|line| line.trim_start().strip_prefix("--")?.split(' ').next());
+        let command = Serve::command();
+        let names = command.get_arguments().filter_map(clap::Arg::get_long);
         let missing: Vec<_> = names
             .filter(|name| {
                 *name != "config"
@@ -111,15 +112,17 @@ mod tests {
             ("redis = 70000", "integer `70000`, expected a port"),
             ("data = 5", "expected the name of a file"),
             ("\n\npeers = [\"here\"]", "line 3, `peers = [\"here\"]`: here: expected a host and a port"),
-            ("durability = \"never\"", "always, relaxed or none"),
+            ("durability = \"never\"", "`always`, `relaxed`, `none`"),
             ("memory = \"tea\"", "such as 512M"),
             ("bind = \"here\"", "invalid IP address"),
+            ("nats = user:secret@here", "line 1: expected a known option"),
             ("port 5000", "line 1, `port 5000`: "),
         ] {
             let message = parse(text).unwrap_err();
             assert!(message.starts_with("--config ") && message.contains(says), "{message}");
             assert!(!message.contains('\n'), "{message}");
         }
-        assert!(read(Path::new("nowhere.toml")).unwrap_err().starts_with("--config nowhere.toml: No such"));
+        let missing = read(Path::new("nowhere.toml")).unwrap_err().to_string();
+        assert!(missing.starts_with("--config nowhere.toml: No such"));
     }
 }

@@ -1,14 +1,13 @@
 //! The number of shards of a store, and the shard of each key.
 
+use std::io;
 use std::ops::Range;
 use std::path::Path;
-use std::str::FromStr;
-use std::{fmt, io};
 
 use rejoin::Folder;
 use rejoin::folder::FolderError;
-use serde::Deserialize;
 
+pub(crate) use crate::config::Sharding;
 use crate::storage::damage;
 
 /// The index of the replica with the list of nodes and the bounded counters. It follows the indices
@@ -18,23 +17,10 @@ pub(crate) const CLUSTER: usize = Sharding::MAX as usize;
 /// The file in a data directory that has the number of shards.
 pub(crate) const FILE: &str = "shards";
 
-/// The number of shards. It is chosen when a store begins, and all nodes have the same.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(try_from = "u32")]
-pub(crate) struct Sharding(u32);
-
 impl Sharding {
-    const MAX: u32 = 16_384;
     /// The maximum number of shards of nodes that are linked. Each iteration visits the links of
     /// all shards, and a frame names its shard in one byte.
     pub(crate) const MAX_LINKED: usize = 128;
-    /// The number for a new store in an engine. With a million keys, each shard has 16,000.
-    #[cfg(feature = "nats")]
-    pub(crate) const IN_ENGINE: Self = Sharding(64);
-
-    pub(crate) fn count(self) -> usize {
-        self.0 as usize
-    }
 
     pub(crate) fn all(self) -> Range<usize> {
         0..self.count()
@@ -51,7 +37,8 @@ impl Sharding {
         let hash = tag.unwrap_or(key).iter().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
             (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
         });
-        (((hash ^ hash >> 32).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as u32 % self.0) as usize
+        (((hash ^ hash >> 32).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as u32 % self.count() as u32)
+            as usize
     }
 
     /// Returns the number that a data directory has; `None` if the directory is new.
@@ -69,38 +56,6 @@ impl Sharding {
     /// Records the number in a new data directory, before anything else is written there.
     pub(crate) fn write(self, data: &Path) -> io::Result<()> {
         damage::write(data, FILE, &self.to_string())
-    }
-}
-
-impl Default for Sharding {
-    fn default() -> Self {
-        Sharding(16)
-    }
-}
-
-impl TryFrom<u32> for Sharding {
-    type Error = String;
-
-    fn try_from(count: u32) -> Result<Self, String> {
-        if (1..=Sharding::MAX).contains(&count) {
-            Ok(Sharding(count))
-        } else {
-            Err(format!("expected a number of shards from 1 to {}", Sharding::MAX))
-        }
-    }
-}
-
-impl FromStr for Sharding {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        text.parse().unwrap_or(0_u32).try_into()
-    }
-}
-
-impl fmt::Display for Sharding {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
     }
 }
 
@@ -167,7 +122,7 @@ mod tests {
 
     #[test]
     fn the_number_has_bounds() {
-        assert_eq!("10000".parse(), Ok(Sharding(10_000)));
+        assert_eq!("10000".parse().map(Sharding::count), Ok(10_000));
         assert!(["0", "16385", "-1", "tea"].iter().all(|text| text.parse::<Sharding>().is_err()));
     }
 }

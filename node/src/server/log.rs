@@ -4,7 +4,6 @@
 //! statement may write only so many lines a minute.
 
 use std::collections::HashMap;
-use std::str::FromStr;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use std::{io, panic, process, thread};
@@ -16,6 +15,8 @@ use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::{MakeWriter, format};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
+use crate::config::LogFormat;
+
 /// The maximum number of lines that one statement writes within [`WINDOW`].
 const MAX_LINES: u32 = 100;
 const WINDOW: Duration = Duration::from_secs(60);
@@ -24,27 +25,9 @@ const MAX_FIELD_CHARS: usize = 1_000;
 /// The exit status after a panic, as in other Rust programs.
 const PANIC_STATUS: i32 = 101;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Format {
-    Text,
-    Json,
-}
-
-impl FromStr for Format {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, &'static str> {
-        match text {
-            "text" => Ok(Format::Text),
-            "json" => Ok(Format::Json),
-            _ => Err("expected text or json"),
-        }
-    }
-}
-
 /// Starts the log. From now on a panic is logged, and ends the process unless it is on the calling
 /// thread, where `tokio` confines it to one connection.
-pub(crate) fn start(format: Format, level: Level) {
+pub(crate) fn start(format: LogFormat, level: Level) {
     _ = tracing::subscriber::set_global_default(subscriber(format, level, io::stderr));
     let main = thread::current().id();
     panic::set_hook(Box::new(move |panic| {
@@ -57,7 +40,7 @@ pub(crate) fn start(format: Format, level: Level) {
     }));
 }
 
-fn subscriber<W>(format: Format, level: Level, writer: W) -> impl Subscriber + Send + Sync
+fn subscriber<W>(format: LogFormat, level: Level, writer: W) -> impl Subscriber + Send + Sync
 where
     W: for<'a> MakeWriter<'a> + Send + Sync + 'static,
 {
@@ -72,8 +55,8 @@ where
         })
     });
     let lines = match format {
-        Format::Text => lines.fmt_fields(fields.delimited(" ")).boxed(),
-        Format::Json => lines.json().flatten_event(true).boxed(),
+        LogFormat::Text => lines.fmt_fields(fields.delimited(" ")).boxed(),
+        LogFormat::Json => lines.json().flatten_event(true).boxed(),
     };
     // The events of libraries may contain the password of NATS.
     let own = Targets::new().with_target(env!("CARGO_CRATE_NAME"), level);
@@ -111,7 +94,7 @@ mod tests {
 
     #[test]
     fn text_from_outside_neither_forges_lines_nor_floods_the_log() {
-        for format in [Format::Text, Format::Json] {
+        for format in [LogFormat::Text, LogFormat::Json] {
             let path = std::env::temp_dir().join(format!("rejoin-log-{}", process::id()));
             let subscriber = subscriber(format, Level::INFO, File::create(&path).unwrap());
             let name = "a\r\nERROR \x1b[2Jforged";
@@ -130,7 +113,7 @@ mod tests {
     #[test]
     fn a_panic_of_the_event_loop_ends_the_process() {
         if std::env::var_os("REJOIN_PANIC").is_some() {
-            start(Format::Text, Level::INFO);
+            start(LogFormat::Text, Level::INFO);
             _ = thread::Builder::new().name("store".into()).spawn(|| panic!("on purpose")).unwrap().join();
             return;
         }

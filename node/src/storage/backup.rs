@@ -20,7 +20,8 @@ use rejoin::{Causal, Codec};
 use tokio::time::sleep;
 
 use super::damage;
-use super::disk::{Disk, Durability};
+use super::disk::Disk;
+use crate::config::Durability;
 use crate::db::Db;
 use crate::db::budget::{self, Lease};
 use crate::db::handle::Handle;

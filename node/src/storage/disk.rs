@@ -10,21 +10,10 @@ use rejoin::{Replica, ReplicaId};
 use tracing::info;
 
 use super::damage;
+use crate::config::Durability;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::Keys;
 use crate::keyspace::sharding::{CLUSTER, Roots, Sharding};
-
-/// The moment at which a write is confirmed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Durability {
-    /// Once it is on the disk.
-    #[default]
-    Always,
-    /// At once. It is on the disk after at most [`SOON`].
-    Relaxed,
-    /// At once. Everything is in memory only.
-    None,
-}
 
 /// The longest time until a change is on the disk if nothing waits for it.
 const SOON: Duration = Duration::from_millis(50);

@@ -6,9 +6,10 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::convert::Infallible;
-use std::sync::PoisonError;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::header::{ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, ETAG, HOST, IF_MATCH};
@@ -20,6 +21,7 @@ use hyper::client::conn::http1::handshake;
 use hyper_util::rt::TokioIo;
 use percent_encoding::percent_decode_str;
 use rejoin::{Codec, Version};
+use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -42,6 +44,21 @@ const PATIENCE: Duration = Duration::from_secs(2);
 const AUTHENTIC_FOR: Duration = Duration::from_secs(5);
 /// The largest value that is shown, in bytes.
 const MAX_VALUE_BYTES: usize = 2_000;
+
+/// Several nodes in one process, between which the page can inject faults.
+pub(crate) trait Demo: Send + Sync {
+    /// Returns the routes for the commands of the page.
+    fn routes(self: Arc<Self>) -> Router<Node>;
+
+    fn faults(&self) -> Faults;
+}
+
+/// The connections that are cut and the nodes that are stopped, by the names of the nodes.
+#[derive(Serialize)]
+pub(crate) struct Faults {
+    pub(crate) cut: Vec<[String; 2]>,
+    pub(crate) stopped: Vec<String>,
+}
 
 /// Returns the state of this node as JSON: the versions of its shards, and some keys.
 pub(super) async fn here(State(node): State<Node>, asked: RequestParts) -> Answer {
@@ -158,7 +175,7 @@ impl Viewer {
         });
         let nodes: Vec<Value> = nodes.collect();
         let (rows, has_more) = self.rows(&answers);
-        let demo = self.node.demo.as_ref().map(|demo| demo.state());
+        let demo = self.node.demo.as_ref().map(|demo| demo.faults());
         json!({ "nodes": nodes, "rows": rows, "has_more": has_more, "demo": demo })
     }
 

@@ -11,9 +11,8 @@ use tokio::task::unconstrained;
 
 use super::*;
 use crate::cluster::quorum::{Asker, Wanted};
-use crate::config::Serve;
+use crate::config::{Durability, Serve};
 use crate::keyspace::entry::{NEVER, StringValue};
-use crate::storage::disk::Durability;
 
 /// The maximum number of connections of clients.
 const MAX_CONNECTIONS: usize = 10;

@@ -6,46 +6,41 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use lexopt::{Arg, Parser};
+use clap::Args;
+use clap::builder::{PathBufValueParser, TypedValueParser};
 
+use super::check;
 use super::client::Files;
-use super::{Operation, check};
-use crate::cli::sim::stage::line;
-use crate::config::Address;
+use crate::cli::output::{bytes, line};
+use crate::config::{Address, InvalidValue};
 use crate::storage::backup;
 
-pub(super) const HELP: &str = "\
-Writes all data of a node into a file. The node can keep running.
-
-Usage: rejoin backup URL FILE [OPTIONS]   of a running node
-       rejoin backup DIR FILE             of the data directory of a stopped node
-
+const EXAMPLE: &str = "\
 Try it:
   rejoin backup http://localhost:5000 monday.backup
   rejoin restore monday.backup restored
-  rejoin serve 5009 --data restored
-
-A backup of one node is enough, since all nodes have the same data. FILE is replaced only after the
-new backup is complete and checked. It is not encrypted.
-
-If you lose a node while others are left, you need no backup: start it with an empty directory. A
-backup helps if all nodes are lost, or if values were deleted or overwritten by mistake: see
-`rejoin restore --help`.
-
-Options:
-      --password FILE   A file with the password of clients, if the node has one
-      --tls-ca FILE     The certificate of the authority (PEM) of a node with an https:// address
-  -h, --help            Print this
-";
+  rejoin serve 5009 --data restored";
 
 /// The timeout for each shard.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The arguments of `rejoin backup`.
-#[derive(Clone, Debug, PartialEq)]
+/// Write all data of a node into a file
+///
+/// The node can keep running. A backup of one node is enough, since all nodes have the same data.
+/// FILE is replaced only after the new backup is complete and checked. It is not encrypted.
+///
+/// If you lose a node while others are left, you need no backup: start it with an empty directory.
+/// A backup helps if all nodes are lost, or if values were deleted or overwritten by mistake: see
+/// `rejoin restore --help`.
+#[derive(Debug, PartialEq, Args)]
+#[command(after_help = EXAMPLE)]
 pub(crate) struct Backup {
+    /// The address of a running node, or the data directory of a stopped one
+    #[arg(value_name = "URL|DIR", value_parser = PathBufValueParser::new().try_map(source))]
     from: Source,
+    /// The file to write
     file: PathBuf,
+    #[command(flatten)]
     files: Files,
 }
 
@@ -55,27 +50,12 @@ enum Source {
     Directory(PathBuf),
 }
 
-pub(super) fn parse(mut parser: Parser) -> Result<Option<Operation>, lexopt::Error> {
-    let (mut from, mut file, mut files) = (None, None, Files::default());
-    while let Some(arg) = parser.next()? {
-        match arg {
-            Arg::Short('h') | Arg::Long("help") => return Ok(None),
-            Arg::Long("password") => files.password = Some(parser.value()?.into()),
-            Arg::Long("tls-ca") => files.tls_ca = Some(parser.value()?.into()),
-            Arg::Value(source) if from.is_none() => {
-                // A directory may have any name, but hardly one with `://`.
-                from = Some(match source.to_str().filter(|text| text.contains("://")) {
-                    Some(url) => Source::Node(url.parse()?),
-                    None => Source::Directory(source.into()),
-                });
-            }
-            Arg::Value(path) if file.is_none() => file = Some(path.into()),
-            other => return Err(other.unexpected()),
-        }
+fn source(path: PathBuf) -> Result<Source, InvalidValue> {
+    // A directory may have any name, but hardly one with `://`.
+    match path.to_str().filter(|text| text.contains("://")) {
+        Some(url) => url.parse().map(Source::Node),
+        None => Ok(Source::Directory(path)),
     }
-    let from = from.ok_or("expected a node, as in `rejoin backup http://localhost:5000 FILE`")?;
-    let file = file.ok_or("expected a file, as in `rejoin backup http://localhost:5000 FILE`")?;
-    Ok(Some(Operation::Backup(Backup { from, file, files })))
 }
 
 pub(super) fn run(Backup { from, file, files }: &Backup) -> Result<ExitCode, String> {
@@ -97,7 +77,7 @@ pub(super) fn run(Backup { from, file, files }: &Backup) -> Result<ExitCode, Str
         output.metadata().map_err(failed)
     });
     let size = written.inspect_err(|_| drop(fs::remove_file(&part)))?.len();
-    line(&format!("{}: {}", file.display(), crate::cli::sim::measure::bytes(size)));
+    line(&format!("{}: {}", file.display(), bytes(size)));
     Ok(ExitCode::SUCCESS)
 }
 
@@ -105,7 +85,7 @@ fn write(from: &Source, files: &Files, output: &mut impl Write) -> Result<(), St
     match from {
         Source::Node(address) => {
             let named = |error| format!("{address}: {error}");
-            let answer = files.read()?.get(address, "/v1/backup", PATIENCE);
+            let answer = files.read()?.get(address, "/v1/backup", TIMEOUT);
             backup::copy(answer.map_err(named)?, output).map_err(named)
         }
         Source::Directory(data) => {

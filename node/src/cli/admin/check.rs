@@ -1,36 +1,33 @@
 //! `rejoin check`: looks for damaged files in a data directory.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use lexopt::Parser;
+use clap::Args;
 use rejoin::Folder;
 use rejoin::folder::{FileReport, FolderError};
 
-use super::{Operation, paths};
-use crate::cli::sim::stage::line;
+use crate::cli::output::line;
 use crate::storage::{backup, damage};
 
-pub(super) const HELP: &str = "\
-Reads every file of a data directory, and reports the damaged ones. The node must be stopped.
-Nothing is changed.
-
-Usage: rejoin check DIR
-
-DIR is the directory of one node: rejoin-data/5000, or the argument of `rejoin serve --data`.
-
-A node with a damaged or missing file does not start: see `rejoin salvage --help`. A torn tail is no
-damage. A crash during a write leaves one, and that write was never confirmed.
-
-Exit status: 0 if all files are intact, 1 if one is damaged, 2 if the directory could not be read.
-";
-
-pub(super) fn parse(parser: Parser) -> Result<Option<Operation>, lexopt::Error> {
-    let data = paths(parser, "expected a data directory, as in `rejoin check rejoin-data/5000`")?;
-    Ok(data.map(|[data]| Operation::Check { data }))
+/// Look for damage in the data directory of a node
+///
+/// Reads every file of a data directory, and reports the damaged ones. The node must be stopped.
+/// Nothing is changed.
+///
+/// A node with a damaged or missing file does not start: see `rejoin salvage --help`. A torn tail
+/// is no damage. A crash during a write leaves one, and that write was never confirmed.
+///
+/// Exit status: 0 if all files are intact, 1 if one is damaged, 2 if the directory could not be
+/// read.
+#[derive(Debug, PartialEq, Args)]
+pub(crate) struct Check {
+    /// The data directory of one node: rejoin-data/5000, or the argument of `rejoin serve --data`
+    #[arg(value_name = "DIR")]
+    pub(super) data: PathBuf,
 }
 
-pub(super) fn run(data: &Path) -> Result<ExitCode, String> {
+pub(super) fn run(Check { data }: &Check) -> Result<ExitCode, String> {
     if let Err(problem) = backup::check_finished(data) {
         line(&format!("DAMAGED: {problem}"));
         return Ok(ExitCode::from(1));

@@ -13,19 +13,23 @@ use crate::server::read_password;
 use crate::tls;
 
 /// The timeout for a connection.
-const TO_CONNECT: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The files that a command needs to ask nodes with a password or a certificate.
-#[derive(Clone, Debug, Default, PartialEq)]
+// The files that a command needs to ask nodes with a password or a certificate.
+#[derive(Debug, PartialEq, clap::Args)]
 pub(super) struct Files {
-    pub(super) password: Option<PathBuf>,
-    pub(super) tls_ca: Option<PathBuf>,
+    /// A file with the password of clients, if the nodes have one
+    #[arg(long, value_name = "FILE")]
+    password: Option<PathBuf>,
+    /// The certificate of the authority (PEM) of nodes with `https://` addresses
+    #[arg(long, value_name = "FILE")]
+    tls_ca: Option<PathBuf>,
 }
 
 impl Files {
     pub(super) fn read(&self) -> Result<Client, String> {
         let password = self.password.as_deref().map(read_password).transpose()?;
-        let tls = self.tls_ca.as_deref().map(tls::client).transpose()?;
+        let tls = self.tls_ca.as_deref().map(tls::client).transpose().map_err(|error| error.to_string())?;
         Ok(Client { password, tls })
     }
 }
@@ -38,29 +42,30 @@ pub(super) struct Client {
 }
 
 impl Client {
-    /// Sends a GET request. Returns the body of the answer. `patience` is the longest pause between
+    /// Sends a GET request. Returns the body of the answer. `timeout` is the longest pause between
     /// two parts of it.
     pub(super) fn get(
         &self,
         address: &Address,
         path: &str,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<impl Read + use<>, String> {
-        self.send(address, &format!("GET {path} HTTP/1.0\r\n"), "", patience)
+        self.send(address, &format!("GET {path} HTTP/1.0\r\n"), "", timeout)
     }
 
     /// Sends JSON to a node. Returns the body of the answer.
-    pub(super) fn post(
+    pub(super) fn post<T: serde::Serialize>(
         &self,
         address: &Address,
         path: &str,
-        json: &str,
-        patience: Duration,
-    ) -> Result<impl Read + use<>, String> {
+        json: &T,
+        timeout: Duration,
+    ) -> Result<impl Read + use<T>, String> {
+        let json = serde_json::to_string(json).map_err(|error| error.to_string())?;
         let length = json.len();
         let kind = "Content-Type: application/json";
         let head = format!("POST {path} HTTP/1.0\r\n{kind}\r\nContent-Length: {length}\r\n");
-        self.send(address, &head, json, patience)
+        self.send(address, &head, &json, timeout)
     }
 
     /// Sends a request by HTTP 1.0, in which the end of the connection ends the answer.
@@ -69,17 +74,17 @@ impl Client {
         address: &Address,
         head: &str,
         body: &str,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<impl Read + use<>, String> {
         let no_answer = |error: io::Error| match error.kind() {
             // A timeout is `WouldBlock` on Unix, and `TimedOut` on Windows.
             ErrorKind::WouldBlock | ErrorKind::TimedOut => {
-                format!("no answer within {} s", patience.as_secs())
+                format!("no answer within {} s", timeout.as_secs())
             }
             _ => format!("no answer: {error}"),
         };
         let stream = connect(address)?;
-        stream.set_read_timeout(Some(patience)).map_err(|error| error.to_string())?;
+        stream.set_read_timeout(Some(timeout)).map_err(|error| error.to_string())?;
         let mut stream = tls::wrap(address, self.tls.as_ref(), stream).map_err(no_answer)?;
         let password = self.password.as_ref();
         let proof = password.map(|password| format!("Authorization: Bearer {password}\r\n"));
@@ -115,7 +120,7 @@ fn connect(address: &Address) -> Result<TcpStream, String> {
     let mut problem = "no such host".to_owned();
     // A name may have an IPv4 and an IPv6 address, and the node listens on one of them.
     for one in found {
-        match TcpStream::connect_timeout(&one, TO_CONNECT) {
+        match TcpStream::connect_timeout(&one, CONNECT_TIMEOUT) {
             Ok(stream) => return Ok(stream),
             Err(error) if error.kind() == ErrorKind::ConnectionRefused => {
                 problem = "no node is running there".into();
@@ -130,7 +135,7 @@ fn check<R: Read>(status: &str, mut answer: R) -> Result<R, String> {
     match status {
         "200" | "204" => Ok(answer),
         "401" => Err("the node has another password: name its file with --password FILE".into()),
-        "404" => Err("the program that answers there is not a node, or it is an older version".into()),
+        "404" => Err("the program that answers there is not a node".into()),
         _ => {
             let mut body = Vec::new();
             // The other program may be anything, and its answer of any length.

@@ -5,80 +5,45 @@ use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use lexopt::{Arg, Parser, ValueExt};
+use clap::Args;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::Operation;
 use super::client::{Client, Files};
-use crate::cli::sim::measure::bytes;
-use crate::cli::sim::stage::line;
+use crate::cli::args::seconds;
+use crate::cli::output::{bytes, line};
 use crate::config::Address;
 
-pub(super) const HELP: &str = "\
-Shows the nodes of a store: the id, the number of keys, the memory, and the number of writes that
-each lacks.
-
-Usage: rejoin status [URL]... [OPTIONS]    [default: http://localhost:5000]
-
-With one URL, all other nodes that this node knows are asked as well. With several URLs, only these
-nodes are asked.
-
-Options:
-      --wait SECONDS    Ask again until all nodes answer and have the same data, at most this long
-      --json            Print the result as JSON
-      --password FILE   A file with the password of clients, if the nodes have one
-      --tls-ca FILE     The certificate of the authority (PEM) of nodes with https:// addresses
-  -h, --help            Print this
-
-`lacks` is the number of writes that another node has, and that have not arrived at this one. It is
-more than 0 for a moment after each write. If it keeps growing, the node or its connection is too
-slow.
-
-A node that holds only some shards of an engine is not compared. It is in order if the engine answers
-and has all of its writes. Members with an engine that answers need no connection with each other.
-
-Exit status: 0 if all nodes answer and have the same data, 1 if not, 2 if the command was wrong.
-";
-
-/// The arguments of `rejoin status`.
-#[derive(Clone, Debug, PartialEq)]
+/// Show the nodes, and how many writes each lacks
+///
+/// `lacks` is the number of writes that another node has, and that have not arrived at this one. It
+/// is more than 0 for a moment after each write. If it keeps growing, the node or its connection is
+/// too slow.
+///
+/// A node that holds only some shards of an engine is not compared. It is in order if the engine
+/// answers and has all of its writes. Members with an engine that answers need no connection with
+/// each other.
+///
+/// Exit status: 0 if all nodes answer and have the same data, 1 if not, 2 if the command was wrong.
+#[derive(Debug, PartialEq, Args)]
 pub(crate) struct Status {
+    /// The nodes to ask. With one URL, all other nodes that this node knows are asked as well
+    #[arg(value_name = "URL", default_value = "http://localhost:5000")]
     nodes: Vec<Address>,
+    /// Ask again until all nodes answer and have the same data, at most this long
+    #[arg(long, value_name = "SECONDS", value_parser = |text: &str| seconds(text, 1e9))]
     wait: Option<f64>,
-    is_json: bool,
+    /// Print the result as JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
     files: Files,
 }
 
 /// The timeout for the answer of a node.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause before the nodes are asked again.
 const PAUSE: Duration = Duration::from_millis(100);
-
-pub(super) fn parse(mut parser: Parser) -> Result<Option<Operation>, lexopt::Error> {
-    let mut status = Status { nodes: Vec::new(), wait: None, is_json: false, files: Files::default() };
-    while let Some(arg) = parser.next()? {
-        match arg {
-            Arg::Short('h') | Arg::Long("help") => return Ok(None),
-            Arg::Long("json") => status.is_json = true,
-            Arg::Long("password") => status.files.password = Some(parser.value()?.into()),
-            Arg::Long("tls-ca") => status.files.tls_ca = Some(parser.value()?.into()),
-            Arg::Long("wait") => {
-                let text = parser.value()?.string()?;
-                // `Duration::from_secs_f64` panics for a negative or infinite number.
-                let seconds = text.parse().ok().filter(|seconds| (0.0..1e9).contains(seconds));
-                status.wait =
-                    Some(seconds.ok_or_else(|| format!("--wait {text}: expected a number of seconds"))?);
-            }
-            Arg::Value(node) => status.nodes.push(node.string()?.parse()?),
-            other => return Err(other.unexpected()),
-        }
-    }
-    if status.nodes.is_empty() {
-        status.nodes.push(Address::local(5000));
-    }
-    Ok(Some(Operation::Status(status)))
-}
 
 /// The answer of a node to `/v1/status`.
 #[derive(Debug, Default, Deserialize, Serialize)]
@@ -159,7 +124,7 @@ pub(super) fn run(status: &Status) -> Result<ExitCode, String> {
         let verdict = verdict(&found);
         let (ok, Ok(summary) | Err(summary)) = (verdict.is_ok(), verdict);
         if ok || Instant::now() >= until {
-            if status.is_json {
+            if status.json {
                 let nodes = found.iter().map(|(name, report)| match report {
                     Ok(report) => json!(report),
                     Err(error) => json!({ "node": name, "error": error }),
@@ -188,7 +153,7 @@ fn ask(nodes: &[Address], client: &Client) -> Found {
         if found.contains_key(&name) || !asked.insert(name.clone()) {
             continue;
         }
-        let answer = client.get(&address, "/v1/status", PATIENCE);
+        let answer = client.get(&address, "/v1/status", TIMEOUT);
         let report = answer.and_then(|body| {
             serde_json::from_reader::<_, Report>(body)
                 .map_err(|_| "the program that answers there is not a node".into())

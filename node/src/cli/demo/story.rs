@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 use super::Demo;
-use crate::cli::sim::stage::line;
+use crate::cli::output::line;
 use crate::error::Error;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::{NEVER, StringValue};
@@ -16,10 +16,10 @@ use crate::keyspace::entry::{NEVER, StringValue};
 const KEYS: [&str; 2] = ["city", "visits"];
 const WIDTH: usize = 11;
 /// The timeout for the nodes to become equal.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Plays the story in `seconds`. Returns true if all nodes are equal at the end.
-pub(super) async fn tell(demo: &Demo, seconds: f64) -> Result<bool, String> {
+pub(super) async fn play(demo: &Demo, seconds: f64) -> Result<bool, String> {
     let pause = Duration::try_from_secs_f64(seconds / 7.0)
         .map_err(|_| "--for: expected a number of seconds".to_owned())?;
     let names = demo.ports.map(|port| format!("{:<width$}", format!(":{port}"), width = 2 * WIDTH));
@@ -41,9 +41,9 @@ pub(super) async fn tell(demo: &Demo, seconds: f64) -> Result<bool, String> {
     sleep(pause).await;
 
     // A single cut would not separate the third node: writes reach it through the other one.
-    demo.set_line(0, 2, true);
-    demo.set_line(1, 2, true);
-    demo.read(&format!("the lines to {three} are cut")).await?;
+    demo.set_cut(0, 2, true);
+    demo.set_cut(1, 2, true);
+    demo.read(&format!("the connections to {three} are cut")).await?;
     sleep(pause).await;
 
     demo.set_city(0, "Lima").await?;
@@ -62,7 +62,7 @@ pub(super) async fn tell(demo: &Demo, seconds: f64) -> Result<bool, String> {
     demo.heal().await?;
     let is_equal = demo.until_equal().await;
     let took = begun.elapsed();
-    demo.read("the lines are mended").await?;
+    demo.read("the partition is healed").await?;
     sleep(pause).await;
     if is_equal {
         line(&format!(
@@ -126,7 +126,7 @@ impl Demo {
     /// Waits until all nodes have the same events. Returns false on a timeout.
     async fn until_equal(&self) -> bool {
         let begun = Instant::now();
-        while begun.elapsed() < PATIENCE {
+        while begun.elapsed() < TIMEOUT {
             let mut all = Vec::new();
             for member in self.members() {
                 let look = |server: &mut crate::db::Db| {

@@ -6,11 +6,12 @@ use std::thread;
 
 use rejoin::sim::{Delay, Manner, Network, Rumour, Schedule, Step, World};
 
+use crate::cli::output::{bytes, json_line};
 use crate::cli::sim::baselines;
-use crate::cli::sim::measure::{bytes, percentile};
+use crate::cli::sim::measure::percentile;
 use crate::cli::sim::plot::{self, Bar, Bars, Chart, Series};
 use crate::cli::sim::setup::Setup;
-use crate::cli::sim::stage::{Stage, line};
+use crate::cli::sim::stage::Stage;
 use crate::cli::sim::stories::{Story, Writes, node_options, spread_to_all};
 use crate::cli::sim::summary::Summary;
 
@@ -27,7 +28,7 @@ pub(crate) fn write_all(dir: &Path) -> io::Result<Vec<Summary>> {
         // The documentation shows the largest cluster.
         let nodes = (story == Story::Cluster).then_some(1_000);
         let told = story.tell(&mut Stage::silent(), &Setup { nodes, ..Setup::default() });
-        line(&told.summary.to_json());
+        json_line(&told.summary);
         summaries.push(told.summary);
         plot::save(dir, &told.plots)?;
     }

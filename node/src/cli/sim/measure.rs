@@ -20,18 +20,10 @@ pub(crate) fn time(millis: u64) -> String {
     }
 }
 
-/// Formats a size: `420 B`, `4.2 kB`, `42.0 kB`.
-pub(crate) fn bytes(n: u64) -> String {
-    match n {
-        0..1_000 => format!("{n} B"),
-        1_000..1_000_000 => format!("{:.1} kB", n as f64 / 1e3),
-        _ => format!("{:.2} MB", n as f64 / 1e6),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::output::bytes;
 
     #[test]
     fn a_percentile_is_one_of_the_values() {

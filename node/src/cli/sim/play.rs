@@ -3,7 +3,8 @@
 use rejoin::Version;
 use rejoin::sim::{Step, Workload, World};
 
-use crate::cli::sim::measure::{bytes, time};
+use crate::cli::output::bytes;
+use crate::cli::sim::measure::time;
 use crate::cli::sim::plot::{Chart, Series, Span};
 use crate::cli::sim::stage::Stage;
 use crate::cli::sim::summary::Summary;

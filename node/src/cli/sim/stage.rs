@@ -5,7 +5,8 @@ use std::io::{IsTerminal, Write};
 use std::thread;
 use std::time::Duration;
 
-use crate::cli::sim::measure::{bytes, time};
+use crate::cli::output::{bytes, line};
+use crate::cli::sim::measure::time;
 use crate::cli::sim::summary::Summary;
 
 /// The time between two drawings of the table, and the usual duration of a story, in milliseconds.
@@ -29,11 +30,6 @@ pub(crate) struct Stage {
     frame: u64,
     /// The number of lines that the next drawing replaces.
     drawn: usize,
-}
-
-/// Prints a line. An error is ignored: the reader may have closed the pipe, as `head` does.
-pub(crate) fn line(text: &str) {
-    let _ = writeln!(std::io::stdout(), "{text}");
 }
 
 impl Stage {

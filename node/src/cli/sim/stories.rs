@@ -13,45 +13,40 @@ mod warehouse;
 pub(crate) use gossip::spread_to_all;
 pub(crate) use nodes::{Entries, Writes, options as node_options};
 
+use clap::ValueEnum;
+
 use crate::cli::sim::setup::Setup;
 use crate::cli::sim::stage::Stage;
 use crate::cli::sim::summary::Told;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Story {
+    /// A key-value store on some nodes: a crash, a cut connection, a partition
     Nodes,
+    /// Branches of a bookshop that are offline by day and reconcile at night
     Bookshop,
+    /// Stock in four regions, one of them cut off: it is never oversold
     Warehouse,
+    /// Posts, replies and likes: readers move between nodes and always see their own posts
     Social,
+    /// One rumour among many nodes that pick random peers, compared with the theory
     Gossip,
+    /// A single master, compared with replicas that are written anywhere
     Strong,
+    /// Random faults of every kind, for many seeds
     Faults,
+    /// Shards in an engine: a partition, a lost zone, and nodes that join
     Cluster,
+    /// All stories, one after the other
     All,
 }
 
 impl Story {
-    const NAMES: [(&'static str, Story); 9] = [
-        ("nodes", Story::Nodes),
-        ("bookshop", Story::Bookshop),
-        ("warehouse", Story::Warehouse),
-        ("social", Story::Social),
-        ("gossip", Story::Gossip),
-        ("strong", Story::Strong),
-        ("faults", Story::Faults),
-        ("cluster", Story::Cluster),
-        ("all", Story::All),
-    ];
-
-    pub(crate) fn named(name: &str) -> Option<Self> {
-        Story::NAMES.iter().find(|(known, _)| *known == name).map(|(_, story)| *story)
-    }
-
-    /// Returns the stories to tell, in order.
+    /// Returns the stories to run, in order.
     pub(crate) fn stories(self) -> Vec<Story> {
         match self {
             Story::All => {
-                Story::NAMES.iter().map(|(_, story)| *story).filter(|story| *story != Story::All).collect()
+                Story::value_variants().iter().copied().filter(|story| *story != Story::All).collect()
             }
             story => vec![story],
         }

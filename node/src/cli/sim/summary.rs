@@ -1,11 +1,10 @@
 //! The result of a story, for people and as JSON.
 
 use rejoin::sim::Report;
-
-use crate::cli::sim::json::Object;
+use serde::{Serialize, Serializer};
 
 /// The figures of a story.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub(crate) struct Summary {
     pub(crate) story: &'static str,
     pub(crate) seed: u64,
@@ -22,6 +21,7 @@ pub(crate) struct Summary {
     /// The conditions that did not hold.
     pub(crate) violations: Vec<String>,
     /// The figures that only this story has.
+    #[serde(serialize_with = "rounded")]
     pub(crate) measured: Vec<(&'static str, f64)>,
 }
 
@@ -48,24 +48,13 @@ impl Summary {
     pub(crate) fn is_well(&self) -> bool {
         self.converged && self.violations.is_empty()
     }
+}
 
-    pub(crate) fn to_json(&self) -> String {
-        let measured =
-            self.measured.iter().fold(Object::new(), |object, (name, value)| object.number(name, *value));
-        Object::new()
-            .text("story", self.story)
-            .count("seed", self.seed)
-            .count("replicas", self.replicas as u64)
-            .flag("converged", self.converged)
-            .count("rounds", self.rounds)
-            .count("bytes", self.bytes)
-            .count("frames", self.frames)
-            .count("writes", self.writes)
-            .count("repair_ms", self.repair_ms)
-            .texts("violations", &self.violations)
-            .object("measured", measured)
-            .finish()
-    }
+/// Writes figures as an object, in their order.
+fn rounded<S: Serializer>(figures: &[(&'static str, f64)], serializer: S) -> Result<S::Ok, S::Error> {
+    // JSON has no infinite numbers, and three decimals are enough for people.
+    let round = |value: f64| if value.is_finite() { (value * 1e3).round() / 1e3 } else { 0.0 };
+    serializer.collect_map(figures.iter().map(|(name, value)| (name, round(*value))))
 }
 
 /// The result of a story: its figures, and its pictures with their names.
@@ -100,7 +89,9 @@ mod tests {
         assert_eq!(exit_code(&[well.clone(), well.clone()]), 0);
         assert_eq!(exit_code(&[well.clone(), apart, well.clone()]), 1);
         assert_eq!(exit_code(&[well, bad.clone()]), 1);
-        let json: serde_json::Value = serde_json::from_str(&bad.to_json()).unwrap();
+        let measured = vec![("third", 1.0 / 3.0), ("endless", f64::INFINITY)];
+        let json = serde_json::to_value(Summary { measured, ..bad }).unwrap();
+        assert_eq!(json["measured"], serde_json::json!({ "third": 0.333, "endless": 0.0 }));
         assert_eq!(json["violations"][0], "sold \"twice\"");
     }
 }

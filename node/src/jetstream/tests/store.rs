@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use crate::cluster::expiry::rounds::Periods;
 use crate::cluster::membership::MemberState;
 use crate::cluster::quorum::MAX_WAITING;
-use crate::config::Serve;
+use crate::config::{Durability, Serve};
 use crate::db::Db;
 use crate::db::handle::Handle;
 use crate::jetstream::opening::MAX_OPENING;
@@ -24,7 +24,7 @@ use crate::keyspace::Keyspace;
 use crate::keyspace::entry::{Keys, NEVER, StringValue, set};
 use crate::keyspace::sharding::{CLUSTER, Sharding};
 use crate::server::event_loop::{self};
-use crate::storage::disk::{Disk, Durability};
+use crate::storage::disk::Disk;
 use crate::storage::identity::Identity;
 use crate::tls::Tls;
 

@@ -7,7 +7,7 @@ const board = $("board"), state = $("state"), problem = $("problem"), lines = $(
 const isCalm = matchMedia("(prefers-reduced-motion: reduce)");
 const icons = {
   cut: '<path d="M8 8l12 12M8 16 20 4"/><circle cx="5.5" cy="6" r="2.5"/><circle cx="5.5" cy="18" r="2.5"/>',
-  mend: '<path d="M9 15l6-6M10 6l2-2a4.2 4.2 0 0 1 6 6l-2 2M8 12l-2 2a4.2 4.2 0 0 0 6 6l2-2"/>',
+  reconnect: '<path d="M9 15l6-6M10 6l2-2a4.2 4.2 0 0 1 6 6l-2 2M8 12l-2 2a4.2 4.2 0 0 0 6 6l2-2"/>',
   equal: '<path d="M5 12.5l4.5 4.5L19 7.5"/>',
 };
 
@@ -166,13 +166,13 @@ function showLines() {
     if (!seen.demo) continue;
     if (!cuts.has(name)) {
       const button = make("button", { type: "button", className: "snip" });
-      button.onclick = () => control({ [button.ariaPressed === "true" ? "mend" : "cut"]: [one.name, other.name] });
+      button.onclick = () => control({ [button.ariaPressed === "true" ? "reconnect" : "cut"]: [one.name, other.name] });
       cuts.set(name, $("cuts").appendChild(button));
     }
     const button = cuts.get(name), isCut = cut.has(name);
-    if (button.ariaPressed !== String(isCut)) button.replaceChildren(icon(isCut ? "mend" : "cut"));
+    if (button.ariaPressed !== String(isCut)) button.replaceChildren(icon(isCut ? "reconnect" : "cut"));
     button.ariaPressed = String(isCut);
-    button.ariaLabel = `Cut the line between ${short(one.name)} and ${short(other.name)}`;
+    button.ariaLabel = `Cut the connection between ${short(one.name)} and ${short(other.name)}`;
     button.style.left = `${(from.x + to.x) / 2}px`;
     button.style.top = `${top}px`;
   }
@@ -340,7 +340,7 @@ function sentence() {
   const behind = up.filter((node) => node.lacks > 0);
   if (behind.length) return `${list(behind)} catching up.`;
   if (seen.rows.some((row) => differing(row).includes(true))) return "The nodes differ.";
-  if (cut.length) return "A line is cut. All nodes are still equal.";
+  if (cut.length) return "A connection is cut. All nodes are still equal.";
   return up.length > 1 ? "All nodes are equal." : "One node runs.";
 }
 
@@ -351,7 +351,7 @@ function show(next) {
   showRows(before);
   showLines();
   say(state, sentence());
-  const hints = ["Cut a line, write on both sides, and mend it.", "Write on both sides, then mend it."];
+  const hints = ["Cut a connection, write on both sides, and heal it.", "Write on both sides, then heal the partition."];
   say($("hint"), seen.demo ? hints[Number(seen.demo.cut.length > 0)] : "");
   $("heal").hidden = !seen.demo || !(seen.demo.cut.length + seen.demo.stopped.length);
   $("next").hidden = !seen.has_more;

@@ -4,7 +4,8 @@ use rejoin::sim::{Delay, Network, Options, Random, Schedule, Step, Workload, Wor
 use rejoin::store::Edit;
 use rejoin::{Map, OrSet};
 
-use crate::cli::sim::measure::{bytes, time};
+use crate::cli::output::bytes;
+use crate::cli::sim::measure::time;
 use crate::cli::sim::play::Play;
 use crate::cli::sim::setup::Setup;
 use crate::cli::sim::stage::Stage;

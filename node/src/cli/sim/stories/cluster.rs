@@ -8,7 +8,8 @@ use rejoin::{Codec, Version};
 use tokio::time::{Instant, sleep};
 
 use super::gossip::{HOP, spread_to_all};
-use crate::cli::sim::measure::{bytes, time};
+use crate::cli::output::bytes;
+use crate::cli::sim::measure::time;
 use crate::cli::sim::plot::{Chart, Series};
 use crate::cli::sim::setup::Setup;
 use crate::cli::sim::stage::Stage;

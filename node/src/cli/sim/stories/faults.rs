@@ -4,7 +4,8 @@ use rejoin::sim::{self, Faults, Options, Report, Schedule, Step};
 
 use super::nodes;
 use super::nodes::Writes;
-use crate::cli::sim::measure::{bytes, percentile, time};
+use crate::cli::output::bytes;
+use crate::cli::sim::measure::{percentile, time};
 use crate::cli::sim::plot::{Bar, Bars};
 use crate::cli::sim::setup::Setup;
 use crate::cli::sim::stage::Stage;

@@ -4,7 +4,8 @@ use rejoin::OrSet;
 use rejoin::sim::{Delay, Manner, Network, Options, Random, Rumour, Schedule, Topology, Workload, World};
 use rejoin::store::Edit;
 
-use crate::cli::sim::measure::{bytes, percentile, time};
+use crate::cli::output::bytes;
+use crate::cli::sim::measure::{percentile, time};
 use crate::cli::sim::play::Play;
 use crate::cli::sim::plot::{Chart, Series};
 use crate::cli::sim::setup::Setup;
