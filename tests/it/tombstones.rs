@@ -143,7 +143,7 @@ fn replicas_that_settle_at_different_times_read_as_one_that_never_does() {
         });
         // Each round of acknowledgements: the events that all had, and those that any had.
         let (mut all, mut deltas, mut rounds) = (Delta::default(), Vec::new(), Vec::new());
-        for step in 0..120 {
+        for step in 0..120_u64 {
             let [this, other] = [(); 2].map(|()| random.below(3));
             let (state, what) = (writers[other].replica.state().clone(), random.below(20));
             let versions = writers.each_ref().map(|writer| writer.replica.version().clone());
