@@ -9,11 +9,9 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use crate::causality::Ticks;
-use crate::{
-    Dot, GCounter, GSet, Latest, Lattice, Max, Min, PnCounter, ReplicaId, Stamp, Total, TwoPhaseSet,
-    VectorClock, Version,
-};
+use crate::causality::{Dot, ReplicaId, Stamp, Ticks, VectorClock, Version};
+use crate::lattice::{Lattice, Max, Min};
+use crate::types::{GCounter, GSet, Latest, PnCounter, Total, TwoPhaseSet};
 
 /// Implements both kinds of generator for a type, from raw data that both can generate and shrink.
 macro_rules! arbitrary {

@@ -35,6 +35,7 @@
 //! format, such as JSON for a browser, or a document that contains a state.
 
 mod arranged;
+mod boxed;
 mod causality;
 mod collection;
 mod columns;
@@ -48,16 +49,15 @@ mod fact_list;
 mod facts;
 mod head;
 mod input;
+#[allow(dead_code, reason = "links do not use all of it yet")]
+pub(crate) mod name_table;
 mod number;
 mod output;
 mod pack;
 mod plain;
-mod rare;
 #[doc(hidden)]
 pub mod record;
 mod roots;
-#[allow(dead_code, reason = "links do not use all of it yet")]
-pub(crate) mod roster;
 mod seq;
 mod shape;
 mod time;
@@ -68,11 +68,11 @@ use alloc::vec::Vec;
 
 use smallvec::SmallVec;
 
-use crate::store::MAX_DEPTH;
+use crate::kernel::MAX_DEPTH;
 
 pub use columns::Columns;
 pub use element::Element;
-pub use error::{DecodeError, Wrong};
+pub use error::{DecodeError, DecodeErrorKind};
 #[doc(hidden)]
 pub use fact_list::FactList;
 #[doc(hidden)]
@@ -216,7 +216,7 @@ pub trait Codec: Sized {
         // Taking the value out of the result would copy it.
         let value = Self::read_body(kind, input);
         if value.is_ok() && !input.is_at_end() {
-            return Err(input.error(Wrong::Trailing));
+            return Err(input.error(DecodeErrorKind::Trailing));
         }
         value
     }
@@ -233,7 +233,7 @@ pub trait Codec: Sized {
         // The surrounding bytes name the type, and not which of its kinds this is.
         let kind = input.byte()?;
         let known = Self::KINDS.iter().copied().find(|known| *known as u8 == kind);
-        let kind = input.ok(known, Wrong::Kind(kind))?;
+        let kind = input.ok(known, DecodeErrorKind::Kind(kind))?;
         Self::read_body(kind, input)
     }
 

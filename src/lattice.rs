@@ -86,7 +86,7 @@ pub trait Crdt: Lattice {
 /// A type that is replicated by sending operations.
 ///
 /// Every [`Crdt`] is one: its operations are its deltas, which are idempotent and may arrive in any
-/// order. Types that implement only this trait, such as [`OpSet`](crate::OpSet), need each
+/// order. Types that implement only this trait, such as [`OpSet`](crate::op::OpSet), need each
 /// operation *exactly once* and *after the operations that its sender had seen*. Their
 /// documentation says so, and they have `prepare_*` methods that create the operations.
 pub trait OpBased {

@@ -118,7 +118,7 @@ pub enum Law {
     /// arrived: as states, deltas, groups of deltas or operations.
     SameEventsSameState,
     /// Settling changes no reading, neither now nor after further events: see
-    /// [`Settled`](crate::store::Settled).
+    /// [`Settled`](crate::kernel::Settled).
     Settling,
     /// Equal states have equal bytes, in whatever order they were merged.
     SameBytes,

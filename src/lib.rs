@@ -57,16 +57,15 @@
 //! * **A text that people edit?** [Cursors, editors, bold text and links](guide::sequences).
 //! * **Undo and redo?** [For each user, among the edits of others](guide::undo): [`UndoLog`].
 //! * **What has changed?** [Differences, to update a view](guide::changes): [`observe`]. [Earlier
-//!   states, and the writer of each value](guide::history): [`sync::History`].
+//!   states, and the writer of each value](guide::history): [`persist::History`].
 //! * **My own type?** [Three ways](guide::your_own_type), of which [`record!`] is the first, and
 //!   the [`laws`] to check it with. It can [change later](guide::evolution), while old and new code
 //!   exchange data.
 //! * **How do replicas exchange changes?** [Over any transport](guide::replicas): [`sync`].
 //! * **What can it not do?** [Read this before you rely on it](guide::limits).
-//! * **How does it work?** [The kernel in one sitting](guide::how_it_works); then [`store`], which
-//!   is the kernel.
+//! * **How does it work?** [The kernel in one sitting](guide::how_it_works); then [`kernel`].
 //! * **Writing and reading**: a [`Replica`] runs transactions and returns their deltas, and
-//!   dereferences to the data. Its whole state is a [`Causal`], or a [`Versioned`] for a plain
+//!   dereferences to the data. Its whole state is a [`Causal`], or a [`kernel::Versioned`] for a plain
 //!   lattice.
 //! * **The traits**: [`Data`] (what a replica can hold); [`Lattice`] (states), [`Crdt`] (deltas),
 //!   [`OpBased`] (operations).
@@ -93,6 +92,10 @@
 //! | feature | what it adds |
 //! |---|---|
 //! | `std` (default) | random ids and the system's clock: [`Replica::new`], `over`, `with_id`, `resume`, `edit`, `try_edit`. On `wasm32-unknown-unknown` both come from JavaScript, and there is no `Folder`. Without it: `with_ids`, `resume_with_ids`, `edit_at`, `try_edit_at` |
+//! | `sync` (default) | [`sync`]: anti-entropy over any transport, gossip, and groups that settle |
+//! | `persist` (default) | [`persist`]: records for a database, recovery and history; with `std` also a [`Folder`] with a write-ahead log |
+//! | `op` (default) | [`op`]: op-based CRDTs, delivered exactly once and in causal order |
+//! | `laws` | [`laws`]: the merge laws as functions, to test types of your own |
 //! | `serde` | `Serialize` and `Deserialize` for everything that is sent or stored (states, deltas, plain values, versions, identities), with keys of any type in JSON too. Readable formats refuse values that they would change, such as `Some(None)`, which JSON reads as `None` |
 //! | `sim` | the simulator: replicas of your type in a network with faults of every kind |
 //! | `proptest`, `quickcheck` | generators of identities, versions, plain values and histories; [`laws::states`] makes causal states of histories |
@@ -100,8 +103,12 @@
 #![cfg_attr(not(feature = "std"), no_std)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![cfg_attr(
-    all(target_family = "wasm", target_os = "unknown"),
-    allow(dead_code, reason = "some functions are only for folders")
+    any(not(feature = "persist"), not(feature = "std"), all(target_family = "wasm", target_os = "unknown")),
+    allow(dead_code, reason = "some functions are only for links, records or folders")
+)]
+#![cfg_attr(
+    not(feature = "sim"),
+    allow(rustdoc::broken_intra_doc_links, reason = "the pages link to optional modules")
 )]
 #![forbid(unsafe_code)]
 
@@ -113,52 +120,46 @@ mod blocks;
 pub mod causality;
 pub mod codec;
 mod counts;
-#[cfg(all(feature = "std", not(all(target_family = "wasm", target_os = "unknown"))))]
-pub mod folder;
 pub mod guide;
+pub mod kernel;
 pub mod lattice;
+#[cfg(feature = "laws")]
 pub mod laws;
 #[cfg(feature = "serde")]
 mod lossless;
 pub mod observe;
+#[cfg(feature = "op")]
 pub mod op;
+#[cfg(feature = "persist")]
+pub mod persist;
+pub mod replica;
 #[cfg(feature = "sim")]
 pub mod sim;
 #[cfg(feature = "serde")]
 mod sorted;
-pub mod store;
+#[cfg(feature = "sync")]
 pub mod sync;
 pub mod types;
-mod undo;
-mod writer;
 
 pub use causality::{ClockError, Dot, HybridClock, ReplicaId, Stamp, VectorClock, Version};
 pub use codec::Codec;
-#[cfg(all(feature = "std", not(all(target_family = "wasm", target_os = "unknown"))))]
-pub use folder::Folder;
+#[doc(inline)]
+pub use kernel::{Anchor, ApplyError, Causal, Commit, Data, Delta, DotStore, Edit, EditError, Full};
 pub use lattice::{Crdt, Lattice, Max, Min, OpBased};
 pub use observe::Observe;
-pub use op::{OpSet, SetOp};
-pub use store::Store;
-pub use store::causal::Causal;
-pub use store::delta::Delta;
-pub use store::dots::Dots;
-pub use store::edit::Edit;
-pub use store::error::{ApplyError, EditError, Full};
-pub use store::keyed::Keyed;
-pub use store::newtype::Newtype;
-pub use store::rare::Rare;
-pub use store::root::{Commit, Data};
-pub use store::seq::Anchor;
-pub use store::versioned::{Versioned, VersionedDelta};
-pub use sync::replica::Replica;
+#[cfg(all(
+    feature = "persist",
+    feature = "std",
+    not(all(target_family = "wasm", target_os = "unknown"))
+))]
+pub use persist::Folder;
+#[doc(inline)]
+pub use replica::{Identity, Renewal, RenewalReason, Replica, UndoLog, Undone};
 pub use types::{
     BoundedCounter, Counter, DwFlag, EwFlag, GCounter, GSet, Highest, Latest, List, ListOf, Lowest, LwwMap,
     LwwRegister, Map, MovableList, MovableTree, MvRegister, NotEnough, OrSet, Overflow, Place, PnCounter,
     RichText, RwSet, Text, Total, TtlMap, TwoPhaseSet,
 };
-pub use undo::{UndoLog, Undone};
-pub use writer::{Identity, Renewal, RenewalReason};
 
 /// The items that [`record!`] uses in other crates.
 #[doc(hidden)]
@@ -169,7 +170,7 @@ pub mod __private {
     pub use serde;
 
     #[cfg(feature = "serde")]
-    pub use crate::store::fields::{ReadChange, ReadFields, Within, read_whole};
+    pub use crate::kernel::fields::{ReadChange, ReadFields, Within, read_whole};
 }
 
 /// The snippets of the README are tests too.

@@ -14,17 +14,17 @@
 //! | [`ListOf`] | [`ListDiff`]: the splices of the order, and the changes of items |
 //! | [`MovableTree`] | [`TreeDiff`]: the new parents and positions, and the changes of nodes |
 //! | a `record!` that derives `Observe` | a struct with the difference of each field, under its name |
-//! | [`Rare`] | the difference of its content |
-//! | [`Dots`], [`Keyed`] | the same as for an [`MvRegister`] and a [`Map`] |
+//! | [`Boxed`] | the difference of its content |
+//! | [`Dots`], [`DotMap`] | the same as for an [`MvRegister`] and a [`Map`] |
 //!
 //! The default value of a difference means that nothing has changed.
 //!
 //! [`Counter`]: crate::Counter
-//! [`Dots`]: crate::Dots
+//! [`Dots`]: crate::kernel::Dots
 //! [`DwFlag`]: crate::DwFlag
 //! [`EwFlag`]: crate::EwFlag
 //! [`Highest`]: crate::Highest
-//! [`Keyed`]: crate::Keyed
+//! [`DotMap`]: crate::kernel::DotMap
 //! [`List`]: crate::List
 //! [`ListOf`]: crate::ListOf
 //! [`Lowest`]: crate::Lowest
@@ -34,15 +34,15 @@
 //! [`MovableTree`]: crate::MovableTree
 //! [`MvRegister`]: crate::MvRegister
 //! [`OrSet`]: crate::OrSet
-//! [`Rare`]: crate::Rare
+//! [`Boxed`]: crate::kernel::Boxed
 //! [`RichText`]: crate::RichText
 //! [`RwSet`]: crate::RwSet
 //! [`Text`]: crate::Text
 //! [`TtlMap`]: crate::TtlMap
 
-pub use crate::store::observe::{Changed, Comparison, Diff, Entry, Observe, SetDiff, Shown};
-pub use crate::store::seq::Splice;
-pub use crate::sync::watcher::{Update, Watcher};
+pub use crate::kernel::observe::{Changed, Comparison, Diff, Entry, Observe, SetDiff, Shown};
+pub use crate::kernel::seq::Splice;
+pub use crate::replica::watcher::{Update, Watcher};
 pub use crate::types::list_of::ListDiff;
 pub use crate::types::movable_tree::{Moved, TreeDiff};
 pub use crate::types::rich_text::{Marked, RichTextDiff};

@@ -7,7 +7,7 @@
 //!
 //! ```
 //! use rejoin::sim::{self, Faults, Options, Random, Schedule, Workload};
-//! use rejoin::store::Edit;
+//! use rejoin::kernel::Edit;
 //! use rejoin::OrSet;
 //!
 //! /// A type of your own, and what its users do to it.
@@ -45,6 +45,8 @@
 )]
 
 mod adversary;
+mod disk;
+pub(crate) mod forger;
 mod journal;
 mod network;
 mod random;
@@ -55,6 +57,7 @@ mod world;
 
 use std::fmt;
 
+pub use disk::SimulatedDisk;
 pub use journal::Violation;
 pub use network::{Delay, Network};
 pub use random::Random;
@@ -63,10 +66,10 @@ pub use schedule::{Faults, Schedule, Step, Timed};
 pub use shrink::shrink;
 pub use world::World;
 
-use crate::store::Data;
-use crate::store::Handle;
-use crate::sync::{Config, LogBounds, Membership, Replicated};
-use crate::{Replica, ReplicaId};
+use crate::causality::ReplicaId;
+use crate::kernel::{Data, Handle};
+use crate::replica::{LogBounds, Replica, Replicated};
+use crate::sync::{Config, Membership};
 
 /// The state of the nodes of a workload.
 pub(crate) type StateOf<W> = <<W as Workload>::Data as Data>::State;
@@ -187,7 +190,7 @@ pub struct Options {
     /// The connections between nodes.
     pub topology: Topology,
     /// The time for nodes to converge after the faults have ended, in milliseconds.
-    pub patience: u64,
+    pub stall_timeout: u64,
     /// The interval between samples of the divergence, in milliseconds; 0 for none.
     pub sample: u64,
     /// The initial time of the clients' clocks, in milliseconds since the Unix epoch.
@@ -209,7 +212,7 @@ pub struct Options {
     /// comparison.
     pub mute_adversaries: bool,
     /// The number of links that a node may have to guests.
-    pub most_links: usize,
+    pub max_links: usize,
 }
 
 impl Default for Options {
@@ -218,7 +221,7 @@ impl Default for Options {
             config: Config::default(),
             log: LogBounds::default(),
             topology: Topology::Mesh,
-            patience: 600_000,
+            stall_timeout: 600_000,
             sample: 0,
             epoch: 1_700_000_000_000,
             disks: true,
@@ -227,7 +230,7 @@ impl Default for Options {
             largest_message: 1 << 20,
             adversaries: 0,
             mute_adversaries: false,
-            most_links: 1_024,
+            max_links: 1_024,
         }
     }
 }
@@ -348,7 +351,7 @@ impl fmt::Display for Report {
     }
 }
 
-/// Runs a schedule, ends all faults, and gives the nodes [`Options::patience`] to become equal.
+/// Runs a schedule, ends all faults, and gives the nodes [`Options::stall_timeout`] to become equal.
 pub fn run<W: Workload>(workload: W, schedule: &Schedule, options: &Options) -> Report {
     let mut world = World::new(workload, schedule, options.clone());
     for timed in &schedule.steps {

@@ -6,76 +6,46 @@
 //! | [`Link`] | one side of a conversation with one peer |
 //! | [`Swarm`] | links to many peers, and [gossip](Gossip) |
 //! | [`Group`] | replicas that know each other, and therefore settle what all of them have seen |
-//! | [`History`] | what was written when, and the state at earlier versions |
 //!
 //! [The guide](crate::guide::replicas) has examples for sockets, message buses and shared folders.
 
-mod allowance;
-mod batch;
-mod budget;
-mod compare;
 mod error;
-mod fingerprint;
-#[cfg(any(test, feature = "sim"))]
-#[cfg_attr(not(feature = "sim"), allow(dead_code, reason = "only adversaries use all of it"))]
-pub(crate) mod forger;
+pub(crate) mod fingerprint;
 mod group;
 mod hash;
-mod heard;
-mod history;
-#[cfg(test)]
-mod hostile;
-mod identity;
-mod link;
-mod log;
-mod membership;
-mod message;
-mod peer;
-mod presence;
-mod record;
-mod recovery;
-pub(crate) mod replica;
-mod replicated;
-mod sharing;
-mod sketch;
-mod storing;
-mod stream;
+pub(crate) mod link;
+pub(crate) mod message;
+pub(crate) mod peer;
+pub(crate) mod reconcile;
+pub(crate) mod shared;
 mod swarm;
-mod turn;
-pub(crate) mod watcher;
+#[cfg(test)]
+mod tests;
+pub(crate) mod transport;
 
-use crate::codec::Limits;
-
-pub use allowance::PeerName;
-pub use budget::LogBudget;
 pub use error::LinkError;
+pub use group::identity::{claimed, trust};
+pub use group::membership::Membership;
 pub use group::{Group, Unchanged};
-pub use history::{Change, History};
 pub use link::{Link, Stats};
-pub use log::LogBounds;
-pub use membership::Membership;
-pub use record::Record;
-pub use recovery::{RecordError, Recovery};
-use replica::Replica;
-pub use replicated::Replicated;
-#[doc(hidden)]
-pub use replicated::{Portable, PortableDelta};
-pub use storing::Mark;
+pub use shared::id_quota::PeerName;
 #[cfg(feature = "sim")]
 pub(crate) use swarm::choose;
 pub use swarm::{Gossip, Swarm};
 
+use crate::codec::Limits;
+
 /// The kind of transport that carries frames between two replicas.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Carrier {
+pub enum Transport {
     /// Frames may be lost, duplicated, damaged or delayed: datagrams, a message bus, a radio. Each
     /// frame is numbered, checked, and retransmitted until it is acknowledged.
     #[default]
     Datagrams,
     /// Each frame arrives once, whole and in order, or the connection breaks, and the link must be
     /// replaced: TCP, a pipe, a WebSocket. Frames are up to 8 bytes smaller, and nothing is
-    /// retransmitted. Both sides must use the same carrier: otherwise nothing arrives, and the
-    /// ordered side returns [`LinkError::OtherCarrier`].
+    /// retransmitted. Both sides must use the same transport: otherwise nothing arrives, and the
+    /// ordered side returns [`LinkError::OtherTransport`].
     Ordered,
 }
 
@@ -86,19 +56,19 @@ pub enum Carrier {
 /// stop the link or keep it busy forever is read as 1.
 ///
 /// ```
-/// use rejoin::sync::{Carrier, Config};
+/// use rejoin::sync::{Transport, Config};
 ///
 /// let mut config = Config::default();
-/// config.carrier = Carrier::Ordered; // both sides use TCP
+/// config.transport = Transport::Ordered; // both sides use TCP
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Config {
-    /// The transport that carries the frames. Default: [`Carrier::Datagrams`], which works
+    /// The transport that carries the frames. Default: [`Transport::Datagrams`], which works
     /// everywhere.
     ///
     /// Change it on both sides if the transport is a stream.
-    pub carrier: Carrier,
+    pub transport: Transport,
     /// The most bytes in a frame. Default: 16 KiB.
     ///
     /// Lower it to what one message of the transport can hold, such as 1,200 bytes in a UDP
@@ -130,7 +100,7 @@ pub struct Config {
     /// Default: 60,000.
     ///
     /// Raise it if lines fail for minutes and large states must still pass.
-    pub patience: u64,
+    pub stall_timeout: u64,
     /// The time for which one link may pull a state while the replica's other links wait, in
     /// milliseconds. If many wait, each turn is shorter. Default: 10,000.
     ///
@@ -143,7 +113,7 @@ pub struct Config {
     /// that the peer's late ones overtake count, too, apart from its requests.
     ///
     /// Lower it if thousands of unknown peers may call; raise it for few peers with large states.
-    pub work: u64,
+    pub max_work_rate: u64,
     /// The memory in bytes that a replica holds for all its peers together: facts to compare, and
     /// long messages that are not acknowledged yet. At least four copies of the state may always be
     /// held. Over the limit, one more peer is served in each [turn](Self::turn), and peers that
@@ -151,7 +121,7 @@ pub struct Config {
     /// that ask for it, is not counted. Default: 64 MiB.
     ///
     /// Raise it on a server on which many peers depend; lower it on a small device.
-    pub held: usize,
+    pub max_buffered: usize,
     /// The most version intervals that are held for the peer: 32 bytes each. An honest version has
     /// one for each replica and one for each gap. Default: 4 Mi, which takes 128 MiB.
     ///
@@ -161,12 +131,12 @@ pub struct Config {
     /// The number of unknown replica ids that a peer may bring at once, and again in each hour. Ids
     /// stay in the state forever, and a state has room for a million. An event that follows a gap
     /// counts as an id, because it takes as much room in each version. A peer that is [vouched
-    /// for](Link::vouched_for) may bring any number, and so may the peer that an empty replica
+    /// for](Link::authenticated_as) may bring any number, and so may the peer that an empty replica
     /// begins with. Two replicas that do not vouch for each other and differ by more ids become
     /// equal in the course of hours. Default: 65,536.
     ///
     /// Lower it if anybody may connect.
-    pub names: usize,
+    pub max_new_ids: usize,
     /// The limits of a message. Whole states are messages too. Default: 256 MiB of bytes, and 64
     /// MiB of [memory](Limits::memory) beside those.
     ///
@@ -178,18 +148,18 @@ pub struct Config {
 impl Default for Config {
     fn default() -> Self {
         Config {
-            carrier: Carrier::Datagrams,
+            transport: Transport::Datagrams,
             max_frame: 16 << 10,
             window: 256 << 10,
             retry: 200,
             retry_at_most: 20_000,
             probe: 5_000,
-            patience: 60_000,
+            stall_timeout: 60_000,
             turn: 10_000,
-            work: 200_000,
-            held: 64 << 20,
+            max_work_rate: 200_000,
+            max_buffered: 64 << 20,
             intervals: 4 << 20,
-            names: 1 << 16,
+            max_new_ids: 1 << 16,
             limits: Limits { bytes: 256 << 20, memory: 64 << 20, ..Limits::default() },
         }
     }
@@ -199,7 +169,13 @@ impl Config {
     /// Returns the settings with 1 for each 0 that would stop the link or keep it busy.
     fn sound(mut self) -> Self {
         // With an interval of 0, something would always be due.
-        for least in [&mut self.retry, &mut self.probe, &mut self.patience, &mut self.turn, &mut self.work] {
+        for least in [
+            &mut self.retry,
+            &mut self.probe,
+            &mut self.stall_timeout,
+            &mut self.turn,
+            &mut self.max_work_rate,
+        ] {
             *least = (*least).max(1);
         }
         // Without room for a byte, no message would ever be sent.

@@ -26,7 +26,7 @@
 //! | items that are moved or changed in place | [`ListOf`] any of these, [`MovableList`] | once, where the later move has put it |
 //! | items below one another | [`MovableTree`] | as in a `ListOf`; no item is ever below itself |
 //! | a struct | [`record!`](crate::record) | field by field |
-//! | a part of a struct that few have | [`Rare`](crate::Rare) of any of these | as without it |
+//! | a part of a struct that few have | [`Boxed`](crate::kernel::Boxed) of any of these | as without it |
 //!
 //! **Plain types** can also be parts of tuples and values of a `BTreeMap`. They only grow, and take
 //! less memory.
@@ -42,7 +42,7 @@
 //! | one value, the latest | [`Latest`] | the later one, by clock |
 //!
 //! **An op-based type**, for replication by reliable causal broadcast or a
-//! [`CausalInbox`](crate::op::CausalInbox): [`OpSet`](crate::OpSet).
+//! [`CausalInbox`](crate::op::CausalInbox): [`OpSet`](crate::op::OpSet).
 //!
 //! # Reading and writing
 //!
@@ -130,7 +130,7 @@ mod total;
 mod ttl_map;
 mod two_phase_set;
 
-use crate::store::arranged;
+use crate::kernel::arranged;
 
 pub use arranged::Place;
 pub use bounded_counter::{BoundedCounter, NotEnough};

@@ -1,17 +1,18 @@
 //! Looks for the messages of a peer that cost a replica the most work. The input decides the
 //! messages: parts of honest conversations, repeated and changed, or random bytes. The work must
 //! stay within ten times that of the costliest honest conversation, in proportion to the bytes,
-//! beside what `Config::work` allows.
+//! beside what `Config::max_work_rate` allows.
 //!
 //! Work is counted by the elements: each comparison, clone, encoding and decoding of one counts.
-//! The carrier is an ordered one, whose frames have no check.
+//! The transport is an ordered one, whose frames have no check.
 
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
 use std::cmp::Ordering;
 
 use rejoin::codec::{DecodeError, Element, Input, Output, Shape};
-use rejoin::sync::{Carrier, Config, Link, LogBounds};
+use rejoin::replica::LogBounds;
+use rejoin::sync::{Transport, Config, Link};
 use rejoin::{OrSet, Replica, ReplicaId};
 
 use crate::MEMORY;
@@ -90,7 +91,7 @@ struct Listener {
 
 fn config() -> Config {
     let mut config = Config::default();
-    (config.carrier, config.work) = (Carrier::Ordered, 20_000);
+    (config.transport, config.max_work_rate) = (Transport::Ordered, 20_000);
     config
 }
 
@@ -281,7 +282,7 @@ pub fn run(bytes: &[u8]) {
 
 fn assert_cheap(listener: &Listener, honest: &Honest) {
     const TIMES: u64 = 10;
-    // A unit of `Config::work` is a fact that is examined: hashed, put into a table, compared with
+    // A unit of `Config::max_work_rate` is a fact that is examined: hashed, put into a table, compared with
     // another.
     const EACH_UNIT: u64 = 4;
     let paid = EACH_UNIT * listener.now * config().work / 1_000;

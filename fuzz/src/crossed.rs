@@ -2,10 +2,11 @@
 //! conversations: frames arrive in the wrong one, late, twice, cut or changed. At last all frames
 //! are honest, and all replicas must become equal.
 //!
-//! The first byte chooses a type and a carrier, and the second one the common events and the logs.
+//! The first byte chooses a type and a transport, and the second one the common events and the logs.
 //! The others decide the fate of each frame.
 
-use rejoin::sync::{Carrier, Config, Group, Link, LogBounds};
+use rejoin::replica::LogBounds;
+use rejoin::sync::{Transport, Config, Group, Link};
 use rejoin::{Counter, GCounter, Map, OrSet, Replica, RwSet};
 
 use crate::frames::Subject;
@@ -17,7 +18,7 @@ const REPLICAS: [usize; 6] = [0, 0, 1, 1, 2, 2];
 /// The other side of each link.
 const PEERS: [usize; 6] = [3, 4, 5, 0, 1, 2];
 /// The most frames that are kept to be delivered again.
-const MOST_KEPT: usize = 64;
+const MAX_KEPT: usize = 64;
 
 struct World<T: Subject> {
     replicas: Vec<Replica<T>>,
@@ -71,12 +72,12 @@ impl<T: Subject> World<T> {
     fn disturb(&mut self, source: &mut Source<'_>) {
         let from = source.below(6);
         let Some(mut frame) = self.poll(from) else { return };
-        if self.kept.len() < MOST_KEPT {
+        if self.kept.len() < MAX_KEPT {
             self.kept.push((from, frame.clone()));
         }
         match source.below(8) {
             0..=2 => self.deliver(PEERS[from], &frame),
-            3 => self.is_honest &= self.config.carrier == Carrier::Datagrams, // the frame is lost
+            3 => self.is_honest &= self.config.transport == Transport::Datagrams, // the frame is lost
             4 => {
                 self.doubt();
                 self.deliver(source.below(6), &frame);
@@ -100,10 +101,10 @@ impl<T: Subject> World<T> {
         }
     }
 
-    /// Datagrams have a check, so a frame in the wrong place is noise. An ordered carrier promises
+    /// Datagrams have a check, so a frame in the wrong place is noise. An ordered transport promises
     /// to prevent such frames, and links believe them.
     fn doubt(&mut self) {
-        self.is_honest &= self.config.carrier == Carrier::Datagrams;
+        self.is_honest &= self.config.transport == Transport::Datagrams;
     }
 
     /// Delivers all frames.
@@ -121,7 +122,7 @@ impl<T: Subject> World<T> {
     }
 
     fn become_equal(&mut self) {
-        if self.config.carrier == Carrier::Ordered {
+        if self.config.transport == Transport::Ordered {
             self.connect(100); // the ordered connection was broken
         }
         for _ in 0..6_000 {
@@ -138,9 +139,9 @@ impl<T: Subject> World<T> {
 
 fn talk<T: Subject>(chosen: u8, how: u8, source: &mut Source<'_>) {
     let mut config = Config::default();
-    (config.patience, config.turn) = (5_000, 1_000);
+    (config.stall_timeout, config.turn) = (5_000, 1_000);
     if chosen & 4 != 0 {
-        config.carrier = Carrier::Ordered;
+        config.transport = Transport::Ordered;
     }
     let mut world = World::<T>::new(how, config);
     while !source.is_empty() {

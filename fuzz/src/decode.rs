@@ -11,12 +11,9 @@ use std::fmt::Debug;
 use rejoin::causality::Ticks;
 use rejoin::lattice::Lex;
 use rejoin::op::Mint;
-use rejoin::{
-    BoundedCounter, Causal, Codec, Counter, Delta, Dot, Dots, DwFlag, EwFlag, GCounter, GSet, Highest,
-    Identity, Keyed, Latest, Lattice, List, ListOf, Lowest, LwwMap, LwwRegister, Map, Max, Min, MovableTree,
-    MvRegister, OpBased, OpSet, OrSet, PnCounter, Replica, ReplicaId, RichText, RwSet, SetOp, Stamp, Text,
-    Total, TtlMap, TwoPhaseSet, VectorClock, Version,
-};
+use rejoin::kernel::{Dots, DotMap};
+use rejoin::op::{OpSet, SetOp};
+use rejoin::{BoundedCounter, Causal, Codec, Counter, Delta, Dot, DwFlag, EwFlag, GCounter, GSet, Highest, Identity, Latest, Lattice, List, ListOf, Lowest, LwwMap, LwwRegister, Map, Max, Min, MovableTree, MvRegister, OpBased, OrSet, PnCounter, Replica, ReplicaId, RichText, RwSet, Stamp, Text, Total, TtlMap, TwoPhaseSet, VectorClock, Version};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
@@ -67,10 +64,10 @@ pub const FORGED: usize = 96;
 fn forged<R: Root>(format: Option<Format>, source: &mut Source<'_>) {
     if source.flip() {
         let json = forge::state(R::SHAPE, &Alive::new(), source);
-        tampered::<Causal<R::Store>>(format, json, source);
+        tampered::<Causal<R::DotStore>>(format, json, source);
     } else {
         let json = forge::delta(R::SHAPE, &Alive::new(), source);
-        tampered::<Delta<R::Store>>(format, json, source);
+        tampered::<Delta<R::DotStore>>(format, json, source);
     }
 }
 
@@ -109,9 +106,9 @@ fn accepts<T: Serialize + DeserializeOwned + PartialEq + Debug>(format: Format, 
 
 /// Returns the state of a replica that has received everything, and a delta of several writes by
 /// two replicas.
-fn written<S>(write: impl Fn(&mut rejoin::store::Handle<'_, S>)) -> (Causal<S>, Delta<S>)
+fn written<S>(write: impl Fn(&mut rejoin::kernel::Handle<'_, S>)) -> (Causal<S>, Delta<S>)
 where
-    S: rejoin::Store + 'static,
+    S: rejoin::DotStore + 'static,
 {
     let [mut a, mut b] = [1, 2].map(|id| Replica::<S>::with_id(ReplicaId::from_u128(id)));
     a.edit_at(1_000, &write);
@@ -210,7 +207,7 @@ types! {
         LwwMap<u8, u8>: |map| { map.insert(1, 2); map.insert(2, 3); map.remove(&1); };
         Map<u8, Counter>: |map| { map.entry(1).add(1); map.entry(2).add(1); map.remove(&1); };
         Map<String, Map<u8, RwSet<u8>>>: |map| map.entry("tea".to_string()).entry(1).insert(3);
-        Keyed<u8, Dots<u8>>: |keyed| keyed.entry(1).add(1);
+        DotMap<u8, Dots<u8>>: |keyed| keyed.entry(1).add(1);
         Everything: |record| (14..28).for_each(|field| Everything::write(record, field, 16));
     }
     others {

@@ -36,7 +36,7 @@ impl Place {
         for depth in 0.. {
             (place, shape) = match shape {
                 Shape::Leaf(kind) => return (place, *kind),
-                Shape::Keyed(child) => (place.keys.entry(source.byte() % 4).or_default(), *child),
+                Shape::DotMap(child) => (place.keys.entry(source.byte() % 4).or_default(), *child),
                 Shape::Record(fields) => {
                     // The first field of each record leads to a leaf soon, so that the depth is
                     // bounded.
@@ -55,7 +55,7 @@ impl Place {
                 .iter()
                 .map(|(dot, event)| json!({ "dot": dot, "add": Vec::from_iter(&event.add), "kills": event.kills }))
                 .collect(),
-            Shape::Keyed(child) => {
+            Shape::DotMap(child) => {
                 self.keys.iter().map(|(key, place)| json!([key, place.json(child)])).collect()
             }
             Shape::Record(fields) => {
@@ -87,7 +87,7 @@ fn look(shape: &Shape, facts: &Json, path: &mut Vec<u8>, alive: &mut Alive) {
             let events = facts.as_array().into_iter().flatten();
             alive.push((path.clone(), events.map(|event| wire::decoded(&event["dot"])).collect()));
         }
-        Shape::Keyed(child) => {
+        Shape::DotMap(child) => {
             for pair in facts.as_array().into_iter().flatten() {
                 enter(wire::decoded(&pair[0]), child, &pair[1]);
             }

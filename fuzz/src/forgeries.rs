@@ -6,7 +6,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use rejoin::store::Handle;
+use rejoin::kernel::Handle;
 use rejoin::{
     Causal, Codec, Delta, Dot, ListOf, LwwRegister, MovableTree, Replica, ReplicaId, RichText, Text, UndoLog,
     laws, record,

@@ -1,21 +1,22 @@
 //! Two replicas with links, and an attacker between them. The first byte chooses a type, the second
 //! one the common events and the logs, and the others the fate of each frame.
 //!
-//! The attacker can replace the content of a frame and keep its head. On an ordered carrier, which
+//! The attacker can replace the content of a frame and keep its head. On an ordered transport, which
 //! half of the inputs choose, frames have no check, so the changed message is read in its turn. A
 //! replica that refuses a message must stay as it was. At last a new replica connects over an
 //! honest link. Both must reach the same version; and the same state, if no frame was changed
 //! (liars can keep states apart, as rejoin documents).
 
-use rejoin::store::Handle;
-use rejoin::sync::{Carrier, Config, Group, Link, LogBounds, Replicated};
+use rejoin::kernel::Handle;
+use rejoin::replica::{LogBounds, Replicated};
+use rejoin::sync::{Transport, Config, Group, Link};
 use rejoin::{Codec, Counter, GCounter, ListOf, LwwRegister, Map, OrSet, Replica, ReplicaId, RwSet, Text};
 
 use crate::source::Source;
 
 /// A type of data, with the writes and replicas for the tests.
 pub(crate) trait Subject: Replicated<State: PartialEq> {
-    fn write(n: u8, edit: &mut rejoin::store::Handle<'_, <Self::State as std::ops::Deref>::Target>);
+    fn write(n: u8, edit: &mut rejoin::kernel::Handle<'_, <Self::State as std::ops::Deref>::Target>);
 
     /// Returns a replica with a log, which also has the writes before the first link.
     fn replica(id: u128) -> Replica<Self> {
@@ -144,10 +145,10 @@ fn tamper(frame: &mut Vec<u8>, source: &mut Source<'_>) {
 
 fn talk<T: Subject>(chosen: u8, how: u8, source: &mut Source<'_>) {
     let mut config = Config::default();
-    config.patience = 2_000;
+    config.stall_timeout = 2_000;
     if chosen & 4 != 0 {
         // Frames have no check, so a changed one is read.
-        config.carrier = Carrier::Ordered;
+        config.transport = Transport::Ordered;
     }
     let mut replicas = [1, 2].map(|id| {
         let mut replica = T::replica(id);
@@ -178,7 +179,7 @@ fn talk<T: Subject>(chosen: u8, how: u8, source: &mut Source<'_>) {
                         is_honest = false;
                     }
                     _ => {
-                        is_honest &= config.carrier == Carrier::Datagrams; // an ordered carrier loses none
+                        is_honest &= config.transport == Transport::Datagrams; // an ordered transport loses none
                         continue;
                     }
                 }

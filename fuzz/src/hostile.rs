@@ -22,10 +22,10 @@ use crate::roots::{Everything, Nested, Set, Settings};
 use crate::source::Source;
 
 /// The most steps of an input, so that an execution is fast.
-const MOST_STEPS: usize = 40;
+const MAX_STEPS: usize = 40;
 
 /// The most memory that an execution may take, whatever the liars send.
-const MOST_MEMORY: usize = 4 << 20;
+const MAX_MEMORY: usize = 4 << 20;
 
 /// Runs the steps of an input. The first byte chooses the replicated type.
 ///
@@ -44,7 +44,7 @@ pub fn run(bytes: &[u8]) {
         _ => plain::run(&mut source),
     }
     let taken = MEMORY.peak_usage().saturating_sub(before);
-    assert!(taken < MOST_MEMORY, "{} bytes of lies took {taken}", bytes.len());
+    assert!(taken < MAX_MEMORY, "{} bytes of lies took {taken}", bytes.len());
 }
 
 /// Returns a source of ids that liars can predict.

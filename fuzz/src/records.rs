@@ -1,6 +1,7 @@
 //! Replays records of a replica, of which any byte may be wrong.
 
-use rejoin::sync::{Recovery, Replicated};
+use rejoin::persist::Recovery;
+use rejoin::replica::Replicated;
 use rejoin::{Codec, Counter, GCounter, LwwMap, Map, OrSet, Replica, ReplicaId, RwSet, record};
 
 record! {

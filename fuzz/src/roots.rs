@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 
 use rejoin::codec::Columns;
-use rejoin::store::Handle;
+use rejoin::kernel::Handle;
 use rejoin::{
     Counter, DwFlag, EwFlag, Highest, Lowest, LwwMap, LwwRegister, Map, MvRegister, OrSet, RwSet, Store,
     TtlMap, record,
@@ -11,7 +11,7 @@ use rejoin::{
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::wire::Shape::{self, Keyed, Leaf, Record};
+use crate::wire::Shape::{self, DotMap, Leaf, Record};
 use crate::wire::Value;
 
 record! {
@@ -77,7 +77,7 @@ pub(crate) struct Set;
 impl Root for Set {
     type Store = OrSet<u8>;
 
-    const SHAPE: &'static Shape = &Keyed(&Leaf(Value::Unit));
+    const SHAPE: &'static Shape = &DotMap(&Leaf(Value::Unit));
 
     fn write(set: &mut Handle<'_, OrSet<u8>>, what: u8, value: u8) {
         match what % 8 {
@@ -105,7 +105,7 @@ pub(crate) struct Settings;
 impl Root for Settings {
     type Store = LwwMap<u8, u8>;
 
-    const SHAPE: &'static Shape = &Keyed(&Leaf(Value::Timed));
+    const SHAPE: &'static Shape = &DotMap(&Leaf(Value::Timed));
 
     fn write(map: &mut Handle<'_, LwwMap<u8, u8>>, what: u8, value: u8) {
         match what % 8 {
@@ -133,7 +133,7 @@ pub(crate) struct Nested;
 impl Root for Nested {
     type Store = Map<u8, Map<u8, RwSet<u8>>>;
 
-    const SHAPE: &'static Shape = &Keyed(&Keyed(&Keyed(&Leaf(Value::Bool))));
+    const SHAPE: &'static Shape = &DotMap(&DotMap(&DotMap(&Leaf(Value::Bool))));
 
     fn write(map: &mut Handle<'_, Self::Store>, what: u8, value: u8) {
         let (outer, inner, member) = (value % 2, value / 2 % 2, value / 4 % 2);
@@ -223,16 +223,16 @@ impl Root for Everything {
 }
 
 static EVERYTHING: Shape = Record(&[
-    ("members", &Keyed(&Leaf(Value::Unit))),
-    ("banned", &Keyed(&Leaf(Value::Bool))),
+    ("members", &DotMap(&Leaf(Value::Unit))),
+    ("banned", &DotMap(&Leaf(Value::Bool))),
     ("title", &Leaf(Value::Byte)),
     ("color", &Leaf(Value::Timed)),
     ("visits", &Leaf(Value::Number)),
     ("open", &Leaf(Value::Unit)),
     ("public", &Leaf(Value::Bool)),
-    ("settings", &Keyed(&Leaf(Value::Timed))),
+    ("settings", &DotMap(&Leaf(Value::Timed))),
     ("best", &Leaf(Value::Byte)),
     ("worst", &Leaf(Value::Byte)),
-    ("sessions", &Keyed(&Leaf(Value::Expiring))),
-    ("inside", &Keyed(&EVERYTHING)),
+    ("sessions", &DotMap(&Leaf(Value::Expiring))),
+    ("inside", &DotMap(&EVERYTHING)),
 ]);

@@ -16,7 +16,7 @@ use crate::source::Source;
 #[derive(Debug)]
 pub(crate) enum Shape {
     Leaf(Value),
-    Keyed(&'static Shape),
+    DotMap(&'static Shape),
     Record(&'static [(&'static str, &'static Shape)]),
 }
 

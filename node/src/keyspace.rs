@@ -23,9 +23,10 @@ use std::collections::{BTreeSet, HashMap};
 use std::convert::Infallible;
 use std::ops::{Bound, Range};
 
-use rejoin::store::Handle;
-use rejoin::sync::LogBudget;
-use rejoin::{EditError, Keyed, LwwRegister, OrSet, Rare, Replica, Version};
+use rejoin::kernel::Handle;
+use rejoin::kernel::{Boxed, DotMap};
+use rejoin::replica::LogBudget;
+use rejoin::{EditError, LwwRegister, OrSet, Replica, Version};
 
 use crate::cluster::expiry::rounds::{Periods, Permit};
 use crate::error::Error;
@@ -183,7 +184,7 @@ impl Keyspace {
         let shard = &self.all[self.of(key)];
         // Short keys are compared faster than slices.
         let entry = Blob::short(key).map_or_else(|| shard.get(key), |key| shard.get(&key));
-        entry.and_then(Rare::get).filter(|entry| self.shows(key, entry))
+        entry.and_then(Boxed::get).filter(|entry| self.shows(key, entry))
     }
 
     /// Returns true if readers see an entry: it has not expired, and is not being removed.
@@ -212,15 +213,15 @@ impl Keyspace {
         self.part(key, View::set)
     }
 
-    pub(crate) fn hash(&self, key: &[u8]) -> Result<Option<&Keyed<Blob, Field>>, Error> {
+    pub(crate) fn hash(&self, key: &[u8]) -> Result<Option<&DotMap<Blob, Field>>, Error> {
         self.part(key, View::hash)
     }
 
-    pub(crate) fn list(&self, key: &[u8]) -> Result<Option<&Keyed<ListPosition, LwwRegister<Blob>>>, Error> {
+    pub(crate) fn list(&self, key: &[u8]) -> Result<Option<&DotMap<ListPosition, LwwRegister<Blob>>>, Error> {
         self.part(key, View::list)
     }
 
-    pub(crate) fn sorted(&self, key: &[u8]) -> Result<Option<&Keyed<Blob, Field>>, Error> {
+    pub(crate) fn sorted(&self, key: &[u8]) -> Result<Option<&DotMap<Blob, Field>>, Error> {
         self.part(key, View::sorted)
     }
 
@@ -384,7 +385,7 @@ impl Keyspace {
 
     /// Returns an entry, whether it is visible or not.
     fn view(&self, key: &[u8]) -> Option<View<'_>> {
-        self.all[self.of(key)].get(key).and_then(Rare::get).map(Entry::view)
+        self.all[self.of(key)].get(key).and_then(Boxed::get).map(Entry::view)
     }
 
     /// Returns at most `most` keys after a position, and the position of the next page.
@@ -475,7 +476,7 @@ impl Keyspace {
 
     /// Updates the index for a key. Returns its former deadline there.
     fn index(&mut self, shard: usize, key: &[u8]) -> Option<u64> {
-        let entry = self.all[shard].get(key).and_then(Rare::get);
+        let entry = self.all[shard].get(key).and_then(Boxed::get);
         self.indexes[shard].set(key, entry.and_then(|entry| deadline_of(entry.view())))
     }
 
@@ -572,7 +573,7 @@ pub(crate) type Position = (usize, Option<Blob>);
 
 /// Returns the keys after `last`, or all.
 pub(crate) fn after<'a, S>(
-    keys: &'a Keyed<Blob, S>,
+    keys: &'a DotMap<Blob, S>,
     last: Option<&Blob>,
 ) -> impl Iterator<Item = (&'a Blob, &'a S)> {
     let first = last.map_or(Bound::Unbounded, |last| Bound::Excluded(&**last));
@@ -582,7 +583,7 @@ pub(crate) fn after<'a, S>(
 /// Returns a random key with its value. In a large map, it draws a byte string between the first
 /// and the last key, and then one of the next `NEAR` keys. Keys after a gap are therefore more
 /// likely.
-pub(crate) fn random<S>(keys: &Keyed<Blob, S>) -> Option<(&Blob, &S)> {
+pub(crate) fn random<S>(keys: &DotMap<Blob, S>) -> Option<(&Blob, &S)> {
     const NEAR: usize = 1_024;
 
     let len = keys.len();

@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use crate::ReplicaId;
+use crate::causality::ReplicaId;
 
 /// An event: the `counter`-th mutation by `replica`.
 ///

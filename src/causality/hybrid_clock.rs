@@ -3,7 +3,7 @@
 use core::fmt;
 
 use super::Ticks;
-use crate::{ReplicaId, Stamp};
+use crate::causality::{ReplicaId, Stamp};
 
 /// A hybrid logical clock: close to the wall clock, and never behind a stamp that it has returned
 /// or observed.

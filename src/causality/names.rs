@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 use core::num::NonZeroU64;
 
 use crate::blocks::{Blocks, Place};
-use crate::{Dot, ReplicaId};
+use crate::causality::{Dot, ReplicaId};
 
 /// The short form of a dot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -168,10 +168,11 @@ mod tests {
 
     #[test]
     fn the_limits_are_those_that_are_written_down() {
-        use crate::{causality::Ticks, writer::MOST_MADE};
+        use crate::causality::Ticks;
+        use crate::replica::identity::MAX_MADE;
 
         assert_eq!(Dot::MAX_COUNTER, 17_592_186_044_415, "seventeen million million events of a replica");
-        let left = Dot::MAX_COUNTER - MOST_MADE;
+        let left = Dot::MAX_COUNTER - MAX_MADE;
         assert_eq!(
             left, 1_099_511_627_776,
             "a million million for the transaction in which the others run out"

@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use crate::ReplicaId;
+use crate::causality::ReplicaId;
 
 /// A time and a replica, as returned by a [`HybridClock`](crate::HybridClock).
 ///

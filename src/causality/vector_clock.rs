@@ -4,8 +4,8 @@ use alloc::collections::BTreeMap;
 use core::cmp::Ordering;
 use core::fmt;
 
-use crate::lattice::join_counts;
-use crate::{Crdt, Lattice, ReplicaId};
+use crate::causality::ReplicaId;
+use crate::lattice::{Crdt, Lattice, join_counts};
 
 /// An ordinary vector clock: the number of events of each replica that were seen.
 ///

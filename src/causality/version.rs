@@ -10,8 +10,9 @@ use core::cmp::Ordering;
 use core::fmt;
 
 use self::runs::{Run, Runs};
+use crate::causality::{Dot, ReplicaId};
 use crate::counts::moved;
-use crate::{Crdt, Dot, Lattice, ReplicaId};
+use crate::lattice::{Crdt, Lattice};
 
 /// A set of events.
 ///

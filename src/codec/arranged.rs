@@ -15,15 +15,15 @@ use alloc::vec::Vec;
 use super::facts::{FactReader, FactWriter, read_runs, runs};
 use super::number::{fold, unfold};
 use super::{
-    BLOCK, Columns, DecodeError, Element, FactList, Few, Input, Output, Shape, Wrong, few, shape, time,
+    BLOCK, Columns, DecodeError, DecodeErrorKind, Element, FactList, Few, Input, Output, Shape, few, shape,
+    time,
 };
 use crate::blocks::Blocks;
-use crate::causality::Ticks;
-use crate::store::arranged::{
+use crate::causality::{Dot, ReplicaId, Ticks};
+use crate::kernel::arranged::{
     Act, Arranged, ArrangedChange, At, Done, Fact, Origin, Place, Removal, Rules, Time,
 };
-use crate::store::{Keyed, KeyedChange};
-use crate::{Dot, ReplicaId};
+use crate::kernel::{DotMap, DotMapChange};
 
 /// The memory of a fact in a state, with its part of the index.
 type Indexed = [u8; 640];
@@ -57,10 +57,10 @@ impl Element for Place {
         let distance: u64 = input.number()?;
         if distance > 0 {
             let dot = Dot::new(previous.replica(), previous.counter().saturating_add(distance));
-            return input.ok(dot, Wrong::Number).map(Place);
+            return input.ok(dot, DecodeErrorKind::Number).map(Place);
         }
         let place = Place::read(input)?;
-        input.check(place.0.replica() != previous.replica(), Wrong::Replica)?;
+        input.check(place.0.replica() != previous.replica(), DecodeErrorKind::Replica)?;
         Ok(place)
     }
 }
@@ -150,7 +150,7 @@ impl Context {
         let ticks = match (head >> 6, self.time.map(|before| before.ticks)) {
             (2 | 3, Some(before)) => time::read(before.millis(), input)?,
             (2 | 3, None) => Ticks::read(input)?,
-            (1, before) => input.ok(before.and_then(Ticks::next), Wrong::Value("a time"))?,
+            (1, before) => input.ok(before.and_then(Ticks::next), DecodeErrorKind::Value("a time"))?,
             _ => Ticks::default(),
         };
         let time = Time { round, ticks };
@@ -174,7 +174,7 @@ impl Context {
             _ => Fact::Undo(None),
         };
         // Each fact has one head, which refuses all other combinations.
-        input.check(head == self.head(&fact), Wrong::Value("a fact of a list"))?;
+        input.check(head == self.head(&fact), DecodeErrorKind::Value("a fact of a list"))?;
         self.time = Some(time).filter(|_| head >> 6 > 0).or(self.time);
         Ok(fact)
     }
@@ -196,19 +196,20 @@ impl Context {
         let head: u64 = input.number()?;
         if head & 1 == 0 {
             let counter = own.counter().checked_add_signed(-unfold(head >> 1));
-            return input.ok(counter.and_then(|counter| Dot::new(own.replica(), counter)), Wrong::Number);
+            return input
+                .ok(counter.and_then(|counter| Dot::new(own.replica(), counter)), DecodeErrorKind::Number);
         }
         if head >> 1 == self.replicas.len() as u64 {
             let id = ReplicaId::read(input)?;
-            input.check(self.numbers.insert(id, head >> 1).is_none(), Wrong::Replica)?;
+            input.check(self.numbers.insert(id, head >> 1).is_none(), DecodeErrorKind::Replica)?;
             input.room::<[ReplicaId; 6]>(1)?;
             self.replicas.push(id);
         }
         let id = usize::try_from(head >> 1).ok().and_then(|number| self.replicas.get(number));
         // The replica of the event has the shorter form above, and no other.
-        let id = *input.ok(id.filter(|id| **id != own.replica()), Wrong::Replica)?;
+        let id = *input.ok(id.filter(|id| **id != own.replica()), DecodeErrorKind::Replica)?;
         let counter = input.number()?;
-        input.ok(Dot::new(id, counter), Wrong::Number)
+        input.ok(Dot::new(id, counter), DecodeErrorKind::Number)
     }
 }
 
@@ -222,7 +223,7 @@ fn read_done(input: &mut Input<'_>) -> Result<Box<Done>, DecodeError> {
     input.room::<Done>(1)?;
     let head = input.byte()?;
     let act = ACTS.get(usize::from(head & 0x7F));
-    let (act, item) = (*input.ok(act, Wrong::Number)?, Place::read(input)?);
+    let (act, item) = (*input.ok(act, DecodeErrorKind::Number)?, Place::read(input)?);
     let origin = Option::read(input)?;
     let origin = origin.map(|((parent, slot, time), (before, after, index))| Origin {
         parent,
@@ -266,7 +267,7 @@ fn read_facts<Room>(n: usize, reader: &mut FactReader<'_, '_>) -> Result<Vec<Vec
                 continue;
             };
             let dot = reader.full(tag);
-            reader.input.check(facts.last().is_none_or(|(last, _)| *last < dot), Wrong::Order)?;
+            reader.input.check(facts.last().is_none_or(|(last, _)| *last < dot), DecodeErrorKind::Order)?;
             facts.push((dot, context.read(reader.input.byte()?, dot, reader.input)?));
         }
         lists.push(facts);
@@ -293,7 +294,7 @@ impl<R: Rules, S: Columns> Columns for Arranged<R, S> {
     fn write_column(stores: &[&Self], writer: &mut FactWriter<'_, '_>) {
         writer.out.enter();
         write_facts(stores.iter().map(|store| store.facts()), writer);
-        Keyed::write_column(&few(stores.iter().map(|store| &store.contents)), writer);
+        DotMap::write_column(&few(stores.iter().map(|store| &store.contents)), writer);
         writer.out.leave();
     }
 
@@ -305,11 +306,13 @@ impl<R: Rules, S: Columns> Columns for Arranged<R, S> {
         reader.input.enter()?;
         let lists = read_facts::<Indexed>(n, reader)?;
         let is_undo = |(_, fact): &(Dot, Fact)| matches!(fact, Fact::Undo(_));
-        reader.input.check(!lists.iter().flatten().any(is_undo), Wrong::Value("a fact of a list"))?;
+        reader
+            .input
+            .check(!lists.iter().flatten().any(is_undo), DecodeErrorKind::Value("a fact of a list"))?;
         // The index of a list with any facts.
         reader.input.room::<([Indexed; 3], S)>(lists.iter().filter(|facts| !facts.is_empty()).count())?;
         let mut lists = lists.into_iter();
-        Keyed::read_column(n, reader, &mut |contents| {
+        DotMap::read_column(n, reader, &mut |contents| {
             take(Arranged::of(lists.next().unwrap_or_default(), contents))
         })?;
         reader.input.leave();
@@ -319,7 +322,7 @@ impl<R: Rules, S: Columns> Columns for Arranged<R, S> {
     fn write_changes(changes: &[&Self::Change], writer: &mut FactWriter<'_, '_>) {
         writer.out.enter();
         write_facts(changes.iter().map(|change| change.facts.iter().map(|(dot, fact)| (*dot, fact))), writer);
-        Keyed::<Place, S>::write_changes(&few(changes.iter().map(|change| &change.contents)), writer);
+        DotMap::<Place, S>::write_changes(&few(changes.iter().map(|change| &change.contents)), writer);
         writer.out.leave();
     }
 
@@ -330,7 +333,7 @@ impl<R: Rules, S: Columns> Columns for Arranged<R, S> {
     ) -> Result<(), DecodeError> {
         reader.input.enter()?;
         let mut lists = read_facts::<[(Dot, Fact); 2]>(n, reader)?.into_iter();
-        Keyed::<Place, S>::read_changes(n, reader, &mut |contents| {
+        DotMap::<Place, S>::read_changes(n, reader, &mut |contents| {
             take(ArrangedChange::new(lists.next().into_iter().flatten().collect(), contents));
         })?;
         reader.input.leave();
@@ -343,7 +346,7 @@ impl<R: Rules, S: Columns> Columns for Arranged<R, S> {
             Context::default().write(*dot, fact, out);
         } else {
             out.put(&[WITHIN]);
-            Keyed::<Place, S>::write_event(&change.contents, out);
+            DotMap::<Place, S>::write_event(&change.contents, out);
         }
         out.leave();
     }
@@ -351,10 +354,10 @@ impl<R: Rules, S: Columns> Columns for Arranged<R, S> {
     fn read_event(dot: Dot, input: &mut Input<'_>) -> Result<Self::Change, DecodeError> {
         input.enter()?;
         let change = match input.byte()? {
-            WITHIN => ArrangedChange::new(Blocks::default(), Keyed::<Place, S>::read_event(dot, input)?),
+            WITHIN => ArrangedChange::new(Blocks::default(), DotMap::<Place, S>::read_event(dot, input)?),
             head => {
                 let fact = Context::default().read(head, dot, input)?;
-                ArrangedChange::new(Blocks::one((dot, fact)), KeyedChange::default())
+                ArrangedChange::new(Blocks::one((dot, fact)), DotMapChange::default())
             }
         };
         input.leave();

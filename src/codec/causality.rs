@@ -2,9 +2,9 @@
 
 use super::collection::read_few;
 use super::roots::{read_runs, write_runs};
-use super::{DecodeError, Element, Input, Output, Shape, Wrong, shape, time};
-use crate::causality::Ticks;
-use crate::{Anchor, Dot, ReplicaId, Stamp, Version};
+use super::{DecodeError, DecodeErrorKind, Element, Input, Output, Shape, shape, time};
+use crate::causality::{Dot, ReplicaId, Stamp, Ticks, Version};
+use crate::kernel::Anchor;
 
 impl Element for ReplicaId {
     fn shape(shape: &mut Shape) {
@@ -34,7 +34,7 @@ impl Element for Dot {
     #[inline]
     fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
         let (replica, counter) = (ReplicaId::read(input)?, input.number()?);
-        input.ok(Dot::new(replica, counter), Wrong::Number)
+        input.ok(Dot::new(replica, counter), DecodeErrorKind::Number)
     }
 }
 
@@ -59,7 +59,7 @@ impl Element for Anchor {
             1 => Anchor::After(Some(Dot::read(input)?)),
             2 => Anchor::Before(None),
             3 => Anchor::Before(Some(Dot::read(input)?)),
-            _ => return Err(input.error(Wrong::Value("a side of an element"))),
+            _ => return Err(input.error(DecodeErrorKind::Value("a side of an element"))),
         })
     }
 }
@@ -84,7 +84,7 @@ impl Element for Ticks {
             return time::read(base, input);
         }
         let ticks: u64 = input.number()?;
-        input.ok(Ticks::new(ticks), Wrong::Value("a time"))
+        input.ok(Ticks::new(ticks), DecodeErrorKind::Value("a time"))
     }
 
     fn write_column<'a>(values: impl Iterator<Item = &'a Self> + Clone, out: &mut Output<'_>) {
@@ -117,7 +117,7 @@ impl Element for Ticks {
                 };
                 // An equal time has its bit, and no other form.
                 let ticks = ticks.filter(|ticks| *ticks != before);
-                before = input.ok(ticks, Wrong::Value("a time"))?;
+                before = input.ok(ticks, DecodeErrorKind::Value("a time"))?;
             }
             take(before);
         }
@@ -155,17 +155,17 @@ impl Element for Version {
 
     fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
         let n = input.count()?;
-        input.check(n <= input.limits.replicas, Wrong::Limit("replicas"))?;
+        input.check(n <= input.limits.replicas, DecodeErrorKind::Limit("replicas"))?;
         let mut version = Version::new();
         let mut last = None;
         for _ in 0..n {
             let replica = ReplicaId::read(input)?;
             // In another order, or with replicas without events, a version would have a second
             // form.
-            input.check(last < Some(replica), Wrong::Order)?;
+            input.check(last < Some(replica), DecodeErrorKind::Order)?;
             last = Some(replica);
             let runs = read_runs(input)?;
-            input.check(!runs.is_empty(), Wrong::Empty)?;
+            input.check(!runs.is_empty(), DecodeErrorKind::Empty)?;
             version.push(replica, runs);
         }
         Ok(version)

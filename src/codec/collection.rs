@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use super::{BLOCK, DecodeError, Element, Few, Input, Output, Shape, Wrong, shape};
+use super::{BLOCK, DecodeError, DecodeErrorKind, Element, Few, Input, Output, Shape, shape};
 
 /// Reads `n` values into a short-lived list. The caller [releases](Input::release) their memory.
 pub(super) fn read_few<T: Element>(n: usize, input: &mut Input<'_>) -> Result<Few<T>, DecodeError> {
@@ -34,7 +34,7 @@ pub(super) fn read_blocks<T: Element>(n: usize, input: &mut Input<'_>) -> Result
         T::read_column(block, input, &mut |value| values.push(value))?;
         for _ in 0..if T::HAS_BYTES { 0 } else { block } {
             let byte = input.byte()?;
-            input.check(byte == 0, Wrong::Value("0"))?;
+            input.check(byte == 0, DecodeErrorKind::Value("0"))?;
         }
     }
     Ok(values)
@@ -209,7 +209,7 @@ fn read_keys<K: Element + Ord + Clone>(
     for _ in 0..n {
         let key = K::read_key(previous.as_ref(), input)?;
         // Any other order would be a second form, and a tree is built at once from sorted keys.
-        input.check(previous.as_ref().is_none_or(|previous| *previous < key), Wrong::Order)?;
+        input.check(previous.as_ref().is_none_or(|previous| *previous < key), DecodeErrorKind::Order)?;
         // The key itself moves into the collection, and the next one is read relative to it.
         previous = Some(key.clone());
         then(key, input)?;

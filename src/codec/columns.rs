@@ -15,11 +15,12 @@ use smallvec::SmallVec;
 
 use super::collection::{read_few, tree};
 use super::facts::{FactReader, FactWriter, read_runs, runs};
-use super::{BLOCK, DecodeError, Element, FactList, Few, Input, Output, Shape, Wrong, event, few, shape};
+use super::{
+    BLOCK, DecodeError, DecodeErrorKind, Element, FactList, Few, Input, Output, Shape, event, few, shape,
+};
 use crate::blocks::Blocks;
-use crate::causality::Tag;
-use crate::store::{Change, DotsChange, Event, Keyed, KeyedChange, Newtype, Settled, Store};
-use crate::{Dot, Dots};
+use crate::causality::{Dot, Tag};
+use crate::kernel::{Change, DotMap, DotMapChange, DotStore, Dots, DotsChange, Event, Newtype, Settled};
 
 /// A store that can be encoded, many at once, with similar data side by side.
 ///
@@ -37,7 +38,7 @@ use crate::{Dot, Dots};
     note = "for keys and values of a type of your own, declare the type inside `rejoin::element!`",
     note = "`&str` can be encoded but not decoded: write `String`"
 )]
-pub trait Columns: Store {
+pub trait Columns: DotStore {
     /// Describes the type.
     #[doc(hidden)]
     fn shape(shape: &mut Shape);
@@ -257,12 +258,12 @@ fn read_keyed<K: Element + Ord + Clone, C>(
         for is_first in is_first.by_ref().take(block) {
             let previous = keys.last().filter(|_| !is_first);
             let key = K::read_key(previous, reader.input)?;
-            reader.input.check(previous.is_none_or(|previous| *previous < key), Wrong::Order)?;
+            reader.input.check(previous.is_none_or(|previous| *previous < key), DecodeErrorKind::Order)?;
             keys.push(key);
         }
         // The first key may belong to the same map as the last one of the previous block.
         let goes_on = wholes.last().zip(keys.first()).is_none_or(|((last, _), first)| last < first);
-        reader.input.check(goes_on, Wrong::Order)?;
+        reader.input.check(goes_on, DecodeErrorKind::Order)?;
         let mut keys = keys.into_iter();
         // The callback of a column cannot fail, so it records an error for the check after it.
         let mut is_sound = true;
@@ -271,7 +272,7 @@ fn read_keyed<K: Element + Ord + Clone, C>(
             is_sound &= !is_empty(&child);
             wholes.push((keys.next().expect("a child for each key"), child));
         })?;
-        reader.input.check(is_sound, Wrong::Empty)?;
+        reader.input.check(is_sound, DecodeErrorKind::Empty)?;
         // The keys are in their maps now, whose memory was charged before.
         reader.input.release::<K>(block);
     }
@@ -314,7 +315,7 @@ impl<V: Element + Clone + Eq> Columns for Dots<V> {
                 is_sorted &= wholes.last().is_none_or(|(before, _)| *before < tag);
                 wholes.push((tag, value));
             })?;
-            reader.input.check(is_sorted, Wrong::Order)?;
+            reader.input.check(is_sorted, DecodeErrorKind::Order)?;
         }
         Ok(())
     }
@@ -362,7 +363,7 @@ impl<V: Element + Clone + Eq> Columns for Dots<V> {
             reader.input.release::<Event<V>>(block);
             for event in events {
                 let is_sorted = wholes.last().is_none_or(|before: &Event<V>| before.dot < event.dot);
-                reader.input.check(is_sorted, Wrong::Order)?;
+                reader.input.check(is_sorted, DecodeErrorKind::Order)?;
                 wholes.push(event);
             }
         }
@@ -393,15 +394,15 @@ fn read_kills<V>(events: &mut [Event<V>], reader: &mut FactReader<'_, '_>) -> Re
         // An event can kill a fact that has not arrived yet, so these dots need not have been seen.
         for (tag, killer) in reader.dots(block)?.into_iter().zip(killers.by_ref()) {
             let (dot, event) = (reader.full(tag), &mut events[killer]);
-            reader.input.check(event.kills.last().is_none_or(|last| *last < dot), Wrong::Order)?;
-            reader.input.check(dot != event.dot, Wrong::Twice)?;
+            reader.input.check(event.kills.last().is_none_or(|last| *last < dot), DecodeErrorKind::Order)?;
+            reader.input.check(dot != event.dot, DecodeErrorKind::Twice)?;
             event.kills.push(dot);
         }
     }
     Ok(())
 }
 
-impl<K: Element + Ord + Clone, S: Columns> Columns for Keyed<K, S> {
+impl<K: Element + Ord + Clone, S: Columns> Columns for DotMap<K, S> {
     fn list_facts(&self, list: &mut FactList) {
         self.children.values().for_each(|child| child.list_facts(list));
     }
@@ -427,7 +428,7 @@ impl<K: Element + Ord + Clone, S: Columns> Columns for Keyed<K, S> {
         let largest = in_memory(sizes.iter().copied().max().unwrap_or(0));
         reader.input.room::<(K, S)>(largest)?;
         read_keyed(&sizes, reader, S::read_column, S::is_empty, &mut |pairs| {
-            take(Keyed { children: pairs.into_iter().collect() });
+            take(DotMap { children: pairs.into_iter().collect() });
         })?;
         reader.input.release::<(K, S)>(largest);
         Ok(())
@@ -445,7 +446,7 @@ impl<K: Element + Ord + Clone, S: Columns> Columns for Keyed<K, S> {
         let sizes = read_sizes(n, reader.input)?;
         sizes.iter().try_for_each(|size| reader.input.room::<(K, S::Change)>(in_memory(*size)))?;
         read_keyed(&sizes, reader, S::read_changes, <S::Change as Change>::is_empty, &mut |pairs| {
-            take(KeyedChange::new(pairs.into_iter().collect()));
+            take(DotMapChange::new(pairs.into_iter().collect()));
         })
     }
 
@@ -460,7 +461,7 @@ impl<K: Element + Ord + Clone, S: Columns> Columns for Keyed<K, S> {
 
     fn read_event(dot: Dot, input: &mut Input<'_>) -> Result<Self::Change, DecodeError> {
         let (key, change) = (K::read(input)?, S::read_event(dot, input)?);
-        Ok(KeyedChange::of_one(key, change))
+        Ok(DotMapChange::of_one(key, change))
     }
 }
 

@@ -8,8 +8,8 @@ use alloc::vec::Vec;
 use uuid::Uuid;
 
 use super::input::CHUNK;
-use super::{DecodeError, Input, Output, Shape, Wrong, shape};
-use crate::Total;
+use super::{DecodeError, DecodeErrorKind, Input, Output, Shape, shape};
+use crate::types::Total;
 
 /// A key or value that can be encoded.
 ///
@@ -37,7 +37,7 @@ use crate::Total;
 /// If `read` allocates memory outside of `Self`, it charges for it first, with [`Input::room`].
 ///
 /// ```
-/// use rejoin::codec::{DecodeError, Element, Input, Output, Shape, Wrong};
+/// use rejoin::codec::{DecodeError, Element, Input, Output, Shape, DecodeErrorKind};
 ///
 /// /// A percentage.
 /// #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,7 +55,7 @@ use crate::Total;
 ///     fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
 ///         match input.byte()? {
 ///             percent @ 0..=100 => Ok(Percent(percent)),
-///             _ => Err(input.error(Wrong::Value("a percentage"))),
+///             _ => Err(input.error(DecodeErrorKind::Value("a percentage"))),
 ///         }
 ///     }
 /// }
@@ -147,7 +147,7 @@ impl Element for bool {
         match input.byte()? {
             0 => Ok(false),
             1 => Ok(true),
-            _ => Err(input.error(Wrong::Value("false or true"))),
+            _ => Err(input.error(DecodeErrorKind::Value("false or true"))),
         }
     }
 
@@ -162,7 +162,7 @@ impl Element for bool {
         for first in (0..n).step_by(8) {
             let (bits, len) = (input.byte()?, 8.min(n - first));
             // Other bits after the last value would be a second form.
-            input.check(len == 8 || bits >> len == 0, Wrong::Value("false or true"))?;
+            input.check(len == 8 || bits >> len == 0, DecodeErrorKind::Value("false or true"))?;
             (0..len).for_each(|at| take(bits >> at & 1 == 1));
         }
         Ok(())
@@ -212,7 +212,7 @@ macro_rules! integers {
                     let Some(previous) = previous else { return Self::read(input) };
                     let more: $wide = input.number()?;
                     let key = more.checked_add(1).and_then(|more| integers!(@add $method previous more));
-                    input.ok(key, Wrong::Number)
+                    input.ok(key, DecodeErrorKind::Number)
                 }
             }
         )+
@@ -274,7 +274,7 @@ macro_rules! floats {
                     // `Total::new` replaces -0.0 and most kinds of `NaN`, which would be second
                     // forms here.
                     let has_one_form = total.get().to_bits() == float.to_bits();
-                    input.check(has_one_form, Wrong::Value("the one form of 0 or `NaN`"))?;
+                    input.check(has_one_form, DecodeErrorKind::Value("the one form of 0 or `NaN`"))?;
                     Ok(total)
                 }
             }
@@ -298,7 +298,7 @@ impl Element for char {
 
     fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
         let code: u32 = input.number()?;
-        input.ok(char::from_u32(code), Wrong::Value("a character"))
+        input.ok(char::from_u32(code), DecodeErrorKind::Value("a character"))
     }
 }
 
@@ -351,7 +351,7 @@ pub(super) fn write_text(text: &str, out: &mut Output<'_>) {
 pub(super) fn read_text(input: &mut Input<'_>) -> Result<String, DecodeError> {
     let n = input.number()?;
     let text = String::from_utf8(input.bytes(n)?);
-    input.ok(text.ok(), Wrong::Value("a text"))
+    input.ok(text.ok(), DecodeErrorKind::Value("a text"))
 }
 
 fn write_text_after(text: &str, previous: &str, out: &mut Output<'_>) {
@@ -366,16 +366,16 @@ fn write_text_after(text: &str, previous: &str, out: &mut Output<'_>) {
 fn read_text_after(previous: &str, input: &mut Input<'_>) -> Result<String, DecodeError> {
     let (common, n): (usize, usize) = (input.number()?, input.number()?);
     let shared = &previous.as_bytes()[..SHARED.min(previous.len())];
-    let old = input.ok(shared.get(..common), Wrong::Number)?;
+    let old = input.ok(shared.get(..common), DecodeErrorKind::Number)?;
     // `n` is a mere claim until the bytes have arrived.
     let mut text = Vec::with_capacity(common + n.min(CHUNK));
     text.extend_from_slice(old);
     input.append(n, &mut text)?;
     // The shared beginning must be as long as possible, so that a key has one form.
     let goes_on = shared.get(common).is_some_and(|next| text.get(common) == Some(next));
-    input.check(!goes_on, Wrong::Number)?;
+    input.check(!goes_on, DecodeErrorKind::Number)?;
     let text = String::from_utf8(text);
-    input.ok(text.ok(), Wrong::Value("a text"))
+    input.ok(text.ok(), DecodeErrorKind::Value("a text"))
 }
 
 impl<const N: usize> Element for [u8; N] {
@@ -392,7 +392,7 @@ impl<const N: usize> Element for [u8; N] {
         // `Input::array` only takes as many bytes as a stream fetches at once, and `N` may be
         // greater.
         let bytes = input.bytes(N)?;
-        input.ok(bytes.try_into().ok(), Wrong::Truncated)
+        input.ok(bytes.try_into().ok(), DecodeErrorKind::Truncated)
     }
 }
 

@@ -11,7 +11,7 @@ pub struct DecodeError {
     /// The number of bytes before the error.
     pub at: u64,
     /// The error.
-    pub wrong: Wrong,
+    pub wrong: DecodeErrorKind,
 }
 
 impl DecodeError {
@@ -20,9 +20,9 @@ impl DecodeError {
     /// can read them.
     pub fn is_newer(&self) -> bool {
         match self.wrong {
-            Wrong::Newer(_) | Wrong::Format(_) => true,
+            DecodeErrorKind::Newer(_) | DecodeErrorKind::Format(_) => true,
             // Kinds are only ever added, so a greater one is a newer one.
-            Wrong::Kind(kind) => kind > Kind::Event as u8,
+            DecodeErrorKind::Kind(kind) => kind > Kind::Event as u8,
             _ => false,
         }
     }
@@ -31,7 +31,7 @@ impl DecodeError {
 /// An error in encoded bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Wrong {
+pub enum DecodeErrorKind {
     /// The bytes end too early.
     Truncated,
     /// There are more bytes after the end.
@@ -79,29 +79,31 @@ impl fmt::Display for DecodeError {
     }
 }
 
-impl fmt::Display for Wrong {
+impl fmt::Display for DecodeErrorKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Wrong::Truncated => f.write_str("the bytes end too early"),
-            Wrong::Trailing => f.write_str("there are more bytes after the end"),
-            Wrong::NotOurs => f.write_str("these bytes were not written by rejoin"),
-            Wrong::Format(format) => write!(f, "format {format} is not known here"),
-            Wrong::Kind(kind) => write!(f, "this is of another kind ({kind})"),
-            Wrong::Type => f.write_str("this is of another type"),
-            Wrong::Newer(what) => write!(f, "{what} is not known here: newer code has written it"),
-            Wrong::Number => f.write_str("a number does not fit, or could be shorter"),
-            Wrong::Order => f.write_str("something is repeated, or out of order"),
-            Wrong::Empty => f.write_str("something is empty"),
-            Wrong::Replica => f.write_str("a replica is listed and never used, or used and not listed"),
-            Wrong::Name => f.write_str("a number does not stand for a name of the expected sort"),
-            Wrong::Version => f.write_str("intervals are empty, touching or out of bounds"),
-            Wrong::NotSeen => f.write_str("a fact belongs to an event that was not seen"),
-            Wrong::Ahead => f.write_str("the facts that were removed early are inconsistent"),
-            Wrong::Settled => f.write_str("the settled events are inconsistent"),
-            Wrong::Twice => f.write_str("an event is in two places, or kills itself"),
-            Wrong::Value(expected) => write!(f, "this is not {expected}"),
-            Wrong::Limit("memory") => f.write_str("this takes too much memory for so few bytes"),
-            Wrong::Limit(what) => write!(f, "too many {what}"),
+            DecodeErrorKind::Truncated => f.write_str("the bytes end too early"),
+            DecodeErrorKind::Trailing => f.write_str("there are more bytes after the end"),
+            DecodeErrorKind::NotOurs => f.write_str("these bytes were not written by rejoin"),
+            DecodeErrorKind::Format(format) => write!(f, "format {format} is not known here"),
+            DecodeErrorKind::Kind(kind) => write!(f, "this is of another kind ({kind})"),
+            DecodeErrorKind::Type => f.write_str("this is of another type"),
+            DecodeErrorKind::Newer(what) => write!(f, "{what} is not known here: newer code has written it"),
+            DecodeErrorKind::Number => f.write_str("a number does not fit, or could be shorter"),
+            DecodeErrorKind::Order => f.write_str("something is repeated, or out of order"),
+            DecodeErrorKind::Empty => f.write_str("something is empty"),
+            DecodeErrorKind::Replica => {
+                f.write_str("a replica is listed and never used, or used and not listed")
+            }
+            DecodeErrorKind::Name => f.write_str("a number does not stand for a name of the expected sort"),
+            DecodeErrorKind::Version => f.write_str("intervals are empty, touching or out of bounds"),
+            DecodeErrorKind::NotSeen => f.write_str("a fact belongs to an event that was not seen"),
+            DecodeErrorKind::Ahead => f.write_str("the facts that were removed early are inconsistent"),
+            DecodeErrorKind::Settled => f.write_str("the settled events are inconsistent"),
+            DecodeErrorKind::Twice => f.write_str("an event is in two places, or kills itself"),
+            DecodeErrorKind::Value(expected) => write!(f, "this is not {expected}"),
+            DecodeErrorKind::Limit("memory") => f.write_str("this takes too much memory for so few bytes"),
+            DecodeErrorKind::Limit(what) => write!(f, "too many {what}"),
         }
     }
 }

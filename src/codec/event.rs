@@ -8,9 +8,9 @@
 use smallvec::SmallVec;
 
 use super::number::{fold, unfold};
-use super::{DecodeError, Element, Input, Output, Wrong};
-use crate::Dot;
-use crate::store::Event;
+use super::{DecodeError, DecodeErrorKind, Element, Input, Output};
+use crate::causality::Dot;
+use crate::kernel::Event;
 
 /// Set if a group of kills is of another replica than the event.
 const OTHER: u64 = 1;
@@ -62,15 +62,15 @@ fn read_kills(dot: Dot, kills: &mut SmallVec<[Dot; 1]>, input: &mut Input<'_>) -
     let head: u64 = input.number()?;
     let (replica, mut counter) = if head & OTHER == 0 {
         let counter = dot.counter().checked_add_signed(-unfold(head >> 2));
-        (dot.replica(), input.ok(counter, Wrong::Number)?)
+        (dot.replica(), input.ok(counter, DecodeErrorKind::Number)?)
     } else {
         let replica = crate::ReplicaId::read(input)?;
         // Such a kill has the shorter form above, and no other.
-        input.check(replica != dot.replica(), Wrong::Replica)?;
+        input.check(replica != dot.replica(), DecodeErrorKind::Replica)?;
         (replica, head >> 2)
     };
     // In another order the same kills would have a second form.
-    input.check(kills.last().is_none_or(|last| last.replica() < replica), Wrong::Order)?;
+    input.check(kills.last().is_none_or(|last| last.replica() < replica), DecodeErrorKind::Order)?;
     let more: u64 = if head & MORE == 0 { 0 } else { input.number::<u64>()?.saturating_add(1) };
     input.allow(more.saturating_add(1))?;
     kills.push(kill(dot, replica, counter, input)?);
@@ -84,7 +84,7 @@ fn read_kills(dot: Dot, kills: &mut SmallVec<[Dot; 1]>, input: &mut Input<'_>) -
 
 /// Returns a dot that the event may kill.
 fn kill(event: Dot, replica: crate::ReplicaId, counter: u64, input: &Input<'_>) -> Result<Dot, DecodeError> {
-    let dot = input.ok(Dot::new(replica, counter), Wrong::Number)?;
-    input.check(dot != event, Wrong::Twice)?;
+    let dot = input.ok(Dot::new(replica, counter), DecodeErrorKind::Number)?;
+    input.check(dot != event, DecodeErrorKind::Twice)?;
     Ok(dot)
 }

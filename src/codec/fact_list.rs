@@ -5,9 +5,8 @@ use alloc::vec::Vec;
 
 use super::digest::mix;
 use super::{Columns, Output};
-use crate::causality::{Names, Tag};
-use crate::store::{Settled, Settling};
-use crate::{Causal, Dot, Newtype, ReplicaId, Version};
+use crate::causality::{Dot, Names, ReplicaId, Tag, Version};
+use crate::kernel::{Causal, Newtype, Settled, Settling};
 
 /// The live facts of a state, listed in one walk: their dots, and a hash of each value.
 ///

@@ -1,9 +1,8 @@
 //! Dots in columns: the replica, with the number of its dots in a row; and each counter as the
 //! difference to the previous one of that replica, starting from its first event.
 
-use super::{BLOCK, DecodeError, Few, Input, Output, Wrong, few};
-use crate::causality::{Counters, Names, Tag};
-use crate::{Dot, ReplicaId, Version};
+use super::{BLOCK, DecodeError, DecodeErrorKind, Few, Input, Output, few};
+use crate::causality::{Counters, Dot, Names, ReplicaId, Tag, Version};
 
 /// The output for facts, and the numbers of the replicas in it.
 #[derive(Debug)]
@@ -114,10 +113,10 @@ pub(super) fn read_runs<T: TryFrom<u128> + PartialEq + Copy>(
     while numbers.len() < n {
         let number: T = input.number()?;
         // Equal numbers in a row are written as one, so this would be a second form.
-        input.check(numbers.last() != Some(&number), Wrong::Number)?;
+        input.check(numbers.last() != Some(&number), DecodeErrorKind::Number)?;
         let left = n - numbers.len();
         let again = if left > 1 { input.number()? } else { 0 };
-        input.check(again < left, Wrong::Number)?;
+        input.check(again < left, DecodeErrorKind::Number)?;
         numbers.push(number);
         // These bytes may stand for as many numbers as a block has, and for no more.
         if again > 0 {
@@ -169,10 +168,10 @@ impl<'a, 'i> FactReader<'a, 'i> {
         let replicas: Few<u32> = read_runs(n, input)?;
         let mut tags = Few::with_capacity(n);
         for replica in &replicas[..] {
-            let place = input.ok(places.get_mut(*replica as usize), Wrong::Replica)?;
+            let place = input.ok(places.get_mut(*replica as usize), DecodeErrorKind::Replica)?;
             let counter = (place.last + 1).checked_add_signed(input.signed()?);
             let counter = counter.filter(|n| (1..=Dot::MAX_COUNTER).contains(n));
-            place.last = input.ok(counter, Wrong::Number)?;
+            place.last = input.ok(counter, DecodeErrorKind::Number)?;
             // A replica in the table that is never named would be a second form.
             place.is_named = true;
             tags.push(Tag::new(*replica, place.last));
@@ -184,7 +183,7 @@ impl<'a, 'i> FactReader<'a, 'i> {
     pub(super) fn events(&mut self, n: usize) -> Result<Few<Tag>, DecodeError> {
         let tags = self.dots(n)?;
         let is_seen = |tag: &Tag| self.places[tag.slot() as usize].seen.contains(tag.counter());
-        self.input.check(tags.iter().all(is_seen), Wrong::NotSeen)?;
+        self.input.check(tags.iter().all(is_seen), DecodeErrorKind::NotSeen)?;
         // Whether an event occurs twice can only be told once all are there: see `finish`.
         self.met.extend_from_slice(&tags);
         Ok(tags)
@@ -196,11 +195,12 @@ impl<'a, 'i> FactReader<'a, 'i> {
         let lengths: Few<u64> = read_runs(n, self.input)?;
         let mut all = Few::with_capacity(n);
         for (replica, len) in replicas.iter().zip(&lengths) {
-            let place = self.input.ok(self.places.get_mut(*replica as usize), Wrong::Replica)?;
+            let place = self.input.ok(self.places.get_mut(*replica as usize), DecodeErrorKind::Replica)?;
             let counter =
                 (place.last + 1).checked_add_signed(self.input.signed()?).filter(|counter| *counter > 0);
             let last = counter.and_then(|counter| counter.checked_add(len.checked_sub(1)?));
-            place.last = self.input.ok(last.filter(|last| *last <= Dot::MAX_COUNTER), Wrong::Number)?;
+            place.last =
+                self.input.ok(last.filter(|last| *last <= Dot::MAX_COUNTER), DecodeErrorKind::Number)?;
             place.is_named = true;
             all.push((Dot::trusted(place.id, place.last - (len - 1)), *len));
         }
@@ -211,7 +211,7 @@ impl<'a, 'i> FactReader<'a, 'i> {
     pub(super) fn runs(&mut self, n: usize) -> Result<Few<(Dot, u64)>, DecodeError> {
         let all = self.any_runs(n)?;
         for (first, len) in &all {
-            self.claim(self.input.ok(self.tag(*first), Wrong::Replica)?, *len)?;
+            self.claim(self.input.ok(self.tag(*first), DecodeErrorKind::Replica)?, *len)?;
         }
         Ok(all)
     }
@@ -219,7 +219,7 @@ impl<'a, 'i> FactReader<'a, 'i> {
     /// Checks that a run of events was seen, and records that it has occurred.
     #[inline]
     pub(super) fn claim(&mut self, first: Tag, len: u64) -> Result<(), DecodeError> {
-        self.input.check(self.has_seen(first, len), Wrong::NotSeen)?;
+        self.input.check(self.has_seen(first, len), DecodeErrorKind::NotSeen)?;
         match self.met_runs.last_mut() {
             Some((last, before)) if last.bits() + *before == first.bits() => *before += len,
             _ => self.met_runs.push((first, len)),
@@ -261,7 +261,7 @@ impl<'a, 'i> FactReader<'a, 'i> {
     /// Checks that no event occurred twice. Returns the replicas without events.
     pub(super) fn finish(mut self) -> Result<Few<ReplicaId>, DecodeError> {
         let is_each_once = self.is_each_once() && self.is_each_run_apart();
-        self.input.check(is_each_once, Wrong::Twice)?;
+        self.input.check(is_each_once, DecodeErrorKind::Twice)?;
         Ok(self.places.iter().filter(|place| !place.is_named).map(|place| place.id).collect())
     }
 

@@ -7,7 +7,7 @@
 
 use core::ops::RangeInclusive;
 
-use super::{Codec, DecodeError, Input, Kind, Output, Shape, Wrong, time};
+use super::{Codec, DecodeError, DecodeErrorKind, Input, Kind, Output, Shape, time};
 
 const R: u8 = b'r';
 const J: u8 = b'j';
@@ -43,22 +43,22 @@ pub(super) fn read<T: Codec>(input: &mut Input<'_>) -> Result<Kind, DecodeError>
     let (format, kind) = match input.array()? {
         [R, J] => {
             let format = input.byte()?;
-            input.check(format == 1, Wrong::Format(format))?;
+            input.check(format == 1, DecodeErrorKind::Format(format))?;
             (format, input.byte()?)
         }
         [R, kind] if kind & 0xF0 == TWO => (2, kind & 0x0F),
         // Applications treat newer bytes differently from damaged ones, so the two have different
         // errors.
-        [R, next] if LATER.contains(&next) => return Err(input.error(Wrong::Format(next >> 4))),
-        _ => return Err(input.error(Wrong::NotOurs)),
+        [R, next] if LATER.contains(&next) => return Err(input.error(DecodeErrorKind::Format(next >> 4))),
+        _ => return Err(input.error(DecodeErrorKind::NotOurs)),
     };
     let known = T::KINDS.iter().copied().find(|known| *known as u8 == kind && known.format() == format);
-    let kind = input.ok(known, Wrong::Kind(kind))?;
+    let kind = input.ok(known, DecodeErrorKind::Kind(kind))?;
     if format == 1 {
         Shape::of(T::shape).check(input)?;
     } else {
         let is_same = input.array()? == Shape::hash_of(T::shape);
-        input.check(is_same, Wrong::Type)?;
+        input.check(is_same, DecodeErrorKind::Type)?;
         input.base = Some(time::ALONE);
     }
     Ok(kind)

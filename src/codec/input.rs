@@ -11,8 +11,8 @@
 use alloc::vec::Vec;
 use core::fmt;
 
-use super::roster::Directory;
-use super::{Codec, DecodeError, Limits, Wrong, number};
+use super::name_table::Directory;
+use super::{Codec, DecodeError, DecodeErrorKind, Limits, number};
 
 /// The input of a reader.
 pub struct Input<'a> {
@@ -88,13 +88,13 @@ impl<'a> Input<'a> {
 
     /// Returns an error at this position, for [`Element::read`](super::Element::read).
     #[cold]
-    pub fn error(&self, wrong: Wrong) -> DecodeError {
+    pub fn error(&self, wrong: DecodeErrorKind) -> DecodeError {
         DecodeError { at: self.at(), wrong }
     }
 
     /// Returns the value, or an error at this position.
     #[inline]
-    pub(crate) fn ok<T>(&self, value: Option<T>, wrong: Wrong) -> Result<T, DecodeError> {
+    pub(crate) fn ok<T>(&self, value: Option<T>, wrong: DecodeErrorKind) -> Result<T, DecodeError> {
         match value {
             Some(value) => Ok(value),
             None => Err(self.error(wrong)),
@@ -103,7 +103,7 @@ impl<'a> Input<'a> {
 
     /// Returns an error at this position unless `is_sound`.
     #[inline]
-    pub(crate) fn check(&self, is_sound: bool, wrong: Wrong) -> Result<(), DecodeError> {
+    pub(crate) fn check(&self, is_sound: bool, wrong: DecodeErrorKind) -> Result<(), DecodeError> {
         if is_sound { Ok(()) } else { Err(self.error(wrong)) }
     }
 
@@ -115,7 +115,7 @@ impl<'a> Input<'a> {
     fn fetch(&mut self, n: usize) -> Result<&[u8], DecodeError> {
         debug_assert!(n <= CHUNK);
         // The limit comes first, so that a stream is not read beyond it.
-        self.bytes_left = self.ok(self.bytes_left.checked_sub(n as u64), Wrong::Limit("bytes"))?;
+        self.bytes_left = self.ok(self.bytes_left.checked_sub(n as u64), DecodeErrorKind::Limit("bytes"))?;
         if self.at_hand().len() - self.read < n {
             self.refill(n)?;
         }
@@ -132,7 +132,7 @@ impl<'a> Input<'a> {
             self.read = 0;
             while self.at_hand().len() < n && self.more() {}
         }
-        self.check(self.at_hand().len() - self.read >= n, Wrong::Truncated)
+        self.check(self.at_hand().len() - self.read >= n, DecodeErrorKind::Truncated)
     }
 
     /// Fetches more bytes, if there are any.
@@ -232,7 +232,7 @@ impl<'a> Input<'a> {
         if let Some(byte @ ..0x80) = self.next_at_hand() {
             self.read += 1;
             self.bytes_left -= 1;
-            return self.ok(T::try_from(byte.into()).ok(), Wrong::Number);
+            return self.ok(T::try_from(byte.into()).ok(), DecodeErrorKind::Number);
         }
         self.long_number()
     }
@@ -243,7 +243,7 @@ impl<'a> Input<'a> {
             Some(n) => n.into(),
             None => self.number_by_bytes()?,
         };
-        self.ok(T::try_from(n).ok(), Wrong::Number)
+        self.ok(T::try_from(n).ok(), DecodeErrorKind::Number)
     }
 
     /// Reads a number of up to eight bytes, if these are available and valid.
@@ -282,7 +282,7 @@ impl<'a> Input<'a> {
             let bits = u128::from(byte & 0x7F);
             // Zeroes at the end would be a second form of the same number.
             let fits = shift < 128 && bits << shift >> shift == bits && (byte != 0 || shift == 0);
-            self.check(fits, Wrong::Number)?;
+            self.check(fits, DecodeErrorKind::Number)?;
             n |= bits << shift;
             if byte < 0x80 {
                 return Ok(n);
@@ -299,7 +299,7 @@ impl<'a> Input<'a> {
     pub fn signed<T: TryFrom<i128>>(&mut self) -> Result<T, DecodeError> {
         let n: u128 = self.number()?;
         let n = (n >> 1).cast_signed() ^ -(n & 1).cast_signed();
-        self.ok(T::try_from(n).ok(), Wrong::Number)
+        self.ok(T::try_from(n).ok(), DecodeErrorKind::Number)
     }
 
     /// Reads a number of elements.
@@ -310,12 +310,13 @@ impl<'a> Input<'a> {
     pub fn count(&mut self) -> Result<usize, DecodeError> {
         let count = self.number()?;
         self.allow(count)?;
-        self.ok(usize::try_from(count).ok(), Wrong::Limit("elements"))
+        self.ok(usize::try_from(count).ok(), DecodeErrorKind::Limit("elements"))
     }
 
     /// Counts elements that follow.
     pub(super) fn allow(&mut self, elements: u64) -> Result<(), DecodeError> {
-        self.elements_left = self.ok(self.elements_left.checked_sub(elements), Wrong::Limit("elements"))?;
+        self.elements_left =
+            self.ok(self.elements_left.checked_sub(elements), DecodeErrorKind::Limit("elements"))?;
         Ok(())
     }
 
@@ -354,7 +355,7 @@ impl<'a> Input<'a> {
         while bytes > self.memory_left {
             let unread = (self.at_hand().len() - self.read) as u64;
             let is_more = unread < self.bytes_left && self.more();
-            self.check(is_more, Wrong::Limit("memory"))?;
+            self.check(is_more, DecodeErrorKind::Limit("memory"))?;
         }
         Ok(())
     }
@@ -368,7 +369,7 @@ impl<'a> Input<'a> {
     /// [`DecodeError`] if there are too many levels.
     pub fn enter(&mut self) -> Result<(), DecodeError> {
         // Each level takes room on the stack of the reader, and may take a single byte.
-        self.depth_left = self.ok(self.depth_left.checked_sub(1), Wrong::Limit("levels"))?;
+        self.depth_left = self.ok(self.depth_left.checked_sub(1), DecodeErrorKind::Limit("levels"))?;
         Ok(())
     }
 
@@ -417,7 +418,7 @@ mod tests {
         input.bytes(10).unwrap();
         input.hold(3 * 2_240).unwrap();
         let refused = input.hold(1).unwrap_err();
-        assert_eq!((refused.at, refused.wrong), (10, Wrong::Limit("memory")));
+        assert_eq!((refused.at, refused.wrong), (10, DecodeErrorKind::Limit("memory")));
         assert_eq!(chunks, 3);
     }
 }

@@ -3,8 +3,8 @@
 use alloc::vec::Vec;
 use core::fmt;
 
+use super::name_table::{NameTable, Numbers};
 use super::number;
-use super::roster::{Numbers, Roster};
 
 /// The output of a writer.
 ///
@@ -14,7 +14,7 @@ pub struct Output<'a> {
     pub(super) bytes: Vec<u8>,
     pub(super) drain: Option<&'a mut Drain<'a>>,
     /// The numbers of names, in a conversation.
-    pub(super) roster: Option<&'a mut Roster>,
+    pub(super) name_table: Option<&'a mut NameTable>,
     /// The numbers of the roster that were written.
     pub(super) used: Numbers,
     /// The base in milliseconds of the times in a delta in format 2.

@@ -13,7 +13,7 @@
 use alloc::vec::Vec;
 use core::{array, mem};
 
-use super::{DecodeError, Input, Output, Wrong};
+use super::{DecodeError, DecodeErrorKind, Input, Output};
 
 /// Fewer bytes are written as they are, because the lengths of codes would take more than they
 /// save.
@@ -321,14 +321,14 @@ pub(super) fn read(input: &mut Input<'_>) -> Result<Vec<u8>, DecodeError> {
         *packed = input.bytes(len)?;
     }
     // A code has at least one bit, so fewer bytes than this cannot stand for `n`.
-    input.check(n / 8 <= packed.iter().map(Vec::len).sum(), Wrong::Number)?;
+    input.check(n / 8 <= packed.iter().map(Vec::len).sum(), DecodeErrorKind::Number)?;
     input.room::<u8>(n)?;
     // Each set of codes takes a table while the bytes are unpacked.
     let books = 1 + 256.min(n / MANY);
     input.room::<[(u8, u8); 2 << LONGEST]>(books)?;
     let bytes = unpack(n, &packed);
     input.release::<[(u8, u8); 2 << LONGEST]>(books);
-    input.ok(bytes, Wrong::Number)
+    input.ok(bytes, DecodeErrorKind::Number)
 }
 
 #[cfg(test)]
@@ -342,7 +342,7 @@ mod tests {
         let mut input = Input::of(packed, &Limits::default());
         let bytes = read(&mut input)?;
         let is_end = input.is_at_end();
-        input.check(is_end, Wrong::Number)?;
+        input.check(is_end, DecodeErrorKind::Number)?;
         Ok(bytes)
     }
 

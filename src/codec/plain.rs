@@ -2,13 +2,11 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
-use super::{DecodeError, Element, Input, Output, Shape, Wrong};
-use crate::causality::Ticks;
-use crate::lattice::Lex;
-use crate::{
-    BoundedCounter, GCounter, GSet, Identity, Latest, Max, Min, PnCounter, ReplicaId, Stamp, TwoPhaseSet,
-    VectorClock,
-};
+use super::{DecodeError, DecodeErrorKind, Element, Input, Output, Shape};
+use crate::causality::{ReplicaId, Stamp, Ticks, VectorClock};
+use crate::lattice::{Lex, Max, Min};
+use crate::replica::Identity;
+use crate::types::{BoundedCounter, GCounter, GSet, Latest, PnCounter, TwoPhaseSet};
 
 /// Implements `Element` and `Codec` for types, from the bounds of their content, their parts, the
 /// types of these, and a check.
@@ -34,7 +32,7 @@ macro_rules! plain {
                     let read = $type { $($field: <$inner>::read(input)?),+ };
                     $(
                         let $value = &read;
-                        input.check($sound, Wrong::Value($what))?;
+                        input.check($sound, DecodeErrorKind::Value($what))?;
                     )?
                     Ok(read)
                 }

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use super::facts::{FactReader, FactWriter};
-use super::{DecodeError, Input, Output, Shape, Wrong};
+use super::{DecodeError, DecodeErrorKind, Input, Output, Shape};
 
 /// A field of a record, or of a record's change. `record!` creates one for each.
 #[allow(missing_debug_implementations, reason = "never seen but by what `record!` writes")]
@@ -105,13 +105,13 @@ pub fn read<T: Default>(
     let mut previous = None;
     for _ in 0..used {
         let name = read_field(fields.iter().map(|field| (field.name, field.shape)), reader.input)?;
-        reader.input.check(previous < Some(name), Wrong::Order)?;
+        reader.input.check(previous < Some(name), DecodeErrorKind::Order)?;
         previous = Some(name);
         // `read_field` only returns names of these fields.
         let Some(field) = fields.iter().find(|field| field.name == name) else { continue };
         (field.read)(&mut records, reader)?;
         // An empty field is left out, so that a record has one form.
-        reader.input.check(!records.iter().all(field.is_empty), Wrong::Empty)?;
+        reader.input.check(!records.iter().all(field.is_empty), DecodeErrorKind::Empty)?;
     }
     reader.input.leave();
     reader.input.release::<T>(n);

@@ -3,10 +3,9 @@
 use alloc::vec::Vec;
 
 use super::facts::{FactReader, FactWriter};
-use super::{Codec, Columns, DecodeError, Element, Few, Input, Kind, Output, Shape, Wrong};
-use crate::causality::Names;
-use crate::store::{Sweep, Sweeps};
-use crate::{Causal, Delta, Dot, ReplicaId, Version};
+use super::{Codec, Columns, DecodeError, DecodeErrorKind, Element, Few, Input, Kind, Output, Shape};
+use crate::causality::{Dot, Names, ReplicaId, Version};
+use crate::kernel::{Causal, Delta, Sweep, Sweeps};
 
 /// Writes intervals: their number, and for each the distance to the one before, and its length.
 pub(super) fn write_runs(runs: impl Iterator<Item = (u64, u64)> + Clone, out: &mut Output<'_>) {
@@ -32,9 +31,9 @@ pub(super) fn read_runs(input: &mut Input<'_>) -> Result<Few<(u64, u64)>, Decode
         let (gap, more): (u64, u64) = (input.number()?, input.number()?);
         // Both numbers may be a hostile claim, so the sums can be out of range.
         let first = earliest.checked_add(gap).filter(|first| *first <= Dot::MAX_COUNTER);
-        let first = input.ok(first, Wrong::Version)?;
+        let first = input.ok(first, DecodeErrorKind::Version)?;
         let last = first.checked_add(more).filter(|last| *last <= Dot::MAX_COUNTER);
-        let last = input.ok(last, Wrong::Version)?;
+        let last = input.ok(last, DecodeErrorKind::Version)?;
         runs.push((first, last));
         earliest = last + 2;
     }
@@ -50,12 +49,12 @@ fn write_table(table: &[ReplicaId], version: &Version, out: &mut Output<'_>) {
 
 fn read_table(input: &mut Input<'_>) -> Result<(Few<ReplicaId>, Version), DecodeError> {
     let n = input.count()?;
-    input.check(n <= input.limits.replicas, Wrong::Limit("replicas"))?;
+    input.check(n <= input.limits.replicas, DecodeErrorKind::Limit("replicas"))?;
     // The table grows with the ids that arrive, whatever number was claimed.
     let mut table: Few<ReplicaId> = Few::new();
     for _ in 0..n {
         let id = ReplicaId::read(input)?;
-        input.check(table.last().is_none_or(|last| *last < id), Wrong::Order)?;
+        input.check(table.last().is_none_or(|last| *last < id), DecodeErrorKind::Order)?;
         table.push(id);
     }
     let version = read_version(&table, input)?;
@@ -83,10 +82,10 @@ fn read_horizon(table: &[ReplicaId], input: &mut Input<'_>) -> Result<Version, D
     for id in table {
         let last: u64 = input.number()?;
         // A replica without settled events has a 0 here, and no entry in the version.
-        input.check(last == 0 || horizon.push(*id, [(1, last)]), Wrong::Version)?;
+        input.check(last == 0 || horizon.push(*id, [(1, last)]), DecodeErrorKind::Version)?;
     }
     // A state in which nothing is settled is of another kind, and each sweep settles something.
-    input.check(!horizon.is_empty(), Wrong::Empty)?;
+    input.check(!horizon.is_empty(), DecodeErrorKind::Empty)?;
     Ok(horizon)
 }
 
@@ -104,14 +103,14 @@ fn write_sweeps(table: &[ReplicaId], sweeps: &Sweeps, out: &mut Output<'_>) {
 fn read_sweeps(table: &[ReplicaId], events: &Version, input: &mut Input<'_>) -> Result<Sweeps, DecodeError> {
     let n = input.count()?;
     // A delta without sweeps is of another kind.
-    input.check(n > 0, Wrong::Empty)?;
+    input.check(n > 0, DecodeErrorKind::Empty)?;
     input.room::<Sweep>(n)?;
     let mut sweeps = Vec::with_capacity(n);
     for _ in 0..n {
         let events = read_version(table, input)?;
         sweeps.push(Sweep { events, horizon: read_horizon(table, input)?.into() });
     }
-    input.ok(Sweeps::checked(sweeps, events), Wrong::Settled)
+    input.ok(Sweeps::checked(sweeps, events), DecodeErrorKind::Settled)
 }
 
 /// Returns the replicas of two versions, in order.
@@ -146,23 +145,25 @@ impl<S: Columns> Codec for Causal<S> {
     fn read_body(kind: Kind, input: &mut Input<'_>) -> Result<Self, DecodeError> {
         let (table, seen) = read_table(input)?;
         let horizon = if kind == Kind::Settled { read_horizon(&table, input)? } else { Version::new() };
-        input.check(seen.covers(&horizon), Wrong::Settled)?;
+        input.check(seen.covers(&horizon), DecodeErrorKind::Settled)?;
         let ahead = Version::read(input)?;
         // Only events that were seen can have killed facts ahead of their own events.
         let is_ahead = !seen.intersects(&ahead) && (ahead.is_empty() || !seen.is_empty());
-        input.check(is_ahead, Wrong::Ahead)?;
+        input.check(is_ahead, DecodeErrorKind::Ahead)?;
         // A replica without events would be a second form, and take a name in the state.
-        input.check(table[..] == replicas(&seen, &ahead), Wrong::Replica)?;
+        input.check(table[..] == replicas(&seen, &ahead), DecodeErrorKind::Replica)?;
         let mut reader = FactReader::new(input, &table, &seen);
         let mut store = None;
         S::read_column(1, &mut reader, &mut |read| store = Some(read))?;
         // An element that a deletion names must arrive as a tombstone.
         let early = Version::from_runs(core::mem::take(&mut reader.early));
         reader.finish()?;
-        input.check(ahead.covers(&early.difference(&seen)), Wrong::Ahead)?;
-        let store = input.ok(store, Wrong::Truncated)?;
-        input
-            .ok(Causal::from_decoded(table.into_vec(), seen, ahead, horizon, store), Wrong::Limit("replicas"))
+        input.check(ahead.covers(&early.difference(&seen)), DecodeErrorKind::Ahead)?;
+        let store = input.ok(store, DecodeErrorKind::Truncated)?;
+        input.ok(
+            Causal::from_decoded(table.into_vec(), seen, ahead, horizon, store),
+            DecodeErrorKind::Limit("replicas"),
+        )
     }
 }
 
@@ -199,7 +200,7 @@ impl<S: Columns> Codec for Delta<S> {
         }
         let mut table: Few<ReplicaId> = self.events().replicas().collect();
         let known = table.len();
-        crate::store::Change::visit(self.change(), &mut |step| {
+        crate::kernel::Change::visit(self.change(), &mut |step| {
             // An event may kill facts of replicas that have no event in this delta.
             let killed = step.kills.iter().chain(step.names).map(|dot| dot.replica());
             table.extend(killed.filter(|id| self.events().last(*id) == 0));
@@ -235,11 +236,11 @@ impl<S: Columns> Codec for Delta<S> {
         let has_events =
             |id: &ReplicaId| events.last(*id) > 0 || sweeps.iter().any(|sweep| sweep.horizon().last(*id) > 0);
         // A replica in the table that nothing refers to would be a second form.
-        input.check(without_facts.iter().all(has_events), Wrong::Replica)?;
-        let change = input.ok(change, Wrong::Truncated)?;
+        input.check(without_facts.iter().all(has_events), DecodeErrorKind::Replica)?;
+        let change = input.ok(change, DecodeErrorKind::Truncated)?;
         let delta = Delta { events, change, sweeps };
         // A single event has a kind of its own.
-        input.check(delta.event().is_none(), Wrong::Kind(kind as u8))?;
+        input.check(delta.event().is_none(), DecodeErrorKind::Kind(kind as u8))?;
         Ok(delta)
     }
 }

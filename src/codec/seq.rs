@@ -19,11 +19,12 @@ use super::collection::{read_blocks, write_blocks};
 use super::element::{read_text, write_text};
 use super::facts::{FactReader, FactWriter, read_runs, runs};
 use super::{
-    BLOCK, Columns, DecodeError, Element, FactList, Few, Input, Output, Shape, Wrong, few, pack, shape,
+    BLOCK, Columns, DecodeError, DecodeErrorKind, Element, FactList, Few, Input, Output, Shape, few, pack,
+    shape,
 };
-use crate::Dot;
-use crate::store::seq::{Chain, Direction, Hold, MAX_ELEMENTS, Victims, give_values};
-use crate::store::{Chars, Deletion, Run, Seq, SeqChange, Values};
+use crate::causality::Dot;
+use crate::kernel::seq::{Chain, Direction, Hold, MAX_ELEMENTS, Victims, give_values};
+use crate::kernel::{Chars, Deletion, Run, Seq, SeqChange, Values};
 
 /// Values that can be encoded together.
 pub trait Stretch: Values + Eq {
@@ -82,7 +83,7 @@ impl Stretch for Chars {
     fn read(n: usize, input: &mut Input<'_>) -> Result<Self, DecodeError> {
         let chars = Chars::new(read_text(input)?);
         // Each character belongs to an event, and the runs have `n` of these.
-        input.check(chars.len() == n, Wrong::Value("a text of this length"))?;
+        input.check(chars.len() == n, DecodeErrorKind::Value("a text of this length"))?;
         Ok(chars)
     }
 
@@ -92,8 +93,8 @@ impl Stretch for Chars {
 
     fn load(n: usize, input: &mut Input<'_>) -> Result<Self, DecodeError> {
         let text = String::from_utf8(pack::read(input)?);
-        let chars = Chars::new(input.ok(text.ok(), Wrong::Value("a text"))?);
-        input.check(chars.len() == n, Wrong::Value("a text of this length"))?;
+        let chars = Chars::new(input.ok(text.ok(), DecodeErrorKind::Value("a text"))?);
+        input.check(chars.len() == n, DecodeErrorKind::Value("a text of this length"))?;
         Ok(chars)
     }
 }
@@ -157,10 +158,10 @@ fn read_all<V: Stretch>(reader: &mut FactReader<'_, '_>) -> Result<Vec<Run<V>>, 
                 TOP => None,
                 NEXT => first.counter().checked_sub(1).and_then(|counter| Dot::new(first.replica(), counter)),
                 UNKNOWN => Some(Dot::read(reader.input)?),
-                _ => return Err(reader.input.error(Wrong::Number)),
+                _ => return Err(reader.input.error(DecodeErrorKind::Number)),
             };
-            reader.input.check(len <= MAX_ELEMENTS, Wrong::Limit("elements"))?;
-            reader.input.check(parent.is_some() == (sort & TOP == 0), Wrong::Number)?;
+            reader.input.check(len <= MAX_ELEMENTS, DecodeErrorKind::Limit("elements"))?;
+            reader.input.check(parent.is_some() == (sort & TOP == 0), DecodeErrorKind::Number)?;
             let run = Run {
                 first,
                 len,
@@ -170,10 +171,10 @@ fn read_all<V: Stretch>(reader: &mut FactReader<'_, '_>) -> Result<Vec<Run<V>>, 
                 values: (sort & DELETED == 0).then(V::default),
             };
             // The parent must be written in the shortest of its forms.
-            reader.input.check(sort == self::sort(&run, |dot| reader.knows(dot)), Wrong::Number)?;
+            reader.input.check(sort == self::sort(&run, |dot| reader.knows(dot)), DecodeErrorKind::Number)?;
             // Each state has one form.
             let is_new = all.last().is_none_or(|last| last.last() < run.first && !last.goes_on(&run));
-            reader.input.check(is_new, Wrong::Order)?;
+            reader.input.check(is_new, DecodeErrorKind::Order)?;
             all.push(run);
         }
     }
@@ -206,7 +207,7 @@ const WAITING_PADDING: [u8; 2] = [0; 2];
 fn afford_waiting(runs: usize, input: &mut Input<'_>) -> Result<(), DecodeError> {
     for _ in 0..runs {
         let padding = [input.byte()?, input.byte()?];
-        input.check(padding == WAITING_PADDING, Wrong::Number)?;
+        input.check(padding == WAITING_PADDING, DecodeErrorKind::Number)?;
     }
     input.room::<[u8; 400]>(runs)
 }
@@ -251,7 +252,7 @@ impl<V: Stretch> Columns for Seq<V> {
                 afforded.is_ok()
             });
             afforded?;
-            take(reader.input.ok(seq, Wrong::Order)?);
+            take(reader.input.ok(seq, DecodeErrorKind::Order)?);
             reader.input.release::<state::EntryRoom>(entries);
         }
         Ok(())
@@ -285,7 +286,9 @@ impl<V: Stretch> Columns for Seq<V> {
             let mut runs = read_all(reader)?;
             // A few bytes would stand for any number of dead elements.
             let is_of_state = reader.input.is_of_state;
-            reader.input.check(is_of_state || runs.iter().all(|run| run.values.is_some()), Wrong::Number)?;
+            reader
+                .input
+                .check(is_of_state || runs.iter().all(|run| run.values.is_some()), DecodeErrorKind::Number)?;
             let lens = runs.iter().filter(|run| run.values.is_some()).map(|run| run.len);
             let values = read_values(lens, reader.input, V::read)?;
             // The values of all runs are in one row, and are cut at the lengths of the runs.
@@ -301,9 +304,10 @@ impl<V: Stretch> Columns for Seq<V> {
                 // The deleted elements may not have arrived yet, so these can be any dots.
                 let mut all = read_victims(&sizes, reader)?.into_iter();
                 for ((dot, size), form) in dots.into_iter().zip(sizes).zip(forms) {
-                    reader
-                        .input
-                        .check(deletions.last().is_none_or(|last| last.last() < dot), Wrong::Order)?;
+                    reader.input.check(
+                        deletions.last().is_none_or(|last| last.last() < dot),
+                        DecodeErrorKind::Order,
+                    )?;
                     let mut victims = SmallVec::new();
                     for victim in all.by_ref().take(usize::try_from(size).unwrap_or(usize::MAX)) {
                         push_victim(victim, &mut victims, reader.input)?;
@@ -317,7 +321,7 @@ impl<V: Stretch> Columns for Seq<V> {
                         let more = victims[0].1 - 1;
                         let next =
                             dot.next().and_then(|next| reader.tag(next)).filter(|_| is_of_state && more > 0);
-                        reader.claim(reader.input.ok(next, Wrong::Number)?, more)?;
+                        reader.claim(reader.input.ok(next, DecodeErrorKind::Number)?, more)?;
                     }
                     let has_hold = direction == Direction::Together && form % 2 == 1;
                     let hold = has_hold.then(|| read_hold(reader.input)).transpose()?;
@@ -360,7 +364,7 @@ impl<V: Stretch> Columns for Seq<V> {
                 let (first, len) = (Dot::read(input)?, input.number()?);
                 push_victim((first, len), &mut victims, input)?;
             }
-            input.check(!victims.is_empty(), Wrong::Empty)?;
+            input.check(!victims.is_empty(), DecodeErrorKind::Empty)?;
             return Ok(SeqChange::of_parts(
                 Vec::new(),
                 Vec::from([Deletion { hold, ..Deletion::new(dot, victims) }]),
@@ -372,8 +376,8 @@ impl<V: Stretch> Columns for Seq<V> {
             0 => Some(Dot::read(input)?),
             TOP => None,
             // The first event of a replica has none before it, and 0 is refused as a counter.
-            NEXT => Some(input.ok(Dot::new(dot.replica(), dot.counter() - 1), Wrong::Number)?),
-            _ => return Err(input.error(Wrong::Number)),
+            NEXT => Some(input.ok(Dot::new(dot.replica(), dot.counter() - 1), DecodeErrorKind::Number)?),
+            _ => return Err(input.error(DecodeErrorKind::Number)),
         };
         let run = Run {
             first: dot,
@@ -383,7 +387,7 @@ impl<V: Stretch> Columns for Seq<V> {
             is_adjacent: sort & ADJACENT > 0 && parent.is_some(),
             values: if is_deleted { None } else { Some(V::read(1, input)?) },
         };
-        input.check(sort == self::sort(&run, |_| true), Wrong::Number)?;
+        input.check(sort == self::sort(&run, |_| true), DecodeErrorKind::Number)?;
         Ok(SeqChange::of_parts(Vec::from([run]), Vec::new()))
     }
 }
@@ -410,7 +414,7 @@ fn write_hold(hold: Hold, out: &mut Output<'_>) {
 
 fn read_hold(input: &mut Input<'_>) -> Result<Hold, DecodeError> {
     let Some(day) = input.number::<u64>()?.checked_sub(1) else { return Ok(Hold::End) };
-    Ok(Hold::Begin { day: input.ok(day.try_into().ok(), Wrong::Number)? })
+    Ok(Hold::Begin { day: input.ok(day.try_into().ok(), DecodeErrorKind::Number)? })
 }
 
 /// Reads the victims of several deletions.
@@ -433,8 +437,8 @@ fn push_victim(
     input: &Input<'_>,
 ) -> Result<(), DecodeError> {
     let end = first.counter().checked_add(len).filter(|end| len > 0 && *end <= Dot::MAX_COUNTER + 1);
-    input.check(end.is_some(), Wrong::Number)?;
-    input.check(is_apart(victims, first), Wrong::Order)?;
+    input.check(end.is_some(), DecodeErrorKind::Number)?;
+    input.check(is_apart(victims, first), DecodeErrorKind::Order)?;
     victims.push((first, len));
     Ok(())
 }

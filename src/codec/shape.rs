@@ -2,7 +2,7 @@
 
 use smallvec::SmallVec;
 
-use super::{DecodeError, Input, Output, Wrong};
+use super::{DecodeError, DecodeErrorKind, Input, Output};
 
 /// A description of a type: see [`Element::shape`](super::Element::shape).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -69,7 +69,7 @@ impl Shape {
     /// Reads the description of any type, of at most `most` bytes.
     pub(super) fn read(most: usize, input: &mut Input<'_>) -> Result<Self, DecodeError> {
         let n: usize = input.number()?;
-        input.check(n <= most, Wrong::Type)?;
+        input.check(n <= most, DecodeErrorKind::Type)?;
         let mut shape = Shape::default();
         shape.codes(&input.bytes(n)?);
         Ok(shape)
@@ -80,7 +80,7 @@ impl Shape {
         let n: usize = input.number()?;
         // A type of another length is refused before its bytes are read.
         let is_same = n == self.bytes.len() && input.is_next(&self.bytes)?;
-        input.check(is_same, Wrong::Type)
+        input.check(is_same, DecodeErrorKind::Type)
     }
 }
 

@@ -8,7 +8,7 @@
 //! base, they take four bytes.
 
 use super::number::{fold, unfold};
-use super::{DecodeError, Input, Output, Wrong};
+use super::{DecodeError, DecodeErrorKind, Input, Output};
 use crate::causality::Ticks;
 
 /// The base of times in a delta on its own: a moment in November 2023, in milliseconds since the
@@ -34,5 +34,5 @@ pub(super) fn read(base: u64, input: &mut Input<'_>) -> Result<Ticks, DecodeErro
     // The difference may come from a hostile peer, so the sum can be out of range.
     let millis = base.checked_add_signed(unfold(number >> BITS));
     let ticks = millis.and_then(|millis| Ticks::of_parts(millis, fraction));
-    input.ok(ticks, Wrong::Value("a time"))
+    input.ok(ticks, DecodeErrorKind::Value("a time"))
 }

@@ -12,7 +12,7 @@
 
 use alloc::format;
 
-use super::{DecodeError, Input, Output, Shape, Wrong};
+use super::{DecodeError, DecodeErrorKind, Input, Output, Shape};
 
 /// The descriptions of the parts of a variant.
 pub type Parts = &'static [fn(&mut Shape)];
@@ -72,10 +72,10 @@ impl Column {
     /// Reads the next value.
     pub fn read<T: Enum>(&mut self, input: &mut Input<'_>) -> Result<T, DecodeError> {
         let head: u16 = input.number()?;
-        let variant = input.ok(u8::try_from(head >> 1).ok(), Wrong::Number)?;
+        let variant = input.ok(u8::try_from(head >> 1).ok(), DecodeErrorKind::Number)?;
         let parts = T::parts(variant).ok_or_else(|| unknown::<T>(input))?;
         let is_described = !parts.is_empty() && self.insert(variant);
-        input.check(is_described == (head & 1 == 1), Wrong::Type)?;
+        input.check(is_described == (head & 1 == 1), DecodeErrorKind::Type)?;
         if is_described {
             describe(parts).check(input)?;
         }
@@ -122,7 +122,7 @@ pub fn read_column<T: Enum>(
 /// Returns the error for a number that no variant has here.
 #[cold]
 pub fn unknown<T: Enum>(input: &Input<'_>) -> DecodeError {
-    input.error(Wrong::Newer(format!("a `{}`", T::NAME)))
+    input.error(DecodeErrorKind::Newer(format!("a `{}`", T::NAME)))
 }
 
 fn describe(parts: Parts) -> Shape {

@@ -1,6 +1,6 @@
 //! The lexicographic product of two lattices: the first part decides, and the second one follows.
 
-use crate::{Crdt, Lattice};
+use crate::lattice::{Crdt, Lattice};
 
 /// A pair in which the greater first part wins, together with its second part.
 ///

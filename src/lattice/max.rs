@@ -1,6 +1,6 @@
 //! The greatest value: the lattice of a total order.
 
-use crate::{Crdt, Lattice};
+use crate::lattice::{Crdt, Lattice};
 
 /// The greatest value ever offered.
 ///

@@ -2,7 +2,7 @@
 
 use core::cmp::Ordering;
 
-use crate::{Crdt, Lattice};
+use crate::lattice::{Crdt, Lattice};
 
 /// The least value ever offered.
 ///

@@ -1,6 +1,6 @@
 //! Lattices of several parts: `()`, tuples and options; and `bool`, the smallest lattice.
 
-use crate::{Crdt, Lattice};
+use crate::lattice::{Crdt, Lattice};
 
 impl Lattice for () {
     fn join(&mut self, (): Self) -> bool {

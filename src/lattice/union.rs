@@ -3,7 +3,7 @@
 use alloc::collections::btree_map::{BTreeMap, Entry};
 use alloc::collections::btree_set::BTreeSet;
 
-use crate::{Crdt, Lattice};
+use crate::lattice::{Crdt, Lattice};
 
 /// Joins counts key by key, by taking the greater one. Counts of 0 must not occur.
 pub(crate) fn join_counts<K: Ord>(

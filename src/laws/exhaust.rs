@@ -18,7 +18,8 @@ use super::story::{name, title};
 use super::values::{Verdict, alike, broken, reads, require, tells_growth};
 use super::world::Delta;
 use super::{Event, Failure, Hand, Known, Law, Subject};
-use crate::{Crdt, Lattice, ReplicaId};
+use crate::causality::ReplicaId;
+use crate::lattice::{Crdt, Lattice};
 
 /// The bounds of [`exhaust`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use crate::ReplicaId;
+use crate::causality::ReplicaId;
 
 /// The number of common bits of similar ids.
 const ALIKE: [u32; 5] = [8, 16, 32, 64, 96];

@@ -7,8 +7,9 @@ use alloc::vec::Vec;
 use core::fmt::Debug;
 
 use super::{Failure, Law};
-use crate::codec::Columns;
-use crate::{Causal, Codec, Delta, Replica};
+use crate::codec::{Codec, Columns};
+use crate::kernel::{Causal, Delta};
+use crate::replica::Replica;
 
 /// Gives the bytes of a delta or a state to two replicas, and checks [`Law::AcceptedInput`]: both
 /// read the same, and each reads as its state does after it was saved and loaded. Returns false if

@@ -8,18 +8,20 @@ use core::fmt::Debug;
 use super::history::{History, search};
 use super::ids::Ids;
 use super::{Failure, Law};
+use crate::causality::Version;
 use crate::codec::Columns;
+use crate::kernel::{Causal, Delta, Handle};
+use crate::lattice::Lattice;
 use crate::observe::{Diff, Observe, Update, Watcher};
-use crate::store::Handle;
-use crate::sync::{Config, Link, LogBounds};
-use crate::{Causal, Delta, Lattice, Replica, UndoLog, Version};
+use crate::replica::{LogBounds, Replica, UndoLog};
+use crate::sync::{Config, Link};
 
 /// A type under test that can be [watched](crate::Replica::watch), with a plain copy of it.
 ///
 /// ```
 /// use rejoin::laws::{self, Mirror};
 /// use rejoin::observe::Diff;
-/// use rejoin::store::Handle;
+/// use rejoin::kernel::Handle;
 /// use rejoin::{Causal, Text};
 ///
 /// struct Editor;

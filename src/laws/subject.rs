@@ -10,8 +10,9 @@ use alloc::vec::Vec;
 use core::fmt::Debug;
 
 use super::event_set::EventSet;
-use crate::store::{Author, EditError, Handle, Root};
-use crate::{Crdt, HybridClock, ReplicaId};
+use crate::causality::{HybridClock, ReplicaId};
+use crate::kernel::{Author, EditError, Handle, Root};
+use crate::lattice::Crdt;
 
 /// A type under test: its mutations and its readings.
 pub trait Subject {

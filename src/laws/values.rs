@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use core::fmt::Debug;
 
 use super::{Failure, Law, Subject};
-use crate::{Crdt, Lattice};
+use crate::lattice::{Crdt, Lattice};
 
 /// A broken law, before its history is added.
 pub(super) type Verdict = Result<(), (Law, String)>;

@@ -11,7 +11,7 @@ use super::ids::Ids;
 use super::story::{Told, name};
 use super::values::{Verdict, algebra, alike, apply, broken, joined, require, tells_growth};
 use super::{Event, Failure, Hand, Known, Law, Subject};
-use crate::{Crdt, Lattice, OpBased};
+use crate::lattice::{Crdt, Lattice, OpBased};
 
 pub(super) type Delta<S> = <<S as Subject>::State as Crdt>::Delta;
 

@@ -28,11 +28,12 @@ pub use limits::InboxLimits;
 pub use op_log::OpLog;
 
 use super::Mint;
-use crate::{Dot, OpBased, ReplicaId, VectorClock, Version};
+use crate::causality::{Dot, ReplicaId, VectorClock, Version};
+use crate::lattice::OpBased;
 
 /// Delivers each operation exactly once, and after the operations that its sender had seen.
 ///
-/// An [`OpBased`] type such as [`OpSet`](crate::OpSet) needs an inbox between it and a network that
+/// An [`OpBased`] type such as [`OpSet`](crate::op::OpSet) needs an inbox between it and a network that
 /// loses, duplicates and reorders messages. An inbox does no I/O: you pass incoming envelopes to
 /// [`receive`](Self::receive), take the operations that are due from [`poll`](Self::poll), and
 /// carry outgoing envelopes yourself. No call has a deadline. Replicas only need to keep telling
@@ -42,7 +43,8 @@ use crate::{Dot, OpBased, ReplicaId, VectorClock, Version};
 ///
 /// ```
 /// use rejoin::op::CausalInbox;
-/// use rejoin::{OpSet, ReplicaId};
+/// use rejoin::op::OpSet;
+/// use rejoin::ReplicaId;
 ///
 /// let mut sets = [OpSet::new(), OpSet::new(), OpSet::new()];
 /// let mut inboxes = [1, 2, 3].map(|n| CausalInbox::new(ReplicaId::from_u128(n)));
@@ -193,7 +195,8 @@ impl<O> CausalInbox<O> {
     ///
     /// ```
     /// use rejoin::op::{CausalInbox, InboxLimits};
-    /// use rejoin::{OpSet, ReplicaId};
+    /// use rejoin::op::OpSet;
+    /// use rejoin::ReplicaId;
     ///
     /// let (id, mut set) = (ReplicaId::from_u128(1), OpSet::new());
     /// let mut inbox = CausalInbox::new(id);
@@ -270,7 +273,8 @@ impl<O> CausalInbox<O> {
     ///
     /// ```
     /// use rejoin::op::CausalInbox;
-    /// use rejoin::{OpSet, ReplicaId};
+    /// use rejoin::op::OpSet;
+    /// use rejoin::ReplicaId;
     ///
     /// let (mut here, mut there) = (OpSet::new(), OpSet::new());
     /// let [mut a, mut b] = [1, 2].map(|n| CausalInbox::new(ReplicaId::from_u128(n)));

@@ -1,10 +1,10 @@
 //! The source of the dots of one replica.
 
-use crate::{Dot, ReplicaId};
+use crate::causality::{Dot, ReplicaId};
 
 /// The only source of the dots of one replica.
 ///
-/// Use it for op-based types that number their own operations, such as [`OpSet`](crate::OpSet). It
+/// Use it for op-based types that number their own operations, such as [`OpSet`](crate::op::OpSet). It
 /// is not `Clone`, because no dot may be used twice. Types in a [`Causal`](crate::Causal) do not
 /// need one: they take dots from the version of their root.
 ///

@@ -11,8 +11,9 @@ use alloc::vec::Vec;
 use core::borrow::Borrow;
 
 use super::Mint;
-use crate::codec::{DecodeError, Element, Input, Output, Shape, Wrong};
-use crate::{Dot, OpBased};
+use crate::causality::Dot;
+use crate::codec::{DecodeError, DecodeErrorKind, Element, Input, Output, Shape};
+use crate::lattice::OpBased;
 
 /// An add-wins set that is replicated by operations.
 ///
@@ -34,7 +35,8 @@ use crate::{Dot, OpBased};
 /// # Example
 ///
 /// ```
-/// use rejoin::{OpBased, OpSet, ReplicaId, op::Mint};
+/// use rejoin::op::{OpSet, Mint};
+/// use rejoin::{OpBased, ReplicaId};
 ///
 /// let (mut a, mut b) = (OpSet::new(), OpSet::new());
 /// let (mut at_a, mut at_b) = (Mint::new(ReplicaId::random()), Mint::new(ReplicaId::random()));
@@ -230,7 +232,7 @@ impl<T: Element + Ord + Clone> Element for OpSet<T> {
         let members: BTreeMap<T, BTreeSet<Dot>> = BTreeMap::read(input)?;
         // `effect` never leaves a member without insertions.
         let are_in = members.values().all(|insertions| !insertions.is_empty());
-        input.check(are_in, Wrong::Value("a set of members with insertions"))?;
+        input.check(are_in, DecodeErrorKind::Value("a set of members with insertions"))?;
         Ok(OpSet { members })
     }
 }
@@ -266,7 +268,7 @@ impl<T: Element> Element for SetOp<T> {
                 replaces: Vec::read(input)?,
             }),
             1 => Ok(SetOp::Remove { value: T::read(input)?, insertions: Vec::read(input)? }),
-            _ => Err(input.error(Wrong::Value("an operation on a set"))),
+            _ => Err(input.error(DecodeErrorKind::Value("an operation on a set"))),
         }
     }
 }

@@ -26,18 +26,19 @@ pub(super) use self::behaviour::Behaviour;
 pub(super) use self::middle::Middle;
 use super::world::ids;
 use super::{Random, Workload};
+use crate::causality::{ReplicaId, Version};
+use crate::kernel::{DeltaOf, Events};
+use crate::replica::{Replica, Replicated};
 use crate::sim::StateOf;
-use crate::store::{DeltaOf, Events};
-use crate::sync::forger::Forger;
-use crate::sync::{Config, Replicated};
-use crate::{Replica, ReplicaId, Version};
+use crate::sim::forger::Forger;
+use crate::sync::Config;
 
 /// The first address of adversaries.
 const FIRST: usize = 1 << 20;
 /// The number of addresses of one adversary.
 const ALIASES: usize = 64;
 /// The most of these that send to one node at a time.
-const MOST_ALIASES: usize = 24;
+const MAX_ALIASES: usize = 24;
 /// The most frames that a conversation sends at once.
 const BURST: usize = 40;
 /// The number of events that each adversary writes, and of additional replica ids that it uses.
@@ -99,7 +100,7 @@ impl<T: Replicated> Adversaries<T> {
 
     /// Returns the number of addresses that may send to one node at a time.
     pub(super) fn addresses(&self) -> usize {
-        self.all.len() * MOST_ALIASES
+        self.all.len() * MAX_ALIASES
     }
 
     /// Lets an adversary send something. Returns the time of its next turn.
@@ -227,7 +228,7 @@ impl<T: Replicated> Adversary<T> {
             let first = self.address;
             let is_crowd =
                 self.talks.get(&(first, *node)).is_some_and(|talk| talk.behaviour == Behaviour::Crowd);
-            let aliases = if is_crowd { MOST_ALIASES } else { 1 };
+            let aliases = if is_crowd { MAX_ALIASES } else { 1 };
             for alias in 0..aliases {
                 // The addresses of a crowd do not all send at once.
                 if alias == 0 || self.random.per_mille(150) {

@@ -9,9 +9,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::store::{DeltaOf, Events, Root};
-use crate::sync::{LinkError, Replicated};
-use crate::{Dot, ReplicaId, Version};
+use crate::causality::{Dot, ReplicaId, Version};
+use crate::kernel::{DeltaOf, Events, Root};
+use crate::replica::Replicated;
+use crate::sync::LinkError;
 
 /// A violated condition.
 #[derive(Clone, Debug, PartialEq)]

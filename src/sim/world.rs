@@ -22,14 +22,13 @@ use super::adversary::Adversaries;
 use super::journal::{Journal, Violation};
 use super::network::Wires;
 use super::{Delay, Options, Random, Report, Sample, Schedule, Step, Workload};
-use crate::folder::Folder;
-use crate::folder::disk::SimulatedDisk;
-use crate::store::Events;
-use crate::store::Handle;
-use crate::store::Root;
-use crate::sync::{Config, Portable, Replicated, Swarm};
-use crate::writer::Identity;
-use crate::{Replica, ReplicaId, Version};
+use crate::causality::{ReplicaId, Version};
+use crate::kernel::{Events, Handle, Root};
+use crate::persist::folder::Folder;
+use crate::replica::identity::Identity;
+use crate::replica::{Portable, Replica, Replicated};
+use crate::sim::SimulatedDisk;
+use crate::sync::{Config, Swarm};
 
 /// The interval between the operator's rounds in a group, in milliseconds.
 const TEND: u64 = 2_000;
@@ -487,11 +486,11 @@ impl<W: Workload> World<W> {
     }
 
     /// Ends all faults, and advances the time until all nodes are equal, or until
-    /// [`Options::patience`] is over. Returns true if they are equal.
+    /// [`Options::stall_timeout`] is over. Returns true if they are equal.
     pub fn settle(&mut self) -> bool {
         self.heal();
         self.report.healed = self.now;
-        self.run_until_converged(self.now.saturating_add(self.options.patience))
+        self.run_until_converged(self.now.saturating_add(self.options.stall_timeout))
     }
 
     /// Checks all nodes, and returns the report.

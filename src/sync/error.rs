@@ -2,9 +2,9 @@
 
 use core::fmt;
 
-use crate::ReplicaId;
+use crate::causality::ReplicaId;
 use crate::codec::DecodeError;
-use crate::store::{self, Full};
+use crate::kernel::{self, Full};
 
 /// The reason why the content of a frame was refused. Nothing has changed, and the conversation
 /// starts anew.
@@ -14,7 +14,7 @@ use crate::store::{self, Full};
 /// | | variants | do |
 /// |---|---|---|
 /// | [`is_fault`](Self::is_fault) | `Malformed`, `Nonsense` | no honest replica of this version sends such a frame. A network may have damaged a frame once; close the link if it repeats |
-/// | [`is_fatal`](Self::is_fatal) | `OtherCarrier`, `OtherType`, `Full`, `HasLeft`, `Left` | close: this link carries nothing more as long as both sides are what they are |
+/// | [`is_fatal`](Self::is_fatal) | `OtherTransport`, `OtherType`, `Full`, `HasLeft`, `Left` | close: this link carries nothing more as long as both sides are what they are |
 /// | [`should_wait`](Self::should_wait) | `Stranger`, `Outside`, `Behind`, `TooManyNames`, `TooMuchWork` | keep the link: it goes on once a member has admitted the replica, a state has arrived, or time has passed |
 ///
 /// Each variant is in one of the three rows. [`is_ours`](Self::is_ours) returns true if the reason
@@ -25,24 +25,24 @@ use crate::store::{self, Full};
 pub enum LinkError {
     /// The frame does not follow the protocol of this version, or exceeds the limits.
     Malformed(DecodeError),
-    /// The peer has another [`Carrier`](super::Carrier) in its [`Config`](super::Config). Only the
+    /// The peer has another [`Transport`](super::Transport) in its [`Config`](super::Config). Only the
     /// side with an ordered one notices.
-    OtherCarrier,
+    OtherTransport,
     /// The peer's state is of another type.
     OtherType,
     /// The state cannot name the replicas that the message brings.
     Full,
     /// The peer brings more new replica ids than it may so far: see
-    /// [`Config::names`](super::Config::names).
+    /// [`Config::max_new_ids`](super::Config::max_new_ids).
     TooManyNames,
     /// The peer's moves in a tree have caused more work than it may so far: see
-    /// [`Config::work`](super::Config::work).
+    /// [`Config::max_work_rate`](super::Config::max_work_rate).
     TooMuchWork,
     /// The message depends on events that the peer has settled and this replica has not seen: a
     /// state must come first.
     Behind,
     /// The replica with this id is not a member, as far as is known here, so its writes are
-    /// refused: a member must [admit](super::Replica::admit) it first. It is the peer, or the
+    /// refused: a member must [admit](crate::replica::Replica::admit) it first. It is the peer, or the
     /// writer of an event that the peer brings.
     Stranger(ReplicaId),
     /// The peer has left the group. It must take a new id, and be admitted under that.
@@ -69,7 +69,7 @@ impl LinkError {
     pub fn is_fatal(&self) -> bool {
         matches!(
             self,
-            LinkError::OtherCarrier
+            LinkError::OtherTransport
                 | LinkError::OtherType
                 | LinkError::Full
                 | LinkError::HasLeft(_)
@@ -100,14 +100,14 @@ impl fmt::Display for LinkError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             LinkError::Malformed(error) => write!(f, "a frame is malformed: {error}"),
-            LinkError::OtherCarrier => {
-                f.write_str("the peer's link is set to datagrams, and this one to an ordered carrier")
+            LinkError::OtherTransport => {
+                f.write_str("the peer's link is set to datagrams, and this one to an ordered transport")
             }
             LinkError::OtherType => f.write_str("the other replica's state is of another type"),
             LinkError::Full => Full.fmt(f),
             LinkError::TooManyNames => f.write_str("the peer brings more new replicas than it may so far"),
             LinkError::TooMuchWork => f.write_str("the peer's moves cause more work than it may so far"),
-            LinkError::Behind => store::ApplyError::Behind.fmt(f),
+            LinkError::Behind => kernel::ApplyError::Behind.fmt(f),
             LinkError::Stranger(id) => write!(f, "{id} is not in the group: a member must admit it"),
             LinkError::HasLeft(id) => write!(f, "{id} has left the group: it must take a new id"),
             LinkError::Outside => f.write_str("this replica is not in the group: a member must admit it"),
@@ -131,11 +131,11 @@ impl From<Full> for LinkError {
     }
 }
 
-impl From<store::ApplyError> for LinkError {
-    fn from(refused: store::ApplyError) -> Self {
+impl From<kernel::ApplyError> for LinkError {
+    fn from(refused: kernel::ApplyError) -> Self {
         match refused {
-            store::ApplyError::Full => LinkError::Full,
-            store::ApplyError::Behind => LinkError::Behind,
+            kernel::ApplyError::Full => LinkError::Full,
+            kernel::ApplyError::Behind => LinkError::Behind,
         }
     }
 }
@@ -145,15 +145,15 @@ mod tests {
     use alloc::string::ToString;
 
     use super::*;
-    use crate::codec::Wrong;
+    use crate::codec::DecodeErrorKind;
 
     #[test]
     fn each_error_calls_for_one_reaction() {
         let id = ReplicaId::from_u128(1);
         let reasons = [
-            (LinkError::Malformed(DecodeError { at: 0, wrong: Wrong::Type }), [true, false, false]),
+            (LinkError::Malformed(DecodeError { at: 0, wrong: DecodeErrorKind::Type }), [true, false, false]),
             (LinkError::Nonsense("a test"), [true, false, false]),
-            (LinkError::OtherCarrier, [false, true, false]),
+            (LinkError::OtherTransport, [false, true, false]),
             (LinkError::OtherType, [false, true, false]),
             (LinkError::Full, [false, true, false]),
             (LinkError::HasLeft(id), [false, true, false]),

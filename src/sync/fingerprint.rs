@@ -1,8 +1,8 @@
 //! Fingerprints of versions, with which two replicas find out that they are equal.
 
 use super::hash::mix;
+use crate::causality::{ReplicaId, Version};
 use crate::counts::compared;
-use crate::{ReplicaId, Version};
 
 /// A short name of a version that is cheap to update: the fingerprint of the union of two disjoint
 /// sets is the sum of theirs, so new events cost their own size, however large the version is.
@@ -11,7 +11,7 @@ use crate::{ReplicaId, Version};
 /// fingerprints that cancel out. The peer knows the salt, but can only misreport its own version
 /// with it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Fingerprint {
+pub(crate) struct Fingerprint {
     salt: u32,
     sum: u128,
 }
@@ -26,7 +26,7 @@ impl Fingerprint {
         self.sum = 0;
     }
 
-    pub(super) fn of(version: &Version, salt: u32) -> Self {
+    pub(crate) fn of(version: &Version, salt: u32) -> Self {
         let mut print = Fingerprint::new(salt);
         print.add(version);
         print
@@ -61,7 +61,7 @@ impl Fingerprint {
     }
 
     /// Returns 64 bits of it.
-    pub(super) fn short(self) -> u64 {
+    pub(crate) fn short(self) -> u64 {
         u64::try_from(self.sum >> 64).unwrap_or(u64::MAX)
     }
 }

@@ -1,15 +1,22 @@
 //! A group: a store that knows its members, with the methods to admit, retire and settle. The rules
 //! are in `membership`.
 
+mod acknowledged;
+pub(super) mod identity;
+pub(super) mod membership;
+
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::fmt;
 
-use super::Replica;
-use super::identity::GroupData;
-use super::membership::{Admission, Membership, Roster, Rules};
+use super::group::identity::GroupData;
+use super::group::membership::{Admission, MemberList, Membership, Rules};
+use crate::causality::{Dot, ReplicaId, Version};
 use crate::codec::Columns;
-use crate::{Causal, Delta, Dot, Map, Newtype, OrSet, ReplicaId, Store, Version, record};
+use crate::kernel::{Causal, Delta, DotStore, Newtype};
+use crate::record;
+use crate::replica::Replica;
+use crate::types::{Map, OrSet};
 
 record! {
     /// A store that a group of replicas shares. The list of members is part of the data.
@@ -51,7 +58,7 @@ record! {
     ///   from it back to one that is known. A newcomer has an empty state, must be
     ///   [admitted](Replica::admit) by a member, and takes in nothing but the state of a member
     ///   that knows of it. It records the admission with which it began; then it may write.
-    /// * A link that the application [vouches for](super::Link::vouched_for) admits newcomers
+    /// * A link that the application [vouches for](super::Link::authenticated_as) admits newcomers
     ///   automatically.
     /// * An event is stable here once every member has acknowledged it and knows which members have
     ///   left, and once this replica has everything that the member and those that have left had
@@ -78,7 +85,7 @@ record! {
     ///   stay.
     /// * A member that is away for long keeps the others from settling. Retire it.
     #[derive(Codec, Observe)]
-    pub struct Group<S: Store> {
+    pub struct Group<S: DotStore> {
         /// The replicas that were ever admitted. Never remove one here: see [`Replica::retire`].
         pub admitted: OrSet<ReplicaId>,
         /// The replicas that have left. Never remove one.
@@ -125,7 +132,7 @@ impl<S: Columns> Group<S> {
 
 /// The most admissions of one replica that are looked at. Each of its messages walks through them,
 /// so a hostile member must not be able to add many.
-const MOST_ADMISSIONS: usize = 1_024;
+const MAX_ADMISSIONS: usize = 1_024;
 
 /// Returns the events that put `id` into a set, except for those that were replaced.
 fn dots_in<S: Columns>(
@@ -133,7 +140,7 @@ fn dots_in<S: Columns>(
     set: impl for<'s> FnOnce(&'s Group<S>) -> &'s OrSet<ReplicaId>,
     id: ReplicaId,
 ) -> Vec<Dot> {
-    state.facts(|shared| set(shared).inner().get(&id)).map(|(dot, ())| dot).take(MOST_ADMISSIONS).collect()
+    state.facts(|shared| set(shared).inner().get(&id)).map(|(dot, ())| dot).take(MAX_ADMISSIONS).collect()
 }
 
 fn admissions<S: Columns>(state: &Causal<Group<S>>, id: ReplicaId) -> Vec<Admission> {
@@ -145,32 +152,32 @@ fn admissions<S: Columns>(state: &Causal<Group<S>>, id: ReplicaId) -> Vec<Admiss
 }
 
 fn begun<S: Columns>(state: &Causal<Group<S>>, id: ReplicaId) -> Vec<Dot> {
-    state.begun.get(&id).into_iter().flat_map(OrSet::iter).copied().take(MOST_ADMISSIONS).collect()
+    state.begun.get(&id).into_iter().flat_map(OrSet::iter).copied().take(MAX_ADMISSIONS).collect()
 }
 
-fn roster<S: Columns>(state: &Causal<Group<S>>) -> Roster {
-    let mut roster = Roster::default();
+fn member_list<S: Columns>(state: &Causal<Group<S>>) -> MemberList {
+    let mut member_list = MemberList::default();
     let ids: BTreeSet<ReplicaId> = state.admitted.iter().chain(state.united.iter()).copied().collect();
     for id in ids {
-        admissions(state, id).into_iter().for_each(|admission| roster.admit(id, admission));
-        begun(state, id).into_iter().for_each(|with| roster.begin(id, with));
+        admissions(state, id).into_iter().for_each(|admission| member_list.admit(id, admission));
+        begun(state, id).into_iter().for_each(|with| member_list.begin(id, with));
     }
-    roster
+    member_list
 }
 
-fn roster_of<S: Columns>(delta: &Delta<Group<S>>) -> Roster {
-    let (mut roster, change) = (Roster::default(), delta.change());
+fn roster_of<S: Columns>(delta: &Delta<Group<S>>) -> MemberList {
+    let (mut member_list, change) = (MemberList::default(), delta.change());
     for (set, is_union) in [(&change.admitted, false), (&change.united, true)] {
         for (id, change) in set.iter() {
             // An event that only kills withdraws an admission, and makes none.
             let added = change.events().filter(|event| event.add().is_some());
-            added.for_each(|event| roster.admit(*id, Admission { by: event.dot(), is_union }));
+            added.for_each(|event| member_list.admit(*id, Admission { by: event.dot(), is_union }));
         }
     }
     for (id, change) in change.begun.iter() {
-        change.iter().for_each(|(with, _)| roster.begin(*id, *with));
+        change.iter().for_each(|(with, _)| member_list.begin(*id, *with));
     }
-    roster
+    member_list
 }
 
 fn rules<S: Columns + 'static>() -> Rules<Group<S>> {
@@ -187,7 +194,7 @@ fn rules<S: Columns + 'static>() -> Rules<Group<S>> {
             };
             founders.flat_map(each).collect()
         },
-        roster,
+        member_list,
         roster_of,
         // Sets have no times, so these edits need no clock.
         admit: |replica, id| drop(replica.edit_at(0, |shared| shared.admitted.insert(id)).delta),
@@ -246,7 +253,7 @@ impl<S: Columns + 'static> Replica<Group<S>> {
     pub fn enter_group(mut self) -> Self {
         // The log must also have the events from before the first link.
         self.need_log();
-        self.group_data = Some(GroupData::new(rules(), self.id()));
+        self.shared.group_data = Some(GroupData::new(rules(), self.id()));
         self
     }
 
@@ -302,7 +309,7 @@ impl<S: Columns + 'static> Replica<Group<S>> {
         let joined = fork.try_join(alloc::borrow::Cow::Borrowed(self.state()));
         debug_assert!(joined.is_ok(), "it is one event more");
         fork.keep_membership();
-        fork.storing = self.storing.fork(fork.id(), self.changes());
+        fork.durable = self.durable.fork(fork.id(), self.changes());
         fork
     }
 
@@ -320,7 +327,7 @@ impl<S: Columns + 'static> Replica<Group<S>> {
         let seen = self.version().clone();
         let left = state.left.iter();
         let leaves = left.flat_map(|id| dots_in(state, |shared| &shared.left, *id)).collect();
-        let heard = self.group_data.as_mut().map(|group_data| &mut group_data.heard);
+        let heard = self.shared.group_data.as_mut().map(|group_data| &mut group_data.heard);
         heard.map_or_else(Version::new, |heard| heard.stable(me, &members, &leaves, &seen))
     }
 
@@ -328,7 +335,7 @@ impl<S: Columns + 'static> Replica<Group<S>> {
     /// Returns true if anything was settled.
     ///
     /// Once everything here is settled, this replica unites with the groups that its
-    /// [vouched-for](super::Link::vouched_for) peers belong to, if those were founded separately.
+    /// [vouched-for](super::Link::authenticated_as) peers belong to, if those were founded separately.
     ///
     /// Costs `O(n)` if there is anything to settle: call it periodically.
     pub fn settle_stable(&mut self) -> bool {

@@ -9,41 +9,42 @@
 //! push        the events of the log that the peer lacks
 //! exchange    what a log no longer has: comparing facts, and sending whole states
 //! names       small numbers in place of replica ids
-//! allowance   how much work a peer may ask for
+//! rate_limit   how much work a peer may ask for
 //! outdated    one-way links, to peers that run newer code
 //! ../peer     the peer's identity, and what a group lets it do
 //! ../stream   messages in order, of frames that may be lost
 //! ```
 
-mod allowance;
 mod exchange;
-mod greeting;
+mod handshake;
 mod known;
 mod names;
 mod open;
 mod outdated;
 mod poll;
 mod push;
+mod rate_limit;
 mod stats;
 
 use core::fmt;
 
-use self::allowance::{Allowance, Introductions};
 #[cfg(any(test, feature = "sim"))]
-pub(super) use self::greeting::Greeting;
-pub(super) use self::known::Report;
+pub(crate) use self::handshake::Handshake;
+pub(crate) use self::known::Report;
 use self::known::{Known, Told};
 use self::names::Names;
 use self::open::Open;
 pub(super) use self::outdated::Outdated;
+use self::rate_limit::{Introductions, RateLimit};
 pub use self::stats::Stats;
-use super::allowance::PeerName;
 use super::message::{Message, STATE};
 use super::peer::Peer;
-use super::stream::{Frame, Stream};
-use super::{Carrier, Config, LinkError, Replica, Replicated};
-use crate::Version;
+use super::shared::id_quota::PeerName;
+use super::transport::{Frame, Stream};
+use super::{Config, LinkError, Transport};
+use crate::causality::Version;
 use crate::codec::Input;
+use crate::replica::{Replica, Replicated};
 
 /// One side of a conversation between two replicas: a state machine without I/O or a clock.
 ///
@@ -95,23 +96,23 @@ use crate::codec::Input;
 /// # Cost
 ///
 /// Handling a frame costs `O(bytes · log n)`. Work that a message causes beyond its own bytes
-/// (visiting facts, logs and versions) is bounded by [`Config::work`] for each peer, and shared by
+/// (visiting facts, logs and versions) is bounded by [`Config::max_work_rate`] for each peer, and shared by
 /// links that are asked for the same thing.
 ///
 /// # Memory
 ///
 /// Three versions ([`Config::intervals`]), a window of frames in each direction
 /// ([`Config::window`]), and one incoming message ([`Config::limits`]). Long outgoing messages and
-/// comparisons are bounded for all links of a replica together ([`Config::held`]). A comparison
+/// comparisons are bounded for all links of a replica together ([`Config::max_buffered`]). A comparison
 /// holds 16 bytes for each fact, which links share if their comparisons began at the same version.
 pub struct Link<T: Replicated> {
     stream: Stream,
     hello: Option<Hello>,
     names: Names,
-    here: Here,
-    rest: Rest,
+    here: LinkState,
+    rest: Backoff,
     /// Before this time only new events need to be sent, unless a frame comes in.
-    calm_until: u64,
+    idle_until: u64,
     /// The time of the last poll, if there was nothing to send.
     idle_at: Option<u64>,
     phase: Phase<T>,
@@ -125,14 +126,14 @@ struct Hello {
 }
 
 /// The data that all phases use.
-struct Here {
+struct LinkState {
     config: Config,
     peer: Peer,
     told: Told,
-    allowance: Allowance,
+    rate_limit: RateLimit,
     /// The work that the peer's events have caused. Events do not wait for its requests, and so have
     /// an allowance of their own.
-    applying: Allowance,
+    applying: RateLimit,
     /// The time since which the peer's request waits for room, if it does.
     waits_for_room: Option<u64>,
     introductions: Introductions,
@@ -145,11 +146,11 @@ struct Here {
     stats: Stats,
 }
 
-impl Here {
+impl LinkState {
     /// Returns true if there may be announcements that the peer does not know.
     #[inline]
     fn has_announcements<T: Replicated>(&self, replica: &Replica<T>) -> bool {
-        self.announced != replica.presence.changes()
+        self.announced != replica.shared.presence.changes()
     }
 }
 
@@ -179,7 +180,7 @@ impl<T: Replicated> fmt::Debug for Phase<T> {
 
 /// A pause after failed conversations, which grows with their number in a row.
 #[derive(Clone, Copy, Debug, Default)]
-struct Rest {
+struct Backoff {
     failures: u32,
     until: u64,
 }
@@ -204,21 +205,21 @@ impl<T: Replicated> Link<T> {
             stream: Stream::new(session.max(1)),
             hello: None,
             names: Names::new(),
-            here: Here {
+            here: LinkState {
                 peer: Peer::new(None),
                 waits_for_room: None,
-                applying: Allowance::default(),
+                applying: RateLimit::default(),
                 introductions: Introductions::default(),
                 outdated: None,
                 reached: 0,
                 announced: 0,
                 config,
                 told: Told::default(),
-                allowance: Allowance::default(),
+                rate_limit: RateLimit::default(),
                 stats: Stats::default(),
             },
-            rest: Rest::default(),
-            calm_until: 0,
+            rest: Backoff::default(),
+            idle_until: 0,
             idle_at: None,
             phase: Phase::Calling { has_told: false },
         }
@@ -236,31 +237,31 @@ impl<T: Replicated> Link<T> {
     /// * It is admitted to the [group](super::Group) of this replica, as a newcomer with an empty
     ///   state, or under its next id if it is a member that must take one. If its group was founded
     ///   separately, the two groups unite, provided that the peer vouches for this replica too.
-    /// * It may bring any number of replica ids that are unknown here: see [`Config::names`].
+    /// * It may bring any number of replica ids that are unknown here: see [`Config::max_new_ids`].
     ///
     /// Each id that a peer causes stays in all versions forever, so there is an allowance for each
     /// name: 4 within an hour, and 64 while the replica runs.
     #[must_use]
-    pub fn vouched_for(mut self, name: PeerName) -> Self {
+    pub fn authenticated_as(mut self, name: PeerName) -> Self {
         self.here.peer = Peer::new(Some(name));
         self
     }
 
     /// Returns the peer's version, as it last reported it: these events are safe there. Empty
     /// before the first report.
-    pub fn heard(&self) -> &Version {
+    pub fn peer_version(&self) -> &Version {
         self.known().map_or(Version::EMPTY, Known::heard)
     }
 
-    /// Returns true if the peer has reported its version, so that an empty [`heard`](Self::heard)
+    /// Returns true if the peer has reported its version, so that an empty [`heard`](Self::peer_version)
     /// means an empty replica.
-    pub fn has_heard(&self) -> bool {
+    pub fn has_peer_version(&self) -> bool {
         self.known().is_some()
     }
 
     /// Returns the peer's version once all events that were sent to it have arrived. `O(n)` for `n`
     /// replicas.
-    pub fn theirs(&self) -> Version {
+    pub fn expected_version(&self) -> Version {
         self.known().map_or_else(Version::new, Known::theirs)
     }
 
@@ -270,9 +271,9 @@ impl<T: Replicated> Link<T> {
 
     /// Returns true if the peer has answered, everything that was sent has arrived, and nothing is
     /// left to send but the reports that [`Config::probe`] asks for.
-    pub fn is_quiet(&self, replica: &Replica<T>) -> bool {
+    pub fn is_idle(&self, replica: &Replica<T>) -> bool {
         let Phase::Open(open) = &self.phase else { return false };
-        self.stream.is_quiet() && !self.here.told.is_due() && open.is_quiet(replica, &self.here)
+        self.stream.is_idle() && !self.here.told.is_due() && open.is_idle(replica, &self.here)
     }
 
     /// Returns true if the peer has answered.
@@ -298,7 +299,7 @@ impl<T: Replicated> Link<T> {
     }
 
     /// Returns the number of bytes that the link holds, without those that several links share.
-    pub fn held(&self) -> usize {
+    pub fn buffered(&self) -> usize {
         let intervals = self.here.told.intervals()
             + self.here.peer.intervals()
             + self.known().map_or(0, Known::intervals)
@@ -307,8 +308,8 @@ impl<T: Replicated> Link<T> {
     }
 
     /// Reports this replica's version with the next frame, without waiting for [`Config::probe`].
-    pub fn tell(&mut self) {
-        self.calm_until = 0;
+    pub fn report_version(&mut self) {
+        self.idle_until = 0;
         self.here.told.set_due();
     }
 
@@ -330,9 +331,9 @@ impl<T: Replicated> Link<T> {
         frame: &[u8],
     ) -> Result<bool, LinkError> {
         let frame = Frame::read(frame)?;
-        // A damaged datagram may look like a frame of an ordered carrier, so only that side can tell.
-        if self.here.config.carrier == Carrier::Ordered && frame.is_checked() {
-            return Err(LinkError::OtherCarrier);
+        // A damaged datagram may look like a frame of an ordered transport, so only that side can tell.
+        if self.here.config.transport == Transport::Ordered && frame.is_checked() {
+            return Err(LinkError::OtherTransport);
         }
         if frame.is_of_another(self.stream.sessions().1) && !self.may_call(now) {
             return Ok(false);
@@ -340,12 +341,12 @@ impl<T: Replicated> Link<T> {
         let is_acknowledgement = frame.is_acknowledgement();
         // An acknowledgement makes nothing due, so the next poll stays cheap.
         if !is_acknowledgement {
-            self.calm_until = 0;
+            self.idle_until = 0;
         }
         let result = self.try_handle(replica, now, frame);
-        if is_acknowledgement && !self.stream.is_quiet() {
+        if is_acknowledgement && !self.stream.is_idle() {
             // Other frames may now have to be retransmitted earlier.
-            self.calm_until = self.calm_until.min(now.saturating_add(self.here.config.retry));
+            self.idle_until = self.idle_until.min(now.saturating_add(self.here.config.retry));
         }
         if result.is_err() {
             self.fail(now);
@@ -357,8 +358,9 @@ impl<T: Replicated> Link<T> {
     /// that, so a peer that has used up its allowance must wait: its call is ignored, and it calls
     /// again.
     fn may_call(&mut self, now: u64) -> bool {
-        let is_open = self.here.allowance.is_open(now, self.here.config.work);
-        if !is_open && self.here.config.carrier == Carrier::Ordered && self.stream.sessions().1.is_some() {
+        let is_open = self.here.rate_limit.is_open(now, self.here.config.max_work_rate);
+        if !is_open && self.here.config.transport == Transport::Ordered && self.stream.sessions().1.is_some()
+        {
             // The frames after the call would otherwise pass for those of the present conversation.
             self.begin_anew();
         }
@@ -374,7 +376,7 @@ impl<T: Replicated> Link<T> {
 
     /// Forgets everything about the peer, except for its allowances.
     fn forget(&mut self) {
-        self.calm_until = 0;
+        self.idle_until = 0;
         self.names = Names::new();
         self.here.told = Told::default();
         self.here.announced = 0;
@@ -479,7 +481,7 @@ impl<T: Replicated> Link<T> {
             (_, Message::Outside(outside)) => return Err(outside.refused()),
             (_, Message::Present(notices)) => {
                 let (me, session) = (replica.id(), self.stream.sessions().0);
-                return Ok(replica.presence.hear(notices, me, session, now));
+                return Ok(replica.shared.presence.hear(notices, me, session, now));
             }
             (phase, Message::Outdated) => {
                 self.here.peer.is_outdated = true;
@@ -520,7 +522,7 @@ impl<T: Replicated> fmt::Debug for Link<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Link")
             .field("sessions", &self.stream.sessions())
-            .field("heard", &self.heard())
+            .field("peer_version", &self.peer_version())
             .field("phase", &self.phase)
             .field("outdated", &self.outdated())
             .field("stats", &self.here.stats)

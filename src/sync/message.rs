@@ -1,6 +1,6 @@
 //! The messages between two replicas.
 //!
-//! A message refers to replicas by the numbers of the sender's [roster](crate::codec::roster),
+//! A message refers to replicas by the numbers of the sender's [roster](crate::codec::name_table),
 //! which a preceding [`NAMES`] defines. docs/sync.md has a table of all messages: which side may
 //! send each one, when, and what it costs.
 //!
@@ -11,16 +11,16 @@
 
 use alloc::vec::Vec;
 
-use super::compare;
 use super::link::Report;
 use super::peer::{Name, Outside};
-use super::presence::Notice;
-use super::{PortableDelta, Replicated};
+use super::reconcile;
+use super::shared::presence::Notice;
+use crate::causality::{Dot, Version};
 use crate::codec::digest::Digest;
-use crate::codec::roster::Roster;
-use crate::codec::{Codec, DecodeError, Element, Input, Kind, Output, Shape, Wrong};
-use crate::store::{DeltaOf, Events};
-use crate::{Dot, Version};
+use crate::codec::name_table::NameTable;
+use crate::codec::{Codec, DecodeError, DecodeErrorKind, Element, Input, Kind, Output, Shape};
+use crate::kernel::{DeltaOf, Events};
+use crate::replica::{PortableDelta, Replicated};
 
 /// One message. A message of the stream consists of about a frame full of them.
 pub(crate) enum Message<T: Replicated> {
@@ -39,7 +39,7 @@ pub(crate) enum Message<T: Replicated> {
     /// The sender's whole state.
     State(T::State),
     /// A part of a comparison.
-    Compare(compare::Message<DeltaOf<T>>),
+    Compare(reconcile::Message<DeltaOf<T>>),
     /// The sender's introduction, if it is in a group.
     Name(Name),
     /// A notice that the peer is not a member of the group, so its writes are refused.
@@ -58,15 +58,15 @@ pub(crate) enum Message<T: Replicated> {
 const HAVE: u8 = 0;
 const HAVE_WHOLE: u8 = 1;
 const REPEAT: u8 = 2;
-pub(super) const EVENTS: u8 = 3;
+pub(crate) const EVENTS: u8 = 3;
 const BEYOND: u8 = 4;
 const WHOLE: u8 = 5;
-pub(super) const STATE: u8 = 6;
-pub(super) const COMPARE: u8 = 7;
+pub(crate) const STATE: u8 = 6;
+pub(crate) const COMPARE: u8 = 7;
 const NAME: u8 = 8;
 const OUTSIDE: u8 = 9;
 const SETTLED: u8 = 10;
-pub(super) const NAMES: u8 = 11;
+pub(crate) const NAMES: u8 = 11;
 const NEXT: u8 = 12;
 const OUTDATED: u8 = 13;
 /// Messages of later versions that older ones can ignore have numbers from here on, followed by
@@ -122,7 +122,7 @@ impl<T: Replicated> Message<T> {
 
     /// Returns the next message, if there is one, after recording the names before it. `last` is
     /// the event of the previous message, and then that of this one, if it is a single event.
-    pub(super) fn read(input: &mut Input<'_>, last: &mut Option<Dot>) -> Result<Option<Self>, DecodeError> {
+    pub(crate) fn read(input: &mut Input<'_>, last: &mut Option<Dot>) -> Result<Option<Self>, DecodeError> {
         while !input.is_at_end() {
             let message: Message<T> = match (input.byte()?, last.take()) {
                 // Names are defined ahead of the message that uses them.
@@ -145,7 +145,7 @@ impl<T: Replicated> Message<T> {
                     // message's event.
                     let next = before.and_then(Dot::next);
                     Message::Events(DeltaOf::<T>::read_event(
-                        input.ok(next, Wrong::Value("a next event"))?,
+                        input.ok(next, DecodeErrorKind::Value("a next event"))?,
                         input,
                     )?)
                 }
@@ -171,12 +171,12 @@ impl<T: Replicated> Message<T> {
             BEYOND => Message::Beyond,
             WHOLE => Message::Whole,
             STATE => Message::State(T::State::read_part(input)?),
-            COMPARE => Message::Compare(compare::Message::read(input)?),
+            COMPARE => Message::Compare(reconcile::Message::read(input)?),
             NAME => Message::Name(Name::read(input)?),
             OUTSIDE => Message::Outside(Outside { has_left: bool::read(input)? }),
             SETTLED => Message::Settled(Version::read(input)?),
             OUTDATED => Message::Outdated,
-            _ => return Err(input.error(Wrong::Value("a message"))),
+            _ => return Err(input.error(DecodeErrorKind::Value("a message"))),
         })
     }
 }
@@ -194,8 +194,8 @@ pub(super) fn put_events(bytes: &[u8], out: &mut Vec<u8>) {
 }
 
 /// Writes an event as a message, from its encoded `change`.
-pub(super) fn put_event(dot: Dot, change: &[u8], roster: &mut Roster, bytes: &mut Vec<u8>) {
-    let mut out = Output::within(core::mem::take(bytes), roster);
+pub(super) fn put_event(dot: Dot, change: &[u8], name_table: &mut NameTable, bytes: &mut Vec<u8>) {
+    let mut out = Output::within(core::mem::take(bytes), name_table);
     // A delta of one event begins with its kind, too, so the reader needs no other case.
     out.put(&[EVENTS, Kind::Event as u8]);
     dot.write(&mut out);
@@ -212,7 +212,7 @@ pub(super) fn put_next(change: &[u8], out: &mut Vec<u8>) {
 }
 
 /// Returns a hash of the type of the state.
-pub(super) fn shape<T: Replicated>() -> u32 {
+pub(crate) fn shape<T: Replicated>() -> u32 {
     let mut shape = Shape::default();
     T::State::shape(&mut shape);
     let mut digest = Digest::new();
@@ -225,18 +225,18 @@ pub(super) fn shape<T: Replicated>() -> u32 {
 mod tests {
     use super::*;
     use crate::codec::Limits;
-    use crate::codec::roster::Directory;
+    use crate::codec::name_table::Directory;
     use crate::{Delta, Lattice, OrSet, Replica, ReplicaId};
 
     /// Writes a message of the stream, and reads its events.
     fn read(write: impl FnOnce(&mut Output<'_>)) -> Result<Vec<Version>, DecodeError> {
-        let (mut roster, mut directory, limits) =
-            (Roster::default(), Directory::default(), Limits::default());
-        let mut out = Output::within(Vec::new(), &mut roster);
+        let (mut name_table, mut directory, limits) =
+            (NameTable::default(), Directory::default(), Limits::default());
+        let mut out = Output::within(Vec::new(), &mut name_table);
         write(&mut out);
         let (used, body) = (out.used(), out.finish());
         let mut out = Output::after(alloc::vec![NAMES]);
-        roster.write_names(&used, &mut out);
+        name_table.write_names(&used, &mut out);
         out.put(&body);
         let bytes = out.finish();
         let (mut input, mut last) = (Input::within(&bytes, &limits, &mut directory), None);

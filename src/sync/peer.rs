@@ -1,11 +1,12 @@
 //! The peer of a link: its identity, how far it is trusted, and what it may do.
 
-use super::allowance::PeerName;
-use super::membership::{Members, Membership};
-use super::{LinkError, Replica, Replicated};
+use super::LinkError;
+use super::group::membership::{Members, Membership};
+use super::shared::id_quota::PeerName;
+use crate::causality::{ReplicaId, Version};
 use crate::codec::{DecodeError, Element, Input, Output};
-use crate::store::DeltaOf;
-use crate::{ReplicaId, Version};
+use crate::kernel::DeltaOf;
+use crate::replica::{Replica, Replicated};
 
 /// The least time between two settlings that the same peer's reports cause, in milliseconds.
 const SETTLES_AFTER: u64 = 1_000;
@@ -18,12 +19,12 @@ const FEW: usize = 64;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Name {
     /// The id of the replica in the group.
-    pub(super) id: ReplicaId,
+    pub(crate) id: ReplicaId,
     /// A founder of its group; `None` if it is in no group yet.
-    pub(super) founder: Option<ReplicaId>,
+    pub(crate) founder: Option<ReplicaId>,
     /// The id that the replica will write under next, if it has changed. A member must admit it
     /// first.
-    pub(super) successor: Option<ReplicaId>,
+    pub(crate) successor: Option<ReplicaId>,
 }
 
 impl Name {
@@ -92,7 +93,7 @@ pub(super) enum Brings<'a, T: Replicated> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Outside {
     /// True if the peer was a member before.
-    pub(super) has_left: bool,
+    pub(crate) has_left: bool,
 }
 
 impl Outside {
@@ -121,7 +122,7 @@ pub(super) enum Tell {
 }
 
 impl Peer {
-    /// Creates a peer that has not sent anything yet. `vouched` is its name if the carrier has
+    /// Creates a peer that has not sent anything yet. `vouched` is its name if the transport has
     /// authenticated it.
     pub(super) fn new(vouched: Option<PeerName>) -> Self {
         Peer {
@@ -330,9 +331,9 @@ impl Peer {
         if !replica.is_behind(made) || replica.successor().is_some() {
             return;
         }
-        let is_believed = self.vouched.is_some_and(|peer| replica.allowances.spend(peer, id, now));
+        let is_believed = self.vouched.is_some_and(|peer| replica.shared.id_quota.spend(peer, id, now));
         if is_believed {
-            replica.hear_of(news);
+            super::trust(replica, news);
         } else {
             replica.claim(made);
         }
@@ -409,14 +410,14 @@ impl Peer {
         let is_elsewhere = |founder| group.is_elsewhere(name.id, founder, heard);
         // The peer was admitted here while its state was empty, and has then begun in another
         // group.
-        if name.founder.is_some_and(is_elsewhere) && replica.allowances.has_spent(vouched, name.id) {
+        if name.founder.is_some_and(is_elsewhere) && replica.shared.id_quota.has_spent(vouched, name.id) {
             replica.withdraw(name.id);
             return;
         }
         if let Some(founder) = self.founder_apart(&group, heard) {
             // The founder's id stays in every version, so it is paid for like that of a newcomer.
             let is_wanted = !group.is_pending(founder)
-                && (replica.will_unite_with(founder) || replica.allowances.spend(vouched, founder, now));
+                && (replica.will_unite_with(founder) || replica.shared.id_quota.spend(vouched, founder, now));
             if is_wanted {
                 replica.unite_when_at_rest(founder);
             }
@@ -431,7 +432,7 @@ impl Peer {
             _ => return,
         };
         if group.membership(newcomer) == Membership::Stranger
-            && replica.allowances.spend(vouched, newcomer, now)
+            && replica.shared.id_quota.spend(vouched, newcomer, now)
         {
             replica.admit_newcomer(newcomer);
         }

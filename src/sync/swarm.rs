@@ -15,9 +15,10 @@ use core::fmt;
 
 use super::hash::{high, mix};
 use super::link::Outdated;
-use super::replica::Revision;
-use super::{Config, Link, LinkError, PeerName, Replica, Replicated, Stats};
+use super::shared::Revision;
+use super::{Config, Link, LinkError, PeerName, Stats};
 use crate::codec::DecodeError;
+use crate::replica::{Replica, Replicated};
 
 /// Links to many peers, by any kind of name: an address, a number, a subject.
 ///
@@ -56,7 +57,7 @@ use crate::codec::DecodeError;
 /// # Guests
 ///
 /// The guests of a swarm are the peers that are not kept. They share [a number of
-/// links](Self::set_most_links). When all are taken, a new guest replaces the one that has been
+/// links](Self::set_max_links). When all are taken, a new guest replaces the one that has been
 /// useless for longest: one that has neither sent nor accepted events, nor answered a call.
 pub struct Swarm<T: Replicated, P> {
     config: Config,
@@ -131,7 +132,7 @@ impl<T: Replicated> Entry<T> {
     #[inline]
     fn set_wake<P: Clone + Ord>(&mut self, peer: &P, now: u64, wakes: &mut BTreeSet<(u64, P)>) {
         // A time that is too early costs one poll; only one that is too late must be replaced.
-        if let Some(at) = self.link.calm_until(now).or_else(|| self.link.poll_timeout())
+        if let Some(at) = self.link.idle_until(now).or_else(|| self.link.poll_timeout())
             && self.wake.is_none_or(|wake| at < wake)
         {
             if let Some(before) = self.wake.replace(at) {
@@ -155,7 +156,7 @@ pub struct Gossip<P> {
     /// The length of a round, in milliseconds.
     pub interval: u64,
     /// The number of rounds after which an idle link is closed. A link without an answer is
-    /// closed after [`Config::patience`], if that is longer.
+    /// closed after [`Config::stall_timeout`], if that is longer.
     pub rounds_open: u64,
 }
 
@@ -188,7 +189,7 @@ impl<T: Replicated, P: Clone + Ord> Swarm<T, P> {
     }
 
     /// Sets the number of links to peers that are not kept.
-    pub fn set_most_links(&mut self, links: usize) {
+    pub fn set_max_links(&mut self, links: usize) {
         self.most_guests = links;
     }
 
@@ -230,8 +231,8 @@ impl<T: Replicated, P: Clone + Ord> Swarm<T, P> {
     }
 
     /// Sets the function that returns the application's name for each peer that the transport has
-    /// authenticated: see [`Link::vouched_for`]. It applies to links that open from now on.
-    pub fn vouch_for(&mut self, name: impl Fn(&P) -> Option<PeerName> + Send + Sync + 'static) {
+    /// authenticated: see [`Link::authenticated_as`]. It applies to links that open from now on.
+    pub fn authenticate_with(&mut self, name: impl Fn(&P) -> Option<PeerName> + Send + Sync + 'static) {
         self.vouched = Some(Arc::new(name));
     }
 
@@ -268,8 +269,8 @@ impl<T: Replicated, P: Clone + Ord> Swarm<T, P> {
     }
 
     /// Returns true if nothing is left to send to any peer.
-    pub fn is_quiet(&self, replica: &Replica<T>) -> bool {
-        self.entries.values().all(|entry| entry.link.is_quiet(replica))
+    pub fn is_idle(&self, replica: &Replica<T>) -> bool {
+        self.entries.values().all(|entry| entry.link.is_idle(replica))
     }
 
     fn draw(&mut self) -> u64 {
@@ -292,7 +293,7 @@ impl<T: Replicated, P: Clone + Ord> Swarm<T, P> {
             let mut link = Link::new(session, config.clone());
             link.set_outdated(outdated);
             Entry {
-                link: if let Some(name) = name { link.vouched_for(name) } else { link },
+                link: if let Some(name) = name { link.authenticated_as(name) } else { link },
                 guest: Some(now),
                 is_due: true,
                 wake: None,
@@ -382,7 +383,7 @@ impl<T: Replicated, P: Clone + Ord> Swarm<T, P> {
     #[must_use = "a frame that is not sent is lost, until it is sent again"]
     pub fn poll_frame(&mut self, replica: &mut Replica<T>, now: u64) -> Option<(P, Vec<u8>)> {
         // A fork is silent until its parent has stored the state that the fork began with.
-        if !replica.storing.may_speak() {
+        if !replica.durable.may_speak() {
             return None;
         }
         self.ready.pop_front().or_else(|| self.poll_links(replica, now))
@@ -480,11 +481,12 @@ impl<T: Replicated, P: Clone + Ord> Swarm<T, P> {
 
     /// Closes idle links, and those without an answer.
     fn close_idle(&mut self, replica: &Replica<T>, now: u64, after: u64) {
-        let patience = self.config.patience.max(after);
+        let stall_timeout = self.config.stall_timeout.max(after);
         let is_idle = |entry: &Entry<T>| {
             // A link that has no answer is never quiet, so only its age can end it.
             let unused = now.saturating_sub(entry.used);
-            entry.guest.is_some() && (unused >= after && entry.link.is_quiet(replica) || unused >= patience)
+            entry.guest.is_some()
+                && (unused >= after && entry.link.is_idle(replica) || unused >= stall_timeout)
         };
         let idle = self.entries.iter().filter(|(_, entry)| is_idle(entry));
         let idle: Vec<P> = idle.map(|(peer, _)| peer.clone()).collect();

@@ -14,10 +14,10 @@ use core::fmt;
 
 use smallvec::SmallVec;
 
+use crate::causality::ReplicaId;
 use crate::counts::compared;
-use crate::lattice::join_counts;
-use crate::store::{Data, Edit, Editable, KeptPart, Partial, Pen, Plain, Versioned};
-use crate::{Crdt, Lattice, ReplicaId};
+use crate::kernel::{Data, Edit, EditContext, Editable, KeptPart, Partial, Plain, Versioned};
+use crate::lattice::{Crdt, Lattice, join_counts};
 
 /// A counter that never falls below zero, on any replica, whatever others do concurrently.
 ///
@@ -273,7 +273,7 @@ impl Edit<'_, BoundedCounter> {
     /// [`NotEnough`] room, if the total of this replica would exceed `u64::MAX`; nothing has
     /// changed.
     pub fn increment(&mut self, n: u64) -> Result<(), NotEnough> {
-        let replica = self.pen.replica();
+        let replica = self.cx.replica();
         self.note(Account::Given(replica, replica));
         let delta = self.state.increment(replica, n)?;
         self.change.join(delta);
@@ -286,7 +286,7 @@ impl Edit<'_, BoundedCounter> {
     ///
     /// [`NotEnough`] if this replica has fewer rights; nothing has changed.
     pub fn decrement(&mut self, n: u64) -> Result<(), NotEnough> {
-        let replica = self.pen.replica();
+        let replica = self.cx.replica();
         self.note(Account::Spent(replica));
         let delta = self.state.decrement(replica, n)?;
         self.change.join(delta);
@@ -299,7 +299,7 @@ impl Edit<'_, BoundedCounter> {
     ///
     /// [`NotEnough`] if this replica has fewer rights; nothing has changed.
     pub fn transfer(&mut self, to: ReplicaId, n: u64) -> Result<(), NotEnough> {
-        let replica = self.pen.replica();
+        let replica = self.cx.replica();
         self.note(Account::Given(replica, to));
         let delta = self.state.transfer(replica, to, n)?;
         self.change.join(delta);
@@ -348,8 +348,8 @@ impl Editable for BoundedCounter {
     type Change = KeptPart<Self>;
     type Edit<'a> = Edit<'a, Self>;
 
-    fn edit<'a>(&'a mut self, change: &'a mut Self::Change, pen: &'a Pen<'a>) -> Edit<'a, Self> {
-        Edit::new(self, change, pen)
+    fn edit<'a>(&'a mut self, change: &'a mut Self::Change, cx: &'a EditContext<'a>) -> Edit<'a, Self> {
+        Edit::new(self, change, cx)
     }
 }
 

@@ -7,10 +7,10 @@
 use alloc::vec::Vec;
 use core::fmt;
 
-use crate::Version;
-use crate::causality::{Names, Tag};
-use crate::store::{
-    Change, Dots, DotsChange, Earlier, Edit, Event, Newtype, Pen, Reverting, Settled, Settling, Store,
+use crate::causality::{Names, Tag, Version};
+use crate::kernel::{
+    Change, DotStore, Dots, DotsChange, Earlier, Edit, EditContext, Event, Newtype, Reverting, Settled,
+    Settling,
 };
 
 /// A counter that goes up and down, and can be reset or removed.
@@ -102,7 +102,7 @@ impl Edit<'_, Counter> {
 
     /// Removes all increments that this replica has seen; if there are none, nothing happens.
     pub fn reset(&mut self) {
-        self.state.clear(self.change, self.pen);
+        self.state.clear(self.change, self.cx);
     }
 }
 
@@ -156,8 +156,8 @@ impl Newtype for Counter {
         Counter { increments: Dots { facts: parts.collect() } }
     }
 
-    fn clear_facts(&mut self, change: &mut DotsChange<i64>, pen: &Pen<'_>) {
-        self.increments.clear_folded(change, pen);
+    fn clear_facts(&mut self, change: &mut DotsChange<i64>, cx: &EditContext<'_>) {
+        self.increments.clear_folded(change, cx);
     }
 
     /// Increments that the user has undone, and their opposites, do not count: they sum to 0.
@@ -173,7 +173,7 @@ impl Newtype for Counter {
     /// Adds the opposites of increments, since none can be killed alone. Those that were reset
     /// since stay so.
     fn revert_facts(edit: &mut Edit<'_, Self>, inverse: DotsChange<i64>, reverting: &mut Reverting<'_>) {
-        let (pen, mut own, mut earlier) = (edit.pen, Vec::new(), Vec::new());
+        let (cx, mut own, mut earlier) = (edit.cx, Vec::new(), Vec::new());
         let increments = inverse.events().filter_map(|event| Some((event.dot(), *event.add()?)));
         for (dot, n) in increments {
             // Increments of the transactions are taken back. Earlier ones, which they have reset,
@@ -183,15 +183,15 @@ impl Newtype for Counter {
         let had_own = !own.is_empty();
         // An increment that was reset since no longer counts, so its opposite must not count
         // either.
-        own.retain(|(dot, _)| edit.increments.has_or_folded(reverting.now(*dot), pen));
+        own.retain(|(dot, _)| edit.increments.has_or_folded(reverting.now(*dot), cx));
         if own.is_empty() && earlier.is_empty() {
             // Others have reset everything that the user had added.
             reverting.blocked += usize::from(had_own);
             return;
         }
         let left = own.iter().fold(edit.get(), |sum, (_, n)| sum - i128::from(*n));
-        let is_of_user = |(dot, _)| reverting.is_of_user(dot, pen);
-        if left == 0 && earlier.is_empty() && edit.increments.with_dots(pen.names()).all(is_of_user) {
+        let is_of_user = |(dot, _)| reverting.is_of_user(dot, cx);
+        if left == 0 && earlier.is_empty() && edit.increments.with_dots(cx.names()).all(is_of_user) {
             // Otherwise a key with a count of 0 would stay in its map.
             edit.reset();
             return;

@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use crate::store::{Dots, DotsChange, Edit, Newtype, Reverting, Settled, Settling};
+use crate::kernel::{Dots, DotsChange, Edit, Newtype, Reverting, Settled, Settling};
 
 /// A flag in which disabling wins. It starts disabled.
 ///

@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use crate::store::{Dots, Edit, Newtype};
+use crate::kernel::{Dots, Edit, Newtype};
 
 /// A flag in which enabling wins. It starts disabled.
 ///

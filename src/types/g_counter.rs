@@ -9,9 +9,9 @@
 use alloc::collections::BTreeMap;
 use core::fmt;
 
-use crate::lattice::join_counts;
-use crate::store::{Data, Edit, Editable, KeptPart, Partial, Pen, Plain, Versioned};
-use crate::{Crdt, Lattice, ReplicaId};
+use crate::causality::ReplicaId;
+use crate::kernel::{Data, Edit, EditContext, Editable, KeptPart, Partial, Plain, Versioned};
+use crate::lattice::{Crdt, Lattice, join_counts};
 
 /// A counter that only goes up.
 ///
@@ -121,7 +121,7 @@ impl Edit<'_, GCounter> {
     ///
     /// [`Overflow`] if the share of this replica would exceed `u64::MAX`; nothing has changed.
     pub fn increment(&mut self, n: u64) -> Result<(), Overflow> {
-        let replica = self.pen.replica();
+        let replica = self.cx.replica();
         // Only the first write of the transaction is noted: an undo leads back to the share before
         // all.
         self.change.before().get_or_insert((replica, self.state.share(replica)));
@@ -135,8 +135,8 @@ impl Editable for GCounter {
     type Change = KeptPart<Self>;
     type Edit<'a> = Edit<'a, Self>;
 
-    fn edit<'a>(&'a mut self, change: &'a mut Self::Change, pen: &'a Pen<'a>) -> Edit<'a, Self> {
-        Edit::new(self, change, pen)
+    fn edit<'a>(&'a mut self, change: &'a mut Self::Change, cx: &'a EditContext<'a>) -> Edit<'a, Self> {
+        Edit::new(self, change, cx)
     }
 }
 

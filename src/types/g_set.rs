@@ -5,8 +5,8 @@ use alloc::collections::btree_set;
 use core::borrow::Borrow;
 use core::fmt;
 
-use crate::store::{Data, Draft, Edit, Editable, Pen, Plain, Versioned};
-use crate::{Crdt, Lattice};
+use crate::kernel::{Data, Draft, Edit, EditContext, Editable, Plain, Versioned};
+use crate::lattice::{Crdt, Lattice};
 
 /// A set that only grows.
 ///
@@ -127,8 +127,8 @@ impl<T: Ord + Clone> Editable for GSet<T> {
     where
         T: 'a;
 
-    fn edit<'a>(&'a mut self, change: &'a mut Self::Change, pen: &'a Pen<'a>) -> Edit<'a, Self> {
-        Edit::new(self, change, pen)
+    fn edit<'a>(&'a mut self, change: &'a mut Self::Change, cx: &'a EditContext<'a>) -> Edit<'a, Self> {
+        Edit::new(self, change, cx)
     }
 }
 

@@ -6,7 +6,7 @@
 
 use core::fmt;
 
-use crate::store::{Dots, Edit, Key, Newtype};
+use crate::kernel::{Dots, Edit, Key, Newtype};
 
 /// The greatest value offered since the last clearing, in records and maps.
 ///

@@ -2,9 +2,9 @@
 
 use core::fmt;
 
-use crate::causality::ClockError;
-use crate::store::{Data, Edit, Editable, Kept, Pen, Plain, Versioned};
-use crate::{Crdt, Lattice, Stamp};
+use crate::causality::{ClockError, Stamp};
+use crate::kernel::{Data, Edit, EditContext, Editable, Kept, Plain, Versioned};
+use crate::lattice::{Crdt, Lattice};
 
 /// A single value. Of concurrent writes, the latest wins, by clock.
 ///
@@ -97,7 +97,7 @@ impl<V: Ord + Clone> Edit<'_, Latest<V>> {
     /// [`ClockError::Exhausted`] if the present value has the greatest possible stamp, which no
     /// clock shows before the year 10889 but a hostile peer may send; nothing has changed.
     pub fn set(&mut self, value: V) -> Result<(), ClockError> {
-        let stamp = self.pen.stamp_above(self.stamp())?;
+        let stamp = self.cx.stamp_above(self.stamp())?;
         let copy = Latest::written(stamp, value.clone());
         // A later stamp wins whatever the values are.
         self.change.replace(self.state, Latest::written(stamp, value), copy);
@@ -112,8 +112,8 @@ impl<V: Ord + Clone> Editable for Latest<V> {
     where
         V: 'a;
 
-    fn edit<'a>(&'a mut self, change: &'a mut Self::Change, pen: &'a Pen<'a>) -> Edit<'a, Self> {
-        Edit::new(self, change, pen)
+    fn edit<'a>(&'a mut self, change: &'a mut Self::Change, cx: &'a EditContext<'a>) -> Edit<'a, Self> {
+        Edit::new(self, change, cx)
     }
 }
 

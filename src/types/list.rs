@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::ops::Range;
 
-use crate::store::{Edit, Newtype, Seq, Value};
+use crate::kernel::{Edit, Newtype, Seq, Value};
 
 /// Values in an order that people choose: the steps of a recipe, a playlist, the items of a page.
 ///

@@ -1,12 +1,12 @@
-//! Items in an order that people choose, and can change: see [`crate::store::arranged`].
+//! Items in an order that people choose, and can change: see [`crate::kernel::arranged`].
 
 use alloc::vec::Vec;
 use core::fmt;
 
 use super::{LwwRegister, Place};
-use crate::store::arranged::{Arranged, ListRules, Rearranged};
-use crate::store::observe::{Comparison, Entry, Observe};
-use crate::store::{Applying, Edit, Newtype, Splice, Store};
+use crate::kernel::arranged::{Arranged, ListRules, Rearranged};
+use crate::kernel::observe::{Comparison, Entry, Observe};
+use crate::kernel::{Applying, DotStore, Edit, Newtype, Splice};
 
 /// Items in an order that people choose, each of which is merged on its own: the cards of a board,
 /// the layers of a drawing, the steps of a recipe. Items can be moved.
@@ -82,7 +82,7 @@ use crate::store::{Applying, Edit, Newtype, Splice, Store};
 /// Kleppmann, *Moving Elements in List CRDTs* (2020): each move makes a new position in a sequence,
 /// and an item is at the latest of its positions. The sequence is that of [`Text`](crate::Text).
 #[derive(Clone)]
-pub struct ListOf<S: Store> {
+pub struct ListOf<S: DotStore> {
     items: Arranged<ListRules, S>,
 }
 
@@ -108,7 +108,7 @@ pub struct ListOf<S: Store> {
 /// ```
 pub type MovableList<T> = ListOf<LwwRegister<T>>;
 
-impl<S: Store> ListOf<S> {
+impl<S: DotStore> ListOf<S> {
     /// Returns the number of items. `O(1)`.
     pub fn len(&self) -> usize {
         self.items.len()
@@ -151,7 +151,7 @@ impl<S: Store> ListOf<S> {
     }
 }
 
-impl<'a, S: Store> Edit<'a, ListOf<S>> {
+impl<'a, S: DotStore> Edit<'a, ListOf<S>> {
     /// Inserts an empty item before the one at `at`, or at the end, and returns a handle to it.
     /// `O(log n)`.
     ///
@@ -195,12 +195,12 @@ impl<'a, S: Store> Edit<'a, ListOf<S>> {
     /// assert_eq!(tasks.get(0).unwrap().get(), Some(&"buy green tea"));
     /// ```
     pub fn item_mut(&mut self, place: &Place) -> Option<S::Edit<'_>> {
-        Edit::new(&mut *self.state, &mut *self.change, self.pen).into_item_mut(place)
+        Edit::new(&mut *self.state, &mut *self.change, self.cx).into_item_mut(place)
     }
 
     /// Returns a handle like [`item_mut`](Self::item_mut), and consumes this one. `O(log n)`.
     pub fn into_item_mut(self, place: &Place) -> Option<S::Edit<'a>> {
-        let items = Edit::new(&mut self.state.items, self.change, self.pen);
+        let items = Edit::new(&mut self.state.items, self.change, self.cx);
         items.has(Some(place)).then(|| items.into_content(*place))
     }
 
@@ -247,11 +247,11 @@ impl<'a, S: Store> Edit<'a, ListOf<S>> {
 
     /// Removes all items. `O(n log n)`.
     pub fn clear(&mut self) {
-        self.state.clear(self.change, self.pen);
+        self.state.clear(self.change, self.cx);
     }
 }
 
-impl<S: Store> Newtype for ListOf<S> {
+impl<S: DotStore> Newtype for ListOf<S> {
     type Inner = Arranged<ListRules, S>;
 
     fn inner(&self) -> &Self::Inner {
@@ -311,23 +311,23 @@ impl<S: Observe> Observe for ListOf<S> {
     }
 }
 
-impl<S: Store> Default for ListOf<S> {
+impl<S: DotStore> Default for ListOf<S> {
     fn default() -> Self {
         ListOf { items: Arranged::default() }
     }
 }
 
-impl<S: Store + fmt::Debug> fmt::Debug for ListOf<S> {
+impl<S: DotStore + fmt::Debug> fmt::Debug for ListOf<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.iter()).finish()
     }
 }
 
 /// Compares the items, in order.
-impl<S: Store + PartialEq> PartialEq for ListOf<S> {
+impl<S: DotStore + PartialEq> PartialEq for ListOf<S> {
     fn eq(&self, other: &Self) -> bool {
         self.iter().eq(other.iter())
     }
 }
 
-impl<S: Store + Eq> Eq for ListOf<S> {}
+impl<S: DotStore + Eq> Eq for ListOf<S> {}

@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use crate::store::{Dots, Edit, Key, Newtype};
+use crate::kernel::{Dots, Edit, Key, Newtype};
 
 /// The least value offered since the last clearing, in records and maps.
 ///

@@ -1,11 +1,11 @@
-//! The map of plain values, of which the latest wins: a [`Keyed`] of registers.
+//! The map of plain values, of which the latest wins: a [`DotMap`] of registers.
 
 use alloc::collections::{BTreeMap, btree_map};
 use core::borrow::Borrow;
 use core::fmt;
 
-use crate::LwwRegister;
-use crate::store::{Edit, Key, Keyed, Newtype, Value};
+use crate::kernel::{DotMap, Edit, Key, Newtype, Value};
+use crate::types::LwwRegister;
 
 /// Plain values by key. Of concurrent writes to a key, the latest wins, by clock.
 ///
@@ -59,7 +59,7 @@ use crate::store::{Edit, Key, Keyed, Newtype, Value};
 /// cannot undo a removal, and a removal cannot hide a write that it has not seen.
 #[derive(Clone)]
 pub struct LwwMap<K, V> {
-    values: Keyed<K, LwwRegister<V>>,
+    values: DotMap<K, LwwRegister<V>>,
 }
 
 impl<K: Ord, V> LwwMap<K, V> {
@@ -159,7 +159,7 @@ impl<K: Ord + Clone, V: Clone + Eq> Extend<(K, V)> for Edit<'_, LwwMap<K, V>> {
 }
 
 impl<K: Key, V: Value> Newtype for LwwMap<K, V> {
-    type Inner = Keyed<K, LwwRegister<V>>;
+    type Inner = DotMap<K, LwwRegister<V>>;
 
     fn inner(&self) -> &Self::Inner {
         &self.values
@@ -181,7 +181,7 @@ impl<K: Key, V: Value> Newtype for LwwMap<K, V> {
 
 impl<K, V> Default for LwwMap<K, V> {
     fn default() -> Self {
-        LwwMap { values: Keyed::default() }
+        LwwMap { values: DotMap::default() }
     }
 }
 

@@ -6,9 +6,8 @@
 
 use core::fmt;
 
-use crate::causality::Ticks;
-use crate::store::{Dots, Edit, Newtype, Rule, Store, Value};
-use crate::{Causal, Dot, Stamp};
+use crate::causality::{Dot, Stamp, Ticks};
+use crate::kernel::{Causal, DotStore, Dots, Edit, Newtype, Rule, Value};
 
 /// A register in which the latest of concurrent writes wins, by clock.
 ///
@@ -107,12 +106,13 @@ impl<V> LwwRegister<V> {
     }
 }
 
-impl<S: Store> Causal<S> {
+impl<S: DotStore> Causal<S> {
     /// Returns the event that has written the value of an [`LwwRegister`]. Its replica is the
     /// writer.
     ///
     /// ```
-    /// use rejoin::{LwwMap, Newtype, Replica};
+    /// use rejoin::kernel::Newtype;
+    /// use rejoin::{LwwMap, Replica};
     ///
     /// let mut ada = Replica::<LwwMap<&str, u32>>::new();
     /// let mut ben = ada.fork();
@@ -160,7 +160,7 @@ impl<V: Clone + Eq> Edit<'_, Dots<(Ticks, V)>> {
     pub(super) fn time_after(&self, time: Option<Ticks>) -> Ticks {
         let floor = time.map(|time| Stamp::new(time, self.replica()));
         // At the greatest possible time the write still replaces what it has seen.
-        self.pen.stamp_above(floor).map_or(Ticks::MAX, Stamp::time)
+        self.cx.stamp_above(floor).map_or(Ticks::MAX, Stamp::time)
     }
 }
 

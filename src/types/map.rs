@@ -9,8 +9,7 @@ use alloc::collections::{BTreeMap, btree_map};
 use core::borrow::Borrow;
 use core::fmt;
 
-use crate::Store;
-use crate::store::{Edit, Key, Keyed, Newtype};
+use crate::kernel::{DotMap, DotStore, Edit, Key, Newtype};
 
 /// Values by key, each of which is merged on its own: registers, counters, sets, records, other
 /// maps.
@@ -86,10 +85,10 @@ use crate::store::{Edit, Key, Keyed, Newtype};
 /// is not confused with the old one.
 #[derive(Clone)]
 pub struct Map<K, S> {
-    children: Keyed<K, S>,
+    children: DotMap<K, S>,
 }
 
-impl<K: Ord, S: Store> Map<K, S> {
+impl<K: Ord, S: DotStore> Map<K, S> {
     /// Returns the value of `key`, if the key is present. `O(log n)`, and [the cost](Self#cost) of
     /// checking whether it is present.
     pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&S>
@@ -109,7 +108,7 @@ impl<K: Ord, S: Store> Map<K, S> {
     }
 }
 
-impl<K, S: Store> Map<K, S> {
+impl<K, S: DotStore> Map<K, S> {
     /// Returns the number of present keys. `O(n)`.
     pub fn len(&self) -> usize {
         self.iter().count()
@@ -150,7 +149,7 @@ impl<K, S: Store> Map<K, S> {
 
 type Iter<'a, K, S> = core::iter::Filter<btree_map::Iter<'a, K, S>, fn(&(&'a K, &'a S)) -> bool>;
 
-impl<'a, K: Ord + Clone, S: Store> Edit<'a, Map<K, S>> {
+impl<'a, K: Ord + Clone, S: DotStore> Edit<'a, Map<K, S>> {
     /// Returns a handle to the present or future value of `key`. Only writing through it changes
     /// anything. `O(log n)`.
     ///
@@ -197,8 +196,8 @@ impl<'a, K: Ord + Clone, S: Store> Edit<'a, Map<K, S>> {
         if self.contains_key(key) { self.into_children().into_mut(key) } else { None }
     }
 
-    fn into_children(self) -> Edit<'a, Keyed<K, S>> {
-        Edit::new(&mut self.state.children, self.change, self.pen)
+    fn into_children(self) -> Edit<'a, DotMap<K, S>> {
+        Edit::new(&mut self.state.children, self.change, self.cx)
     }
 
     /// Removes everything that this replica has seen under `key`, including kept removals. Returns
@@ -241,8 +240,8 @@ impl<'a, K: Ord + Clone, S: Store> Edit<'a, Map<K, S>> {
     }
 }
 
-impl<K: Key, S: Store> Newtype for Map<K, S> {
-    type Inner = Keyed<K, S>;
+impl<K: Key, S: DotStore> Newtype for Map<K, S> {
+    type Inner = DotMap<K, S>;
 
     fn inner(&self) -> &Self::Inner {
         &self.children
@@ -259,17 +258,17 @@ impl<K: Key, S: Store> Newtype for Map<K, S> {
 
 impl<K, S> Default for Map<K, S> {
     fn default() -> Self {
-        Map { children: Keyed::default() }
+        Map { children: DotMap::default() }
     }
 }
 
-impl<K: PartialEq, S: Store + PartialEq> PartialEq for Map<K, S> {
+impl<K: PartialEq, S: DotStore + PartialEq> PartialEq for Map<K, S> {
     fn eq(&self, other: &Self) -> bool {
         self.iter().eq(other.iter())
     }
 }
 
-impl<K: Eq, S: Store + Eq> Eq for Map<K, S> {}
+impl<K: Eq, S: DotStore + Eq> Eq for Map<K, S> {}
 
 /// Compares the present keys and their values, one by one and in order.
 ///
@@ -281,7 +280,7 @@ impl<K: Eq, S: Store + Eq> Eq for Map<K, S> {}
 /// votes.edit(|votes| votes.entry("tea").add(5));
 /// assert_eq!(votes, BTreeMap::from([("tea", 5)]));
 /// ```
-impl<K: PartialEq<L>, S: Store + PartialEq<V>, L, V> PartialEq<BTreeMap<L, V>> for Map<K, S> {
+impl<K: PartialEq<L>, S: DotStore + PartialEq<V>, L, V> PartialEq<BTreeMap<L, V>> for Map<K, S> {
     fn eq(&self, other: &BTreeMap<L, V>) -> bool {
         // Comparing the lengths first would walk through the map twice: `len` is `O(n)`.
         let mut others = other.iter();
@@ -290,7 +289,7 @@ impl<K: PartialEq<L>, S: Store + PartialEq<V>, L, V> PartialEq<BTreeMap<L, V>> f
     }
 }
 
-impl<'a, K, S: Store> IntoIterator for &'a Map<K, S> {
+impl<'a, K, S: DotStore> IntoIterator for &'a Map<K, S> {
     type Item = (&'a K, &'a S);
     type IntoIter = Iter<'a, K, S>;
 
@@ -299,7 +298,7 @@ impl<'a, K, S: Store> IntoIterator for &'a Map<K, S> {
     }
 }
 
-impl<K: fmt::Debug, S: Store + fmt::Debug> fmt::Debug for Map<K, S> {
+impl<K: fmt::Debug, S: DotStore + fmt::Debug> fmt::Debug for Map<K, S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_map().entries(self.iter()).finish()
     }

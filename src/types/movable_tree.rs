@@ -1,12 +1,12 @@
-//! Items below one another, which can be moved: see [`crate::store::arranged`].
+//! Items below one another, which can be moved: see [`crate::kernel::arranged`].
 
 use alloc::vec::Vec;
 use core::fmt;
 
 use super::Place;
-use crate::store::arranged::{Arranged, Rearranged, TreeRules};
-use crate::store::observe::{Comparison, Entry, Observe};
-use crate::store::{Applying, Edit, Newtype, Store};
+use crate::kernel::arranged::{Arranged, Rearranged, TreeRules};
+use crate::kernel::observe::{Comparison, Entry, Observe};
+use crate::kernel::{Applying, DotStore, Edit, Newtype};
 
 /// Items below one another, in an order, that people move: folders and files, an outline, the
 /// layers of a drawing.
@@ -87,11 +87,11 @@ use crate::store::{Applying, Edit, Newtype, Store};
 /// trees* (2021). Siblings are ordered as in a `ListOf`, so a move takes effect once the move next
 /// to which it puts its node has arrived.
 #[derive(Clone)]
-pub struct MovableTree<S: Store> {
+pub struct MovableTree<S: DotStore> {
     nodes: Arranged<TreeRules, S>,
 }
 
-impl<S: Store> MovableTree<S> {
+impl<S: DotStore> MovableTree<S> {
     /// Returns the number of nodes. `O(1)`.
     pub fn len(&self) -> usize {
         self.nodes.len()
@@ -148,7 +148,7 @@ impl<S: Store> MovableTree<S> {
     }
 }
 
-impl<S: Store> Edit<'_, MovableTree<S>> {
+impl<S: DotStore> Edit<'_, MovableTree<S>> {
     /// Adds an empty node as the last one below a parent, or at the top, also if there is no such
     /// parent. Returns its place. `O(log n)`.
     pub fn push(&mut self, parent: Option<&Place>) -> Place {
@@ -213,11 +213,11 @@ impl<S: Store> Edit<'_, MovableTree<S>> {
 
     /// Removes each node at the top, and so all nodes.
     pub fn clear(&mut self) {
-        self.state.clear(self.change, self.pen);
+        self.state.clear(self.change, self.cx);
     }
 }
 
-impl<S: Store> Newtype for MovableTree<S> {
+impl<S: DotStore> Newtype for MovableTree<S> {
     type Inner = Arranged<TreeRules, S>;
 
     fn inner(&self) -> &Self::Inner {
@@ -316,25 +316,25 @@ impl<S: Observe> Observe for MovableTree<S> {
     }
 }
 
-impl<S: Store> Default for MovableTree<S> {
+impl<S: DotStore> Default for MovableTree<S> {
     fn default() -> Self {
         MovableTree { nodes: Arranged::default() }
     }
 }
 
 /// An outline: the depth and the content of each node.
-impl<S: Store + fmt::Debug> fmt::Debug for MovableTree<S> {
+impl<S: DotStore + fmt::Debug> fmt::Debug for MovableTree<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.walk().map(|(depth, _, content)| (depth, content))).finish()
     }
 }
 
 /// Compares the depths and the contents, in order.
-impl<S: Store + PartialEq> PartialEq for MovableTree<S> {
+impl<S: DotStore + PartialEq> PartialEq for MovableTree<S> {
     fn eq(&self, other: &Self) -> bool {
         let outline = |(depth, _, content)| (depth, content);
         self.walk().map(outline).eq(other.walk().map(outline))
     }
 }
 
-impl<S: Store + Eq> Eq for MovableTree<S> {}
+impl<S: DotStore + Eq> Eq for MovableTree<S> {}

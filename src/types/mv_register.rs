@@ -6,7 +6,7 @@
 
 use core::fmt;
 
-use crate::store::{Dots, Edit, Newtype, Rule, Value};
+use crate::kernel::{Dots, Edit, Newtype, Rule, Value};
 
 /// A register that keeps all concurrent values until a write replaces them.
 ///

@@ -7,11 +7,11 @@ use super::{
     Counter, DwFlag, EwFlag, Highest, List, Lowest, LwwMap, LwwRegister, Map, MvRegister, OrSet, RwSet, Text,
     TtlMap,
 };
-use crate::store::observe::{
+use crate::kernel::observe::{
     Changed, Comparison, Diff, Entry, Observe, SetDiff, Shown, apply_to_members, apply_to_values,
     changed_members, changed_values, each_key, is_there,
 };
-use crate::store::{Applying, Between, Chars, Dots, Key, Keyed, Newtype, Seq, Splice, Value};
+use crate::kernel::{Applying, Between, Chars, DotMap, Dots, Key, Newtype, Seq, Splice, Value};
 
 macro_rules! observe_values {
     ($($store:ident $(<$value:ident: $first:ident $(+ $more:ident)*>)? => $reading:ty, $read:expr;)*) => {$(
@@ -99,10 +99,10 @@ fn with_deadline<V: Value>(entry: &LwwRegister<(u64, V)>) -> Option<(V, u64)> {
 }
 
 impl<K: Key + Shown, S: Observe> Observe for Map<K, S> {
-    type Diff = Diff<Keyed<K, S>>;
+    type Diff = Diff<DotMap<K, S>>;
 
     fn diff(data: Comparison<'_, Self>) -> Self::Diff {
-        Keyed::diff(data.inner())
+        DotMap::diff(data.inner())
     }
 
     fn apply_observed(&mut self, change: Self::Change, applying: &mut Applying<'_>) -> Self::Diff {
@@ -110,7 +110,7 @@ impl<K: Key + Shown, S: Observe> Observe for Map<K, S> {
     }
 }
 
-impl<K: Key + Shown, S: Observe> Observe for Keyed<K, S> {
+impl<K: Key + Shown, S: Observe> Observe for DotMap<K, S> {
     type Diff = Vec<(K, Entry<S::Diff>)>;
 
     fn diff(data: Comparison<'_, Self>) -> Self::Diff {

@@ -11,7 +11,7 @@ use alloc::collections::{BTreeSet, btree_map};
 use core::borrow::Borrow;
 use core::fmt;
 
-use crate::store::{Dots, Edit, Key, Keyed, Newtype};
+use crate::kernel::{DotMap, Dots, Edit, Key, Newtype};
 
 /// A set in which adding wins.
 ///
@@ -70,7 +70,7 @@ use crate::store::{Dots, Edit, Key, Keyed, Newtype};
 /// misses one.
 #[derive(Clone)]
 pub struct OrSet<T> {
-    members: Keyed<T, Dots<()>>,
+    members: DotMap<T, Dots<()>>,
 }
 
 impl<T: Ord> OrSet<T> {
@@ -168,7 +168,7 @@ impl<T: Ord + Clone> Extend<T> for Edit<'_, OrSet<T>> {
 }
 
 impl<T: Key> Newtype for OrSet<T> {
-    type Inner = Keyed<T, Dots<()>>;
+    type Inner = DotMap<T, Dots<()>>;
 
     fn inner(&self) -> &Self::Inner {
         &self.members
@@ -189,7 +189,7 @@ impl<T: Key> Newtype for OrSet<T> {
 
 impl<T> Default for OrSet<T> {
     fn default() -> Self {
-        OrSet { members: Keyed::default() }
+        OrSet { members: DotMap::default() }
     }
 }
 

@@ -8,8 +8,7 @@ use super::{
     Counter, DwFlag, EwFlag, Highest, List, ListOf, Lowest, LwwMap, LwwRegister, Map, MovableTree,
     MvRegister, OrSet, Place, RichText, RwSet, Text, TtlMap,
 };
-use crate::Store;
-use crate::store::{Key, Value};
+use crate::kernel::{DotStore, Key, Value};
 
 /// No type implements this, so the methods below never compile.
 #[diagnostic::on_unimplemented(
@@ -97,7 +96,7 @@ outside! {
         disable();
         reset();
     }
-    [K: Ord + Clone, S: Store] Map<K, S> {
+    [K: Ord + Clone, S: DotStore] Map<K, S> {
         entry(K) -> S::Edit<'_>;
         remove(&(impl Ord + ?Sized));
         clear();
@@ -139,14 +138,14 @@ outside! {
         remove(usize);
         clear();
     }
-    [S: Store] ListOf<S> {
+    [S: DotStore] ListOf<S> {
         insert(usize) -> S::Edit<'_>;
         push() -> S::Edit<'_>;
         move_to(usize, usize);
         remove(usize);
         clear();
     }
-    [S: Store] MovableTree<S> {
+    [S: DotStore] MovableTree<S> {
         insert(Option<&Place>, usize) -> Place;
         push(Option<&Place>) -> Place;
         move_to(&Place, Option<&Place>, usize) -> bool;

@@ -4,8 +4,8 @@
 use alloc::collections::BTreeMap;
 use alloc::collections::btree_map::Entry;
 
-use crate::store::{Data, Draft, Edit, Editable, Kept, Pen, Plain, Versioned};
-use crate::{Crdt, Max, Min};
+use crate::kernel::{Data, Draft, Edit, EditContext, Editable, Kept, Plain, Versioned};
+use crate::lattice::{Crdt, Max, Min};
 
 impl<T: Ord + Clone> Edit<'_, Max<T>> {
     /// Joins with a value.
@@ -25,8 +25,8 @@ impl<T: Ord + Clone> Editable for Max<T> {
     where
         T: 'a;
 
-    fn edit<'a>(&'a mut self, change: &'a mut Self::Change, pen: &'a Pen<'a>) -> Edit<'a, Self> {
-        Edit::new(self, change, pen)
+    fn edit<'a>(&'a mut self, change: &'a mut Self::Change, cx: &'a EditContext<'a>) -> Edit<'a, Self> {
+        Edit::new(self, change, cx)
     }
 }
 
@@ -54,8 +54,8 @@ impl<T: Ord + Clone> Editable for Min<T> {
     where
         T: 'a;
 
-    fn edit<'a>(&'a mut self, change: &'a mut Self::Change, pen: &'a Pen<'a>) -> Edit<'a, Self> {
-        Edit::new(self, change, pen)
+    fn edit<'a>(&'a mut self, change: &'a mut Self::Change, cx: &'a EditContext<'a>) -> Edit<'a, Self> {
+        Edit::new(self, change, cx)
     }
 }
 
@@ -83,7 +83,7 @@ impl<K: Ord + Clone, L: Plain> Edit<'_, BTreeMap<K, L>> {
                 vacant.insert(L::default())
             }
         };
-        value.edit(&mut place.draft, self.pen)
+        value.edit(&mut place.draft, self.cx)
     }
 }
 
@@ -154,8 +154,8 @@ impl<K: Ord + Clone, L: Plain> Editable for BTreeMap<K, L> {
     where
         Self: 'a;
 
-    fn edit<'a>(&'a mut self, change: &'a mut Self::Change, pen: &'a Pen<'a>) -> Edit<'a, Self> {
-        Edit::new(self, change, pen)
+    fn edit<'a>(&'a mut self, change: &'a mut Self::Change, cx: &'a EditContext<'a>) -> Edit<'a, Self> {
+        Edit::new(self, change, cx)
     }
 }
 
@@ -187,8 +187,8 @@ impl<A: Plain, B: Plain> Editable for (A, B) {
     where
         Self: 'a;
 
-    fn edit<'a>(&'a mut self, change: &'a mut Self::Change, pen: &'a Pen<'a>) -> Self::Edit<'a> {
-        (self.0.edit(&mut change.0, pen), self.1.edit(&mut change.1, pen))
+    fn edit<'a>(&'a mut self, change: &'a mut Self::Change, cx: &'a EditContext<'a>) -> Self::Edit<'a> {
+        (self.0.edit(&mut change.0, cx), self.1.edit(&mut change.1, cx))
     }
 }
 

@@ -10,8 +10,10 @@
 use alloc::collections::BTreeMap;
 use core::fmt;
 
-use crate::store::{Data, Edit, Editable, KeptPart, Partial, Pen, Plain, Versioned};
-use crate::{Crdt, Lattice, Overflow, ReplicaId};
+use crate::causality::ReplicaId;
+use crate::kernel::{Data, Edit, EditContext, Editable, KeptPart, Partial, Plain, Versioned};
+use crate::lattice::{Crdt, Lattice};
+use crate::types::Overflow;
 
 /// A counter that goes up and down.
 ///
@@ -125,7 +127,7 @@ impl Edit<'_, PnCounter> {
     /// [`Overflow`] if the total that this replica has added would exceed `u64::MAX`; nothing has
     /// changed.
     pub fn add(&mut self, n: u64) -> Result<(), Overflow> {
-        let replica = self.pen.replica();
+        let replica = self.cx.replica();
         // Only the first write of the transaction is noted: an undo leads back to the share before
         // all.
         self.change.before().get_or_insert((replica, self.state.share(replica)));
@@ -141,7 +143,7 @@ impl Edit<'_, PnCounter> {
     /// [`Overflow`] if the total that this replica has subtracted would exceed `u64::MAX`; nothing
     /// has changed.
     pub fn subtract(&mut self, n: u64) -> Result<(), Overflow> {
-        let replica = self.pen.replica();
+        let replica = self.cx.replica();
         self.change.before().get_or_insert((replica, self.state.share(replica)));
         let delta = self.state.subtract(replica, n)?;
         self.change.join(delta);
@@ -153,8 +155,8 @@ impl Editable for PnCounter {
     type Change = KeptPart<Self>;
     type Edit<'a> = Edit<'a, Self>;
 
-    fn edit<'a>(&'a mut self, change: &'a mut Self::Change, pen: &'a Pen<'a>) -> Edit<'a, Self> {
-        Edit::new(self, change, pen)
+    fn edit<'a>(&'a mut self, change: &'a mut Self::Change, cx: &'a EditContext<'a>) -> Edit<'a, Self> {
+        Edit::new(self, change, cx)
     }
 }
 

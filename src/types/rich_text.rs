@@ -23,12 +23,13 @@ use core::ops::Range;
 
 pub use self::diff::{Marked, RichTextDiff};
 use self::index::{Index, View};
-use crate::causality::{Names, Ticks};
-use crate::store::{
-    Applying, Capturing, Change, Chars, Dots, Earlier, Edit, Editable, Key, Keyed, Newtype, Pen, Reverting,
-    Rule, Seq, Settling, Store, Value,
+use crate::causality::{Dot, Names, Ticks, Version};
+use crate::kernel::{
+    Anchor, Applying, Capturing, Causal, Change, Chars, DotMap, DotStore, Dots, Earlier, Edit, EditContext,
+    Editable, Key, Newtype, Reverting, Rule, Seq, Settling, Value,
 };
-use crate::{Anchor, Causal, Dot, Text, Version, record};
+use crate::record;
+use crate::types::Text;
 
 /// A text that several people write at once, with marks: bold, colors, links, comments.
 ///
@@ -127,7 +128,7 @@ record! {
     #[cfg_attr(feature = "serde", derive(Serialize, Deserialize))]
     pub struct Parts<K: Key, V: Value> {
         text: Text,
-        marks: Keyed<K, Dots<Mark<V>>>,
+        marks: DotMap<K, Dots<Mark<V>>>,
     }
 }
 
@@ -145,7 +146,7 @@ fn pins<V>((_, (from, to, _)): &Mark<V>) -> impl Iterator<Item = Dot> + use<V> {
 /// Keeps the places of characters that have lost a mark, until this transaction is settled. Others
 /// may still see the mark, and hang new characters on them.
 fn release(text: &mut Edit<'_, Text>, pins: impl IntoIterator<Item = Dot>) {
-    let (names, pins) = (text.pen.names(), BTreeSet::from_iter(pins));
+    let (names, pins) = (text.cx.names(), BTreeSet::from_iter(pins));
     text.inner().delete_again(pins.iter().copied());
     if text.is_empty() {
         return;
@@ -164,7 +165,7 @@ fn release(text: &mut Edit<'_, Text>, pins: impl IntoIterator<Item = Dot>) {
 }
 
 impl<K: Key, V: Value> Parts<K, V> {
-    fn pins(marks: &Keyed<K, Dots<Mark<V>>>) -> impl Iterator<Item = Dot> {
+    fn pins(marks: &DotMap<K, Dots<Mark<V>>>) -> impl Iterator<Item = Dot> {
         marks.iter().flat_map(|(_, marks)| marks.values()).flat_map(pins)
     }
 }
@@ -336,7 +337,7 @@ impl<K: Key, V: Value> Edit<'_, RichText<K, V>> {
 
     /// Removes all characters and marks.
     pub fn clear(&mut self) {
-        Store::clear(self.state, self.change, self.pen);
+        DotStore::clear(self.state, self.change, self.cx);
     }
 
     /// Returns the parts of the text with their marks, as [`Causal::spans`] does: to choose within
@@ -355,7 +356,7 @@ impl<K: Key, V: Value> Edit<'_, RichText<K, V>> {
     /// assert!(note.spans(|note| Some(note)).all(|(_, marks)| marks["bold"]));
     /// ```
     pub fn spans(&self) -> impl Iterator<Item = (String, BTreeMap<K, V>)> {
-        self.state.spans(self.pen.names())
+        self.state.spans(self.cx.names())
     }
 
     /// Marks characters. Text that is inserted right after them has the mark, too: for bold, fonts
@@ -440,7 +441,7 @@ impl<K: Key, V: Value> Edit<'_, RichText<K, V>> {
         if range.is_empty() {
             return;
         }
-        let names = self.pen.names();
+        let names = self.cx.names();
         let near = self.marks_at(&range, &name);
         let text = Newtype::inner(self.text());
         let ends = from(text, names, range.start).zip(to(text, names, range.end));
@@ -476,7 +477,7 @@ impl<K: Key, V: Value> Edit<'_, RichText<K, V>> {
 
     /// Returns the marks of a name that overlap or touch a range, without their values.
     fn marks_at(&mut self, range: &Range<usize>, name: &K) -> Vec<(Dot, Mark<()>)> {
-        let (names, index, mut found) = (self.pen.names(), self.state.index.take(), Vec::new());
+        let (names, index, mut found) = (self.cx.names(), self.state.index.take(), Vec::new());
         self.state.reindex(names, index, |_, _| {});
         let (view, marks) = (View { parts: &self.parts, names }, self.parts.marks.get(name));
         let mut add = |dot, (time, (from, to, _)): &Mark<V>| found.push((dot, (*time, (*from, *to, None))));
@@ -504,7 +505,7 @@ impl<K: Key, V: Value> Edit<'_, RichText<K, V>> {
         let result = write(&mut self.inner().text);
         // A forged mark may wait for a character that is written here.
         let inserted = self.change.text.runs.last().map(|run| run.first);
-        self.state.reindex(self.pen.names(), index, |index, view| index.wake(view, inserted));
+        self.state.reindex(self.cx.names(), index, |index, view| index.wake(view, inserted));
         result
     }
 }
@@ -551,9 +552,9 @@ impl<K: Key, V: Value> Newtype for RichText<K, V> {
         });
     }
 
-    fn tidy_facts(&mut self, change: &mut Changes<K, V>, pen: &Pen<'_>) {
+    fn tidy_facts(&mut self, change: &mut Changes<K, V>, cx: &EditContext<'_>) {
         // No mark comes or goes, so the index stays.
-        self.parts.tidy(change, pen);
+        self.parts.tidy(change, cx);
     }
 
     /// Only the marks that the change names are copied, and not all of their names.
@@ -564,7 +565,7 @@ impl<K: Key, V: Value> Newtype for RichText<K, V> {
         let is_marked = !marks.is_empty() && !text.is_empty() && !change.text.is_empty();
         let text =
             if is_marked { text.inner().unpacked(earlier.names()) } else { Cow::Borrowed(text.inner()) };
-        *before.parts.text.inner_mut() = Store::before(&*text, &change.text, earlier);
+        *before.parts.text.inner_mut() = DotStore::before(&*text, &change.text, earlier);
         for (name, change) in change.marks.iter() {
             let named = marks.get(name).unwrap_or(&nothing).named_by(change, earlier);
             before.parts.marks.children.extend((!named.is_empty()).then(|| (name.clone(), named)));
@@ -579,8 +580,8 @@ impl<K: Key, V: Value> Newtype for RichText<K, V> {
         text.inner_mut().settle_except(settling, Parts::pins(marks));
     }
 
-    fn clear_facts(&mut self, change: &mut Changes<K, V>, pen: &Pen<'_>) {
-        let mut parts = self.inner_mut().edit(change, pen);
+    fn clear_facts(&mut self, change: &mut Changes<K, V>, cx: &EditContext<'_>) {
+        let mut parts = self.inner_mut().edit(change, cx);
         parts.text.inner().delete_again(Parts::pins(&parts.marks));
         parts.text.clear();
         parts.marks.clear();

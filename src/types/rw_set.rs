@@ -9,7 +9,9 @@ use alloc::collections::{BTreeSet, btree_map};
 use core::borrow::Borrow;
 use core::fmt;
 
-use crate::store::{Dots, DotsChange, Edit, Key, Keyed, KeyedChange, Newtype, Reverting, Settled, Settling};
+use crate::kernel::{
+    DotMap, DotMapChange, Dots, DotsChange, Edit, Key, Newtype, Reverting, Settled, Settling,
+};
 
 /// A set in which removing wins.
 ///
@@ -70,7 +72,7 @@ use crate::store::{Dots, DotsChange, Edit, Key, Keyed, KeyedChange, Newtype, Rev
 pub struct RwSet<T> {
     /// For each member the operations that no later operation has seen: true inserts, false
     /// removes.
-    operations: Keyed<T, Dots<bool>>,
+    operations: DotMap<T, Dots<bool>>,
 }
 
 fn is_in(operations: &Dots<bool>) -> bool {
@@ -177,7 +179,7 @@ impl<T: Ord + Clone> Extend<T> for Edit<'_, RwSet<T>> {
 }
 
 impl<T: Key> Newtype for RwSet<T> {
-    type Inner = Keyed<T, Dots<bool>>;
+    type Inner = DotMap<T, Dots<bool>>;
 
     fn inner(&self) -> &Self::Inner {
         &self.operations
@@ -206,7 +208,7 @@ impl<T: Key> Newtype for RwSet<T> {
 
     fn revert_facts(
         edit: &mut Edit<'_, Self>,
-        inverse: KeyedChange<T, DotsChange<bool>>,
+        inverse: DotMapChange<T, DotsChange<bool>>,
         reverting: &mut Reverting<'_>,
     ) {
         edit.inner().revert_each(inverse, reverting, |operations, inverse, reverting| {
@@ -217,7 +219,7 @@ impl<T: Key> Newtype for RwSet<T> {
 
 impl<T> Default for RwSet<T> {
     fn default() -> Self {
-        RwSet { operations: Keyed::default() }
+        RwSet { operations: DotMap::default() }
     }
 }
 

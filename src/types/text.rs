@@ -4,7 +4,7 @@ use alloc::string::String;
 use core::fmt;
 use core::ops::Range;
 
-use crate::store::{Chars, Edit, Newtype, Seq, Values};
+use crate::kernel::{Chars, Edit, Newtype, Seq, Values};
 
 /// A text that several people write at once.
 ///

@@ -10,8 +10,8 @@
 use core::borrow::Borrow;
 use core::fmt;
 
-use crate::LwwRegister;
-use crate::store::{Edit, Key, Keyed, Newtype, Value};
+use crate::kernel::{DotMap, Edit, Key, Newtype, Value};
+use crate::types::LwwRegister;
 
 /// Plain values by key, each with a deadline: sessions, caches, the presence of users.
 ///
@@ -110,7 +110,7 @@ use crate::store::{Edit, Key, Keyed, Newtype, Value};
 #[derive(Clone)]
 pub struct TtlMap<K, V> {
     /// The deadline is beside the value.
-    entries: Keyed<K, LwwRegister<(u64, V)>>,
+    entries: DotMap<K, LwwRegister<(u64, V)>>,
 }
 
 /// Returns the value of an entry, and its deadline.
@@ -206,14 +206,14 @@ impl<K: Ord + Clone, V: Clone + Eq> Edit<'_, TtlMap<K, V>> {
     /// Removes the entries whose deadline was `grace` milliseconds ago if this replica has written
     /// them last, and three times as long ago otherwise: see [Purging](TtlMap#purging). `O(n)`.
     pub fn purge(&mut self, now: u64, grace: u64) {
-        let (replica, names) = (self.replica(), self.pen.names());
+        let (replica, names) = (self.replica(), self.cx.names());
         self.inner().retain(|_, entry| {
             let writes = entry.writes.with_dots(names).map(|(dot, (_, (deadline, _)))| (*deadline, dot));
             // If deadlines are equal, the greatest dot counts, so that all replicas name the same
             // writer.
             writes.max().is_some_and(|(deadline, last)| {
-                let patience = if last.replica() == replica { grace } else { grace.saturating_mul(3) };
-                now < deadline.saturating_add(patience)
+                let stall_timeout = if last.replica() == replica { grace } else { grace.saturating_mul(3) };
+                now < deadline.saturating_add(stall_timeout)
             })
         });
     }
@@ -225,7 +225,7 @@ impl<K: Ord + Clone, V: Clone + Eq> Edit<'_, TtlMap<K, V>> {
 }
 
 impl<K: Key, V: Value> Newtype for TtlMap<K, V> {
-    type Inner = Keyed<K, LwwRegister<(u64, V)>>;
+    type Inner = DotMap<K, LwwRegister<(u64, V)>>;
 
     fn inner(&self) -> &Self::Inner {
         &self.entries
@@ -246,7 +246,7 @@ impl<K: Key, V: Value> Newtype for TtlMap<K, V> {
 
 impl<K, V> Default for TtlMap<K, V> {
     fn default() -> Self {
-        TtlMap { entries: Keyed::default() }
+        TtlMap { entries: DotMap::default() }
     }
 }
 

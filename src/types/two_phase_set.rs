@@ -11,8 +11,8 @@ use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::fmt;
 
-use crate::store::{Data, Draft, Edit, Editable, Pen, Plain, Versioned, bury};
-use crate::{Crdt, Lattice};
+use crate::kernel::{Data, Draft, Edit, EditContext, Editable, Plain, Versioned, bury};
+use crate::lattice::{Crdt, Lattice};
 
 /// A set whose members can be removed once, and never return.
 ///
@@ -208,8 +208,8 @@ impl<T: Ord + Clone> Editable for TwoPhaseSet<T> {
     where
         T: 'a;
 
-    fn edit<'a>(&'a mut self, change: &'a mut Self::Change, pen: &'a Pen<'a>) -> Edit<'a, Self> {
-        Edit::new(self, change, pen)
+    fn edit<'a>(&'a mut self, change: &'a mut Self::Change, cx: &'a EditContext<'a>) -> Edit<'a, Self> {
+        Edit::new(self, change, cx)
     }
 }
 

@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 use rejoin::causality::Ticks;
-use rejoin::codec::{Limits, Wrong};
+use rejoin::codec::{DecodeErrorKind, Limits};
 use rejoin::op::Mint;
+use rejoin::op::OpSet;
 use rejoin::*;
 use uuid::Uuid;
 
@@ -118,8 +119,8 @@ fn the_least_and_the_greatest_numbers_are_encoded() {
     let number = |last: &[u8]| u128::decode(&[&b"rj\x01\x00\x01\x07"[..], &[0xFF; 18], last].concat());
     assert_eq!(number(&[0x03]), Ok(u128::MAX));
     let wrong = |last: &[u8]| number(last).map_err(|error| error.wrong);
-    assert_eq!(wrong(&[0x04]), Err(Wrong::Number));
-    assert_eq!(wrong(&[0x83, 0x01]), Err(Wrong::Number));
+    assert_eq!(wrong(&[0x04]), Err(DecodeErrorKind::Number));
+    assert_eq!(wrong(&[0x83, 0x01]), Err(DecodeErrorKind::Number));
 }
 
 fn id(n: u128) -> ReplicaId {
@@ -263,36 +264,39 @@ fn bytes_of_another_type_are_refused() {
     let (state, delta) = (set.state().encode(), delta.encode());
     assert!(Causal::<OrSet<u32>>::decode(&state).is_ok());
     let wrong = |error: codec::DecodeError| error.wrong;
-    assert_eq!(Causal::<OrSet<u64>>::decode(&state).map_err(wrong), Err(Wrong::Type));
-    assert_eq!(Causal::<RwSet<u32>>::decode(&state).map_err(wrong), Err(Wrong::Type));
-    assert_eq!(Causal::<EwFlag>::decode(&state).map_err(wrong), Err(Wrong::Type));
-    assert_eq!(Delta::<OrSet<u32>>::decode(&state).map_err(wrong), Err(Wrong::Kind(1)));
-    assert_eq!(Causal::<OrSet<u32>>::decode(&delta).map_err(wrong), Err(Wrong::Kind(5)));
-    assert_eq!(Delta::<OrSet<u64>>::decode(&delta).map_err(wrong), Err(Wrong::Type));
+    assert_eq!(Causal::<OrSet<u64>>::decode(&state).map_err(wrong), Err(DecodeErrorKind::Type));
+    assert_eq!(Causal::<RwSet<u32>>::decode(&state).map_err(wrong), Err(DecodeErrorKind::Type));
+    assert_eq!(Causal::<EwFlag>::decode(&state).map_err(wrong), Err(DecodeErrorKind::Type));
+    assert_eq!(Delta::<OrSet<u32>>::decode(&state).map_err(wrong), Err(DecodeErrorKind::Kind(1)));
+    assert_eq!(Causal::<OrSet<u32>>::decode(&delta).map_err(wrong), Err(DecodeErrorKind::Kind(5)));
+    assert_eq!(Delta::<OrSet<u64>>::decode(&delta).map_err(wrong), Err(DecodeErrorKind::Type));
     let with = |head: &[u8]| Delta::<OrSet<u32>>::decode(&[head, &delta[6..]].concat()).map_err(wrong);
     assert!(with(&delta_head(5, &[0x31, 0x05, 0x30, 0x01])).is_ok());
-    assert_eq!(with(&delta_head(6, &[0x31, 0x05, 0x30, 0x01])), Err(Wrong::Kind(6)));
+    assert_eq!(with(&delta_head(6, &[0x31, 0x05, 0x30, 0x01])), Err(DecodeErrorKind::Kind(6)));
     assert_eq!(
         with(b"rj\x01\x05\x04\x31\x05\x30\x01"),
-        Err(Wrong::Kind(5)),
+        Err(DecodeErrorKind::Kind(5)),
         "the first format has no deltas"
     );
-    assert_eq!([&b"r\x35"[..], b"r\x65"].map(with), [Err(Wrong::Format(3)), Err(Wrong::NotOurs)]);
+    assert_eq!(
+        [&b"r\x35"[..], b"r\x65"].map(with),
+        [Err(DecodeErrorKind::Format(3)), Err(DecodeErrorKind::NotOurs)]
+    );
     let in_format_2 = [&delta_head(1, &[0x31, 0x05, 0x30, 0x01])[..], &state[9..]].concat();
     assert_eq!(
         Causal::<OrSet<u32>>::decode(&in_format_2).map_err(wrong),
-        Err(Wrong::Kind(1)),
+        Err(DecodeErrorKind::Kind(1)),
         "the second format has no states"
     );
-    assert_eq!(Version::decode(&state).map_err(wrong), Err(Wrong::Kind(1)));
-    assert_eq!(Causal::<OrSet<u32>>::decode(b"{}").map_err(wrong), Err(Wrong::NotOurs));
-    assert_eq!(Causal::<OrSet<u32>>::decode(b"").map_err(wrong), Err(Wrong::Truncated));
+    assert_eq!(Version::decode(&state).map_err(wrong), Err(DecodeErrorKind::Kind(1)));
+    assert_eq!(Causal::<OrSet<u32>>::decode(b"{}").map_err(wrong), Err(DecodeErrorKind::NotOurs));
+    assert_eq!(Causal::<OrSet<u32>>::decode(b"").map_err(wrong), Err(DecodeErrorKind::Truncated));
     let mut future = state.clone();
     future[2] = 2;
-    assert_eq!(Causal::<OrSet<u32>>::decode(&future).map_err(wrong), Err(Wrong::Format(2)));
+    assert_eq!(Causal::<OrSet<u32>>::decode(&future).map_err(wrong), Err(DecodeErrorKind::Format(2)));
     let mut longer = state.clone();
     longer.push(0);
-    assert_eq!(Causal::<OrSet<u32>>::decode(&longer).map_err(wrong), Err(Wrong::Trailing));
+    assert_eq!(Causal::<OrSet<u32>>::decode(&longer).map_err(wrong), Err(DecodeErrorKind::Trailing));
 }
 
 #[test]
@@ -310,9 +314,9 @@ fn limits_are_kept() {
         Causal::<OrSet<u32>>::decode_within(&bytes, &limits).map(drop).map_err(|error| error.wrong)
     };
     assert_eq!(within(|_| {}), Ok(()));
-    assert_eq!(within(|limits| limits.replicas = 2), Err(Wrong::Limit("replicas")));
-    assert_eq!(within(|limits| limits.bytes = 50), Err(Wrong::Limit("bytes")));
-    assert_eq!(within(|limits| limits.elements = 2), Err(Wrong::Limit("elements")));
+    assert_eq!(within(|limits| limits.replicas = 2), Err(DecodeErrorKind::Limit("replicas")));
+    assert_eq!(within(|limits| limits.bytes = 50), Err(DecodeErrorKind::Limit("bytes")));
+    assert_eq!(within(|limits| limits.elements = 2), Err(DecodeErrorKind::Limit("elements")));
 }
 
 #[test]
@@ -324,7 +328,7 @@ fn the_limit_of_bytes_counts_every_byte() {
             limits.bytes = n as u64;
             let read = T::decode_within(&bytes, &limits).map_err(|error| error.wrong);
             assert!(if n < bytes.len() {
-                read == Err(Wrong::Limit("bytes"))
+                read == Err(DecodeErrorKind::Limit("bytes"))
             } else {
                 read.as_ref() == Ok(value)
             });
@@ -356,7 +360,7 @@ fn siblings_are_not_deeper() {
         Causal::<Outer>::decode_within(&outer.encode(), &limits).map_err(|error| error.wrong)
     };
     assert_eq!(read(2).as_ref(), Ok(outer.state()));
-    assert_eq!(read(1), Err(Wrong::Limit("levels")));
+    assert_eq!(read(1), Err(DecodeErrorKind::Limit("levels")));
 }
 
 #[test]
@@ -373,7 +377,7 @@ fn streams_ask_for_no_more_than_they_need() {
     let (first, second) = bytes.split_at(3);
     assert_eq!(read(&[&bytes]), (Ok(700), 2)); // all, and whether there is more
     assert_eq!(read(&[first, second]), (Ok(700), 3));
-    assert_eq!(read(&[&bytes, &[0]]).0.map_err(|error| error.wrong), Err(Wrong::Trailing));
+    assert_eq!(read(&[&bytes, &[0]]).0.map_err(|error| error.wrong), Err(DecodeErrorKind::Trailing));
     assert_eq!(read(&[first]).0, u16::decode(first));
 }
 
@@ -430,19 +434,19 @@ fn errors_name_the_problem_and_the_position() {
     assert_eq!(say(b"rj\x01\x00\x01\x04\x07\x00"), "there are more bytes after the end (at byte 7)");
     let others = [
         (
-            Wrong::Newer("the field `note`".to_string()),
+            DecodeErrorKind::Newer("the field `note`".to_string()),
             "the field `note` is not known here: newer code has written it",
         ),
-        (Wrong::Order, "something is repeated, or out of order"),
-        (Wrong::Empty, "something is empty"),
-        (Wrong::Replica, "a replica is listed and never used, or used and not listed"),
-        (Wrong::Name, "a number does not stand for a name of the expected sort"),
-        (Wrong::Version, "intervals are empty, touching or out of bounds"),
-        (Wrong::NotSeen, "a fact belongs to an event that was not seen"),
-        (Wrong::Ahead, "the facts that were removed early are inconsistent"),
-        (Wrong::Twice, "an event is in two places, or kills itself"),
-        (Wrong::Value("a color"), "this is not a color"),
-        (Wrong::Limit("bytes"), "too many bytes"),
+        (DecodeErrorKind::Order, "something is repeated, or out of order"),
+        (DecodeErrorKind::Empty, "something is empty"),
+        (DecodeErrorKind::Replica, "a replica is listed and never used, or used and not listed"),
+        (DecodeErrorKind::Name, "a number does not stand for a name of the expected sort"),
+        (DecodeErrorKind::Version, "intervals are empty, touching or out of bounds"),
+        (DecodeErrorKind::NotSeen, "a fact belongs to an event that was not seen"),
+        (DecodeErrorKind::Ahead, "the facts that were removed early are inconsistent"),
+        (DecodeErrorKind::Twice, "an event is in two places, or kills itself"),
+        (DecodeErrorKind::Value("a color"), "this is not a color"),
+        (DecodeErrorKind::Limit("bytes"), "too many bytes"),
     ];
     for (wrong, text) in others {
         assert_eq!(wrong.to_string(), text);

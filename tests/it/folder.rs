@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use rejoin::folder::{Folder, FolderError};
+use rejoin::persist::folder::{Folder, FolderError};
 use rejoin::{Counter, LwwMap, Replica};
 
 type Books = LwwMap<u32, String>;

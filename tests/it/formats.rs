@@ -6,8 +6,9 @@ use rejoin::causality::Ticks;
 use rejoin::lattice::Lex;
 use rejoin::observe::Update;
 use rejoin::op::Mint;
+use rejoin::op::OpSet;
 use rejoin::{
-    Counter, Delta, Dot, EwFlag, GSet, Latest, LwwRegister, Map, Max, Min, OpBased, OpSet, OrSet, Replica,
+    Counter, Delta, Dot, EwFlag, GSet, Latest, LwwRegister, Map, Max, Min, OpBased, OrSet, Replica,
     ReplicaId, Stamp, TwoPhaseSet, Version, record,
 };
 use serde::Serialize;

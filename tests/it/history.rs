@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use rejoin::sync::{History, RecordError, Recovery};
+use rejoin::kernel::Newtype;
+use rejoin::persist::{History, RecordError, Recovery};
 use rejoin::{
-    Causal, Counter, GCounter, LwwMap, LwwRegister, Map, Newtype, OrSet, Replica, ReplicaId, Text, Version,
-    record,
+    Causal, Counter, GCounter, LwwMap, LwwRegister, Map, OrSet, Replica, ReplicaId, Text, Version, record,
 };
 
 record! {
@@ -19,7 +19,7 @@ record! {
     }
 }
 
-fn replica<D: rejoin::sync::Replicated>(id: u128) -> Replica<D> {
+fn replica<D: rejoin::replica::Replicated>(id: u128) -> Replica<D> {
     Recovery::new().resume_with_ids(move || ReplicaId::from_u128(id))
 }
 

@@ -1,6 +1,6 @@
 //! Replicas without logs that have settled different events exchange only their difference.
 
-use rejoin::store::Handle;
+use rejoin::kernel::Handle;
 use rejoin::sync::Group;
 use rejoin::*;
 

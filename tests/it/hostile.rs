@@ -11,10 +11,12 @@
 use std::fmt::Debug;
 
 use rejoin::causality::Ticks;
+use rejoin::kernel::Versioned;
+use rejoin::op::OpSet;
 use rejoin::{
     BoundedCounter, Causal, Codec, Crdt, Delta, Dot, EwFlag, GCounter, GSet, Latest, Lattice, LwwMap,
-    LwwRegister, Map, Max, Min, MvRegister, OpBased, OpSet, OrSet, PnCounter, Replica, ReplicaId, Stamp,
-    Text, TwoPhaseSet, VectorClock, Version, Versioned, record,
+    LwwRegister, Map, Max, Min, MvRegister, OpBased, OrSet, PnCounter, Replica, ReplicaId, Stamp, Text,
+    TwoPhaseSet, VectorClock, Version, record,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -223,7 +225,7 @@ fn deltas_that_contradict_themselves_are_refused() {
 
 #[test]
 fn changes_alone_are_refused_as_they_are_in_deltas() {
-    refuses::<rejoin::store::DotsChange<u8>>(
+    refuses::<rejoin::kernel::DotsChange<u8>>(
         &json!([event(A, 1, 7), event(A, 2, 8)]),
         [json!([event(A, 1, 7), event(A, 1, 7)]), json!([event(A, 2, 8), event(A, 1, 7)])],
     );
@@ -280,7 +282,7 @@ fn nested_in_postcard(records: usize) -> Vec<u8> {
 /// 120 kB of such input once overflowed the stack.
 #[test]
 fn very_deep_nesting_is_refused_in_formats_that_do_not_count_it() {
-    fn write(tree: &mut rejoin::store::Handle<'_, Tree>, records: usize) {
+    fn write(tree: &mut rejoin::kernel::Handle<'_, Tree>, records: usize) {
         if records == 1 { tree.flag.enable() } else { write(&mut tree.twigs.entry(1), records - 1) }
     }
     let honest = |records| Replica::<Tree>::with_id(A).edit(|tree| write(tree, records)).delta;

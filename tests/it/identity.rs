@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 #[cfg(feature = "serde")]
 use rejoin::RenewalReason;
+use rejoin::kernel::Versioned;
 use rejoin::*;
 
 type Set = Causal<OrSet<u32>>;
@@ -113,9 +114,9 @@ fn a_state_older_than_the_identity_takes_a_new_id() {
 #[cfg(feature = "serde")]
 #[test]
 fn plain_counters_detect_forgotten_writes() {
-    fn forget<T>(write: impl Fn(&mut rejoin::store::Handle<'_, T::Target>) + Copy)
+    fn forget<T>(write: impl Fn(&mut rejoin::kernel::Handle<'_, T::Target>) + Copy)
     where
-        T: rejoin::store::Root<Target: rejoin::Data<State = T>>,
+        T: rejoin::kernel::Root<Target: rejoin::Data<State = T>>,
     {
         let mut writer = Replica::with_ids(T::default(), ids(1));
         writer.edit_at(0, write);

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 use rejoin::op::{CausalInbox, Envelope, InboxError, InboxLimits, OpLog};
-use rejoin::{Codec, Dot, OpBased, OpSet, ReplicaId, SetOp, VectorClock, Version};
+use rejoin::op::{OpSet, SetOp};
+use rejoin::{Codec, Dot, OpBased, ReplicaId, VectorClock, Version};
 
 const A: ReplicaId = id(1);
 const B: ReplicaId = id(2);

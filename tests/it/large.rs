@@ -9,9 +9,9 @@ fn scrambled() -> impl Iterator<Item = u32> {
     (0..101).map(|n| n * 37 % 101)
 }
 
-fn check<S>(write: impl Fn(&mut store::Handle<'_, S>)) -> Causal<S>
+fn check<S>(write: impl Fn(&mut kernel::Handle<'_, S>)) -> Causal<S>
 where
-    S: codec::Columns + Store<Change: PartialEq + std::fmt::Debug> + PartialEq + std::fmt::Debug + 'static,
+    S: codec::Columns + DotStore<Change: PartialEq + std::fmt::Debug> + PartialEq + std::fmt::Debug + 'static,
 {
     let mut writer = Replica::<S>::with_id(ReplicaId::from_u128(1));
     let first = writer.edit_at(1, |edit| write(edit)).delta;

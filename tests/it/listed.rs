@@ -38,7 +38,7 @@ const LISTS: &[(&str, Lines, Kind, &[&str])] = &[
     // The records in these two contain each type. One derives `Observe`.
     ("tests/laws/undo.rs", Code, Causal, &[]),
     ("tests/laws/observe.rs", Code, Causal, &[]),
-    // The specifications. Those of sequences are beside the code, in `src/store/seq/tests.rs` and
+    // The specifications. Those of sequences are beside the code, in `src/kernel/seq/tests.rs` and
     // `src/types/rich_text/tests.rs`.
     ("tests/laws", With(", reads "), All, &["List", "RichText", "Text"]),
     // A `Lowest` has the same bytes as a `Highest`.

@@ -2,6 +2,7 @@
 //! of their own, since they build and run for longer.
 #![allow(missing_docs, reason = "tests explain themselves by their names")]
 
+mod boxed;
 mod codec;
 mod costs;
 mod documented;
@@ -23,7 +24,6 @@ mod listed;
 mod marks;
 mod moves;
 mod pitfalls;
-mod rare;
 mod reading;
 mod record;
 mod records;

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use rejoin::codec::Columns;
+use rejoin::kernel::Handle;
 use rejoin::observe::{Changed, Diff, Entry, Update, Watcher};
-use rejoin::store::Handle;
 use rejoin::*;
 
 mod costs;
@@ -24,7 +24,7 @@ fn seeds() -> std::ops::Range<u64> {
     0..crate::cases(25)
 }
 
-fn replica<S: Store + 'static>(id: u128) -> Replica<S> {
+fn replica<S: DotStore + 'static>(id: u128) -> Replica<S> {
     Replica::with_id(ReplicaId::from_u128(id))
 }
 

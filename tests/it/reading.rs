@@ -3,7 +3,10 @@
 
 use std::fmt::Debug;
 
-use rejoin::store::Handle;
+use rejoin::kernel::Handle;
+use rejoin::kernel::Newtype;
+use rejoin::kernel::{DotMap, Dots};
+use rejoin::op::OpSet;
 use rejoin::*;
 
 record! {
@@ -20,7 +23,7 @@ fn writer<T: rejoin::Data>(n: u128) -> Replica<T> {
 
 /// Two replicas make the same writes, and read equal values although their dots differ. Then one of
 /// them writes more.
-fn reads<S: Store + PartialEq + Debug + 'static>(
+fn reads<S: DotStore + PartialEq + Debug + 'static>(
     printed: &str,
     write: fn(&mut Handle<'_, S>),
     more: fn(&mut Handle<'_, S>),
@@ -58,7 +61,7 @@ fn causal_types_are_compared_and_printed_as_they_read() {
     reads::<List<u8>>("[2, 1]", |list| list.extend([2, 1]), |list| list.remove(0));
     reads::<ListOf<Counter>>("[Counter(5)]", |list| list.push().add(5), |list| list.insert(0).add(5));
     reads::<Dots<u8>>("[7]", |dots| dots.write(7), |dots| dots.write(8));
-    reads::<Keyed<u8, Dots<u8>>>(
+    reads::<DotMap<u8, Dots<u8>>>(
         "{1: [7]}",
         |keyed| keyed.entry(1).write(7),
         |keyed| keyed.entry(2).write(7),
@@ -171,7 +174,7 @@ fn errors_name_the_problem_and_say_that_nothing_was_done() {
     let mut counter = GCounter::new();
     counter.increment(a, u64::MAX).unwrap();
     assert!(!counter.increment(a, 1).unwrap_err().to_string().is_empty());
-    assert_eq!(store::Full.to_string(), "the state cannot name more replicas; nothing was applied");
+    assert_eq!(kernel::Full.to_string(), "the state cannot name more replicas; nothing was applied");
     let mut clock = HybridClock::resume(a, causality::Ticks::MAX);
     let exhausted = clock.tick(0).unwrap_err();
     assert_eq!(exhausted.to_string(), "there is no greater stamp; nothing was written");
@@ -185,7 +188,7 @@ fn errors_name_the_problem_and_say_that_nothing_was_done() {
 
 /// Compares two roots whose first events have the same dot, as after a copied identity. They differ
 /// although their versions are equal.
-fn told_apart<S: Store<Change: PartialEq + Debug> + Debug + 'static>(
+fn told_apart<S: DotStore<Change: PartialEq + Debug> + Debug + 'static>(
     one: fn(&mut Handle<'_, S>),
     other: fn(&mut Handle<'_, S>),
 ) {
@@ -236,7 +239,7 @@ fn loops_over_collections_see_their_members() {
     }
     assert_eq!(sum, 333);
 
-    let mut keyed = writer::<Keyed<u8, Dots<char>>>(1);
+    let mut keyed = writer::<DotMap<u8, Dots<char>>>(1);
     keyed.edit(|keyed| keyed.entry(3).write('c'));
     assert_eq!((&**keyed).into_iter().map(|(key, _)| *key).collect::<Vec<_>>(), [3]);
 
@@ -258,7 +261,7 @@ fn the_value_of_a_present_key_can_be_written() {
         map.get_mut(&1).unwrap().add(1);
     });
     assert_eq!(map.get(&1).map(Counter::get), Some(6));
-    let mut keyed = writer::<Keyed<u8, Dots<u8>>>(1);
+    let mut keyed = writer::<DotMap<u8, Dots<u8>>>(1);
     keyed.edit(|keyed| {
         assert!(keyed.get_mut(&1).is_none());
         keyed.entry(1).write(5);

@@ -44,13 +44,13 @@ record! {
     #[derive(Debug, PartialEq, Codec)]
     #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
     struct RecordEdit {
-        pen: Map<u8, RecordChange>,
+        cx: Map<u8, RecordChange>,
     }
 
     /// A record that is generic over a store.
     #[derive(Debug, PartialEq, Codec)]
     #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-    struct Shelf<S: Store> {
+    struct Shelf<S: DotStore> {
         boxes: Map<u8, S>,
     }
 }
@@ -75,9 +75,9 @@ fn raw_identifiers_are_stored_without_their_prefix() {
     let mut a = Replica::<RecordEdit>::with_id(ReplicaId::from_u128(1));
     let delta = a
         .edit_at(0, |record| {
-            record.pen.entry(1).r#type.set(7);
-            record.pen.entry(1).__edit.add(2);
-            record.pen.entry(1).change.enable();
+            record.cx.entry(1).r#type.set(7);
+            record.cx.entry(1).__edit.add(2);
+            record.cx.entry(1).change.enable();
         })
         .delta;
     let has = |bytes: &[u8], name: &[u8]| bytes.windows(name.len()).any(|part| part == name);
@@ -152,22 +152,22 @@ mod namesakes {
 
     #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
     pub(super) struct Change(u8);
-    pub(super) type Pen = OrSet<Change>;
+    pub(super) type EditContext = OrSet<Change>;
     pub(super) type Names = MvRegister<Change>;
 
     record! {
-        struct Store {
-            pen: Pen,
+        struct DotStore {
+            cx: EditContext,
             names: Map<Change, Names>,
         }
     }
 
     #[test]
     fn do_not_get_in_the_way() {
-        let mut a = Replica::<Store>::with_id(ReplicaId::from_u128(1));
-        a.edit(|store| store.pen.insert(Change(1)));
+        let mut a = Replica::<DotStore>::with_id(ReplicaId::from_u128(1));
+        a.edit(|store| store.cx.insert(Change(1)));
         a.edit(|store| store.names.entry(Change(1)).set(Change(2)));
-        assert!(a.pen.contains(&Change(1)) && a.names.get(&Change(1)).is_some());
+        assert!(a.cx.contains(&Change(1)) && a.names.get(&Change(1)).is_some());
     }
 }
 

@@ -1,6 +1,8 @@
 //! Replicas that are stored as records. After any history, the records restore the replica.
 
-use rejoin::sync::{Config, Group, Link, LogBounds, Record, RecordError, Recovery};
+use rejoin::persist::{Record, RecordError, Recovery};
+use rejoin::replica::LogBounds;
+use rejoin::sync::{Config, Group, Link};
 use rejoin::{Codec, Counter, GCounter, LwwMap, Map, OrSet, Replica, ReplicaId, RwSet, record};
 
 record! {
@@ -14,7 +16,7 @@ record! {
 }
 
 /// A replica with its disk.
-struct Disk<D: rejoin::sync::Replicated> {
+struct Disk<D: rejoin::replica::Replicated> {
     replica: Replica<D>,
     records: Vec<Record>,
     /// The records that are being written.
@@ -26,7 +28,7 @@ fn ids(first: u128) -> impl Fn() -> ReplicaId + Send + Sync + 'static {
     move || ReplicaId::from_u128(first + u128::from(next.fetch_add(1, std::sync::atomic::Ordering::Relaxed)))
 }
 
-impl<D: rejoin::sync::Replicated> Disk<D> {
+impl<D: rejoin::replica::Replicated> Disk<D> {
     fn new(number: u128) -> Self {
         Disk {
             replica: Recovery::new().resume_with_ids(ids(number * 1_000)),
@@ -114,7 +116,7 @@ fn write(shop: &mut Replica<Shop>, now: u64, dice: &mut Dice) {
     });
 }
 
-fn talk<D: rejoin::sync::Replicated>(a: &mut Replica<D>, b: &mut Replica<D>, dice: &mut Dice, now: u64) {
+fn talk<D: rejoin::replica::Replicated>(a: &mut Replica<D>, b: &mut Replica<D>, dice: &mut Dice, now: u64) {
     let session = |dice: &mut Dice| u32::try_from(dice.below(1 << 30)).unwrap() + 1;
     let mut links = [session(dice), session(dice)].map(|session| Link::new(session, Config::default()));
     let frames = dice.below(30);

@@ -99,7 +99,7 @@ fn checked_forms_write_nothing_out_of_range_and_the_same_within() {
     };
     let positions = || [0, 1, 2, 3, usize::MAX].into_iter();
     for (from, to) in positions().flat_map(|from| positions().map(move |to| (from, to))) {
-        type Write<'a, R> = &'a dyn Fn(&mut store::Handle<'_, All>) -> R;
+        type Write<'a, R> = &'a dyn Fn(&mut kernel::Handle<'_, All>) -> R;
         let (range, is_range) = (|| from..to, from <= to && to <= 2);
         let forms: [(bool, Write<'_, bool>, Write<'_, ()>); 13] = [
             (from <= 2, &|all| all.text.try_insert(from, "x"), &|all| all.text.insert(from, "x")),

@@ -1,6 +1,6 @@
 //! Settling: which facts are combined and dropped, and why only stable events may be.
 
-use rejoin::store::ApplyError;
+use rejoin::kernel::{ApplyError, Newtype};
 use rejoin::*;
 
 mod bytes;
@@ -11,7 +11,7 @@ fn id(n: u128) -> ReplicaId {
     ReplicaId::from_u128(n)
 }
 
-fn writer<S: Store + 'static>(n: u128) -> Replica<S> {
+fn writer<S: DotStore + 'static>(n: u128) -> Replica<S> {
     Replica::<S>::with_id(id(n))
 }
 

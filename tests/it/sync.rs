@@ -7,6 +7,7 @@
     reason = "numbers of tests are small, or random"
 )]
 
+mod authenticated;
 mod bounds;
 mod chain;
 mod forger;
@@ -23,4 +24,3 @@ mod sequences;
 mod swarm;
 mod time;
 mod union;
-mod vouched;

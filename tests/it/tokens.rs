@@ -1,7 +1,8 @@
 //! Writes with tokens: they replace only what the client has read.
 
 use proptest::prelude::*;
-use rejoin::store::{Handle, Store};
+use rejoin::kernel::Newtype;
+use rejoin::kernel::{DotStore, Handle};
 use rejoin::*;
 
 record! {
@@ -19,7 +20,7 @@ record! {
     }
 }
 
-fn over<S: Store>(edit: &mut Edit<'_, S>, token: Option<&Version>, write: impl FnOnce(&mut Edit<'_, S>)) {
+fn over<S: DotStore>(edit: &mut Edit<'_, S>, token: Option<&Version>, write: impl FnOnce(&mut Edit<'_, S>)) {
     match token {
         Some(token) => edit.replacing(token, write),
         None => write(edit),

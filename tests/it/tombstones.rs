@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use allocation_counter::measure;
+use rejoin::kernel::Handle;
 use rejoin::observe::{Entry, Update, Watcher};
-use rejoin::store::Handle;
-use rejoin::sync::{Config, Link, Replicated, Stats};
+use rejoin::replica::Replicated;
+use rejoin::sync::{Config, Link, Stats};
 use rejoin::*;
 
 record! {
@@ -31,11 +32,11 @@ pub(crate) fn new<D: Data>(id: u128) -> Replica<D> {
 }
 
 /// Returns a replica with a state, and without a log.
-pub(crate) fn over<S: Store + 'static>(id: u128, state: &Causal<S>) -> Replica<S> {
+pub(crate) fn over<S: DotStore + 'static>(id: u128, state: &Causal<S>) -> Replica<S> {
     Replica::with_ids(state.clone(), move || ReplicaId::from_u128(id))
 }
 
-fn settle_all<S: Store + 'static>(replica: &mut Replica<S>) {
+fn settle_all<S: DotStore + 'static>(replica: &mut Replica<S>) {
     replica.settle(&replica.version().clone());
 }
 

@@ -1,7 +1,7 @@
 //! The effect of an undo after writes by others: the rows of the tables in `docs/undo.md`, and
 //! more. Random histories are in `tests/laws/undo.rs`.
 
-use rejoin::store::Handle;
+use rejoin::kernel::Handle;
 use rejoin::*;
 
 record! {
@@ -18,14 +18,14 @@ type Title = LwwRegister<String>;
 type Cards = Map<u32, Card>;
 
 /// Two replicas: Ada's, with an undo log, and Ben's.
-struct Two<S: Store + 'static> {
+struct Two<S: DotStore + 'static> {
     ada: Replica<S>,
     undo: UndoLog<S>,
     ben: Replica<S>,
     now: u64,
 }
 
-impl<S: Store + 'static> Two<S> {
+impl<S: DotStore + 'static> Two<S> {
     /// Returns two replicas that start with a write by a third one.
     fn new(write: impl FnOnce(&mut Handle<'_, S>)) -> Self {
         let mut first = Replica::<S>::with_id(ReplicaId::from_u128(3));
@@ -396,7 +396,7 @@ mod sequences {
         two.ada(|text| text.remove(2..8));
         let undone = two.undo.undo(&mut two.ada).unwrap();
         let mut steps = 0;
-        store::Change::visit(undone.delta.change(), &mut |step| {
+        kernel::Change::visit(undone.delta.change(), &mut |step| {
             assert_eq!(step.len, 6);
             steps += 1;
         });

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
-use rejoin::store::Handle;
+use rejoin::kernel::Handle;
 use rejoin::*;
 
 type Notes = Map<u8, RichText<u8, u8>>;

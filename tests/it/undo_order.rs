@@ -8,7 +8,7 @@ use crate::tombstones::{Random, meet, new, over};
 
 const DAY: u64 = 24 * 3_600_000;
 
-fn settle<S: Store + 'static>(replica: &mut Replica<S>) {
+fn settle<S: DotStore + 'static>(replica: &mut Replica<S>) {
     replica.settle(&replica.version().clone());
 }
 

@@ -3,7 +3,8 @@
 use std::cell::Cell;
 
 use rejoin::observe::{Diff, Entry, Update, Watcher};
-use rejoin::sync::{Config, Link, Replicated};
+use rejoin::replica::Replicated;
+use rejoin::sync::{Config, Link};
 use rejoin::*;
 
 fn new<D: Data>(id: u128) -> Replica<D> {

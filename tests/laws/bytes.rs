@@ -7,7 +7,7 @@ use super::subject::Run;
 use super::{causal, clocks, greatest, lists, nested, plain};
 
 /// The most steps. The time for a history grows with the square of its steps.
-const MOST_STEPS: usize = 32;
+const MAX_STEPS: usize = 32;
 
 /// Returns all subjects by name. New ones must go to the end, since seeds refer to them by number.
 pub(crate) fn all() -> impl Iterator<Item = &'static (&'static str, Run)> {
@@ -24,7 +24,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static (&'static str, Run)> {
 pub(crate) fn read(bytes: &[u8]) -> (usize, History) {
     let (chosen, bytes) = bytes.split_first().unwrap_or((&0, &[]));
     let mut history = History::from_bytes(bytes);
-    history.steps.truncate(MOST_STEPS);
+    history.steps.truncate(MAX_STEPS);
     // Steps with hundreds of mutations take too long for a fuzzer.
     history.steps.iter_mut().for_each(|step| step[0] = step[0].min(253));
     (usize::from(*chosen) % all().count(), history)

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use rejoin::kernel::Versioned;
 use rejoin::laws::{Hand, Known, Subject};
 use rejoin::*;
 

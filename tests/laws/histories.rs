@@ -15,7 +15,8 @@ use std::fmt::Debug;
 use std::ops::Range;
 
 use proptest::prelude::*;
-use rejoin::store::{Change, Root, Selection};
+use rejoin::kernel::Versioned;
+use rejoin::kernel::{Change, Root, Selection};
 use rejoin::*;
 
 /// Returns the number of histories per type. `REJOIN_CASES` replaces the moderate default.
@@ -38,7 +39,7 @@ trait Subject {
     const SHOWS_FACTS: bool;
 
     fn write(
-        edit: &mut rejoin::store::Handle<'_, <Self::Root as std::ops::Deref>::Target>,
+        edit: &mut rejoin::kernel::Handle<'_, <Self::Root as std::ops::Deref>::Target>,
         what: u8,
         amount: u8,
     );
@@ -62,7 +63,7 @@ trait Observable: Root<Target: Data<State = Self>> {
     }
 }
 
-impl<S: Store + 'static> Observable for Causal<S> {
+impl<S: DotStore + 'static> Observable for Causal<S> {
     fn events(delta: &Delta<S>) -> Vec<Event> {
         let mut events = Vec::new();
         delta.change().visit(&mut |step| {
@@ -87,7 +88,7 @@ impl<S: Store + 'static> Observable for Causal<S> {
     }
 }
 
-impl<T: store::Plain + Data<State = Versioned<T>>> Observable for Versioned<T> {}
+impl<T: kernel::Plain + Data<State = Versioned<T>>> Observable for Versioned<T> {}
 
 /// Saves and loads a value, as JSON if the feature `serde` is enabled.
 trait Savable: Sized {
@@ -286,7 +287,7 @@ macro_rules! subjects {
 
                     const SHOWS_FACTS: bool = $shows;
 
-                    fn write($edit: &mut rejoin::store::Handle<'_, <$root as std::ops::Deref>::Target>, $what: u8, $amount: u8) {
+                    fn write($edit: &mut rejoin::kernel::Handle<'_, <$root as std::ops::Deref>::Target>, $what: u8, $amount: u8) {
                         $write
                     }
                 }
@@ -353,7 +354,7 @@ fn write_flag(flag: &mut Edit<'_, DwFlag>, what: u8) {
     }
 }
 
-fn write_everything(record: &mut <Everything as rejoin::store::Editable>::Edit<'_>, what: u8, amount: u8) {
+fn write_everything(record: &mut <Everything as rejoin::kernel::Editable>::Edit<'_>, what: u8, amount: u8) {
     let (field, what) = (what % 11, what / 11);
     match field {
         0 => write_set(&mut record.members, what, amount),

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use rejoin::kernel::Handle;
+use rejoin::kernel::{Boxed, Dots, Newtype};
 use rejoin::laws::{self, Law, Mirror};
 use rejoin::observe::{Changed, Comparison, Diff, Entry, Marked, SetDiff, Splice};
-use rejoin::store::Handle;
 use rejoin::*;
 
 /// Declares a test for each type: `name: data, plain copy, write, read, replay;`. A mutation is a
@@ -177,7 +178,7 @@ record! {
     #[derive(Codec, Observe)]
     struct Note {
         title: Title,
-        draft: Rare<Text>,
+        draft: Boxed<Text>,
         likes: Counter,
     }
 }
@@ -262,7 +263,7 @@ fn read_note(note: &Note) -> PlainNote {
     (note.title.0.to_string(), note.draft.get().map(Text::to_string).unwrap_or_default(), note.likes.get())
 }
 
-fn write_map<S: Store>(map: &mut Handle<'_, Map<u8, S>>, n: u8, write: fn(&mut Handle<'_, S>, u8)) {
+fn write_map<S: DotStore>(map: &mut Handle<'_, Map<u8, S>>, n: u8, write: fn(&mut Handle<'_, S>, u8)) {
     if n.is_multiple_of(7) {
         map.remove(&(n / 128));
     } else {
@@ -270,7 +271,7 @@ fn write_map<S: Store>(map: &mut Handle<'_, Map<u8, S>>, n: u8, write: fn(&mut H
     }
 }
 
-fn read_map<S: Store, C>(map: &Map<u8, S>, read: fn(&S) -> C) -> BTreeMap<u8, C> {
+fn read_map<S: DotStore, C>(map: &Map<u8, S>, read: fn(&S) -> C) -> BTreeMap<u8, C> {
     map.iter().map(|(key, value)| (*key, read(value))).collect()
 }
 

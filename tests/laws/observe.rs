@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 use proptest::sample::Index;
+use rejoin::kernel::Boxed;
 use rejoin::observe::{Changed, Diff, Entry, Moved, SetDiff, Splice, Update, Watcher};
 use rejoin::*;
 
@@ -26,7 +27,7 @@ record! {
         steps: List<u8>,
         items: ListOf<Card>,
         tree: MovableTree<LwwRegister<u8>>,
-        poll: Rare<Card>,
+        poll: Boxed<Card>,
     }
 
     #[derive(Debug, PartialEq, Observe)]
@@ -211,7 +212,7 @@ fn splice<T: Clone + std::fmt::Debug + PartialEq>(
     }
 }
 
-fn write_card(card: &mut store::Handle<'_, Card>, what: u8, value: u8) {
+fn write_card(card: &mut kernel::Handle<'_, Card>, what: u8, value: u8) {
     match what % 5 {
         0 => card.title.set(value),
         1 => _ = card.tags.insert(value),
@@ -221,7 +222,7 @@ fn write_card(card: &mut store::Handle<'_, Card>, what: u8, value: u8) {
     }
 }
 
-fn write(board: &mut store::Handle<'_, Board>, (what, value, at): (u8, u8, Index)) {
+fn write(board: &mut kernel::Handle<'_, Board>, (what, value, at): (u8, u8, Index)) {
     let range = |len: usize| {
         let from = at.index(len + 1);
         from..(from + usize::from(value)).min(len)

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use rejoin::laws::{Hand, Known, Subject};
 use rejoin::op::Mint;
+use rejoin::op::{OpSet, SetOp};
 use rejoin::*;
 
 /// An operation, with its dot and the operations that its sender had seen.

@@ -1,5 +1,6 @@
 //! The laws of plain lattices, with their specifications.
 
+use rejoin::kernel::Versioned;
 use rejoin::laws::{Hand, Known, Subject};
 use rejoin::*;
 

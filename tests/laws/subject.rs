@@ -1,7 +1,7 @@
 //! The declaration of the subjects of the law tests.
 
+use rejoin::kernel::{DotStore, Versioned};
 use rejoin::laws::{Failure, History};
-use rejoin::store::Store;
 use rejoin::*;
 
 /// Runs one history of a subject.
@@ -19,7 +19,7 @@ pub(crate) trait Groups: Crdt {
     }
 }
 
-impl<S: Store> Groups for Causal<S> {
+impl<S: DotStore> Groups for Causal<S> {
     fn only(group: &Delta<S>, wanted: &Delta<S>) -> Option<Delta<S>> {
         Some(group.only(wanted.events()))
     }

@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use proptest::prelude::*;
-use rejoin::store::{Change, Handle};
+use rejoin::kernel::Boxed;
+use rejoin::kernel::{Change, Handle};
 use rejoin::*;
 
 /// Returns the number of histories. `REJOIN_CASES` replaces the moderate default.
@@ -33,7 +34,7 @@ record! {
         bans: RwSet<u8>,
         votes: Counter,
         text: Text,
-        poll: Rare<Poll>,
+        poll: Boxed<Poll>,
     }
 
     #[derive(Debug, Codec)]

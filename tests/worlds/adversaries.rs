@@ -4,8 +4,8 @@
 //! `REJOIN_SEEDS=10000 cargo test --release --all-features --test worlds adversaries` runs more
 //! seeds.
 
+use rejoin::replica::LogBounds;
 use rejoin::sim::{self, Faults, Options, Random, Schedule, Workload};
-use rejoin::sync::LogBounds;
 
 use super::seeds::{GroupTrade, Likes, Trade, seeds};
 
@@ -20,8 +20,8 @@ fn options(config: impl FnOnce(&mut Options)) -> Options {
     options.config.intervals = 4_000;
     // False messages can fill both: most of a message, and versions.
     options.largest_message = (1 << 20) + 4_000 * 32;
-    options.config.names = 256;
-    options.most_links = 8;
+    options.config.max_new_ids = 256;
+    options.max_links = 8;
     config(&mut options);
     options
 }

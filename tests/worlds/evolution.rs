@@ -7,8 +7,9 @@ mod nodes;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
+use rejoin::replica::LogBounds;
 use rejoin::sim::Random;
-use rejoin::sync::{Config, Group, LogBounds};
+use rejoin::sync::{Config, Group};
 use rejoin::{Causal, Codec, Crdt, Delta, Version};
 
 use self::nodes::{Code, Disk, Node, Written, after, before, start};

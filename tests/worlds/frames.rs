@@ -1,8 +1,8 @@
 //! The number of frames if many are on their way.
 
 use rejoin::OrSet;
+use rejoin::kernel::Edit;
 use rejoin::sim::{Delay, Network, Options, Random, Schedule, Workload, World};
-use rejoin::store::Edit;
 
 #[derive(Default)]
 struct Inserts;

@@ -69,7 +69,7 @@ struct Books;
 impl Workload for Books {
     type Data = OrSet<u64>;
 
-    fn write(&mut self, random: &mut Random, books: &mut rejoin::store::Edit<'_, OrSet<u64>>) {
+    fn write(&mut self, random: &mut Random, books: &mut rejoin::kernel::Edit<'_, OrSet<u64>>) {
         books.insert(random.below(1_000));
     }
 }

@@ -1,7 +1,8 @@
 //! Rows 12, 13, 20 and 21 of `tests/it/pitfalls.rs`, in simulated worlds.
 
+use rejoin::ReplicaId;
+use rejoin::kernel::Newtype;
 use rejoin::sim::{Network, Options, Report, Schedule, Step, World};
-use rejoin::{Newtype, ReplicaId};
 
 use super::seeds::{GroupTrade, Trade};
 

@@ -4,8 +4,9 @@
 
 use std::time::{Duration, Instant};
 
+use rejoin::replica::LogBounds;
 use rejoin::sim::{self, Faults, Options, Random, Schedule, Step, Workload};
-use rejoin::sync::{Group, LogBounds, Membership};
+use rejoin::sync::{Group, Membership};
 use rejoin::{
     Counter, DwFlag, GCounter, LwwRegister, Map, MvRegister, OrSet, Replica, ReplicaId, RwSet, Text, record,
 };
@@ -30,7 +31,7 @@ pub(crate) struct Trade;
 impl Workload for Trade {
     type Data = Shop;
 
-    fn write(&mut self, random: &mut Random, shop: &mut <Shop as rejoin::store::Editable>::Edit<'_>) {
+    fn write(&mut self, random: &mut Random, shop: &mut <Shop as rejoin::kernel::Editable>::Edit<'_>) {
         let (key, value) = (random.below(12), random.below(5));
         match random.below(21) {
             0..=3 => _ = shop.books.insert(key),
@@ -61,7 +62,7 @@ pub(crate) struct Likes;
 impl Workload for Likes {
     type Data = GCounter;
 
-    fn write(&mut self, random: &mut Random, likes: &mut rejoin::store::Edit<'_, GCounter>) {
+    fn write(&mut self, random: &mut Random, likes: &mut rejoin::kernel::Edit<'_, GCounter>) {
         likes.increment(1 + random.below(3)).unwrap();
     }
 }
@@ -78,7 +79,7 @@ impl Workload for GroupTrade {
     fn write(
         &mut self,
         random: &mut Random,
-        shared: &mut <Group<Shop> as rejoin::store::Editable>::Edit<'_>,
+        shared: &mut <Group<Shop> as rejoin::kernel::Editable>::Edit<'_>,
     ) {
         let (key, shop) = (random.below(2), &mut shared.data);
         match random.below(10) {
@@ -98,11 +99,11 @@ impl Workload for GroupTrade {
         group.membership(id)
     }
 
-    fn admit(&mut self, shared: &mut <Group<Shop> as rejoin::store::Editable>::Edit<'_>, id: ReplicaId) {
+    fn admit(&mut self, shared: &mut <Group<Shop> as rejoin::kernel::Editable>::Edit<'_>, id: ReplicaId) {
         shared.admitted.insert(id);
     }
 
-    fn retire(&mut self, shared: &mut <Group<Shop> as rejoin::store::Editable>::Edit<'_>, id: ReplicaId) {
+    fn retire(&mut self, shared: &mut <Group<Shop> as rejoin::kernel::Editable>::Edit<'_>, id: ReplicaId) {
         shared.left.insert(id);
     }
 

@@ -63,7 +63,7 @@ fn lines(all: &PublicApi, without_derived: &PublicApi) -> Vec<String> {
 fn text(item: &PublicItem) -> String {
     let mut text = String::new();
     for token in item.tokens() {
-        // public-api forgets the colon in `Store<Change: Serialize>`.
+        // public-api forgets the colon in `DotStore<Change: Serialize>`.
         if text.ends_with(char::is_alphanumeric) && token.text().starts_with(char::is_alphanumeric) {
             text.push_str(": ");
         }
@@ -90,7 +90,7 @@ fn name(text: &str) -> &str {
 }
 
 /// Shortens paths: `core::option::Option` to `Option`, `serde_core::ser::Serialize` to
-/// `serde_core::Serialize`, and `rejoin::store::Pen` to `store::Pen`. Other crates may then move
+/// `serde_core::Serialize`, and `rejoin::kernel::EditContext` to `kernel::EditContext`. Other crates may then move
 /// their items about.
 fn shortened(text: &str) -> String {
     let mut short = String::new();

@@ -15,7 +15,7 @@ mod writes;
 
 use std::hint::black_box;
 
-use rejoin::sync::{LogBounds, Replicated};
+use rejoin::replica::{LogBounds, Replicated};
 use rejoin::{Data, Dot, Replica, ReplicaId};
 
 use crate::MEMORY_LIMIT;
@@ -76,7 +76,7 @@ pub fn all() -> impl Iterator<Item = &'static Row> {
     let rows = [
         &[causality::VERSIONS, causality::CLOCKS][..],
         &[reading::SETS, reading::MAPS, reading::REGISTERS, reading::COUNTERS],
-        &[store::TRANSACTIONS, store::DELTAS, store::STATES],
+        &[kernel::TRANSACTIONS, kernel::DELTAS, kernel::STATES],
         &[sync::REPLICAS, sync::GROUPS, sync::LINKS, sync::SWARMS, delivery::ROWS],
         &[records::ROWS, sequences::ROWS, observe::ROWS, undo::ROWS],
         &[worlds::LAWS, worlds::WORLDS],

@@ -1,6 +1,7 @@
 //! One write over a link, and the same write without a link, for comparison.
 
-use rejoin::sync::{Carrier, Config, Link, LogBounds, Replicated, Swarm};
+use rejoin::replica::{LogBounds, Replicated};
+use rejoin::sync::{Transport, Config, Link, Swarm};
 use rejoin::{Codec, Crdt, Delta, LwwMap, OrSet, Replica};
 
 use crate::{MANY, TIMES, id, measured, mix, set};
@@ -163,7 +164,7 @@ fn table() -> Replica<Table> {
 
 fn config() -> Config {
     let mut config = Config::default();
-    config.carrier = Carrier::Ordered;
+    config.transport = Transport::Ordered;
     config
 }
 

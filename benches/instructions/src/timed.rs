@@ -4,7 +4,7 @@
 use std::hint::black_box;
 
 use rejoin::{
-    Causal, Codec, Counter, Delta, Lattice, LwwMap, Map, MvRegister, OrSet, Replica, Store, record,
+    Causal, Codec, Counter, Delta, Lattice, LwwMap, Map, MvRegister, OrSet, Replica, DotStore, record,
 };
 
 use crate::{MANY, TIMES, id, measured, mix, set};
@@ -135,7 +135,7 @@ fn insert(set: &mut Replica<OrSet<u64>>, first: u64, n: u64) {
 }
 
 /// Joins two replicas of `base`, each of which has written something.
-fn join<S: Store + 'static>(
+fn join<S: DotStore + 'static>(
     mut base: Replica<S>,
     here: impl FnOnce(&mut Replica<S>),
     there: impl FnOnce(&mut Replica<S>),
@@ -148,7 +148,7 @@ fn join<S: Store + 'static>(
 }
 
 /// Joins two maps with the same keys. Each side has overwritten one key in two hundred.
-fn diverge<S: Store + 'static>(write: impl Fn(&mut Replica<Map<u64, S>>, u64)) {
+fn diverge<S: DotStore + 'static>(write: impl Fn(&mut Replica<Map<u64, S>>, u64)) {
     let mut base = Replica::with_id(id(1));
     (0..MANY).for_each(|n| write(&mut base, n));
     let here = |map: &mut _| (0..MANY / 200).for_each(|n| write(map, 2 * n));

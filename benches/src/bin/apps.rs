@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use automerge::ReadDoc;
 use automerge::transaction::Transactable;
 use rejoin::observe::{Update, Watcher};
-use rejoin::sync::History;
+use rejoin::persist::History;
 use rejoin::{Codec, Delta, LwwMap, Replica, ReplicaId, Text, UndoLog, record};
 use rejoin_benches::data::mix;
 use rejoin_benches::page;

@@ -12,7 +12,7 @@ use std::mem::take;
 use cpu_time::ProcessTime;
 use loro::{ExportMode, IdSpan, LoroDoc, LoroList, LoroMap, LoroMovableList, LoroTree, TreeID};
 use rejoin::codec::Columns;
-use rejoin::store::Handle;
+use rejoin::kernel::Handle;
 use rejoin::{
     Causal, Codec, Delta, Lattice, ListOf, LwwRegister, MovableList, MovableTree, Place, Replica, ReplicaId,
     record,

@@ -10,8 +10,8 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use rejoin::folder::Folder;
-use rejoin::sync::Recovery;
+use rejoin::persist::folder::Folder;
+use rejoin::persist::Recovery;
 use rejoin::{LwwMap, OrSet, Replica};
 
 type Table = LwwMap<String, u32>;
@@ -145,7 +145,7 @@ fn recoveries(path: &Path) -> Result<(), Box<dyn Error>> {
 }
 
 /// Returns the seconds that a start takes, the best of five.
-fn recovery<D: rejoin::sync::Replicated>(path: &Path, root: &str) -> Result<f64, Box<dyn Error>> {
+fn recovery<D: rejoin::replica::Replicated>(path: &Path, root: &str) -> Result<f64, Box<dyn Error>> {
     let mut best = f64::MAX;
     for _ in 0..5 {
         let begun = Instant::now();

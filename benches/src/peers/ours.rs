@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use rejoin::codec::Element as Encodes;
 use rejoin::{
-    Causal, Codec, Counter, Delta, Lattice, LwwMap, Map, MvRegister, OrSet, ReplicaId, Store, Version, record,
+    Causal, Codec, Counter, Delta, Lattice, LwwMap, Map, MvRegister, OrSet, ReplicaId, DotStore, Version, record,
 };
 use serde::Serialize;
 
@@ -19,7 +19,7 @@ fn next_id() -> ReplicaId {
 }
 
 /// A replica of any store, without a log.
-pub struct Ours<S: Store + 'static>(rejoin::Replica<S>);
+pub struct Ours<S: DotStore + 'static>(rejoin::Replica<S>);
 
 pub type OurSet<T> = Ours<OrSet<T>>;
 pub type OurRegisters = Ours<Map<u64, MvRegister<u64>>>;
@@ -36,7 +36,7 @@ record! {
     }
 }
 
-impl<S: Store + Clone + 'static> Replica for Ours<S>
+impl<S: DotStore + Clone + 'static> Replica for Ours<S>
 where
     Causal<S>: Codec + Serialize,
 {

@@ -8,7 +8,8 @@
 use std::error::Error;
 
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
-use rejoin::sync::{Mark, Recovery, Replicated};
+use rejoin::persist::Recovery;
+use rejoin::replica::{Mark, Replicated};
 use rejoin::{Counter, Map, OrSet, Replica};
 
 type Stock = Map<String, Counter>;
@@ -18,7 +19,7 @@ type Log = OrSet<String>;
 const RECORDS: TableDefinition<(&str, u64), &[u8]> = TableDefinition::new("records");
 
 /// The most records of a replica. Then the whole state is written, and replaces them.
-const MOST_RECORDS: usize = if cfg!(test) { 10 } else { 1_000 };
+const MAX_RECORDS: usize = if cfg!(test) { 10 } else { 1_000 };
 
 fn load<D: Replicated>(database: &Database, name: &str) -> Result<Replica<D>, Box<dyn Error>> {
     let (mut recovery, reading) = (Recovery::new(), database.begin_read()?);
@@ -36,7 +37,7 @@ fn write<D: Replicated>(
 ) -> Result<Option<Mark>, Box<dyn Error>> {
     let mut table = writing.open_table(RECORDS)?;
     let all = (name, 0)..=(name, u64::MAX);
-    let is_long = table.range(all.clone())?.count() > MOST_RECORDS;
+    let is_long = table.range(all.clone())?.count() > MAX_RECORDS;
     let Some(record) = (if is_long { Some(replica.save()) } else { replica.unstored() }) else { return Ok(None) };
     // The whole state replaces all earlier records.
     if record.is_whole {

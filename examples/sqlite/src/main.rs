@@ -8,14 +8,14 @@
 
 use std::error::Error;
 
-use rejoin::sync::Recovery;
+use rejoin::persist::Recovery;
 use rejoin::{OrSet, Replica};
 use rusqlite::{Connection, params};
 
 type Notes = OrSet<String>;
 
 /// The most records. Then the whole state is written, and replaces them.
-const MOST_RECORDS: i64 = if cfg!(test) { 10 } else { 1_000 };
+const MAX_RECORDS: i64 = if cfg!(test) { 10 } else { 1_000 };
 
 /// A replica, and the database that stores it.
 struct Notebook {
@@ -41,7 +41,7 @@ impl Notebook {
     fn commit(&mut self, what: &str) -> Result<(), Box<dyn Error>> {
         let transaction = self.database.transaction()?;
         let count: i64 = transaction.query_row("SELECT count(*) FROM records", [], |row| row.get(0))?;
-        let record = if count < MOST_RECORDS { self.notes.unstored() } else { Some(self.notes.save()) };
+        let record = if count < MAX_RECORDS { self.notes.unstored() } else { Some(self.notes.save()) };
         if let Some(record) = record {
             // The whole state replaces all earlier records.
             if record.is_whole {
@@ -108,7 +108,7 @@ mod tests {
         }
         let notebook = Notebook::open(path).unwrap();
         let count: i64 = notebook.database.query_row("SELECT count(*) FROM records", [], |row| row.get(0)).unwrap();
-        assert!(count <= MOST_RECORDS && notebook.notes.len() == 75);
+        assert!(count <= MAX_RECORDS && notebook.notes.len() == 75);
         drop(notebook);
         ["", "-wal", "-shm"].iter().for_each(|end| drop(std::fs::remove_file(format!("{path}{end}"))));
     }

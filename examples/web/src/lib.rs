@@ -3,7 +3,8 @@
 //! The data is plain Rust, and the relay has a replica of it, too. [`Tab`] is the interface for
 //! JavaScript.
 
-use rejoin::sync::{Carrier, Config, Link, Record, Recovery};
+use rejoin::persist::{Record, Recovery};
+use rejoin::sync::{Transport, Config, Link};
 use rejoin::{Anchor, LwwRegister, Map, OrSet, Replica, ReplicaId, Text, record};
 use wasm_bindgen::prelude::*;
 
@@ -29,7 +30,7 @@ record! {
 /// Returns the settings of links over a WebSocket.
 pub fn config() -> Config {
     let mut config = Config::default();
-    config.carrier = Carrier::Ordered;
+    config.transport = Transport::Ordered;
     config
 }
 

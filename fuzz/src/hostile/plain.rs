@@ -5,11 +5,10 @@ use std::fmt::Debug;
 
 use rejoin::lattice::Lex;
 use rejoin::op::Mint;
-use rejoin::store::{Editable, Plain, VersionedDelta};
-use rejoin::{
-    BoundedCounter, Crdt, Data, Dot, Edit, GCounter, GSet, Latest, Lattice, Max, Min, NotEnough, OpBased,
-    OpSet, PnCounter, Replica, ReplicaId, TwoPhaseSet, VectorClock, Version, Versioned, laws,
-};
+use rejoin::kernel::{Editable, Plain, VersionedDelta};
+use rejoin::kernel::Versioned;
+use rejoin::op::OpSet;
+use rejoin::{BoundedCounter, Crdt, Data, Dot, Edit, GCounter, GSet, Latest, Lattice, Max, Min, NotEnough, OpBased, PnCounter, Replica, ReplicaId, TwoPhaseSet, VectorClock, Version, laws};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value as Json, json};
@@ -106,7 +105,7 @@ fn write<T, O>(
     let samples: Vec<T> = samples(source, forge);
     let told: Vec<VersionedDelta<T>> = (1..).zip(&samples).map(|(n, sample)| told(n, sample)).collect();
     let mut writer = Replica::with_ids(Versioned::<T>::default(), super::ids());
-    for _ in 0..super::MOST_STEPS {
+    for _ in 0..super::MAX_STEPS {
         if source.is_empty() {
             break;
         }
@@ -207,7 +206,7 @@ fn by_key(source: &mut Source<'_>) -> Json {
 /// Applies forged operations to an op-based set. There is no condition about other replicas.
 fn operations(source: &mut Source<'_>) {
     let (mut set, mut mint) = (OpSet::<u8>::new(), Mint::new(ReplicaId::from_u128(1)));
-    for _ in 0..super::MOST_STEPS {
+    for _ in 0..super::MAX_STEPS {
         if source.is_empty() {
             break;
         }

@@ -23,7 +23,8 @@ mod heirs;
 
 use std::collections::BTreeMap;
 
-use rejoin::{Rare, ReplicaId, Version};
+use rejoin::kernel::Boxed;
+use rejoin::{ReplicaId, Version};
 
 pub(crate) use self::heirs::Claim;
 use crate::db::Db;
@@ -61,8 +62,8 @@ fn place(key: &[u8]) -> Vec<u8> {
 impl Keyspace {
     /// Returns the accounts of a counter, with their totals.
     fn accounts(&self, key: &[u8]) -> BTreeMap<[ReplicaId; 2], i64> {
-        let hash = self.cluster.get(&*place(key)).and_then(Rare::get).and_then(|entry| entry.view().hash());
-        let fields = hash.into_iter().flat_map(rejoin::Keyed::iter).filter_map(|(name, total)| {
+        let hash = self.cluster.get(&*place(key)).and_then(Boxed::get).and_then(|entry| entry.view().hash());
+        let fields = hash.into_iter().flat_map(rejoin::kernel::DotMap::iter).filter_map(|(name, total)| {
             let ([from, to, ..], _) = name.as_chunks() else { return None };
             Some((
                 [*from, *to].map(|id| ReplicaId::from_u128(u128::from_be_bytes(id))),

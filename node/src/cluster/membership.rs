@@ -19,7 +19,8 @@ pub(crate) mod change;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rejoin::{OrSet, Rare};
+use rejoin::OrSet;
+use rejoin::kernel::Boxed;
 
 use crate::db::Db;
 use crate::error::WAY_BACK;
@@ -118,7 +119,7 @@ impl Keyspace {
     }
 
     pub(crate) fn lines(&self, set: &[u8]) -> impl Iterator<Item = &str> {
-        let set = self.cluster.get(set).and_then(Rare::get).and_then(|entry| entry.view().set());
+        let set = self.cluster.get(set).and_then(Boxed::get).and_then(|entry| entry.view().set());
         set.into_iter().flat_map(OrSet::iter).filter_map(|line| str::from_utf8(line).ok())
     }
 
@@ -157,7 +158,7 @@ impl Keyspace {
     pub(crate) fn edit_cluster<R>(
         &mut self,
         name: &[u8],
-        write: impl FnOnce(&mut rejoin::store::Handle<'_, Entry>) -> R,
+        write: impl FnOnce(&mut rejoin::kernel::Handle<'_, Entry>) -> R,
     ) -> R {
         self.changed(CLUSTER);
         self.cluster.edit_at(self.now, |keys| keys.entry(name.into()).edit(write)).value

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use rejoin::Version;
 use rejoin::causality::Ticks;
 use rejoin::codec::Codec;
-use rejoin::sync::{Carrier, Config, Link, PeerName};
+use rejoin::sync::{Config, Link, PeerName, Transport};
 use tokio::sync::mpsc;
 
 use super::breaker::GRACE;
@@ -247,7 +247,7 @@ impl Links {
         }
         let mut config = Config::default();
         // TCP loses nothing, so links need no retransmission while the connection lasts.
-        config.carrier = Carrier::Ordered;
+        config.transport = Transport::Ordered;
         // A whole shard is one message, and the peer has authenticated itself.
         config.limits.bytes = u64::MAX;
         // FNV-1a with 128 bits. The links identify a peer by a number.
@@ -256,7 +256,7 @@ impl Links {
         });
         let name = PeerName::from_u128(name);
         let shards = db.keys.all.len();
-        let links = (0..=shards).map(|_| Link::random(config.clone()).vouched_for(name)).collect();
+        let links = (0..=shards).map(|_| Link::random(config.clone()).authenticated_as(name)).collect();
         let reports = vec![None; shards];
         self.next += 1;
         let open = Open {
@@ -337,7 +337,7 @@ impl Links {
         let replica = db.keys.replica(root);
         let handled = link.handle_frame(replica, now, frame);
         // The peer has reported its version, or has answered and lacks nothing.
-        if !link.heard().is_empty() || link.is_quiet(replica) {
+        if !link.peer_version().is_empty() || link.is_idle(replica) {
             db.keys.record_peer_version(root);
         }
         if root != CLUSTER && *db.keys.all[root].version() != before {
@@ -473,8 +473,9 @@ impl Links {
             return;
         }
         // A peer that has not received a retirement may still apply events of the retired node.
-        let is_informed =
-            |open: &Open| open.has_list && open.links[db.keys.all.len()].heard().covers(&self.retired.1);
+        let is_informed = |open: &Open| {
+            open.has_list && open.links[db.keys.all.len()].peer_version().covers(&self.retired.1)
+        };
         let is_ready =
             |id: &NodeId| self.all.values().any(|open| open.connection.id == *id && is_informed(open));
         if !db.cluster.members.keys().all(is_ready) {
@@ -488,7 +489,7 @@ impl Links {
                 // written by a node that already had the events of the report.
                 let Some(Report { met, next }) = &mut open.reports[shard] else { return };
                 if replica.version().covers(next) {
-                    *met = std::mem::replace(next, open.links[shard].heard().clone());
+                    *met = std::mem::replace(next, open.links[shard].peer_version().clone());
                 }
                 let missing = stable.difference(met);
                 stable.subtract(&missing);
@@ -517,9 +518,9 @@ impl Links {
     /// Passes on the first reports of peers, and updates the readiness of the node.
     pub(crate) fn update_readiness(&mut self, db: &mut Db) {
         for open in self.all.values_mut().filter(|open| !open.has_reported) {
-            open.has_reported = open.links.iter().all(Link::has_heard);
+            open.has_reported = open.links.iter().all(Link::has_peer_version);
             if open.has_reported {
-                let versions = open.links.iter().map(|link| link.heard().clone()).collect();
+                let versions = open.links.iter().map(|link| link.peer_version().clone()).collect();
                 db.handle_first_report(open.connection.id, versions);
             }
         }
@@ -573,8 +574,8 @@ impl Links {
         self.all.retain(|_, open| !is_retired && !keys.is_retired(open.connection.id));
         for open in self.all.values_mut().filter(|open| !open.has_list) {
             let link = &open.links[keys.all.len()];
-            let has_reported = !link.heard().is_empty() || link.is_quiet(&keys.cluster);
-            open.has_list = has_reported && keys.cluster.version().covers(link.heard());
+            let has_reported = !link.peer_version().is_empty() || link.is_idle(&keys.cluster);
+            open.has_list = has_reported && keys.cluster.version().covers(link.peer_version());
             if open.has_list {
                 // Clients may be waiting for the answers of this peer.
                 (db.expiry.next_at, self.ping_at) = (0, 0);
@@ -595,7 +596,7 @@ impl Links {
     fn peers(&self, db: &Db) -> Vec<Peer> {
         let lacks = |links: &Vec<Link<Keys>>| {
             let each = links.iter().zip(&db.keys.all);
-            each.map(|(link, shard)| shard.version().difference(link.heard()).dot_count()).sum()
+            each.map(|(link, shard)| shard.version().difference(link.peer_version()).dot_count()).sum()
         };
         let peer = |open @ Open { connection, links, .. }: &Open| Peer {
             id: connection.id,

@@ -25,11 +25,10 @@ mod list_position;
 use std::borrow::Cow;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use rejoin::kernel::{Boxed, DotMap, Dots, Newtype};
+use rejoin::kernel::{DotsChange, EditContext, Handle, Settled, Settling};
 use rejoin::observe::{Comparison, Diff, Observe};
-use rejoin::store::{DotsChange, Handle, Pen, Settled, Settling};
-use rejoin::{
-    Counter, Dots, Edit, Keyed, LwwRegister, MvRegister, Newtype, OrSet, Rare, Store, Total, element, record,
-};
+use rejoin::{Counter, DotStore, Edit, LwwRegister, MvRegister, OrSet, Total, element, record};
 
 pub(crate) use self::blob::{Blob, LongBlob};
 use self::decimal::{Decimal, float, integer, text_of};
@@ -37,14 +36,14 @@ pub(crate) use self::list_position::ListPosition;
 
 /// All keys of a shard. Entries are behind pointers, since the tree nodes of a map that grows in
 /// the order of its keys are half empty. An entry takes 80 bytes.
-pub(crate) type Keys = Keyed<Blob, Rare<Entry>>;
+pub(crate) type Keys = DotMap<Blob, Boxed<Entry>>;
 
 record! {
     /// The value of a key.
     #[derive(Clone, Debug, Codec, Observe)]
     pub(crate) struct Entry {
         pub(crate) text: LwwRegister<StringValue>,
-        pub(crate) more: Rare<Collections>,
+        pub(crate) more: Boxed<Collections>,
     }
 
     /// The parts that few keys have.
@@ -54,24 +53,24 @@ record! {
         /// The expiry, if it was set without a text. The latest of several concurrent ones applies.
         pub(crate) until: MvRegister<Deadline>,
         pub(crate) set: OrSet<Blob>,
-        pub(crate) hash: Keyed<Blob, Field>,
-        pub(crate) list: Keyed<ListPosition, LwwRegister<Blob>>,
+        pub(crate) hash: DotMap<Blob, Field>,
+        pub(crate) list: DotMap<ListPosition, LwwRegister<Blob>>,
         /// The members of a sorted set, with their scores.
-        pub(crate) sorted: Keyed<Blob, Field>,
+        pub(crate) sorted: DotMap<Blob, Field>,
     }
 
     /// The numbers that were added to a text, or to nothing.
     #[derive(Clone, Debug, Codec, Observe)]
     pub(crate) struct Added {
         pub(crate) whole: Counter,
-        pub(crate) parts: Rare<Parts>,
+        pub(crate) parts: Boxed<Parts>,
     }
 
     /// A value in a hash, or the score of a member.
     #[derive(Clone, Debug, Codec, Observe)]
     pub(crate) struct Field {
         pub(crate) text: LwwRegister<FieldText>,
-        pub(crate) added: Rare<Added>,
+        pub(crate) added: Boxed<Added>,
     }
 }
 
@@ -180,10 +179,10 @@ impl Newtype for Parts {
         });
     }
 
-    fn clear_facts(&mut self, change: &mut DotsChange<Total<f64>>, pen: &Pen<'_>) {
+    fn clear_facts(&mut self, change: &mut DotsChange<Total<f64>>, cx: &EditContext<'_>) {
         // The sum here may consist of numbers that other nodes still have apart. All of them must
         // go.
-        self.0.clear_folded(change, pen);
+        self.0.clear_folded(change, cx);
     }
 }
 
@@ -317,15 +316,15 @@ impl<'a> View<'a> {
         self.more.map(|more| &more.set).filter(|set| !set.is_empty())
     }
 
-    pub(crate) fn hash(self) -> Option<&'a Keyed<Blob, Field>> {
+    pub(crate) fn hash(self) -> Option<&'a DotMap<Blob, Field>> {
         self.more.map(|more| &more.hash).filter(|hash| !hash.is_empty())
     }
 
-    pub(crate) fn list(self) -> Option<&'a Keyed<ListPosition, LwwRegister<Blob>>> {
+    pub(crate) fn list(self) -> Option<&'a DotMap<ListPosition, LwwRegister<Blob>>> {
         self.more.map(|more| &more.list).filter(|items| !items.is_empty())
     }
 
-    pub(crate) fn sorted(self) -> Option<&'a Keyed<Blob, Field>> {
+    pub(crate) fn sorted(self) -> Option<&'a DotMap<Blob, Field>> {
         self.more.map(|more| &more.sorted).filter(|members| !members.is_empty())
     }
 
@@ -388,7 +387,7 @@ impl<'a> View<'a> {
     pub(crate) fn increments(self, member: Option<&'a [u8]>) -> impl Iterator<Item = &'a Added> {
         let fields = [self.hash(), self.sorted()].into_iter().flatten();
         let one = fields.clone().filter_map(move |fields| fields.get(member?));
-        let all = fields.filter(move |_| member.is_none()).flat_map(Keyed::iter).map(|(_, field)| field);
+        let all = fields.filter(move |_| member.is_none()).flat_map(DotMap::iter).map(|(_, field)| field);
         let own = self.more.filter(|_| member.is_none()).map(|more| &more.added);
         own.into_iter().chain(one.chain(all).filter_map(|field| field.added.get()))
     }
@@ -475,8 +474,8 @@ pub(crate) fn copy(entry: &mut Handle<'_, Entry>, from: &Entry) {
         let text = if from.is_json() { text.json() } else { text };
         entry.text.set(if from.is_file() { text.file() } else { text });
     }
-    let copy = |into: &mut Edit<'_, Keyed<Blob, Field>>, from: Option<&Keyed<Blob, Field>>| {
-        for (key, value) in from.into_iter().flat_map(Keyed::iter) {
+    let copy = |into: &mut Edit<'_, DotMap<Blob, Field>>, from: Option<&DotMap<Blob, Field>>| {
+        for (key, value) in from.into_iter().flat_map(DotMap::iter) {
             set_field(into, key, &*value.read());
         }
     };
@@ -485,7 +484,7 @@ pub(crate) fn copy(entry: &mut Handle<'_, Entry>, from: &Entry) {
             more.set.extend(from.set().into_iter().flat_map(OrSet::iter).cloned());
             copy(&mut more.hash, from.hash());
             copy(&mut more.sorted, from.sorted());
-            for (place, item) in from.list().into_iter().flat_map(Keyed::iter) {
+            for (place, item) in from.list().into_iter().flat_map(DotMap::iter) {
                 item.get().into_iter().for_each(|item| more.list.entry(place.clone()).set(item.clone()));
             }
         });
@@ -512,7 +511,7 @@ pub(crate) fn add(added: &mut Handle<'_, Added>, whole: i64, part: f64) {
 }
 
 /// Sets a value in a hash, or a score.
-pub(crate) fn set_field(fields: &mut Edit<'_, Keyed<Blob, Field>>, key: &[u8], value: impl Into<Blob>) {
+pub(crate) fn set_field(fields: &mut Edit<'_, DotMap<Blob, Field>>, key: &[u8], value: impl Into<Blob>) {
     let mut field = fields.entry(key.into());
     field.text.set(FieldText { bytes: value.into(), terms: 0 });
     // The new value replaces what was added before.

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::ops::{Bound, Range};
 
-use rejoin::store::Handle;
-use rejoin::{Rare, Version};
+use rejoin::Version;
+use rejoin::kernel::Boxed;
+use rejoin::kernel::Handle;
 
 use super::entry::{Blob, Collections, ListPosition, NEVER, clear, delete};
 use super::expiry::deadline_of;
@@ -56,7 +57,7 @@ impl Keyspace {
             return true;
         }
         let (shard, now) = (self.of(key), self.now);
-        let entry = self.all[shard].get(key).and_then(Rare::get);
+        let entry = self.all[shard].get(key).and_then(Boxed::get);
         // Another node may have replaced the collection by a text in between.
         let Some((entry, more)) = entry.and_then(|entry| Some((entry, entry.more.get()?))) else {
             self.remove(key);

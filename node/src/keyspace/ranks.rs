@@ -7,7 +7,8 @@
 
 use std::ops::Range;
 
-use rejoin::{Keyed, Total};
+use rejoin::Total;
+use rejoin::kernel::DotMap;
 
 use super::entry::{Blob, Field};
 
@@ -26,7 +27,7 @@ pub(crate) struct Ranks {
 
 impl Ranks {
     /// Sorts the members of a set. `O(n log n)`.
-    pub(crate) fn of(members: &Keyed<Blob, Field>) -> Self {
+    pub(crate) fn of(members: &DotMap<Blob, Field>) -> Self {
         members.iter().map(|(member, score)| (Total::new(score.score()), member.clone())).collect()
     }
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use rejoin::Folder;
-use rejoin::folder::FolderError;
+use rejoin::persist::folder::FolderError;
 
 pub(crate) use crate::config::Sharding;
 use crate::storage::damage;

@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 
-use rejoin::folder::FolderError;
+use rejoin::persist::folder::FolderError;
 use rejoin::{Codec, Folder};
 
 use super::identity::{self, Identity};

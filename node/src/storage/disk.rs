@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use rejoin::folder::{Folder, FolderError, Keep};
-use rejoin::sync::Mark;
+use rejoin::persist::folder::{Folder, FolderError, Keep};
+use rejoin::replica::Mark;
 use rejoin::{Replica, ReplicaId};
 use tracing::info;
 
@@ -184,7 +184,7 @@ pub(crate) fn name(root: usize) -> String {
 
 #[cfg(test)]
 mod tests {
-    use rejoin::folder::SimulatedDisk;
+    use rejoin::sim::SimulatedDisk;
 
     use super::*;
     use crate::keyspace::entry::{NEVER, StringValue};

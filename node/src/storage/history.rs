@@ -3,10 +3,11 @@
 
 use std::path::Path;
 
-use rejoin::folder::{Folder, FolderError};
+use rejoin::kernel::{Boxed, Newtype};
 use rejoin::observe::{self, Diff};
-use rejoin::sync::History;
-use rejoin::{Dot, LwwRegister, Newtype, Rare, ReplicaId, Store};
+use rejoin::persist::History;
+use rejoin::persist::folder::{Folder, FolderError};
+use rejoin::{Dot, DotStore, LwwRegister, ReplicaId};
 
 use super::disk::name;
 use crate::keyspace::entry::{Added, Collections, Entry, Field, Keys, NEVER};
@@ -50,7 +51,7 @@ pub(crate) fn log(data: &Path, key: Option<&str>) -> Result<Vec<String>, String>
             for (changed, diff) in
                 diff.iter().filter(|(changed, _)| key.is_none_or(|key| **changed == *key.as_bytes()))
             {
-                let entry = keys.get(changed).and_then(Rare::get);
+                let entry = keys.get(changed).and_then(Boxed::get);
                 for what in describe(changed, diff, entry) {
                     all.push(Written { at: change.at, by: by.join(", "), what });
                 }
@@ -108,7 +109,7 @@ pub(crate) fn blame(data: &Path, key: &str) -> Result<Option<Vec<String>>, Strin
 }
 
 fn entry<'a>(keys: &'a Keys, key: &str) -> Option<&'a Entry> {
-    keys.get(key.as_bytes()).and_then(Rare::get)
+    keys.get(key.as_bytes()).and_then(Boxed::get)
 }
 
 fn more<'a>(keys: &'a Keys, key: &str) -> Option<&'a Collections> {

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 use std::{fs, io};
 
-use rejoin::folder::FolderError;
+use rejoin::persist::folder::FolderError;
 use rejoin::{Codec, Folder, ReplicaId};
 use serde::{Deserialize, Serialize};
 use tracing::info;

@@ -15,7 +15,7 @@ use core::iter::{Peekable, zip};
 use core::ops::Range;
 use core::slice;
 
-use crate::ReplicaId;
+use crate::causality::ReplicaId;
 use crate::counts::{compared, moved};
 
 /// The most intervals in one block. It is small in tests, so that these have many blocks.

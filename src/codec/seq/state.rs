@@ -18,12 +18,11 @@ use alloc::vec::Vec;
 
 use smallvec::SmallVec;
 
-use super::super::facts::{FactReader, FactWriter};
-use super::super::{BLOCK, DecodeError, Element, Few, Input, Output, Wrong, pack};
-use crate::Dot;
-use crate::causality::{Names, Tag};
-use crate::store::Deletion;
-use crate::store::seq::{Chain, Direction, Hold, Saved};
+use crate::causality::{Dot, Names, Tag};
+use crate::codec::facts::{FactReader, FactWriter};
+use crate::codec::{BLOCK, DecodeError, DecodeErrorKind, Element, Few, Input, Output, pack};
+use crate::kernel::Deletion;
+use crate::kernel::seq::{Chain, Direction, Hold, Saved};
 
 /// The lowest bits of a kind tell what the entry is.
 const SORT: u8 = 7;
@@ -413,18 +412,18 @@ pub(super) fn read(table: &Names, reader: &mut FactReader<'_, '_>) -> Result<(Sa
     if replicas == 0 {
         return Ok((Saved::default(), 0));
     }
-    reader.input.check(replicas <= table.len(), Wrong::Replica)?;
+    reader.input.check(replicas <= table.len(), DecodeErrorKind::Replica)?;
     let mut starts: Few<Tag> = Few::new();
     while starts.len() < replicas {
         starts.extend(reader.dots(BLOCK.min(replicas - starts.len()))?);
     }
-    reader.input.check(starts.is_sorted_by(|a, b| a.slot() < b.slot()), Wrong::Order)?;
+    reader.input.check(starts.is_sorted_by(|a, b| a.slot() < b.slot()), DecodeErrorKind::Order)?;
     let start = reader.input.at();
     let mut column = || pack::read(reader.input);
     let [kinds, lengths, gaps, references] = [column()?, column()?, column()?, column()?];
     for _ in reader.input.at() - start..kinds.len() as u64 {
         let padding = reader.input.byte()?;
-        reader.input.check(padding == 0, Wrong::Number)?;
+        reader.input.check(padding == 0, DecodeErrorKind::Number)?;
     }
     reader.input.allow(kinds.len() as u64)?;
     reader.input.room::<EntryRoom>(kinds.len())?;
@@ -443,7 +442,7 @@ pub(super) fn read(table: &Names, reader: &mut FactReader<'_, '_>) -> Result<(Sa
         let has_prefix = *first == PREFIX;
         let kind = if has_prefix { rest.next() } else { Some(first) };
         let entry = kind.and_then(|kind| reading.entry(*kind, has_prefix, last.as_ref()));
-        let entry = reader.input.ok(entry, Wrong::Number)?;
+        let entry = reader.input.ok(entry, DecodeErrorKind::Number)?;
         let Entry { first, len, stride, .. } = entry;
         match entry.kind {
             MORE => {}
@@ -460,8 +459,8 @@ pub(super) fn read(table: &Names, reader: &mut FactReader<'_, '_>) -> Result<(Sa
             .filter(|_| !entry.is_chain())
             .into_iter()
             .for_each(|victim| reader.note_victims(victim, len));
-        reader.input.ok(reading.add(&entry, last.as_ref()), Wrong::Order)?;
+        reader.input.ok(reading.add(&entry, last.as_ref()), DecodeErrorKind::Order)?;
         last = Some(entry);
     }
-    Ok((reader.input.ok(reading.finish(), Wrong::Order)?, kinds.len()))
+    Ok((reader.input.ok(reading.finish(), DecodeErrorKind::Order)?, kinds.len()))
 }

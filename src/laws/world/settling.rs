@@ -3,11 +3,11 @@
 use alloc::format;
 use alloc::vec::Vec;
 
-use super::super::story::Told;
-use super::super::values::{Verdict, alike, broken};
-use super::super::{Law, Subject};
 use super::{Informed, World};
-use crate::Crdt;
+use crate::lattice::Crdt;
+use crate::laws::story::Told;
+use crate::laws::values::{Verdict, alike, broken};
+use crate::laws::{Law, Subject};
 
 /// The number of states that settle early in each history.
 const SETTLED_EARLY: usize = 8;

@@ -8,8 +8,8 @@
 
 use core::ops::Bound;
 
-use crate::codec::{DecodeError, Element, Input, Output, Shape, Wrong};
-use crate::{Dot, ReplicaId, VectorClock, Version};
+use crate::causality::{Dot, ReplicaId, VectorClock, Version};
+use crate::codec::{DecodeError, DecodeErrorKind, Element, Input, Output, Shape};
 
 /// An operation on its way to other replicas: its event, and the events that it follows.
 ///
@@ -102,7 +102,7 @@ impl<O: Element> Element for Envelope<O> {
 
     fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
         let envelope = Envelope::new(Dot::read(input)?, VectorClock::read(input)?, O::read(input)?);
-        envelope.ok_or_else(|| input.error(Wrong::Value(UNSOUND)))
+        envelope.ok_or_else(|| input.error(DecodeErrorKind::Value(UNSOUND)))
     }
 }
 

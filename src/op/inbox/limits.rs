@@ -1,7 +1,7 @@
 //! The limits of an inbox: hostile senders must not use up its memory.
 
 use super::Envelope;
-use crate::Dot;
+use crate::causality::Dot;
 
 /// The limits of a [`CausalInbox`](super::CausalInbox).
 ///

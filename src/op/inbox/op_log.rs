@@ -4,8 +4,8 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use super::Envelope;
-use crate::Version;
-use crate::codec::{DecodeError, Element, Input, Output, Shape, Wrong};
+use crate::causality::Version;
+use crate::codec::{DecodeError, DecodeErrorKind, Element, Input, Output, Shape};
 
 /// The delivered events of an inbox, with the last of their envelopes, to send them again.
 ///
@@ -144,7 +144,7 @@ impl<O: Element> Element for OpLog<O> {
         for _ in 0..n {
             kept.push_back(Envelope::read(input)?);
         }
-        OpLog::checked(version, kept).ok_or_else(|| input.error(Wrong::Value(SOUND)))
+        OpLog::checked(version, kept).ok_or_else(|| input.error(DecodeErrorKind::Value(SOUND)))
     }
 }
 

@@ -1,11 +1,11 @@
 //! The behaviours of adversaries.
 
-use super::super::Random;
 use super::{BURST, Sight, Talk};
-use crate::store::{DeltaOf, Events};
-use crate::sync::Replicated;
-use crate::sync::forger::{Cue, Part};
-use crate::{ReplicaId, Version};
+use crate::causality::{ReplicaId, Version};
+use crate::kernel::{DeltaOf, Events};
+use crate::replica::Replicated;
+use crate::sim::Random;
+use crate::sim::forger::{Cue, Part};
 
 /// The behaviour of an adversary in a conversation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

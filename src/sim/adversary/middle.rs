@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::super::Random;
+use crate::sim::Random;
 
 /// The number of frames that are kept, to be delivered again.
 const KEPT: usize = 64;

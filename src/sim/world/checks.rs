@@ -1,11 +1,11 @@
 //! The conditions that must hold at each moment.
 
 use super::{ENOUGH, World};
-use crate::Codec;
+use crate::codec::Codec;
+use crate::kernel::Root;
+use crate::replica::Portable;
 use crate::sim::Workload;
 use crate::sim::journal::Violation;
-use crate::store::Root;
-use crate::sync::Portable;
 
 impl<W: Workload> World<W> {
     /// Checks that a node still has its identity.

@@ -2,11 +2,11 @@
 //! themselves.
 
 use super::{World, kept};
-use crate::sim::StateOf;
-use crate::sim::Workload;
-use crate::store::{DeltaOf, Events, Root};
-use crate::sync::{Membership, Portable};
-use crate::{ReplicaId, Version};
+use crate::causality::{ReplicaId, Version};
+use crate::kernel::{DeltaOf, Events, Root};
+use crate::replica::Portable;
+use crate::sim::{StateOf, Workload};
+use crate::sync::Membership;
 
 impl<W: Workload> World<W> {
     /// Records the events that a node has written by itself as a member of a group, such as

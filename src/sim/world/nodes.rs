@@ -1,13 +1,15 @@
 //! The life of nodes: start, store, stop, join and leave.
 
 use super::{Event, Node, SAVE, Saved, World, ids, kept};
-use crate::folder::disk::SimulatedDisk;
-use crate::folder::{Durability, Folder};
+use crate::causality::Version;
+use crate::codec::Codec;
+use crate::kernel::Root;
+use crate::persist::folder::{Durability, Folder};
+use crate::replica::Replica;
+use crate::sim::SimulatedDisk;
 use crate::sim::adversary::is_adversary;
 use crate::sim::{StateOf, Topology, Violation, Workload, mix};
-use crate::store::Root;
 use crate::sync::{Gossip, PeerName, Swarm};
-use crate::{Codec, Replica, Version};
 
 /// The name of a node's replica in its folder.
 const ROOT: &str = "node";
@@ -90,8 +92,10 @@ impl<W: Workload> World<W> {
         let (seed, len) = (self.links_seed(), self.nodes.len());
         let mut swarm = Swarm::new(seed, self.options.config.clone());
         // Frames between honest nodes are authenticated here.
-        swarm.vouch_for(|peer: &usize| (!is_adversary(*peer)).then(|| PeerName::from_u128(*peer as u128)));
-        swarm.set_most_links(self.options.most_links);
+        swarm.authenticate_with(|peer: &usize| {
+            (!is_adversary(*peer)).then(|| PeerName::from_u128(*peer as u128))
+        });
+        swarm.set_max_links(self.options.max_links);
         self.nodes[node].swarm = swarm;
         if let Topology::Gossip { fanout, interval } = self.options.topology {
             let peers = (0..len).filter(|peer| *peer != node && !self.nodes[*peer].has_left).collect();

@@ -1,11 +1,11 @@
 //! The frames of nodes and adversaries.
 
 use super::{Event, World};
-use crate::Version;
+use crate::causality::Version;
+use crate::kernel::Events;
 use crate::sim::adversary::{self, Letter, Sight, is_adversary};
 use crate::sim::journal::Violation;
 use crate::sim::{Workload, mix};
-use crate::store::Events;
 use crate::sync::{Config, LinkError, Membership};
 
 impl<W: Workload> World<W> {
@@ -81,7 +81,7 @@ impl<W: Workload> World<W> {
             // A link may hold a full window in each direction, and a whole state.
             let bound = 2 * (self.options.config.window + self.options.config.max_frame)
                 + self.options.largest_message;
-            if self.nodes[from].swarm.links().any(|(_, link)| link.held() > bound) {
+            if self.nodes[from].swarm.links().any(|(_, link)| link.buffered() > bound) {
                 self.violation(Violation::Unbounded { node: from, what: "a link" });
             }
         }

@@ -1,18 +1,19 @@
 //! Exchanges for peers that the log no longer reaches: comparisons of facts, and whole states.
 
-use crate::store::DeltaOf;
+use crate::kernel::DeltaOf;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 
 use super::known::Known;
-use super::{FREE, Here};
-use crate::Version;
-use crate::sync::compare::{self, Ask, Comparing, Message as Part, Outcome, Scan, Step};
+use super::{FREE, LinkState};
+use crate::causality::Version;
+use crate::replica::{Portable, Replica, Replicated};
 use crate::sync::hash::mix;
 use crate::sync::message::Message;
-use crate::sync::turn::{Permit, Ticket};
-use crate::sync::{LinkError, Portable, Replica, Replicated, first_of};
+use crate::sync::reconcile::{self, Ask, Message as Part, Outcome, Reconciling, Scan, Step};
+use crate::sync::shared::turn::{Permit, Ticket};
+use crate::sync::{LinkError, first_of};
 
 /// The approximate number of bytes that a fact takes in a whole state.
 const FACT_BYTES: u64 = 12;
@@ -52,15 +53,15 @@ enum Task<T: Replicated> {
         _permit: Permit,
     },
     /// The side that has asked holds a permit.
-    Comparing {
-        comparing: Comparing<DeltaOf<T>>,
+    Reconciling {
+        comparing: Reconciling<DeltaOf<T>>,
         permit: Option<Permit>,
     },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum How {
-    Comparing,
+    Reconciling,
     Whole,
 }
 
@@ -122,7 +123,7 @@ impl<T: Replicated> Exchange<T> {
 
     /// Records that the peer has events beyond its log.
     pub(super) fn wish(&mut self) {
-        self.wish = self.wish.or(Some(How::Comparing));
+        self.wish = self.wish.or(Some(How::Reconciling));
     }
 
     /// Records that this side must begin with the peer's state.
@@ -135,7 +136,7 @@ impl<T: Replicated> Exchange<T> {
     /// Records that the peer asks for the whole state.
     pub(super) fn ask_whole(&mut self) {
         // A peer that asks for the whole state has given up the comparison.
-        if let Task::Comparing { .. } = self.task {
+        if let Task::Reconciling { .. } = self.task {
             self.task = Task::Idle;
         }
         (self.asked, self.kept) = (Some(Asked::Whole), None);
@@ -146,12 +147,14 @@ impl<T: Replicated> Exchange<T> {
     pub(super) fn take_state(&mut self, state: &T::State) -> Result<Option<Version>, LinkError> {
         match core::mem::replace(&mut self.task, Task::Idle) {
             Task::Awaiting { .. } => Ok(None),
-            Task::Comparing { comparing, .. } if comparing.takes_state() => {
+            Task::Reconciling { comparing, .. } if comparing.takes_state() => {
                 let mine = comparing.mine().clone();
                 self.outbox = comparing.handle_state(state);
                 Ok(self.outbox.is_some().then_some(mine))
             }
-            Task::Comparing { .. } | Task::Idle => Err(LinkError::Nonsense("a state that was not requested")),
+            Task::Reconciling { .. } | Task::Idle => {
+                Err(LinkError::Nonsense("a state that was not requested"))
+            }
         }
     }
 
@@ -166,39 +169,39 @@ impl<T: Replicated> Exchange<T> {
     pub(super) fn ignore(&mut self, part: &Part<DeltaOf<T>>) {
         if matches!(part, Part::Solved(_)) {
             self.is_at_odds = true;
-        } else if matches!(&self.task, Task::Comparing { comparing, .. } if comparing.takes_state()) {
+        } else if matches!(&self.task, Task::Reconciling { comparing, .. } if comparing.takes_state()) {
             self.is_done();
         }
     }
 
     /// Returns true if the peer makes no progress with the task. Each fragment of a whole state
     /// counts as progress.
-    pub(super) fn is_stalled(&self, now: u64, went_on: u64, patience: u64) -> bool {
-        self.stalls_at(went_on, patience).is_some_and(|at| now >= at)
+    pub(super) fn is_stalled(&self, now: u64, went_on: u64, stall_timeout: u64) -> bool {
+        self.stalls_at(went_on, stall_timeout).is_some_and(|at| now >= at)
     }
 
-    fn stalls_at(&self, went_on: u64, patience: u64) -> Option<u64> {
+    fn stalls_at(&self, went_on: u64, stall_timeout: u64) -> Option<u64> {
         let is_running = !matches!(self.task, Task::Idle);
-        is_running.then(|| self.since.max(went_on).saturating_add(patience))
+        is_running.then(|| self.since.max(went_on).saturating_add(stall_timeout))
     }
 
-    pub(super) fn timeout(&self, went_on: u64, here: &Here) -> Option<u64> {
+    pub(super) fn timeout(&self, went_on: u64, here: &LinkState) -> Option<u64> {
         if self.is_idle() {
             return None;
         }
         let is_waiting = self.asked.is_some() || self.wish.is_some();
-        let opens = is_waiting.then(|| here.allowance.opens_at(here.config.work)).flatten();
+        let opens = is_waiting.then(|| here.rate_limit.opens_at(here.config.max_work_rate)).flatten();
         // While another link holds the permit, check now and then whether it still does.
         let is_queued = self.wish.is_some() && opens.is_none() && !self.is_busy();
         let turn = is_queued.then(|| self.since.saturating_add(here.config.retry));
-        first_of([self.stalls_at(went_on, here.config.patience), opens, turn])
+        first_of([self.stalls_at(went_on, here.config.stall_timeout), opens, turn])
     }
 
     /// Returns true if the next step requires that the peer knows this replica's version.
-    pub(super) fn is_about_to(&self, now: u64, here: &mut Here) -> bool {
+    pub(super) fn is_about_to(&self, now: u64, here: &mut LinkState) -> bool {
         let wants = self.asked.is_some() || self.wish.is_some() && !self.is_busy();
         let is_paid = matches!(self.asked, Some(Asked::Given)) || self.kept.is_some();
-        is_paid || wants && here.allowance.is_open(now, here.config.work)
+        is_paid || wants && here.rate_limit.is_open(now, here.config.max_work_rate)
     }
 
     /// Returns the next message. The peer knows this replica's version.
@@ -206,7 +209,7 @@ impl<T: Replicated> Exchange<T> {
         &mut self,
         replica: &mut Replica<T>,
         with: With<'_>,
-        here: &mut Here,
+        here: &mut LinkState,
     ) -> Option<Message<T>> {
         if self.outbox.is_none() && self.is_about_to(with.now, here) {
             if self.asked.is_some() {
@@ -220,7 +223,7 @@ impl<T: Replicated> Exchange<T> {
     }
 
     /// Answers a comparison that the peer has asked for.
-    fn serve(&mut self, replica: &mut Replica<T>, with: With<'_>, here: &mut Here) {
+    fn serve(&mut self, replica: &mut Replica<T>, with: With<'_>, here: &mut LinkState) {
         let is_to_compare = matches!(self.asked, Some(Asked::Comparison { .. })) && !with.is_stranger;
         if is_to_compare && !here.finds_room(replica, with.now) {
             return;
@@ -241,16 +244,16 @@ impl<T: Replicated> Exchange<T> {
         // call.
         let (kept, scan) = (self.kept.take(), replica.scan(&ask.horizon));
         if kept.is_none() {
-            here.allowance.charge(scan.cost(), with.now);
+            here.rate_limit.charge(scan.cost(), with.now);
         }
         let step = if fits(replica.state(), here) {
-            Comparing::serve(scan, replica.state(), &heard, ask, FACT_BYTES)
+            Reconciling::serve(scan, replica.state(), &heard, ask, FACT_BYTES)
         } else {
             Step::Incomparable
         };
         let step = match step {
             // It would have to take in the peer's state.
-            Step::Go(Comparing::Taking(_), _) if here.outdated.is_some() => Step::Incomparable,
+            Step::Go(Reconciling::Taking(_), _) if here.outdated.is_some() => Step::Incomparable,
             step => step,
         };
         self.go_on(step, None, with.now, here);
@@ -258,9 +261,9 @@ impl<T: Replicated> Exchange<T> {
 
     /// Begins to pull if there is something to pull and it is this link's turn. Returns true if the
     /// whole state must be asked for.
-    fn pull(&mut self, replica: &mut Replica<T>, with: With<'_>, here: &mut Here) -> bool {
+    fn pull(&mut self, replica: &mut Replica<T>, with: With<'_>, here: &mut LinkState) -> bool {
         let heard = with.known.heard();
-        here.allowance.charge((heard.interval_count() as u64).saturating_sub(FREE), with.now);
+        here.rate_limit.charge((heard.interval_count() as u64).saturating_sub(FREE), with.now);
         if replica.has(heard) {
             // The peer does not know it yet: its version was sent just now.
             self.wish = None;
@@ -270,7 +273,7 @@ impl<T: Replicated> Exchange<T> {
         let Some(permit) = replica.permit(&self.ticket, with.now, here.config.turn) else { return false };
         let (mine, yours) = with.sessions;
         let compares = T::State::HAS_FACTS
-            && self.wish == Some(How::Comparing)
+            && self.wish == Some(How::Reconciling)
             && !with.is_stranger
             && !replica.version().is_empty()
             && fits(replica.state(), here)
@@ -281,17 +284,17 @@ impl<T: Replicated> Exchange<T> {
         if !compares {
             if T::State::HAS_FACTS {
                 // A state may have few bytes, but joining it goes through all facts here.
-                here.allowance.charge(replica.scan(Version::EMPTY).cost(), with.now);
+                here.rate_limit.charge(replica.scan(Version::EMPTY).cost(), with.now);
             }
             self.task = Task::Awaiting { _permit: permit };
             return true;
         }
         let scan = replica.scan(&self.again.0);
-        here.allowance.charge(scan.cost(), with.now);
+        here.rate_limit.charge(scan.cost(), with.now);
         // A salt that is drawn for each comparison keeps peers from preparing facts with colliding
         // hashes.
         let salt = mix((u64::from(mine) << 32 | u64::from(yours.unwrap_or(0))) ^ mix(with.now));
-        let step = Comparing::ask(scan, replica.state(), heard, salt);
+        let step = Reconciling::ask(scan, replica.state(), heard, salt);
         self.go_on(step, Some(permit), with.now, here);
         false
     }
@@ -301,7 +304,7 @@ impl<T: Replicated> Exchange<T> {
         &mut self,
         part: Part<DeltaOf<T>>,
         with: With<'_>,
-        here: &mut Here,
+        here: &mut LinkState,
     ) -> Result<Option<Outcome<DeltaOf<T>>>, LinkError> {
         if let Part::Ask(ask) = part {
             return self.take_ask(ask, with, here).map(|()| None);
@@ -309,19 +312,19 @@ impl<T: Replicated> Exchange<T> {
         // A side that is sent a state in place of an answer replies with what the sender lacks, as
         // if the sender could accept that. The sender may have asked a question of its own
         // meanwhile.
-        let has_shown = matches!(&self.task, Task::Comparing { comparing, .. } if !comparing.takes_state());
+        let has_shown = matches!(&self.task, Task::Reconciling { comparing, .. } if !comparing.takes_state());
         if matches!(part, Part::Solved(_)) && !has_shown {
             self.is_at_odds = true;
             return Ok(None);
         }
-        let Task::Comparing { comparing, permit } = core::mem::replace(&mut self.task, Task::Idle) else {
+        let Task::Reconciling { comparing, permit } = core::mem::replace(&mut self.task, Task::Idle) else {
             return Err(LinkError::Nonsense("a part of a comparison that was not requested"));
         };
         here.stats.visited += comparing.cost();
-        here.allowance.charge(comparing.cost(), with.now);
+        here.rate_limit.charge(comparing.cost(), with.now);
         let is_mine = permit.is_some();
         let step = comparing.handle(part, with.known.heard());
-        let step = step.map_err(|compare::Nonsense(what)| LinkError::Nonsense(what))?;
+        let step = step.map_err(|reconcile::Nonsense(what)| LinkError::Nonsense(what))?;
         let outcome = self.go_on(step, permit, with.now, here);
         if let Some(outcome) = &outcome {
             here.stats.disagreed += u64::from(!outcome.agrees);
@@ -334,26 +337,26 @@ impl<T: Replicated> Exchange<T> {
         Ok(outcome)
     }
 
-    fn take_ask(&mut self, ask: Ask, with: With<'_>, here: &mut Here) -> Result<(), LinkError> {
+    fn take_ask(&mut self, ask: Ask, with: With<'_>, here: &mut LinkState) -> Result<(), LinkError> {
         let (mine, yours) = with.sessions;
         match self.task {
             // The peer gives way when it receives this side's question.
             Task::Awaiting { .. } => return Ok(()),
-            Task::Comparing { permit: Some(_), .. } if Some(mine) > yours => return Ok(()),
-            Task::Comparing { permit: None, .. } => {
+            Task::Reconciling { permit: Some(_), .. } if Some(mine) > yours => return Ok(()),
+            Task::Reconciling { permit: None, .. } => {
                 return Err(LinkError::Nonsense("a second comparison within the first"));
             }
-            Task::Comparing { permit: Some(_), .. } | Task::Idle => {}
+            Task::Reconciling { permit: Some(_), .. } | Task::Idle => {}
         }
         if self.asked.is_some() {
             return Err(LinkError::Nonsense("questions without waiting for answers"));
         }
-        if let Task::Comparing { comparing, .. } = core::mem::replace(&mut self.task, Task::Idle) {
+        if let Task::Reconciling { comparing, .. } = core::mem::replace(&mut self.task, Task::Idle) {
             // The scan for this side's own question also serves for the answer.
             self.kept = Some(comparing.into_scan());
         }
         let heard = with.known.heard().clone();
-        here.allowance.charge((heard.interval_count() as u64).saturating_sub(FREE), with.now);
+        here.rate_limit.charge((heard.interval_count() as u64).saturating_sub(FREE), with.now);
         self.asked = Some(Asked::Comparison { ask, heard });
         Ok(())
     }
@@ -363,18 +366,18 @@ impl<T: Replicated> Exchange<T> {
         step: Step<DeltaOf<T>>,
         permit: Option<Permit>,
         now: u64,
-        here: &Here,
+        here: &LinkState,
     ) -> Option<Outcome<DeltaOf<T>>> {
         // Time in which this side cannot afford the next step does not count as a lack of progress.
-        self.since = here.allowance.opens_at(here.config.work).map_or(now, |at| at.max(now));
+        self.since = here.rate_limit.opens_at(here.config.max_work_rate).map_or(now, |at| at.max(now));
         match step {
             Step::Go(comparing, part) => {
                 self.outbox = Some(part);
-                self.task = Task::Comparing { comparing, permit };
+                self.task = Task::Reconciling { comparing, permit };
             }
             Step::Give(comparing) => {
                 self.asked = Some(Asked::Given);
-                self.task = Task::Comparing { comparing, permit };
+                self.task = Task::Reconciling { comparing, permit };
             }
             // The peer has asked, so it accepts a state in place of an answer. It refuses one that
             // it has not asked for.
@@ -383,7 +386,7 @@ impl<T: Replicated> Exchange<T> {
             Step::Again(horizon) if permit.is_none() => self.outbox = Some(Part::Again(horizon)),
             Step::Again(_) if self.again.1 + 1 >= MAX_QUESTIONS => self.wish = Some(How::Whole),
             Step::Again(horizon) => {
-                (self.wish, self.again) = (Some(How::Comparing), (horizon, self.again.1 + 1));
+                (self.wish, self.again) = (Some(How::Reconciling), (horizon, self.again.1 + 1));
             }
             Step::Done(outcome, part) => {
                 self.outbox = part;
@@ -398,12 +401,12 @@ impl<T: Replicated> Exchange<T> {
         &mut self,
         replica: &mut Replica<T>,
         now: u64,
-        here: &mut Here,
+        here: &mut LinkState,
     ) -> Option<Arc<Vec<u8>>> {
         let (may_send, is_new) = match self.asked {
             Some(Asked::Whole) => {
                 let is_new = self.sent.as_ref() != Some(replica.version());
-                (here.allowance.is_open(now, here.config.work), is_new)
+                (here.rate_limit.is_open(now, here.config.max_work_rate), is_new)
             }
             Some(Asked::Given) => (true, true),
             Some(Asked::Comparison { .. }) | None => (false, false),
@@ -419,18 +422,18 @@ impl<T: Replicated> Exchange<T> {
         if !is_new {
             return None;
         }
-        if let Task::Comparing { comparing, .. } = &mut self.task
+        if let Task::Reconciling { comparing, .. } = &mut self.task
             // The replica was written to since the comparison began, so the peer gets more than was
             // compared.
             && comparing.mine() != replica.version()
         {
             let scan = replica.scan(Version::EMPTY);
-            here.allowance.charge(scan.cost(), now);
+            here.rate_limit.charge(scan.cost(), now);
             comparing.given(scan);
         }
         self.sent = Some(replica.version().clone());
         let state = replica.state_message();
-        here.allowance.charge(state.len() as u64 / FACT_BYTES, now);
+        here.rate_limit.charge(state.len() as u64 / FACT_BYTES, now);
         here.stats.states += 1;
         Some(state)
     }
@@ -439,7 +442,7 @@ impl<T: Replicated> Exchange<T> {
 /// Returns true if a peer reads this side's parts of a comparison, which name the events that were
 /// removed before they arrived. A hostile peer may have brought any number of those. Then only
 /// whole states are exchanged.
-fn fits(state: &impl Portable, here: &Here) -> bool {
+fn fits(state: &impl Portable, here: &LinkState) -> bool {
     here.check_intervals(state.ahead().interval_count() + state.horizon().interval_count()).is_ok()
 }
 
@@ -448,8 +451,8 @@ impl<T: Replicated> fmt::Debug for Exchange<T> {
         let task = match &self.task {
             Task::Idle => "idle",
             Task::Awaiting { .. } => "awaiting",
-            Task::Comparing { permit: Some(_), .. } => "asking",
-            Task::Comparing { permit: None, .. } => "serving",
+            Task::Reconciling { permit: Some(_), .. } => "asking",
+            Task::Reconciling { permit: None, .. } => "serving",
         };
         f.debug_struct("Exchange")
             .field("task", &task)

@@ -1,12 +1,13 @@
 //! The events that each side is known to have.
 
-use crate::Version;
-use crate::codec::{DecodeError, Wrong};
+use crate::causality::Version;
+use crate::codec::{DecodeError, DecodeErrorKind};
+use crate::replica::{Replica, Replicated};
 use crate::sync::fingerprint::Fingerprint;
-use crate::sync::{Config, LinkError, Replica, Replicated};
+use crate::sync::{Config, LinkError};
 
 /// The number of times in a row that a peer may report a version with a wrong fingerprint.
-const MOST_MISUNDERSTANDINGS: u32 = 3;
+const MAX_MISUNDERSTANDINGS: u32 = 3;
 
 /// The events that the peer has reported, and those that were sent to it. A sent event is recorded
 /// once; the two sets are compared when the peer reports.
@@ -28,11 +29,11 @@ pub(super) struct Known {
 #[derive(Debug)]
 pub(crate) struct Report {
     /// The events that the peer does not know about.
-    pub(in crate::sync) news: Version,
+    pub(crate) news: Version,
     /// True if these are all events, so earlier reports are void.
-    pub(in crate::sync) is_whole: bool,
+    pub(crate) is_whole: bool,
     /// The fingerprint of the whole version.
-    pub(in crate::sync) print: u64,
+    pub(crate) print: u64,
 }
 
 /// The consequences of a peer's report.
@@ -104,12 +105,12 @@ impl Known {
         self.heard.interval_count() + self.unprinted.interval_count() + self.sent.interval_count()
     }
 
-    /// Handles a report of the peer. `is_quiet` is true if everything that was sent to it has
+    /// Handles a report of the peer. `is_idle` is true if everything that was sent to it has
     /// arrived.
     pub(super) fn hear(
         &mut self,
         Report { news, is_whole, print }: Report,
-        is_quiet: bool,
+        is_idle: bool,
         config: &Config,
     ) -> Result<Heard, LinkError> {
         if is_whole {
@@ -129,14 +130,14 @@ impl Known {
             self.misunderstandings += 1;
             // A whole version does not depend on earlier reports, so a wrong fingerprint cannot be
             // a misunderstanding.
-            if is_whole || self.misunderstandings > MOST_MISUNDERSTANDINGS {
+            if is_whole || self.misunderstandings > MAX_MISUNDERSTANDINGS {
                 return Err(LinkError::Nonsense("a version has another's fingerprint"));
             }
             heard.is_misunderstood = true;
         }
         // Everything that was sent has arrived, so a peer that does not report it has refused or
         // lost it.
-        if is_quiet && !self.sent.is_empty() && !heard.is_misunderstood {
+        if is_idle && !self.sent.is_empty() && !heard.is_misunderstood {
             let mut lacking = core::mem::take(&mut self.sent);
             lacking.subtract(&self.heard);
             heard.lacks_more = !lacking.is_empty();
@@ -151,7 +152,7 @@ impl Known {
         self.heard.union(&news);
         // Each interval was paid for by its bytes, but the bytes are gone and the interval stays.
         if self.intervals() > config.intervals {
-            return Err(DecodeError { at: 0, wrong: Wrong::Limit("intervals") }.into());
+            return Err(DecodeError { at: 0, wrong: DecodeErrorKind::Limit("intervals") }.into());
         }
         Ok(())
     }
@@ -339,7 +340,7 @@ mod tests {
         let (mut known, config) = (Known::nothing(5), Config::default());
         assert!(known.hear(report(events(1..=2), true, 7), true, &config).is_err());
         let mut known = Known::nothing(5);
-        for _ in 0..MOST_MISUNDERSTANDINGS {
+        for _ in 0..MAX_MISUNDERSTANDINGS {
             assert!(known.hear(report(events(1..=2), false, 7), true, &config).unwrap().is_misunderstood);
         }
         assert!(known.hear(report(events(1..=2), false, 7), true, &config).is_err());

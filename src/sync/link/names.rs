@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use crate::codec::Output;
-use crate::codec::roster::{Directory, Numbers, Roster};
+use crate::codec::name_table::{Directory, NameTable, Numbers};
 use crate::sync::message::NAMES;
 
 /// The names of this side's roster that the peer knows, and the names that the peer has defined.
@@ -41,17 +41,17 @@ impl Names {
 
     /// Inserts the names that the message uses and the peer does not know ahead of it.
     #[inline]
-    pub(super) fn put_ahead(&mut self, roster: &Roster, message: &mut Vec<u8>) {
+    pub(super) fn put_ahead(&mut self, name_table: &NameTable, message: &mut Vec<u8>) {
         if !self.news.is_empty() {
-            self.put_news_ahead(roster, message);
+            self.put_news_ahead(name_table, message);
         }
     }
 
-    fn put_news_ahead(&mut self, roster: &Roster, message: &mut Vec<u8>) {
+    fn put_news_ahead(&mut self, name_table: &NameTable, message: &mut Vec<u8>) {
         let mut news = core::mem::take(&mut self.news);
         news.sort_unstable();
         let mut out = Output::after(alloc::vec![NAMES]);
-        roster.write_names(&news, &mut out);
+        name_table.write_names(&news, &mut out);
         out.put(message);
         *message = out.finish();
     }

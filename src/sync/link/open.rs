@@ -11,14 +11,15 @@ use super::names::Names;
 use super::outdated::Outdated;
 use super::poll::Due;
 use super::push::Push;
-use super::{FREE, Here};
-use crate::store::{DeltaOf, Events, Root};
-use crate::sync::batch::Batch;
-use crate::sync::compare::Message as Part;
+use super::{FREE, LinkState};
+use crate::kernel::{DeltaOf, Events, Root};
+use crate::replica::{Portable, Replica, Replicated};
 use crate::sync::message::Message;
 use crate::sync::peer::{Brings, Take, Tell};
-use crate::sync::stream::Stream;
-use crate::sync::{Config, LinkError, Portable, Replica, Replicated, first_of};
+use crate::sync::reconcile::Message as Part;
+use crate::sync::shared::batch::Batch;
+use crate::sync::transport::Stream;
+use crate::sync::{Config, LinkError, first_of};
 
 pub(super) struct Open<T: Replicated> {
     pub(super) known: Known,
@@ -41,7 +42,7 @@ impl<T: Replicated> Open<T> {
         }
     }
 
-    pub(super) fn is_quiet(&self, replica: &Replica<T>, here: &Here) -> bool {
+    pub(super) fn is_idle(&self, replica: &Replica<T>, here: &LinkState) -> bool {
         self.exchange.is_idle() && (here.peer.is_outdated || self.known.lacking(replica.version()).is_empty())
     }
 
@@ -52,15 +53,20 @@ impl<T: Replicated> Open<T> {
     }
 
     /// Handles a report of the peer's version.
-    pub(super) fn hear(&mut self, report: Report, is_quiet: bool, here: &mut Here) -> Result<(), LinkError> {
+    pub(super) fn hear(
+        &mut self,
+        report: Report,
+        is_idle: bool,
+        here: &mut LinkState,
+    ) -> Result<(), LinkError> {
         // From the events that it receives, the peer learns that this side has them.
-        if is_quiet {
+        if is_idle {
             here.told.sent(self.known.sent());
         } else {
             // Others may still be on their way, so only those that the report confirms count.
             here.told.sent(&self.known.sent().intersection(&report.news));
         }
-        let heard = self.known.hear(report, is_quiet, &here.config)?;
+        let heard = self.known.hear(report, is_idle, &here.config)?;
         here.outdated.iter_mut().for_each(Outdated::hear);
         self.must_ask_again |= heard.is_misunderstood;
         // After a report the peer may lack other events than before.
@@ -77,12 +83,12 @@ impl<T: Replicated> Open<T> {
         now: u64,
         message: Message<T>,
         stream: &Stream,
-        here: &mut Here,
+        here: &mut LinkState,
     ) -> Result<bool, LinkError> {
         match message {
             Message::Have(report) => {
                 here.peer.hears(replica, &report.news, now);
-                self.hear(report, stream.is_quiet(), here)?;
+                self.hear(report, stream.is_idle(), here)?;
             }
             Message::Repeat => here.told.set_repeat(),
             Message::Settled(horizon) => {
@@ -106,7 +112,7 @@ impl<T: Replicated> Open<T> {
         replica: &mut Replica<T>,
         now: u64,
         delta: DeltaOf<T>,
-        here: &mut Here,
+        here: &mut LinkState,
     ) -> Result<bool, LinkError> {
         let take = here.peer.may_bring(replica, self.known.heard(), &Brings::Events(&delta))?;
         let added = here.introduce(replica, delta.events(), now)?;
@@ -132,7 +138,7 @@ impl<T: Replicated> Open<T> {
         replica: &mut Replica<T>,
         now: u64,
         state: T::State,
-        here: &mut Here,
+        here: &mut LinkState,
     ) -> Result<bool, LinkError> {
         let shown = self.exchange.take_state(&state)?;
         let take =
@@ -158,7 +164,7 @@ impl<T: Replicated> Open<T> {
         now: u64,
         part: Part<DeltaOf<T>>,
         sessions: (u32, Option<u32>),
-        here: &mut Here,
+        here: &mut LinkState,
     ) -> Result<bool, LinkError> {
         if matches!(part, Part::Solved(_)) && here.outdated.is_some() {
             // The peer has what it lacked.
@@ -199,7 +205,7 @@ impl<T: Replicated> Open<T> {
     }
 
     /// Ends a comparison or a transfer.
-    fn is_done(&mut self, here: &mut Here) {
+    fn is_done(&mut self, here: &mut LinkState) {
         self.exchange.is_done();
         self.push.forget_beyond();
         self.push.look_back();
@@ -209,32 +215,41 @@ impl<T: Replicated> Open<T> {
     /// Handles the passage of time. Returns true if the peer makes no progress with its task. If
     /// others wait for room, which `is_short` tells, it has only one turn for that, and for reading
     /// what it is sent.
-    pub(super) fn poll_time(&mut self, now: u64, stream: &Stream, is_short: bool, here: &mut Here) -> bool {
+    pub(super) fn poll_time(
+        &mut self,
+        now: u64,
+        stream: &Stream,
+        is_short: bool,
+        here: &mut LinkState,
+    ) -> bool {
         here.waits_for_room = None;
         if now >= self.next_probe {
             self.next_probe = now.saturating_add(here.config.probe);
             here.told.set_due();
         }
-        let Config { patience, turn, .. } = here.config;
-        let (patience, unread) =
-            if is_short { (patience.min(turn), stream.shared_stands_since()) } else { (patience, None) };
-        unread.is_some_and(|since| now >= since.saturating_add(patience))
-            || self.exchange.is_stalled(now, stream.went_on(), patience)
+        let Config { stall_timeout, turn, .. } = here.config;
+        let (stall_timeout, unread) = if is_short {
+            (stall_timeout.min(turn), stream.shared_stands_since())
+        } else {
+            (stall_timeout, None)
+        };
+        unread.is_some_and(|since| now >= since.saturating_add(stall_timeout))
+            || self.exchange.is_stalled(now, stream.went_on(), stall_timeout)
     }
 
-    pub(super) fn timeout(&self, went_on: u64, here: &Here) -> Option<u64> {
+    pub(super) fn timeout(&self, went_on: u64, here: &LinkState) -> Option<u64> {
         let waits = self.push.must_look_again() || here.told.must_repeat();
         // Work that was put off goes on as soon as the allowance has room for it.
-        let opens = waits.then(|| here.allowance.opens_at(here.config.work)).flatten();
+        let opens = waits.then(|| here.rate_limit.opens_at(here.config.max_work_rate)).flatten();
         let room = here.waits_for_room.map(|at| at.saturating_add(here.config.retry));
         first_of([Some(self.next_probe), opens, room, self.exchange.timeout(went_on, here)])
     }
 
     /// Returns true if there may be a message other than new events of the log.
-    pub(super) fn has_message(&self, replica: &Replica<T>, here: &Here) -> bool {
+    pub(super) fn has_message(&self, replica: &Replica<T>, here: &LinkState) -> bool {
         // In a group the membership of either side can change with any event, and may require a
         // notice.
-        let is_judged = replica.group_data.is_some() || here.peer.is_outdated;
+        let is_judged = replica.shared.group_data.is_some() || here.peer.is_outdated;
         is_judged
             || self.must_ask_again
             || here.told.has_news()
@@ -256,14 +271,14 @@ impl<T: Replicated> Open<T> {
         replica: &mut Replica<T>,
         now: u64,
         sessions: (u32, Option<u32>),
-        here: &mut Here,
+        here: &mut LinkState,
     ) -> Option<Message<T>> {
         if core::mem::take(&mut self.must_ask_again) {
             return Some(Message::Repeat);
         }
-        if here.told.must_repeat() && here.allowance.is_open(now, here.config.work) {
+        if here.told.must_repeat() && here.rate_limit.is_open(now, here.config.max_work_rate) {
             // The peer asks with one byte, and the answer is the whole version.
-            here.allowance.charge((replica.version().interval_count() as u64).saturating_sub(FREE), now);
+            here.rate_limit.charge((replica.version().interval_count() as u64).saturating_sub(FREE), now);
             here.told.repeat();
         }
         let is_newcomer = replica.version().is_empty() && replica.group().is_some();
@@ -301,7 +316,7 @@ impl<T: Replicated> Open<T> {
         &mut self,
         replica: &mut Replica<T>,
         now: u64,
-        here: &mut Here,
+        here: &mut LinkState,
     ) -> Option<Arc<Vec<u8>>> {
         let state = self.exchange.next_state(replica, now, here)?;
         self.known.sends(replica.version());
@@ -327,7 +342,7 @@ impl<T: Replicated> Open<T> {
         replica: &mut Replica<T>,
         now: u64,
         out: (&mut Vec<u8>, &mut Names),
-        here: &mut Here,
+        here: &mut LinkState,
     ) {
         if self.exchange.is_busy() {
             return;

@@ -9,7 +9,7 @@
 
 use super::{Link, Phase};
 use crate::codec::DecodeError;
-use crate::sync::{Replica, Replicated};
+use crate::replica::{Replica, Replicated};
 
 /// The time after which a link tries again to take in the peer's events, in milliseconds: the newer
 /// data may be gone, or the claim was false.

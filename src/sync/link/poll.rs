@@ -2,12 +2,13 @@
 
 use alloc::vec::Vec;
 
-use super::greeting::{Greeting, Meeting};
+use super::handshake::{Handshake, Meeting};
 use super::{Link, Phase};
 use crate::codec::Output;
+use crate::replica::{Replica, Replicated};
+use crate::sync::first_of;
 use crate::sync::message::Message;
-use crate::sync::stream::Bytes;
-use crate::sync::{Replica, Replicated, first_of};
+use crate::sync::transport::Bytes;
 
 /// The messages that may be due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,15 +40,15 @@ impl<T: Replicated> Link<T> {
     }
 
     /// Returns the time before which only new events become due, if it is known.
-    pub(crate) fn calm_until(&self, now: u64) -> Option<u64> {
-        (now < self.calm_until).then_some(self.calm_until)
+    pub(crate) fn idle_until(&self, now: u64) -> Option<u64> {
+        (now < self.idle_until).then_some(self.idle_until)
     }
 
     /// Returns the messages that may be due. Without any, this costs less than looking for them.
     #[inline]
     fn due(&self, replica: &Replica<T>, now: u64) -> Due {
         match &self.phase {
-            Phase::Open(open) if now < self.calm_until && !self.here.has_announcements(replica) => {
+            Phase::Open(open) if now < self.idle_until && !self.here.has_announcements(replica) => {
                 open.due(replica)
             }
             _ => Due::Anything,
@@ -59,7 +60,7 @@ impl<T: Replicated> Link<T> {
     #[inline(never)]
     fn poll_events(&mut self, replica: &mut Replica<T>, now: u64) -> Option<Vec<u8>> {
         let Phase::Open(open) = &mut self.phase else { return None };
-        if !replica.storing.may_speak() || !self.stream.has_room(&self.here.config) {
+        if !replica.durable.may_speak() || !self.stream.has_room(&self.here.config) {
             return None;
         }
         let Some(news) = open.news(replica, &self.names, &self.here.config) else {
@@ -69,14 +70,14 @@ impl<T: Replicated> Link<T> {
         self.here.stats.events += news.count;
         self.here.reached = self.here.reached.max(news.end);
         // The frame may have to be retransmitted.
-        self.calm_until = self.calm_until.min(now.saturating_add(self.here.config.retry));
+        self.idle_until = self.idle_until.min(now.saturating_add(self.here.config.retry));
         let mut frame = self.stream.poll_whole(&news.bytes, now, &self.here.config);
         if frame.is_none() {
             let message = news.bytes.clone();
             self.send(replica, message, 0, now);
             frame = self.stream.poll_begun(now, &self.here.config);
             if !self.stream.has_begun_all() {
-                self.calm_until = 0;
+                self.idle_until = 0;
             }
         }
         self.here.stats.count(frame)
@@ -87,14 +88,14 @@ impl<T: Replicated> Link<T> {
     #[inline(never)]
     fn poll_all(&mut self, replica: &mut Replica<T>, now: u64) -> Option<Vec<u8>> {
         replica.need_log();
-        self.calm_until = 0;
-        if !replica.storing.may_speak() || now < self.rest.until {
+        self.idle_until = 0;
+        if !replica.durable.may_speak() || now < self.rest.until {
             return None;
         }
-        let limit = replica.storing.limit();
+        let limit = replica.durable.limit();
         self.stream.may_speak_of(limit);
         if let Phase::Open(open) = &mut self.phase {
-            let is_short = replica.sharing().is_short(now, &self.here.config);
+            let is_short = replica.cache().is_short(now, &self.here.config);
             if open.poll_time(now, &self.stream, is_short, &mut self.here)
                 || self.must_try_newer(replica, now)
             {
@@ -103,7 +104,7 @@ impl<T: Replicated> Link<T> {
                 self.fail(now);
                 return self.poll_all(replica, now);
             }
-        } else if !self.here.allowance.is_open(now, self.here.config.work) {
+        } else if !self.here.rate_limit.is_open(now, self.here.config.max_work_rate) {
             return None;
         }
         self.greet(replica);
@@ -125,7 +126,7 @@ impl<T: Replicated> Link<T> {
         // A peer that does not read a shared message is given up after some time, if others wait
         // for room.
         if is_calm && self.stream.has_begun_all() && self.stream.shared_stands_since().is_none() {
-            self.calm_until = self.next_due().unwrap_or(u64::MAX);
+            self.idle_until = self.next_due().unwrap_or(u64::MAX);
         }
         self.here.stats.count(frame)
     }
@@ -141,7 +142,7 @@ impl<T: Replicated> Link<T> {
         {
             open.push(replica, now, (&mut bytes, &mut self.names), &mut self.here);
         }
-        self.names.put_ahead(replica.roster(), &mut bytes);
+        self.names.put_ahead(replica.name_table(), &mut bytes);
         if !bytes.is_empty() {
             self.send(replica, bytes, changes, now);
         }
@@ -153,7 +154,7 @@ impl<T: Replicated> Link<T> {
         let config = &self.here.config;
         let is_long = message.len() > config.max_frame;
         let bytes = if is_long {
-            Bytes::Shared(replica.sharing().hold(message, now, config))
+            Bytes::Shared(replica.cache().hold(message, now, config))
         } else {
             Bytes::Own(message)
         };
@@ -167,7 +168,7 @@ impl<T: Replicated> Link<T> {
     /// at all if `at` has passed. It is later than the last poll, if that returned no frame and
     /// nothing had to be stored first.
     pub fn poll_timeout(&self) -> Option<u64> {
-        let at = self.next_due()?.max(self.calm_until);
+        let at = self.next_due()?.max(self.idle_until);
         // A message that was due at the last poll and was not sent has to wait: for room in the
         // window, or for the peer's allowance.
         let idle_at = self.idle_at.filter(|idle_at| at <= *idle_at);
@@ -179,7 +180,7 @@ impl<T: Replicated> Link<T> {
         let phase = match &self.phase {
             Phase::Open(open) => open.timeout(self.stream.went_on(), &self.here),
             Phase::Calling { .. } | Phase::Differing { .. } => {
-                self.here.allowance.opens_at(self.here.config.work)
+                self.here.rate_limit.opens_at(self.here.config.max_work_rate)
             }
         };
         let first = first_of([self.stream.timeout(&self.here.config), phase])?;
@@ -192,7 +193,7 @@ impl<T: Replicated> Link<T> {
         while bytes.len() < self.here.config.max_frame
             && let Some(message) = self.next_message(replica, now)
         {
-            let mut out = Output::within(core::mem::take(bytes), replica.roster());
+            let mut out = Output::within(core::mem::take(bytes), replica.name_table());
             message.write(&mut out);
             self.names.uses(&out.used());
             *bytes = out.finish();
@@ -207,7 +208,7 @@ impl<T: Replicated> Link<T> {
         let state = if may_follow { open.next_state(replica, now, &mut self.here) } else { None };
         let Some(state) = state else { return true };
         if !bytes.is_empty() {
-            self.names.put_ahead(replica.roster(), bytes);
+            self.names.put_ahead(replica.name_table(), bytes);
             self.send(replica, core::mem::take(bytes), replica.changes(), now);
         }
         self.stream.send(Bytes::Shared(state), replica.changes());
@@ -235,7 +236,7 @@ impl<T: Replicated> Link<T> {
             // answers the peer's.
             Phase::Calling { has_told } if !*has_told => {
                 let (theirs, hello) = (self.stream.greeting()?, &self.hello.as_ref()?.version);
-                let meeting = Greeting::read(theirs).meets::<T>(hello, yours?).ok()?;
+                let meeting = Handshake::read(theirs).meets::<T>(hello, yours?).ok()?;
                 *has_told = meeting != Meeting::Equal;
                 has_told.then(|| Message::Have(self.here.told.tell(replica, mine)))
             }
@@ -255,8 +256,8 @@ impl<T: Replicated> Link<T> {
                 if message.is_some() || !self.here.has_announcements(replica) {
                     return message;
                 }
-                let notices = replica.presence.since(self.here.announced, mine, now);
-                self.here.announced = replica.presence.changes();
+                let notices = replica.shared.presence.since(self.here.announced, mine, now);
+                self.here.announced = replica.shared.presence.changes();
                 (!notices.is_empty()).then_some(Message::Present(notices))
             }
         }

@@ -2,13 +2,14 @@
 
 use alloc::vec::Vec;
 
-use super::Here;
+use super::LinkState;
 use super::known::Known;
 use super::names::Names;
 use super::poll::Due;
-use crate::sync::batch::Batch;
+use crate::replica::{Replica, Replicated};
+use crate::sync::Config;
 use crate::sync::message::put_beyond;
-use crate::sync::{Config, Replica, Replicated};
+use crate::sync::shared::batch::Batch;
 
 /// The cost of sending an entry of the log once more.
 const AGAIN: u64 = 8;
@@ -115,7 +116,7 @@ impl Push {
         with_events: bool,
         now: u64,
         out: (&mut Vec<u8>, &mut Names),
-        here: &mut Here,
+        here: &mut LinkState,
     ) {
         let goes_on = self.look == Look::On && self.may_go_on(replica);
         if !goes_on && !self.begin(replica, known, with_events, now, here) {
@@ -167,22 +168,22 @@ impl Push {
         replica: &mut Replica<T>,
         known: &mut Known,
         (bytes, names): (&mut Vec<u8>, &mut Names),
-        here: &mut Here,
+        here: &mut LinkState,
     ) {
         let mut news = Batch::default();
         while self.cursor < replica.log().end_to_tell()
-            && let Some((entry, roster)) = replica.log_mut().get_with_roster(self.cursor)
+            && let Some((entry, name_table)) = replica.log_mut().get_with_name_table(self.cursor)
             && entry.fits(bytes.len() + news.bytes.len(), here.config.max_frame)
         {
             let lacking = known.lacking(&entry.events);
             if lacking == entry.events {
-                news.add(entry, roster);
+                news.add(entry, name_table);
             } else if !lacking.is_empty() {
                 // The peer has a part of this delta from elsewhere. Splitting it requires decoding
                 // it, which is rare.
                 let has = entry.events.difference(&lacking);
                 let part = replica.part_for(self.cursor, &has);
-                part.iter().for_each(|part| news.add(part, replica.roster()));
+                part.iter().for_each(|part| news.add(part, replica.name_table()));
             }
             self.cursor += 1;
         }
@@ -204,21 +205,21 @@ impl Push {
         known: &Known,
         with_events: bool,
         now: u64,
-        here: &mut Here,
+        here: &mut LinkState,
     ) -> bool {
         let (first, end) = replica.log().span();
         if self.look == Look::Again {
             // A peer that has lost sent events waits, and so do later events, because they are sent
             // in order.
-            if !here.allowance.is_open(now, here.config.work) {
+            if !here.rate_limit.is_open(now, here.config.max_work_rate) {
                 return false;
             }
-            here.allowance.charge(AGAIN * (end - first), now);
+            here.rate_limit.charge(AGAIN * (end - first), now);
             self.reach = Reach::Within;
         }
         (self.look, self.jumps, self.cursor) = (Look::On, replica.jumps(), first);
         let work = replica.version().interval_count() as u64 + (end - first) / 8;
-        here.allowance.charge(work.saturating_sub(super::FREE), now);
+        here.rate_limit.charge(work.saturating_sub(super::FREE), now);
         if with_events && replica.reaches(&known.theirs()) {
             self.reach = Reach::Within;
         } else if self.reach == Reach::Within {

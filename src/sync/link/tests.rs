@@ -1,8 +1,9 @@
 use alloc::vec::Vec;
 
 use super::*;
-use crate::sync::forger::Forger;
-use crate::sync::{Group, LogBounds};
+use crate::replica::LogBounds;
+use crate::sim::forger::Forger;
+use crate::sync::Group;
 use crate::{Counter, GCounter, OrSet, Replica, ReplicaId};
 
 mod busy;
@@ -49,14 +50,14 @@ impl<T: Replicated> Pair<T> {
         }
     }
 
-    fn is_quiet(&self) -> bool {
-        (0..2).all(|side| self.links[side].is_quiet(&self.replicas[side]))
+    fn is_idle(&self) -> bool {
+        (0..2).all(|side| self.links[side].is_idle(&self.replicas[side]))
     }
 
     fn run(&mut self) {
         for _ in 0..20_000 {
             self.step();
-            if self.is_quiet() {
+            if self.is_idle() {
                 return;
             }
         }
@@ -111,7 +112,7 @@ fn a_write_after_the_question_is_not_removed_by_the_answer() {
     // The server is slow. Meanwhile the asker writes, and reports its version.
     let asker = 1 - server;
     pair.replicas[asker].edit_at(0, |set| set.insert(5_000));
-    pair.links[asker].tell();
+    pair.links[asker].report_version();
     while let Some(frame) = pair.links[asker].poll_frame(&mut pair.replicas[asker], pair.now) {
         pair.links[server].handle_frame(&mut pair.replicas[server], pair.now, &frame).unwrap();
     }
@@ -160,7 +161,7 @@ fn outside_a_group_a_stranger_settles_nothing() {
         let version = honest.version().clone();
         let mut link = Link::new(1, Config::default());
         if is_vouched_for {
-            link = link.vouched_for(PeerName::from_u128(7));
+            link = link.authenticated_as(PeerName::from_u128(7));
         }
         let mut liar = Forger::new(2, &Version::new(), Config::default());
         liar.say_have(&version);
@@ -196,7 +197,7 @@ fn a_member_acknowledges_nothing_by_a_report_that_lacks_events() {
     }
 }
 
-/// A limit: a link cannot verify the name of a member, so carriers must authenticate members.
+/// A limit: a link cannot verify the name of a member, so transports must authenticate members.
 #[test]
 fn a_stranger_under_a_members_name_has_others_settle_what_the_member_has_not_seen() {
     let [one, two] = [1, 2].map(ReplicaId::from_u128);

@@ -1,6 +1,6 @@
 use super::*;
 use crate::Delta;
-use crate::sync::membership::tests::{Team, events, founder, id, team};
+use crate::sync::group::membership::tests::{Team, events, founder, id, team};
 
 const FRIEND: PeerName = PeerName::from_u128(7);
 
@@ -27,7 +27,7 @@ fn an_introduction_is_sent_once_and_again_when_it_changes() {
     assert_eq!(peer.must_name(&replica), Some(name(1, 1)));
     assert_eq!(peer.must_name(&replica), None);
     // A peer has reported writes of this replica that it does not know, so it asks for another id.
-    replica.hear_of(&events([(1, 9)]));
+    crate::sync::trust(&mut replica, &events([(1, 9)]));
     let successor = replica.successor();
     assert!(successor.is_some());
     assert_eq!(peer.must_name(&replica), Some(Name { successor, ..name(1, 1) }));
@@ -40,7 +40,7 @@ fn a_replica_that_has_changed_its_id_introduces_itself_again() {
     let mut replica = founder(1);
     let mut peer = Peer::new(None);
     assert_eq!(peer.must_name(&replica), Some(name(1, 1)));
-    replica.hear_of(&events([(1, 9)]));
+    crate::sync::trust(&mut replica, &events([(1, 9)]));
     let successor = replica.successor().expect("another id");
     replica.admit(successor).unwrap();
     replica.keep_membership();

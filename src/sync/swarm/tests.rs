@@ -1,8 +1,9 @@
 use alloc::format;
 
 use super::*;
-use crate::sync::forger::{Forger, Part};
-use crate::sync::{Group, LogBounds};
+use crate::replica::LogBounds;
+use crate::sim::forger::{Forger, Part};
+use crate::sync::Group;
 use crate::{Delta, OrSet, Replica, ReplicaId, Version};
 
 type Set = OrSet<u64>;
@@ -68,13 +69,13 @@ impl Peer {
 fn a_swarm_has_a_link_for_each_kept_peer() {
     let (mut swarm, mut here) = (swarm(), replica(1));
     assert_eq!((swarm.links().count(), swarm.poll_timeout()), (0, None));
-    assert!(swarm.is_quiet(&here) && swarm.link(&5).is_none());
+    assert!(swarm.is_idle(&here) && swarm.link(&5).is_none());
     swarm.keep(5);
     swarm.keep(7);
     assert_eq!(swarm.links().map(|(peer, _)| *peer).collect::<Vec<_>>(), [5, 7]);
     let numbers = [5, 7].map(|peer| swarm.link(&peer).unwrap().sessions().0);
     assert!(numbers[0] != numbers[1] && !numbers.contains(&1), "each link draws a number: {numbers:?}");
-    assert_eq!((swarm.is_quiet(&here), swarm.poll_timeout()), (false, Some(0)));
+    assert_eq!((swarm.is_idle(&here), swarm.poll_timeout()), (false, Some(0)));
     assert_eq!(poll(&mut swarm, &mut here, 0), [5, 7]);
     assert_eq!(swarm.poll_timeout(), Some(200), "then it calls again");
     let shown = format!("{swarm:?}");
@@ -137,7 +138,7 @@ fn a_kept_peer_is_not_a_guest() {
 #[test]
 fn a_useless_guest_gives_its_link_to_another() {
     let (mut swarm, mut here) = (swarm(), replica(1));
-    swarm.set_most_links(2);
+    swarm.set_max_links(2);
     swarm.keep(1);
     let [mut answers, mut calls] = [Peer::new(5), Peer::new(6)];
     answers.talk(&mut swarm, &mut here, 1_000);
@@ -163,7 +164,7 @@ fn events_make_a_guest_useful_and_frames_do_not() {
     let useful = |swarm: &Swarms| (swarm.entries[&5].useful, swarm.entries[&5].used);
     peer.talk(&mut swarm, &mut here, 1_000);
     assert_eq!(useful(&swarm), (1_000, 1_000));
-    peer.link.tell();
+    peer.link.report_version();
     peer.talk(&mut swarm, &mut here, 2_000);
     assert_eq!(useful(&swarm), (1_000, 2_000));
     peer.replica.edit_at(0, |set| set.insert(1));
@@ -174,7 +175,7 @@ fn events_make_a_guest_useful_and_frames_do_not() {
     // The acknowledgement comes a little later.
     peer.talk(&mut swarm, &mut here, 4_050);
     assert_eq!(useful(&swarm), (4_050, 4_050), "it has taken one");
-    peer.link.tell();
+    peer.link.report_version();
     peer.talk(&mut swarm, &mut here, 5_000);
     assert_eq!(useful(&swarm), (4_050, 5_000));
 }
@@ -193,7 +194,7 @@ fn bytes_that_are_not_a_frame_close_no_open_link() {
 fn links_know_which_peers_the_application_vouches_for() {
     let (mut swarm, mut here) = (swarm(), replica(1));
     here.edit_at(0, |set| set.insert(1));
-    swarm.vouch_for(|peer| (*peer == 5).then(|| PeerName::from_u128(5)));
+    swarm.authenticate_with(|peer| (*peer == 5).then(|| PeerName::from_u128(5)));
     let mut lie = Version::new();
     lie.insert_run(ReplicaId::from_u128(1), 1, 100);
     for (name, is_believed) in [(6, false), (5, true)] {
@@ -236,11 +237,11 @@ fn rounds_begin_at_multiples_of_their_length() {
     assert_eq!(swarm.next_round, 0);
 }
 
-/// Quiet links close after `rounds_open` rounds, unanswered ones after `Config::patience`, kept
+/// Quiet links close after `rounds_open` rounds, unanswered ones after `Config::stall_timeout`, kept
 /// ones never.
 #[test]
 fn links_without_use_are_closed() {
-    let config = Config { patience: 5_000, ..Config::default() };
+    let config = Config { stall_timeout: 5_000, ..Config::default() };
     let (mut swarm, mut here) = (Swarm::<OrSet<u64>, u64>::new(1, config), replica(1));
     // A round without peers only closes links.
     swarm.gossip(Some(gossip(0, 0, 1_000, 2)));
@@ -345,7 +346,7 @@ fn a_changed_id_is_reported_at_once() {
     assert!(here.state() == there.state() && swarm.poll_frame(&mut here, 999).is_none());
     let mut claim = Version::new();
     claim.insert_run(here.id(), 1, 100);
-    here.hear_of(&claim);
+    crate::sync::trust(&mut here, &claim);
     assert!(here.successor().is_some());
     assert!(swarm.poll_frame(&mut here, 999).is_some());
 }
@@ -387,7 +388,7 @@ fn a_peer_that_is_dropped_is_no_longer_due() {
 fn a_guest_that_begins_anew_keeps_its_link_for_as_long_as_a_new_one() {
     for begins_anew in [false, true] {
         let (mut swarm, mut here) = (swarm(), replica(1));
-        swarm.set_most_links(1);
+        swarm.set_max_links(1);
         let mut peer = Forger::<OrSet<u64>>::new(9, &Version::new(), Config::default());
         while let Some(frame) = peer.poll_frame(1_000) {
             swarm.handle_frame(&mut here, 1_000, 5, &frame).unwrap();

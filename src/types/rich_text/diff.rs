@@ -11,10 +11,9 @@ use core::ops::Range;
 
 use super::index::{Index, View};
 use super::{Changes, Mark, Parts, RichText, pins};
-use crate::Dot;
-use crate::causality::Names;
-use crate::store::observe::{Comparison, Observe, Shown};
-use crate::store::{Key, Newtype, Splice, Value};
+use crate::causality::{Dot, Names};
+use crate::kernel::observe::{Comparison, Observe, Shown};
+use crate::kernel::{Key, Newtype, Splice, Value};
 
 /// The changes of a [`RichText`]. Apply the splices first, and then the marks.
 ///

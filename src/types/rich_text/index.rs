@@ -18,9 +18,8 @@ use alloc::vec::Vec;
 use core::ops::Range;
 
 use super::{Mark, Parts};
-use crate::causality::Names;
-use crate::store::{Chars, Key, Newtype, Seq, Value};
-use crate::{Anchor, Dot};
+use crate::causality::{Dot, Names};
+use crate::kernel::{Anchor, Chars, Key, Newtype, Seq, Value};
 
 /// All marks of a text, and some that were removed since.
 #[derive(Clone)]

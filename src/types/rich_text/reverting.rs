@@ -18,12 +18,11 @@ use core::ops::Range;
 use super::diff::united;
 use super::index::{Index, View};
 use super::{Changes, Mark, RichText, pins, release};
-use crate::causality::Ticks;
-use crate::store::seq::Pins;
-use crate::store::{
-    Capturing, Change, Edit, Event, Key, Keyed, Newtype, Reverting, Store, Successors, Value,
+use crate::causality::{Dot, Ticks};
+use crate::kernel::seq::Pins;
+use crate::kernel::{
+    Anchor, Capturing, Change, DotMap, DotStore, Edit, Event, Key, Newtype, Reverting, Successors, Value,
 };
-use crate::{Anchor, Dot};
 
 /// Returns the value that stands for a mark that the transactions have left. It takes marks away
 /// at the earliest time, so as a mark it would have no effect.
@@ -96,13 +95,13 @@ pub(super) fn revert<K: Key, V: Value>(
         !marks.is_empty()
     });
     let mut parts = edit.inner();
-    let (pen, names, before) = (parts.marks.pen, parts.marks.pen.names(), reverting.put_back.len());
+    let (cx, names, before) = (parts.marks.cx, parts.marks.cx.names(), reverting.put_back.len());
     let (mut pinned, mut released) = (Pins::default(), BTreeMap::new());
     for (dot, mark @ (_, (from, ..))) in parts.marks.iter().flat_map(|(_, marks)| marks.with_dots(names)) {
         released.insert(dot, pins(mark));
         pinned.elements.extend(pins(mark));
         // Marks of others cannot be moved, so characters return on the right side of their ends.
-        if former.contains_key(&dot) && !reverting.is_of_user(dot, pen) {
+        if former.contains_key(&dot) && !reverting.is_of_user(dot, cx) {
             pinned.before_marks.extend(from.element().filter(|_| matches!(from, Anchor::After(_))));
         }
     }
@@ -129,7 +128,7 @@ pub(super) fn revert<K: Key, V: Value>(
             }
         });
     });
-    Keyed::revert(&mut parts.marks, inverse.marks, reverting);
+    DotMap::revert(&mut parts.marks, inverse.marks, reverting);
     let follow = |end: Anchor, former: Option<Anchor>, is_replaced: bool| {
         // New characters come after a tombstone to which a mark is attached.
         let end = if matches!(end, Anchor::After(_)) { end.map(|dot| new.now(dot)) } else { end };
@@ -145,7 +144,7 @@ pub(super) fn revert<K: Key, V: Value>(
     for (name, marks) in &*parts.marks {
         for (dot, (time, (from, to, value))) in marks.with_dots(names) {
             let former = former.get(&dot);
-            let own = Some(dot).filter(|dot| reverting.is_of_user(*dot, pen));
+            let own = Some(dot).filter(|dot| reverting.is_of_user(*dot, cx));
             let is_replaced = !restored.is_empty() && former.is_some_and(|(old, ..)| Some(*old) != own);
             let (start, end) = former.map(|(_, from, to)| (*from, *to)).unzip();
             let ends = (follow(*from, start, is_replaced), follow(*to, end, is_replaced));

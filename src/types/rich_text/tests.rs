@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 
 use super::{Mark, View};
 use crate::causality::Ticks;
-use crate::store::{Change, DotsChange, Edit, Event, KeyedChange};
+use crate::kernel::{Change, DotMapChange, DotsChange, Edit, Event};
 use crate::{Anchor, Causal, Crdt, Delta, Dot, Replica, ReplicaId, RichText};
 
 type Note = RichText<u8, u8>;
@@ -187,7 +187,7 @@ fn texts_with_forged_marks_can_be_read() {
             kills: SmallVec::new(),
         };
         let mut delta = Delta::<Note> { events: [event.dot].into_iter().collect(), ..Delta::default() };
-        delta.change.marks = KeyedChange::of_one(0, DotsChange::new([event].into_iter().collect()));
+        delta.change.marks = DotMapChange::of_one(0, DotsChange::new([event].into_iter().collect()));
         note.apply(delta);
         assert_eq!(read(note.state()).len(), 3);
     }

@@ -51,7 +51,7 @@ impl Written {
     fn causal<S: Columns + 'static, T: Sample>(
         &mut self,
         position: &'static str,
-        write: impl Fn(&mut store::Handle<'_, S>, T),
+        write: impl Fn(&mut kernel::Handle<'_, S>, T),
     ) {
         let mut replica = Replica::<S>::with_id(id(1));
         let one = replica.edit_at(0, |store| write(store, T::nth(3))).delta;

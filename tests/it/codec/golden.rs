@@ -59,8 +59,8 @@ record! {
 /// Two replicas write concurrently, exchange their writes, and write again. Returns the state of
 /// the first one, a group of the deltas of both without the first delta, and a delta with a single
 /// event, if there is one.
-fn apart<S: Store + codec::Columns + 'static>(
-    write: impl Fn(&mut store::Handle<'_, S>, u8),
+fn apart<S: DotStore + codec::Columns + 'static>(
+    write: impl Fn(&mut kernel::Handle<'_, S>, u8),
 ) -> (Causal<S>, Delta<S>, Option<Delta<S>>) {
     let mut a = Replica::<S>::with_id(id(0xA));
     let mut b = Replica::<S>::with_id(id(0xB));
@@ -79,9 +79,9 @@ fn apart<S: Store + codec::Columns + 'static>(
 }
 
 /// Checks two states and two deltas of a causal type.
-fn causal<S>(name: &str, write: impl Fn(&mut store::Handle<'_, S>, u8))
+fn causal<S>(name: &str, write: impl Fn(&mut kernel::Handle<'_, S>, u8))
 where
-    S: codec::Columns + Store<Change: PartialEq + std::fmt::Debug> + std::fmt::Debug + 'static,
+    S: codec::Columns + DotStore<Change: PartialEq + std::fmt::Debug> + std::fmt::Debug + 'static,
 {
     let (state, group, event) = apart::<S>(write);
     golden(&format!("{name}.state"), &state);
@@ -215,7 +215,7 @@ fn maps_and_records() {
     causal::<Article>("record", write_article);
 }
 
-fn write_article(article: &mut store::Handle<'_, Article>, n: u8) {
+fn write_article(article: &mut kernel::Handle<'_, Article>, n: u8) {
     match n {
         0 => article.title.set("A book".to_string()),
         1 => {

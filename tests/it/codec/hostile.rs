@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 use rejoin::causality::Ticks;
-use rejoin::codec::{Columns, Wrong};
+use rejoin::codec::{Columns, DecodeErrorKind};
 use rejoin::*;
 
 use super::{delta_head, id};
 
-fn refused<T: Codec>(bytes: &[u8]) -> Wrong {
+fn refused<T: Codec>(bytes: &[u8]) -> DecodeErrorKind {
     T::decode(bytes).map(drop).expect_err("accepted").wrong
 }
 
@@ -37,28 +37,28 @@ fn each_invariant_has_its_error() {
     assert!(flag.is_enabled() && flag.encode() == accepted);
 
     let wrong = |parts: &[&[u8]]| refused::<Causal<EwFlag>>(&state(parts));
-    assert_eq!(wrong(&[&table(&[2, 1]), &seen, &seen, &nothing_ahead, &fact]), Wrong::Order);
-    assert_eq!(wrong(&[&table(&[1, 1]), &seen, &seen, &nothing_ahead, &fact]), Wrong::Order);
+    assert_eq!(wrong(&[&table(&[2, 1]), &seen, &seen, &nothing_ahead, &fact]), DecodeErrorKind::Order);
+    assert_eq!(wrong(&[&table(&[1, 1]), &seen, &seen, &nothing_ahead, &fact]), DecodeErrorKind::Order);
     // The table has a second replica, which is not used.
-    assert_eq!(wrong(&[&table(&[1, 2]), &seen, &[0], &nothing_ahead, &fact]), Wrong::Replica);
+    assert_eq!(wrong(&[&table(&[1, 2]), &seen, &[0], &nothing_ahead, &fact]), DecodeErrorKind::Replica);
     // An event that was seen cannot be ahead. A list of events that are ahead cannot be empty.
     let ahead = [&[1][..], &1_u128.to_be_bytes(), &[1, 1, 0]].concat();
-    assert_eq!(wrong(&[&one, &seen, &ahead, &fact]), Wrong::Ahead);
-    assert_eq!(wrong(&[&one, &[0], &ahead, &[0]]), Wrong::Ahead);
+    assert_eq!(wrong(&[&one, &seen, &ahead, &fact]), DecodeErrorKind::Ahead);
+    assert_eq!(wrong(&[&one, &[0], &ahead, &[0]]), DecodeErrorKind::Ahead);
     // A fact of an unknown replica, of an event that was not seen, before the first event, and
     // twice.
-    assert_eq!(wrong(&[&one, &seen, &nothing_ahead, &[1, 1, 0]]), Wrong::Replica);
-    assert_eq!(wrong(&[&one, &seen, &nothing_ahead, &[1, 0, 4]]), Wrong::NotSeen);
-    assert_eq!(wrong(&[&one, &seen, &nothing_ahead, &[1, 0, 1]]), Wrong::Number);
-    assert_eq!(wrong(&[&one, &seen, &nothing_ahead, &[2, 0, 1, 0, 1]]), Wrong::Order);
+    assert_eq!(wrong(&[&one, &seen, &nothing_ahead, &[1, 1, 0]]), DecodeErrorKind::Replica);
+    assert_eq!(wrong(&[&one, &seen, &nothing_ahead, &[1, 0, 4]]), DecodeErrorKind::NotSeen);
+    assert_eq!(wrong(&[&one, &seen, &nothing_ahead, &[1, 0, 1]]), DecodeErrorKind::Number);
+    assert_eq!(wrong(&[&one, &seen, &nothing_ahead, &[2, 0, 1, 0, 1]]), DecodeErrorKind::Order);
     // Runs that continue after the end, or that could be one run.
-    assert_eq!(wrong(&[&one, &seen, &nothing_ahead, &[2, 0, 2, 0, 0]]), Wrong::Number);
-    assert_eq!(wrong(&[&one, &seen, &nothing_ahead, &[2, 0, 0, 0, 0, 0]]), Wrong::Number);
+    assert_eq!(wrong(&[&one, &seen, &nothing_ahead, &[2, 0, 2, 0, 0]]), DecodeErrorKind::Number);
+    assert_eq!(wrong(&[&one, &seen, &nothing_ahead, &[2, 0, 0, 0, 0, 0]]), DecodeErrorKind::Number);
     // Numbers that have a shorter form.
-    assert_eq!(wrong(&[&[0x81, 0], &one[1..], &seen, &nothing_ahead, &fact]), Wrong::Number);
+    assert_eq!(wrong(&[&[0x81, 0], &one[1..], &seen, &nothing_ahead, &fact]), DecodeErrorKind::Number);
     // Counters beyond the last one.
     let far = [1, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0x7F, 0];
-    assert_eq!(wrong(&[&one, &far, &nothing_ahead, &fact]), Wrong::Version);
+    assert_eq!(wrong(&[&one, &far, &nothing_ahead, &fact]), DecodeErrorKind::Version);
 }
 
 #[test]
@@ -77,23 +77,23 @@ fn each_invariant_of_a_delta_has_its_error() {
 
     let wrong = |bytes: &[u8]| refused::<Delta<EwFlag>>(bytes);
     // The same event again, and an earlier one.
-    assert_eq!(wrong(&change([2, 1], 0b11, &[0, 1])), Wrong::Order);
-    assert_eq!(wrong(&change([2, 3], 0b11, &[0, 1])), Wrong::Order);
+    assert_eq!(wrong(&change([2, 1], 0b11, &[0, 1])), DecodeErrorKind::Order);
+    assert_eq!(wrong(&change([2, 3], 0b11, &[0, 1])), DecodeErrorKind::Order);
     // There are more bits than events.
-    assert_eq!(wrong(&change([2, 0], 0b111, &[0, 1])), Wrong::Value("false or true"));
+    assert_eq!(wrong(&change([2, 0], 0b111, &[0, 1])), DecodeErrorKind::Value("false or true"));
     // The same kill again, an earlier one, the event itself, and an impossible dot.
-    assert_eq!(wrong(&change([2, 0], 0b11, &[0, 0, 2, 0, 1, 5, 1])), Wrong::Order);
-    assert_eq!(wrong(&change([2, 0], 0b11, &[0, 0, 2, 0, 1, 3, 3])), Wrong::Order);
-    assert_eq!(wrong(&change([2, 0], 0b11, &[0, 0, 1, 0, 1])), Wrong::Twice);
-    assert_eq!(wrong(&change([2, 0], 0b11, &[0, 0, 1, 0, 7])), Wrong::Number);
+    assert_eq!(wrong(&change([2, 0], 0b11, &[0, 0, 2, 0, 1, 5, 1])), DecodeErrorKind::Order);
+    assert_eq!(wrong(&change([2, 0], 0b11, &[0, 0, 2, 0, 1, 3, 3])), DecodeErrorKind::Order);
+    assert_eq!(wrong(&change([2, 0], 0b11, &[0, 0, 1, 0, 1])), DecodeErrorKind::Twice);
+    assert_eq!(wrong(&change([2, 0], 0b11, &[0, 0, 1, 0, 7])), DecodeErrorKind::Number);
     // An event that is not part of the delta.
-    assert_eq!(wrong(&change([2, 2], 0b11, &[0, 1])), Wrong::NotSeen);
+    assert_eq!(wrong(&change([2, 2], 0b11, &[0, 1])), DecodeErrorKind::NotSeen);
     // Events without an effect are accepted, and encoded in the same way. A replica without events
     // must occur in a kill.
     let nothing = delta(&[0]);
     assert_eq!(Delta::<EwFlag>::decode(&nothing).map(|read| read.encode()), Ok(nothing));
     let stranger = [&delta_head(2, &[0x30, 0x01])[..], &table(&[1, 2]), &seen, &[0], &[0]].concat();
-    assert_eq!(wrong(&stranger), Wrong::Replica);
+    assert_eq!(wrong(&stranger), DecodeErrorKind::Replica);
     // Two leaves cannot share an event, unless they are the same leaf.
     let twice = [
         &delta_head(2, &[0x31, 0x03, 0x30, 0x01])[..],
@@ -101,7 +101,7 @@ fn each_invariant_of_a_delta_has_its_error() {
         &seen,
         &[2, 7, 8, 1, 1, 0, 1, 2, 1, 0b11, 0, 1],
     ];
-    assert_eq!(refused::<Delta<OrSet<u8>>>(&twice.concat()), Wrong::Twice);
+    assert_eq!(refused::<Delta<OrSet<u8>>>(&twice.concat()), DecodeErrorKind::Twice);
 }
 
 #[test]
@@ -130,39 +130,39 @@ fn each_invariant_of_an_event_has_its_error() {
 
     let two =
         |first: &[u8; 16], second: &[u8; 16]| [&[5, 8 << 2 | 1][..], first, &[8 << 2 | 1], second].concat();
-    assert_eq!(wrong(&two(&nine, &one)), Wrong::Order);
-    assert_eq!(wrong(&two(&one, &one)), Wrong::Order);
-    assert_eq!(wrong(&[4, 2 << 2, 4 << 2]), Wrong::Order, "two groups of kills of its own replica");
+    assert_eq!(wrong(&two(&nine, &one)), DecodeErrorKind::Order);
+    assert_eq!(wrong(&two(&one, &one)), DecodeErrorKind::Order);
+    assert_eq!(wrong(&[4, 2 << 2, 4 << 2]), DecodeErrorKind::Order, "two groups of kills of its own replica");
     assert_eq!(
         wrong(&[&[3, 8 << 2 | 1][..], &5_u128.to_be_bytes()].concat()),
-        Wrong::Replica,
+        DecodeErrorKind::Replica,
         "an event of its own replica, written as one of another"
     );
     // The event kills itself: first, and after other kills.
-    assert_eq!(wrong(&[2, 0]), Wrong::Twice);
-    assert_eq!(wrong(&[2, 2 << 2 | 2, 0, 0]), Wrong::Twice);
+    assert_eq!(wrong(&[2, 0]), DecodeErrorKind::Twice);
+    assert_eq!(wrong(&[2, 2 << 2 | 2, 0, 0]), DecodeErrorKind::Twice);
     // An empty run of events, and events beyond the last one.
-    assert_eq!(wrong(&[2, 8 << 2]), Wrong::Number);
-    assert_eq!(wrong(&[&[2, 1][..], &one].concat()), Wrong::Number);
+    assert_eq!(wrong(&[2, 8 << 2]), DecodeErrorKind::Number);
+    assert_eq!(wrong(&[&[2, 1][..], &one].concat()), DecodeErrorKind::Number);
     for far_away in [0xFC, 0xF8] {
-        assert_eq!(wrong(&[&[2, far_away][..], &[0xFF; 7], &[0x7F]].concat()), Wrong::Number);
+        assert_eq!(wrong(&[&[2, far_away][..], &[0xFF; 7], &[0x7F]].concat()), DecodeErrorKind::Number);
     }
     let far = [&[0xFF; 8][..], &[0x7F]].concat();
-    assert_eq!(wrong(&[&[2, 1 << 2 | 2, 0][..], &far].concat()), Wrong::Number);
+    assert_eq!(wrong(&[&[2, 1 << 2 | 2, 0][..], &far].concat()), DecodeErrorKind::Number);
     // More kills than the input has, and more than there can be.
-    assert_eq!(wrong(&[&[2, 1 << 2 | 2][..], &far, &[0]].concat()), Wrong::Truncated);
-    assert_eq!(wrong(&far), Wrong::Truncated);
+    assert_eq!(wrong(&[&[2, 1 << 2 | 2][..], &far, &[0]].concat()), DecodeErrorKind::Truncated);
+    assert_eq!(wrong(&far), DecodeErrorKind::Truncated);
     let mut limits = codec::Limits::default();
     limits.elements = 4;
     let within = Delta::<EwFlag>::decode_within(&bytes(&three), &limits);
-    assert_eq!(within.map_err(|error| error.wrong), Err(Wrong::Limit("elements")));
+    assert_eq!(within.map_err(|error| error.wrong), Err(DecodeErrorKind::Limit("elements")));
     limits.elements = 5;
     assert!(Delta::<EwFlag>::decode_within(&bytes(&three), &limits).is_ok());
     // A single event with an effect has only the short form, and one without an effect only the
     // long one.
     let group =
         |change: &[u8]| [&delta_head(2, &[0x30, 0x01])[..], &table(&[5]), &[1, 3, 0], change].concat();
-    assert_eq!(refused::<Delta<EwFlag>>(&group(&[1, 0, 0, 1, 0])), Wrong::Kind(2));
+    assert_eq!(refused::<Delta<EwFlag>>(&group(&[1, 0, 0, 1, 0])), DecodeErrorKind::Kind(2));
     let nothing = Delta::<EwFlag>::decode(&group(&[0])).unwrap();
     assert_eq!(nothing.encode(), group(&[0]));
     assert!(!nothing.is_empty() && nothing.change().events().len() == 0);
@@ -185,10 +185,10 @@ fn replicas_without_removed_settled_facts_are_not_named() {
         [&delta_head(4, &[0x30, 0x0B])[..], &table(ids), &event, &[1], &event, &horizon, &change].concat()
     };
     assert_eq!(sweeping.encode(), delta(&[1], &[]));
-    assert_eq!(refused::<Delta<Counter>>(&delta(&[1, 2], &[0])), Wrong::Replica);
+    assert_eq!(refused::<Delta<Counter>>(&delta(&[1, 2], &[0])), DecodeErrorKind::Replica);
     // A delta that removes no settled facts has another kind.
     let none = [&delta_head(4, &[0x30, 0x0B])[..], &table(&[1]), &[1, 2, 0], &[0], &[0]].concat();
-    assert_eq!(refused::<Delta<Counter>>(&none), Wrong::Empty);
+    assert_eq!(refused::<Delta<Counter>>(&none), DecodeErrorKind::Empty);
 }
 
 #[test]
@@ -206,9 +206,9 @@ fn claimed_lengths_take_no_memory() {
         assert!(Causal::<EwFlag>::decode(&state(&parts)).is_err());
     }
     let text = [&b"rj\x01\x00\x01\x10"[..], &billion, b"abc"].concat();
-    assert_eq!(refused::<String>(&text), Wrong::Truncated);
+    assert_eq!(refused::<String>(&text), DecodeErrorKind::Truncated);
     let units = [&b"rj\x01\x00\x02\x15\x01"[..], &billion].concat();
-    assert_eq!(refused::<Vec<()>>(&units), Wrong::Truncated);
+    assert_eq!(refused::<Vec<()>>(&units), DecodeErrorKind::Truncated);
 }
 
 /// Otherwise a few bytes could stand for many texts of any length.
@@ -227,9 +227,9 @@ fn a_text_shares_no_more_than_64_bytes_with_the_one_before() {
         let rest = [&[common, u8::try_from(rest.len()).unwrap()], rest].concat();
         [&head(2)[..], &[66], text(65, "a").as_bytes(), &rest].concat()
     };
-    assert_eq!(refused::<BTreeSet<String>>(&shares(65, b"b")), Wrong::Number);
+    assert_eq!(refused::<BTreeSet<String>>(&shares(65, b"b")), DecodeErrorKind::Number);
     // The text could share more bytes.
-    assert_eq!(refused::<BTreeSet<String>>(&shares(63, b"xxb")), Wrong::Number);
+    assert_eq!(refused::<BTreeSet<String>>(&shares(63, b"xxb")), DecodeErrorKind::Number);
 }
 
 record! {
@@ -268,8 +268,11 @@ fn records_grow() {
 
     let before = old.encode();
     let unknown = new.edit_at(3, |tree| tree.twigs.entry(1).note.set(9)).delta;
-    assert_eq!(refused::<Delta<Old>>(&unknown.encode()), Wrong::Newer("the field `note`".to_string()));
-    assert_eq!(refused::<Causal<Old>>(&new.encode()), Wrong::Newer("the field `note`".to_string()));
+    assert_eq!(
+        refused::<Delta<Old>>(&unknown.encode()),
+        DecodeErrorKind::Newer("the field `note`".to_string())
+    );
+    assert_eq!(refused::<Causal<Old>>(&new.encode()), DecodeErrorKind::Newer("the field `note`".to_string()));
     assert_eq!(old.encode(), before);
 
     // A field occurs twice.
@@ -278,16 +281,16 @@ fn records_grow() {
         let head = [&b"rj\x01\x01\x01\x32"[..], &table(&[1]), &[1, 0, 1], &[0], &[n]].concat();
         [head, name.clone(), vec![1, 0, 0, 14, 7], name, vec![1, 0, 0, 14, 7]].concat()
     };
-    assert_eq!(refused::<Causal<Old>>(&twice(1)), Wrong::Trailing);
-    assert_eq!(refused::<Causal<Old>>(&twice(2)), Wrong::Order);
+    assert_eq!(refused::<Causal<Old>>(&twice(1)), DecodeErrorKind::Trailing);
+    assert_eq!(refused::<Causal<Old>>(&twice(2)), DecodeErrorKind::Order);
 
     let other = old.edit_at(4, |tree| tree.name.set(1)).delta;
-    assert_eq!(refused::<Delta<Other>>(&other.encode()), Wrong::Type);
+    assert_eq!(refused::<Delta<Other>>(&other.encode()), DecodeErrorKind::Type);
 }
 
 #[test]
 fn depth_is_bounded() {
-    fn write(tree: &mut store::Handle<'_, Old>, levels: u32) {
+    fn write(tree: &mut kernel::Handle<'_, Old>, levels: u32) {
         if levels == 0 { tree.name.set(1) } else { write(&mut tree.twigs.entry(1), levels - 1) }
     }
     let deep = Replica::<Old>::with_id(id(1)).edit_at(1, |tree| write(tree, 63)).delta;
@@ -296,7 +299,11 @@ fn depth_is_bounded() {
     let mut limits = codec::Limits::default();
     limits.depth -= 1;
     let refused = Delta::<Old>::decode_within(&bytes, &limits).unwrap_err();
-    assert_eq!(refused.wrong, Wrong::Limit("levels"), "only malicious input nests deeper than the limit");
+    assert_eq!(
+        refused.wrong,
+        DecodeErrorKind::Limit("levels"),
+        "only malicious input nests deeper than the limit"
+    );
 }
 
 proptest! {
@@ -351,7 +358,7 @@ fn duplicates_are_found_among_many_events() {
         let mut bytes = set.state().encode();
         assert_eq!(&Causal::decode(&bytes).unwrap(), set.state());
         *bytes.last_mut().unwrap() = 1; // the last event is not the next one, but the one before
-        assert_eq!(refused::<Causal<OrSet<u16>>>(&bytes), Wrong::Twice);
+        assert_eq!(refused::<Causal<OrSet<u16>>>(&bytes), DecodeErrorKind::Twice);
     }
 }
 
@@ -411,7 +418,7 @@ fn no_key_is_empty() {
             } else {
                 refused::<Delta<OrSet<u8>>>(&bytes)
             };
-            assert_eq!(wrong, Wrong::Empty);
+            assert_eq!(wrong, DecodeErrorKind::Empty);
         }
     }
 }
@@ -432,8 +439,8 @@ fn keys_are_in_order_across_blocks() {
     let (state, delta) = (set.state().encode(), delta.encode());
     assert!(Causal::<OrSet<u16>>::decode(&ends_with(2_025, state.clone())).is_ok());
     for last in [1_000, 1_500, 2_023] {
-        assert_eq!(refused::<Causal<OrSet<u16>>>(&ends_with(last, state.clone())), Wrong::Order);
-        assert_eq!(refused::<Delta<OrSet<u16>>>(&ends_with(last, delta.clone())), Wrong::Order);
+        assert_eq!(refused::<Causal<OrSet<u16>>>(&ends_with(last, state.clone())), DecodeErrorKind::Order);
+        assert_eq!(refused::<Delta<OrSet<u16>>>(&ends_with(last, delta.clone())), DecodeErrorKind::Order);
     }
 }
 
@@ -446,10 +453,10 @@ fn equal_consecutive_times_are_written_once() {
     assert_eq!(Vec::<Ticks>::decode(&times(&[0b01, 2])).unwrap(), ticks);
 
     let wrong = |others: &[u8]| refused::<Vec<Ticks>>(&times(others));
-    assert_eq!(wrong(&[0b01, 0]), Wrong::Value("a time"));
-    assert_eq!(wrong(&[0b101, 2]), Wrong::Value("false or true"));
+    assert_eq!(wrong(&[0b01, 0]), DecodeErrorKind::Value("a time"));
+    assert_eq!(wrong(&[0b101, 2]), DecodeErrorKind::Value("false or true"));
     // A time before the first possible one, and one after the last.
-    assert_eq!(wrong(&[0b01, 11]), Wrong::Value("a time"));
+    assert_eq!(wrong(&[0b01, 11]), DecodeErrorKind::Value("a time"));
     let to_the_end = |least: u8| {
         let more = u128::from(u64::MAX - 5) << 1;
         let mut bytes: Vec<u8> = (0..9).map(|at| (more >> (7 * at)).to_le_bytes()[0] | 0x80).collect();
@@ -457,5 +464,5 @@ fn equal_consecutive_times_are_written_once() {
         [&[0b01][..], &bytes, &[0x03]].concat()
     };
     assert_eq!(Vec::<Ticks>::decode(&times(&to_the_end(0x72))).unwrap()[2], Ticks::MAX);
-    assert_eq!(wrong(&to_the_end(0x74)), Wrong::Value("a time"));
+    assert_eq!(wrong(&to_the_end(0x74)), DecodeErrorKind::Value("a time"));
 }

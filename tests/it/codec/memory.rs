@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use allocation_counter::measure;
-use rejoin::codec::{Columns, Limits, Wrong};
-use rejoin::store::{Edit, Editable, Handle};
+use rejoin::codec::{Columns, DecodeErrorKind, Limits};
+use rejoin::kernel::{Edit, Editable, Handle};
 use rejoin::*;
 
 use super::id;
@@ -53,7 +53,7 @@ record! {
 
 /// Decodes within the limit, from a slice and from a stream, and compares the results. `memory` is
 /// the memory beside that for the bytes.
-fn decode<T: Codec>(bytes: &[u8], memory: u64) -> Result<(), Wrong> {
+fn decode<T: Codec>(bytes: &[u8], memory: u64) -> Result<(), DecodeErrorKind> {
     let mut limits = Limits::default();
     limits.memory = memory;
     let mut results = [Ok(()), Ok(())];
@@ -76,7 +76,7 @@ fn decode<T: Codec>(bytes: &[u8], memory: u64) -> Result<(), Wrong> {
     sliced
 }
 
-const REFUSED: Result<(), Wrong> = Err(Wrong::Limit("memory"));
+const REFUSED: Result<(), DecodeErrorKind> = Err(DecodeErrorKind::Limit("memory"));
 
 /// 25 kB of input once took 1.6 GB.
 #[test]

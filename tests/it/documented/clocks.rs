@@ -1,10 +1,8 @@
 //! Histories of last-writer-wins registers, with clocks that are equal, go back, or are far ahead.
 
 use rejoin::causality::Ticks;
-use rejoin::store::VersionedDelta;
-use rejoin::{
-    ClockError, EditError, Latest, LwwMap, LwwRegister, Replica, ReplicaId, Stamp, Store, Versioned,
-};
+use rejoin::kernel::{Versioned, VersionedDelta};
+use rejoin::{ClockError, DotStore, EditError, Latest, LwwMap, LwwRegister, Replica, ReplicaId, Stamp};
 use std::collections::BTreeMap;
 
 /// The time of a broken or hostile clock: the year 9999.
@@ -15,7 +13,7 @@ fn trio<T: rejoin::Data>() -> [Replica<T>; 3] {
 }
 
 /// Joins all states, so that all replicas have all events. Each gets them in another order.
-fn agree<S: Store + 'static>([a, b, c]: [&mut Replica<S>; 3]) {
+fn agree<S: DotStore + 'static>([a, b, c]: [&mut Replica<S>; 3]) {
     c.join_ref(a.state());
     a.join_ref(b.state());
     a.join_ref(c.state());

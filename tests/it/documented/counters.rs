@@ -1,7 +1,7 @@
 //! Histories of counters: each increment counts once.
 
 use rejoin::{
-    Counter, EditError, GCounter, Lattice, Overflow, PnCounter, Replica, ReplicaId, Store, Version,
+    Counter, DotStore, EditError, GCounter, Lattice, Overflow, PnCounter, Replica, ReplicaId, Version,
 };
 
 fn trio<T: rejoin::Data>() -> [Replica<T>; 3] {
@@ -9,7 +9,7 @@ fn trio<T: rejoin::Data>() -> [Replica<T>; 3] {
 }
 
 /// Joins all states, so that all replicas have all events. Each gets them in another order.
-fn agree<S: Store + 'static>([a, b, c]: [&mut Replica<S>; 3]) {
+fn agree<S: DotStore + 'static>([a, b, c]: [&mut Replica<S>; 3]) {
     c.join_ref(a.state());
     a.join_ref(b.state());
     a.join_ref(c.state());

@@ -1,13 +1,14 @@
 //! Histories of flags and registers: which of several writes wins.
 
-use rejoin::{DwFlag, EwFlag, MvRegister, Newtype, Replica, ReplicaId, Store};
+use rejoin::kernel::Newtype;
+use rejoin::{DotStore, DwFlag, EwFlag, MvRegister, Replica, ReplicaId};
 
 fn trio<T: rejoin::Data>() -> [Replica<T>; 3] {
     [1, 2, 3].map(|n| Replica::with_id(ReplicaId::from_u128(n)))
 }
 
 /// Joins all states, so that all replicas have all events. Each gets them in another order.
-fn agree<S: Store + 'static>([a, b, c]: [&mut Replica<S>; 3]) {
+fn agree<S: DotStore + 'static>([a, b, c]: [&mut Replica<S>; 3]) {
     c.join_ref(a.state());
     a.join_ref(b.state());
     a.join_ref(c.state());

@@ -1,7 +1,8 @@
 //! Histories of maps and nested maps: removals of outer keys, and concurrent writes to inner ones.
 
 use rejoin::{
-    Causal, Counter, Crdt, Dot, Lattice, Map, MvRegister, OpBased, OrSet, Replica, ReplicaId, Store, Version,
+    Causal, Counter, Crdt, Dot, DotStore, Lattice, Map, MvRegister, OpBased, OrSet, Replica, ReplicaId,
+    Version,
 };
 
 fn trio<T: rejoin::Data>() -> [Replica<T>; 3] {
@@ -9,7 +10,7 @@ fn trio<T: rejoin::Data>() -> [Replica<T>; 3] {
 }
 
 /// Joins all states, so that all replicas have all events. Each gets them in another order.
-fn agree<S: Store + 'static>([a, b, c]: [&mut Replica<S>; 3]) {
+fn agree<S: DotStore + 'static>([a, b, c]: [&mut Replica<S>; 3]) {
     c.join_ref(a.state());
     a.join_ref(b.state());
     a.join_ref(c.state());

@@ -2,7 +2,8 @@
 //! effects.
 
 use rejoin::op::Mint;
-use rejoin::{OpBased, OpSet, ReplicaId};
+use rejoin::op::OpSet;
+use rejoin::{OpBased, ReplicaId};
 
 fn mints() -> [Mint; 3] {
     [1, 2, 3].map(|n| Mint::new(ReplicaId::from_u128(n)))

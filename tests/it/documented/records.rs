@@ -1,8 +1,8 @@
 //! Histories of records and last-writer-wins maps. They merge field by field, and key by key.
 
 use rejoin::{
-    Counter, EwFlag, Lattice, LwwMap, LwwRegister, Map, MvRegister, OrSet, Replica, ReplicaId, RwSet, Store,
-    Version, record,
+    Counter, DotStore, EwFlag, Lattice, LwwMap, LwwRegister, Map, MvRegister, OrSet, Replica, ReplicaId,
+    RwSet, Version, record,
 };
 
 fn trio<T: rejoin::Data>() -> [Replica<T>; 3] {
@@ -10,7 +10,7 @@ fn trio<T: rejoin::Data>() -> [Replica<T>; 3] {
 }
 
 /// Joins all states, so that all replicas have all events. Each gets them in another order.
-fn agree<S: Store + 'static>([a, b, c]: [&mut Replica<S>; 3]) {
+fn agree<S: DotStore + 'static>([a, b, c]: [&mut Replica<S>; 3]) {
     c.join_ref(a.state());
     a.join_ref(b.state());
     a.join_ref(c.state());

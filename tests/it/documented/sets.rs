@@ -1,13 +1,13 @@
 //! Histories of sets: the members after concurrent writes that arrive in different orders.
 
-use rejoin::{Lattice, OrSet, Replica, ReplicaId, RwSet, Store, Version};
+use rejoin::{DotStore, Lattice, OrSet, Replica, ReplicaId, RwSet, Version};
 
 fn trio<T: rejoin::Data>() -> [Replica<T>; 3] {
     [1, 2, 3].map(|n| Replica::with_id(ReplicaId::from_u128(n)))
 }
 
 /// Joins all states, so that all replicas have all events. Each gets them in another order.
-fn agree<S: Store + 'static>([a, b, c]: [&mut Replica<S>; 3]) {
+fn agree<S: DotStore + 'static>([a, b, c]: [&mut Replica<S>; 3]) {
     c.join_ref(a.state());
     a.join_ref(b.state());
     a.join_ref(c.state());

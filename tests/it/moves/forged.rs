@@ -101,5 +101,5 @@ fn lives_that_wait_count_as_work() {
     let all = delta_of::<Rows>(std::iter::repeat_n(restore, 500));
     let mut state = list.into_state();
     all.events().dots().for_each(|dot| _ = state.apply(all.only(&Version::from_iter([dot]))));
-    assert!(store::Root::work(&state) > 50_000);
+    assert!(kernel::Root::work(&state) > 50_000);
 }

@@ -31,13 +31,13 @@ fn show(tree: &Tree) -> String {
     nodes.collect::<Vec<_>>().join(" ")
 }
 
-fn copy<S: Store + 'static>(id: u128, other: &Replica<S>) -> Replica<S> {
+fn copy<S: DotStore + 'static>(id: u128, other: &Replica<S>) -> Replica<S> {
     let mut copy = replica::<S>(id);
     copy.join_ref(other.state());
     copy
 }
 
-fn settle<S: Store + 'static>(replica: &mut Replica<S>) {
+fn settle<S: DotStore + 'static>(replica: &mut Replica<S>) {
     replica.settle(&replica.version().clone());
 }
 
@@ -200,7 +200,7 @@ fn settling_drops_removed_items_and_their_key() {
     board.edit_at(2, |board| board.remove("to do"));
     assert!(board.is_empty());
     settle(&mut board);
-    assert!(Store::is_empty(&**board));
+    assert!(DotStore::is_empty(&**board));
 }
 
 #[test]
@@ -210,7 +210,7 @@ fn settling_drops_a_removed_tree_and_its_key() {
     ada.edit_at(9_000, |trees| trees.remove(&1));
     let (mut ben, horizon) = (copy(2, &ada), ada.version().clone());
     ada.settle(&horizon);
-    assert!(Store::is_empty(&**ada));
+    assert!(DotStore::is_empty(&**ada));
     // The clock has gone back, and Ben still has the earlier moves.
     let mut eve = copy(3, &ada);
     ben.apply(eve.edit_at(5, |trees| trees.entry(1).push(None)).delta);
@@ -276,7 +276,7 @@ fn a_tree_that_was_removed_through_an_undo_log_goes_in_the_end() {
     ben.apply(undo.edit_at(&mut trees, 31 * DAY, |trees| trees.entry(2).push(None)).delta);
     ben.edit_at(31 * DAY, |trees| trees.remove(&2));
     settle(&mut ben);
-    assert!(Store::is_empty(&**ben));
+    assert!(DotStore::is_empty(&**ben));
 }
 
 #[test]

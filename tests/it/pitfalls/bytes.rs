@@ -8,10 +8,11 @@ use rejoin::Identity;
 use rejoin::causality::Ticks;
 use rejoin::lattice::Lex;
 use rejoin::op::Mint;
+use rejoin::op::{OpSet, SetOp};
 use rejoin::{
     BoundedCounter, Causal, Counter, Delta, Dot, DwFlag, EwFlag, GCounter, GSet, Latest, Lattice, LwwMap,
-    LwwRegister, Map, Max, Min, MvRegister, OpBased, OpSet, OrSet, PnCounter, Replica, ReplicaId, RwSet,
-    SetOp, Stamp, TwoPhaseSet, VectorClock, Version, record,
+    LwwRegister, Map, Max, Min, MvRegister, OpBased, OrSet, PnCounter, Replica, ReplicaId, RwSet, Stamp,
+    TwoPhaseSet, VectorClock, Version, record,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -52,7 +53,7 @@ fn travels_in_all_sizes<S>(
     write: impl Fn(&mut Handle<'_, Causal<S>>),
     erase: impl Fn(&mut Handle<'_, Causal<S>>),
 ) where
-    S: rejoin::Store + Debug + 'static,
+    S: rejoin::DotStore + Debug + 'static,
     S::Change: Serialize + DeserializeOwned + Debug + PartialEq,
 {
     let [mut a, mut b] = [A, B].map(Replica::<S>::with_id);

@@ -3,9 +3,10 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use rejoin::causality::{ClockError, Ticks};
+use rejoin::kernel::{Newtype, Versioned};
 use rejoin::{
-    Causal, EditError, HybridClock, Latest, Lattice, LwwMap, LwwRegister, MvRegister, Newtype, Replica,
-    ReplicaId, Stamp, Versioned,
+    Causal, EditError, HybridClock, Latest, Lattice, LwwMap, LwwRegister, MvRegister, Replica, ReplicaId,
+    Stamp,
 };
 
 use super::ways::{NOON, Site, agree, every_way, sites};
@@ -41,7 +42,7 @@ fn a_tie_of_stamps_goes_by_the_whole_id_and_then_by_the_value() {
     // A type without a total order, such as a float that may be NaN, cannot be the value of a
     // register.
     assert_not_impl!(Latest<f64>: Lattice);
-    assert_not_impl!(LwwRegister<f64>: rejoin::Store);
+    assert_not_impl!(LwwRegister<f64>: rejoin::DotStore);
 }
 
 #[test]

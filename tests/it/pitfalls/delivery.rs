@@ -1,8 +1,9 @@
 //! Events that arrive late, early, partly, or not at all.
 
+use rejoin::kernel::Versioned;
 use rejoin::{
-    Causal, Counter, Crdt, DwFlag, EwFlag, LwwMap, LwwRegister, Map, MvRegister, OpBased, OrSet, RwSet,
-    Store, TwoPhaseSet, Versioned,
+    Causal, Counter, Crdt, DotStore, DwFlag, EwFlag, LwwMap, LwwRegister, Map, MvRegister, OpBased, OrSet,
+    RwSet, TwoPhaseSet,
 };
 
 use super::ways::{Handle, Site, Subject, Way, agree, every_way, sites};
@@ -121,18 +122,18 @@ fn present_on_both_sides_yet_removed() {
     });
 }
 
-fn is_bare<S: Store>(state: &Causal<S>) -> bool {
+fn is_bare<S: DotStore>(state: &Causal<S>) -> bool {
     S::is_empty(state)
 }
 
-fn is_present<S: Store>(state: &Causal<S>) -> bool {
+fn is_present<S: DotStore>(state: &Causal<S>) -> bool {
     S::is_present(state)
 }
 
 /// Checks that a version shows the removal by `erase` of everything that `write` has written.
 fn shows<S>(write: impl Fn(&mut Handle<'_, Causal<S>>), erase: impl Fn(&mut Handle<'_, Causal<S>>))
 where
-    S: Store + 'static,
+    S: DotStore + 'static,
     Causal<S>: Subject + Crdt<Delta = rejoin::Delta<S>>,
 {
     every_way(|ways| {
@@ -158,7 +159,7 @@ where
 }
 
 /// Removals in remove-wins types leave a fact, so they are events even if nothing is there.
-fn counts_even_then<S: Store + 'static>(site: &Site<Causal<S>>) -> bool
+fn counts_even_then<S: DotStore + 'static>(site: &Site<Causal<S>>) -> bool
 where
     Causal<S>: Subject,
 {

@@ -1,9 +1,11 @@
 //! The ends of number ranges, and sizes that must not grow.
 
+use rejoin::kernel::Versioned;
 use rejoin::op::Mint;
+use rejoin::op::OpSet;
 use rejoin::{
-    BoundedCounter, Causal, Counter, Crdt, Delta, GCounter, Lattice, LwwMap, Map, OpBased, OpSet, OrSet,
-    Overflow, PnCounter, Replica, ReplicaId, Store, VectorClock, Versioned,
+    BoundedCounter, Causal, Counter, Crdt, Delta, DotStore, GCounter, Lattice, LwwMap, Map, OpBased, OrSet,
+    Overflow, PnCounter, Replica, ReplicaId, VectorClock,
 };
 
 use super::ways::{Site, Subject, agree, every_way, sites};
@@ -201,14 +203,15 @@ fn an_element_added_by_a_thousand_replicas_has_one_dot() {
     let (mut ops, mut killed) = (OpSet::new(), 0);
     for n in 1..=1_000 {
         let insertion = ops.prepare_insert('x', &mut Mint::new(ReplicaId::from_u128(n)));
-        killed +=
-            usize::from(matches!(&insertion, rejoin::SetOp::Insert { replaces, .. } if replaces.len() == 1));
+        killed += usize::from(
+            matches!(&insertion, rejoin::op::SetOp::Insert { replaces, .. } if replaces.len() == 1),
+        );
         ops.effect(insertion);
     }
     assert_eq!((ops.len(), killed), (1, 999));
 }
 
-fn is_bare<S: Store>(state: &Causal<S>) -> bool {
+fn is_bare<S: DotStore>(state: &Causal<S>) -> bool {
     S::is_empty(state)
 }
 
@@ -216,10 +219,10 @@ fn is_bare<S: Store>(state: &Causal<S>) -> bool {
 /// Checks that nothing is left.
 fn leaves_nothing<S>(
     turns: u32,
-    put: impl Fn(&mut rejoin::store::Handle<'_, S>, u32),
-    take: impl Fn(&mut rejoin::store::Handle<'_, S>, u32),
+    put: impl Fn(&mut rejoin::kernel::Handle<'_, S>, u32),
+    take: impl Fn(&mut rejoin::kernel::Handle<'_, S>, u32),
 ) where
-    S: Store + 'static,
+    S: DotStore + 'static,
     Causal<S>: Subject + Crdt<Delta = Delta<S>>,
 {
     let [mut a, mut b, mut c] = [1, 2, 3].map(|n| Replica::<S>::with_id(ReplicaId::from_u128(n)));

@@ -1,6 +1,7 @@
 //! Registers and counters in maps.
 
-use rejoin::{Causal, Counter, Dot, LwwMap, Map, MvRegister, Newtype, Version};
+use rejoin::kernel::Newtype;
+use rejoin::{Causal, Counter, Dot, LwwMap, Map, MvRegister, Version};
 
 use super::ways::{agree, every_way, sites};
 

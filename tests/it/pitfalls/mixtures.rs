@@ -1,8 +1,9 @@
 //! States, deltas and operations in the history of one replica, for every type.
 
+use rejoin::kernel::Versioned;
 use rejoin::{
     BoundedCounter, Causal, Counter, DwFlag, EwFlag, GCounter, GSet, Latest, LwwMap, LwwRegister, Map, Max,
-    Min, MvRegister, OrSet, PnCounter, RwSet, TwoPhaseSet, Versioned, record,
+    Min, MvRegister, OrSet, PnCounter, RwSet, TwoPhaseSet, record,
 };
 
 use super::ways::{NOON, Site, Subject, agree, every_way, sites};
@@ -33,7 +34,7 @@ record! {
     }
 }
 
-type Handle<'a> = <Everything as rejoin::store::Editable>::Edit<'a>;
+type Handle<'a> = <Everything as rejoin::kernel::Editable>::Edit<'a>;
 
 /// Writes `n` into every field, and also 0 into sets.
 fn fill(all: &mut Handle<'_>, n: u8) {

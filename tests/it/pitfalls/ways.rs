@@ -8,8 +8,8 @@ use std::ops::Deref;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use rejoin::store::{Data, Root};
-use rejoin::{Causal, Crdt, Lattice, OpBased, Replica, ReplicaId, Store};
+use rejoin::kernel::{Data, Root};
+use rejoin::{Causal, Crdt, DotStore, Lattice, OpBased, Replica, ReplicaId};
 
 /// A type that can be sent as JSON, if the feature `serde` is enabled.
 #[cfg(feature = "serde")]
@@ -31,7 +31,7 @@ pub(crate) trait Subject:
     }
 }
 
-impl<S: Store + Debug + 'static> Subject for Causal<S>
+impl<S: DotStore + Debug + 'static> Subject for Causal<S>
 where
     Causal<S>: Wire,
     rejoin::Delta<S>: Wire,
@@ -42,7 +42,7 @@ where
 }
 
 /// The handle for writes.
-pub(crate) type Handle<'a, T> = rejoin::store::Handle<'a, <T as std::ops::Deref>::Target>;
+pub(crate) type Handle<'a, T> = rejoin::kernel::Handle<'a, <T as std::ops::Deref>::Target>;
 
 /// A way in which the writes of one replica reach another.
 #[derive(Clone, Copy, Debug)]

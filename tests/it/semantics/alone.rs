@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use rejoin::kernel::Versioned;
 use rejoin::{
     BoundedCounter, Causal, Counter, DwFlag, EwFlag, GCounter, GSet, Highest, Latest, List, ListOf, Lowest,
     LwwMap, LwwRegister, Map, Max, Min, MovableTree, MvRegister, OrSet, Place, PnCounter, Replica, ReplicaId,
-    RichText, RwSet, Text, TtlMap, TwoPhaseSet, Versioned,
+    RichText, RwSet, Text, TtlMap, TwoPhaseSet,
 };
 
 use super::exchange::Subject;
@@ -15,7 +16,7 @@ const Y: char = 'y';
 
 /// A write to a type, and the same write to the plain collection.
 type Deed<'t, T, M> =
-    (&'t dyn Fn(&mut rejoin::store::Handle<'_, <T as std::ops::Deref>::Target>), &'t dyn Fn(&mut M));
+    (&'t dyn Fn(&mut rejoin::kernel::Handle<'_, <T as std::ops::Deref>::Target>), &'t dyn Fn(&mut M));
 
 /// Makes four of the writes in every possible combination: as four transactions, whose deltas a
 /// second replica applies, and as a single transaction.
@@ -402,7 +403,7 @@ fn trees_are_as_nested_vecs() {
         tree.children(None).next().copied()
     }
 
-    fn add(tree: &mut rejoin::store::Handle<'_, Tree>, parent: Option<&Place>, value: char) {
+    fn add(tree: &mut rejoin::kernel::Handle<'_, Tree>, parent: Option<&Place>, value: char) {
         let node = tree.push(parent);
         tree.get_mut(&node).unwrap().set(value);
     }

@@ -1,6 +1,7 @@
 //! Counters, maxima and minima.
 
-use rejoin::{BoundedCounter, Causal, Counter, GCounter, Max, Min, PnCounter, Versioned};
+use rejoin::kernel::Versioned;
+use rejoin::{BoundedCounter, Causal, Counter, GCounter, Max, Min, PnCounter};
 
 use super::exchange::Subject;
 use super::table::{Table, casts, list};

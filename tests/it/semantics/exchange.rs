@@ -3,8 +3,8 @@
 use std::fmt::Debug;
 use std::ops::RangeInclusive;
 
-use rejoin::store::{Data, Root};
-use rejoin::{Causal, Delta, Lattice, OpBased, Store};
+use rejoin::kernel::{Data, Root};
+use rejoin::{Causal, Delta, DotStore, Lattice, OpBased};
 
 /// A state that can be exchanged in every way.
 pub(super) trait Subject:
@@ -16,7 +16,7 @@ pub(super) trait Subject:
     }
 }
 
-impl<S: Store + Debug + 'static> Subject for Causal<S>
+impl<S: DotStore + Debug + 'static> Subject for Causal<S>
 where
     Causal<S>: Wire,
     Delta<S>: PartialEq + Debug + Wire,

@@ -2,7 +2,7 @@
 //! `x` is below `y`. An item is found by the letter with which it was inserted, even if that has
 //! become a capital.
 
-use rejoin::store::Handle;
+use rejoin::kernel::Handle;
 use rejoin::{Causal, ListOf, LwwRegister, MovableTree, Place};
 
 use super::table::Table;

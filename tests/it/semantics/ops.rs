@@ -2,7 +2,8 @@
 //! those that its sender had carried out.
 
 use rejoin::op::Mint;
-use rejoin::{OpBased, OpSet, ReplicaId, SetOp};
+use rejoin::op::{OpSet, SetOp};
+use rejoin::{OpBased, ReplicaId};
 
 use super::exchange::{Wire, orders};
 use super::table::{When, casts, complete_rows, list, outcomes, rows};

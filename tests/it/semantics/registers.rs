@@ -1,9 +1,9 @@
 //! Registers. A cell contains the time of its transaction.
 
 use rejoin::causality::Ticks;
+use rejoin::kernel::{Newtype, Versioned};
 use rejoin::{
-    Causal, Crdt, Latest, Lattice, LwwMap, LwwRegister, MvRegister, Newtype, Replica, ReplicaId, Stamp,
-    Version, Versioned,
+    Causal, Crdt, Latest, Lattice, LwwMap, LwwRegister, MvRegister, Replica, ReplicaId, Stamp, Version,
 };
 
 use super::exchange::Subject;

@@ -1,7 +1,8 @@
 //! `retain` with concurrent writes. It removes what its closure rejects. Here the closure always
 //! retains `x`.
 
-use rejoin::{Causal, Counter, LwwMap, Map, OrSet, RwSet, TwoPhaseSet, Versioned};
+use rejoin::kernel::Versioned;
+use rejoin::{Causal, Counter, LwwMap, Map, OrSet, RwSet, TwoPhaseSet};
 
 use super::table::{Table, list};
 

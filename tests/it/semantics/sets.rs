@@ -1,6 +1,7 @@
 //! Sets and their members. `!x` is a member that was removed forever.
 
-use rejoin::{Causal, GSet, OrSet, RwSet, TwoPhaseSet, Versioned};
+use rejoin::kernel::Versioned;
+use rejoin::{Causal, GSet, OrSet, RwSet, TwoPhaseSet};
 
 use super::exchange::Subject;
 use super::table::{Table, list};

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::fmt::Display;
 
-use rejoin::store::Root;
+use rejoin::kernel::Root;
 use rejoin::{Replica, ReplicaId};
 
 use super::exchange::{Apart, Subject, after, orders};
 
 /// A write, with its name in the tables.
 pub(super) type Word<'t, T> =
-    (&'t str, &'t dyn Fn(&mut rejoin::store::Handle<'_, <T as std::ops::Deref>::Target>));
+    (&'t str, &'t dyn Fn(&mut rejoin::kernel::Handle<'_, <T as std::ops::Deref>::Target>));
 
 /// The language of the tables of a type: its writes, and its reading.
 pub(super) struct Table<'t, T: Root> {
@@ -135,7 +135,7 @@ impl<T: Subject> Table<'_, T> {
         part.split("; ").filter_map(transact).collect()
     }
 
-    fn word(&self, name: &str) -> &dyn Fn(&mut rejoin::store::Handle<'_, T::Target>) {
+    fn word(&self, name: &str) -> &dyn Fn(&mut rejoin::kernel::Handle<'_, T::Target>) {
         let word = self.words.iter().find(|(known, _)| *known == name);
         word.unwrap_or_else(|| panic!("`{name}` is not among the words")).1
     }

@@ -1,6 +1,6 @@
 //! The binary format of settled states, and of the deltas of their writers.
 
-use rejoin::codec::Wrong;
+use rejoin::codec::DecodeErrorKind;
 
 use super::*;
 use crate::codec::delta_head;
@@ -68,7 +68,7 @@ fn states_without_settled_facts_have_the_old_format() {
     assert_ne!(a.state().digest(), before, "the horizon is part of the state");
 }
 
-fn wrong<T: Codec + std::fmt::Debug>(bytes: &[u8]) -> Wrong {
+fn wrong<T: Codec + std::fmt::Debug>(bytes: &[u8]) -> DecodeErrorKind {
     T::decode(bytes).unwrap_err().wrong
 }
 
@@ -83,25 +83,25 @@ fn each_invariant_has_its_error() {
     let bytes = state.encode();
     let horizon = 7 + 17 + 3;
     assert_eq!(bytes[horizon], 2);
-    assert_eq!(wrong::<Causal<Counter>>(&changed(&bytes, horizon, 0)), Wrong::Empty);
-    assert_eq!(wrong::<Causal<Counter>>(&changed(&bytes, horizon, 4)), Wrong::Settled);
-    assert_eq!(wrong::<Causal<Counter>>(&changed(&bytes, 3, 4)), Wrong::Kind(4));
-    assert_eq!(wrong::<Delta<Counter>>(&bytes), Wrong::Kind(3));
+    assert_eq!(wrong::<Causal<Counter>>(&changed(&bytes, horizon, 0)), DecodeErrorKind::Empty);
+    assert_eq!(wrong::<Causal<Counter>>(&changed(&bytes, horizon, 4)), DecodeErrorKind::Settled);
+    assert_eq!(wrong::<Causal<Counter>>(&changed(&bytes, 3, 4)), DecodeErrorKind::Kind(4));
+    assert_eq!(wrong::<Delta<Counter>>(&bytes), DecodeErrorKind::Kind(3));
     assert!(Causal::<Counter>::decode(&changed(&bytes, 3, 1)).is_err());
 
     let bytes = delta.encode();
     let sweeps = 6 + 17 + 3;
     assert_eq!(bytes[sweeps..sweeps + 5], [1, 1, 3, 0, 2]);
-    assert_eq!(wrong::<Delta<Counter>>(&changed(&bytes, sweeps, 0)), Wrong::Empty);
+    assert_eq!(wrong::<Delta<Counter>>(&changed(&bytes, sweeps, 0)), DecodeErrorKind::Empty);
     assert_eq!(
         wrong::<Delta<Counter>>(&changed(&bytes, sweeps + 2, 4)),
-        Wrong::Settled,
+        DecodeErrorKind::Settled,
         "not an event of the delta"
     );
-    assert_eq!(wrong::<Delta<Counter>>(&changed(&bytes, sweeps + 4, 0)), Wrong::Empty);
+    assert_eq!(wrong::<Delta<Counter>>(&changed(&bytes, sweeps + 4, 0)), DecodeErrorKind::Empty);
     assert_eq!(
         wrong::<Delta<Counter>>(&changed(&bytes, sweeps + 4, 4)),
-        Wrong::Settled,
+        DecodeErrorKind::Settled,
         "it would remove itself"
     );
     assert!(Delta::<Counter>::decode(&changed(&bytes, sweeps + 4, 3)).is_ok());
@@ -114,9 +114,9 @@ fn each_invariant_has_its_error() {
     };
     let read = |sweeps: &[u8]| Delta::<Counter>::decode(&two(sweeps)).map(drop).map_err(|error| error.wrong);
     assert_eq!(read(&[0, 1, 0, 0, 1, 0, 0, 1, 1, 0, 2, 0]), Ok(()));
-    assert_eq!(read(&[0, 1, 1, 0, 2, 0, 0, 1, 0, 0, 1, 0]), Err(Wrong::Settled));
-    assert_eq!(read(&[0, 1, 0, 0, 1, 0, 0, 1, 0, 1, 2, 0]), Err(Wrong::Settled));
-    assert_eq!(read(&[0, 1, 0, 0, 1, 0, 0, 1, 1, 0, 1, 0]), Err(Wrong::Settled));
+    assert_eq!(read(&[0, 1, 1, 0, 2, 0, 0, 1, 0, 0, 1, 0]), Err(DecodeErrorKind::Settled));
+    assert_eq!(read(&[0, 1, 0, 0, 1, 0, 0, 1, 0, 1, 2, 0]), Err(DecodeErrorKind::Settled));
+    assert_eq!(read(&[0, 1, 0, 0, 1, 0, 0, 1, 1, 0, 1, 0]), Err(DecodeErrorKind::Settled));
 }
 
 #[test]

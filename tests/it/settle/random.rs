@@ -35,7 +35,7 @@ const SUBJECTS: [&[u8]; 4] = [
     &[12, 12, 13, 13, 14],
 ];
 
-fn write(shop: &mut store::Handle<'_, Shop>, subject: u8, what: u8, n: u8) {
+fn write(shop: &mut kernel::Handle<'_, Shop>, subject: u8, what: u8, n: u8) {
     let subject = SUBJECTS[usize::from(subject) % SUBJECTS.len()];
     let what = subject[usize::from(what) % subject.len()];
     let place = if subject.len() > 6 { n } else { 0 };
@@ -157,7 +157,7 @@ impl World {
     fn write(&mut self, who: usize, writes: &[(u8, u8)]) {
         let (subject, knew) = (self.subject, self.replicas[who].knows.clone());
         let replica = &mut self.replicas[who];
-        let run = |shop: &mut store::Handle<'_, Shop>| {
+        let run = |shop: &mut kernel::Handle<'_, Shop>| {
             writes.iter().for_each(|(what, n)| write(shop, subject, *what, *n))
         };
         let (settling, plain) = (replica.settling.edit_at(0, run).delta, replica.plain.edit_at(0, run).delta);
@@ -218,8 +218,8 @@ impl World {
         let horizon = stable(&replica.settling, &replica.acknowledged);
         let facts = |writer: &Replica<Shop>| {
             let mut n = 0;
-            let all = store::Selection::new(writer.names(), writer.version());
-            store::Change::visit(&writer.export(writer.names(), &all), &mut |_| n += 1);
+            let all = kernel::Selection::new(writer.names(), writer.version());
+            kernel::Change::visit(&writer.export(writer.names(), &all), &mut |_| n += 1);
             n
         };
         let before: usize = facts(&replica.settling);

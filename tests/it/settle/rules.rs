@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use rejoin::kernel::Dots;
+
 use super::*;
 
 #[test]
@@ -209,7 +211,7 @@ fn a_removal_is_dropped_when_it_is_settled() {
     assert!(flag.is_enabled());
     flag.edit(|flag| flag.disable());
     flag.settle(&up_to(&[(1, 2)]));
-    assert!(!flag.is_enabled() && Store::is_empty(&**flag.state()));
+    assert!(!flag.is_enabled() && DotStore::is_empty(&**flag.state()));
 }
 
 /// A removal and an insertion are concurrent. If only the settled one were dropped, the other would
@@ -274,7 +276,7 @@ fn presence_does_not_change() {
     assert!(a.keys().eq(&[1, 4]));
     assert_eq!(a.get(&1).map(|room| room.visits.get()), Some(0));
     a.edit(|rooms| rooms.clear());
-    assert!(Store::is_empty(&**a.state()), "and nothing is left of rooms 2 and 3");
+    assert!(DotStore::is_empty(&**a.state()), "and nothing is left of rooms 2 and 3");
 }
 
 /// A newtype settles like the type inside it.

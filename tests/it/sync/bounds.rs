@@ -1,6 +1,7 @@
 //! Settings of 0, 1 and the greatest number.
 
-use rejoin::sync::{Config, Gossip, LogBounds, Swarm};
+use rejoin::replica::LogBounds;
+use rejoin::sync::{Config, Gossip, Swarm};
 use rejoin::{OrSet, Replica, ReplicaId};
 
 use super::net::Pair;
@@ -24,12 +25,12 @@ const SETTINGS: [(&str, Setting); 15] = [
     ("retry", |config, n| config.retry = n),
     ("retry_at_most", |config, n| config.retry_at_most = n),
     ("probe", |config, n| config.probe = n),
-    ("patience", |config, n| config.patience = n),
+    ("patience", |config, n| config.stall_timeout = n),
     ("turn", |config, n| config.turn = n),
-    ("work", |config, n| config.work = n),
-    ("held", |config, n| config.held = size(n)),
+    ("work", |config, n| config.max_work_rate = n),
+    ("held", |config, n| config.max_buffered = size(n)),
     ("intervals", |config, n| config.intervals = size(n)),
-    ("names", |config, n| config.names = size(n)),
+    ("names", |config, n| config.max_new_ids = size(n)),
     ("bytes", |config, n| config.limits.bytes = n),
     ("elements", |config, n| config.limits.elements = n),
     ("replicas", |config, n| config.limits.replicas = size(n)),
@@ -75,7 +76,7 @@ fn gossip_works_with_the_least_and_the_greatest_settings() {
             for _ in 0..9 {
                 while swarm.poll_frame(&mut here, now).is_some() {}
             }
-            swarm.set_most_links(0);
+            swarm.set_max_links(0);
             assert!(!swarm.handle_frame(&mut here, now, 9, b"no frame").unwrap_or(false));
         }
     }

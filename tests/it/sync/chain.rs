@@ -138,7 +138,7 @@ fn events_of_replicas_that_were_never_admitted_are_refused() {
     let state = world.replicas[stranger].state().clone();
     world.replicas[member].try_join(std::borrow::Cow::Owned(state)).unwrap();
     let lie = world.replicas[stranger].since(&rejoin::Version::new()).unwrap();
-    assert_eq!(world.replicas[founder].try_apply(lie), Err(rejoin::store::ApplyError::Behind));
+    assert_eq!(world.replicas[founder].try_apply(lie), Err(rejoin::kernel::ApplyError::Behind));
     let refused = world.meet(member, founder, Meeting::PLAIN);
     assert!(refused.contains(&LinkError::Stranger(id)), "{refused:?}");
     assert_eq!(world.replicas[founder].version().last(id), 0);

@@ -1,6 +1,7 @@
 //! A peer that sends arbitrary messages.
 
-use rejoin::sync::{Link, LinkError, Replicated};
+use rejoin::replica::Replicated;
+use rejoin::sync::{Link, LinkError};
 use rejoin::{Replica, Version};
 
 use super::net::mix;

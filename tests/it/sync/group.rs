@@ -33,7 +33,7 @@ fn pair() -> Pair<Group<Ledger>> {
 }
 
 fn probe(pair: &mut Pair<Group<Ledger>>) {
-    pair.links.iter_mut().for_each(|link| link.tell());
+    pair.links.iter_mut().for_each(|link| link.report_version());
     pair.run();
 }
 
@@ -59,11 +59,11 @@ fn events_that_all_members_have_acknowledged_are_settled() {
     let after = pair.replicas[0].state();
     assert_eq!((after.data.sold.get(), after.data.banned.contains("tea")), (210, false));
     assert_eq!(
-        after.facts(|shared| Some(rejoin::Newtype::inner(&shared.data.sold))).count(),
+        after.facts(|shared| Some(rejoin::kernel::Newtype::inner(&shared.data.sold))).count(),
         2,
         "one for each"
     );
-    assert!(before.facts(|shared| Some(rejoin::Newtype::inner(&shared.data.sold))).count() == 20);
+    assert!(before.facts(|shared| Some(rejoin::kernel::Newtype::inner(&shared.data.sold))).count() == 20);
     assert_eq!(pair.replicas[0].log_len().0, 0, "and the log is trimmed");
 
     // The other member receives the horizon, and settles as well.

@@ -3,8 +3,9 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use rejoin::kernel::Newtype;
 use rejoin::sync::{Config, Group, Link, LinkError, PeerName};
-use rejoin::{Causal, Counter, Delta, DwFlag, Newtype, Replica, ReplicaId, RwSet, Version, record};
+use rejoin::{Causal, Counter, Delta, DwFlag, Replica, ReplicaId, RwSet, Version, record};
 
 use super::net::mix;
 
@@ -68,7 +69,7 @@ pub(crate) fn meet(
 ) -> Vec<LinkError> {
     let mut links = [0, 1].map(|side| {
         let link = Link::new(mix(seed + side as u64) as u32, Config::default());
-        if meeting.vouched[side] { link.vouched_for(PeerName::from_u128(names[1 - side])) } else { link }
+        if meeting.vouched[side] { link.authenticated_as(PeerName::from_u128(names[1 - side])) } else { link }
     });
     let mut refused = Vec::new();
     let mut idle = 0;
@@ -90,7 +91,7 @@ pub(crate) fn meet(
             if idle == 3 {
                 break;
             }
-            links.iter_mut().for_each(Link::tell);
+            links.iter_mut().for_each(Link::report_version);
         }
     }
     refused

@@ -1,8 +1,9 @@
 //! Frames that no honest replica sends, made by changing bytes from outside. Peers that send
-//! arbitrary messages are tested beside the link, in `src/sync/hostile.rs`.
+//! arbitrary messages are tested beside the link, in `src/sync/tests.rs`.
 
 use proptest::prelude::*;
-use rejoin::sync::{Carrier, Config, Link, LinkError, LogBounds};
+use rejoin::replica::LogBounds;
+use rejoin::sync::{Config, Link, LinkError, Transport};
 use rejoin::{Codec, Counter, OrSet, Replica, ReplicaId};
 
 use super::net::mix;
@@ -27,7 +28,7 @@ proptest! {
         let mut config = Config::default();
         if is_ordered {
             // Its frames have no checksum, so changed ones are read.
-            config.carrier = Carrier::Ordered;
+            config.transport = Transport::Ordered;
         }
         let mut replicas = [set(1, 0..40), set(2, 20..60)];
         replicas.iter_mut().for_each(|replica| replica.keep_log(LogBounds { entries, bytes: u64::MAX }));
@@ -85,10 +86,10 @@ fn another_type_is_refused() {
 }
 
 #[test]
-fn a_peer_with_another_carrier_is_named() {
+fn a_peer_with_another_transport_is_named() {
     let (mut a, mut b) = (set(1, 0..3), set(2, 3..6));
     let mut ordered = Config::default();
-    ordered.carrier = Carrier::Ordered;
+    ordered.transport = Transport::Ordered;
     let (mut there, mut back) = (Link::new(1, Config::default()), Link::new(2, ordered));
     let refused = (0..10_000_u64).step_by(100).find_map(|now| {
         while let Some(frame) = back.poll_frame(&mut b, now) {
@@ -96,7 +97,7 @@ fn a_peer_with_another_carrier_is_named() {
         }
         there.poll_frame(&mut a, now).and_then(|frame| back.handle_frame(&mut b, now, &frame).err())
     });
-    assert_eq!(refused, Some(LinkError::OtherCarrier));
+    assert_eq!(refused, Some(LinkError::OtherTransport));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Replicas that have forgotten writes, and copies with one id.
 
-use rejoin::sync::LogBounds;
+use rejoin::replica::LogBounds;
 use rejoin::{Causal, Counter, Replica, ReplicaId};
 
 use super::net::Pair;

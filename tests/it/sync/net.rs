@@ -1,9 +1,10 @@
 //! Two replicas, and the network between them.
 
 use rejoin::Replica;
+use rejoin::replica::Replicated;
 #[cfg(feature = "serde")]
 use rejoin::sync::PeerName;
-use rejoin::sync::{Config, Link, LinkError, Replicated};
+use rejoin::sync::{Config, Link, LinkError};
 
 /// The finaliser of `SplitMix64`. It is random enough for these tests.
 pub(crate) fn mix(n: u64) -> u64 {
@@ -58,7 +59,7 @@ impl<T: Replicated> Pair<T> {
     pub(crate) fn vouch(&mut self) {
         self.links = [1, 2].map(|n| {
             let session = mix(self.random ^ self.now ^ n) as u32;
-            Link::new(session, Config::default()).vouched_for(PeerName::from_u128(n.into()))
+            Link::new(session, Config::default()).authenticated_as(PeerName::from_u128(n.into()))
         });
     }
 
@@ -122,8 +123,8 @@ impl<T: Replicated> Pair<T> {
         refused
     }
 
-    pub(crate) fn is_quiet(&self) -> bool {
-        self.wire.is_empty() && (0..2).all(|n| self.links[n].is_quiet(&self.replicas[n]))
+    pub(crate) fn is_idle(&self) -> bool {
+        self.wire.is_empty() && (0..2).all(|n| self.links[n].is_idle(&self.replicas[n]))
     }
 
     /// Runs until neither side has anything to send.
@@ -131,7 +132,7 @@ impl<T: Replicated> Pair<T> {
         let start = self.now;
         loop {
             self.step();
-            if self.is_quiet() {
+            if self.is_idle() {
                 return;
             }
             assert!(

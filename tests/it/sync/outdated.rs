@@ -1,6 +1,7 @@
 //! Links between old and new code.
 
-use rejoin::sync::{Config, Link, LogBounds, Replicated, Swarm};
+use rejoin::replica::{LogBounds, Replicated};
+use rejoin::sync::{Config, Link, Swarm};
 use rejoin::{OrSet, Replica, ReplicaId, record};
 
 mod before {
@@ -79,8 +80,8 @@ fn an_outdated_replica_accepts_earlier_events_and_keeps_sending() {
     new.edit_at(0, |cart| cart.items.insert(5));
     talk((&mut old, &mut to_new), (&mut new, &mut to_old), 1_000..2_000);
     assert!(old.items.iter().eq(&[4]) && new.items.iter().eq(&[3, 4, 5]));
-    assert!(to_new.is_quiet(&old) && to_old.is_quiet(&new));
-    assert!(!to_old.heard().covers(new.version()), "refused events are not acknowledged");
+    assert!(to_new.is_idle(&old) && to_old.is_idle(&new));
+    assert!(!to_old.peer_version().covers(new.version()), "refused events are not acknowledged");
 }
 
 /// Without logs, the facts are compared, or a whole state is sent. Each side has more than the other
@@ -109,7 +110,7 @@ fn beyond_the_log_an_outdated_replica_is_still_asked_for_its_events() {
         old.keep_log(LogBounds::default());
         old.edit_at(0, |cart| cart.items.insert(9_999));
         talk((&mut old, &mut to_new), (&mut new, &mut to_old), 3_000..30_000);
-        assert!(new.items.contains(&9_999) && to_old.is_quiet(&new));
+        assert!(new.items.contains(&9_999) && to_old.is_idle(&new));
         assert_eq!([to_new.stats().states, to_old.stats().states], states);
     }
 }

@@ -1,7 +1,8 @@
 //! The ways in which two replicas become equal: by the log, by a comparison, and by a whole state.
 
 use proptest::prelude::*;
-use rejoin::sync::{Config, Link, LogBounds};
+use rejoin::replica::LogBounds;
+use rejoin::sync::{Config, Link};
 use rejoin::{
     Codec, Counter, GCounter, LwwRegister, Map, MvRegister, OrSet, Replica, ReplicaId, RwSet, record,
 };
@@ -21,7 +22,7 @@ record! {
     }
 }
 
-fn replica<T: rejoin::sync::Replicated>(id: u128) -> Replica<T> {
+fn replica<T: rejoin::replica::Replicated>(id: u128) -> Replica<T> {
     let mut next = id;
     let ids = std::sync::Mutex::new(move || {
         next += 1_000;

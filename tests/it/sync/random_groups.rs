@@ -84,7 +84,7 @@ impl History {
         } else if claims && is_member {
             let id = self.world.id(at);
             let lie = (1..10_000).map(|n| rejoin::Dot::new(id, n).unwrap()).collect();
-            self.world.replicas[at].hear_of(&lie);
+            rejoin::sync::trust(&mut self.world.replicas[at], &lie);
             self.story.push(format!("{at} believes that it has forgotten something"));
         } else if writes && is_member {
             let choice = self.draw(u64::MAX);

@@ -1,6 +1,7 @@
 //! Texts and lists over links: beside other fields, with long and with short logs.
 
-use rejoin::sync::{Config, LogBounds};
+use rejoin::replica::LogBounds;
+use rejoin::sync::Config;
 use rejoin::{List, LwwRegister, Map, OrSet, Replica, ReplicaId, RichText, RwSet, Text, record};
 
 use super::net::{Pair, mix};

@@ -1,6 +1,7 @@
 //! Swarms: the choice of peers, the length of rounds, and the end of links.
 
-use rejoin::sync::{Config, Gossip, Link, LogBounds, Swarm};
+use rejoin::replica::LogBounds;
+use rejoin::sync::{Config, Gossip, Link, Swarm};
 use rejoin::{OrSet, Replica, ReplicaId};
 
 fn replica(id: u128) -> Replica<OrSet<u64>> {
@@ -77,7 +78,7 @@ fn comes_through(
 #[test]
 fn peers_that_send_garbage_do_not_keep_others_out() {
     let (mut swarm, mut here) = (Swarm::new(1, Config::default()), replica(1));
-    swarm.set_most_links(8);
+    swarm.set_max_links(8);
     for guest in 0..8 {
         drop(swarm.handle_frame(&mut here, 0, guest, b"rubbish"));
     }
@@ -87,7 +88,7 @@ fn peers_that_send_garbage_do_not_keep_others_out() {
 #[test]
 fn silent_peers_do_not_keep_others_out() {
     let (mut swarm, mut here) = (Swarm::new(1, Config::default()), replica(1));
-    swarm.set_most_links(8);
+    swarm.set_max_links(8);
     for guest in 0..8 {
         let mut there = replica(u128::from(guest) + 10);
         let hello = Link::new(guest as u32 + 1, Config::default()).poll_frame(&mut there, 0).unwrap();
@@ -100,7 +101,7 @@ fn silent_peers_do_not_keep_others_out() {
 #[test]
 fn a_kept_peer_does_not_take_the_place_of_another() {
     let (mut swarm, mut here) = (Swarm::new(1, Config::default()), replica(1));
-    swarm.set_most_links(1);
+    swarm.set_max_links(1);
     (0..5).for_each(|peer| swarm.keep(peer));
     assert!(comes_through(&mut swarm, &mut here, 99, 0));
 }

@@ -1,6 +1,7 @@
 //! Clocks that stand still or jump, and polls that come late.
 
-use rejoin::sync::{Config, Link, LogBounds};
+use rejoin::replica::LogBounds;
+use rejoin::sync::{Config, Link};
 use rejoin::{OrSet, Replica, ReplicaId};
 
 use super::net::Pair;
@@ -69,12 +70,14 @@ fn after_an_outage_all_lost_events_arrive_together() {
 #[test]
 fn no_time_is_too_late_and_no_wait_too_long() {
     let waits = [1, 200, u64::MAX / 2, u64::MAX];
-    for (retry, patience) in waits.into_iter().flat_map(|retry| waits.map(|patience| (retry, patience))) {
+    for (retry, stall_timeout) in
+        waits.into_iter().flat_map(|retry| waits.map(|stall_timeout| (retry, stall_timeout)))
+    {
         for start in [0, 1 << 40, u64::MAX - 100] {
             let mut pair = Pair::new(replica(1), replica(2), 3);
             pair.config(|config| {
-                (config.retry, config.retry_at_most, config.probe) = (retry, retry, patience);
-                config.patience = patience;
+                (config.retry, config.retry_at_most, config.probe) = (retry, retry, stall_timeout);
+                config.stall_timeout = stall_timeout;
             });
             pair.now = start;
             for n in 0..50 {
@@ -104,11 +107,11 @@ fn a_clock_may_be_set_back() {
 fn a_long_transfer_continues_while_it_makes_progress() {
     for first in [0, 1] {
         let mut config = Config::default();
-        (config.max_frame, config.window, config.retry, config.patience) = (1_000, 4_000, 3_000, 5_000);
+        (config.max_frame, config.window, config.retry, config.stall_timeout) = (1_000, 4_000, 3_000, 5_000);
         let mut replicas = [replica(1), replica(2)];
         replicas[first].edit_at(0, |set| set.extend(0..20_000));
         replicas.iter_mut().for_each(|replica| {
-            replica.keep_log(rejoin::sync::LogBounds { entries: 0, bytes: 0 });
+            replica.keep_log(rejoin::replica::LogBounds { entries: 0, bytes: 0 });
         });
         let mut links = [1, 2].map(|n| Link::<OrSet<u64>>::new(n, config.clone()));
         let mut wires = [std::collections::VecDeque::new(), std::collections::VecDeque::new()];

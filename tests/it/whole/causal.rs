@@ -33,7 +33,7 @@ record! {
     }
 }
 
-pub(super) type Edit<'a> = <Board as rejoin::store::Editable>::Edit<'a>;
+pub(super) type Edit<'a> = <Board as rejoin::kernel::Editable>::Edit<'a>;
 
 /// Makes a write in a random place. The keys are in `0..keys`.
 fn write(board: &mut Edit<'_>, numbers: &mut Numbers, keys: u8) {

@@ -1,12 +1,11 @@
 //! Everything that can be written can be read: writers have the same limit of depth as readers.
 
 use rejoin::codec::{DecodeError, Element, Input, Limits, Output, Shape};
-use rejoin::store::Editable;
-use rejoin::sync::LogBounds;
+use rejoin::kernel::Editable;
+use rejoin::replica::LogBounds;
 
-use rejoin::{
-    Causal, Codec, EditError, GSet, LwwRegister, Map, OrSet, Replica, ReplicaId, Versioned, record,
-};
+use rejoin::kernel::Versioned;
+use rejoin::{Causal, Codec, EditError, GSet, LwwRegister, Map, OrSet, Replica, ReplicaId, record};
 
 record! {
     #[derive(Debug, PartialEq, Codec)]

@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
-use rejoin::store::{Data, Root};
+use rejoin::kernel::Versioned;
+use rejoin::kernel::{Data, Root};
 use rejoin::{
-    Causal, Counter, GSet, LwwMap, Map, Max, OrSet, Replica, ReplicaId, RwSet, TwoPhaseSet, Versioned, record,
+    Causal, Counter, GSet, LwwMap, Map, Max, OrSet, Replica, ReplicaId, RwSet, TwoPhaseSet, record,
 };
 
 /// A float with the most obvious order.
@@ -43,7 +44,7 @@ fn panics(work: impl FnOnce()) -> bool {
 }
 
 /// Inserts a value that cannot be compared, by a transaction and by a delta or a state.
-fn check<T>(insert: impl Fn(&mut rejoin::store::Handle<'_, T::Target>, Float) + Copy)
+fn check<T>(insert: impl Fn(&mut rejoin::kernel::Handle<'_, T::Target>, Float) + Copy)
 where
     T: Root<Target: Data<State = T>> + PartialEq + Debug,
 {

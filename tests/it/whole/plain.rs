@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use rejoin::codec::Element;
-use rejoin::store::{Data, Plain};
+use rejoin::kernel::Versioned;
+use rejoin::kernel::{Data, Plain};
 use rejoin::{
     BoundedCounter, Codec, EditError, GCounter, GSet, Latest, Lattice, Max, Min, PnCounter, Replica,
-    ReplicaId, TwoPhaseSet, Versioned,
+    ReplicaId, TwoPhaseSet,
 };
 
 use super::key::{Key, Numbers, panicking, panicking_in_drops};

@@ -4,7 +4,8 @@
 use std::borrow::Cow;
 
 use rejoin::observe::Update;
-use rejoin::sync::{Config, Link, LogBounds};
+use rejoin::replica::LogBounds;
+use rejoin::sync::{Config, Link};
 use rejoin::{Codec, Counter, Latest, LwwRegister, OrSet, Replica, ReplicaId, record};
 
 use super::key::{Key, panicking, panicking_in_drops};

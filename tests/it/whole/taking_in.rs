@@ -4,7 +4,8 @@
 use std::fmt::Debug;
 
 use rejoin::op::Mint;
-use rejoin::{Causal, Codec, Crdt, Delta, Lattice, OpBased, OpSet, ReplicaId, Version};
+use rejoin::op::OpSet;
+use rejoin::{Causal, Codec, Crdt, Delta, Lattice, OpBased, ReplicaId, Version};
 
 use super::causal::{Board, Writing, write_all};
 use super::key::{Key, Numbers, panicking_in_drops};

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use rejoin::kernel::{Dots, Newtype};
+use rejoin::kernel::{Handle, Settled, Settling};
 use rejoin::laws::{self, Hand, Law, Subject};
-use rejoin::store::{Handle, Settled, Settling};
 use rejoin::*;
 
 use super::{AS_USERS_DO, is_rejected};
@@ -232,7 +233,7 @@ fn adding_where_facts_are_dropped() {
     let failure = std::panic::catch_unwind(|| laws::check_with(&Votes, AS_USERS_DO.0, AS_USERS_DO.1));
     if cfg!(debug_assertions) {
         let panic = failure.expect_err("a broken type was accepted");
-        assert!(panic.downcast_ref::<&str>().is_some_and(|told| told.contains("store::Settled")));
+        assert!(panic.downcast_ref::<&str>().is_some_and(|told| told.contains("kernel::Settled")));
     } else {
         assert_eq!(failure.unwrap().unwrap_err().law, Law::Settling);
     }

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use rejoin::kernel::{Events, Handle};
+use rejoin::replica::{LogBounds, Replicated};
 use rejoin::sim::Random;
-use rejoin::store::{Events, Handle};
-use rejoin::sync::{Config, Group, LogBounds, PeerName, Replicated, Swarm};
+use rejoin::sync::{Config, Group, PeerName, Swarm};
 use rejoin::{
     Codec, Counter, Identity, LwwRegister, Map, OrSet, Replica, ReplicaId, RwSet, Version, element, record,
 };
@@ -221,7 +222,7 @@ pub(super) fn start<D: Code>(
         replica.stored(replica.mark());
     }
     let mut swarm = Swarm::new(seed, config.clone());
-    swarm.vouch_for(|peer: &usize| Some(PeerName::from_u128(*peer as u128 + 1)));
+    swarm.authenticate_with(|peer: &usize| Some(PeerName::from_u128(*peer as u128 + 1)));
     peers.into_iter().for_each(|peer| swarm.keep(peer));
     Box::new(Running { replica, swarm })
 }

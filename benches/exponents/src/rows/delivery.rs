@@ -2,7 +2,8 @@
 
 use rejoin::op::Mint;
 use rejoin::op::{CausalInbox, Envelope, InboxLimits, OpLog};
-use rejoin::{OpBased, OpSet, SetOp, Version};
+use rejoin::op::{OpSet, SetOp};
+use rejoin::{OpBased, Version};
 
 use super::{Row, each, id, row, times};
 use crate::cost::measured;

@@ -1,7 +1,8 @@
 //! Changes as watchers see them, and announcements.
 
 use rejoin::observe::{Splice, Watcher};
-use rejoin::{Counter, ListOf, LwwMap, LwwRegister, Map, Newtype, Observe, Replica, RichText, Text, record};
+use rejoin::kernel::Newtype;
+use rejoin::{Counter, ListOf, LwwMap, LwwRegister, Map, Observe, Replica, RichText, Text, record};
 
 use super::{Row, dot, each, id, times};
 
@@ -14,7 +15,7 @@ record! {
 }
 
 /// Returns a replica that was filled by one transaction, and a watcher of what comes after it.
-fn watched<D: Observe>(fill: impl FnOnce(&mut rejoin::store::Handle<'_, D>)) -> (Replica<D>, Watcher<D>) {
+fn watched<D: Observe>(fill: impl FnOnce(&mut rejoin::kernel::Handle<'_, D>)) -> (Replica<D>, Watcher<D>) {
     let mut replica = Replica::<D>::with_id(id(0));
     replica.edit_at(0, fill);
     let watcher = replica.watch();

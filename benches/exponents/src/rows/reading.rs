@@ -4,12 +4,10 @@ use std::collections::BTreeSet;
 
 use rejoin::lattice::Lex;
 use rejoin::op::Mint;
-use rejoin::store::{Handle, Root};
-use rejoin::{
-    BoundedCounter, Causal, Counter, Crdt, Data, DwFlag, EwFlag, GCounter, GSet, Highest, Latest, Lattice,
-    Lowest, LwwMap, LwwRegister, Map, Max, Min, MvRegister, OpBased, OpSet, OrSet, PnCounter, Replica, RwSet,
-    Store, TtlMap, TwoPhaseSet, Versioned,
-};
+use rejoin::kernel::{Handle, Root};
+use rejoin::kernel::Versioned;
+use rejoin::op::OpSet;
+use rejoin::{BoundedCounter, Causal, Counter, Crdt, Data, DwFlag, EwFlag, GCounter, GSet, Highest, Latest, Lattice, Lowest, LwwMap, LwwRegister, Map, Max, Min, MvRegister, OpBased, OrSet, PnCounter, Replica, RwSet, DotStore, TtlMap, TwoPhaseSet};
 
 use super::{Row, each, id, row, times, writer};
 use crate::cost::measured;
@@ -19,7 +17,7 @@ type Books = Causal<OrSet<u64>>;
 /// The state after n writes of one replica.
 fn by_one<T: Root<Target: Data<State = T>>>(
     order: &[u64],
-    write: fn(&mut rejoin::store::Handle<'_, T::Target>, u64),
+    write: fn(&mut rejoin::kernel::Handle<'_, T::Target>, u64),
 ) -> T {
     let mut writer = writer::<T::Target>(0);
     writer.edit_at(1, |edit| order.iter().for_each(|n| write(edit, *n)));
@@ -29,7 +27,7 @@ fn by_one<T: Root<Target: Data<State = T>>>(
 /// The state after one write of each of n replicas, all concurrent.
 fn by_many<T: Root<Target: Data<State = T>>>(
     order: &[u64],
-    write: fn(&mut rejoin::store::Handle<'_, T::Target>, u64),
+    write: fn(&mut rejoin::kernel::Handle<'_, T::Target>, u64),
 ) -> T {
     let mut all = T::default();
     for n in order {
@@ -39,7 +37,7 @@ fn by_many<T: Root<Target: Data<State = T>>>(
 }
 
 /// Does something once in a state of a certain size.
-fn once<S: Store + 'static>(state: Causal<S>, write: impl FnOnce(&mut Handle<'_, S>)) {
+fn once<S: DotStore + 'static>(state: Causal<S>, write: impl FnOnce(&mut Handle<'_, S>)) {
     // No number of a row is so large, so the state does not have this id yet.
     let mut writer = Replica::with_ids(state, || id(u64::MAX >> 1));
     measured(|| writer.edit_at(1, write));

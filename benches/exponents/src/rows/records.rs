@@ -1,7 +1,9 @@
 //! Replicas in records and folders.
 
-use rejoin::folder::{Durability, Folder, Keep};
-use rejoin::sync::{Config, History, Link, LogBudget, Recovery, Swarm};
+use rejoin::persist::folder::{Durability, Folder, Keep};
+use rejoin::persist::{History, Recovery};
+use rejoin::replica::LogBudget;
+use rejoin::sync::{Config, Link, Swarm};
 use rejoin::{OrSet, Replica};
 
 use super::{Row, id, row, times, writer};

@@ -4,11 +4,9 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use rejoin::causality::Ticks;
-use rejoin::store::{Dots, Keyed};
-use rejoin::{
-    Causal, Counter, Crdt, Delta, GCounter, Lattice, LwwRegister, Map, MvRegister, OrSet, Rare, Replica,
-    RwSet, Stamp, Store, Version,
-};
+use rejoin::kernel::{Dots, DotMap};
+use rejoin::kernel::Boxed;
+use rejoin::{Causal, Counter, Crdt, Delta, GCounter, Lattice, LwwRegister, Map, MvRegister, OrSet, Replica, RwSet, Stamp, DotStore, Version};
 
 use super::{Row, dot, each, id, row, times, writer};
 use crate::cost::measured;
@@ -17,7 +15,7 @@ type Books = Causal<OrSet<u64>>;
 
 pub const TRANSACTIONS: &[Row] = &[
     each("Edit<Rare>::edit clear, Rare::get eq fmt", "n records, one transaction", |order| {
-        let mut map = writer::<Map<u64, Rare<OrSet<u64>>>>(1);
+        let mut map = writer::<Map<u64, Boxed<OrSet<u64>>>>(1);
         measured(|| {
             map.edit_at(0, |map| {
                 for n in order {
@@ -25,7 +23,7 @@ pub const TRANSACTIONS: &[Row] = &[
                     map.entry(n / 2).clear();
                 }
             });
-            let is_used = |rare: &Rare<OrSet<u64>>| rare.get().is_some() && *rare != Rare::default();
+            let is_used = |rare: &Boxed<OrSet<u64>>| rare.get().is_some() && *rare != Boxed::default();
             (map.values().filter(|rare| is_used(rare)).count(), format!("{:?}", **map))
         });
     }),
@@ -83,8 +81,8 @@ pub const TRANSACTIONS: &[Row] = &[
             })
         });
     }),
-    each("Edit<Keyed>::entry get_mut clear remove retain into_entry into_mut", "one transaction", |order| {
-        let mut map = writer::<Keyed<u64, Keyed<u64, Dots<u64>>>>(1);
+    each("Edit<DotMap>::entry get_mut clear remove retain into_entry into_mut", "one transaction", |order| {
+        let mut map = writer::<DotMap<u64, DotMap<u64, Dots<u64>>>>(1);
         measured(|| {
             map.edit_at(0, |map| {
                 for n in order {
@@ -119,11 +117,11 @@ pub const TRANSACTIONS: &[Row] = &[
             });
         },
     ),
-    row("Dots::values len is_empty eq fmt, Keyed::get iter range len is_empty eq fmt", "n facts", |order| {
-        let mut keyed = writer::<Keyed<u64, Dots<u64>>>(0);
+    row("Dots::values len is_empty eq fmt, DotMap::get iter range len is_empty eq fmt", "n facts", |order| {
+        let mut keyed = writer::<DotMap<u64, Dots<u64>>>(0);
         for n in order {
             keyed.apply(
-                writer::<Keyed<u64, Dots<u64>>>(*n)
+                writer::<DotMap<u64, Dots<u64>>>(*n)
                     .edit_at(0, |keyed| {
                         keyed.entry(0).add(1);
                         keyed.entry(n + 1).add(1);
@@ -230,7 +228,7 @@ pub const STATES: &[Row] = &[
     row("Causal::facts same_version join_ref try_join", "n replicas", |order| {
         let (mut a, b) = (inserted(order), inserted(&order[1..]));
         measured(|| {
-            let facts = a.facts(|set| rejoin::Newtype::inner(set).get(&1)).count();
+            let facts = a.facts(|set| rejoin::kernel::Newtype::inner(set).get(&1)).count();
             (facts, a.same_version(&b), a.join_ref(&b), a.try_join(Cow::Borrowed(&b)).expect("room"))
         });
     }),
@@ -248,7 +246,7 @@ pub const STATES: &[Row] = &[
         let version = state.version().clone();
         measured(|| state.settle(&version));
     }),
-    row("Causal::settle, Dots::drop_settled, Keyed::settle_each", "n removals by n replicas", |order| {
+    row("Causal::settle, Dots::drop_settled, DotMap::settle_each", "n removals by n replicas", |order| {
         let mut state = Causal::<RwSet<u64>>::default();
         order
             .iter()
@@ -343,7 +341,7 @@ fn group(order: &[u64]) -> Delta<OrSet<u64>> {
     all
 }
 
-fn join<S: Store>(order: &[u64], deltas: &[Delta<S>]) {
+fn join<S: DotStore>(order: &[u64], deltas: &[Delta<S>]) {
     measured(|| {
         let mut all = Delta::default();
         order.iter().for_each(|n| drop(all.join(deltas[*n as usize].clone())));
@@ -351,7 +349,7 @@ fn join<S: Store>(order: &[u64], deltas: &[Delta<S>]) {
     });
 }
 
-fn apply<S: Store + Default>(order: &[u64], deltas: &[Delta<S>]) {
+fn apply<S: DotStore + Default>(order: &[u64], deltas: &[Delta<S>]) {
     let mut state = Causal::<S>::default();
     times(order, |n| state.apply(deltas[n as usize].clone()));
 }

@@ -2,8 +2,10 @@
 
 use std::borrow::Cow;
 
-use rejoin::sync::{Carrier, Config, Gossip, Group, Link, LogBounds, PeerName, Swarm};
-use rejoin::{Codec, Counter, Crdt, GSet, Lattice, OrSet, Replica, Version, Versioned};
+use rejoin::replica::LogBounds;
+use rejoin::sync::{Transport, Config, Gossip, Group, Link, PeerName, Swarm};
+use rejoin::kernel::Versioned;
+use rejoin::{Codec, Counter, Crdt, GSet, Lattice, OrSet, Replica, Version};
 
 use super::store::increments;
 use super::{Row, dot, id, logged, mix, row, times, writer};
@@ -66,7 +68,7 @@ pub const REPLICAS: &[Row] = &[
                     replica.version().is_empty(),
                     replica.is_stored(),
                 );
-                (read, replica.log_len(), replica.claimed(), replica.renewed().is_some())
+                (read, replica.log_len(), rejoin::sync::claimed(&replica), replica.renewed().is_some())
             });
         },
     ),
@@ -74,7 +76,7 @@ pub const REPLICAS: &[Row] = &[
         let mut replica = heard(order);
         let token: Version = [dot(order.len() as u64 / 2, 0)].into_iter().collect();
         times(order, |_| {
-            replica.hear_of(&token);
+            rejoin::sync::trust(&mut replica, &token);
             (replica.has(&token), replica.renew_identity().is_some())
         });
     }),
@@ -154,7 +156,7 @@ pub const GROUPS: &[Row] = &[
 pub const LINKS: &[Row] = &[
     row("Link::poll_frame", "n probes, a log of n", |order| {
         let mut config = Config::default();
-        config.carrier = Carrier::Ordered;
+        config.transport = Transport::Ordered;
         // The link reports its version at each step of the clock.
         config.probe = 1;
         let mut pair = Pair::new(heard(order), config);
@@ -182,17 +184,17 @@ pub const LINKS: &[Row] = &[
     })
     .at(256),
     row(
-        "Link::new has_heard heard theirs held is_quiet stats tell vouched_for poll_timeout fmt",
+        "Link::new has_peer_version heard theirs held is_quiet stats tell vouched_for poll_timeout fmt",
         "n replicas, n times",
         |order| {
             let mut pair = Pair::new(heard(order), Config::default());
             pair.talk(0);
             let [link, _] = &mut pair.links;
             times(order, |_| {
-                let read = (link.has_heard() && link.heard().is_empty(), link.held(), link.stats());
+                let read = (link.has_peer_version() && link.heard().is_empty(), link.held(), link.stats());
                 link.tell();
-                let other = Link::<Books>::new(7, Config::default()).vouched_for(PeerName::from_u128(1));
-                (read, link.is_quiet(&pair.replicas[0]), link.poll_timeout(), other)
+                let other = Link::<Books>::new(7, Config::default()).authenticated_as(PeerName::from_u128(1));
+                (read, link.is_idle(&pair.replicas[0]), link.poll_timeout(), other)
             });
             measured(|| (link.theirs().is_empty(), format!("{link:?}")));
         },
@@ -263,10 +265,10 @@ pub const SWARMS: &[Row] = &[
         swarm.gossip(Some(Gossip { peers, fanout, interval: 1_000, rounds_open: 2 }));
         measured(|| while swarm.poll_frame(&mut hub, 1).is_some() {});
     }),
-    row("Swarm::new keep drop_peer set_most_links vouch_for link", "n peers", |order| {
+    row("Swarm::new keep drop_peer set_max_links authenticate_with link", "n peers", |order| {
         let mut swarm = Swarm::<Books, u64>::new(7, Config::default());
-        swarm.vouch_for(|peer| Some(PeerName::from_u128((*peer).into())));
-        swarm.set_most_links(order.len());
+        swarm.authenticate_with(|peer| Some(PeerName::from_u128((*peer).into())));
+        swarm.set_max_links(order.len());
         times(order, |n| {
             swarm.keep(n);
             swarm.link(&n).is_some()
@@ -275,13 +277,13 @@ pub const SWARMS: &[Row] = &[
     }),
     row("Swarm::links stats is_quiet fmt", "n peers", |order| {
         let (hub, swarm) = star(order.len());
-        measured(|| (swarm.links().count(), swarm.stats(), swarm.is_quiet(&hub), format!("{swarm:?}")));
+        measured(|| (swarm.links().count(), swarm.stats(), swarm.is_idle(&hub), format!("{swarm:?}")));
     })
     .at(256),
     row("Swarm::handle_frame", "n guests, a quarter as many links", |order| {
         let mut hub = logged::<Books>(0);
         let mut swarm = Swarm::<Books, u64>::new(7, Config::default());
-        swarm.set_most_links(order.len() / 4);
+        swarm.set_max_links(order.len() / 4);
         let call = |n: &u64| {
             let mut guest = logged::<Books>(n + 1);
             Link::new(*n as u32 + 1, Config::default()).poll_frame(&mut guest, 0).expect("a call")
@@ -344,7 +346,7 @@ impl Pair {
 /// Returns a hub with n links whose handshakes are complete.
 fn star(links: usize) -> (Replica<Books>, Swarm<Books, usize>) {
     let mut config = Config::default();
-    config.carrier = Carrier::Ordered;
+    config.transport = Transport::Ordered;
     let (mut hub, mut swarm) = (logged(0), Swarm::new(7, config.clone()));
     let spoke = |n| (Link::new(n as u32 + 9, config.clone()), logged::<Books>(n as u64 + 1));
     let mut spokes: Vec<_> = (0..links).map(spoke).collect();

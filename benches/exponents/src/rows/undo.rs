@@ -1,7 +1,7 @@
 //! Undo logs.
 
-use rejoin::store::Handle;
-use rejoin::{Codec, Counter, LwwRegister, Map, OrSet, Replica, RichText, Store, Text, UndoLog, record};
+use rejoin::kernel::Handle;
+use rejoin::{Codec, Counter, LwwRegister, Map, OrSet, Replica, RichText, DotStore, Text, UndoLog, record};
 
 use super::{Row, each, row, times, writer};
 use crate::cost::measured;
@@ -19,7 +19,7 @@ record! {
 type Write<S> = fn(&mut Handle<'_, S>, u64);
 
 /// Writes once for each number, in steps of `most` edits; undoes all steps, and redoes them.
-fn there_and_back<S: Store + 'static>(order: &[u64], most: u64, write: Write<S>) {
+fn there_and_back<S: DotStore + 'static>(order: &[u64], most: u64, write: Write<S>) {
     let (mut replica, mut undo) = (writer::<S>(0), UndoLog::new().with_limit(order.len()));
     let mut count = 0;
     times(order, |n| {
@@ -34,7 +34,7 @@ fn there_and_back<S: Store + 'static>(order: &[u64], most: u64, write: Write<S>)
 }
 
 /// The same in steps of one edit, and in one step.
-fn both<S: Store + 'static>(order: &[u64], write: Write<S>) {
+fn both<S: DotStore + 'static>(order: &[u64], write: Write<S>) {
     there_and_back(order, 1, write);
     there_and_back(order, u64::MAX, write);
 }

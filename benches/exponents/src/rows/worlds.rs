@@ -166,7 +166,7 @@ impl laws::Mirror for Counts {
         vec![1, -1]
     }
 
-    fn write(&self, counter: &mut rejoin::store::Handle<'_, Self::Data>, n: &i64) {
+    fn write(&self, counter: &mut rejoin::kernel::Handle<'_, Self::Data>, n: &i64) {
         counter.add(*n);
     }
 

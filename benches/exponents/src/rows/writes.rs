@@ -3,8 +3,9 @@
 use std::fmt::Debug;
 use std::ops::Deref;
 
-use rejoin::store::{Plain, Root};
-use rejoin::{Causal, Codec, Crdt, Data, Delta, Lattice, Replica, Store, Versioned};
+use rejoin::kernel::{Plain, Root};
+use rejoin::kernel::Versioned;
+use rejoin::{Causal, Codec, Crdt, Data, Delta, Lattice, Replica, DotStore};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -32,7 +33,7 @@ pub trait Whole: Root<Target: Data<State = Self>> + PartialEq {
     fn change(delta: Self::Delta) -> <Self::Value as Crdt>::Delta;
 }
 
-impl<S: Store + 'static> Whole for Causal<S>
+impl<S: DotStore + 'static> Whole for Causal<S>
 where
     Causal<S>: Codec + Debug + Serialize + DeserializeOwned,
     Delta<S>: Codec,
@@ -65,12 +66,12 @@ pub trait Write {
     type State: Whole;
 
     /// Writes that one replica made before the measured ones.
-    fn prepare(edit: &mut rejoin::store::Handle<'_, <Self::State as std::ops::Deref>::Target>, n: u64) {
+    fn prepare(edit: &mut rejoin::kernel::Handle<'_, <Self::State as std::ops::Deref>::Target>, n: u64) {
         let _ = (edit, n);
     }
 
     /// Writes once.
-    fn write(edit: &mut rejoin::store::Handle<'_, <Self::State as std::ops::Deref>::Target>, n: u64);
+    fn write(edit: &mut rejoin::kernel::Handle<'_, <Self::State as std::ops::Deref>::Target>, n: u64);
 }
 
 type ReplicaOf<W> = Replica<<<W as Write>::State as Deref>::Target>;
@@ -233,10 +234,10 @@ macro_rules! writes {
         struct Written;
         impl $crate::rows::writes::Write for Written {
             type State = $state;
-            $(fn prepare($before: &mut rejoin::store::Handle<'_, <$state as std::ops::Deref>::Target>, $m: u64) {
+            $(fn prepare($before: &mut rejoin::kernel::Handle<'_, <$state as std::ops::Deref>::Target>, $m: u64) {
                 _ = $prepare;
             })?
-            fn write($edit: &mut rejoin::store::Handle<'_, <$state as std::ops::Deref>::Target>, $n: u64) {
+            fn write($edit: &mut rejoin::kernel::Handle<'_, <$state as std::ops::Deref>::Target>, $n: u64) {
                 _ = $write;
             }
         }

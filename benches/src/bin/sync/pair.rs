@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use rejoin::sync::{Config, Link, LogBounds, Replicated, Stats};
+use rejoin::replica::{LogBounds, Replicated};
+use rejoin::sync::{Config, Link, Stats};
 use rejoin::{Replica, ReplicaId};
 use rejoin_benches::data::mix;
 
@@ -78,7 +79,7 @@ pub(crate) fn meet<T: Replicated>(replicas: &mut [Replica<T>; 2], session: u64) 
                 wire.push((1 - from, frame));
             }
         }
-        if wire.is_empty() && (0..2).all(|n| links[n].is_quiet(&replicas[n])) {
+        if wire.is_empty() && (0..2).all(|n| links[n].is_idle(&replicas[n])) {
             break;
         }
         assert!(now < 10_000, "the conversation does not end: {links:?}");

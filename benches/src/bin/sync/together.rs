@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use rejoin::sync::Portable;
+use rejoin::replica::Portable;
 use rejoin::{Causal, Codec, Crdt, Delta, Lattice, OrSet, Replica};
 use rejoin_benches::data::{is_quick, mix};
 use rejoin_benches::draw::Panel;

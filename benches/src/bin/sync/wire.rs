@@ -1,7 +1,8 @@
 //! All calls of the frame interface of links in this program.
 
 use rejoin::Replica;
-use rejoin::sync::{Link, Replicated, Swarm};
+use rejoin::replica::Replicated;
+use rejoin::sync::{Link, Swarm};
 
 /// Appends all frames that a link has for the other side.
 pub(crate) fn poll<T: Replicated>(

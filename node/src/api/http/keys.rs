@@ -7,8 +7,9 @@ use axum::extract::State;
 use axum::http::header::{ACCEPT, CONTENT_TYPE, ETAG};
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::IntoResponse;
+use rejoin::Replica;
 use rejoin::causality::Ticks;
-use rejoin::{Newtype, Replica};
+use rejoin::kernel::Newtype;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 

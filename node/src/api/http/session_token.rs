@@ -22,7 +22,8 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use axum::response::{IntoResponseParts, ResponseParts};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use rejoin::{Codec, Rare, ReplicaId, Version};
+use rejoin::kernel::Boxed;
+use rejoin::{Codec, ReplicaId, Version};
 
 use super::ApiError;
 use crate::db::Db;
@@ -164,7 +165,7 @@ fn find(version: &Version, (writer, last): (&u32, &u64)) -> Option<ReplicaId> {
 }
 
 fn checkpoint(db: &Db, writer: ReplicaId, shard: usize) -> Option<Version> {
-    let hash = db.keys.cluster.get(&*place(writer)).and_then(Rare::get)?.view().hash()?;
+    let hash = db.keys.cluster.get(&*place(writer)).and_then(Boxed::get)?.view().hash()?;
     Version::decode(&hash.get(&field(shard)[..])?.read()).ok()
 }
 

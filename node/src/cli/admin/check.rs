@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use rejoin::Folder;
-use rejoin::folder::{FileReport, FolderError};
+use rejoin::persist::folder::{FileReport, FolderError};
 
 use crate::cli::output::line;
 use crate::storage::{backup, damage};

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
-use rejoin::sync::LogBounds;
+use rejoin::replica::LogBounds;
 use rejoin::{Delta, Replica, ReplicaId, Version};
 use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_local;

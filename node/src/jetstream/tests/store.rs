@@ -5,7 +5,8 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rejoin::folder::{Folder, SimulatedDisk};
+use rejoin::persist::folder::Folder;
+use rejoin::sim::SimulatedDisk;
 use rejoin::{Replica, Version};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};

@@ -6,13 +6,14 @@
 //! | pops `a` | pops `a` | no `a`: both clients have received it |
 //! | replaces an item | removes it | the new item |
 
-use rejoin::{Edit, Keyed, LwwRegister};
+use rejoin::kernel::DotMap;
+use rejoin::{Edit, LwwRegister};
 
 use crate::error::Error;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::{Blob, ListPosition};
 
-pub(crate) type Items = Keyed<ListPosition, LwwRegister<Blob>>;
+pub(crate) type Items = DotMap<ListPosition, LwwRegister<Blob>>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {

@@ -3,7 +3,7 @@
 use alloc::collections::VecDeque;
 
 use super::*;
-use crate::sync::Mark;
+use crate::replica::Mark;
 
 /// Writes on both sides at each step, and confirms each write four steps later, until both sides
 /// have the events that the other had at the start. Then checks the states.

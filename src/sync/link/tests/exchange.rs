@@ -1,18 +1,18 @@
 //! One side of a comparison, and of the transfer of a state.
 
 use super::*;
-use crate::sync::compare::{Message as Part, Outcome};
 use crate::sync::link::Names;
-use crate::sync::link::allowance::Allowance;
 use crate::sync::link::exchange::{Exchange, With};
 use crate::sync::link::push::Push;
+use crate::sync::link::rate_limit::RateLimit;
+use crate::sync::reconcile::{Message as Part, Outcome};
 
 type SetDelta = crate::Delta<Set>;
 
 /// One side, which knows the version of the other.
 struct Side {
     exchange: Exchange<Set>,
-    here: Here,
+    here: LinkState,
     replica: Replica<Set>,
     known: Known,
     sessions: (u32, Option<u32>),
@@ -168,7 +168,7 @@ fn a_solution_that_is_ignored_puts_the_sides_at_odds() {
 /// less 64. If the peer reports that it lacks sent events, it costs another eight for each entry.
 #[test]
 fn visits_of_the_log_are_charged() {
-    let mut here = Link::<Set>::new(1, Config { work: 1_000, ..Config::default() }).here;
+    let mut here = Link::<Set>::new(1, Config { max_work_rate: 1_000, ..Config::default() }).here;
     let mut replica = replica::<Set>(1);
     (0..900).for_each(|n| drop(replica.edit_at(0, |set| set.insert(n)).delta));
     let mut known = Version::new();
@@ -179,7 +179,7 @@ fn visits_of_the_log_are_charged() {
         let mut out = Vec::new();
         push.poll(&mut replica, &mut known, true, now, (&mut out, &mut Names::new()), &mut here);
         assert!(out.is_empty(), "the peer has all");
-        here.allowance.opens_at(1_000)
+        here.rate_limit.opens_at(1_000)
     };
     assert_eq!(poll(&mut push, 1_000), Some(1_037));
     assert_eq!(poll(&mut push, 1_000), Some(1_037), "nothing is new");
@@ -249,7 +249,7 @@ fn a_peer_that_keeps_settling_is_asked_for_its_state() {
         let Some(Message::Compare(again @ Part::Again(_))) = server.next() else { panic!("a horizon") };
         assert!(!asker.take(again).unwrap());
         for side in [&mut asker, &mut server] {
-            side.here.allowance = Allowance::default();
+            side.here.rate_limit = RateLimit::default();
         }
         match asker.next() {
             Some(Message::Compare(question)) if last < 4 => assert!(!server.take(question).unwrap()),
@@ -283,10 +283,10 @@ fn a_stranger_that_asks_for_a_comparison_gets_the_state() {
 }
 
 /// Uses up the memory for long messages, as long as the result is held.
-fn fill(replica: &mut Replica<Set>, here: &mut Here) -> alloc::sync::Arc<Vec<u8>> {
-    here.config.held = 0;
+fn fill(replica: &mut Replica<Set>, here: &mut LinkState) -> alloc::sync::Arc<Vec<u8>> {
+    here.config.max_buffered = 0;
     let all = alloc::vec![0; 4 * replica.state_message().len()];
-    let held = replica.sharing().hold(all, 1_000, &here.config);
+    let held = replica.cache().hold(all, 1_000, &here.config);
     assert!(here.finds_room(replica, 1_000), "one more in each turn");
     assert_eq!(here.waits_for_room, None);
     held
@@ -308,7 +308,7 @@ fn a_state_waits_for_room_unless_another_link_sends_it() {
     assert!(sent.is_some_and(|sent| alloc::sync::Arc::ptr_eq(&sent, &state)) && exchange.is_idle());
     drop(state);
     // It is not sent twice, and that needs no room.
-    here.allowance = Allowance::default();
+    here.rate_limit = RateLimit::default();
     exchange.ask_whole();
     assert!(exchange.next_state(&mut replica, 1_000, &mut here).is_none() && exchange.is_idle());
     other.ask_whole();

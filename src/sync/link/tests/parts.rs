@@ -1,7 +1,7 @@
 //! The parts of a link, one by one.
 
 use super::*;
-use crate::codec::roster::Roster;
+use crate::codec::name_table::NameTable;
 use crate::codec::{Element, Output};
 use crate::sync::link::exchange::{Exchange, With};
 use crate::sync::message::NAMES;
@@ -22,8 +22,8 @@ fn with(known: &Known) -> With<'_> {
 }
 
 /// Charges the peer with three seconds of work.
-fn charge(here: &mut Here) {
-    here.allowance.charge(here.config.work * 3, 1_000);
+fn charge(here: &mut LinkState) {
+    here.rate_limit.charge(here.config.max_work_rate * 3, 1_000);
 }
 
 #[test]
@@ -38,8 +38,8 @@ fn the_pause_after_failed_conversations_grows_with_their_number() {
 
 #[test]
 fn the_name_of_a_number_is_sent_once() {
-    let mut roster = Roster::default();
-    let mut ids = Output::within(Vec::new(), &mut roster);
+    let mut name_table = NameTable::default();
+    let mut ids = Output::within(Vec::new(), &mut name_table);
     (1..200).for_each(|n| id(n).write(&mut ids));
     drop(ids);
     let mut names = Names::new();
@@ -47,7 +47,7 @@ fn the_name_of_a_number_is_sent_once() {
     let mut put = |numbers: &[u32]| {
         let mut message = alloc::vec![7];
         names.uses(numbers);
-        names.put_ahead(&roster, &mut message);
+        names.put_ahead(&name_table, &mut message);
         (message.len(), message[0] == NAMES, names.held())
     };
     // A kind and a count, a number and 16 bytes for each name, and the message.
@@ -78,7 +78,7 @@ fn an_exchange_is_idle_without_requests() {
 #[test]
 fn an_exchange_that_waits_has_a_timeout() {
     let mut here = link().here;
-    let timeouts = |here: &Here| {
+    let timeouts = |here: &LinkState| {
         let changes: [&Change; 3] = [&|_| (), &|exchange| exchange.wish(), &|exchange| exchange.ask_whole()];
         changes.map(|change| {
             let mut exchange = Exchange::<Set>::new();
@@ -146,8 +146,8 @@ fn a_state_is_given_once_for_each_version_and_paid_for() {
     // 12 bytes stand for a fact, and time pays for 200,000 facts a second.
     let owed = state.len() as u64 / 12;
     assert_eq!(
-        here.allowance.opens_at(here.config.work),
-        Some(1_000 + (owed * 1_000).div_ceil(here.config.work))
+        here.rate_limit.opens_at(here.config.max_work_rate),
+        Some(1_000 + (owed * 1_000).div_ceil(here.config.max_work_rate))
     );
     exchange.ask_whole();
     assert!(exchange.next_state(&mut mine, 1_000, &mut here).is_none(), "it is owed");
@@ -188,7 +188,7 @@ fn open() -> Pair<Set> {
     let mut pair = Pair::new([replica::<Set>(1), replica(2)], &Config::default());
     pair.replicas[0].edit_at(0, |set| set.insert(1));
     (0..1_000).for_each(|_| pair.step());
-    assert!(pair.is_quiet());
+    assert!(pair.is_idle());
     pair
 }
 
@@ -241,7 +241,7 @@ fn a_report_leaves_out_the_events_that_were_sent() {
     let mut pair = open();
     pair.replicas[0].edit_at(0, |set| set.extend(2..5));
     (0..300).for_each(|_| pair.step());
-    pair.links[0].tell();
+    pair.links[0].report_version();
     let Some(Message::Have(report)) = next(&mut pair) else { panic!("a report") };
     assert!(report.news.is_empty() && !report.is_whole, "{report:?}");
 }
@@ -252,15 +252,15 @@ fn a_report_that_waits_for_the_allowance_has_a_timeout() {
     let (link, now) = (&mut pair.links[0], pair.now);
     assert_eq!(link.poll_timeout(), Some(5_002), "the next probe");
     // As after a frame that has asked for it.
-    link.calm_until = 0;
+    link.idle_until = 0;
     link.here.told.set_repeat();
-    link.here.allowance.charge(link.here.config.work * 3, now);
+    link.here.rate_limit.charge(link.here.config.max_work_rate * 3, now);
     assert_eq!(link.poll_timeout().map(|at| at - now), Some(3_000));
 }
 
 #[test]
 fn as_many_intervals_are_held_as_the_limit_says() {
-    let Here { config, .. } = &link().here;
+    let LinkState { config, .. } = &link().here;
     assert!(link().here.check_intervals(config.intervals).is_ok());
     assert!(link().here.check_intervals(config.intervals + 1).is_err());
 }
@@ -272,8 +272,8 @@ fn a_report_of_all_that_was_sent_costs_nothing() {
     let mut pair = open();
     (2..500).for_each(|n| drop(pair.replicas[0].edit_at(0, |set| set.insert(n)).delta));
     (0..1_000).for_each(|_| pair.step());
-    pair.links[1].tell();
+    pair.links[1].report_version();
     (0..2).for_each(|_| pair.step());
     let here = &pair.links[0].here;
-    assert_eq!(here.allowance.opens_at(here.config.work), None);
+    assert_eq!(here.rate_limit.opens_at(here.config.max_work_rate), None);
 }

@@ -1,28 +1,28 @@
 //! A link's view of itself and of its peer.
 
 use super::*;
-use crate::sync::Carrier;
+use crate::sync::Transport;
 
 #[test]
 fn a_link_shows_the_versions_that_each_side_knows() {
     let mut pair = Pair::new([replica::<Set>(1), replica(2)], &Config::default());
     pair.replicas[0].edit_at(0, |set| set.insert(1));
     for (link, replica) in pair.links.iter().zip(&pair.replicas) {
-        assert!(link.heard().is_empty() && link.theirs().is_empty());
-        assert!(!link.is_answered() && !link.is_quiet(replica));
-        assert_eq!(link.held(), 0);
+        assert!(link.peer_version().is_empty() && link.expected_version().is_empty());
+        assert!(!link.is_answered() && !link.is_idle(replica));
+        assert_eq!(link.buffered(), 0);
     }
     pair.run();
     let all = pair.replicas[0].version().clone();
     assert!(pair.links.iter().all(Link::is_answered));
-    assert_eq!((&pair.links[0].theirs(), pair.links[1].heard()), (&all, &all));
-    assert!(pair.links[0].heard().is_empty(), "the peer has not said so yet");
-    pair.links[1].tell();
-    assert!(!pair.links[1].is_quiet(&pair.replicas[1]));
+    assert_eq!((&pair.links[0].expected_version(), pair.links[1].peer_version()), (&all, &all));
+    assert!(pair.links[0].peer_version().is_empty(), "the peer has not said so yet");
+    pair.links[1].report_version();
+    assert!(!pair.links[1].is_idle(&pair.replicas[1]));
     pair.run();
-    assert_eq!(pair.links[0].heard(), &all);
+    assert_eq!(pair.links[0].peer_version(), &all);
     pair.replicas[1].edit_at(0, |set| set.insert(2));
-    assert!(!pair.links[1].is_quiet(&pair.replicas[1]), "the peer lacks something");
+    assert!(!pair.links[1].is_idle(&pair.replicas[1]), "the peer lacks something");
 }
 
 /// A link holds 32 bytes for each interval of a version, and some for names.
@@ -37,9 +37,9 @@ fn everything_that_a_link_holds_is_counted() {
     }
     // The versions of the greeting and of the last report, the peer's version, and the sent events.
     let link = &pair.links[0];
-    assert_eq!([link.heard(), &link.theirs()].map(Version::interval_count), [1, 2]);
+    assert_eq!([link.peer_version(), &link.expected_version()].map(Version::interval_count), [1, 2]);
     // One name was sent, which takes a word of bits, and one was received.
-    assert_eq!(link.held(), 32 * (1 + 1 + 1 + 1) + 8 + 24);
+    assert_eq!(link.buffered(), 32 * (1 + 1 + 1 + 1) + 8 + 24);
 }
 
 /// The side that asks counts cells and tables; both count the facts that they visit.
@@ -68,8 +68,8 @@ fn a_replica_and_a_link_can_be_printed() {
 
 #[test]
 fn a_message_of_several_frames_is_sent_at_once() {
-    for carrier in [Carrier::Datagrams, Carrier::Ordered] {
-        let config = Config { max_frame: 300, carrier, ..Config::default() };
+    for transport in [Transport::Datagrams, Transport::Ordered] {
+        let config = Config { max_frame: 300, transport, ..Config::default() };
         let mut pair = Pair::new([replica::<Set>(1), replica(2)], &config);
         pair.replicas[0].edit_at(0, |set| set.insert(1));
         (0..300).for_each(|_| pair.step());
@@ -113,18 +113,18 @@ fn an_idle_link_is_calm_until_the_next_probe() {
     pair.replicas[0].edit_at(0, |set| set.insert(1));
     (0..1_000).for_each(|_| pair.step());
     let Pair { replicas: [here, there], links: [sender, receiver], .. } = &mut pair;
-    let calm = sender.calm_until(1_000);
+    let calm = sender.idle_until(1_000);
     assert_eq!((calm, sender.poll_timeout()), (Some(5_002), calm));
     here.edit_at(0, |set| set.insert(2));
     let event = sender.poll_frame(here, 2_000).expect("an event");
-    assert_eq!((sender.has_said_all(here, 2_000), sender.calm_until(2_000)), (true, Some(2_200)));
+    assert_eq!((sender.has_said_all(here, 2_000), sender.idle_until(2_000)), (true, Some(2_200)));
     assert_eq!((sender.stats().deltas, sender.stats().events), (2, 2));
     assert!(receiver.handle_frame(there, 2_010, &event).unwrap());
     let acknowledgement = receiver.poll_frame(there, 2_060).expect("an acknowledgement");
     sender.handle_frame(here, 2_070, &acknowledgement).unwrap();
     assert!(sender.poll_frame(here, 3_000).is_none());
     for now in [3_000, 4_000] {
-        assert_eq!(sender.calm_until(now), calm);
+        assert_eq!(sender.idle_until(now), calm);
         sender.handle_frame(here, now, &acknowledgement).unwrap();
     }
 }
@@ -164,7 +164,7 @@ fn after_a_comparison_new_events_are_pushed_at_once() {
     pair.run();
     (0..100).for_each(|_| pair.step());
     for side in [0, 1] {
-        assert_eq!(pair.links[side].heard(), pair.replicas[1 - side].version(), "it says so at once");
+        assert_eq!(pair.links[side].peer_version(), pair.replicas[1 - side].version(), "it says so at once");
     }
     pair.replicas.iter_mut().for_each(|replica| replica.keep_log(LogBounds::default()));
     for round in 0..3 {
@@ -218,9 +218,9 @@ fn a_peer_that_does_not_read_is_given_up_after_a_turn_if_others_wait() {
     }
     let Pair { replicas: [here, _], links: [link, _], now } = &mut pair;
     let now = *now - 1;
-    link.here.config.held = 0;
+    link.here.config.max_buffered = 0;
     let all = alloc::vec![0; 4 * here.state_message().len()];
-    let _held = here.sharing().hold(all, now, &link.here.config);
+    let _held = here.cache().hold(all, now, &link.here.config);
     for (after, failures) in [(0, 0), (9_999, 0), (10_000, 1)] {
         while link.poll_frame(here, now + after).is_some() {}
         assert_eq!(link.rest.failures, failures, "after {after} ms");

@@ -240,7 +240,7 @@ impl<'a> Untyped<'a> {
         numbers
     }
 
-    /// Reads a column of stores: the values of `Dots`, the entries of `Keyed`, the fields of records.
+    /// Reads a column of stores: the values of `Dots`, the entries of `DotMap`, the fields of records.
     fn stores(&mut self, of: &Type, n: usize) -> Vec<Value> {
         if of.code == 0x32 {
             return self.records(n);

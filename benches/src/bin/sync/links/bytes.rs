@@ -15,7 +15,7 @@ use crate::targets::Targets;
 const WRITES: u64 = 1_600;
 const GROUP: usize = 16;
 /// The longest time between two polls, in milliseconds.
-const LONGEST_GAP: u64 = 20;
+const MAX_GAP: u64 = 20;
 
 /// The keys that are written.
 #[derive(Clone, Copy)]
@@ -70,7 +70,7 @@ pub(crate) fn measure(targets: &mut Targets) -> String {
     at_most("a write of a new key over a link, alone, frame and all", there[0][0], 36.0);
     at_most("a write of a new key over a link, in groups of 16, frame and all", there[1][0], 24.0);
     at_most("a delta of a new key by itself", deltas[0], 52.0);
-    at_most("a frame that only acknowledges, over an ordered carrier", back[0][0], 6.0);
+    at_most("a frame that only acknowledges, over an ordered transport", back[0][0], 6.0);
     text
 }
 
@@ -79,7 +79,7 @@ fn over_a_link(keys: Keys, group: usize) -> [Option<f64>; 2] {
     let mut conversation = Conversation::<Table>::of(logged(Overwrite::writer()));
     let mut sum = [Carried::default(); 2];
     for from in (0..2 * WRITES).step_by(group) {
-        conversation.now += mix(from) % LONGEST_GAP;
+        conversation.now += mix(from) % MAX_GAP;
         for n in from..from + group as u64 {
             conversation.edit(|table| _ = table.insert(keys.nth(n), value(KEYS + n)));
         }
@@ -99,7 +99,7 @@ fn delta(keys: Keys) -> Option<f64> {
     let mut writer = Overwrite::writer();
     let mut now = START;
     let sizes = (0..WRITES).map(|n| {
-        now += 1 + mix(n) % LONGEST_GAP;
+        now += 1 + mix(n) % MAX_GAP;
         writer.edit_at(now, |table| table.insert(keys.nth(n), value(KEYS + n))).delta.encode().len()
     });
     Some(sizes.sum::<usize>() as f64 / WRITES as f64)

@@ -3,17 +3,18 @@
 use std::ops::AddAssign;
 
 use rejoin::Replica;
-use rejoin::sync::{Carrier, Config, Link, Replicated};
+use rejoin::replica::Replicated;
+use rejoin::sync::{Transport, Config, Link};
 use rejoin_benches::data::mix;
 
 use super::work::{Edit, START};
 use crate::pair::{logged, writer};
 use crate::wire::{handle, poll};
 
-/// Returns the default settings for an ordered carrier, such as TCP.
+/// Returns the default settings for an ordered transport, such as TCP.
 pub(crate) fn config() -> Config {
     let mut config = Config::default();
-    config.carrier = Carrier::Ordered;
+    config.transport = Transport::Ordered;
     config
 }
 
@@ -83,7 +84,7 @@ impl<T: Replicated> Conversation<T> {
             if carried > 0 {
                 continue;
             }
-            if (0..2).all(|side| self.links[side].is_quiet(&self.replicas[side])) {
+            if (0..2).all(|side| self.links[side].is_idle(&self.replicas[side])) {
                 break;
             }
             // Both sides wait for a timeout, so time moves on to the next one.

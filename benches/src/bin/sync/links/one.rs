@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
-use rejoin::store::{DeltaOf, Root};
-use rejoin::sync::Replicated;
+use rejoin::kernel::{DeltaOf, Root};
+use rejoin::replica::Replicated;
 use rejoin::{Codec, Data, Lattice, Replica};
 use rejoin_benches::page::{count, digits, time};
 

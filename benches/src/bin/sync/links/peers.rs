@@ -159,8 +159,8 @@ impl Star {
     fn settle(&mut self) {
         for _ in 0..10_000 {
             self.told.poll(&mut self.hub, self.now, &mut self.there);
-            let is_quiet = self.there.is_empty() && self.back.is_empty();
-            if is_quiet && self.peers.iter().all(|(link, replica)| link.is_quiet(replica)) {
+            let is_idle = self.there.is_empty() && self.back.is_empty();
+            if is_idle && self.peers.iter().all(|(link, replica)| link.is_idle(replica)) {
                 break;
             }
             self.answer();

@@ -1,6 +1,6 @@
 //! The writes that links carry.
 
-use rejoin::sync::Replicated;
+use rejoin::replica::Replicated;
 use rejoin::{LwwMap, OrSet, Replica};
 use rejoin_benches::data::mix;
 
@@ -12,7 +12,7 @@ pub(crate) const START: u64 = 1_700_000_000_000;
 pub(crate) const KEYS: u64 = 100_000;
 
 /// The handle through which data is written.
-pub(crate) type Edit<'a, T> = rejoin::store::Handle<'a, T>;
+pub(crate) type Edit<'a, T> = rejoin::kernel::Handle<'a, T>;
 
 /// Some data, and transactions of one write each.
 pub(crate) trait Work: 'static {

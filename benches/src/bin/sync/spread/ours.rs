@@ -1,6 +1,7 @@
 //! The same workloads with replicas and links, including all frames.
 
-use rejoin::sync::{Config, Link, Replicated};
+use rejoin::replica::Replicated;
+use rejoin::sync::{Config, Link};
 use rejoin::{Map, MvRegister, OrSet, Replica};
 use rejoin_benches::data::mix;
 
@@ -52,8 +53,8 @@ fn run<T: Replicated>(work: &Work, net: &Net, write: impl Fn(&mut Replica<T>, &[
     // know each other from the start.
     let mut now = 0;
     loop {
-        let is_quiet = (0..NODES).all(|me| links[me].iter().all(|link| link.is_quiet(&replicas[me])));
-        let writes = if is_quiet || sent.ticks > 0 { work.ticks.get(sent.ticks as usize) } else { None };
+        let is_idle = (0..NODES).all(|me| links[me].iter().all(|link| link.is_idle(&replicas[me])));
+        let writes = if is_idle || sent.ticks > 0 { work.ticks.get(sent.ticks as usize) } else { None };
         if writes.is_none()
             && sent.ticks > 0
             && replicas.iter().all(|it| it.version() == replicas[0].version())

@@ -1,6 +1,6 @@
 //! Hashes: fields that have a value each.
 
-use rejoin::Keyed;
+use rejoin::kernel::DotMap;
 
 use super::{Call, Command, ONE, Outcome, SYNTAX, read, real, whole, write, wrong_number};
 use crate::keyspace::entry::{Blob, Field};
@@ -64,13 +64,13 @@ fn get_many(call: &mut Call<'_>) -> Outcome {
 
 fn all(call: &mut Call<'_>, with_names: bool, with_values: bool) -> Outcome {
     let hash = call.db.keys.hash(call.args[1])?;
-    let len = hash.map_or(0, Keyed::len);
+    let len = hash.map_or(0, DotMap::len);
     if with_names && with_values {
         call.reply.map(len)
     } else {
         call.reply.list(len)
     }
-    for (name, value) in hash.into_iter().flat_map(Keyed::iter) {
+    for (name, value) in hash.into_iter().flat_map(DotMap::iter) {
         if with_names {
             call.reply.bulk(name);
         }
@@ -82,7 +82,7 @@ fn all(call: &mut Call<'_>, with_names: bool, with_values: bool) -> Outcome {
 }
 
 fn len(call: &mut Call<'_>) -> Outcome {
-    let len = call.db.keys.hash(call.args[1])?.map_or(0, Keyed::len);
+    let len = call.db.keys.hash(call.args[1])?.map_or(0, DotMap::len);
     call.reply.number(len);
     Ok(())
 }
@@ -156,7 +156,7 @@ const MAX_SAMPLES: u64 = 1 << 20;
 
 /// Returns `count` different members at random, or all if there are fewer. With a negative count,
 /// members may be repeated.
-pub(super) fn some<S>(members: &Keyed<Blob, S>, count: i64) -> Vec<(&Blob, &S)> {
+pub(super) fn some<S>(members: &DotMap<Blob, S>, count: i64) -> Vec<(&Blob, &S)> {
     if count < 0 {
         let count = count.unsigned_abs().min(MAX_SAMPLES);
         // A search for one member passes hundreds of others, so with many searches a list of all

@@ -2,7 +2,8 @@
 
 use core::ops::Range;
 
-use rejoin::{Keyed, LwwRegister};
+use rejoin::LwwRegister;
+use rejoin::kernel::DotMap;
 
 use super::{Call, Command, ONE, Outcome, SYNTAX, TWO, numbered_keys, positive, range, read, whole, write};
 use crate::keyspace::entry::{Blob, ListPosition};
@@ -82,7 +83,7 @@ fn pop(call: &mut Call<'_>, end: End) -> Outcome {
 }
 
 fn len(call: &mut Call<'_>) -> Outcome {
-    let len = call.db.keys.list(call.args[1])?.map_or(0, Keyed::len);
+    let len = call.db.keys.list(call.args[1])?.map_or(0, DotMap::len);
     call.reply.number(len);
     Ok(())
 }
@@ -92,7 +93,7 @@ fn get_range(call: &mut Call<'_>) -> Outcome {
     let items = call.db.keys.list(call.args[1])?;
     let range = items.and_then(|items| range(start, end, items.len())).unwrap_or(0..0);
     call.reply.list(range.len());
-    let wanted = items.into_iter().flat_map(Keyed::iter).skip(range.start).take(range.len());
+    let wanted = items.into_iter().flat_map(DotMap::iter).skip(range.start).take(range.len());
     wanted.for_each(|(_, register)| call.reply.bulk(item(register)));
     Ok(())
 }
@@ -214,7 +215,7 @@ fn position(call: &mut Call<'_>) -> Outcome {
         }
     }
     let items = call.db.keys.list(key)?;
-    let len = items.map_or(0, Keyed::len);
+    let len = items.map_or(0, DotMap::len);
     // As in Redis, 0 means that there is no limit, both for `MAXLEN` and for `COUNT`.
     let most = if most == 0 { usize::MAX } else { most };
     let skipped = usize::try_from(rank.unsigned_abs() - 1).unwrap_or(usize::MAX);
@@ -223,7 +224,7 @@ fn position(call: &mut Call<'_>) -> Outcome {
         Some(0) => usize::MAX,
         Some(count) => count,
     };
-    let all = items.into_iter().flat_map(Keyed::iter).map(|(_, register)| item(register));
+    let all = items.into_iter().flat_map(DotMap::iter).map(|(_, register)| item(register));
     let found: Vec<usize> = if rank > 0 {
         let found = (0..).zip(all).take(most).filter(|(_, item)| *item == wanted);
         found.map(|(at, _)| at).skip(skipped).take(wants).collect()

@@ -5,7 +5,7 @@
 //! cursor of SCAN = (number of the last key) * shards + shard      0 at the beginning and at the end
 //! ```
 
-use rejoin::{Keyed, Newtype};
+use rejoin::kernel::{DotMap, Newtype};
 
 use super::{Call, Command, NONE, ONE, Outcome, SYNTAX, matches, positive, read};
 use crate::cluster::quorum::Consistency;
@@ -74,7 +74,11 @@ impl<'a> Page<'a> {
     }
 
     /// Returns the next members of a collection.
-    fn of<S>(&self, members: Option<&Keyed<Blob, S>>, value: impl Fn(&Blob, &S) -> Option<Vec<u8>>) -> Found {
+    fn of<S>(
+        &self,
+        members: Option<&DotMap<Blob, S>>,
+        value: impl Fn(&Blob, &S) -> Option<Vec<u8>>,
+    ) -> Found {
         let Some(members) = members else { return (Vec::new(), None) };
         let (mut found, mut last) = (Vec::new(), None);
         let mut rest = after(members, self.last.as_ref());

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use rejoin::{Newtype, OrSet};
+use rejoin::OrSet;
+use rejoin::kernel::Newtype;
 
 use super::hashes::some;
 use super::{ALL, Call, Command, ONE, Outcome, SYNTAX, TWO, positive, read, whole, write};

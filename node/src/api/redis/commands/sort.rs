@@ -3,7 +3,8 @@
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
-use rejoin::{Keyed, OrSet};
+use rejoin::OrSet;
+use rejoin::kernel::DotMap;
 
 use super::{Call, Command, ONE, Outcome, SYNTAX, read, whole, write};
 use crate::db::budget::{ELEMENT_BYTES, Lease};
@@ -119,7 +120,7 @@ fn rows(call: &mut Call<'_>, key: &[u8], options: &Options<'_>) -> Outcome<(Vec<
             ranks.rows(0..ranks.len()).map(|(_, member)| member.clone()).collect()
         })
     } else if let Some(view) = call.view(key) {
-        let items = view.list().into_iter().flat_map(Keyed::iter).filter_map(|(_, item)| item.get());
+        let items = view.list().into_iter().flat_map(DotMap::iter).filter_map(|(_, item)| item.get());
         let members = view.set().into_iter().flat_map(OrSet::iter);
         if view.list().is_none() && view.set().is_none() {
             return Err(Error::WrongType.into());

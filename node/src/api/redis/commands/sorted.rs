@@ -5,7 +5,8 @@ mod ranges;
 
 use std::borrow::Borrow;
 
-use rejoin::{Keyed, Total};
+use rejoin::Total;
+use rejoin::kernel::DotMap;
 
 use super::hashes::some;
 use super::{Call, Command, ONE, Outcome, SYNTAX, positive, read, whole, write};
@@ -116,7 +117,7 @@ fn remove(call: &mut Call<'_>) -> Outcome {
 }
 
 fn len(call: &mut Call<'_>) -> Outcome {
-    let len = call.db.keys.sorted(call.args[1])?.map_or(0, Keyed::len);
+    let len = call.db.keys.sorted(call.args[1])?.map_or(0, DotMap::len);
     call.reply.number(len);
     Ok(())
 }

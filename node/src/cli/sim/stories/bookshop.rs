@@ -1,7 +1,7 @@
 //! A bookshop with branches that are offline by day and reconcile at night.
 
+use rejoin::kernel::Edit;
 use rejoin::sim::{Delay, Network, Options, Random, Schedule, Step, Workload, World};
-use rejoin::store::Edit;
 use rejoin::{Map, OrSet};
 
 use crate::cli::output::bytes;

@@ -1,8 +1,8 @@
 //! One rumour among many nodes that pick random peers, compared with the theory.
 
 use rejoin::OrSet;
+use rejoin::kernel::Edit;
 use rejoin::sim::{Delay, Manner, Network, Options, Random, Rumour, Schedule, Topology, Workload, World};
-use rejoin::store::Edit;
 
 use crate::cli::output::bytes;
 use crate::cli::sim::measure::{percentile, time};

@@ -37,7 +37,7 @@ pub(crate) struct Writes;
 impl Workload for Writes {
     type Data = Entries;
 
-    fn write(&mut self, random: &mut Random, entries: &mut rejoin::store::Edit<'_, Entries>) {
+    fn write(&mut self, random: &mut Random, entries: &mut rejoin::kernel::Edit<'_, Entries>) {
         let key = format!("key{}", random.below(40));
         match random.below(10) {
             0..=2 => entries.entry(key).price.set(random.below(100)),

@@ -1,8 +1,8 @@
 //! A feed with posts, replies and likes. Readers move between nodes, and always see their own
 //! posts.
 
+use rejoin::kernel::Editable;
 use rejoin::sim::{Delay, Network, Random, Schedule, Topology, Workload, World};
-use rejoin::store::Editable;
 use rejoin::{Counter, LwwRegister, Map, OrSet, Version, record};
 
 use super::nodes;

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use rejoin::kernel::Edit;
 use rejoin::sim::{Delay, Network, Random, Schedule, Workload, World};
-use rejoin::store::Edit;
 use rejoin::{BoundedCounter, PnCounter, ReplicaId};
 
 use super::nodes;

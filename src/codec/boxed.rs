@@ -1,0 +1,61 @@
+//! Rare parts, encoded as their content: an empty store where there is none.
+
+use alloc::boxed::Box;
+
+use super::{Columns, DecodeError, FactList, FactReader, FactWriter, Input, Output, Shape, few};
+use crate::causality::Dot;
+use crate::kernel::Boxed;
+
+impl<S: Columns> Columns for Boxed<S> {
+    fn list_facts(&self, list: &mut FactList) {
+        self.get().into_iter().for_each(|content| content.list_facts(list));
+    }
+
+    fn shape(shape: &mut Shape) {
+        S::shape(shape);
+    }
+
+    fn write_column(stores: &[&Self], writer: &mut FactWriter<'_, '_>) {
+        // A missing part is written as an empty one, so the bytes are those of the content alone.
+        let nothing = S::default();
+        S::write_column(&few(stores.iter().map(|rare| rare.get().unwrap_or(&nothing))), writer);
+    }
+
+    fn read_column(
+        n: usize,
+        reader: &mut FactReader<'_, '_>,
+        take: &mut dyn FnMut(Self),
+    ) -> Result<(), DecodeError> {
+        // Each content has a box of its own. The room for empty ones is refunded below.
+        reader.input.room::<S>(n)?;
+        let mut empty = 0;
+        S::read_column(n, reader, &mut |content| {
+            let is_empty = content.is_empty();
+            empty += usize::from(is_empty);
+            // An empty content takes no memory, as in a replica that has never written it.
+            take(Boxed { content: (!is_empty).then(|| Box::new(content)) });
+        })?;
+        reader.input.release::<S>(empty);
+        Ok(())
+    }
+
+    fn write_changes(changes: &[&Self::Change], writer: &mut FactWriter<'_, '_>) {
+        S::write_changes(changes, writer);
+    }
+
+    fn read_changes(
+        n: usize,
+        reader: &mut FactReader<'_, '_>,
+        take: &mut dyn FnMut(Self::Change),
+    ) -> Result<(), DecodeError> {
+        S::read_changes(n, reader, take)
+    }
+
+    fn write_event(change: &Self::Change, out: &mut Output<'_>) {
+        S::write_event(change, out);
+    }
+
+    fn read_event(dot: Dot, input: &mut Input<'_>) -> Result<Self::Change, DecodeError> {
+        S::read_event(dot, input)
+    }
+}

@@ -1,0 +1,384 @@
+//! Small numbers in place of repeated names, for bytes that are read within one conversation.
+//!
+//! ```text
+//! writer   NameTable      name -> number, in order of first use; one for all peers, so that bytes are written once
+//! reader   Directory   number -> name, as far as the peer has defined them; one for each peer
+//! name     the id of a replica; or a field of a record, with its type
+//! number   from 1 on; 0 is the base of times: the first time that was written
+//! ```
+//!
+//! The bytes do not depend on the peer: a link sends each peer the [names](NameTable::write_names)
+//! that it does not know yet, and then the same bytes to all. A name without a number is written in
+//! full, after a 0. So a full roster costs bytes, and has no other effect.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use smallvec::SmallVec;
+
+use super::element::{read_text, write_text};
+use super::{DecodeError, DecodeErrorKind, Input, Limits, Output, Shape};
+use crate::causality::ReplicaId;
+
+/// The numbers of a roster that some bytes need, sorted.
+pub(crate) type Numbers = SmallVec<[u32; 4]>;
+
+/// The most names with a number, the most fields among them, and the most bytes of a field. These
+/// bound the memory that a peer can make a reader use.
+const MOST: usize = 1 << 14;
+const MAX_FIELDS: usize = 1 << 9;
+const MAX_FIELD: usize = 1 << 8;
+/// The most characters of an unknown field in an error.
+const MAX_SHOWN: usize = 64;
+
+/// The number of the base of times.
+const BASE: u32 = 0;
+/// The latest base, in the year 2039, so that one wrong clock does not make all other times long.
+const LATEST_BASE: u64 = 1 << 41;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Name<Text> {
+    Replica(ReplicaId),
+    Field(Box<(Text, Shape)>),
+}
+
+/// The writer's side: the numbers of names, and the base of times in milliseconds.
+#[derive(Debug, Default)]
+pub(crate) struct NameTable {
+    /// The names with the numbers from 1 on.
+    names: Vec<Name<&'static str>>,
+    replicas: BTreeMap<ReplicaId, u32>,
+    /// The last replica that was looked up, which is usually the one that writes here, and its
+    /// number.
+    last: Option<(ReplicaId, u32)>,
+    fields: BTreeMap<(&'static str, Shape), u32>,
+    base: Option<u64>,
+}
+
+impl NameTable {
+    /// Returns the number of names with a number.
+    pub(crate) fn len(&self) -> usize {
+        self.names.len()
+    }
+
+    /// Returns true if the base of times is set.
+    pub(crate) fn has_base(&self) -> bool {
+        self.base.is_some()
+    }
+
+    /// Removes the numbers that were given after there were `len`, for bytes that were discarded.
+    pub(crate) fn truncate(&mut self, len: usize) {
+        // The last replica may be one whose number is removed.
+        self.last = None;
+        for name in self.names.drain(len..) {
+            match name {
+                Name::Replica(id) => self.replicas.remove(&id),
+                Name::Field(field) => self.fields.remove(&*field),
+            };
+        }
+    }
+
+    /// Returns the number of a replica, which gets one if it has none; `None` when all are taken.
+    #[inline]
+    fn replica(&mut self, id: ReplicaId) -> Option<u32> {
+        match self.last {
+            Some((last, number)) if last == id => Some(number),
+            _ => self.find(id),
+        }
+    }
+
+    fn find(&mut self, id: ReplicaId) -> Option<u32> {
+        let number = if let Some(number) = self.replicas.get(&id) {
+            *number
+        } else {
+            let number = self.give(|| Name::Replica(id))?;
+            self.replicas.insert(id, number);
+            number
+        };
+        self.last = Some((id, number));
+        Some(number)
+    }
+
+    /// Returns the number of a field, as of a replica.
+    fn field(&mut self, name: &'static str, shape: Shape) -> Option<u32> {
+        let field = (name, shape);
+        if let Some(number) = self.fields.get(&field) {
+            return Some(*number);
+        }
+        // A field beyond the bounds of a reader is written in full.
+        if self.fields.len() == MAX_FIELDS || name.len() + field.1.bytes().len() > MAX_FIELD {
+            return None;
+        }
+        let number = self.give(|| Name::Field(Box::new(field.clone())))?;
+        self.fields.insert(field, number);
+        Some(number)
+    }
+
+    fn give(&mut self, name: impl FnOnce() -> Name<&'static str>) -> Option<u32> {
+        // A name without a number costs bytes, and nothing else: it is written in full each time.
+        if self.names.len() == MOST {
+            return None;
+        }
+        self.names.push(name());
+        u32::try_from(self.names.len()).ok()
+    }
+
+    fn name(&self, number: u32) -> Option<&Name<&'static str>> {
+        self.names.get((number as usize).checked_sub(1)?)
+    }
+
+    /// Returns the meanings of these numbers, to read the bytes again that were written here.
+    pub(crate) fn directory(&self, numbers: &[u32]) -> Directory {
+        // A few names suffice to read one delta, and the roster may have thousands.
+        let mut directory = Directory { base: self.base, ..Directory::default() };
+        for number in numbers {
+            let name = match self.name(*number) {
+                Some(Name::Replica(id)) => Name::Replica(*id),
+                Some(Name::Field(field)) => Name::Field(Box::new((field.0.into(), field.1.clone()))),
+                None => continue,
+            };
+            directory.insert(*number, name);
+        }
+        directory
+    }
+
+    /// Writes the meanings of these numbers, for [`Input::read_names`]. Numbers that were never
+    /// given are left out.
+    pub(crate) fn write_names(&self, numbers: &[u32], out: &mut Output<'_>) {
+        let is_given = |number: &&u32| {
+            if **number == BASE { self.base.is_some() } else { self.name(**number).is_some() }
+        };
+        out.count(numbers.iter().filter(is_given).count());
+        for number in numbers {
+            match self.name(*number) {
+                Some(Name::Replica(id)) => {
+                    out.number(number << 1);
+                    out.put(&id.as_u128().to_be_bytes());
+                }
+                Some(Name::Field(field)) => {
+                    out.number(number << 1 | 1);
+                    write_text(field.0, out);
+                    field.1.write(out);
+                }
+                None => {
+                    if let Some(base) = self.base.filter(|_| *number == BASE) {
+                        out.number(BASE);
+                        out.number(base);
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// The reader's side: the names that the peer has defined.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Directory {
+    names: BTreeMap<u32, Name<Box<str>>>,
+    fields: usize,
+    base: Option<u64>,
+}
+
+impl Directory {
+    /// Returns the number of defined names.
+    pub(crate) fn len(&self) -> usize {
+        self.names.len()
+    }
+
+    /// Defines a number. Returns false if no roster gives such a number, or if it is already
+    /// defined.
+    fn insert(&mut self, number: u32, name: Name<Box<str>>) -> bool {
+        if let Name::Field(field) = &name {
+            // A roster has the same bounds, so an honest peer never exceeds them.
+            if self.fields == MAX_FIELDS || field.0.len() + field.1.bytes().len() > MAX_FIELD {
+                return false;
+            }
+            self.fields += 1;
+        }
+        (1..=MOST).contains(&(number as usize)) && self.names.insert(number, name).is_none()
+    }
+}
+
+impl<'a> Output<'a> {
+    /// Creates an output that continues after `bytes`. Names are written as their numbers in
+    /// `name_table`, and times relative to its base.
+    pub(crate) fn within(bytes: Vec<u8>, name_table: &'a mut NameTable) -> Self {
+        Output { name_table: Some(name_table), ..Output::after(bytes) }
+    }
+
+    /// Returns the numbers that were written since the last call.
+    pub(crate) fn used(&mut self) -> Numbers {
+        let mut used = core::mem::take(&mut self.used);
+        // Most writes name their own replica, and nothing else.
+        if used.len() > 1 {
+            used.sort_unstable();
+            used.dedup();
+        }
+        used
+    }
+
+    /// Records that the following bytes name a replica.
+    pub(crate) fn will_name(&mut self, id: ReplicaId) {
+        if let Some(number) = self.name_table.as_mut().and_then(|name_table| name_table.replica(id)) {
+            self.uses(number);
+        }
+    }
+
+    /// Writes a number, or 0 if the name follows in full. Returns true for a number.
+    fn name(&mut self, number: Option<u32>) -> bool {
+        self.number(number.unwrap_or(0));
+        number.map(|number| self.uses(number)).is_some()
+    }
+
+    fn uses(&mut self, number: u32) {
+        // This skips repetitions in a row. `used` removes the others.
+        if self.used.last() != Some(&number) {
+            self.used.push(number);
+        }
+    }
+
+    /// Returns the base in milliseconds for a time, if a difference is short.
+    pub(super) fn base_of(&mut self, millis: u64) -> Option<u64> {
+        // Outside of a conversation, a delta has a fixed base, and a state has none.
+        let Some(name_table) = &mut self.name_table else { return self.base };
+        let base = *name_table.base.get_or_insert(millis.min(LATEST_BASE));
+        self.uses(BASE);
+        Some(base)
+    }
+
+    /// Returns true for a delta in format 2, and within a conversation.
+    pub(super) fn is_compact(&self) -> bool {
+        self.base.is_some() || self.name_table.is_some()
+    }
+
+    pub(super) fn replica(&mut self, id: ReplicaId) {
+        // Outside of a conversation nothing precedes the id. In one, a 0 does if the id has no
+        // number.
+        let number = self.name_table.as_mut().map(|name_table| name_table.replica(id));
+        if !number.is_some_and(|number| self.name(number)) {
+            self.put(&id.as_u128().to_be_bytes());
+        }
+    }
+
+    /// Writes the name and the type of the next field of a record.
+    pub(super) fn field(&mut self, name: &'static str, shape: &Shape) {
+        let number = self.name_table.as_mut().map(|name_table| name_table.field(name, shape.clone()));
+        if !number.is_some_and(|number| self.name(number)) {
+            write_text(name, self);
+            shape.write(self);
+        }
+    }
+}
+
+/// Returns the error for an unknown field. Links keep it, so it has only the beginning of a long
+/// name.
+#[cold]
+fn unknown_field(name: &str) -> DecodeErrorKind {
+    let name: String = name.chars().take(MAX_SHOWN).collect();
+    DecodeErrorKind::Newer(format!("the field `{name}`"))
+}
+
+impl<'a> Input<'a> {
+    /// Creates an input like [`of`](Self::of), for bytes that were written [within](Output::within)
+    /// the roster that `directory` describes.
+    pub(crate) fn within(bytes: &'a [u8], limits: &Limits, directory: &'a mut Directory) -> Self {
+        let mut input = Input::of(bytes, limits);
+        input.directory = Some(directory);
+        input
+    }
+
+    /// Reads [names](NameTable::write_names) for the following bytes.
+    pub(crate) fn read_names(&mut self) -> Result<(), DecodeError> {
+        for _ in 0..self.count()? {
+            let number: u32 = self.number()?;
+            if number == BASE {
+                let base: u64 = self.number()?;
+                // With another base, all times that follow would change their meaning.
+                let is_new = self.directory.as_mut().is_some_and(|names| names.base.replace(base).is_none());
+                self.check(is_new, DecodeErrorKind::Name)?;
+                continue;
+            }
+            let name = if number & 1 == 0 {
+                Name::Replica(ReplicaId::from_u128(u128::from_be_bytes(self.array()?)))
+            } else {
+                Name::Field(Box::new((read_text(self)?.into_boxed_str(), Shape::read(MAX_FIELD, self)?)))
+            };
+            let is_new = self.directory.as_mut().is_some_and(|names| names.insert(number >> 1, name));
+            self.check(is_new, DecodeErrorKind::Name)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the base of times in milliseconds, if they are written as differences.
+    pub(super) fn base(&self) -> Result<Option<u64>, DecodeError> {
+        match &self.directory {
+            None => Ok(self.base),
+            Some(directory) => self.ok(directory.base, DecodeErrorKind::Name).map(Some),
+        }
+    }
+
+    /// Returns true for a delta in format 2, and within a conversation.
+    pub(super) fn is_compact(&self) -> bool {
+        self.base.is_some() || self.directory.is_some()
+    }
+
+    /// Reads a number, and returns its meaning; nothing if the name follows in full.
+    #[inline]
+    fn name(&mut self) -> Result<Option<&Name<Box<str>>>, DecodeError> {
+        if self.directory.is_none() { Ok(None) } else { self.known_name() }
+    }
+
+    fn known_name(&mut self) -> Result<Option<&Name<Box<str>>>, DecodeError> {
+        let number: u32 = self.number()?;
+        if number == 0 {
+            return Ok(None);
+        }
+        let name = self.directory.as_ref().and_then(|directory| directory.names.get(&number));
+        self.ok(name, DecodeErrorKind::Name).map(Some)
+    }
+
+    #[inline]
+    pub(super) fn replica(&mut self) -> Result<ReplicaId, DecodeError> {
+        match self.name()? {
+            None => self.array().map(u128::from_be_bytes).map(ReplicaId::from_u128),
+            Some(Name::Replica(id)) => Ok(*id),
+            Some(Name::Field(_)) => Err(self.error(DecodeErrorKind::Name)),
+        }
+    }
+
+    /// Reads which of these fields of a record comes next.
+    pub(super) fn field(
+        &mut self,
+        mut fields: impl Iterator<Item = (&'static str, fn(&mut Shape))>,
+    ) -> Result<&'static str, DecodeError> {
+        match self.name()? {
+            // The field has no number, or these bytes are not part of a conversation.
+            None => {
+                let name = read_text(self)?;
+                let Some((name, shape)) = fields.find(|(known, _)| *known == name) else {
+                    return Err(self.error(unknown_field(&name)));
+                };
+                Shape::of(shape).check(self)?;
+                Ok(name)
+            }
+            Some(Name::Replica(_)) => Err(self.error(DecodeErrorKind::Name)),
+            Some(Name::Field(field)) => {
+                let (name, told) = &**field;
+                // The peer has defined the name for a field that this code may not have.
+                let Some((name, shape)) = fields.find(|(known, _)| *known == &**name) else {
+                    let unknown = unknown_field(name);
+                    return Err(self.error(unknown));
+                };
+                let is_same = Shape::of(shape) == *told;
+                self.check(is_same, DecodeErrorKind::Type)?;
+                Ok(name)
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,529 @@
+//! The leaves of a causal state: writing, applying, merging and settling facts.
+
+mod reverting;
+
+use alloc::borrow::Cow;
+use alloc::vec::Vec;
+use core::cmp::Ordering;
+use core::fmt;
+
+use smallvec::SmallVec;
+
+use super::change::{DotsChange, Event};
+use super::settling::Sweeping;
+use super::{
+    Applying, Capturing, DotStore, Earlier, Edit, EditContext, Editable, Merging, Reverting, Selection,
+    Settled, Settling, Translation,
+};
+use crate::blocks::{Blocks, Few, Place};
+use crate::causality::{Dot, Names, Tag, Version};
+use crate::counts::compared;
+
+/// A leaf: live facts, each with the dot of its event.
+///
+/// ```text
+/// Dots<()>     a flag, or the presence of a set's member: live iff there is any fact
+/// Dots<V>      a register: one fact, or several that were written concurrently
+/// Dots<i64>    a counter: the sum of the facts
+/// ```
+///
+/// Facts are ordered by full dot, so every replica lists them in the same order.
+#[derive(Clone)]
+pub struct Dots<V> {
+    pub(crate) facts: Blocks<(Tag, V)>,
+}
+
+impl<V> Dots<V> {
+    /// Returns the number of live facts.
+    pub fn len(&self) -> usize {
+        self.facts.len()
+    }
+
+    /// Returns true if no fact is live.
+    pub fn is_empty(&self) -> bool {
+        self.facts.is_empty()
+    }
+
+    /// Returns the live facts, in the order of their dots.
+    pub fn values(&self) -> impl ExactSizeIterator<Item = &V> {
+        self.facts.iter().map(|(_, value)| value)
+    }
+
+    /// Combines settled facts of one replica into one, under the last of their dots, as far as
+    /// `combine` succeeds. Facts of different replicas stay apart.
+    ///
+    /// It starts with the first fact, in the order of their dots. Facts that could not be combined
+    /// stay apart, and are not tried again, so the result does not depend on how often this was
+    /// called. `combine` must be associative as far as it succeeds.
+    pub fn fold(&mut self, settling: &Settling, combine: impl Fn(&V, &V) -> Option<V>)
+    where
+        V: Clone,
+    {
+        // Most leaves have nothing to combine, and are not copied.
+        if self.facts.len() < 2 || !self.facts.iter().any(|(tag, _)| settling.is_news(*tag)) {
+            return;
+        }
+        let mut folded = Few::<(Tag, V)>::new();
+        for (tag, value) in self.facts.iter() {
+            // Facts are sorted by replica and counter, so those before a settled fact of its
+            // replica are settled.
+            if settling.is_news(*tag)
+                && let Some((last, sum)) = folded.last_mut()
+                && last.slot() == tag.slot()
+                && let Some(both) = combine(sum, value)
+            {
+                (*last, *sum) = (*tag, both);
+            } else {
+                folded.push((*tag, value.clone()));
+            }
+        }
+        // Dropping a value may panic, so this comes last.
+        drop(core::mem::replace(&mut self.facts, folded.into()));
+    }
+
+    /// Drops all facts if all of them are settled and `is_over` returns true; never a part of them.
+    pub fn drop_settled(&mut self, settling: &Settling, is_over: impl FnOnce(&Self) -> bool) {
+        if self.facts.iter().all(|(tag, _)| settling.covers(*tag)) && is_over(self) {
+            settling.note_drop();
+            self.facts = Blocks::default();
+        }
+    }
+
+    /// Returns the live facts with their dots, in order. `names` are those of the root.
+    pub(crate) fn with_dots<'a>(&'a self, names: &'a Names) -> impl ExactSizeIterator<Item = (Dot, &'a V)> {
+        self.facts.iter().map(|(tag, value)| (names.dot(*tag), value))
+    }
+
+    /// Returns the fact of an event, if it is live here.
+    pub(crate) fn get(&self, names: &Names, dot: Dot) -> Option<&V> {
+        let place = self.find(names, names.tag(dot)?).ok()?;
+        self.facts.get(place).map(|(_, value)| value)
+    }
+
+    fn find(&self, names: &Names, tag: Tag) -> Result<Place, Place> {
+        self.facts.find(|(fact, _)| by_dot(names, *fact, tag))
+    }
+
+    fn insert(&mut self, names: &Names, tag: Tag, value: V) {
+        if self.facts.is_empty() {
+            self.facts = Blocks::one((tag, value));
+        } else if let Err(place) = self.find(names, tag) {
+            self.facts.insert(place, (tag, value));
+        }
+    }
+
+    fn remove(&mut self, names: &Names, tag: Tag) -> Option<(Tag, V)> {
+        let place = self.find(names, tag).ok()?;
+        self.facts.remove(place)
+    }
+
+    /// Removes the facts within a horizon. All of them were seen, so none can be ahead.
+    fn sweep(&mut self, horizon: &Version, names: &Names) -> Few<(Tag, V)> {
+        // The shorter one of horizon and facts is walked through, and the other one searched.
+        if horizon.interval_count() >= self.facts.len() {
+            return self.facts.take_out(|(tag, _)| horizon.contains(names.dot(*tag)));
+        }
+        let mut dead = Few::new();
+        for (replica, first, last) in horizon.intervals() {
+            let Some(slot) = names.slot(replica) else { continue };
+            loop {
+                let (Ok(place) | Err(place)) = self.find(names, Tag::new(slot, first));
+                let next = self.facts.get(place).map(|(tag, _)| *tag);
+                if next.is_none_or(|tag| tag.slot() != slot || tag.counter() > last) {
+                    break;
+                }
+                dead.extend(self.facts.remove(place));
+            }
+        }
+        dead
+    }
+
+    /// Merges with any facts. It is not inlined, because that would slow down the usual case, a
+    /// pair of equal facts.
+    #[inline(never)]
+    fn merge_other(&mut self, other: Cow<'_, Self>, merging: &Merging<'_>, dead: &mut DotsChange<V>)
+    where
+        V: Clone,
+    {
+        match other {
+            Cow::Borrowed(other) => {
+                self.merge_facts(other.facts.iter().map(|(tag, v)| (*tag, v)), V::clone, merging, dead);
+            }
+            Cow::Owned(other) => {
+                self.merge_facts(other.facts.into_few().into_iter(), |value| value, merging, dead);
+            }
+        }
+    }
+
+    /// Adds their new facts, which `own` converts. Both sides are sorted by full dot. Dead facts of
+    /// this side stay, and `dead` gets events that kill them.
+    fn merge_facts<T>(
+        &mut self,
+        theirs: impl Iterator<Item = (Tag, T)>,
+        own: impl Fn(T) -> V,
+        merging: &Merging<'_>,
+        dead: &mut DotsChange<V>,
+    ) {
+        let mut theirs = theirs.map(|(tag, value)| (merging.translate(tag), value)).peekable();
+        let mut news = Few::new();
+        self.facts.for_each_mut(|(mine, value)| {
+            let is_before = |(tag, _): &(Tag, T)| by_dot(merging.names, *tag, *mine).is_lt();
+            while let Some((tag, value)) = theirs.next_if(is_before) {
+                if !merging.known_here(tag) {
+                    news.push((tag, own(value)));
+                }
+            }
+            match theirs.next_if(|(tag, _)| tag == mine) {
+                // The fact of an event has one value, unless one side has combined others with it.
+                Some((_, theirs)) if merging.prefers_theirs(*mine) => *value = own(theirs),
+                None if merging.known_there(*mine) && merging.notes_dead(*mine) => {
+                    dead.insert(Event::killing_itself(merging.names.dot(*mine)));
+                }
+                _ => {}
+            }
+        });
+        let rest = theirs.filter(|(tag, _)| !merging.known_here(*tag));
+        news.extend(rest.map(|(tag, value)| (tag, own(value))));
+        if self.facts.is_empty() {
+            self.facts = news.into();
+        } else {
+            news.into_iter().for_each(|(tag, value)| self.insert(merging.names, tag, value));
+        }
+    }
+}
+
+fn by_dot(names: &Names, a: Tag, b: Tag) -> Ordering {
+    compared();
+    if a.slot() == b.slot() {
+        a.counter().cmp(&b.counter())
+    } else {
+        names.id(a.slot()).cmp(&names.id(b.slot()))
+    }
+}
+
+/// Compares what a reader sees: values, without dots.
+impl<V: PartialEq> PartialEq for Dots<V> {
+    fn eq(&self, other: &Self) -> bool {
+        self.values().eq(other.values())
+    }
+}
+
+impl<V: Eq> Eq for Dots<V> {}
+
+impl<V> Default for Dots<V> {
+    fn default() -> Self {
+        Dots { facts: Blocks::default() }
+    }
+}
+
+impl<V: fmt::Debug> fmt::Debug for Dots<V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.values()).finish()
+    }
+}
+
+impl<V> Editable for Dots<V> {
+    type Change = DotsChange<V>;
+    type Edit<'a>
+        = Edit<'a, Self>
+    where
+        V: 'a;
+
+    fn edit<'a>(&'a mut self, change: &'a mut Self::Change, cx: &'a EditContext<'a>) -> Edit<'a, Self> {
+        Edit::new(self, change, cx)
+    }
+}
+
+impl<V: Clone + Eq> Edit<'_, Dots<V>> {
+    /// Adds a fact that replaces all live ones here.
+    pub fn write(&mut self, value: V) {
+        self.state.replace(Some(value), self.change, self.cx);
+    }
+
+    /// Adds a fact that replaces some live ones, and returns its event. Facts of the running
+    /// transaction stay, and so do those that its token lacks. `visit` sees the others, and must not
+    /// panic.
+    pub(crate) fn write_over(&mut self, value: V, mut victims: Vec<Dot>, mut visit: impl FnMut(&V)) -> Dot {
+        let (cx, names) = (self.cx, self.cx.names());
+        victims.sort_unstable();
+        let tags = victims.into_iter().filter_map(|dot| names.tag(dot));
+        let tags = tags.filter(|tag| !cx.has_minted(*tag) && cx.replaces(*tag));
+        self.write_event(Some(value), |facts| {
+            tags.filter_map(|tag| facts.remove(names, tag)).inspect(|(_, value)| visit(value)).collect()
+        })
+    }
+
+    /// Adds an event that kills some facts, and may add one.
+    pub(crate) fn exchange(&mut self, value: Option<V>, is_killed: impl Fn(Tag, &V) -> bool) {
+        self.write_event(value, |dots| dots.facts.take_out(|(fact, value)| is_killed(*fact, value)));
+    }
+
+    /// Adds an event that kills the facts that `take_out` returns in order, and may add one.
+    fn write_event(&mut self, value: Option<V>, take_out: impl FnOnce(&mut Dots<V>) -> Few<(Tag, V)>) -> Dot {
+        let (tag, add, cx) = (self.cx.mint(), value.clone(), self.cx);
+        let killed = take_out(self.state);
+        if !self.state.is_empty() {
+            cx.leave_facts(tag);
+        }
+        let kills = killed.iter().map(|(fact, _)| cx.names().dot(*fact)).collect();
+        self.change.insert(Event { dot: cx.dot(tag), add, kills });
+        if let Some(value) = value {
+            self.state.insert(cx.names(), tag, value);
+        }
+        self.change.keep(killed.into(), cx);
+        cx.dot(tag)
+    }
+
+    /// Returns true unless there is a [token](Self::replacing) that lacks an event.
+    pub(crate) fn may_replace(&self, dot: Dot) -> bool {
+        self.cx.names().tag(dot).is_some_and(|tag| self.cx.replaces(tag))
+    }
+
+    /// Returns the facts that the next [`write`](Self::write) replaces: all, or those of the
+    /// [token](Self::replacing).
+    pub(crate) fn replaced(&self) -> impl Iterator<Item = &V> {
+        self.state.facts.iter().filter(|(tag, _)| self.cx.replaces(*tag)).map(|(_, value)| value)
+    }
+
+    /// Writes like [`write`](Self::write), in types that [drop](Dots::drop_settled) settled facts.
+    /// The fact also replaces those that were dropped here and still exist elsewhere.
+    pub fn overwrite(&mut self, value: V) {
+        let is_bare = self.state.is_empty();
+        let tag = self.state.replace(Some(value), self.change, self.cx);
+        // If there were facts, one of them was written over those that were dropped before.
+        if is_bare {
+            self.cx.sweep(tag);
+        }
+    }
+
+    /// Adds a fact beside the live ones.
+    pub fn add(&mut self, value: V) {
+        let tag = self.cx.mint();
+        let event = Event { dot: self.cx.dot(tag), add: Some(value.clone()), kills: SmallVec::new() };
+        self.change.insert(event);
+        // Additions break the rule only where settling drops facts, and no type of this crate adds
+        // there. So only debug builds check them, for users' types.
+        if cfg!(debug_assertions) && !self.state.is_empty() {
+            self.cx.leave_facts(tag);
+        }
+        self.state.insert(self.cx.names(), tag, value);
+    }
+
+    /// Adds a fact beside the live ones, or combines it with one that the same transaction has
+    /// added, if `combine` succeeds.
+    pub fn add_or_combine(&mut self, value: V, combine: impl Fn(&V, &V) -> Option<V>) {
+        let names = self.cx.names();
+        // Only the last event can have a fact to combine with: a reset after it would have killed
+        // the fact.
+        if let Some(Event { dot, add: Some(added), .. }) = self.change.events.last_mut()
+            && let Some(tag) = names.tag(*dot)
+            && let Ok(place) = self.state.find(names, tag)
+            && let Some((_, fact)) = self.state.facts.get(place)
+            && let Some(combined) = combine(fact, &value)
+        {
+            *added = combined.clone();
+            self.state.facts.replace(place, (tag, combined));
+        } else {
+            self.add(value);
+        }
+    }
+
+    /// Removes all live facts. If there are none, nothing happens.
+    pub fn clear(&mut self) {
+        self.state.clear(self.change, self.cx);
+    }
+}
+
+impl<V: Clone + Eq> Dots<V> {
+    /// Removes all facts, in types that [combine](Self::fold) settled ones. This also removes those
+    /// that were combined here and are still several elsewhere.
+    pub fn clear_folded(&mut self, change: &mut DotsChange<V>, cx: &EditContext<'_>) {
+        let is_folded = self.facts.iter().any(|(tag, _)| cx.has_settled(*tag));
+        if let Some(tag) = self.kill(change, cx)
+            && is_folded
+        {
+            cx.sweep(tag);
+        }
+    }
+
+    /// Returns copies of the facts that a change names, as they were before it.
+    pub(crate) fn named_by(&self, change: &DotsChange<V>, earlier: &Earlier<'_>) -> Self {
+        // A sweep removes facts that it does not name.
+        if earlier.has_sweeps {
+            return self.before(change, earlier);
+        }
+        let (names, mut copy) = (earlier.names, Dots::default());
+        change.lost().for_each(|(tag, value)| copy.insert(names, *tag, value.clone()));
+        for dot in change.events().flat_map(|event| event.kills.iter().chain([&event.dot])) {
+            if let Some(tag) = names.tag(*dot).filter(|tag| !earlier.has_written(*tag))
+                && let Some(value) = self.get(names, *dot)
+            {
+                copy.insert(names, tag, value.clone());
+            }
+        }
+        copy
+    }
+
+    /// Adds an event that kills all facts, or those of the token, unless there are none.
+    fn kill(&mut self, change: &mut DotsChange<V>, cx: &EditContext<'_>) -> Option<Tag> {
+        self.facts.iter().any(|(tag, _)| cx.replaces(*tag)).then(|| self.replace(None, change, cx))
+    }
+
+    /// Adds an event that kills all facts, or those of the token, and may add one.
+    #[inline]
+    fn replace(&mut self, value: Option<V>, change: &mut DotsChange<V>, cx: &EditContext<'_>) -> Tag {
+        let (tag, add) = (cx.mint(), value.clone());
+        let mut killed = core::mem::take(&mut self.facts);
+        if cx.has_token() {
+            self.facts = killed.take_out(|(tag, _)| !cx.replaces(*tag)).into();
+            if !self.facts.is_empty() {
+                cx.leave_facts(tag);
+            }
+        }
+        let kills = killed.iter().map(|(tag, _)| cx.names().dot(*tag)).collect();
+        change.insert(Event { dot: cx.dot(tag), add, kills });
+        if let Some(value) = value {
+            self.insert(cx.names(), tag, value);
+        }
+        change.keep(killed, cx);
+        tag
+    }
+}
+
+impl<V: Clone + Eq> DotStore for Dots<V> {
+    fn is_empty(&self) -> bool {
+        self.facts.is_empty()
+    }
+
+    fn is_present(&self) -> bool {
+        !self.facts.is_empty()
+    }
+
+    fn clear(&mut self, change: &mut Self::Change, cx: &EditContext<'_>) {
+        self.kill(change, cx);
+    }
+
+    fn apply(&mut self, mut change: Self::Change, applying: &mut Applying<'_>) {
+        drop(change.events.take_out(|event| !applying.fresh.contains(event.dot)));
+        change.events.for_each_mut(|event| {
+            // A dead fact stays in its event, since dropping it may panic.
+            if event.add.is_some()
+                && !applying.context.ahead.contains(event.dot)
+                && let Some(tag) = applying.context.names.tag(event.dot)
+                && let Some(value) = event.add.take()
+            {
+                self.insert(&applying.context.names, tag, value);
+            }
+        });
+        // Facts first and kills after them: within one group, an event may kill a fact with a
+        // greater dot.
+        let Applying { context, fresh, killed, sweeping, .. } = applying;
+        let (names, mut dead) = (&context.names, Few::new());
+        // Starting at the end moves nothing if all of them are removed.
+        for victim in change.events.iter().flat_map(|event| event.kills.iter().rev()) {
+            let fact = names.tag(*victim).and_then(|tag| self.remove(names, tag));
+            if fact.is_none() && !context.seen.contains(*victim) && !fresh.contains(*victim) {
+                killed.push(*victim);
+            }
+            dead.extend(fact);
+        }
+        if !sweeping.is_empty() && !self.is_empty() {
+            let events = change.events.iter().filter_map(|event| Sweeping::find(sweeping, event.dot));
+            let mut horizons: Vec<_> = events.map(|sweeping| sweeping.horizon).collect();
+            // The events of one writer have few horizons, and nearly always one.
+            horizons.sort_unstable_by_key(|horizon| core::ptr::from_ref(*horizon));
+            horizons.dedup_by_key(|horizon| core::ptr::from_ref(*horizon));
+            horizons.into_iter().for_each(|horizon| dead.extend(self.sweep(horizon, names)));
+        }
+        // Dropping a value may panic. By then everything is done here.
+        change.events.iter().for_each(|event| applying.applied.push(event.dot));
+    }
+
+    #[inline]
+    fn merge(&mut self, other: Cow<'_, Self>, merging: &Merging<'_>, dead: &mut Self::Change) {
+        // Most leaves have a single fact, which is the same on both sides.
+        if let (Some((mine, _)), Some((theirs, _))) = (self.facts.only(), other.facts.only())
+            && *mine == merging.translate(*theirs)
+            && !merging.prefers_theirs(*mine)
+        {
+            return;
+        }
+        self.merge_other(other, merging, dead);
+    }
+
+    fn same(&self, other: &Self, naming: &Translation<'_>) -> bool {
+        // Facts are in the order of their dots, which is the same under other names.
+        self.facts.len() == other.facts.len()
+            && self
+                .facts
+                .iter()
+                .zip(other.facts.iter())
+                .all(|((mine, a), (theirs, b))| Some(*mine) == naming.translate(*theirs) && a == b)
+    }
+
+    fn export(&self, names: &Names, wanted: &Selection<'_>) -> Self::Change {
+        let event = |(tag, value): &(Tag, V)| {
+            let (dot, add) = (names.dot(*tag), Some(value.clone()));
+            Event { dot, add, kills: SmallVec::new() }
+        };
+        DotsChange::new(self.facts.iter().filter(|(tag, _)| wanted.has(*tag)).map(event).collect())
+    }
+
+    fn prune(&mut self, gone: &Selection<'_>) {
+        drop(self.facts.take_out(|(tag, _)| gone.has(*tag)));
+    }
+
+    fn settle(&mut self, _: &Settling) {}
+
+    fn keeps_rule(change: &Self::Change, cx: &EditContext<'_>, settled: Settled) -> bool {
+        let may_leave_facts = |event: &Event<V>| match settled {
+            Settled::Kept => true,
+            Settled::Combined => event.kills.is_empty(),
+            Settled::Dropped => false,
+        };
+        change.events.iter().all(|event| may_leave_facts(event) || !cx.leaves_facts(event.dot))
+    }
+
+    fn undo(&mut self, change: &mut Self::Change, cx: &EditContext<'_>) {
+        let names = cx.names();
+        let events = core::mem::take(&mut change.events).into_few();
+        let tags = events.iter().filter(|event| event.add.is_some()).filter_map(|event| names.tag(event.dot));
+        let written: Few<_> = tags.filter_map(|tag| self.remove(names, tag)).collect();
+        change.take_lost().into_few().into_iter().for_each(|(tag, value)| self.insert(names, tag, value));
+        // Dropping a value may panic, so this comes last.
+        drop((events, written));
+    }
+
+    fn before(&self, change: &Self::Change, earlier: &Earlier<'_>) -> Self {
+        if change.events.is_empty() {
+            return Dots::default();
+        }
+        let facts = self.facts.iter().filter(|(tag, _)| !earlier.has_written(*tag));
+        let mut before = Dots { facts: facts.cloned().collect() };
+        for (tag, value) in change.lost() {
+            before.insert(earlier.names, *tag, value.clone());
+        }
+        before
+    }
+
+    fn tidy(&mut self, _: &mut Self::Change, _: &EditContext<'_>) {}
+
+    fn capture(&self, change: &mut Self::Change, inverse: &mut Self::Change, capturing: Capturing<'_>) {
+        if !change.events.is_empty() {
+            self.capture_facts(change, inverse, capturing);
+        }
+    }
+
+    fn witness(&self, names: &Names, own: &Version) -> Option<Self::Change> {
+        let (dot, _) = self.with_dots(names).find(|(dot, _)| !own.contains(*dot))?;
+        Some(DotsChange::naming(dot))
+    }
+
+    fn revert(edit: &mut Edit<'_, Self>, inverse: Self::Change, reverting: &mut Reverting<'_>) {
+        edit.revert_facts(inverse, reverting, |values| {
+            let (first, others) = values.split_first()?;
+            // One fact can stand for several only if they are equal.
+            others.iter().all(|other| other == first).then(|| first.clone())
+        });
+    }
+}

@@ -1,0 +1,207 @@
+//! The files that a folder writes: logs, and snapshots.
+
+use std::io;
+
+use alloc::borrow::ToOwned;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::frames::{self, End, Kind, Writer};
+use super::names::escaped;
+use super::open::read_log;
+use super::{Folder, LOG, Log, Root, SNAPSHOT};
+use crate::persist::Record;
+
+impl Folder {
+    /// Begins a new log, which all later records go to.
+    pub(super) fn begin_log(&mut self) -> io::Result<()> {
+        let number = self.last_log() + 1;
+        // The next `sync` only reaches the new log, so everything in the earlier one must be on the
+        // disk by now. After any error from here on, the next write must begin another log.
+        let is_whole = !core::mem::replace(&mut self.has_failed, true);
+        // After a failure, an fsync may succeed although bytes are missing.
+        if let Err(error) = if is_whole { self.sync_log() } else { self.disk.sync() } {
+            self.has_dropped |= self.is_dirty;
+            return Err(error);
+        }
+        let (name, writer) = (format!("{number}{LOG}"), Writer::new(Kind::Log));
+        self.disk.replace(&name, &writer.head())?;
+        self.disk.select(&name)?;
+        self.writer = writer;
+        self.logs.insert(number, Log::default());
+        self.roots.values_mut().for_each(|root| root.number = None);
+        self.names = 0;
+        if let Some(past) = &mut self.past {
+            // A log states the time of its records itself, so the first one must write it.
+            past.time = 0;
+        }
+        self.forget_past()?;
+        self.drop_logs(true)?;
+        self.has_failed = false;
+        Ok(())
+    }
+
+    /// Waits until the present log is on the disk, and records its length in its head. The head
+    /// needs no fsync of its own: an older one only claims less.
+    pub(super) fn sync_log(&mut self) -> io::Result<()> {
+        self.disk.sync()?;
+        if let Some(mut log) = self.logs.last_entry() {
+            log.get_mut().durable = self.writer.len;
+        }
+        self.disk.overwrite(&self.writer.head())
+    }
+
+    /// Copies the records of idle replicas, which have written no snapshot since it was due, into
+    /// the present log. The old logs would have to stay for them. The replica `but` is about to be
+    /// saved.
+    pub(super) fn carry_over(&mut self, but: &str) -> io::Result<()> {
+        let is_idle =
+            |name: &&String| *name != but && self.roots.get(*name).is_some_and(|root| root.must_save);
+        let roots = self.logs.values().flat_map(|log| &log.roots);
+        let mut idle: BTreeSet<String> = roots.filter(is_idle).cloned().collect();
+        self.carried = 0;
+        if idle.is_empty() {
+            return Ok(());
+        }
+        let last = self.last_log();
+        let mut copies: BTreeMap<String, Root> = BTreeMap::new();
+        for name in &idle {
+            let snapshot = self.roots.get(name).and_then(|root| root.snapshot.clone());
+            copies.insert(name.clone(), Root { snapshot, ..Root::default() });
+        }
+        for (number, log) in self.logs.range(..last) {
+            let mut found = Log::default();
+            read_log(&*self.disk, *number, &mut found, &mut copies)?;
+            if found.end != Some(End::Clean) {
+                // This log shows later starts that its replicas need new ids, so it must stay.
+                idle.retain(|name| !log.roots.contains(name));
+            }
+        }
+        // If this fails, a part of a frame may be in the log, and no record may follow it.
+        self.has_failed = true;
+        for name in &idle {
+            let mut bytes = Vec::new();
+            for (file, range) in copies.remove(name).into_iter().flat_map(|root| root.found) {
+                self.put_record(name, &file[range], &mut bytes);
+            }
+            self.carried += bytes.len() as u64;
+            self.disk.append(&bytes)?;
+        }
+        self.sync_log()?;
+        self.has_failed = false;
+        // Only now that the copies are on the disk may the old logs go.
+        for log in self.logs.range_mut(..last).map(|(_, log)| log) {
+            log.roots.retain(|name| !idle.contains(name));
+        }
+        self.drop_logs(false)
+    }
+
+    /// Appends a record to the log.
+    pub(super) fn log(&mut self, name: &str, record: &Record) -> io::Result<()> {
+        let mut bytes = Vec::new();
+        self.put_time(&mut bytes);
+        self.put_record(name, &record.bytes, &mut bytes);
+        self.grown += bytes.len() as u64;
+        self.is_dirty = true;
+        self.disk.append(&bytes)
+    }
+
+    /// Appends the time of the following records to `bytes`, if the history is kept.
+    fn put_time(&mut self, bytes: &mut Vec<u8>) {
+        let Some(past) = &mut self.past else { return };
+        let now = self.disk.now();
+        // Records of the same millisecond share one time.
+        if now != past.time {
+            past.time = now;
+            self.writer.write(&[&frames::number(frames::TIME), &frames::number(now)], bytes);
+        }
+    }
+
+    /// Appends the frames of a record for the present log to `bytes`.
+    fn put_record(&mut self, name: &str, record: &[u8], bytes: &mut Vec<u8>) {
+        let Some(root) = self.roots.get_mut(name) else { return };
+        // A log contains the name of each replica once, and its number in each record.
+        let number = *root.number.get_or_insert_with(|| {
+            self.writer.write(&[&[0], name.as_bytes()], bytes);
+            self.names += 1;
+            self.names
+        });
+        self.writer.write(&[&frames::number(number), record], bytes);
+        if let Some(mut log) = self.logs.last_entry()
+            && !log.get().roots.contains(name)
+        {
+            log.get_mut().roots.insert(name.to_owned());
+        }
+    }
+
+    /// Writes a snapshot, and removes what it replaces.
+    pub(super) fn save(&mut self, name: &str, record: &Record) -> io::Result<()> {
+        if self.past.is_none() {
+            return self.save_frames(name, &[&record.bytes]);
+        }
+        self.save_frames(name, &[&record.bytes, &frames::number(self.disk.now())])
+    }
+
+    /// Writes a snapshot with its frames, or with none for a replica that was deleted.
+    pub(super) fn save_frames(&mut self, name: &str, frames: &[&[u8]]) -> io::Result<()> {
+        let log = self.last_log();
+        let file = format!("{}.{log}{SNAPSHOT}", escaped(name));
+        let bytes = frames::file(Kind::Snapshot, frames);
+        if self
+            .roots
+            .get(name)
+            .and_then(|root| root.snapshot.as_ref())
+            .is_some_and(|(name, ..)| *name == file)
+        {
+            self.keep_copy(&file)?;
+        }
+        self.disk.replace(&file, &bytes)?;
+        if let Some(call) = &mut self.on_snapshot {
+            call(name, bytes.len() as u64);
+        }
+        let Some(root) = self.roots.get_mut(name) else { return Ok(()) };
+        root.has_lost = false;
+        // The new snapshot is on the disk before anything that it replaces is removed.
+        let before = root.snapshot.replace((file.clone(), log, bytes.len() as u64));
+        if root.mark.is_some() {
+            self.snapshots += bytes.len() as u64;
+            self.snapshots -= before.as_ref().map_or(0, |(.., len)| *len);
+        }
+        if before.is_none() && !frames.is_empty() {
+            // A new manifest for each new replica would take quadratic time.
+            let mut note = Vec::new();
+            self.writer.write(&[&frames::number(frames::SAVED), name.as_bytes()], &mut note);
+            self.is_dirty = true;
+            self.disk.append(&note)?;
+        }
+        if let Some((before, ..)) = before.filter(|(before, ..)| *before != file) {
+            self.retire(&before)?;
+        }
+        for log in self.logs.values_mut() {
+            log.roots.remove(name);
+        }
+        self.drop_logs(false)
+    }
+
+    /// Removes the logs whose records are in snapshots. `is_new` is true if the manifest lacks the
+    /// present log.
+    fn drop_logs(&mut self, is_new: bool) -> io::Result<()> {
+        let last = self.last_log();
+        let done: Vec<u64> = self
+            .logs
+            .range(..last)
+            .filter(|(_, log)| log.roots.is_empty())
+            .map(|(number, _)| *number)
+            .collect();
+        if is_new || !done.is_empty() {
+            self.write_manifest()?;
+        }
+        for number in done {
+            self.retire(&format!("{number}{LOG}"))?;
+            self.logs.remove(&number);
+        }
+        Ok(())
+    }
+}

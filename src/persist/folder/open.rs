@@ -1,0 +1,285 @@
+//! Opening a folder, and recovering its replicas.
+
+use std::io;
+
+use alloc::borrow::ToOwned;
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::ops::Range;
+
+use super::damage::verify;
+use super::disk::Disk;
+use super::frames::{self, End, Kind, Writer};
+use super::history::{Past, SETTINGS, former};
+use super::names::{escaped, parse};
+use super::{
+    Durability, Folder, FolderError, LOG, Log, MANIFEST, Progress, Root, SMALL, SNAPSHOT, TEMPORARY, UNSYNCED,
+};
+use crate::causality::ReplicaId;
+use crate::persist::Recovery;
+use crate::replica::{Replica, Replicated};
+
+/// If a folder has more logs than this when it is opened, new snapshots are due, whatever the size
+/// of the logs. Each opening begins another log.
+pub(super) const MAX_LOGS: usize = 16;
+
+/// The most bytes of a replica's name in the names of files, which have 255 at most.
+const LONGEST: usize = 200;
+
+impl Folder {
+    /// Opens a folder on a disk.
+    pub(crate) fn on(disk: Box<dyn Disk>, durability: Durability) -> Result<Self, FolderError> {
+        // An empty snapshot marks a deleted replica, which is never recovered. It may have been cut.
+        verify(&*disk, |len| len <= frames::EMPTY)?;
+        let (mut logs, mut roots) = (BTreeMap::new(), BTreeMap::<String, Root>::new());
+        let (mut was_unsynced, mut grown, mut stale) = (false, 0, Vec::new());
+        let (mut keeps_history, mut last_kept) = (false, 0);
+        for (name, len) in disk.list()? {
+            was_unsynced |= name == UNSYNCED;
+            keeps_history |= name == SETTINGS;
+            last_kept = former(&name).map_or(last_kept, |(_, time)| time.max(last_kept));
+            let is_ours = |file: &str| {
+                [UNSYNCED, SETTINGS, MANIFEST].contains(&file)
+                    || parse(file.strip_suffix(SNAPSHOT).unwrap_or(file)).is_some()
+            };
+            // A crash leaves the temporary file of a snapshot. Those of other programs stay.
+            if name.strip_suffix(TEMPORARY).is_some_and(is_ours) {
+                stale.push(name);
+            } else if let Some(number) = name.strip_suffix(LOG).and_then(|number| number.parse().ok()) {
+                logs.insert(number, Log::default());
+                grown += len;
+            } else if let Some((root, log)) = name.strip_suffix(SNAPSHOT).and_then(parse) {
+                let root = roots.entry(root).or_default();
+                // A crash between writing a snapshot and removing the earlier one leaves both.
+                let (newer, older) = match root.snapshot.take() {
+                    Some(other) if other.1 > log => (other, Some(name)),
+                    other => ((name, log, len), other.map(|(file, ..)| file)),
+                };
+                root.snapshot = Some(newer);
+                stale.extend(older);
+            }
+        }
+        for (number, log) in &mut logs {
+            read_log(&*disk, *number, log, &mut roots)?;
+        }
+        // A deleted replica has an empty snapshot, which makes its records in older logs void. It
+        // can go once these logs have gone.
+        let oldest = logs.first_key_value().map_or(u64::MAX, |(number, _)| *number);
+        let is_deleted = |root: &Root| {
+            let is_empty = root.snapshot.as_ref().is_some_and(|(.., len)| *len == frames::EMPTY);
+            is_empty && root.found.is_empty()
+        };
+        let deleted = roots.values().filter(|root| is_deleted(root)).filter_map(|root| root.snapshot.clone());
+        let deleted: Vec<_> = deleted.filter(|(_, log, _)| *log <= oldest).collect();
+        roots.retain(|_, root| !is_deleted(root));
+        let past = if keeps_history { Past::read(&*disk, last_kept)? } else { None };
+        let has_many = logs.len() > MAX_LOGS;
+        // The last incomplete log stays until each replica that may lack records is saved.
+        let torn = logs.iter_mut().rfind(|(_, log)| log.end.is_some_and(|end| end != End::Clean));
+        let (torn, mut losers) = torn.map_or((None, None), |(at, log)| (Some(*at), Some(&mut log.roots)));
+        for (name, root) in &mut roots {
+            let since = root.snapshot.as_ref().map_or(0, |(_, log, _)| *log);
+            if torn.is_some_and(|torn| torn >= since) {
+                root.has_lost = true;
+                losers.iter_mut().for_each(|losers| _ = losers.insert(name.clone()));
+            }
+            // The history of each replica begins with a snapshot.
+            let is_older = past.is_some_and(|past| since < past.since);
+            root.must_save = root.has_lost || has_many || is_older;
+        }
+
+        let mut folder = Folder {
+            disk,
+            durability,
+            logs,
+            writer: Writer::new(Kind::Log),
+            names: 0,
+            // This is more than any limit, so the next write takes snapshots. Half of the range
+            // leaves room for the bytes that are added until then.
+            grown: if has_many { u64::MAX >> 1 } else { grown },
+            roots,
+            carried: 0,
+            snapshots: 0,
+            least: SMALL,
+            is_dirty: false,
+            // No log is selected yet.
+            has_failed: true,
+            has_dropped: false,
+            past,
+            on_progress: None,
+            on_snapshot: None,
+        };
+        stale.iter().try_for_each(|file| folder.retire(file))?;
+        if durability == Durability::OnClose {
+            folder.disk.replace(UNSYNCED, b"")?;
+        }
+        folder.begin_log()?;
+        // The manifest no longer lists these.
+        deleted.iter().try_for_each(|(file, ..)| folder.retire(file))?;
+        if was_unsynced {
+            // The marker is removed last: after a crash before that, the next start must renew the
+            // ids too.
+            folder.renew_ids()?;
+            if durability == Durability::Always {
+                folder.disk.remove(UNSYNCED)?;
+            }
+        }
+        Ok(folder)
+    }
+
+    /// Gives new ids to the replicas that are recovered from now on, also after later starts. Call
+    /// it after the folder was copied or restored from a backup: others may know writes that it
+    /// lacks.
+    ///
+    /// # Errors
+    ///
+    /// An error of the disk.
+    pub fn renew_ids(&mut self) -> Result<(), FolderError> {
+        for root in self.roots.values_mut() {
+            (root.has_lost, root.must_save) = (root.mark.is_none(), true);
+        }
+        // An incomplete record at the end of the log tells the next openings that records may be
+        // missing. It counts until each replica has a new snapshot.
+        if let Some(mut log) = self.logs.last_entry() {
+            log.get_mut().roots = self.roots.keys().cloned().collect();
+        }
+        self.has_failed = true;
+        self.disk.append(&[frames::TORN])?;
+        Ok(self.begin_log()?)
+    }
+
+    /// Returns a replica as it was last stored, or a new one if the folder has none of this name.
+    ///
+    /// If records may be missing at the end, it has a new id. Its links only send what is
+    /// [stored](Self::store). If the replica belongs to a group, call
+    /// [`enter_group`](Replica::enter_group) next.
+    ///
+    /// # Errors
+    ///
+    /// [`FolderError`] if the replica is damaged or of another type, or was recovered before; or if
+    /// its name is too long for a file. A name may take 200 bytes, where a lowercase letter, a
+    /// digit, `-` and `_` take one byte each, and every other byte takes three.
+    pub fn recover<D: Replicated>(&mut self, name: &str) -> Result<Replica<D>, FolderError> {
+        self.recover_with_ids(name, ReplicaId::random)
+    }
+
+    /// Recovers a replica like [`recover`](Self::recover), with a source for new ids.
+    ///
+    /// # Errors
+    ///
+    /// As [`recover`](Self::recover).
+    pub fn recover_with_ids<D: Replicated>(
+        &mut self,
+        name: &str,
+        ids: impl Fn() -> ReplicaId + Send + Sync + 'static,
+    ) -> Result<Replica<D>, FolderError> {
+        if escaped(name).len() > LONGEST {
+            let error = "the name of the replica is too long for a file";
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, error).into());
+        }
+        let first_number = self.first_number();
+        let root = self.roots.entry(name.to_owned()).or_default();
+        if root.mark.is_some() {
+            return Err(FolderError::InUse);
+        }
+        let mut recovery = Recovery::<D>::new();
+        let len = root.snapshot.as_ref().map_or(0, |(_, _, len)| *len);
+        let total = len + root.found.iter().map(|(_, range)| range.len() as u64).sum::<u64>();
+        let (mut done, mut told) = (0, 0);
+        let mut progress = |more: u64| {
+            done += more;
+            if let Some(call) = &mut self.on_progress
+                && (done == total || done - told > 1 << 20)
+            {
+                told = done;
+                call(Progress { root: name, done, total });
+            }
+        };
+        let refused = |error| FolderError::Record { root: name.to_owned(), error };
+        if let Some((file, _, len)) = &root.snapshot {
+            let bytes = self.disk.read(file)?;
+            let (frames, End::Clean) = frames::read(Kind::Snapshot, &bytes) else {
+                return Err(FolderError::Damaged { file: file.clone() });
+            };
+            // The snapshot of a deleted replica has no frame.
+            if let Some(frame) = frames.into_iter().next() {
+                recovery.replay(&bytes[frame]).map_err(refused)?;
+            }
+            progress(*len);
+        }
+        let mut has_gap = false;
+        for (file, range) in &root.found {
+            let record = &file[range.clone()];
+            let (next, number) = (recovery.number() + 1, frames::split_number(file, range.clone()));
+            let replayed = recovery.replay(record);
+            if replayed.is_err() && (has_gap || number.is_some_and(|(number, _)| number > next)) {
+                // The folder was salvaged, or a failing disk has dropped unconfirmed records. The
+                // later ones are still worth having.
+                has_gap = true;
+                recovery.skip_to(record).map_err(refused)?;
+            } else {
+                replayed.map_err(refused)?;
+            }
+            progress(range.len() as u64);
+        }
+        root.has_lost |= has_gap;
+        root.must_save |= has_gap;
+        let is_new = recovery.number() == 0;
+        let mut replica =
+            if root.has_lost { recovery.renew_with_ids(ids) } else { recovery.resume_with_ids(ids) };
+        if is_new {
+            replica.number_records_after(first_number);
+        }
+        root.found = Vec::new();
+        root.mark = replica.stored_mark();
+        self.snapshots += len;
+        Ok(replica)
+    }
+}
+
+/// Reads a log, and gives each replica its records.
+pub(super) fn read_log(
+    disk: &dyn Disk,
+    number: u64,
+    log: &mut Log,
+    roots: &mut BTreeMap<String, Root>,
+) -> io::Result<()> {
+    let file = Arc::new(disk.read_synced(&format!("{number}{LOG}"))?);
+    let (end, durable) = each_record(&file, |name, record, _| {
+        let root = match roots.get_mut(name) {
+            Some(root) => root,
+            None => roots.entry(name.to_owned()).or_default(),
+        };
+        // The snapshot has the records of older logs.
+        if root.snapshot.as_ref().is_none_or(|(_, since, _)| number >= *since) {
+            root.found.push((Arc::clone(&file), record));
+            if !log.roots.contains(name) {
+                log.roots.insert(name.to_owned());
+            }
+        }
+    });
+    (log.end, log.durable) = (Some(end), durable);
+    Ok(())
+}
+
+/// Calls `visit` for each record of a log, with the name of its replica, its place, and the time
+/// when it was written. Returns what is at the end of the log, and the length of its intact part.
+pub(super) fn each_record(file: &[u8], mut visit: impl FnMut(&str, Range<usize>, Option<u64>)) -> (End, u64) {
+    let (frames, end) = frames::read(Kind::Log, file);
+    let (mut names, mut time, intact) = (Vec::new(), None, frames::intact(&frames));
+    for frame in frames {
+        let Some((root, content)) = frames::split_number(file, frame) else { continue };
+        if root == 0 {
+            names.push(String::from_utf8_lossy(&file[content]).into_owned());
+        } else if root == frames::TIME {
+            time = frames::split_number(file, content).map(|(time, _)| time);
+        } else if let Some(name) = usize::try_from(root - 1).ok().and_then(|at| names.get(at)) {
+            visit(name, content, time);
+        }
+    }
+    (end, intact)
+}

@@ -1,0 +1,111 @@
+//! The methods of a replica that need a binary format: those of its log.
+
+#[cfg(feature = "sim")]
+use alloc::vec::Vec;
+
+use super::log::Log;
+use super::{LogBounds, LogBudget, Replica, Replicated};
+use crate::causality::Version;
+use crate::codec::name_table::NameTable;
+use crate::kernel::DeltaOf;
+
+impl<D: Replicated> Replica<D> {
+    /// Keeps the latest deltas in a log from now on, within the given bounds. Links do this too,
+    /// with [the default ones](LogBounds::default), unless there is a log already.
+    ///
+    /// ```
+    /// use rejoin::replica::LogBounds;
+    /// use rejoin::{OrSet, Replica};
+    ///
+    /// let mut shop = Replica::<OrSet<String>>::new();
+    /// let mut branch = Replica::<OrSet<String>>::new();
+    /// shop.keep_log(LogBounds::default());
+    ///
+    /// let token = shop.edit(|books| books.insert("Emma".into())).delta.events().clone();
+    /// assert!(!branch.has(&token));
+    ///
+    /// let news = shop.since(branch.version()).expect("the log reaches back so far");
+    /// branch.try_apply(news)?;
+    /// assert!(branch.has(&token) && branch.contains("Emma"));
+    /// # Ok::<(), rejoin::kernel::ApplyError>(())
+    /// ```
+    pub fn keep_log(&mut self, bounds: LogBounds) {
+        self.log.turn_on();
+        self.log.set_bounds(bounds);
+    }
+
+    /// Turns the log on like [`keep_log`](Self::keep_log). It shares a number of bytes with the
+    /// logs of other replicas, and with those of its forks.
+    pub fn share_log(&mut self, budget: &LogBudget) {
+        self.log.turn_on();
+        self.log.share(budget);
+    }
+
+    /// Turns the log on, for links.
+    #[inline]
+    pub(crate) fn need_log(&mut self) {
+        if !self.log.is_on() {
+            self.log.turn_on();
+        }
+    }
+
+    /// Returns the events that a replica at version `seen` lacks, as one delta; `None` if the log
+    /// does not reach back so far, so only a state will do. Walks through the whole log, and
+    /// decodes and joins the deltas.
+    pub fn since(&self, seen: &Version) -> Option<DeltaOf<D>> {
+        self.reaches(seen).then(|| self.log.since(seen))
+    }
+
+    /// Returns true if the log has every event that a replica at version `seen` lacks.
+    /// `O(replicas)`.
+    pub fn reaches(&self, seen: &Version) -> bool {
+        // The facts that the other group had settled before a union only travel as a whole state.
+        #[cfg(feature = "sync")]
+        if self.group().is_some_and(|group| group.needs_state(seen)) {
+            return false;
+        }
+        // Events that were joined as a state are in the version, and not in the log.
+        let mut missing = self.version().difference(seen);
+        missing.subtract(self.log.events());
+        missing.is_empty()
+    }
+
+    /// Returns the number of deltas in the log, and the number of bytes that it takes to send them.
+    pub fn log_len(&self) -> (usize, u64) {
+        (self.log.len(), self.log.bytes())
+    }
+
+    /// Removes the oldest deltas from the log, as long as all their events are in `known`: those
+    /// that no peer lacks. `O(log replicas)` for each.
+    pub fn forget(&mut self, known: &Version) {
+        self.log.drop_known(known);
+    }
+
+    /// Returns the deltas that this replica has written under its present id and that are not in
+    /// `seen`, as far as the log reaches.
+    #[cfg(feature = "sim")]
+    pub(crate) fn written_since(&self, seen: &Version) -> Vec<DeltaOf<D>> {
+        let (first, end) = self.log.span();
+        // The latest events are at the end of the log.
+        let entries = (first..end).rev().filter_map(|number| self.log.get(number));
+        let mut news: Vec<_> = entries
+            .take_while(|entry| !seen.covers(&entry.events))
+            .filter(|entry| entry.events.replicas().eq([self.id()]))
+            .map(|entry| self.log.read(entry))
+            .collect();
+        news.reverse();
+        news
+    }
+
+    pub(crate) fn log(&self) -> &Log<DeltaOf<D>> {
+        &self.log
+    }
+
+    pub(crate) fn log_mut(&mut self) -> &mut Log<DeltaOf<D>> {
+        &mut self.log
+    }
+
+    pub(crate) fn name_table(&mut self) -> &mut NameTable {
+        self.log.name_table()
+    }
+}

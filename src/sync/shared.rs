@@ -1,0 +1,130 @@
+//! The data that all links of a replica share. It is the one field of a [`Replica`] that belongs to
+//! this layer.
+
+pub(crate) mod batch;
+pub(super) mod cache;
+pub(super) mod id_quota;
+pub(super) mod presence;
+pub(super) mod turn;
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use self::batch::Batch;
+use self::cache::Cache;
+use self::id_quota::IdQuota;
+use self::presence::Presence;
+use self::turn::{Permit, Ticket, Turn};
+use super::group::identity::GroupData;
+use super::reconcile::Scan;
+use crate::causality::{ReplicaId, Version};
+use crate::kernel::{Data, DeltaOf, Events};
+use crate::replica::log::Entry;
+use crate::replica::{Replica, Replicated};
+
+pub(crate) struct Shared<D: Data> {
+    /// The data about its group, if the replica is in one.
+    pub(super) group_data: Option<GroupData<D>>,
+    /// The replica ids that peers have used up.
+    pub(super) id_quota: IdQuota,
+    /// The greatest untrusted report of the replica's own writes: the id, and the number of writes.
+    pub(super) claimed: Option<(ReplicaId, u64)>,
+    pub(super) presence: Presence,
+    cache: Cache,
+    batch: Batch,
+    /// The turns of the links that pull a state.
+    turn: Turn,
+}
+
+impl<D: Data> Shared<D> {
+    /// Puts a fork with a new id into the group of its parent, if there is one.
+    pub(crate) fn follow(&mut self, parent: &Self, id: ReplicaId) {
+        self.group_data = parent.group_data.as_ref().map(|group_data| GroupData::new(group_data.rules, id));
+    }
+}
+
+impl<D: Data> Default for Shared<D> {
+    fn default() -> Self {
+        Shared {
+            group_data: None,
+            id_quota: IdQuota::default(),
+            claimed: None,
+            presence: Presence::default(),
+            cache: Cache::default(),
+            batch: Batch::default(),
+            turn: Turn::default(),
+        }
+    }
+}
+
+/// Changes each time that there is something new to send: the state has grown, or the replica has
+/// another id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Revision {
+    changes: u64,
+    /// The number of changes that links may send.
+    limit: u64,
+    id: ReplicaId,
+    next_id: Option<ReplicaId>,
+    announcements: u64,
+}
+
+impl<D: Data> Replica<D> {
+    /// Returns false if the replica is in a group, and a stranger has written some of the delta.
+    pub(crate) fn admits(&self, delta: &DeltaOf<D>) -> bool {
+        self.shared.group_data.as_ref().is_none_or(|group_data| (group_data.rules.admits)(self, delta))
+    }
+}
+
+impl<D: Replicated> Replica<D> {
+    /// Returns a message of about `most` bytes with the deltas from an entry of the log on.
+    pub(super) fn news(&mut self, first: u64, most: usize) -> &Batch {
+        self.shared.batch.tell(&mut self.log, first, most)
+    }
+
+    /// Returns the part of a delta in the log that is not in `theirs`.
+    pub(super) fn part_for(&mut self, number: u64, theirs: &Version) -> Option<Entry> {
+        let part = self.log.read(self.log.get(number)?).without(theirs);
+        Some(self.log.prepare(&part).0)
+    }
+
+    pub(super) fn revision(&self) -> Revision {
+        let (changes, limit) = (self.changes(), self.durable.limit());
+        Revision {
+            changes,
+            limit,
+            id: self.id(),
+            next_id: self.writer.reserved(),
+            announcements: self.shared.presence.changes(),
+        }
+    }
+
+    pub(crate) fn jumps(&self) -> u64 {
+        self.jumps
+    }
+
+    /// Returns the facts of the present state, shared by all links that compare them with peers at
+    /// the horizon `theirs`.
+    pub(super) fn scan(&mut self, theirs: &Version) -> Arc<Scan> {
+        self.shared.cache.scan(self.writer.state(), theirs)
+    }
+
+    /// Returns the present state as a message, shared by all links that send it.
+    pub(super) fn state_message(&mut self) -> Arc<Vec<u8>> {
+        self.shared.cache.state_message(self.writer.state())
+    }
+
+    /// Returns the present state as a message, if another link is sending it.
+    pub(super) fn shared_state(&self) -> Option<Arc<Vec<u8>>> {
+        self.shared.cache.shared_state(self.state())
+    }
+
+    pub(super) fn cache(&mut self) -> &mut Cache {
+        &mut self.shared.cache
+    }
+
+    /// Returns a permit to pull a state once it is the link's turn.
+    pub(super) fn permit(&mut self, ticket: &Ticket, now: u64, turn: u64) -> Option<Permit> {
+        self.shared.turn.permit(ticket, now, turn)
+    }
+}

@@ -1,0 +1,126 @@
+//! Messages that wait to be sent. They are cut into fragments only when there is room for them.
+
+use alloc::collections::VecDeque;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::ops::{Deref, Range};
+
+/// The bytes of a message: its own, or those of a state that several links send.
+#[derive(Clone, Debug)]
+pub(crate) enum Bytes {
+    Own(Vec<u8>),
+    Shared(Arc<Vec<u8>>),
+}
+
+impl Deref for Bytes {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        match self {
+            Bytes::Own(bytes) => bytes,
+            Bytes::Shared(bytes) => bytes,
+        }
+    }
+}
+
+impl Bytes {
+    /// Returns a part of the message, which is kept for retransmission.
+    pub(super) fn part(&self, range: Range<usize>) -> Fragment {
+        match self {
+            Bytes::Own(bytes) => Fragment::Own(bytes[range].to_vec()),
+            // A state may be large, and is kept for as long as the slowest peer takes. So no link
+            // copies its parts.
+            Bytes::Shared(bytes) => Fragment::Shared(Arc::clone(bytes), range),
+        }
+    }
+}
+
+/// A part of a message.
+#[derive(Debug)]
+pub(super) enum Fragment {
+    Own(Vec<u8>),
+    Shared(Arc<Vec<u8>>, Range<usize>),
+}
+
+impl Deref for Fragment {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        match self {
+            Fragment::Own(bytes) => bytes,
+            Fragment::Shared(bytes, range) => &bytes[range.clone()],
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Message {
+    bytes: Bytes,
+    /// The number of the replica's changes that it is about. It waits until these are stored.
+    changes: u64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Outgoing {
+    messages: VecDeque<Message>,
+    /// The number of the replica's changes that messages may be about.
+    limit: u64,
+    /// The number of bytes of the first message that were taken.
+    taken: usize,
+}
+
+impl Outgoing {
+    pub(super) fn is_empty(&self) -> bool {
+        self.messages.is_empty()
+    }
+
+    /// Returns the number of bytes that are not shared.
+    pub(super) fn held(&self) -> usize {
+        // A shared state is counted once for all links, by the replica.
+        let own = |bytes: &Bytes| if matches!(bytes, Bytes::Own(_)) { bytes.len() } else { 0 };
+        self.messages.iter().map(|message| own(&message.bytes)).sum()
+    }
+
+    /// Returns true if a shared message waits to be sent.
+    pub(super) fn has_shared(&self) -> bool {
+        self.messages.iter().any(|message| matches!(message.bytes, Bytes::Shared(_)))
+    }
+
+    pub(super) fn push(&mut self, bytes: Bytes, changes: u64) {
+        debug_assert!(!bytes.is_empty(), "a message says something");
+        self.messages.push_back(Message { bytes, changes });
+    }
+
+    pub(super) fn set_limit(&mut self, changes: u64) {
+        self.limit = changes;
+    }
+
+    /// Returns the next message, if it need not wait.
+    fn next(&self) -> Option<&Bytes> {
+        self.messages.front().filter(|message| message.changes <= self.limit).map(|message| &message.bytes)
+    }
+
+    /// Returns the length of the next fragment.
+    pub(super) fn next_len(&self, most: usize) -> Option<usize> {
+        self.next().map(|message| (message.len() - self.taken).min(most))
+    }
+
+    /// Passes on the next fragment's message, its range there, and whether it is the last; then
+    /// moves behind it.
+    pub(super) fn take<R>(
+        &mut self,
+        most: usize,
+        show: impl FnOnce(&Bytes, Range<usize>, bool) -> R,
+    ) -> Option<R> {
+        let message = self.next()?;
+        let end = message.len().min(self.taken + most);
+        let is_last = end == message.len();
+        let shown = show(message, self.taken..end, is_last);
+        self.taken = end;
+        if is_last {
+            self.messages.pop_front();
+            self.taken = 0;
+        }
+        Some(shown)
+    }
+}
