@@ -20,6 +20,9 @@ use crate::causality::{Dot, Names, Version};
 
 pub(crate) const DAY_MILLIS: u64 = 24 * 3_600_000;
 
+/// The days for which trees keep removed nodes, and sequences the places of removed elements.
+pub(crate) const UNDO_DAYS: u32 = 30;
+
 /// The way in which the facts of a leaf are undone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
@@ -105,7 +108,7 @@ impl<S: DotStore> Causal<S> {
 #[derive(Debug)]
 pub struct Reverting<'a> {
     /// The events of the transactions.
-    events: &'a Version,
+    pub(super) events: &'a Version,
     /// These events, and those that stand for them now.
     pub(super) own: Version,
     successors: &'a Successors,

@@ -278,6 +278,9 @@ impl<V: Values + Eq> Edit<'_, Seq<V>> {
             let spot = content.visible(range.start);
             let count = content.span(spot.position).consecutive(spot.offset).min(small(left));
             let victim = (content.tag(spot), u64::from(count));
+            if self.cx.is_undoable() {
+                self.change.lost().lefts.push(content.visible_left(spot));
+            }
             content.bury(spot, count, &mut self.change.lost().values);
             self.change.lost().runs.push(victim);
             victims.push(victim);
@@ -317,9 +320,13 @@ impl<V: Values> Seq<V> {
             elements = tags.filter(|tag| cx.replaces(*tag)).map(|tag| (tag, 1)).collect();
         }
         let Some(content) = &mut self.content else { return false };
-        let (mut victims, mut values) = (Vec::new(), V::default());
+        let (mut victims, mut lefts, mut values) =
+            (Vec::with_capacity(elements.len()), Vec::new(), V::default());
         for (tag, len) in elements {
-            victims.extend(content.delete(tag, len, &mut values));
+            content.delete_with(tag, len, &mut values, |content, spot, len| {
+                victims.push((content.tag(spot), len));
+                lefts.extend(cx.is_undoable().then(|| content.visible_left(spot)));
+            });
         }
         if victims.is_empty() {
             return false;
@@ -327,6 +334,7 @@ impl<V: Values> Seq<V> {
         let lost = change.lost();
         lost.runs.extend_from_slice(&victims);
         lost.values.append(values);
+        lost.lefts.append(&mut lefts);
         self.write_deletion(cx.dot(cx.mint()), &mut victims, None, change, cx);
         true
     }
@@ -356,7 +364,7 @@ impl<V: Values> Seq<V> {
             }
         }
         // An undo log begins one hold a day.
-        let day = cx.undoable_on().filter(|day| self.held_since(cx.names(), dot) < Some(*day));
+        let day = cx.undoable_on().filter(|day| self.held_since(cx.names(), dot) != Some(*day));
         let deletion =
             Deletion { hold: hold.or(day.map(|day| Hold::Begin { day })), ..Deletion::new(dot, runs) };
         self.keep_deletion(cx.names(), &deletion);
@@ -531,7 +539,7 @@ impl<V: Values + Eq> DotStore for Seq<V> {
             if let Some(content) = &mut self.content {
                 for (replica, first, last) in victims.intervals() {
                     let tag = names.tag(Dot::trusted(replica, first));
-                    tag.into_iter().for_each(|tag| _ = content.delete(tag, last - first + 1, &mut dead));
+                    tag.into_iter().for_each(|tag| content.delete(tag, last - first + 1, &mut dead));
                 }
                 content.waiting.delete(&victims, &mut dead);
             }
@@ -580,7 +588,7 @@ impl<V: Values + Eq> DotStore for Seq<V> {
 
     fn capture(&self, change: &mut Self::Change, inverse: &mut Self::Change, capturing: Capturing<'_>) {
         if !change.is_empty() {
-            change.capture(inverse, capturing);
+            self.capture_elements(change, inverse, capturing);
         }
     }
 

@@ -235,7 +235,7 @@ impl<T: Root> Writer<T> {
         let old = self.identity.replica;
         let new = self.reserved.take().unwrap_or_else(|| self.draw());
         // The clock continues, so that later writes win over those under the old id.
-        self.author = Author::new(self.author.clock_of(new));
+        *self.author.clock() = self.author.clock_of(new);
         self.identity.replica = new;
         // Usually 0. A hostile peer may have guessed the id and written under it.
         self.identity.made = self.state.last_of(new);

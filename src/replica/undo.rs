@@ -19,7 +19,8 @@ use core::convert::Infallible;
 use core::fmt;
 
 use crate::causality::Version;
-use crate::kernel::reverting::{DAY_MILLIS, Inverse};
+use crate::kernel::edit::system_time;
+use crate::kernel::reverting::{DAY_MILLIS, Inverse, UNDO_DAYS};
 use crate::kernel::{Change, Commit, Delta, DotStore, EditError, Handle, Reverting, Successors};
 use crate::lattice::Lattice;
 use crate::replica::Replica;
@@ -105,6 +106,8 @@ pub struct UndoLog<S: DotStore> {
     last_edit: Option<u64>,
     /// The day of the last edit, from the Unix epoch.
     day: u32,
+    /// True if that edit has read the system's clock. Then an undo does so, too.
+    has_system_time: bool,
     /// True if the expired removals were released on that day.
     has_expired: bool,
 }
@@ -138,6 +141,7 @@ impl<S: DotStore + 'static> UndoLog<S> {
             config: Config { window: 500, limit: 100, goes_over_others: false },
             last_edit: None,
             day: 0,
+            has_system_time: false,
             has_expired: false,
         }
     }
@@ -193,7 +197,8 @@ impl<S: DotStore + 'static> UndoLog<S> {
         replica: &mut Replica<S>,
         write: impl FnOnce(&mut Handle<'_, S>) -> R,
     ) -> Commit<R, Delta<S>> {
-        self.edit_at(replica, crate::kernel::edit::system_time(), write)
+        let write = |edit: &mut Handle<'_, S>| Ok::<R, Infallible>(write(edit));
+        self.try_edit(replica, write).unwrap_or_else(EditError::raise)
     }
 
     /// Runs a transaction that may fail, and that can be undone, at the system's time: see
@@ -208,7 +213,9 @@ impl<S: DotStore + 'static> UndoLog<S> {
         replica: &mut Replica<S>,
         write: impl FnOnce(&mut Handle<'_, S>) -> Result<R, E>,
     ) -> Result<Commit<R, Delta<S>>, EditError<E>> {
-        self.try_edit_at(replica, crate::kernel::edit::system_time(), write)
+        let result = self.try_edit_at(replica, system_time(), write);
+        self.has_system_time = true;
+        result
     }
 
     /// Runs a transaction that can be undone, at the given time, in milliseconds since the Unix
@@ -240,7 +247,8 @@ impl<S: DotStore + 'static> UndoLog<S> {
         now: u64,
         write: impl FnOnce(&mut Handle<'_, S>) -> Result<R, E>,
     ) -> Result<Commit<R, Delta<S>>, EditError<E>> {
-        let day = u32::try_from(now / DAY_MILLIS).unwrap_or(u32::MAX);
+        let day = day_of(now);
+        self.has_system_time = false;
         let mut commit = replica.transact(Some(now), Some(day), write)?;
         // An edit that changes nothing is not a step, and does not end the possibility to redo.
         if commit.delta.is_empty() {
@@ -359,8 +367,9 @@ impl<S: DotStore + 'static> UndoLog<S> {
             S::revert(edit, change, &mut reverting);
             Ok::<(), Infallible>(())
         };
-        // Values return with their former times, so the transaction needs none.
-        let mut delta = replica.transact(None, Some(self.day), write).unwrap_or_else(EditError::raise).delta;
+        // Values return with their former times, so only the hold of deleted elements needs one.
+        let day = if self.has_system_time { day_of(system_time()) } else { self.day };
+        let mut delta = replica.transact(None, Some(day), write).unwrap_or_else(EditError::raise).delta;
         let Reverting { put_back, blocked, .. } = reverting;
         let mut inverse = Inverse::default();
         replica.state().capture(&mut delta, &mut inverse);
@@ -382,8 +391,9 @@ impl<S: DotStore + 'static> UndoLog<S> {
     }
 }
 
-/// The days for which trees keep removed nodes, and sequences the places of removed elements.
-const UNDO_DAYS: u32 = 30;
+fn day_of(millis: u64) -> u32 {
+    u32::try_from(millis / DAY_MILLIS).unwrap_or(u32::MAX)
+}
 
 /// The number of facts that were put back before the log looks for those that it can forget.
 const MAX_SUCCESSORS: usize = if cfg!(test) { 4 } else { 1_024 };

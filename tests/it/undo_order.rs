@@ -186,3 +186,51 @@ fn replicas_agree_whenever_holds_end() {
         }
     }
 }
+
+#[test]
+fn corrected_text_returns_as_it_was_after_its_hold_has_ended() {
+    for seed in 0..crate::cases(100) {
+        let (mut random, mut text, mut log) = (Random(seed), new::<Text>(1), UndoLog::new());
+        let mut letters = '\u{100}'..;
+        let mut write = |text: &mut Edit<'_, Text>| {
+            let (at, len) = (random.below(text.len() + 1), text.len());
+            let word: String = letters.by_ref().take(random.below(5)).collect();
+            text.replace(at..len.min(at + random.below(4)), &word);
+        };
+        (0..20).for_each(|_| _ = text.edit_at(0, &mut write));
+        let before = text.to_string();
+        (0..10).for_each(|_| _ = log.edit_at(&mut text, DAY, &mut write));
+        if seed % 2 == 0 {
+            log.edit_at(&mut text, DAY, |text| text.clear());
+        }
+        UndoLog::new().edit_at(&mut text, 40 * DAY, |text| text.push("!"));
+        settle(&mut text);
+        log.undo(&mut text);
+        assert_eq!(text.to_string().replace('!', ""), before, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_removal_under_a_new_id_can_be_undone() {
+    let (mut text, mut log) = (new::<Text>(1), UndoLog::new());
+    text.edit_at(0, |text| text.push("one two three"));
+    text.renew_at_next_write();
+    log.edit_at(&mut text, DAY, |text| text.remove(4..8));
+    log.undo(&mut text);
+    assert_eq!(text, "one two three");
+}
+
+#[test]
+fn a_hold_from_the_future_does_not_keep_later_deletions() {
+    let size = |first_day: u64| {
+        let (mut text, mut log) = (new::<Text>(1), UndoLog::new());
+        for day in [first_day].into_iter().chain(101..120) {
+            log.edit_at(&mut text, day * DAY, |text| text.push("hello"));
+            log.edit_at(&mut text, day * DAY, |text| text.clear());
+        }
+        log.edit_at(&mut text, 500 * DAY, |text| text.push("x"));
+        settle(&mut text);
+        text.state().encode().len()
+    };
+    assert_eq!(size(3_750), size(100));
+}

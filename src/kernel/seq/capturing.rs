@@ -3,12 +3,12 @@
 //! ```text
 //! before       a b c d
 //! afterwards   a x (b) (c) d       x was inserted, and b and c were deleted
-//! inverse      run b c             elements to be put back, under their former events
+//! inverse      run b c, parent a   elements to be put back, under their former events
 //!              deletion of x       elements that were there afterwards
 //! ```
 //!
-//! In place of a parent, a run has the first event that has deleted a part of it. That event tells
-//! whether the tombstones are still [held](super::holds).
+//! The parent of a run is its left neighbour before the transactions. It gives the run a place when
+//! the tombstones are no longer [held](super::holds).
 
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
@@ -33,49 +33,55 @@ impl<V: Values> SeqChange<V> {
         SeqChange::of_parts(Vec::new(), deletion.into_iter().collect())
     }
 
-    /// Adds deleted runs to an inverse. Of the earlier ones, only those among them are sorted again.
+    /// Adds sorted runs. Of the earlier ones, only those among them are sorted again.
     fn merge_runs(&mut self, mut runs: Vec<Run<V>>) {
-        let firsts = || runs.iter().map(|run| run.first);
-        let Some((first, last)) = firsts().min().zip(firsts().max()) else { return };
-        let from = self.runs.partition_point(|run| run.first < first).saturating_sub(1);
-        let to = self.runs.len().min(self.runs.partition_point(|run| run.first < last) + 1);
+        let Some((first, last)) = runs.first().zip(runs.last()) else { return };
+        let from = self.runs.partition_point(|run| run.first < first.first).saturating_sub(1);
+        let to = self.runs.len().min(self.runs.partition_point(|run| run.first < last.first) + 1);
         runs.extend(self.runs[from..to].iter_mut().map(|run| Run { values: run.values.take(), ..*run }));
-        runs.sort_unstable_by_key(|run| run.first);
-        runs.dedup_by(|next, last| {
-            let goes_on = last.last().next() == Some(next.first);
-            if let Some((all, more)) = last.values.as_mut().zip(next.values.take_if(|_| goes_on)) {
-                all.append(more);
-                (last.len, last.parent) = (last.len + next.len, last.parent.min(next.parent));
-            }
-            goes_on
-        });
+        let runs = SeqChange::of_runs(runs).runs;
         if self.runs.is_empty() { self.runs = runs } else { _ = self.runs.splice(from..to, runs) }
-    }
-
-    /// Adds this change of the last transaction to an inverse.
-    pub(super) fn capture(&mut self, inverse: &mut Self, Capturing { names, all, .. }: Capturing<'_>) {
-        let Lost { runs: lost, values, .. } = self.take_lost();
-        let inserted = self.runs.iter().map(|run| (run.first, run.len));
-        let mut left = Version::from_runs(inverse.victims().chain(inserted));
-        if !left.is_empty() {
-            left.subtract(&Version::from_runs(lost.iter().map(|(tag, len)| (names.dot(*tag), *len))));
-        }
-        inverse.deletions = Self::naming(&left).deletions;
-        let parent = self.deletions.first().map(|deletion| deletion.dot);
-        let mut runs = Vec::with_capacity(lost.len());
-        for ((tag, len), values) in
-            lost.iter().zip(values.into_parts(lost.iter().map(|(_, len)| whole(*len))))
-        {
-            let (first, values) = (names.dot(*tag), Some(values));
-            let run = Run { first, len: *len, parent, is_left: false, is_adjacent: false, values };
-            // Elements that the same step has inserted do not return.
-            run.split_by(all, |run, is_own| runs.extend((!is_own).then(|| Run { parent, ..run })));
-        }
-        inverse.merge_runs(runs);
     }
 }
 
 impl<V: Values> Seq<V> {
+    /// Adds the last transaction to an inverse.
+    pub(super) fn capture_elements(
+        &self,
+        change: &mut SeqChange<V>,
+        inverse: &mut SeqChange<V>,
+        Capturing { names, all, .. }: Capturing<'_>,
+    ) {
+        let Lost { runs: lost, values, lefts, emptied } = change.take_lost();
+        let inserted = change.runs.iter().map(|run| (run.first, run.len));
+        let mut left = Version::from_runs(inverse.victims().chain(inserted));
+        if !left.is_empty() {
+            left.subtract(&Version::from_runs(lost.iter().map(|(tag, len)| (names.dot(*tag), *len))));
+        }
+        inverse.deletions = SeqChange::<V>::naming(&left).deletions;
+        let Some(content) = emptied.as_ref().or(self.content.as_ref()).filter(|_| !lost.is_empty()) else {
+            return;
+        };
+        let (mut runs, values) =
+            (Vec::with_capacity(lost.len()), values.into_parts(lost.iter().map(|(_, len)| whole(*len))));
+        for (((tag, len), left), values) in lost.iter().zip(lefts).zip(values) {
+            let (first, parent) = (names.dot(*tag), left.map(|left| names.dot(left)));
+            let run =
+                Run { first, len: *len, parent, is_left: false, is_adjacent: false, values: Some(values) };
+            // Elements that the same step has inserted do not return.
+            run.split_by(all, |run, is_own| runs.extend((!is_own).then_some(run)));
+        }
+        runs.sort_unstable_by_key(|run| run.first);
+        for at in 0..runs.len() {
+            if runs[at].parent.is_none_or(|left| all.contains(left)) {
+                let former = Former { content, names, own: all, deleted: [&inverse.runs, &runs] };
+                let spot = names.tag(runs[at].first).and_then(|tag| content.find(tag));
+                runs[at].parent = former.nearest(spot.and_then(|spot| content.before(spot)), false);
+            }
+        }
+        inverse.merge_runs(runs);
+    }
+
     /// Returns an anchor that was at the same position before the transactions of an inverse, at an
     /// element that was visible then. The sequence must be unpacked.
     pub(crate) fn former_anchor(
@@ -88,7 +94,7 @@ impl<V: Values> Seq<V> {
         let Some(spot) = anchor.element().and_then(|dot| content.find(names.tag(dot)?)) else {
             return anchor;
         };
-        let former = Former { content, names, own: all, deleted: &inverse.runs };
+        let former = Former { content, names, own: all, deleted: [&inverse.runs, &[]] };
         match anchor {
             Anchor::After(_) => Anchor::After(former.nearest(Some(spot), false)),
             Anchor::Before(_) => Anchor::Before(former.nearest(Some(spot), true)),
@@ -118,8 +124,8 @@ struct Former<'a, V> {
     names: &'a Names,
     /// The events of the transactions.
     own: &'a Version,
-    /// The elements that they have deleted, sorted.
-    deleted: &'a [Run<V>],
+    /// The elements that they have deleted, in two sorted lists.
+    deleted: [&'a [Run<V>]; 2],
 }
 
 impl<V: Values> Former<'_, V> {
@@ -137,11 +143,11 @@ impl<V: Values> Former<'_, V> {
             let (first, last) = (dot(*offsets.start()), dot(*offsets.end()));
             let end = Spot { position, offset: if is_forwards { span.len - 1 } else { 0 } };
             let found = if span.is_deleted {
-                let runs = overlapping(self.deleted, &(first..=last));
+                let runs = self.deleted.map(|runs| overlapping(runs, &(first..=last))).into_iter();
                 if is_forwards {
-                    runs.first().map(|run| run.first.max(first))
+                    runs.filter_map(|runs| Some(runs.first()?.first.max(first))).min()
                 } else {
-                    runs.last().map(|run| run.last().min(last))
+                    runs.filter_map(|runs| Some(runs.last()?.last().min(last))).max()
                 }
             } else if self.own.has_run(first.replica(), first.counter(), last.counter()) {
                 None
@@ -154,7 +160,7 @@ impl<V: Values> Former<'_, V> {
             }
             steps += 1;
             // A place that is rewritten again and again has ever more tombstones.
-            next = match steps % (16 * (1 + self.deleted.len())) {
+            next = match steps % (16 * (1 + self.deleted[0].len() + self.deleted[1].len())) {
                 0 => self.jump(end, is_forwards),
                 _ if is_forwards => content.after(end),
                 _ => content.before(end),
@@ -172,7 +178,7 @@ impl<V: Values> Former<'_, V> {
             content.count_before(from).wrapping_sub(1)
         };
         let mut spots = Vec::from_iter((at < content.len).then(|| content.visible(at)));
-        for run in self.deleted {
+        for run in self.deleted.into_iter().flatten() {
             content.parts(self.names.tag(run.first)?, run.len, |_, len, spot| {
                 let skipped = if is_forwards { 0 } else { small(len - 1) };
                 spots.extend(spot.map(|spot| Spot { offset: spot.offset + skipped, ..spot }));

@@ -148,6 +148,8 @@ pub(super) struct Lost<V> {
     /// The first elements and the lengths of runs.
     pub(super) runs: SmallVec<[(Tag, u64); 1]>,
     pub(super) values: V,
+    /// For an undo log: the element right before each run, if it was visible and easy to find.
+    pub(super) lefts: Vec<Option<Tag>>,
     /// The tree with the places of all earlier elements, if the transaction has packed these.
     pub(super) emptied: Option<Box<Content<V>>>,
 }
@@ -301,6 +303,7 @@ impl<V: Values> Change for SeqChange<V> {
             let mine = self.lost();
             mine.runs.extend(lost.runs);
             mine.values.append(lost.values);
+            mine.lefts.extend(lost.lefts);
             mine.emptied = mine.emptied.take().or(lost.emptied);
         }
         self.union(other);

@@ -93,14 +93,6 @@ pub(super) fn is_next(tag: Tag, next: Tag) -> bool {
     tag.slot() == next.slot() && tag.counter() + 1 == next.counter()
 }
 
-/// Adds a run of elements, or extends the last one that it continues.
-fn add_run(runs: &mut Few<(Tag, u64)>, first: Tag, len: u64) {
-    match runs.last_mut() {
-        Some((tag, before)) if is_next(later(*tag, *before - 1), first) => *before += len,
-        _ => runs.push((first, len)),
-    }
-}
-
 impl<V: Values> Leaf<V> {
     /// Returns the number of visible elements before a span.
     pub(super) fn before(&self, at: usize) -> usize {
@@ -532,10 +524,20 @@ impl<V: Values> Content<V> {
         }
     }
 
-    /// Deletes the visible ones of some elements, and moves their values to `dead`. Returns these
-    /// elements.
-    pub(super) fn delete(&mut self, first: Tag, len: u64, dead: &mut V) -> Few<(Tag, u64)> {
-        let (mut at, mut near, mut deleted) = (0, None, Few::new());
+    /// Deletes the visible ones of some elements, and moves their values to `dead`.
+    pub(super) fn delete(&mut self, first: Tag, len: u64, dead: &mut V) {
+        self.delete_with(first, len, dead, |_, _, _| {});
+    }
+
+    /// Deletes like [`delete`](Self::delete). `note` gets each visible stretch before it goes.
+    pub(super) fn delete_with(
+        &mut self,
+        first: Tag,
+        len: u64,
+        dead: &mut V,
+        mut note: impl FnMut(&Self, Spot, u64),
+    ) {
+        let (mut at, mut near) = (0, None);
         let mut leaves = Few::new();
         // A deletion may name four thousand million elements in a few bytes, so it is applied span
         // by span, and gaps are skipped.
@@ -544,8 +546,8 @@ impl<V: Values> Content<V> {
             let spot = self.find_next(tag, &mut near);
             let count = self.count_from(tag, spot).min(len - at);
             if let Some(spot) = spot.filter(|spot| self.is_visible(*spot)) {
+                note(self, spot, count);
                 leaves.push(self.take_out(spot, small(count), dead));
-                add_run(&mut deleted, tag, count);
             }
             at += count;
         }
@@ -553,7 +555,15 @@ impl<V: Values> Content<V> {
         leaves.sort_unstable();
         leaves.dedup();
         leaves.into_iter().for_each(|leaf| self.count(leaf));
-        deleted
+    }
+
+    /// Returns the element right before a visible one, if it is visible and in the same leaf.
+    pub(super) fn visible_left(&self, Spot { position, offset }: Spot) -> Option<Tag> {
+        let spans = &self.leaf(position).spans;
+        match offset.checked_sub(1) {
+            Some(offset) => Some(spans[position.at].at(offset)),
+            None => spans[..position.at].last().filter(|span| !span.is_deleted).map(Span::last),
+        }
     }
 
     /// Returns a later dot of the replica of `tag`, such that no element is between the two; `None`

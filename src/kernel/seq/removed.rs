@@ -26,6 +26,8 @@ pub(super) struct Removed {
     bytes: Bytes,
     last: Last,
     pub(super) has_tombstones: bool,
+    /// True if a deletion was not held when it came, or ends holds. Otherwise settling forgets none.
+    pub(super) has_unheld: bool,
     pub(super) holds: Option<Box<Holds>>,
 }
 
@@ -69,6 +71,10 @@ impl Removed {
             let head = if let Hold::Begin { day } = hold { u64::from(day) * KINDS + BEGIN } else { END };
             put(&mut self.bytes, head);
         }
+        let is_held = |holds: &Holds| holds.open_until(names, event).next().is_some();
+        self.has_unheld = self.has_unheld
+            || deletion.hold == Some(Hold::End)
+            || !self.holds.as_deref().is_some_and(is_held);
         for (at, (first, len)) in deletion.victims.iter().enumerate() {
             let kind = match deletion.direction {
                 Direction::Together if at + 1 < deletion.victims.len() => MORE,

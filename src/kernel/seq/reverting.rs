@@ -8,9 +8,9 @@
 //!
 //! So the elements that any users put back, in any order, are in the order of the old ones. After
 //! its [hold](super::holds) has ended, a tombstone may be gone elsewhere. Then the elements are
-//! inserted at a position, like new ones.
+//! inserted like new ones, after their former left neighbours.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use super::change::{Run, whole};
@@ -18,7 +18,7 @@ use super::content::{Content, Position, Spot};
 use super::deletion::Hold;
 use super::{Anchor, Seq, SeqChange, Values};
 use crate::causality::{Dot, Names, Version};
-use crate::kernel::{Edit, Reverting};
+use crate::kernel::{Edit, Reverting, Successors};
 
 /// The marks of a text, as far as an undo of its characters needs them.
 #[derive(Default)]
@@ -84,31 +84,53 @@ impl<V: Values> Edit<'_, Seq<V>> {
         self.state.unpack(names);
         let mut cuts = pins.elements.clone();
         cuts.extend(pins.before_marks.iter().filter_map(|dot| dot.next()));
-        let mut unheld = Vec::new();
+        let (held, mut unheld) = (self.state.held_victims(names, reverting.events), BTreeMap::new());
+        let is_held = |Run { first, len, .. }: &Run<V>| {
+            held.as_ref()
+                .is_none_or(|held| held.has_run(first.replica(), first.counter(), first.counter() + len - 1))
+        };
+        let before = reverting.put_back.len();
         for run in runs {
-            let is_held = run.parent.is_some_and(|deletion| self.state.held_since(names, deletion).is_some());
             for part in self.state.content().cut(names, run, &cuts) {
                 // After its tombstone, the element would be within the mark that begins there.
                 let is_left = pins.before_marks.contains(&part.first);
                 match names.tag(part.last()).and_then(|last| self.state.content().find(last)) {
-                    Some(spot) if is_held => {
+                    Some(spot) if is_held(&part) => {
                         self.put_back(Run { is_left, is_adjacent: true, ..part }, Some(spot), reverting);
                     }
-                    _ => unheld.push(part),
+                    _ => _ = unheld.insert(part.first, part),
                 }
             }
         }
-        let content = self.state.content();
-        let locate = |part: Run<V>| {
-            let near =
-                names.tag(part.first).and_then(|tag| content.find(tag).or_else(|| content.typed_before(tag)));
-            (near.map(|spot| (content.count_through(spot), content.rank(spot))), part)
-        };
-        let mut unheld: Vec<_> = unheld.into_iter().map(locate).collect();
-        unheld.sort_by_key(|(near, _)| *near);
-        // The last part comes first, so that the positions of the others stay.
-        for (near, part) in unheld.into_iter().rev() {
-            let (parent, is_left) = self.state.content().parent_for(near.map_or(0, |(at, _)| at));
+        if !unheld.is_empty() {
+            self.restore_after_neighbours(unheld, before, reverting);
+        }
+    }
+
+    /// Puts back each part after its former left neighbour. The elements of this sequence are in
+    /// `reverting.put_back` from `noted` on.
+    fn restore_after_neighbours(
+        &mut self,
+        mut parts: BTreeMap<Dot, Run<V>>,
+        mut noted: usize,
+        reverting: &mut Reverting<'_>,
+    ) {
+        let (names, mut pending, mut new) = (self.cx.names(), Vec::new(), Successors::default());
+        while let Some(part) = pending.pop().or_else(|| Some(parts.pop_first()?.1)) {
+            // A neighbour that returns, too, comes first.
+            let left = part
+                .parent
+                .and_then(|left| parts.range(..=left).next_back().filter(|(_, other)| other.last() >= left));
+            if let Some(left) = left.map(|(first, _)| *first).and_then(|first| parts.remove(&first)) {
+                pending.extend([part, left]);
+                continue;
+            }
+            new.extend(reverting.put_back[noted..].iter().copied());
+            noted = reverting.put_back.len();
+            let content = self.state.content();
+            let left = part.parent.and_then(|left| names.tag(new.now(reverting.now(left))));
+            let left = left.and_then(|left| content.find(left).or_else(|| content.typed_before(left)));
+            let (parent, is_left) = content.parent_for(left.map_or(0, |left| content.count_through(left)));
             self.put_back(Run { is_left, ..part }, parent, reverting);
         }
     }
@@ -137,7 +159,10 @@ impl<V: Values> Content<V> {
         starts.dedup();
         let parts = || starts.windows(2).map(|pair| (pair[0], pair[1] - pair[0]));
         let values = run.values.unwrap_or_default().into_parts(parts().map(|(_, len)| whole(len)));
-        let part = |((at, len), values)| Run { first: run.first.plus(at), len, values: Some(values), ..run };
+        let part = |((at, len), values): ((u64, u64), V)| {
+            let parent = if at == 0 { run.parent } else { Some(run.first.plus(at - 1)) };
+            Run { first: run.first.plus(at), len, parent, values: Some(values), ..run }
+        };
         parts().zip(values).map(part).collect()
     }
 

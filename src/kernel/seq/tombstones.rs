@@ -82,12 +82,10 @@ impl<V: Values> Seq<V> {
     /// element stays until that transaction is settled.
     pub(crate) fn settle_except(&mut self, settling: &Settling, pins: impl IntoIterator<Item = Dot>) {
         let (names, horizon) = (&settling.names, &*settling.horizon);
-        let unheld = self.holds().map(|_| self.unheld(names, horizon));
-        let unheld = unheld.as_ref().unwrap_or(horizon);
-        if !self.may_drop(settling, unheld) {
+        if !self.may_drop(settling) {
             return;
         }
-        self.unpack_without(names, unheld);
+        self.unpack_without(names, &self.unheld(names, horizon));
         let victims = self.deletions(names).flat_map(|deletion| deletion.victims);
         let referred = Version::from_runs(victims.chain(pins.into_iter().map(|pin| (pin, 1))));
         if let Some(content) = &mut self.content {
@@ -109,14 +107,18 @@ impl<V: Values> Seq<V> {
     }
 
     /// Returns false if settling certainly changes nothing here, as in most texts most of the time.
-    fn may_drop(&self, settling: &Settling, unheld: &Version) -> bool {
-        let is_news = |last: Tag| settling.is_join || settling.is_news(last);
-        let is_due = |entry: Entry<V>| match entry {
-            Entry::Deletion(deletion) => unheld.contains(deletion.dot),
-            Entry::Tombstones(run) => settling.names.tag(run.last()).is_some_and(is_news),
+    fn may_drop(&self, settling: &Settling) -> bool {
+        let (names, is_news) = (&settling.names, |last: Tag| settling.is_join || settling.is_news(last));
+        let forgets = || {
+            let unheld = self.unheld(names, &settling.horizon);
+            self.deletions(names).any(|deletion| unheld.contains(deletion.dot))
         };
+        let is_due =
+            |entry| matches!(entry, Entry::Tombstones(run) if names.tag(run.last()).is_some_and(is_news));
         let mut spans = self.content.iter().flat_map(|content| content.spans());
-        self.entries(&settling.names).any(is_due) || spans.any(|span| span.is_deleted && is_news(span.last()))
+        self.removed.as_ref().is_some_and(|removed| removed.has_unheld) && forgets()
+            || self.is_packed() && self.entries(names).any(is_due)
+            || spans.any(|span| span.is_deleted && is_news(span.last()))
     }
 }
 

@@ -1,7 +1,7 @@
 //! The binary format of an undo log.
 //!
 //! ```text
-//! window, limit, whether registers return over later writes, day   steps to undo   steps to redo   successors
+//! window, limit, whether registers return over later writes, day, its source   steps to undo   steps to redo   successors
 //! step          its events, and its inverse as a delta
 //! successors    runs of events, with the first ones of those that stand for them
 //! ```
@@ -29,6 +29,7 @@ impl<S: Columns + 'static> Codec for UndoLog<S> {
         out.count(limit);
         goes_over_others.write(out);
         out.number(self.day);
+        self.has_system_time.write(out);
         out.count(self.to_undo.len());
         self.to_undo.iter().for_each(|inverse| write(inverse, out));
         out.count(self.to_redo.len());
@@ -39,7 +40,7 @@ impl<S: Columns + 'static> Codec for UndoLog<S> {
     fn read_body(_: Kind, input: &mut Input<'_>) -> Result<Self, DecodeError> {
         let (window, limit) = (input.number()?, input.number()?);
         let config = Config { window, limit, goes_over_others: bool::read(input)? };
-        let day = input.number()?;
+        let (day, has_system_time) = (input.number()?, bool::read(input)?);
         let (to_undo, to_redo) = (read_all(input)?, read_all(input)?);
         let runs = BTreeMap::<Dot, (u64, Dot)>::read(input)?;
         // The runs may be forged, and must not go beyond the greatest counter.
@@ -60,6 +61,7 @@ impl<S: Columns + 'static> Codec for UndoLog<S> {
             config,
             last_edit: None,
             day,
+            has_system_time,
             has_expired: false,
         })
     }
