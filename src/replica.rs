@@ -395,6 +395,34 @@ impl<D: Data> Replica<D> {
         undoable_on: Option<u32>,
         write: impl FnOnce(&mut Handle<'_, D>) -> Result<R, E>,
     ) -> Result<Commit<R, DeltaOf<D>>, EditError<E>> {
+        if !cfg!(debug_assertions) {
+            return self.run(now, undoable_on, write);
+        }
+        // Each closure gets its own copy of the code around it. That makes optimised writes fast, and
+        // only makes other builds slow.
+        let (mut write, mut result) = (Some(write), None);
+        let erased: &mut dyn FnMut(&mut Handle<'_, D>) -> Result<(), ()> = &mut |edit| {
+            result = write.take().map(|write| write(edit));
+            if matches!(result, Some(Ok(_))) { Ok(()) } else { Err(()) }
+        };
+        match (self.run(now, undoable_on, erased), result) {
+            (Ok(Commit { delta, .. }), Some(Ok(value))) => Ok(Commit { value, delta }),
+            (_, Some(Err(error))) => Err(EditError::Failed(error)),
+            (Err(EditError::TooDeep), _) => Err(EditError::TooDeep),
+            (Err(EditError::Full), _) => Err(EditError::Full),
+            (Err(EditError::Stale), _) => Err(EditError::Stale),
+            (Err(EditError::NotMillis), _) => Err(EditError::NotMillis),
+            (Ok(_) | Err(EditError::Failed(())), _) => unreachable!("the closure has run"),
+        }
+    }
+
+    #[inline]
+    fn run<R, E>(
+        &mut self,
+        now: Option<u64>,
+        undoable_on: Option<u32>,
+        write: impl FnOnce(&mut Handle<'_, D>) -> Result<R, E>,
+    ) -> Result<Commit<R, DeltaOf<D>>, EditError<E>> {
         self.stop_observing_for_nobody();
         let mut growing = Growing { replica: self, is_unlogged: false };
         let Replica { writer, log, observer, .. } = &mut *growing.replica;

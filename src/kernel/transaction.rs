@@ -44,7 +44,7 @@ impl<S: DotStore> Transaction<'_, S> {
                 if self.cx.leaves_any_facts() && self.is_stale() {
                     debug_assert!(
                         self.cx.has_used_token(),
-                        "where settled facts are combined or dropped, an event kills all facts: see `store::Settled`"
+                        "where settled facts are combined or dropped, an event kills all facts: see `kernel::Settled`"
                     );
                     EditError::Stale
                 } else if self.is_too_deep() || !admit(self.delta) {
