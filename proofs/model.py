@@ -1,4 +1,4 @@
-"""The kernel of src/store, as functions of sets.
+"""The kernel of src/kernel, as functions of sets.
 
 A set of dots is a function from Dot to Bool. The number of dots, leaves and values is not bounded. Each method of
 `Kernel` names the Rust function that it stands for, and has the same steps in the same order.
@@ -221,7 +221,7 @@ class Kernel:
     def merge_facts(self, a: State, b: State, leaf, d) -> BoolRef:
         """`Dots::merge_facts`: whether d is live in this leaf afterwards.
 
-        A leaf or a key that only one side has is merged with an empty one: `Keyed::merge_children`.
+        A leaf or a key that only one side has is merged with an empty one: `DotMap::merge_children`.
         """
         mine, theirs = a.live(leaf, d), b.live(leaf, d)
         known_here, known_there = self.knows(a, d), self.knows(b, d)
@@ -258,7 +258,7 @@ class Kernel:
         return difference(ahead, seen)
 
     def apply_to_leaves(self, x: State, delta: Delta, fresh, seen, done) -> State:
-        """`Store::apply` of a tree, after the leaves for which `done` holds.
+        """`DotStore::apply` of a tree, after the leaves for which `done` holds.
 
         Each leaf is applied as if it were the first. The theorems "leaf by leaf" prove that this is right.
         """
@@ -325,7 +325,7 @@ class Kernel:
         return self.mutate(x, leaf, minted, BoolVal(True), value, kills=nothing)
 
     def clear(self, x: State, leaf, minted, value) -> tuple[State, Delta]:
-        """`Dots::clear`: no fact is left. `Keyed::clear` and `Keyed::remove` do this with an event for each leaf."""
+        """`Dots::clear`: no fact is left. `DotMap::clear` and `DotMap::remove` do this with an event for each leaf."""
         return self.mutate(x, leaf, minted, BoolVal(False), value, kills=lambda v: x.live(leaf, v))
 
     def mutate(self, x: State, leaf, minted, adds, value, kills) -> tuple[State, Delta]:
@@ -345,7 +345,7 @@ class Kernel:
         return state, delta
 
     def mints(self, x: State, minted) -> BoolRef:
-        """`Causal::last_of`, `Pen::mint`: a dot that this state has neither seen nor in `ahead`."""
+        """`Causal::last_of`, `EditContext::mint`: a dot that this state has neither seen nor in `ahead`."""
         return And(Not(x.seen(minted)), Not(x.ahead(minted)))
 
     def close(self, x: State, minted) -> State:
@@ -385,7 +385,7 @@ class Kernel:
     # Saving and loading a state.
 
     def save_and_load(self, x: State) -> State:
-        """`Store::export`, then `Causal::from_parts`."""
+        """`DotStore::export`, then `Causal::from_parts`."""
         facts = Delta(x.seen, x.live, nothing, x.value)
         loaded = self.apply(BOTTOM, facts)
         loaded.ahead = x.ahead

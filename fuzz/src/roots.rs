@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use rejoin::codec::Columns;
 use rejoin::kernel::Handle;
 use rejoin::{
-    Counter, DwFlag, EwFlag, Highest, Lowest, LwwMap, LwwRegister, Map, MvRegister, OrSet, RwSet, Store,
+    Counter, DwFlag, EwFlag, Highest, Lowest, LwwMap, LwwRegister, Map, MvRegister, OrSet, RwSet, DotStore,
     TtlMap, record,
 };
 use serde::Serialize;
@@ -47,7 +47,7 @@ record! {
 
 /// A store to fuzz.
 pub(crate) trait Root {
-    type Store: Store<Change: Serialize + DeserializeOwned + PartialEq + Debug>
+    type Store: DotStore<Change: Serialize + DeserializeOwned + PartialEq + Debug>
         + Columns
         + PartialEq
         + Debug

@@ -9,12 +9,12 @@ const EXEMPT: &[(&str, &str)] = &[
         "their values have one size, and nothing that they do has a loop",
     ),
     (
-        "ClockError DecodeError EditError Failure Full Law NotEnough Overflow LinkError Unchanged Violation Wrong",
+        "ClockError DecodeError EditError Failure Full Law NotEnough Overflow LinkError Unchanged Violation DecodeErrorKind",
         "errors, which only return their parts",
     ),
     ("Config Faults InboxLimits Limits LogBounds Options Shape", "settings, of one size"),
     (
-        "Draft Editable Element Mirror Newtype Plain Root Store Subject Workload",
+        "Draft Editable Element Mirror Newtype Plain Root DotStore Subject Workload",
         "implemented by types, and called by the operations that have rows",
     ),
     ("Hand::now", "returns a number"),
@@ -22,7 +22,7 @@ const EXEMPT: &[(&str, &str)] = &[
     ("Link::random Swarm::random", "draw a number for `new`"),
     ("laws::exhaust", "tries all histories: exponential, as documented"),
     ("Crdt Lattice OpBased", "see the types that have them"),
-    ("Event Input Output Pen Kept", "arguments of such implementations, which use them part by part"),
+    ("Event Input Output EditContext Kept", "arguments of such implementations, which use them part by part"),
 ];
 
 /// Traits whose functions are operations of the types that implement them, if this was not derived.

@@ -14,7 +14,7 @@ use crate::cost::measured;
 type Books = Causal<OrSet<u64>>;
 
 pub const TRANSACTIONS: &[Row] = &[
-    each("Edit<Rare>::edit clear, Rare::get eq fmt", "n records, one transaction", |order| {
+    each("Edit<Boxed>::edit clear, Boxed::get eq fmt", "n records, one transaction", |order| {
         let mut map = writer::<Map<u64, Boxed<OrSet<u64>>>>(1);
         measured(|| {
             map.edit_at(0, |map| {

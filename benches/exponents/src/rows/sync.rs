@@ -53,7 +53,7 @@ pub const REPLICAS: &[Row] = &[
         measured(|| replica.keep_log(bounds));
     }),
     row(
-        "Replica::id version state identity stored is_stored log_len claimed renewed is_member watch on_change",
+        "Replica::id version state identity stored is_stored log_len renewed is_member watch on_change, sync::claimed",
         "n times",
         |order| {
             let mut replica = logged::<Books>(0);
@@ -72,7 +72,7 @@ pub const REPLICAS: &[Row] = &[
             });
         },
     ),
-    row("Replica::has hear_of renew_identity", "the same version, n replicas, n times", |order| {
+    row("Replica::has renew_identity, sync::trust", "the same version, n replicas, n times", |order| {
         let mut replica = heard(order);
         let token: Version = [dot(order.len() as u64 / 2, 0)].into_iter().collect();
         times(order, |_| {
@@ -184,19 +184,19 @@ pub const LINKS: &[Row] = &[
     })
     .at(256),
     row(
-        "Link::new has_peer_version heard theirs held is_quiet stats tell vouched_for poll_timeout fmt",
+        "Link::new has_peer_version peer_version expected_version buffered is_idle stats report_version authenticated_as poll_timeout fmt",
         "n replicas, n times",
         |order| {
             let mut pair = Pair::new(heard(order), Config::default());
             pair.talk(0);
             let [link, _] = &mut pair.links;
             times(order, |_| {
-                let read = (link.has_peer_version() && link.heard().is_empty(), link.held(), link.stats());
-                link.tell();
+                let read = (link.has_peer_version() && link.peer_version().is_empty(), link.buffered(), link.stats());
+                link.report_version();
                 let other = Link::<Books>::new(7, Config::default()).authenticated_as(PeerName::from_u128(1));
                 (read, link.is_idle(&pair.replicas[0]), link.poll_timeout(), other)
             });
-            measured(|| (link.theirs().is_empty(), format!("{link:?}")));
+            measured(|| (link.expected_version().is_empty(), format!("{link:?}")));
         },
     ),
     row("Link::poll_frame handle_frame", "all of a log of n", |order| {
@@ -275,7 +275,7 @@ pub const SWARMS: &[Row] = &[
         });
         times(order, |n| swarm.drop_peer(&n));
     }),
-    row("Swarm::links stats is_quiet fmt", "n peers", |order| {
+    row("Swarm::links stats is_idle fmt", "n peers", |order| {
         let (hub, swarm) = star(order.len());
         measured(|| (swarm.links().count(), swarm.stats(), swarm.is_idle(&hub), format!("{swarm:?}")));
     })
