@@ -669,7 +669,7 @@ struct Growing<'a, D: Data> {
 impl<D: Data> Drop for Growing<'_, D> {
     #[inline]
     fn drop(&mut self) {
-        if self.is_unlogged || self.replica.writer.is_untold() {
+        if self.is_unlogged || self.replica.writer.is_unreported() {
             self.replica.jumps += 1;
             self.replica.changed();
         }

@@ -249,10 +249,10 @@ mod tests {
         let mut clock = clock();
         let far = |millis| Stamp::new(Ticks::at_millis(millis), ReplicaId::from_u128(9));
         let floors = [1 << 44, 1 << 44, 1 << 43, 1 << 45, 1 << 44, 1 << 43].map(far);
-        let mut told = floors.map(|floor| clock.tick_above(floor, 1_000).unwrap());
-        assert!(told.iter().zip(&floors).all(|(told, floor)| told > floor));
-        told.sort_unstable();
-        assert!(told.windows(2).all(|pair| pair[0] < pair[1]), "{told:?}");
+        let mut stamps = floors.map(|floor| clock.tick_above(floor, 1_000).unwrap());
+        assert!(stamps.iter().zip(&floors).all(|(stamp, floor)| stamp > floor));
+        stamps.sort_unstable();
+        assert!(stamps.windows(2).all(|pair| pair[0] < pair[1]), "{stamps:?}");
         assert_eq!(clock.last(), Ticks::default());
         // A forged stamp at the greatest time does not move other writes there.
         let end = Stamp::new(Ticks::new(u64::MAX - 2).unwrap(), ReplicaId::from_u128(9));
@@ -263,14 +263,14 @@ mod tests {
     #[test]
     fn a_time_in_another_unit_is_refused_and_changes_nothing() {
         let mut clock = clock();
-        let told = clock.tick(5).unwrap();
+        let stamp = clock.tick(5).unwrap();
         let micros = 1_800_000_000_000_000;
         for now in [Ticks::LAST_MILLIS + 1, micros, 1_000 * micros, u64::MAX] {
             assert_eq!(clock.tick(now), Err(ClockError::NotMillis));
-            assert_eq!(clock.tick_above(told, now), Err(ClockError::NotMillis));
-            assert_eq!(clock.observe(told, now), Err(ClockError::NotMillis));
+            assert_eq!(clock.tick_above(stamp, now), Err(ClockError::NotMillis));
+            assert_eq!(clock.observe(stamp, now), Err(ClockError::NotMillis));
         }
-        assert_eq!(clock.last(), told.time());
+        assert_eq!(clock.last(), stamp.time());
         assert_eq!(clock.tick(Ticks::LAST_MILLIS).unwrap().millis(), Ticks::LAST_MILLIS);
     }
 

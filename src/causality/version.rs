@@ -189,11 +189,11 @@ impl Version {
         }
     }
 
-    /// Returns the runs of `other` with events that are not in this set, but no more than `most`.
-    fn lacking(&self, other: &Version, most: usize) -> Vec<Run> {
+    /// Returns the runs of `other` with events that are not in this set, but no more than `max`.
+    fn lacking(&self, other: &Version, max: usize) -> Vec<Run> {
         let mut mine = self.runs.cursor();
         let is_lacking = |run: &&Run| !mine.seek(run.start()).is_some_and(|mine| mine.covers(run));
-        other.runs.iter().filter(is_lacking).take(most).copied().collect()
+        other.runs.iter().filter(is_lacking).take(max).copied().collect()
     }
 
     /// Returns true if the sets have a common event.
@@ -236,13 +236,13 @@ impl Version {
             // No run is new, so all blocks keep their lengths.
             return self.runs.extend_alike(&other.runs);
         }
-        let news = self.lacking(other, usize::MAX);
-        let grows = !news.is_empty();
+        let missing = self.lacking(other, usize::MAX);
+        let grows = !missing.is_empty();
         // A few runs move only their own blocks. Many are sorted together with the others.
-        if self.are_few(news.len()) {
-            news.into_iter().for_each(|run| _ = self.insert_anywhere(run));
+        if self.are_few(missing.len()) {
+            missing.into_iter().for_each(|run| _ = self.insert_anywhere(run));
         } else {
-            *self = Version::of_runs(self.runs.iter().copied().chain(news));
+            *self = Version::of_runs(self.runs.iter().copied().chain(missing));
         }
         grows
     }

@@ -18,7 +18,7 @@ impl<S: Columns> Columns for Boxed<S> {
     fn write_column(stores: &[&Self], writer: &mut FactWriter<'_, '_>) {
         // A missing part is written as an empty one, so the bytes are those of the content alone.
         let nothing = S::default();
-        S::write_column(&few(stores.iter().map(|rare| rare.get().unwrap_or(&nothing))), writer);
+        S::write_column(&few(stores.iter().map(|boxed| boxed.get().unwrap_or(&nothing))), writer);
     }
 
     fn read_column(

@@ -212,7 +212,7 @@ fn blocks(sizes: &[u64]) -> impl Iterator<Item = usize> {
 }
 
 /// Writes keys and their values.
-fn write_keyed<'a, K: Element + 'a, C: 'a, I: ExactSizeIterator<Item = (&'a K, &'a C)>>(
+fn write_entries<'a, K: Element + 'a, C: 'a, I: ExactSizeIterator<Item = (&'a K, &'a C)>>(
     maps: impl ExactSizeIterator<Item = I> + Clone,
     writer: &mut FactWriter<'_, '_>,
     write: fn(&[&C], &mut FactWriter<'_, '_>),
@@ -242,7 +242,7 @@ fn write_keyed<'a, K: Element + 'a, C: 'a, I: ExactSizeIterator<Item = (&'a K, &
 type Read<C> = fn(usize, &mut FactReader<'_, '_>, &mut dyn FnMut(C)) -> Result<(), DecodeError>;
 
 /// Reads keys and their values, none of which may be empty. Their memory has been charged.
-fn read_keyed<K: Element + Ord + Clone, C>(
+fn read_entries<K: Element + Ord + Clone, C>(
     sizes: &[u64],
     reader: &mut FactReader<'_, '_>,
     read: Read<C>,
@@ -262,8 +262,8 @@ fn read_keyed<K: Element + Ord + Clone, C>(
             keys.push(key);
         }
         // The first key may belong to the same map as the last one of the previous block.
-        let goes_on = wholes.last().zip(keys.first()).is_none_or(|((last, _), first)| last < first);
-        reader.input.check(goes_on, DecodeErrorKind::Order)?;
+        let is_ascending = wholes.last().zip(keys.first()).is_none_or(|((last, _), first)| last < first);
+        reader.input.check(is_ascending, DecodeErrorKind::Order)?;
         let mut keys = keys.into_iter();
         // The callback of a column cannot fail, so it records an error for the check after it.
         let mut is_sound = true;
@@ -408,13 +408,13 @@ impl<K: Element + Ord + Clone, S: Columns> Columns for DotMap<K, S> {
     }
 
     fn shape(shape: &mut Shape) {
-        shape.code(shape::KEYED);
+        shape.code(shape::DOT_MAP);
         K::shape(shape);
         S::shape(shape);
     }
 
     fn write_column(stores: &[&Self], writer: &mut FactWriter<'_, '_>) {
-        write_keyed(stores.iter().map(|keyed| keyed.children.iter()), writer, S::write_column);
+        write_entries(stores.iter().map(|map| map.children.iter()), writer, S::write_column);
     }
 
     fn read_column(
@@ -427,7 +427,7 @@ impl<K: Element + Ord + Clone, S: Columns> Columns for DotMap<K, S> {
         // The pairs of one map at a time are held beside the tree that is built from them.
         let largest = in_memory(sizes.iter().copied().max().unwrap_or(0));
         reader.input.room::<(K, S)>(largest)?;
-        read_keyed(&sizes, reader, S::read_column, S::is_empty, &mut |pairs| {
+        read_entries(&sizes, reader, S::read_column, S::is_empty, &mut |pairs| {
             take(DotMap { children: pairs.into_iter().collect() });
         })?;
         reader.input.release::<(K, S)>(largest);
@@ -435,7 +435,7 @@ impl<K: Element + Ord + Clone, S: Columns> Columns for DotMap<K, S> {
     }
 
     fn write_changes(changes: &[&Self::Change], writer: &mut FactWriter<'_, '_>) {
-        write_keyed(changes.iter().map(|change| change.keys.iter()), writer, S::write_changes);
+        write_entries(changes.iter().map(|change| change.keys.iter()), writer, S::write_changes);
     }
 
     fn read_changes(
@@ -445,7 +445,7 @@ impl<K: Element + Ord + Clone, S: Columns> Columns for DotMap<K, S> {
     ) -> Result<(), DecodeError> {
         let sizes = read_sizes(n, reader.input)?;
         sizes.iter().try_for_each(|size| reader.input.room::<(K, S::Change)>(in_memory(*size)))?;
-        read_keyed(&sizes, reader, S::read_changes, <S::Change as Change>::is_empty, &mut |pairs| {
+        read_entries(&sizes, reader, S::read_changes, <S::Change as Change>::is_empty, &mut |pairs| {
             take(DotMapChange::new(pairs.into_iter().collect()));
         })
     }

@@ -313,7 +313,7 @@ macro_rules! __element {
 }
 
 /// The longest description of a type. Only a type that contains itself has a longer one.
-const LONGEST: usize = 1 << 12;
+const MAX_SHAPE_BYTES: usize = 1 << 12;
 
 /// Describes a struct as the tuple of its fields.
 ///
@@ -322,7 +322,7 @@ const LONGEST: usize = 1 << 12;
 /// If the struct contains itself, other than by way of an enum.
 pub fn shape_of_struct(parts: &[fn(&mut Shape)], shape: &mut Shape) {
     assert!(
-        shape.bytes().len() < LONGEST,
+        shape.bytes().len() < MAX_SHAPE_BYTES,
         "a struct of `element!` contains itself: put an enum between the two, or a `record!`"
     );
     shape.code(shape::TUPLE);

@@ -372,8 +372,8 @@ fn read_text_after(previous: &str, input: &mut Input<'_>) -> Result<String, Deco
     text.extend_from_slice(old);
     input.append(n, &mut text)?;
     // The shared beginning must be as long as possible, so that a key has one form.
-    let goes_on = shared.get(common).is_some_and(|next| text.get(common) == Some(next));
-    input.check(!goes_on, DecodeErrorKind::Number)?;
+    let shares_more = shared.get(common).is_some_and(|next| text.get(common) == Some(next));
+    input.check(!shares_more, DecodeErrorKind::Number)?;
     let text = String::from_utf8(text);
     input.ok(text.ok(), DecodeErrorKind::Value("a text"))
 }

@@ -68,7 +68,7 @@ impl FactList {
     pub(super) fn push_settled<T: Newtype<Inner: Columns>>(&mut self, store: &T) {
         let (settling, from) = (self.settling.take(), self.facts.len());
         store.inner().list_facts(self);
-        let is_due = |settling: &&Settling| self.facts[from..].iter().any(|(tag, _)| settling.is_news(*tag));
+        let is_due = |settling: &&Settling| self.facts[from..].iter().any(|(tag, _)| settling.is_new(*tag));
         if let Some(settling) = settling.as_ref().filter(is_due) {
             let (live, mut settled) = (self.facts.split_off(from), store.clone());
             settled.settle_facts(settling);

@@ -1,7 +1,7 @@
 //! Small numbers in place of repeated names, for bytes that are read within one conversation.
 //!
 //! ```text
-//! writer   NameTable      name -> number, in order of first use; one for all peers, so that bytes are written once
+//! writer   NameTable   name -> number, in order of first use; one for all peers
 //! reader   Directory   number -> name, as far as the peer has defined them; one for each peer
 //! name     the id of a replica; or a field of a record, with its type
 //! number   from 1 on; 0 is the base of times: the first time that was written
@@ -28,9 +28,9 @@ pub(crate) type Numbers = SmallVec<[u32; 4]>;
 
 /// The most names with a number, the most fields among them, and the most bytes of a field. These
 /// bound the memory that a peer can make a reader use.
-const MOST: usize = 1 << 14;
+const MAX_NAMES: usize = 1 << 14;
 const MAX_FIELDS: usize = 1 << 9;
-const MAX_FIELD: usize = 1 << 8;
+const MAX_FIELD_BYTES: usize = 1 << 8;
 /// The most characters of an unknown field in an error.
 const MAX_SHOWN: usize = 64;
 
@@ -109,7 +109,7 @@ impl NameTable {
             return Some(*number);
         }
         // A field beyond the bounds of a reader is written in full.
-        if self.fields.len() == MAX_FIELDS || name.len() + field.1.bytes().len() > MAX_FIELD {
+        if self.fields.len() == MAX_FIELDS || name.len() + field.1.bytes().len() > MAX_FIELD_BYTES {
             return None;
         }
         let number = self.give(|| Name::Field(Box::new(field.clone())))?;
@@ -119,7 +119,7 @@ impl NameTable {
 
     fn give(&mut self, name: impl FnOnce() -> Name<&'static str>) -> Option<u32> {
         // A name without a number costs bytes, and nothing else: it is written in full each time.
-        if self.names.len() == MOST {
+        if self.names.len() == MAX_NAMES {
             return None;
         }
         self.names.push(name());
@@ -193,12 +193,12 @@ impl Directory {
     fn insert(&mut self, number: u32, name: Name<Box<str>>) -> bool {
         if let Name::Field(field) = &name {
             // A roster has the same bounds, so an honest peer never exceeds them.
-            if self.fields == MAX_FIELDS || field.0.len() + field.1.bytes().len() > MAX_FIELD {
+            if self.fields == MAX_FIELDS || field.0.len() + field.1.bytes().len() > MAX_FIELD_BYTES {
                 return false;
             }
             self.fields += 1;
         }
-        (1..=MOST).contains(&(number as usize)) && self.names.insert(number, name).is_none()
+        (1..=MAX_NAMES).contains(&(number as usize)) && self.names.insert(number, name).is_none()
     }
 }
 
@@ -304,7 +304,10 @@ impl<'a> Input<'a> {
             let name = if number & 1 == 0 {
                 Name::Replica(ReplicaId::from_u128(u128::from_be_bytes(self.array()?)))
             } else {
-                Name::Field(Box::new((read_text(self)?.into_boxed_str(), Shape::read(MAX_FIELD, self)?)))
+                Name::Field(Box::new((
+                    read_text(self)?.into_boxed_str(),
+                    Shape::read(MAX_FIELD_BYTES, self)?,
+                )))
             };
             let is_new = self.directory.as_mut().is_some_and(|names| names.insert(number >> 1, name));
             self.check(is_new, DecodeErrorKind::Name)?;
@@ -366,13 +369,13 @@ impl<'a> Input<'a> {
             }
             Some(Name::Replica(_)) => Err(self.error(DecodeErrorKind::Name)),
             Some(Name::Field(field)) => {
-                let (name, told) = &**field;
+                let (name, defined) = &**field;
                 // The peer has defined the name for a field that this code may not have.
                 let Some((name, shape)) = fields.find(|(known, _)| *known == &**name) else {
                     let unknown = unknown_field(name);
                     return Err(self.error(unknown));
                 };
-                let is_same = Shape::of(shape) == *told;
+                let is_same = Shape::of(shape) == *defined;
                 self.check(is_same, DecodeErrorKind::Type)?;
                 Ok(name)
             }

@@ -125,9 +125,9 @@ mod tests {
         }
 
         #[test]
-        fn has_one_form(bytes: [u8; 8], goes_on in any::<u8>()) {
+        fn has_one_form(bytes: [u8; 8], continued in any::<u8>()) {
             // Continuation bytes in runs of every length.
-            let bytes: [u8; 8] = core::array::from_fn(|at| if at < usize::from(goes_on % 9) { bytes[at] | 0x80 } else { bytes[at] });
+            let bytes: [u8; 8] = core::array::from_fn(|at| if at < usize::from(continued % 9) { bytes[at] | 0x80 } else { bytes[at] });
             let mut zero_at_end = bytes;
             if let Some(last) = bytes.iter().position(|byte| *byte < 0x80) {
                 zero_at_end[last] = 0;

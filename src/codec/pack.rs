@@ -24,10 +24,10 @@ const MANY: usize = 512;
 
 /// The bits of the longest code. The shortest has one, so hostile input cannot grow to more than 8
 /// times its length.
-const LONGEST: usize = 11;
+const MAX_CODE_BITS: usize = 11;
 
 /// The number of codes that are read from one word.
-const IN_WORD: usize = 57 / LONGEST;
+const IN_WORD: usize = 57 / MAX_CODE_BITS;
 
 /// The number of parts that are unpacked side by side.
 const PARTS: usize = 4;
@@ -80,8 +80,8 @@ impl Book {
         }
     }
 
-    /// Reads a book; returns `None` if it has more than `most` frequent bytes.
-    fn read(most: usize, bits: &mut BitReader<'_>) -> Option<Self> {
+    /// Reads a book; returns `None` if it has more than `max_frequent` frequent bytes.
+    fn read(max_frequent: usize, bits: &mut BitReader<'_>) -> Option<Self> {
         let bytes: Vec<usize> = (0..256).filter(|_| bits.take(1) == 1).collect();
         let (mut places, mut frequent) = ([0; 256], 0);
         for byte in bytes.iter().filter(|_| bits.take(1) == 1) {
@@ -89,7 +89,7 @@ impl Book {
             places[*byte] = frequent;
         }
         // Each frequent byte needs a table, which the caller has charged by the number of bytes.
-        if frequent > most {
+        if frequent > max_frequent {
             return None;
         }
         let mut lengths = alloc::vec![[0; 256]; 1 + frequent];
@@ -142,7 +142,7 @@ fn lengths(counts: &[usize; 256]) -> Lengths {
     for at in (0..sums.len().saturating_sub(1)).rev() {
         depths[at] = depths[parents[at]] + 1;
     }
-    if depths.iter().any(|depth| usize::from(*depth) > LONGEST) {
+    if depths.iter().any(|depth| usize::from(*depth) > MAX_CODE_BITS) {
         return lengths(&counts.map(|count| count.div_ceil(2)));
     }
     let mut lengths = [0; 256];
@@ -158,7 +158,7 @@ fn codes(lengths: &Lengths) -> impl Iterator<Item = (u8, u8, usize)> {
     all.sort_unstable();
     all.into_iter().scan(0, |next, (len, byte)| {
         let code = *next;
-        *next += (1 << LONGEST) >> len;
+        *next += (1 << MAX_CODE_BITS) >> len;
         Some((byte, len, code))
     })
 }
@@ -230,7 +230,7 @@ fn pack(bytes: &[u8]) -> [Vec<u8>; 1 + PARTS] {
     let table = |lengths: &Lengths| {
         let mut table = [(0, 0); 256];
         for (byte, len, code) in codes(lengths) {
-            table[usize::from(byte)] = (code >> (LONGEST - usize::from(len)), usize::from(len));
+            table[usize::from(byte)] = (code >> (MAX_CODE_BITS - usize::from(len)), usize::from(len));
         }
         table
     };
@@ -259,9 +259,9 @@ fn unpack(n: usize, packed: &[Vec<u8>; 1 + PARTS]) -> Option<Vec<u8>> {
     let [mut head, mut parts @ ..] = packed.each_ref().map(|packed| BitReader::new(packed));
     let book = Book::read(n / MANY, &mut head)?;
     let table = |lengths: &Lengths| {
-        let mut table = [[0; 2]; 1 << LONGEST];
+        let mut table = [[0; 2]; 1 << MAX_CODE_BITS];
         for (byte, len, code) in codes(lengths) {
-            table.get_mut(code..code + ((1 << LONGEST) >> len)).unwrap_or_default().fill([byte, len]);
+            table.get_mut(code..code + ((1 << MAX_CODE_BITS) >> len)).unwrap_or_default().fill([byte, len]);
         }
         table
     };
@@ -277,7 +277,7 @@ fn unpack(n: usize, packed: &[Vec<u8>; 1 + PARTS]) -> Option<Vec<u8>> {
     let mut unpack = |some: &mut [u8], bits: &mut BitReader<'_>, before: &mut u8| {
         let mut word = bits.peek();
         for next in some {
-            let [byte, len] = after[usize::from(*before)][(word >> (64 - LONGEST)) as usize];
+            let [byte, len] = after[usize::from(*before)][(word >> (64 - MAX_CODE_BITS)) as usize];
             (word, bits.at) = (word << len, bits.at + usize::from(len));
             is_sound &= len > 0;
             (*before, *next) = (byte, byte);
@@ -325,9 +325,9 @@ pub(super) fn read(input: &mut Input<'_>) -> Result<Vec<u8>, DecodeError> {
     input.room::<u8>(n)?;
     // Each set of codes takes a table while the bytes are unpacked.
     let books = 1 + 256.min(n / MANY);
-    input.room::<[(u8, u8); 2 << LONGEST]>(books)?;
+    input.room::<[(u8, u8); 2 << MAX_CODE_BITS]>(books)?;
     let bytes = unpack(n, &packed);
-    input.release::<[(u8, u8); 2 << LONGEST]>(books);
+    input.release::<[(u8, u8); 2 << MAX_CODE_BITS]>(books);
     input.ok(bytes, DecodeErrorKind::Number)
 }
 

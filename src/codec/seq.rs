@@ -173,7 +173,7 @@ fn read_all<V: Stretch>(reader: &mut FactReader<'_, '_>) -> Result<Vec<Run<V>>, 
             // The parent must be written in the shortest of its forms.
             reader.input.check(sort == self::sort(&run, |dot| reader.knows(dot)), DecodeErrorKind::Number)?;
             // Each state has one form.
-            let is_new = all.last().is_none_or(|last| last.last() < run.first && !last.goes_on(&run));
+            let is_new = all.last().is_none_or(|last| last.last() < run.first && !last.can_append(&run));
             reader.input.check(is_new, DecodeErrorKind::Order)?;
             all.push(run);
         }

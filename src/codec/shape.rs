@@ -66,10 +66,10 @@ impl Shape {
         out.put(&self.bytes);
     }
 
-    /// Reads the description of any type, of at most `most` bytes.
-    pub(super) fn read(most: usize, input: &mut Input<'_>) -> Result<Self, DecodeError> {
+    /// Reads the description of any type, of at most `max_bytes` bytes.
+    pub(super) fn read(max_bytes: usize, input: &mut Input<'_>) -> Result<Self, DecodeError> {
         let n: usize = input.number()?;
-        input.check(n <= most, DecodeErrorKind::Type)?;
+        input.check(n <= max_bytes, DecodeErrorKind::Type)?;
         let mut shape = Shape::default();
         shape.codes(&input.bytes(n)?);
         Ok(shape)
@@ -119,7 +119,7 @@ pub(super) const VERSION: u8 = 0x24;
 pub(super) const PLACE: u8 = 0x25;
 pub(super) const ANCHOR: u8 = 0x26;
 pub(super) const DOTS: u8 = 0x30;
-pub(super) const KEYED: u8 = 0x31;
+pub(super) const DOT_MAP: u8 = 0x31;
 pub(super) const RECORD: u8 = 0x32;
 pub(super) const SEQ: u8 = 0x33;
 pub(super) const TEXT: u8 = 0x34;

@@ -390,15 +390,15 @@ impl<R: Rules, S: DotStore> DotStore for Arranged<R, S> {
             None if merging.there.seen.contains(dot) => None,
             _ => Some((dot, mine.clone())),
         };
-        let news = other.facts().filter(|(dot, _)| !merging.here.seen.contains(*dot));
-        let news = news.map(|(dot, fact)| (dot, fact.clone()));
+        let new_facts = other.facts().filter(|(dot, _)| !merging.here.seen.contains(*dot));
+        let new_facts = new_facts.map(|(dot, fact)| (dot, fact.clone()));
         let dropped = other.dropped_by(self, &merging.here.seen);
         let dropped: BTreeMap<_, _> = dropped.chain(self.dropped_by(&other, &merging.there.seen)).collect();
         let is_kept = |mine: (Dot, &Fact)| joined(mine).is_some_and(|(_, fact)| fact == *mine.1);
         if dropped.is_empty() && self.facts().all(is_kept) {
-            news.for_each(|(dot, fact)| self.layout_mut().add(dot, fact));
+            new_facts.for_each(|(dot, fact)| self.layout_mut().add(dot, fact));
         } else {
-            let mut facts: Vec<_> = self.facts().filter_map(joined).chain(news).collect();
+            let mut facts: Vec<_> = self.facts().filter_map(joined).chain(new_facts).collect();
             reattach(&mut facts, dropped);
             self.rebuild(facts);
         }

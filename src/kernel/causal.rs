@@ -276,19 +276,19 @@ impl<S: DotStore> Causal<S> {
     /// `O(n)` if there is anything to settle, otherwise `O(replicas)`. So settle periodically, not
     /// after each delta.
     pub fn settle(&mut self, horizon: &Version) -> bool {
-        let mut news = Version::new();
+        let mut newly_settled = Version::new();
         for replica in horizon.replicas() {
             // Without gaps, one counter for each replica decides whether a fact is settled.
             let last = horizon.prefix(replica).min(self.context.seen.prefix(replica));
             if last > self.context.horizon.last(replica) {
-                news.insert_run(replica, 1, last);
+                newly_settled.insert_run(replica, 1, last);
             }
         }
-        if news.is_empty() {
+        if newly_settled.is_empty() {
             return false;
         }
         let before = Arc::clone(&self.context.horizon);
-        Arc::make_mut(&mut self.context.horizon).union(&news);
+        Arc::make_mut(&mut self.context.horizon).union(&newly_settled);
         let settling = Settling::new(&self.context.names, &before, &self.context.horizon);
         bury(&mut self.store, |store| settling.settle(store));
         self.context.assert_invariants();
@@ -306,8 +306,8 @@ impl<S: DotStore> Causal<S> {
         self.apply_within(delta, Names::FOR_OTHERS)
     }
 
-    pub(super) fn apply_within(&mut self, delta: Delta<S>, most_names: u32) -> Result<bool, ApplyError> {
-        self.apply_by(delta, most_names, S::apply).map(|applied| applied.is_some())
+    pub(super) fn apply_within(&mut self, delta: Delta<S>, max_names: u32) -> Result<bool, ApplyError> {
+        self.apply_by(delta, max_names, S::apply).map(|applied| applied.is_some())
     }
 
     /// Applies a delta by calling `apply` with its change. Returns `None` if it has no new events.
@@ -315,7 +315,7 @@ impl<S: DotStore> Causal<S> {
     pub(super) fn apply_by<R>(
         &mut self,
         delta: Delta<S>,
-        most_names: u32,
+        max_names: u32,
         apply: impl FnOnce(&mut S, S::Change, &mut Applying<'_>) -> R,
     ) -> Result<Option<R>, ApplyError> {
         let mut fresh = delta.events;
@@ -328,7 +328,7 @@ impl<S: DotStore> Causal<S> {
         if !delta.sweeps.are_within(&self.context.seen, &fresh) {
             return Err(ApplyError::Behind);
         }
-        self.context.name_all(&fresh, most_names)?;
+        self.context.name_all(&fresh, max_names)?;
         let mut applied = (self, fresh, Vec::new(), SmallVec::new(), AppliedRuns::default());
         let applied_by = guarded(
             &mut applied,
@@ -340,13 +340,13 @@ impl<S: DotStore> Causal<S> {
             |(state, _, killed, applied, runs)| {
                 // The state has the events of the finished places, and no others.
                 runs.applied.extend(applied.drain(..));
-                state.context.take_in(&runs.applied, killed, &runs.killed);
+                state.context.add_delta(&runs.applied, killed, &runs.killed);
                 // A place may have been left empty.
                 state.store.prune(&Selection::new(&state.context.names, Version::EMPTY));
             },
         );
         let (state, fresh, killed, _, runs) = &mut applied;
-        state.context.take_in(fresh, killed, &runs.killed);
+        state.context.add_delta(fresh, killed, &runs.killed);
         state.context.work += runs.work;
         Ok(Some(applied_by))
     }

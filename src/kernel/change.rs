@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! store    DotMap<K, Dots<V>>              change   DotMapChange<K, DotsChange<V>>
-//!          "milk" -> { A:7 }                       "milk" -> [ B:3 adds (), kills A:7 ]
+//!          "milk" -> { A:7 }                        "milk" -> [ B:3 adds (), kills A:7 ]
 //! ```
 //!
 //! Changes contain full dots, so they mean the same to every receiver. Each event owns its kills. A

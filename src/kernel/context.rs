@@ -35,10 +35,10 @@ impl Context {
     }
 
     /// Names every replica of `version`, or none.
-    pub(super) fn name_all(&mut self, version: &Version, most_names: u32) -> Result<(), Full> {
+    pub(super) fn name_all(&mut self, version: &Version, max_names: u32) -> Result<(), Full> {
         // Usually all of them have names, and nothing is collected.
         let is_done = version.replicas().all(|id| self.names.slot(id).is_some())
-            || self.names.intern_all(version.replicas(), most_names);
+            || self.names.intern_all(version.replicas(), max_names);
         is_done.then_some(()).ok_or(Full)
     }
 
@@ -51,7 +51,7 @@ impl Context {
     }
 
     /// Adds the events of a delta, and facts that they have killed before these arrived.
-    pub(super) fn take_in(&mut self, events: &Version, killed: &mut Vec<Dot>, more: &Version) {
+    pub(super) fn add_delta(&mut self, events: &Version, killed: &mut Vec<Dot>, more: &Version) {
         self.seen.union(events);
         // With causal delivery, no fact is ever ahead.
         if !self.ahead.is_empty() {

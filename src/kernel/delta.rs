@@ -122,14 +122,14 @@ impl<S: DotStore> Lattice for Delta<S> {
             return false;
         }
         // Each event is added once, so that not even false deltas can bring one into two places.
-        let news = if self.events.intersects(&other.events) { other.without(&self.events) } else { other };
+        let unseen = if self.events.intersects(&other.events) { other.without(&self.events) } else { other };
         // If a key panics when it is compared, half of a change could be left, so the delta is
         // emptied first.
         let Delta { mut events, mut change, mut sweeps } = core::mem::take(self);
-        change.union(news.change);
-        events.union(&news.events);
-        if !news.sweeps.is_empty() {
-            sweeps.union(news.sweeps);
+        change.union(unseen.change);
+        events.union(&unseen.events);
+        if !unseen.sweeps.is_empty() {
+            sweeps.union(unseen.sweeps);
         }
         *self = Delta { events, change, sweeps };
         true

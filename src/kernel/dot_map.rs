@@ -155,12 +155,12 @@ impl<K: Ord + Clone, S: DotStore> DotMap<K, S> {
         let mut theirs = theirs.peekable();
         // Both sides are sorted, so one walk merges them. New children are inserted after it, since
         // the walk borrows the map.
-        let (mut news, mut places, mut dead) = (Vec::new(), Vec::new(), S::Change::default());
+        let (mut new_children, mut places, mut dead) = (Vec::new(), Vec::new(), S::Change::default());
         let mut has_emptied = false;
         for (key, mine) in &mut self.children {
             loop {
                 match theirs.peek().map(|(other, _)| (**other).cmp(key)) {
-                    Some(Ordering::Less) => news.extend(theirs.next()),
+                    Some(Ordering::Less) => new_children.extend(theirs.next()),
                     Some(Ordering::Equal) => {
                         break if let Some((_, child)) = theirs.next() {
                             mine.merge(child, merging, &mut dead);
@@ -182,7 +182,7 @@ impl<K: Ord + Clone, S: DotStore> DotMap<K, S> {
         if has_emptied {
             self.children.retain(|_, child| !child.is_empty());
         }
-        for (key, child) in news.into_iter().chain(theirs) {
+        for (key, child) in new_children.into_iter().chain(theirs) {
             let mut mine = S::default();
             mine.merge(child, merging, &mut dead);
             if !mine.is_empty() {
@@ -509,11 +509,11 @@ impl<K: Ord + Clone, S: DotStore> DotStore for DotMap<K, S> {
             let (child, part) = (self.children.get(key), inverse.keys.entry(key.clone()));
             // A fact that was noted about the entry stays valid, unless the transaction has killed
             // something in it.
-            let mut is_news = part.is_empty();
+            let mut needs_note = part.is_empty();
             child.unwrap_or(&nothing).capture(change, part, capturing);
             if !S::Change::IS_LEAF {
-                change.visit(&mut |step| is_news |= !step.adds || !step.kills.is_empty());
-                let child = child.filter(|child| is_news && child.is_present());
+                change.visit(&mut |step| needs_note |= !step.adds || !step.kills.is_empty());
+                let child = child.filter(|child| needs_note && child.is_present());
                 child.into_iter().for_each(|child| capturing.note_entry(child, part));
             }
             has_empty |= part.is_empty();

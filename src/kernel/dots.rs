@@ -60,14 +60,14 @@ impl<V> Dots<V> {
         V: Clone,
     {
         // Most leaves have nothing to combine, and are not copied.
-        if self.facts.len() < 2 || !self.facts.iter().any(|(tag, _)| settling.is_news(*tag)) {
+        if self.facts.len() < 2 || !self.facts.iter().any(|(tag, _)| settling.is_new(*tag)) {
             return;
         }
         let mut folded = Few::<(Tag, V)>::new();
         for (tag, value) in self.facts.iter() {
             // Facts are sorted by replica and counter, so those before a settled fact of its
             // replica are settled.
-            if settling.is_news(*tag)
+            if settling.is_new(*tag)
                 && let Some((last, sum)) = folded.last_mut()
                 && last.slot() == tag.slot()
                 && let Some(both) = combine(sum, value)
@@ -165,12 +165,12 @@ impl<V> Dots<V> {
         dead: &mut DotsChange<V>,
     ) {
         let mut theirs = theirs.map(|(tag, value)| (merging.translate(tag), value)).peekable();
-        let mut news = Few::new();
+        let mut new_facts = Few::new();
         self.facts.for_each_mut(|(mine, value)| {
             let is_before = |(tag, _): &(Tag, T)| by_dot(merging.names, *tag, *mine).is_lt();
             while let Some((tag, value)) = theirs.next_if(is_before) {
                 if !merging.known_here(tag) {
-                    news.push((tag, own(value)));
+                    new_facts.push((tag, own(value)));
                 }
             }
             match theirs.next_if(|(tag, _)| tag == mine) {
@@ -183,11 +183,11 @@ impl<V> Dots<V> {
             }
         });
         let rest = theirs.filter(|(tag, _)| !merging.known_here(*tag));
-        news.extend(rest.map(|(tag, value)| (tag, own(value))));
+        new_facts.extend(rest.map(|(tag, value)| (tag, own(value))));
         if self.facts.is_empty() {
-            self.facts = news.into();
+            self.facts = new_facts.into();
         } else {
-            news.into_iter().for_each(|(tag, value)| self.insert(merging.names, tag, value));
+            new_facts.into_iter().for_each(|(tag, value)| self.insert(merging.names, tag, value));
         }
     }
 }

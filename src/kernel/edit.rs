@@ -120,7 +120,7 @@ pub struct Author {
     /// The time of the next transaction; `None` to read the system's clock when it is needed.
     now: Option<u64>,
     /// True if the last transaction has taken effect and then panicked, so no delta has its events.
-    is_untold: bool,
+    is_unreported: bool,
     /// True if deltas keep the facts that their transactions have killed.
     keeps_lost: bool,
     /// The day, if an undo log follows the transactions.
@@ -129,7 +129,7 @@ pub struct Author {
 
 impl Author {
     pub(crate) fn new(clock: HybridClock) -> Self {
-        Author { clock, now: None, is_untold: false, keeps_lost: false, undoable_on: None }
+        Author { clock, now: None, is_unreported: false, keeps_lost: false, undoable_on: None }
     }
 
     pub(crate) fn replica(&self) -> ReplicaId {
@@ -150,7 +150,7 @@ impl Author {
     /// Sets the time of the next transaction; `None` to read the system's clock when it is needed.
     pub(crate) fn begin(&mut self, now: Option<u64>) {
         self.now = now;
-        self.is_untold = false;
+        self.is_unreported = false;
     }
 
     /// Sets whether deltas keep the facts that their transactions have killed.
@@ -168,14 +168,14 @@ impl Author {
     }
 
     /// Records whether the transaction has taken effect and has no delta yet.
-    pub(crate) fn set_untold(&mut self, is_untold: bool) {
-        self.is_untold = is_untold;
+    pub(crate) fn set_unreported(&mut self, is_unreported: bool) {
+        self.is_unreported = is_unreported;
     }
 
     /// Returns true if the last transaction has taken effect and then panicked, so no delta has its
     /// events.
-    pub(crate) fn is_untold(&self) -> bool {
-        self.is_untold
+    pub(crate) fn is_unreported(&self) -> bool {
+        self.is_unreported
     }
 }
 
@@ -419,9 +419,9 @@ impl<'a> EditContext<'a> {
     /// [`ClockError::Exhausted`] if no greater stamp exists.
     pub fn stamp_above(&self, floor: Option<Stamp>) -> Result<Stamp, ClockError> {
         // The stamp of the transaction so far serves again, unless the replaced value is as late.
-        let told = self.stamp.get().filter(|told| floor.is_none_or(|floor| floor < *told));
-        if let Some(told) = told {
-            return Ok(told);
+        let stamp = self.stamp.get().filter(|stamp| floor.is_none_or(|floor| floor < *stamp));
+        if let Some(stamp) = stamp {
+            return Ok(stamp);
         }
         let now = self.now.get().unwrap_or_else(system_time);
         // The system's clock is read once, so that the writes of a transaction have one time.

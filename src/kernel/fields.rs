@@ -11,7 +11,7 @@ use core::marker::PhantomData;
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, Visitor};
 
 /// The most nested records: as many as in the binary format.
-const MOST: u32 = 64;
+const MAX_RECORD_DEPTH: u32 = 64;
 
 /// A change that may contain records.
 pub trait ReadChange<'de>: Sized {
@@ -50,7 +50,7 @@ impl<'de, C: ReadChange<'de>> DeserializeSeed<'de> for Within<C> {
 /// Reads a change that is in no record.
 #[allow(clippy::missing_errors_doc, reason = "only called by code that `record!` writes")]
 pub fn read_whole<'de, D: Deserializer<'de>, C: ReadChange<'de>>(deserializer: D) -> Result<C, D::Error> {
-    C::read_change(deserializer, MOST)
+    C::read_change(deserializer, MAX_RECORD_DEPTH)
 }
 
 /// The implementation that `record!` writes for each record.

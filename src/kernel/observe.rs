@@ -153,7 +153,7 @@ impl<'a, T: Newtype> Comparison<'a, T> {
 impl<'a, S: DotStore> Comparison<'a, Boxed<S>> {
     /// Returns the readings of the contents; `nothing` is that of an empty one.
     pub(crate) fn content(self, nothing: &'a S) -> Comparison<'a, S> {
-        let [before, after] = [self.before, self.after].map(|rare| rare.get().unwrap_or(nothing));
+        let [before, after] = [self.before, self.after].map(|boxed| boxed.get().unwrap_or(nothing));
         Comparison { before, after, change: self.change, names: self.names }
     }
 }
@@ -258,12 +258,12 @@ pub(crate) fn is_there(child: &impl DotStore) -> bool {
 
 /// Calls `visit` for each key that may read differently, in order, with its stores and its change.
 pub(crate) fn each_key<'a, K: Ord + Clone, S: DotStore>(
-    keyed: Comparison<'a, DotMap<K, S>>,
+    map: Comparison<'a, DotMap<K, S>>,
     mut visit: impl FnMut(&'a K, [Option<&'a S>; 2], Option<&'a S::Change>),
 ) {
-    let Comparison { before, after, .. } = keyed;
+    let Comparison { before, after, .. } = map;
     // Only the keys of the change can read differently.
-    if let Some(change) = keyed.change {
+    if let Some(change) = map.change {
         for (key, change) in change.iter() {
             visit(key, [before.get(key), after.get(key)], Some(change));
         }
@@ -283,11 +283,11 @@ pub(crate) fn each_key<'a, K: Ord + Clone, S: DotStore>(
 
 /// Returns the keys with values that read differently. `read` returns the value of a key.
 pub(crate) fn changed_values<'a, K: Key, S: DotStore, V: PartialEq>(
-    keyed: Comparison<'a, DotMap<K, S>>,
+    map: Comparison<'a, DotMap<K, S>>,
     read: impl Fn(&'a S) -> Option<V>,
 ) -> Vec<(K, Changed<Option<V>>)> {
     let mut changed = Vec::new();
-    each_key(keyed, |key, values, _| {
+    each_key(map, |key, values, _| {
         let [before, after] = values.map(|value| value.and_then(&read));
         changed.extend(Changed::between(before, after).map(|value| (key.clone(), value)));
     });
@@ -296,23 +296,23 @@ pub(crate) fn changed_values<'a, K: Key, S: DotStore, V: PartialEq>(
 
 /// Returns the members that were added and removed. `is_in` returns true for the store of a member.
 pub(crate) fn changed_members<K: Key, S: DotStore>(
-    keyed: Comparison<'_, DotMap<K, S>>,
+    map: Comparison<'_, DotMap<K, S>>,
     is_in: impl Fn(&S) -> bool,
 ) -> SetDiff<K> {
-    SetDiff::of(changed_values(keyed, |store| is_in(store).then_some(())))
+    SetDiff::of(changed_values(map, |store| is_in(store).then_some(())))
 }
 
 /// Applies a change, and returns the keys with values that read differently, as
 /// [`changed_values`] does.
 pub(crate) fn apply_to_values<K: Key, S: DotStore, V: PartialEq>(
-    keyed: &mut DotMap<K, S>,
+    map: &mut DotMap<K, S>,
     change: DotMapChange<K, S::Change>,
     applying: &mut Applying<'_>,
     read: impl Fn(&S) -> Option<V>,
 ) -> Vec<(K, Changed<Option<V>>)> {
     // A new key has an empty store before, and a removed one has it afterwards.
     let read = |store: &S| if store.is_empty() { None } else { read(store) };
-    keyed.apply_observing(change, |store, change| {
+    map.apply_observing(change, |store, change| {
         let before = read(store);
         store.apply(change, applying);
         Changed::between(before, read(store))
@@ -322,12 +322,12 @@ pub(crate) fn apply_to_values<K: Key, S: DotStore, V: PartialEq>(
 /// Applies a change, and returns the members that were added and removed, as [`changed_members`]
 /// does.
 pub(crate) fn apply_to_members<K: Key, S: DotStore>(
-    keyed: &mut DotMap<K, S>,
+    map: &mut DotMap<K, S>,
     change: DotMapChange<K, S::Change>,
     applying: &mut Applying<'_>,
     is_in: impl Fn(&S) -> bool,
 ) -> SetDiff<K> {
-    SetDiff::of(apply_to_values(keyed, change, applying, |store| is_in(store).then_some(())))
+    SetDiff::of(apply_to_values(map, change, applying, |store| is_in(store).then_some(())))
 }
 
 impl<S: Observe> Observe for Boxed<S> {

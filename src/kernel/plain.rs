@@ -39,24 +39,24 @@ pub struct Kept<T> {
 }
 
 impl<T: Crdt<Delta = T> + Clone> Kept<T> {
-    /// Joins `news` into `value` and into the delta. Returns true if the value has grown.
-    pub fn join(&mut self, value: &mut T, news: T) -> bool {
+    /// Joins `incoming` into `value` and into the delta. Returns true if the value has grown.
+    pub fn join(&mut self, value: &mut T, incoming: T) -> bool {
         // Only the first write of a transaction copies the value.
         self.before.get_or_insert_with(|| value.clone());
-        let grew = value.join(news.clone());
+        let grew = value.join(incoming.clone());
         // News that change nothing need not be sent.
         if grew {
-            self.delta.join(news);
+            self.delta.join(incoming);
         }
         grew
     }
 }
 
 impl<T> Kept<T> {
-    /// Replaces `value` by `news`, which is greater, and the delta by `copy`, which is equal to
-    /// `news`.
-    pub(crate) fn replace(&mut self, value: &mut T, news: T, copy: T) {
-        let old = core::mem::replace(value, news);
+    /// Replaces `value` by `incoming`, which is greater, and the delta by `copy`, which is equal to
+    /// `incoming`.
+    pub(crate) fn replace(&mut self, value: &mut T, incoming: T, copy: T) {
+        let old = core::mem::replace(value, incoming);
         let sent = core::mem::replace(&mut self.delta, copy);
         // Dropping a value may panic, so this comes last.
         let _dropped = (sent, if self.before.is_none() { self.before.replace(old) } else { Some(old) });
@@ -101,9 +101,9 @@ impl<T: Partial> KeptPart<T> {
         &mut self.before
     }
 
-    /// Joins `news`, which the value has already, into the delta.
-    pub(crate) fn join(&mut self, news: T) {
-        self.delta.join(news);
+    /// Joins `incoming`, which the value has already, into the delta.
+    pub(crate) fn join(&mut self, incoming: T) {
+        self.delta.join(incoming);
     }
 }
 

@@ -459,8 +459,8 @@ impl<V: Values + Eq> DotStore for Seq<V> {
                 self.add(names, run);
                 continue;
             }
-            run.split_by(fresh, |run, is_news| {
-                if !is_news {
+            run.split_by(fresh, |run, is_new| {
+                if !is_new {
                     return;
                 }
                 applying.runs.applied.insert_run(replica, run.first.counter(), run.last().counter());
@@ -474,8 +474,8 @@ impl<V: Values + Eq> DotStore for Seq<V> {
         }
         let mut waiting = Vec::new();
         for deletion in change.deletions {
-            deletion.split_by(fresh, |deletion, is_news| {
-                if is_news {
+            deletion.split_by(fresh, |deletion, is_new| {
+                if is_new {
                     self.apply_deletion(&deletion, applying, &mut waiting, &mut dead);
                 }
             });
@@ -491,7 +491,7 @@ impl<V: Values + Eq> DotStore for Seq<V> {
     fn merge(&mut self, other: Cow<'_, Self>, merging: &Merging<'_>, dead: &mut Self::Change) {
         let Merging { here, there, names, .. } = *merging;
         // Copying a value may panic, so that comes first.
-        let news = other.events(&there.names, &here.seen, false);
+        let unseen = other.events(&there.names, &here.seen, false);
         // An element is dead if the other state knows it and does not have it alive. It is dropped
         // after the merge.
         let missing = self.living(names).difference(&other.living(&there.names));
@@ -503,7 +503,7 @@ impl<V: Values + Eq> DotStore for Seq<V> {
             tags.for_each(|tag| _ = merging.notes_dead(tag));
             dead.deletions.push(Deletion::new(dot, smallvec![(dot, len)]));
         }
-        for run in news.runs {
+        for run in unseen.runs {
             run.split_by(&here.ahead, |mut run, is_gone| {
                 // Elements that were deleted before they arrived only need their places.
                 run.values = run.values.filter(|_| !is_gone);
@@ -511,7 +511,7 @@ impl<V: Values + Eq> DotStore for Seq<V> {
             });
         }
         self.drop_holds(names, &other, &there.names, &there.horizon);
-        news.deletions.iter().for_each(|deletion| self.keep_deletion(names, deletion));
+        unseen.deletions.iter().for_each(|deletion| self.keep_deletion(names, deletion));
         self.pack();
     }
 

@@ -113,7 +113,7 @@ impl Settling {
     }
 
     /// Returns true if the event was not settled before.
-    pub(crate) fn is_news(&self, tag: Tag) -> bool {
+    pub(crate) fn is_new(&self, tag: Tag) -> bool {
         self.covers(tag) && tag.counter() > self.before[tag.slot() as usize]
     }
 }

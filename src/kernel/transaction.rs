@@ -161,9 +161,9 @@ impl<S: DotStore + 'static> Root for Causal<S> {
         }
         if has_killed && !author.keeps_lost() {
             // Dropping a value may panic. Then this stays true, because no delta has the events.
-            author.set_untold(true);
+            author.set_unreported(true);
             delta.change.forget();
-            author.set_untold(false);
+            author.set_unreported(false);
         }
         Ok(Commit { value, delta })
     }

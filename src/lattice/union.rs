@@ -13,9 +13,9 @@ pub(crate) fn join_counts<K: Ord>(
     theirs.into_iter().fold(false, |grew, (key, theirs)| {
         // No entry of 0 is left behind, since `theirs` is positive.
         let mine = mine.entry(key).or_insert(0);
-        let news = theirs > *mine;
+        let is_greater = theirs > *mine;
         *mine = theirs.max(*mine);
-        news | grew
+        is_greater | grew
     })
 }
 

@@ -15,7 +15,7 @@ use alloc::vec::Vec;
 
 use super::event_set::EventSet;
 use super::story::{name, title};
-use super::values::{Verdict, alike, broken, reads, require, tells_growth};
+use super::values::{Verdict, alike, broken, reads, reports_growth, require};
 use super::world::Delta;
 use super::{Event, Failure, Hand, Known, Law, Subject};
 use crate::causality::ReplicaId;
@@ -93,7 +93,7 @@ pub fn exhaust<S: Subject>(subject: &S, scope: Scope) -> Result<Explored, Failur
         // only.
         for ids in [&ascending, &descending] {
             let mut search = Search::new(subject, ids, scope.deltas);
-            let found = search.go_on(updates);
+            let found = search.extend(updates);
             found.map_err(|(law, seen)| Failure { law, story: search.story(), seen })?;
             explored.histories += search.explored.histories;
             explored.meetings += search.explored.meetings;
@@ -159,7 +159,7 @@ impl<'a, S: Subject> Search<'a, S> {
     }
 
     /// Searches all histories with up to `updates` more events.
-    fn go_on(&mut self, updates: usize) -> Verdict {
+    fn extend(&mut self, updates: usize) -> Verdict {
         if updates == 0 {
             return self.look();
         }
@@ -171,7 +171,7 @@ impl<'a, S: Subject> Search<'a, S> {
                 if self.known[knows].is_some() && self.comes_next(who, knows) {
                     for kind in 0..self.mutations.len() {
                         self.write(who, knows, kind)?;
-                        self.go_on(updates - 1)?;
+                        self.extend(updates - 1)?;
                         self.take_back();
                     }
                 }
@@ -284,9 +284,9 @@ impl<'a, S: Subject> Search<'a, S> {
                 let grew = merged.join(other.at_once.clone());
                 arrived(self.subject, &me.one_by_one, grew, &merged, expected)?;
 
-                let mut told = me.at_once.clone();
-                let grew = told.apply(other.group.clone());
-                arrived(self.subject, &me.at_once, grew, &told, expected)?;
+                let mut receiver = me.at_once.clone();
+                let grew = receiver.apply(other.group.clone());
+                arrived(self.subject, &me.at_once, grew, &receiver, expected)?;
             }
             for (event, delta) in self.deltas.iter().enumerate() {
                 let both = here | 1 << event;
@@ -298,9 +298,9 @@ impl<'a, S: Subject> Search<'a, S> {
                         self.titles(here),
                         self.titles(1 << event)
                     );
-                    let mut told = me.one_by_one.clone();
-                    let grew = told.apply(delta.clone());
-                    arrived(self.subject, &me.one_by_one, grew, &told, expected)?;
+                    let mut receiver = me.one_by_one.clone();
+                    let grew = receiver.apply(delta.clone());
+                    arrived(self.subject, &me.one_by_one, grew, &receiver, expected)?;
                 }
             }
         }
@@ -365,7 +365,7 @@ fn arrived<S: Subject>(
 ) -> Verdict {
     require(Law::SameEventsSameState, &expected.one_by_one, after)?;
     reads(subject, Law::SameEventsSameState, after, &expected.reads)?;
-    tells_growth(before, grew, after)
+    reports_growth(before, grew, after)
 }
 
 fn contains(part: Part, event: usize) -> bool {

@@ -150,9 +150,9 @@ fn take<S: Subject>(
     }
     match kind % 12 {
         0..=4 => world.write(who, &mutations[pick(a, mutations.len())..][..1], time(b)),
-        5 | 6 if events > 0 => world.hear(who, &[pick(a, events)]),
-        7 if events > 0 && b % 2 == 0 => world.hear(who, &[pick(a, events), pick(b / 2, events)]),
-        7 if events > 0 => world.hear_out_of(who, pick(a, events), pick(b / 2, events)),
+        5 | 6 if events > 0 => world.deliver(who, &[pick(a, events)]),
+        7 if events > 0 && b % 2 == 0 => world.deliver(who, &[pick(a, events), pick(b / 2, events)]),
+        7 if events > 0 => world.deliver_out_of(who, pick(a, events), pick(b / 2, events)),
         8 | 9 => world.merge(who, pick(a, world.replicas())),
         10 if b % 2 == 0 => {
             world.keep(who);

@@ -113,8 +113,8 @@ pub fn run_mirror<M: Mirror>(mirror: &M, history: &History) -> Result<(), Failur
         story: Vec::new(),
     };
     for step in &history.steps {
-        let told = world.take(*step);
-        world.story.extend(told);
+        let line = world.take(*step);
+        world.story.extend(line);
         for (n, watched) in world.replicas.iter_mut().enumerate() {
             if let Err(seen) = watched.catch_up(mirror) {
                 return Err(Failure {

@@ -10,15 +10,15 @@ use super::Event;
 
 /// A step, kept for the report. It refers to events by number.
 #[derive(Clone, Debug)]
-pub(super) enum Told {
+pub(super) enum Line {
     Does(usize, Range<usize>),
     Welcomes(usize, Range<usize>),
-    Hears(usize, Vec<usize>),
+    Receives(usize, Vec<usize>),
     Merges(usize, String),
     Keeps(usize),
     Loads(usize),
-    HearsAgain(usize),
-    HearsOutOf(usize, usize, usize),
+    ReceivesAgain(usize),
+    ReceivesOutOf(usize, usize, usize),
     Groups(Vec<usize>, &'static str),
     MergesInAnyOrder,
     Everything,
@@ -54,13 +54,13 @@ fn row<M: Debug>(events: &[Event<M>]) -> String {
     }
 }
 
-impl Told {
-    pub(super) fn tell<M: Debug>(&self, events: &[Event<M>]) -> String {
+impl Line {
+    pub(super) fn describe<M: Debug>(&self, events: &[Event<M>]) -> String {
         let titles = |numbers: &[usize], and: &str| {
             numbers.iter().map(|event| title(events, *event)).collect::<Vec<_>>().join(and)
         };
         match self {
-            Told::Does(who, done) => {
+            Line::Does(who, done) => {
                 let (all, now) = (row(&events[done.clone()]), events[done.start].now);
                 // If all clocks stand at 0, they are left out.
                 let time = if events.iter().any(|event| event.now > 0) {
@@ -70,41 +70,41 @@ impl Told {
                 };
                 format!("{} does {all}{time}", name(*who))
             }
-            Told::Welcomes(who, done) => format!(
+            Line::Welcomes(who, done) => format!(
                 "{} merges with {} newcomers, of which each has done one mutation: {}",
                 name(*who),
                 done.len(),
                 row(&events[done.clone()])
             ),
-            Told::Hears(who, heard) => {
-                format!("{} receives {}", name(*who), titles(heard, " together with "))
+            Line::Receives(who, received) => {
+                format!("{} receives {}", name(*who), titles(received, " together with "))
             }
-            Told::Merges(who, what) => format!("{} merges with {what}", name(*who)),
-            Told::Keeps(who) => format!("a copy of {} is kept", name(*who)),
-            Told::Loads(who) => format!("{} is saved and loaded", name(*who)),
-            Told::HearsOutOf(who, event, other) => {
+            Line::Merges(who, what) => format!("{} merges with {what}", name(*who)),
+            Line::Keeps(who) => format!("a copy of {} is kept", name(*who)),
+            Line::Loads(who) => format!("{} is saved and loaded", name(*who)),
+            Line::ReceivesOutOf(who, event, other) => {
                 let [title, other] = [*event, *other].map(|event| title(events, event));
                 format!("{} receives {title}, taken out of a group with {other}", name(*who))
             }
-            Told::HearsAgain(who) => format!("{} receives it again", name(*who)),
-            Told::Groups(parts, how) => {
+            Line::ReceivesAgain(who) => format!("{} receives it again", name(*who)),
+            Line::Groups(parts, how) => {
                 let titles = titles(parts, ", ");
                 format!(
                     "one replica receives the deltas of {titles} one by one, and another one as a group made of {how}"
                 )
             }
-            Told::Settles(knows, stable) => format!(
+            Line::Settles(knows, stable) => format!(
                 "a replica that knows {} settles {}, and receives the rest",
                 titles(knows, ", "),
                 if stable == knows { "all of it".to_string() } else { titles(stable, ", ") }
             ),
-            Told::WritesSettled(mutation) => {
+            Line::WritesSettled(mutation) => {
                 format!(
                     "a replica that has settled everything does {mutation}, and one that has not settled receives it"
                 )
             }
-            Told::MergesInAnyOrder => "states of this history are merged in any order".to_string(),
-            Told::Everything => {
+            Line::MergesInAnyOrder => "states of this history are merged in any order".to_string(),
+            Line::Everything => {
                 "all replicas receive everything: as states, as deltas, in groups, and backwards".to_string()
             }
         }

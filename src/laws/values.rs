@@ -58,10 +58,10 @@ pub(super) fn reads<S: Subject>(subject: &S, law: Law, state: &S::State, expecte
 pub(super) fn apply<T: Crdt + Clone + PartialEq + Debug>(state: &mut T, delta: T::Delta) -> Verdict {
     let before = state.clone();
     let grew = state.apply(delta);
-    tells_growth(&before, grew, state)
+    reports_growth(&before, grew, state)
 }
 
-pub(super) fn tells_growth<T: PartialEq + Debug>(before: &T, grew: bool, after: &T) -> Verdict {
+pub(super) fn reports_growth<T: PartialEq + Debug>(before: &T, grew: bool, after: &T) -> Verdict {
     if grew == (before != after) {
         Ok(())
     } else {
@@ -91,7 +91,7 @@ pub(super) fn algebra<L: Lattice + Clone + PartialEq + Debug>(
         for b in samples {
             let mut ab = a.clone();
             let grew = ab.join(b.clone());
-            tells_growth(a, grew, &ab)?;
+            reports_growth(a, grew, &ab)?;
             alike(Law::Commutative, &ab, &joined(b, a))?;
             alike(Law::UpperBound, &ab, &joined(&ab, a))?;
             alike(Law::UpperBound, &ab, &joined(&ab, b))?;

@@ -8,8 +8,8 @@ use alloc::vec::Vec;
 
 use super::event_set::EventSet;
 use super::ids::Ids;
-use super::story::{Told, name};
-use super::values::{Verdict, algebra, alike, apply, broken, joined, require, tells_growth};
+use super::story::{Line, name};
+use super::values::{Verdict, algebra, alike, apply, broken, joined, reports_growth, require};
 use super::{Event, Failure, Hand, Known, Law, Subject};
 use crate::lattice::{Crdt, Lattice, OpBased};
 
@@ -44,7 +44,7 @@ pub(super) struct World<'s, S: Subject> {
     snapshots: Vec<Informed<S::State>>,
     /// All states that occurred, one for each set of events.
     met: Vec<Informed<S::State>>,
-    story: Vec<Told>,
+    story: Vec<Line>,
 }
 
 impl<'s, S: Subject> World<'s, S> {
@@ -95,7 +95,7 @@ impl<'s, S: Subject> World<'s, S> {
         let well_informed = self.is_closed(&before.knows);
         self.hands[who].set_clock(now);
         row.iter().for_each(|mutation| self.mutate(who, mutation, well_informed));
-        self.story.push(Told::Does(who, first..self.events.len()));
+        self.story.push(Line::Does(who, first..self.events.len()));
 
         let after = &self.replicas[who].state;
         self.alike(Law::Inflates, after, &joined(after, &before.state))?;
@@ -105,9 +105,9 @@ impl<'s, S: Subject> World<'s, S> {
         }
         self.alike(Law::DeltaIsMutation, after, &by_deltas)?;
         // The replica has these events already, so their deltas must change nothing.
-        let news = self.deltas[first..].iter().filter(|delta| again.apply((*delta).clone())).count();
-        if let Err(broken) = self.same_again(after, news > 0, &again) {
-            self.story.push(Told::HearsAgain(who));
+        let applied = self.deltas[first..].iter().filter(|delta| again.apply((*delta).clone())).count();
+        if let Err(broken) = self.same_again(after, applied > 0, &again) {
+            self.story.push(Line::ReceivesAgain(who));
             return Err(broken);
         }
         self.look_at(who)
@@ -132,7 +132,7 @@ impl<'s, S: Subject> World<'s, S> {
             // A newcomer knows nothing, so nothing is missing from what it knows.
             self.mutate(self.replicas.len() - 1, mutation, true);
         }
-        self.story.push(Told::Welcomes(who, first..self.events.len()));
+        self.story.push(Line::Welcomes(who, first..self.events.len()));
         for newcomer in self.replicas.len() - row.len()..self.replicas.len() {
             let Informed { state, knows } = self.replicas[newcomer].clone();
             self.replicas[who].state.join(state);
@@ -147,22 +147,22 @@ impl<'s, S: Subject> World<'s, S> {
     }
 
     /// Delivers events to a replica, grouped into one delta.
-    pub(super) fn hear(&mut self, who: usize, events: &[usize]) -> Verdict {
-        self.story.push(Told::Hears(who, events.to_vec()));
+    pub(super) fn deliver(&mut self, who: usize, events: &[usize]) -> Verdict {
+        self.story.push(Line::Receives(who, events.to_vec()));
         let group = self.group(events);
-        self.take_in(who, events, group)
+        self.apply_delta(who, events, group)
     }
 
     /// Delivers an event to a replica after grouping it with another one and splitting it off
     /// again.
-    pub(super) fn hear_out_of(&mut self, who: usize, event: usize, other: usize) -> Verdict {
+    pub(super) fn deliver_out_of(&mut self, who: usize, event: usize, other: usize) -> Verdict {
         let group = self.group(&[event, other]);
         let Some(delta) = self.subject.only(&group, &self.deltas[event]) else {
             // The type cannot split a group, so all of it arrives.
-            return self.hear(who, &[event, other]);
+            return self.deliver(who, &[event, other]);
         };
-        self.story.push(Told::HearsOutOf(who, event, other));
-        self.take_in(who, &[event], delta)
+        self.story.push(Line::ReceivesOutOf(who, event, other));
+        self.apply_delta(who, &[event], delta)
     }
 
     fn group(&self, events: &[usize]) -> Delta<S> {
@@ -173,7 +173,7 @@ impl<'s, S: Subject> World<'s, S> {
         group
     }
 
-    fn take_in(&mut self, who: usize, events: &[usize], delta: Delta<S>) -> Verdict {
+    fn apply_delta(&mut self, who: usize, events: &[usize], delta: Delta<S>) -> Verdict {
         let replica = &mut self.replicas[who];
         apply(&mut replica.state, delta.clone())?;
         events.iter().for_each(|event| replica.knows.insert(*event));
@@ -193,7 +193,7 @@ impl<'s, S: Subject> World<'s, S> {
     }
 
     pub(super) fn keep(&mut self, who: usize) {
-        self.story.push(Told::Keeps(who));
+        self.story.push(Line::Keeps(who));
         self.snapshots.push(self.replicas[who].clone());
     }
 
@@ -213,13 +213,13 @@ impl<'s, S: Subject> World<'s, S> {
     }
 
     fn merge_with(&mut self, who: usize, other: &Informed<S::State>, what: String) -> Verdict {
-        self.story.push(Told::Merges(who, what));
+        self.story.push(Line::Merges(who, what));
         let before = self.replicas[who].state.clone();
         let mine = &mut self.replicas[who];
         let grew = mine.state.join(other.state.clone());
         mine.knows.union(&other.knows);
         let merged = &self.replicas[who].state;
-        tells_growth(&before, grew, merged)?;
+        reports_growth(&before, grew, merged)?;
         self.alike(Law::Commutative, merged, &joined(&other.state, &before))?;
         for part in [&other.state, &before] {
             self.alike(Law::UpperBound, merged, &joined(merged, part))?;
@@ -229,7 +229,7 @@ impl<'s, S: Subject> World<'s, S> {
 
     pub(super) fn save_and_load(&mut self, who: usize) -> Verdict {
         let Some(loaded) = self.subject.save_and_load(&self.replicas[who].state) else { return Ok(()) };
-        self.story.push(Told::Loads(who));
+        self.story.push(Line::Loads(who));
         let saved = &self.replicas[who].state;
         self.alike(Law::RoundTrip, saved, &loaded)?;
         self.same_bytes(saved, &loaded)?;
@@ -280,11 +280,11 @@ impl<'s, S: Subject> World<'s, S> {
     /// history.
     pub(super) fn end(&mut self) -> Verdict {
         // A step is in the story only while it may break a law.
-        self.story.push(Told::Everything);
+        self.story.push(Line::Everything);
         self.deliver_everything()?;
         self.story.pop();
 
-        self.story.push(Told::MergesInAnyOrder);
+        self.story.push(Line::MergesInAnyOrder);
         // All triples of the samples are merged, so there are few.
         let samples: Vec<S::State> = self.met.iter().rev().take(4).map(|other| other.state.clone()).collect();
         algebra(&samples, |law, left, right| self.alike(law, left, right))?;
@@ -337,7 +337,7 @@ impl<'s, S: Subject> World<'s, S> {
         ];
         for (how, group) in ways {
             if let Err(broken) = self.does_as_its_parts(group, [a, b, c]) {
-                self.story.push(Told::Groups(latest, how));
+                self.story.push(Line::Groups(latest, how));
                 return Err(broken);
             }
         }
@@ -379,7 +379,8 @@ impl<'s, S: Subject> World<'s, S> {
         let seen = core::iter::once(seen).chain(readings).collect::<Vec<_>>().join("\n");
         // Small ids are usual, so the story does not mention them.
         let ids = Some(self.ids.to_string()).filter(|_| self.ids != Ids::Small);
-        let story = ids.into_iter().chain(self.story.iter().map(|told| told.tell(&self.events))).collect();
+        let story =
+            ids.into_iter().chain(self.story.iter().map(|line| line.describe(&self.events))).collect();
         Failure { law, story, seen }
     }
 }

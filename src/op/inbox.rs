@@ -72,9 +72,9 @@ use crate::lattice::OpBased;
 /// // From time to time, a replica asks another one for the operations that it lacks.
 /// for (from, to) in [(0, 1), (1, 2), (2, 0), (0, 1)] {
 ///     let seen = inboxes[to].known();
-///     let news = inboxes[from].log().since(&seen).expect("not that far behind");
-///     let news: Vec<_> = news.into_iter().cloned().collect();
-///     for envelope in news {
+///     let unseen = inboxes[from].log().since(&seen).expect("not that far behind");
+///     let unseen: Vec<_> = unseen.into_iter().cloned().collect();
+///     for envelope in unseen {
 ///         inboxes[to].receive(envelope).expect("there is room");
 ///     }
 ///     inboxes[to].deliver(&mut sets[to]);
@@ -380,8 +380,8 @@ impl<O> CausalInbox<O> {
             return Err(InboxError::TooFar);
         }
         // The version keeps an entry for each sender for ever, so their number is limited.
-        let is_heard_of = delivered.last(sender) > 0 || self.newcomers.contains(&sender);
-        if !is_heard_of && delivered.interval_count() + self.newcomers.len() >= self.limits.replicas {
+        let is_known = delivered.last(sender) > 0 || self.newcomers.contains(&sender);
+        if !is_known && delivered.interval_count() + self.newcomers.len() >= self.limits.replicas {
             return Err(InboxError::TooManyReplicas);
         }
         let Some(room) = room else { return Ok(()) };

@@ -127,8 +127,8 @@ impl<T: Root> Writer<T> {
 
     /// Returns true if the last transaction has panicked after it took effect, so that no delta
     /// contains its events.
-    pub(crate) fn is_untold(&self) -> bool {
-        self.author.is_untold()
+    pub(crate) fn is_unreported(&self) -> bool {
+        self.author.is_unreported()
     }
 
     /// Sets the number of milliseconds by which a stamp may be ahead of the wall clock for this

@@ -185,9 +185,9 @@ impl Lattice for PnCounter {
         other.shares.into_iter().fold(false, |grew, (replica, theirs)| {
             let mine = self.shares.entry(replica).or_insert((0, 0));
             let both = (mine.0.max(theirs.0), mine.1.max(theirs.1));
-            let news = both != *mine;
+            let is_greater = both != *mine;
             *mine = both;
-            news | grew
+            is_greater | grew
         })
     }
 }

@@ -19,7 +19,7 @@ use crate::causality::ReplicaId;
 use crate::counts::{compared, moved};
 
 /// The most intervals in one block. It is small in tests, so that these have many blocks.
-pub(super) const MOST: usize = if cfg!(test) { 1 << 4 } else { 1 << 9 };
+pub(super) const MAX_BLOCK_RUNS: usize = if cfg!(test) { 1 << 4 } else { 1 << 9 };
 
 /// An event, or the position before the first one.
 pub(super) type Place = (ReplicaId, u64);
@@ -159,7 +159,7 @@ impl Runs {
             Runs::One(first) => *self = alloc::vec![*first, run].into(),
             Runs::Many(blocks) => match blocks.last_mut() {
                 // A clone may share the last block, which is copied then.
-                Some(block) if block.len() < MOST => Arc::make_mut(block).push(run),
+                Some(block) if block.len() < MAX_BLOCK_RUNS => Arc::make_mut(block).push(run),
                 _ => blocks.push(Arc::new(alloc::vec![run])),
             },
         }
@@ -200,7 +200,7 @@ impl Runs {
         let mut at = find_block(blocks, from);
         // `change` needs all of these runs in one block. Blocks with few runs together become one,
         // so that removals do not leave many short blocks behind.
-        let are_short = |a: &Block, b: &Block| a.len() + b.len() <= MOST / 2;
+        let are_short = |a: &Block, b: &Block| a.len() + b.len() <= MAX_BLOCK_RUNS / 2;
         if at > 0 && are_short(&blocks[at - 1], &blocks[at]) {
             at -= 1;
         }
@@ -221,7 +221,7 @@ impl Runs {
         match block.len() {
             0 => _ = blocks.remove(at),
             // Both halves have room for many insertions before the next split.
-            len if len > MOST => {
+            len if len > MAX_BLOCK_RUNS => {
                 let next = block.split_off(len / 2);
                 moved(next.len());
                 // The first half has the capacity for both.
@@ -253,7 +253,7 @@ impl From<Vec<Run>> for Runs {
         match runs[..] {
             [] => Runs::None,
             [run] => Runs::One(run),
-            _ => Runs::Many(runs.chunks(MOST).map(|block| Arc::new(block.to_vec())).collect()),
+            _ => Runs::Many(runs.chunks(MAX_BLOCK_RUNS).map(|block| Arc::new(block.to_vec())).collect()),
         }
     }
 }

@@ -32,7 +32,9 @@ fn assert_sound(version: &Version) {
     assert!(runs.windows(2).all(|pair| is_apart(&pair[0], &pair[1])));
     assert!(runs.iter().all(|run| 0 < run.first && run.first <= run.last));
     if let Runs::Many(blocks) = &version.runs {
-        assert!(runs.len() != 1 && blocks.iter().all(|block| (1..=runs::MOST).contains(&block.len())));
+        assert!(
+            runs.len() != 1 && blocks.iter().all(|block| (1..=runs::MAX_BLOCK_RUNS).contains(&block.len()))
+        );
     }
 }
 
@@ -150,8 +152,8 @@ fn a_few_intervals_are_compared_with_a_few_of_many() {
             ];
             for (at, act) in acts.into_iter().enumerate() {
                 let ((), work) = counts::of(act);
-                let most = 24 * n.ilog2() as usize;
-                assert!(work.compared <= most, "act {at} with {few:?} at {n}: {work:?}");
+                let max = 24 * n.ilog2() as usize;
+                assert!(work.compared <= max, "act {at} with {few:?} at {n}: {work:?}");
                 assert!(work.moved <= 2 * n as usize, "act {at} with {few:?} at {n}: {work:?}");
             }
         }
@@ -201,7 +203,7 @@ fn an_interval_that_comes_or_goes_moves_few_others() {
 /// The form of a delta depends on whether it has one event.
 #[test]
 fn the_last_interval_of_two_blocks_is_stored_inline() {
-    let dots: Vec<Dot> = (0..=runs::MOST as u64).map(|n| dot((1, 2 * n + 1))).collect();
+    let dots: Vec<Dot> = (0..=runs::MAX_BLOCK_RUNS as u64).map(|n| dot((1, 2 * n + 1))).collect();
     let mut version: Version = dots.iter().copied().collect();
     for gone in &dots[1..] {
         version.subtract(&Version::of_one(*gone));
@@ -209,11 +211,11 @@ fn the_last_interval_of_two_blocks_is_stored_inline() {
     }
     assert_eq!(version.only(), Some(dots[0]));
     version = dots.iter().copied().collect();
-    for gone in &dots[..runs::MOST] {
+    for gone in &dots[..runs::MAX_BLOCK_RUNS] {
         version.subtract(&Version::of_one(*gone));
         assert_sound(&version);
     }
-    assert_eq!(version.only(), Some(dots[runs::MOST]));
+    assert_eq!(version.only(), Some(dots[runs::MAX_BLOCK_RUNS]));
 }
 
 #[test]
@@ -246,7 +248,7 @@ fn blocks_that_lose_their_intervals_are_merged() {
     }
     assert_sound(&version);
     let Runs::Many(blocks) = &version.runs else { panic!("many are left") };
-    assert!(blocks.len() <= 4 * version.interval_count() / runs::MOST, "{} blocks", blocks.len());
+    assert!(blocks.len() <= 4 * version.interval_count() / runs::MAX_BLOCK_RUNS, "{} blocks", blocks.len());
 }
 
 /// Deltas hold the horizon of their writer. Links and watchers hold versions, too.

@@ -92,7 +92,7 @@ fn order_is_that_of_ids_and_not_of_numbers() {
 }
 
 #[test]
-fn a_full_roster_writes_ids_in_full() {
+fn a_full_name_table_writes_ids_in_full() {
     let mut name_table = NameTable::default();
     let ids = |n: u32| id(u128::from(n.reverse_bits()) << 64);
     assert!((0..16_384).all(|n| name_table.replica(ids(n)) == Some(n + 1)));
@@ -279,7 +279,7 @@ fn writes_take_few_bytes() {
     let members = sizes::<OrSet<String>>(|set, (key, _)| _ = set.insert(key));
     let counters = sizes::<Map<String, Counter>>(|map, (key, n)| map.entry(key).add(n.into()));
     std::println!("{registers:?} {members:?} {counters:?}");
-    let fit = |sizes: [f64; 4], most: [f64; 4]| sizes.iter().zip(most).all(|(size, most)| *size <= most);
+    let fit = |sizes: [f64; 4], max: [f64; 4]| sizes.iter().zip(max).all(|(size, max)| *size <= max);
     assert!(fit(registers, [49.0, 27.0, 20.0, 22.0]), "{registers:?}");
     assert!(fit(members, [38.0, 18.0, 16.0, 16.0]), "{members:?}");
     assert!(fit(counters, [43.0, 23.0, 20.0, 20.0]), "{counters:?}");
@@ -338,7 +338,7 @@ fn fields_are_named_once() {
 }
 
 #[test]
-fn a_full_roster_writes_fields_in_full() {
+fn a_full_name_table_writes_fields_in_full() {
     let mut name_table = NameTable::default();
     let names: Vec<&'static str> = (0..=512).map(|n| &*Box::leak(format!("{n}").into_boxed_str())).collect();
     assert_eq!(name_table.field(names[0], Shape::default()), Some(1));
@@ -366,9 +366,9 @@ where
     let mut name_table = NameTable::default();
     let mut writers: Vec<_> = [9, 3, 5].map(|n| Replica::<S>::with_id(id(n))).into();
     let mut group = Delta::default();
-    for (at, (who, what, heard)) in steps.iter().enumerate() {
-        let (who, heard) = (usize::from(*who % 3), usize::from(*heard % 6));
-        if let Some(other) = writers.get(heard).map(|other| other.state().clone()) {
+    for (at, (who, what, source)) in steps.iter().enumerate() {
+        let (who, source) = (usize::from(*who % 3), usize::from(*source % 6));
+        if let Some(other) = writers.get(source).map(|other| other.state().clone()) {
             writers[who].join(other);
         }
         let delta = writers[who].edit_at(BASE + 700 * at as u64, |edit| write(edit, *what)).delta;

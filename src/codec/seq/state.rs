@@ -293,8 +293,8 @@ impl Reading<'_> {
             is_adjacent,
             hold,
         };
-        let most = if entry.is_chain() { MAX_LEN } else { Dot::MAX_COUNTER };
-        if len > most || has(DELETED) && sort > TOP || len == 1 && sort >= FORWARDS {
+        let max_len = if entry.is_chain() { MAX_LEN } else { Dot::MAX_COUNTER };
+        if len > max_len || has(DELETED) && sort > TOP || len == 1 && sort >= FORWARDS {
             return None;
         }
         if sort == STRIDE {

@@ -59,8 +59,8 @@ impl<V: Clone + Eq> Dots<V> {
                 known.into_iter().partition(|event| event.add.is_none() || all.contains(event.dot));
             // If others have written here between two transactions, undoing both leads back to the
             // facts of these others.
-            let goes_on = left.iter().map(|event| event.dot).eq(before);
-            if goes_on || rule == Rule::Each {
+            let is_unchanged = left.iter().map(|event| event.dot).eq(before);
+            if is_unchanged || rule == Rule::Each {
                 facts = earlier;
             }
         }

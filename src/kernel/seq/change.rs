@@ -67,7 +67,7 @@ impl<V: Values> Run<V> {
     }
 
     /// Returns true if `next` continues this run.
-    pub(crate) fn goes_on(&self, next: &Self) -> bool {
+    pub(crate) fn can_append(&self, next: &Self) -> bool {
         next.parent == Some(self.last())
             && !next.is_left
             && !next.is_adjacent
@@ -80,7 +80,7 @@ impl<V: Values> Run<V> {
 
     /// Adds a run that continues this one.
     pub(crate) fn append(&mut self, next: Self) {
-        debug_assert!(self.goes_on(&next));
+        debug_assert!(self.can_append(&next));
         self.len += next.len;
         if let (Some(values), Some(more)) = (&mut self.values, next.values) {
             values.append(more);
@@ -178,7 +178,7 @@ impl<V: Values> SeqChange<V> {
     /// Creates the change that adds some runs, in any order.
     pub(crate) fn of_runs(mut runs: Vec<Run<V>>) -> Self {
         runs.sort_unstable_by_key(|run| run.first);
-        if runs.windows(2).all(|pair| pair[0].last() < pair[1].first && !pair[0].goes_on(&pair[1])) {
+        if runs.windows(2).all(|pair| pair[0].last() < pair[1].first && !pair[0].can_append(&pair[1])) {
             return SeqChange::of_parts(runs, Vec::new());
         }
         let mut change = SeqChange::default();
@@ -259,7 +259,7 @@ impl<V: Values> SeqChange<V> {
                 }
                 run = run.split_off(known);
             }
-            if last.goes_on(&run) {
+            if last.can_append(&run) {
                 return last.append(run);
             }
         }
@@ -417,7 +417,7 @@ mod wire {
             // Equal changes must have one encoded form, so runs that could be one are refused.
             let is_sound = runs.iter().all(|run| fits(run.first, run.len) && elements(run));
             let is_sorted = || {
-                runs.windows(2).all(|pair| pair[0].last() < pair[1].first && !pair[0].goes_on(&pair[1]))
+                runs.windows(2).all(|pair| pair[0].last() < pair[1].first && !pair[0].can_append(&pair[1]))
                     && deletions.windows(2).all(|pair| pair[0].last() < pair[1].dot)
             };
             let has_victims = deletions.iter().all(|deletion| {

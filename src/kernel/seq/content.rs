@@ -107,12 +107,12 @@ impl<V: Values> Leaf<V> {
         let (mut marked, mut from, mut to) =
             (Span { is_deleted, stride: 1, ..part(offset, len) }, at, at + 1);
         // The part may continue the span before it, and the span after it may continue the part.
-        if offset == 0 && at > 0 && self.spans[at - 1].goes_on(&marked) {
+        if offset == 0 && at > 0 && self.spans[at - 1].can_append(&marked) {
             from = at - 1;
             marked = Span { len: self.spans[from].len + len, ..self.spans[from] };
         }
         if end == span.len
-            && let Some(next) = self.spans.get(to).filter(|next| marked.goes_on(next))
+            && let Some(next) = self.spans.get(to).filter(|next| marked.can_append(next))
         {
             marked.len += next.len;
             to += 1;
@@ -222,7 +222,7 @@ impl<V: Values> Content<V> {
             }
             rest -= span.visible();
         }
-        unreachable!("the leaf has as many visible elements as its count tells")
+        unreachable!("the leaf has as many visible elements as its count")
     }
 
     /// Returns some visible elements, as runs.
@@ -265,11 +265,11 @@ impl<V: Values> Content<V> {
         moved.sort_unstable();
         // Consecutive elements need one entry in the index.
         moved.dedup_by(|next, last| {
-            let goes_on = is_next(last.1, next.0);
-            if goes_on {
+            let is_joined = is_next(last.1, next.0);
+            if is_joined {
                 last.1 = next.1;
             }
-            goes_on
+            is_joined
         });
         moved.into_iter().for_each(|(first, last)| self.index.note(first, last, new));
         if position.at > middle { Position { leaf: new, at: position.at - middle } } else { position }
@@ -471,7 +471,7 @@ impl<V: Values> Content<V> {
         self.stop_typing();
         let before = position.at.checked_sub(1).map(|at| self.leaf(position).spans[at]);
         // A text that is typed in a row stays one span.
-        let joins = before.is_some_and(|before| before.goes_on(&span));
+        let joins = before.is_some_and(|before| before.can_append(&span));
         let position =
             if joins { Position { at: position.at - 1, ..position } } else { self.make_room(position) };
         let leaf = &mut self.leaves[position.leaf as usize];

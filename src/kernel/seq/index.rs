@@ -58,11 +58,11 @@ impl Index {
         }
         radix::sort(&mut entries, |entry| entry.first.bits());
         entries.dedup_by(|next, last| {
-            let goes_on = last.leaf == next.leaf && is_next(last.last, next.first);
-            if goes_on {
+            let is_joined = last.leaf == next.leaf && is_next(last.last, next.first);
+            if is_joined {
                 last.last = next.last;
             }
-            goes_on
+            is_joined
         });
         Index { entries: Few::from_vec(entries).into() }
     }

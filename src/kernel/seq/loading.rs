@@ -113,7 +113,7 @@ fn walk(runs: &[Chain]) -> Vec<Span> {
 /// Adds a span after the others, in parts that are not too long.
 pub(super) fn add(spans: &mut Vec<Span>, span: Span) {
     match spans.last_mut() {
-        Some(last) if last.goes_on(&span) => last.len += span.len,
+        Some(last) if last.can_append(&span) => last.len += span.len,
         _ => spans.push(span),
     }
     while let Some(last) = spans.last_mut()

@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 use super::content::small;
 
 /// The most leaves of a group.
-const MOST: usize = 128;
+const MAX_GROUP_LEAVES: usize = 128;
 
 #[derive(Clone, Debug)]
 pub(super) struct Order {
@@ -47,7 +47,7 @@ impl Order {
     /// Creates the order of some leaves with these counts, of which there must be one.
     pub(super) fn of(counts: &[usize]) -> Self {
         // New groups are half full, so the next insertions split none.
-        const SIZE: usize = MOST / 2;
+        const SIZE: usize = MAX_GROUP_LEAVES / 2;
         let group = |(group, counts): (usize, &[usize])| Group {
             leaves: (small(group * SIZE)..).take(counts.len()).collect(),
             counts: counts.iter().map(|count| small(*count)).collect(),
@@ -92,10 +92,10 @@ impl Order {
     /// Adds the next leaf, without elements, after another one.
     pub(super) fn insert_after(&mut self, leaf: u32) -> u32 {
         let (mut at, mut place) = self.place(leaf);
-        if self.groups[at].leaves.len() == MOST {
+        if self.groups[at].leaves.len() == MAX_GROUP_LEAVES {
             // A sequence that grows at its end leaves full groups behind.
-            let is_end = at + 1 == self.groups.len() && place + 1 == MOST;
-            let middle = if is_end { MOST - 1 } else { MOST / 2 };
+            let is_end = at + 1 == self.groups.len() && place + 1 == MAX_GROUP_LEAVES;
+            let middle = if is_end { MAX_GROUP_LEAVES - 1 } else { MAX_GROUP_LEAVES / 2 };
             let full = &mut self.groups[at];
             let (leaves, counts) = (full.leaves.split_off(middle), full.counts.split_off(middle));
             let total = counts.iter().map(|count| *count as usize).sum();
@@ -153,7 +153,7 @@ impl Order {
                 before += *count as usize;
             }
         }
-        unreachable!("there are as many elements as the counts tell")
+        unreachable!("the counts add up to the number of elements")
     }
 
     /// Returns the number of visible elements before a leaf.

@@ -79,10 +79,10 @@ impl Span {
     }
 
     /// Returns true if `next` can be appended to this span.
-    pub(super) fn goes_on(&self, next: &Span) -> bool {
+    pub(super) fn can_append(&self, next: &Span) -> bool {
         // Deleted elements have no values, so a leaf has room for any number of them.
-        let most = if self.is_deleted { u32::MAX } else { small(MAX_VALUES) };
-        self.continues(next) && self.len.checked_add(next.len).is_some_and(|len| len <= most)
+        let max_len = if self.is_deleted { u32::MAX } else { small(MAX_VALUES) };
+        self.continues(next) && self.len.checked_add(next.len).is_some_and(|len| len <= max_len)
     }
 
     /// Returns the run that these elements are, which must be consecutive.

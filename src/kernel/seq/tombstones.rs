@@ -108,17 +108,17 @@ impl<V: Values> Seq<V> {
 
     /// Returns false if settling certainly changes nothing here, as in most texts most of the time.
     fn may_drop(&self, settling: &Settling) -> bool {
-        let (names, is_news) = (&settling.names, |last: Tag| settling.is_join || settling.is_news(last));
+        let (names, is_new) = (&settling.names, |last: Tag| settling.is_join || settling.is_new(last));
         let forgets = || {
             let unheld = self.unheld(names, &settling.horizon);
             self.deletions(names).any(|deletion| unheld.contains(deletion.dot))
         };
         let is_due =
-            |entry| matches!(entry, Entry::Tombstones(run) if names.tag(run.last()).is_some_and(is_news));
+            |entry| matches!(entry, Entry::Tombstones(run) if names.tag(run.last()).is_some_and(is_new));
         let mut spans = self.content.iter().flat_map(|content| content.spans());
         self.removed.as_ref().is_some_and(|removed| removed.has_unheld) && forgets()
             || self.is_packed() && self.entries(names).any(is_due)
-            || spans.any(|span| span.is_deleted && is_news(span.last()))
+            || spans.any(|span| span.is_deleted && is_new(span.last()))
     }
 }
 

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use super::{Informed, World};
 use crate::lattice::Crdt;
-use crate::laws::story::Told;
+use crate::laws::story::Line;
 use crate::laws::values::{Verdict, alike, broken};
 use crate::laws::{Law, Subject};
 
@@ -25,7 +25,7 @@ impl<S: Subject> World<'_, S> {
         if !self.subject.settle(&mut settled, &self.group(&all)) {
             return Ok(());
         }
-        self.story.push(Told::Settles(all.clone(), all));
+        self.story.push(Line::Settles(all.clone(), all));
         self.reads_the_same(&settled, &whole)?;
         self.story.pop();
         for at in (0..self.met.len()).rev().take(SETTLED_EARLY) {
@@ -55,7 +55,7 @@ impl<S: Subject> World<'_, S> {
         if missing.is_empty() || !self.subject.settle(&mut early, &self.group(&stable)) {
             return Ok(());
         }
-        self.story.push(Told::Settles(knows.iter().collect(), stable));
+        self.story.push(Line::Settles(knows.iter().collect(), stable));
         self.reads_the_same(&early, &state)?;
         missing.iter().for_each(|event| _ = early.apply(self.deltas[*event].clone()));
         // Everything is stable once all events have arrived. Settling in two steps must lead to the
@@ -73,7 +73,7 @@ impl<S: Subject> World<'_, S> {
             let (mut here, mut there) = (settled.clone(), whole.clone());
             let delta = self.subject.write(&mut here, &mut self.hands[0].duplicate(), &mutation);
             there.apply(delta);
-            self.story.push(Told::WritesSettled(format!("{mutation:?}")));
+            self.story.push(Line::WritesSettled(format!("{mutation:?}")));
             self.reads_the_same(&here, &there)?;
             self.story.pop();
         }

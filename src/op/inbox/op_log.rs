@@ -68,7 +68,7 @@ impl<O> OpLog<O> {
         if lacking.intersects(&self.dropped) {
             return None;
         }
-        let mut news: Vec<_> = Vec::new();
+        let mut unseen: Vec<_> = Vec::new();
         let mut left = lacking.dot_count();
         // A peer usually lacks only the latest operations, so the search begins with them.
         for envelope in self.kept.iter().rev() {
@@ -76,12 +76,12 @@ impl<O> OpLog<O> {
                 break;
             }
             if lacking.contains(envelope.dot()) {
-                news.push(envelope);
+                unseen.push(envelope);
                 left -= 1;
             }
         }
-        news.reverse();
-        Some(news)
+        unseen.reverse();
+        Some(unseen)
     }
 
     /// Returns the kept envelopes of the events in `wanted`, in an order in which they can be
@@ -103,8 +103,8 @@ impl<O> OpLog<O> {
 
     pub(super) fn push(&mut self, envelope: Envelope<O>) {
         debug_assert!(envelope.awaits(&self.version, None).is_none(), "delivered before its time");
-        let is_news = self.version.insert(envelope.dot());
-        debug_assert!(is_news, "delivered twice");
+        let is_new = self.version.insert(envelope.dot());
+        debug_assert!(is_new, "delivered twice");
         self.kept.push_back(envelope);
     }
 
