@@ -6,7 +6,7 @@
 //! |---|---|
 //! | [`ReplicaId`] | one incarnation of one replica |
 //! | [`Dot`] | one event: a replica and a counter |
-//! | [`Version`] | a set of events, as intervals per replica |
+//! | [`Version`] | a set of events (a causal context), as intervals per replica |
 //! | [`VectorClock`] | the ordinary vector clock: a count per replica |
 //! | [`Stamp`], [`Ticks`], [`HybridClock`] | times in a total order, each greater than all that the clock has returned or observed before |
 

@@ -28,10 +28,10 @@
 //!
 //! The [guide](crate::guide::format) describes the format.
 //!
-//! # Which one: this, or serde?
+//! # Choosing between this format and serde
 //!
-//! This one is smaller and faster, has one form for each value, is validated against malformed and
-//! hostile input, and later versions will read it. Use serde if something else determines the
+//! This format is smaller and faster, has one form for each value, is validated against malformed
+//! and hostile input, and later versions will read it. Use serde if something else determines the
 //! format, such as JSON for a browser, or a document that contains a state.
 
 mod arranged;
@@ -117,14 +117,14 @@ pub enum Kind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Limits {
-    /// The most bytes.
+    /// The maximum number of bytes.
     pub bytes: u64,
-    /// The most elements of collections.
+    /// The maximum number of elements in collections.
     pub elements: u64,
-    /// The most replicas in one version.
+    /// The maximum number of replicas in one version.
     pub replicas: usize,
-    /// The most nested levels of records, keys and values: 64, which is also the most that a
-    /// [`Replica`](crate::Replica) writes.
+    /// The maximum nesting depth of records, keys and values: 64, which is also the limit for the
+    /// writes of a [`Replica`](crate::Replica).
     pub depth: u32,
     /// The bytes of memory for decoded values, beside 256 for each byte of input.
     ///

@@ -61,7 +61,7 @@ pub mod simulator {}
 #[doc = include_str!("../docs/limits.md")]
 pub mod limits {}
 
-/// The kernel, explained in one sitting.
+/// An introduction to the kernel.
 #[doc = include_str!("../docs/how_it_works.md")]
 pub mod how_it_works {}
 

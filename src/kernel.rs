@@ -1,4 +1,5 @@
-//! The kernel: facts that are tagged with their events, and the root with the version.
+//! The kernel of the delta-state CRDTs: dot stores, whose facts are tagged with their events, and
+//! the root with the causal context.
 //!
 //! ```text
 //! Causal<S>        { version, ahead, horizon, store: S }   the root: it is saved, sent, compared and merged
@@ -12,12 +13,14 @@
 //! in the version kills it. `ahead` records the facts that were killed before their own event
 //! arrived; with causal delivery it is always empty.
 //!
-//! Store and `ahead` are therefore functions of the version alone, however deltas and states were
-//! ordered, grouped and duplicated on the way. So a merge can be skipped by comparing versions, a
-//! peer needs only the events that its version lacks, and two states with equal versions are equal.
+//! The store and `ahead` are therefore functions of the version alone, however deltas and states
+//! were ordered, grouped and duplicated on the way. So a merge can be skipped by comparing
+//! versions, a peer needs only the events that its version lacks, and two states with equal
+//! versions are equal.
 //!
-//! Data that is needed only against concurrent events can be settled, up to a horizon. Then store
-//! and `ahead` are functions of version and horizon: see [`Causal::settle`].
+//! Data that is needed only against concurrent events can be settled (garbage-collected), up to a
+//! horizon. Then the store and `ahead` are functions of version and horizon: see
+//! [`Causal::settle`].
 //!
 //! **In the version and not in the store means removed.** Therefore a change is applied as a whole
 //! or not at all, and nothing is dropped silently.
@@ -108,11 +111,12 @@ pub(crate) use {settling::Sweeps, unwinding::bury};
 
 use crate::causality::{Names, Version};
 
-/// The most nested levels of records, keys and values that can be written and read. Without a
+/// The maximum nesting depth of records, keys and values that can be written and read. Without a
 /// limit, a few bytes for each level could exhaust a reader's stack.
 pub(crate) const MAX_DEPTH: u32 = 64;
 
-/// A part of a causal state, without a version of its own: all its dots come from the root's.
+/// A dot store: a part of a causal state, without a version of its own: all its dots come from the
+/// root's.
 ///
 /// The shapes [`Dots`] and [`DotMap`], every causal type of this crate, and every struct declared
 /// with [`record!`](crate::record) are stores. Do not implement this trait yourself: see

@@ -3,7 +3,7 @@
 //! | replication | trait | messages | delivery |
 //! |---|---|---|---|
 //! | state-based | [`Lattice`] | whole states | one of them from time to time |
-//! | delta-based | [`Crdt`] | deltas | each at least once, in any order and grouping |
+//! | delta-state | [`Crdt`] | deltas | each at least once, in any order and grouping |
 //! | op-based | [`OpBased`] | operations | as the type requires; for a [`Crdt`] as for deltas |
 //!
 //! State and delta have the same meaning at different sizes: `s.join(t)`, `s.apply(d)`, and
@@ -58,7 +58,7 @@ pub trait Lattice: Default {
     fn join(&mut self, other: Self) -> bool;
 }
 
-/// A lattice whose changes can be sent on their own.
+/// A delta-state CRDT: a lattice whose changes can be sent on their own.
 ///
 /// A delta is itself a lattice, so deltas can be grouped (joined) while they wait to be sent. A
 /// receiver that already has a part of a group loses nothing and applies nothing twice.

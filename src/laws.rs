@@ -1,5 +1,12 @@
 //! Checks of the merge laws for your own types.
 //!
+//! This module needs the cargo feature `laws`. Enable it for tests only:
+//!
+//! ```toml
+//! [dev-dependencies]
+//! rejoin = { version = "0.1", features = ["laws"] }
+//! ```
+//!
 //! Describe your type in a [`Subject`], and [`check`] it. The kit lets replicas write; lose,
 //! repeat, reorder and group messages; merge old and new states; save and load. After each step it
 //! checks the laws. A broken law is reported with the shortest history that the kit finds:
@@ -60,7 +67,7 @@
 //!
 //! | | |
 //! |---|---|
-//! | [`check`] | random histories; panics with the story, and with the seed to replay it |
+//! | [`check`] | random histories; panics with the failing history, and with the seed to replay it |
 //! | [`run`] | one [`History`], which `proptest` and `quickcheck` generate and shrink (features of those names); [`History::from_bytes`] makes one of any bytes, for fuzzers |
 //! | [`states`] | one [`History`], for the states in it: generated values of causal types |
 //! | [`exhaust`] | every history up to a [`Scope`] |
@@ -141,7 +148,7 @@ impl fmt::Display for Law {
             Law::Associative => "several merges have the same result in any order",
             Law::Idempotent => "events that have arrived already change nothing",
             Law::BottomIsUnit => "merging with an empty state changes nothing",
-            Law::UpperBound => "a merge takes in both sides",
+            Law::UpperBound => "a merge covers both sides",
             Law::TellsGrowth => "a join returns whether anything has changed",
             Law::Inflates => "the state after a mutation covers the state before it",
             Law::DeltaIsMutation => "a delta has the same effect as its mutation",

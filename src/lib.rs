@@ -1,5 +1,5 @@
-//! Conflict-free replicated data types (CRDTs): several replicas write the same data, online or
-//! offline, and are equal once they have exchanged their changes.
+//! Delta-state conflict-free replicated data types (CRDTs): several replicas write the same data,
+//! online or offline, and are equal once they have exchanged their changes.
 //!
 //! ```
 //! use rejoin::{Counter, LwwRegister, OrSet, Replica, record};
@@ -32,7 +32,7 @@
 //! phone.apply(from_laptop);
 //! assert_eq!(phone.visits.get(), 2);
 //!
-//! // A whole state brings everything at once.
+//! // A whole state contains all changes.
 //! phone.edit(|cart| cart.items.remove("milk"));
 //! laptop.join_ref(phone.state());
 //! assert!(laptop.items.iter().eq(&["tea"]));
@@ -44,8 +44,8 @@
 //! **Every mutation is an event. A version is a set of events. A version names a state.**
 //!
 //! An edit returns a [delta](Delta): its events, the fact that each adds, and the earlier facts
-//! that each removes. A state records compactly which events it has taken in. Everything else
-//! follows. Equal versions mean equal states, so comparing and merging known states costs
+//! that each removes. A state records compactly which events it has applied: its version, or causal
+//! context. Equal versions mean equal states, so comparing and merging known states costs
 //! `O(replicas)`, whatever their size. A delta costs as much as it changes. Removals are events, so
 //! comparing versions never misses one. Messages may be lost, duplicated and reordered.
 //!
@@ -59,11 +59,11 @@
 //! * **What has changed?** [Differences, to update a view](guide::changes): [`observe`]. [Earlier
 //!   states, and the writer of each value](guide::history): [`persist::History`].
 //! * **My own type?** [Three ways](guide::your_own_type), of which [`record!`] is the first, and
-//!   the [`laws`] to check it with. It can [change later](guide::evolution), while old and new code
-//!   exchange data.
+//!   the [`laws`] (behind the feature `laws`) to check it with. It can [change
+//!   later](guide::evolution), while old and new code exchange data.
 //! * **How do replicas exchange changes?** [Over any transport](guide::replicas): [`sync`].
 //! * **What can it not do?** [Read this before you rely on it](guide::limits).
-//! * **How does it work?** [The kernel in one sitting](guide::how_it_works); then [`kernel`].
+//! * **How does it work?** [An introduction to the kernel](guide::how_it_works); then [`kernel`].
 //! * **Writing and reading**: a [`Replica`] runs transactions and returns their deltas, and
 //!   dereferences to the data. Its whole state is a [`Causal`], or a [`kernel::Versioned`] for a plain
 //!   lattice.
@@ -76,12 +76,11 @@
 //!
 //! * *Convergence.* Replicas with the same events are equal (`==`), however the events arrived, in
 //!   any order and grouping.
-//! * *All or nothing.* A state or delta is accepted or refused as a whole. Nothing is dropped
-//!   silently.
+//! * *Atomicity.* A state or delta is accepted or refused as a whole. Nothing is dropped silently.
 //! * *Determinism.* Equal states iterate, print and serialise alike on every replica. There are no
 //!   hash seeds. The system's clock is read only with `std`: by `edit` and `try_edit` of
 //!   [`Replica`] and [`UndoLog`], and by a `Folder` that keeps a history.
-//! * *No panics* on data from the network, if it is decoded by this crate and taken in by
+//! * *No panics* on data from the network, if it is decoded by this crate and passed to
 //!   [`Replica::try_apply`] and [`Replica::try_join`]. Each method documents when it can panic.
 //! * *No unsafe code*, and no `std` without the feature `std`.
 //!

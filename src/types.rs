@@ -1,6 +1,6 @@
 //! The data types, one file each.
 //!
-//! # Which one?
+//! # Choosing a type
 //!
 //! A [`Replica`](crate::Replica) holds any of them.
 //!
@@ -71,7 +71,7 @@
 //!
 //! `insert` returns true if the member or the key is new, and `remove` if it was there.
 //!
-//! # What they cost
+//! # Costs
 //!
 //! `n` is the number of live entries, and `r` the number of replicas that ever wrote. Memory is per
 //! entry, beside the entry's own bytes, measured with 100,000 entries inserted in order (which

@@ -6,8 +6,8 @@ use crate::causality::ReplicaId;
 
 /// An event: the `counter`-th mutation by `replica`.
 ///
-/// Counters start at 1 and end at [`Dot::MAX_COUNTER`], about 17 million million. A dot outside
-/// these bounds cannot be built or decoded.
+/// Counters start at 1 and end at [`Dot::MAX_COUNTER`], about 17 trillion. A dot outside these
+/// bounds cannot be built or decoded.
 ///
 /// ```
 /// use rejoin::{Dot, ReplicaId};

@@ -1,4 +1,4 @@
-//! The clock that gives writes their times.
+//! The clock that assigns timestamps to writes.
 
 use core::fmt;
 
@@ -112,7 +112,7 @@ impl HybridClock {
     pub fn tick_above(&mut self, floor: Stamp, now: u64) -> Result<Stamp, ClockError> {
         match self.observe(floor, now) {
             Ok(()) => return self.tick(now),
-            // The write must win over its floor all the same, without moving the clock there.
+            // The write must win over its floor regardless, without moving the clock there.
             Err(ClockError::Drift { .. }) => {}
             Err(error) => return Err(error),
         }

@@ -64,10 +64,10 @@ impl Names {
     /// The number of names that other replicas may add, so they cannot lock out this state's own
     /// writers.
     pub(crate) const FOR_OTHERS: u32 = Self::SLOTS - (1 << 10);
-    /// The most names of a state that replaces this one in a join: it may name writers of its own,
-    /// and must leave room for those here.
+    /// The maximum number of names of a state that replaces this one in a join: it may name writers
+    /// of its own, and must leave room for those here.
     pub(crate) const FOR_STATES: u32 = Self::SLOTS - (3 << 8);
-    /// The most names of a decoded state, and therefore of one that is encoded.
+    /// The maximum number of names in a decoded state, and therefore of one that is encoded.
     pub(crate) const FOR_SAVED: u32 = Self::SLOTS - (1 << 9);
 
     /// Creates the names of replicas that are sorted already.

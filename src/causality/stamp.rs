@@ -11,9 +11,8 @@ use crate::causality::ReplicaId;
 /// 16-bit fraction that counts the stamps within a millisecond. After 65,536 stamps the next ones
 /// borrow from the following millisecond.
 ///
-/// Clocks accept no time after the [year 9999](Ticks::LAST_MILLIS). The later times, a million
-/// million million of them, are for writes that replace a value with a wrong time: such a write
-/// gets the next tick.
+/// Clocks accept no time after the [year 9999](Ticks::LAST_MILLIS). The later times, some 10¹⁸ of
+/// them, are for writes that replace a value with a wrong time: such a write gets the next tick.
 ///
 /// ```
 /// use rejoin::causality::Ticks;

@@ -14,7 +14,7 @@ use crate::causality::{Dot, ReplicaId};
 use crate::counts::moved;
 use crate::lattice::{Crdt, Lattice};
 
-/// A set of events.
+/// A set of events: the causal context of a state.
 ///
 /// A version lists exactly the events that a state has. It consists of intervals of counters,
 /// nearly always one for each replica, `1..=n`. Gaps are possible, so events may arrive in any
@@ -32,10 +32,10 @@ use crate::lattice::{Crdt, Lattice};
 /// let mut seen: Version = [dot(1), dot(2), dot(5)].into_iter().collect();
 /// assert!(seen.contains(dot(2)) && !seen.contains(dot(3)));
 ///
-/// let news: Version = [dot(4), dot(5)].into_iter().collect();
-/// assert_eq!(news.difference(&seen).dots().collect::<Vec<_>>(), [dot(4)]);
-/// assert!(seen.union(&news));
-/// assert!(news < seen);
+/// let received: Version = [dot(4), dot(5)].into_iter().collect();
+/// assert_eq!(received.difference(&seen).dots().collect::<Vec<_>>(), [dot(4)]);
+/// assert!(seen.union(&received));
+/// assert!(received < seen);
 /// ```
 ///
 /// # Cost

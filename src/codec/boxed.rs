@@ -1,4 +1,4 @@
-//! Rare parts, encoded as their content: an empty store where there is none.
+//! Boxed parts, encoded as their content. A missing one is encoded as an empty store.
 
 use alloc::boxed::Box;
 

@@ -52,7 +52,7 @@ use super::{DecodeError, Element, Input, Shape, shape};
 ///
 /// | change | is it safe? |
 /// |---|---|
-/// | add a variant | yes, under a new number. Old code does not take it in, so [deploy code that reads it first](crate::guide::evolution) |
+/// | add a variant | yes, under a new number. Old code refuses it, so [deploy code that reads it first](crate::guide::evolution) |
 /// | rename the type, a variant or a field; reorder variants | yes. (serde writes the names) |
 /// | remove a variant | only if no data has it. Do not use its number again |
 /// | change a number, or the types of the parts | no: add a variant. Parts of other types are refused |
@@ -312,7 +312,7 @@ macro_rules! __element {
     };
 }
 
-/// The longest description of a type. Only a type that contains itself has a longer one.
+/// The maximum length of a type's description. Only a type that contains itself has a longer one.
 const MAX_SHAPE_BYTES: usize = 1 << 12;
 
 /// Describes a struct as the tuple of its fields.
@@ -345,8 +345,8 @@ pub fn release<T>(n: usize, input: &mut Input<'_>) {
     input.release::<T>(n);
 }
 
-/// Tells by `EXISTS` whether a type implements `Ord`. The compiler prefers the inherent constant if
-/// its bound holds, and otherwise takes that of [`Unordered`].
+/// `EXISTS` is true if a type implements `Ord`. The compiler prefers the inherent constant if its
+/// bound holds, and otherwise takes that of [`Unordered`].
 #[derive(Debug)]
 pub struct Order<T>(PhantomData<T>);
 

@@ -302,8 +302,8 @@ impl Element for char {
     }
 }
 
-/// The most bytes that a text may share with the previous key, so that a few bytes cannot stand for
-/// many.
+/// The maximum number of bytes that a text may share with the previous key, so that a few bytes
+/// cannot stand for many.
 const SHARED: usize = 64;
 
 /// Texts. A key is written without the beginning that it shares with the previous one.

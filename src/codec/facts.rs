@@ -184,7 +184,7 @@ impl<'a, 'i> FactReader<'a, 'i> {
         let tags = self.dots(n)?;
         let is_seen = |tag: &Tag| self.places[tag.slot() as usize].seen.contains(tag.counter());
         self.input.check(tags.iter().all(is_seen), DecodeErrorKind::NotSeen)?;
-        // Whether an event occurs twice can only be told once all are there: see `finish`.
+        // Duplicates can be detected only once all events are read: see `finish`.
         self.met.extend_from_slice(&tags);
         Ok(tags)
     }

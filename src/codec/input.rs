@@ -253,7 +253,7 @@ impl<'a> Input<'a> {
         let word = match rest.first_chunk() {
             Some(word) => *word,
             None if rest.is_empty() => return None,
-            // If the number goes on after the end, it may not be in its shortest form, because
+            // If the number continues after the end, it may not be in its shortest form, because
             // zeroes follow.
             None => {
                 let last = u64::from_le_bytes(*bytes.last_chunk()?);

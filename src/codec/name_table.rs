@@ -9,7 +9,7 @@
 //!
 //! The bytes do not depend on the peer: a link sends each peer the [names](NameTable::write_names)
 //! that it does not know yet, and then the same bytes to all. A name without a number is written in
-//! full, after a 0. So a full roster costs bytes, and has no other effect.
+//! full, after a 0. So a full table costs bytes, and has no other effect.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -23,15 +23,15 @@ use super::element::{read_text, write_text};
 use super::{DecodeError, DecodeErrorKind, Input, Limits, Output, Shape};
 use crate::causality::ReplicaId;
 
-/// The numbers of a roster that some bytes need, sorted.
+/// The numbers of a name table that some bytes need, sorted.
 pub(crate) type Numbers = SmallVec<[u32; 4]>;
 
-/// The most names with a number, the most fields among them, and the most bytes of a field. These
-/// bound the memory that a peer can make a reader use.
+/// The maximum numbers of numbered names, of fields among them, and of bytes in a field. They bound
+/// the memory that a peer can make a reader use.
 const MAX_NAMES: usize = 1 << 14;
 const MAX_FIELDS: usize = 1 << 9;
 const MAX_FIELD_BYTES: usize = 1 << 8;
-/// The most characters of an unknown field in an error.
+/// The maximum number of characters of an unknown field in an error.
 const MAX_SHOWN: usize = 64;
 
 /// The number of the base of times.
@@ -132,7 +132,7 @@ impl NameTable {
 
     /// Returns the meanings of these numbers, to read the bytes again that were written here.
     pub(crate) fn directory(&self, numbers: &[u32]) -> Directory {
-        // A few names suffice to read one delta, and the roster may have thousands.
+        // A few names suffice to read one delta, and the table may have thousands.
         let mut directory = Directory { base: self.base, ..Directory::default() };
         for number in numbers {
             let name = match self.name(*number) {
@@ -188,11 +188,11 @@ impl Directory {
         self.names.len()
     }
 
-    /// Defines a number. Returns false if no roster gives such a number, or if it is already
+    /// Defines a number. Returns false if no name table gives such a number, or if it is already
     /// defined.
     fn insert(&mut self, number: u32, name: Name<Box<str>>) -> bool {
         if let Name::Field(field) = &name {
-            // A roster has the same bounds, so an honest peer never exceeds them.
+            // A name table has the same bounds, so an honest peer never exceeds them.
             if self.fields == MAX_FIELDS || field.0.len() + field.1.bytes().len() > MAX_FIELD_BYTES {
                 return false;
             }
@@ -283,7 +283,7 @@ fn unknown_field(name: &str) -> DecodeErrorKind {
 
 impl<'a> Input<'a> {
     /// Creates an input like [`of`](Self::of), for bytes that were written [within](Output::within)
-    /// the roster that `directory` describes.
+    /// the name table that `directory` describes.
     pub(crate) fn within(bytes: &'a [u8], limits: &Limits, directory: &'a mut Directory) -> Self {
         let mut input = Input::of(bytes, limits);
         input.directory = Some(directory);

@@ -20,7 +20,7 @@ pub(super) fn unfold(n: u64) -> i64 {
 /// The highest bit of each byte.
 const MORE: u64 = 0x8080_8080_8080_8080;
 
-/// The most bits of such numbers.
+/// The maximum number of bits in such a number.
 pub(super) const BITS: u32 = 56;
 
 /// Spreads the bits, seven to a byte: first to halves, then to quarters, then to bytes.

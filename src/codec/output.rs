@@ -15,7 +15,7 @@ pub struct Output<'a> {
     pub(super) drain: Option<&'a mut Drain<'a>>,
     /// The numbers of names, in a conversation.
     pub(super) name_table: Option<&'a mut NameTable>,
-    /// The numbers of the roster that were written.
+    /// The numbers from the name table that were written.
     pub(super) used: Numbers,
     /// The base in milliseconds of the times in a delta in format 2.
     pub(super) base: Option<u64>,
@@ -33,7 +33,7 @@ impl fmt::Debug for Output<'_> {
     }
 }
 
-/// The most bytes that wait for the receiver.
+/// The maximum number of bytes that are buffered for the receiver.
 pub(super) const ENOUGH: usize = 1 << 15;
 
 impl<'a> Output<'a> {

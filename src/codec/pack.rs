@@ -22,8 +22,8 @@ const FEW: usize = 128;
 /// The number of occurrences that makes a byte frequent.
 const MANY: usize = 512;
 
-/// The bits of the longest code. The shortest has one, so hostile input cannot grow to more than 8
-/// times its length.
+/// The maximum length of a code. The minimum is one bit, so hostile input cannot grow to more than
+/// 8 times its length.
 const MAX_CODE_BITS: usize = 11;
 
 /// The number of codes that are read from one word.

@@ -57,20 +57,21 @@ pub trait Rules: Clone + Default + 'static {
     /// True if items have lists of their own.
     const HAS_PARENTS: bool;
 
-    /// Takes in a fact. Its slot is there, if it has one.
+    /// Adds a fact. Its slot is there, if it has one.
     fn add(&mut self, dot: Dot, fact: &Fact, slot: Option<Slot>, board: &mut Board);
 
-    /// Takes note that the facts so far will not be rolled back.
+    /// Records that the facts so far will not be rolled back.
     fn commit(&mut self) {}
 
-    /// Takes back all facts since the last `commit`, which are sorted by dot. The board drops them
+    /// Rolls back all facts since the last `commit`, which are sorted by dot. The board drops them
     /// next, and keeps only its first `items`.
     fn roll_back(&mut self, facts: &[(Dot, Fact)], items: usize, board: &mut Board);
 
-    /// Takes note of a fact that waits for a slot. It is added once that is there.
+    /// Records a fact that waits for a slot. It is added once that is there.
     fn expect(&mut self, _dot: Dot, _fact: &Fact) {}
 
-    /// Takes note that the content of an item may have come or gone; with `None`, that of any item.
+    /// Records that the content of an item may have appeared or disappeared; with `None`, that of
+    /// any item.
     fn touch(&mut self, _item: Option<&Place>, _board: &Board) {}
 
     /// Shows and hides slots after `add` and `touch`. Returns the number of steps that this took

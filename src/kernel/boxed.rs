@@ -42,8 +42,8 @@ use crate::causality::{Names, Version};
 /// assert!(board.get(&2).unwrap().poll.get().unwrap().yes.contains("ada"));
 /// ```
 ///
-/// It merges as its content does, and has the same bytes. So a field can become rare, or cease to
-/// be, while old data and old code are in use.
+/// It merges as its content does, and has the same bytes. So a field can be boxed or unboxed while
+/// old data and old code are in use.
 ///
 /// # Cost
 ///
@@ -135,7 +135,7 @@ impl<S: fmt::Debug + Default> fmt::Debug for Boxed<S> {
 }
 
 impl<S: DotStore> Editable for Boxed<S> {
-    // The change is that of the content, so a field can become rare while old code is in use.
+    // The change is that of the content, so a field can be boxed while old code is in use.
     type Change = S::Change;
     type Edit<'a>
         = Edit<'a, Self>

@@ -231,22 +231,23 @@ impl<S: DotStore> Causal<S> {
         self.context.assert_invariants();
     }
 
-    /// Settles stable events: combines or drops facts that are needed only against concurrent
-    /// events. No reading changes. Returns true if anything was settled that was not before.
+    /// Settles stable events (garbage collection): combines or drops facts that are needed only
+    /// against concurrent events. No reading changes. Returns true if anything was settled that was
+    /// not before.
     ///
     /// | type | what is settled |
     /// |---|---|
     /// | [`Counter`](crate::Counter) | becomes one increment for each replica (a few, if a sum does not fit 64 bits) |
-    /// | [`RwSet`](crate::RwSet), [`DwFlag`](crate::DwFlag) | removals and disablings are forgotten |
-    /// | [`Text`](crate::Text), [`List`](crate::List), [`RichText`](crate::RichText) | deletions are forgotten, and so are the places of removed elements, unless others hang on them |
-    /// | [`ListOf`](crate::ListOf), [`MovableTree`](crate::MovableTree) | removed items and earlier moves are forgotten, except for positions that others hang on |
+    /// | [`RwSet`](crate::RwSet), [`DwFlag`](crate::DwFlag) | removals and disablings are dropped |
+    /// | [`Text`](crate::Text), [`List`](crate::List), [`RichText`](crate::RichText) | deletions are dropped, and so are tombstones, unless others hang on them |
+    /// | [`ListOf`](crate::ListOf), [`MovableTree`](crate::MovableTree) | removed items and earlier moves are dropped, except for positions that others hang on |
     /// | all others | stays as it is |
     ///
     /// **This loses data unless `horizon` is stable.** An event is stable here if every replica
     /// that may write has acknowledged a version which contains the event, *and* this state has all
     /// events of that replica in that version. Every event that has not arrived here was then made
     /// by a replica that had seen the stable one. It is not enough that every replica has seen it
-    /// by now: a removal that was made without seeing it may be on its way.
+    /// by now: a removal that was made without seeing it may be in flight.
     ///
     /// For each replica, the part of `horizon` up to the first gap is used, as far as this state
     /// has seen it. The rest has no effect.

@@ -1,4 +1,5 @@
-//! The events of a state, and the context that its store needs to take in a delta or another state.
+//! The causal context of a state, and the data that its store needs to apply a delta or join
+//! another state.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -259,9 +260,9 @@ impl<'a> Translation<'a> {
     }
 }
 
-/// The most dead facts for which a join records the places. A place takes some 200 bytes and a tag
-/// 8, so if there are more dead facts, a second walk through the state finds them. It is small in
-/// tests, so that these include the second walk.
+/// The maximum number of dead facts for which a join records the places. A place takes some 200
+/// bytes and a tag 8, so if there are more dead facts, a second walk through the state finds them.
+/// It is small in tests, so that these include the second walk.
 const MAX_PLACES: usize = if cfg!(test) { 3 } else { 1 << 15 };
 
 /// Two states that are being joined into the first.

@@ -6,7 +6,7 @@ use super::{Change, DotStore, Events, Sweep, Sweeps};
 use crate::causality::{Dot, Version};
 use crate::lattice::Lattice;
 
-/// The change of one or several transactions on a [`Causal`](super::Causal); also its operation for
+/// The delta of one or several transactions on a [`Causal`](super::Causal); also its operation for
 /// the trait [`OpBased`](crate::OpBased).
 ///
 /// It lists its events, with the fact that each adds and those that it kills. Deltas may be lost,
@@ -121,7 +121,7 @@ impl<S: DotStore> Lattice for Delta<S> {
         if self.events.covers(&other.events) {
             return false;
         }
-        // Each event is added once, so that not even false deltas can bring one into two places.
+        // Each event is added once, so that not even forged deltas can bring one into two places.
         let unseen = if self.events.intersects(&other.events) { other.without(&self.events) } else { other };
         // If a key panics when it is compared, half of a change could be left, so the delta is
         // emptied first.

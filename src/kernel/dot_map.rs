@@ -1,4 +1,4 @@
-//! Maps of stores: the branches of a causal state, with the handles for their keys.
+//! Maps of dot stores: the inner nodes of a causal state, with the handles for their keys.
 
 use alloc::borrow::Cow;
 use alloc::collections::BTreeMap;
@@ -18,7 +18,7 @@ use super::{
 };
 use crate::causality::{Names, Version};
 
-/// Stores by key: `DotMap<T, Dots<()>>` is an add-wins set, `DotMap<K, S>` a map, nested to any
+/// Dot stores by key: `DotMap<T, Dots<()>>` is an add-wins set, `DotMap<K, S>` a map, nested to any
 /// depth.
 ///
 /// A key exists as long as a fact under it is live. Keys are ordered, so every replica iterates,

@@ -19,7 +19,7 @@ use crate::blocks::{Blocks, Few, Place};
 use crate::causality::{Dot, Names, Tag, Version};
 use crate::counts::compared;
 
-/// A leaf: live facts, each with the dot of its event.
+/// A leaf of a dot store: live facts, each with the dot of its event.
 ///
 /// ```text
 /// Dots<()>     a flag, or the presence of a set's member: live iff there is any fact

@@ -209,10 +209,10 @@ struct Rarely {
     tokens: Tokens,
 }
 
-/// The pen of a transaction: it creates dots and stamps.
+/// The context of a transaction: it creates dots and stamps.
 #[derive(Debug)]
 pub struct EditContext<'a> {
-    // Several handles share a pen, so it changes through cells.
+    // Several handles share one context, so it changes through cells.
     names: &'a Names,
     replica: ReplicaId,
     slot: u32,
@@ -236,8 +236,8 @@ pub struct EditContext<'a> {
 }
 
 impl<'a> EditContext<'a> {
-    /// Creates a pen that mints dots from `first` on. `slot` is that of the author in the names of
-    /// the state.
+    /// Creates a context that mints dots from `first` on. `slot` is that of the author in the names
+    /// of the state.
     pub(super) fn new(
         author: &Author,
         names: &'a Names,
@@ -264,7 +264,7 @@ impl<'a> EditContext<'a> {
         }
     }
 
-    /// Creates a pen for plain values, which have no dots.
+    /// Creates a context for plain values, which have no dots.
     pub(super) fn plain(author: &Author) -> Self {
         // A plain lattice has no facts, so there is nothing to name.
         static NOBODY: Names = Names::new();

@@ -10,7 +10,7 @@ use core::marker::PhantomData;
 
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, Visitor};
 
-/// The most nested records: as many as in the binary format.
+/// The maximum nesting depth of records, as in the binary format.
 const MAX_RECORD_DEPTH: u32 = 64;
 
 /// A change that may contain records.

@@ -12,7 +12,7 @@ use crate::kernel::Causal;
 
 /// The part that a state lacks to become the join of itself and another state.
 ///
-/// It was determined for the state at version `base`. The state may have taken in and settled more
+/// It was determined for the state at version `base`. The state may have applied and settled more
 /// events since.
 #[derive(Clone, Debug, Default)]
 pub struct Rest<D> {

@@ -44,7 +44,7 @@ impl<T: Crdt<Delta = T> + Clone> Kept<T> {
         // Only the first write of a transaction copies the value.
         self.before.get_or_insert_with(|| value.clone());
         let grew = value.join(incoming.clone());
-        // News that change nothing need not be sent.
+        // A value that changes nothing need not be sent.
         if grew {
             self.delta.join(incoming);
         }
@@ -53,8 +53,7 @@ impl<T: Crdt<Delta = T> + Clone> Kept<T> {
 }
 
 impl<T> Kept<T> {
-    /// Replaces `value` by `incoming`, which is greater, and the delta by `copy`, which is equal to
-    /// `incoming`.
+    /// Replaces `value` by `incoming`, which is greater, and the delta by `copy`, which equals it.
     pub(crate) fn replace(&mut self, value: &mut T, incoming: T, copy: T) {
         let old = core::mem::replace(value, incoming);
         let sent = core::mem::replace(&mut self.delta, copy);

@@ -65,10 +65,10 @@ mod std_traits;
 ///
 /// *Adding* a field is safe for old data, in which the field is empty. New and old code can still
 /// exchange changes of the common fields, because a delta contains only fields that changed. Old
-/// code takes in no delta with an unknown field, so deploy code that reads the field before code
-/// that writes it. To *rename* a field, use `#[serde(rename = "...")]` with its old name. To remove
-/// one, stop writing it, and keep the declaration. Never change its type. The guide explains [how
-/// to do the rest](crate::guide::evolution).
+/// code refuses a delta with an unknown field, so deploy code that reads the field before code that
+/// writes it. To *rename* a field, use `#[serde(rename = "...")]` with its old name. To remove one,
+/// stop writing it, and keep the declaration. Never change its type. The guide explains [how to do
+/// the rest](crate::guide::evolution).
 ///
 /// A record that contains itself can be read up to a depth of 64 records, by serde and by the
 /// binary format. Some formats of serde stop earlier: `serde_json` at about 40.

@@ -223,7 +223,7 @@ impl<'a> Reverting<'a> {
     }
 
     /// Returns true if an entry still has all facts that the transactions have left there. It may
-    /// be absent all the same, as a text with marks and without characters is.
+    /// be absent nevertheless, as a text with marks and without characters is.
     fn is_as_left<S: DotStore>(&self, part: &S::Change, entry: &S, names: &Names) -> bool {
         let (mut left, mut live) = (Vec::new(), Vec::new());
         part.visit(&mut |step| {

@@ -18,9 +18,10 @@
 //! time. Siblings are ordered by their dots: ascending on the left side, descending on the right
 //! one. The elements that an undo puts back are *adjacent*: closer to their parent than all others.
 //!
-//! A deleted element loses its value and keeps its place, because other elements may hang on it.
-//! The state is therefore a union of elements, of which some are deleted, and it does not depend on
-//! the order of arrival. An element waits until its parent has arrived, and cannot be read before.
+//! A deleted element becomes a tombstone: it loses its value and keeps its place, because other
+//! elements may hang on it. The state is therefore a union of elements, of which some are deleted,
+//! and it does not depend on the order of arrival. An element waits until its parent has arrived,
+//! and cannot be read before.
 //!
 //! The events that have deleted elements are kept, too. So a state can give a peer exactly the
 //! events that it lacks, and knows when a tombstone is [settled](tombstones).

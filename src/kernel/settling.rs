@@ -1,4 +1,5 @@
-//! Settling: facts that are needed only against concurrent events are combined or dropped.
+//! Settling is garbage collection by causal stability: facts that are needed only against
+//! concurrent events are combined or dropped.
 //!
 //! ```text
 //! horizon   A 1..=4   B 1..=2              a prefix for each replica, within `seen`
@@ -30,7 +31,7 @@
 //! A receiver may have settled more than the writer. Then nothing special happens: a new event was
 //! made by a writer that knew everything that is settled here, so it names all or none of the facts
 //! that were combined, and the last of them is the combined one. The others that it names are known
-//! and gone. (Some kills of a false event may name nothing, which does no harm.)
+//! and gone. (Some kills of a forged event may name nothing, which does no harm.)
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -78,7 +79,8 @@ pub struct Settling {
 
 impl Settling {
     pub(crate) fn new(names: &Names, before: &Version, now: &Arc<Version>) -> Self {
-        // A horizon has no gaps, so one counter for each replica tells whether a fact is settled.
+        // A horizon has no gaps, so one counter for each replica determines whether a fact is
+        // settled.
         let by_slot = |horizon: &Version| names.ids().iter().map(|id| horizon.last(*id)).collect();
         Settling {
             names: names.clone(),

@@ -106,7 +106,7 @@ impl<T: DotStore> Edit<'_, T> {
 
         let tokens = self.cx.tokens_to_use();
         // Without a token, only a mistake in a type can leave settled facts in a place. An
-        // assertion tells these cases apart.
+        // assertion distinguishes these cases.
         tokens.is_used.set(true);
         let _using = Using(tokens, tokens.token.replace(Some(token.clone())));
         write(self)

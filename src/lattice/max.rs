@@ -95,7 +95,7 @@ impl<T: Ord> Lattice for Max<T> {
         let wins = match (&self.0, &other.0) {
             (_, None) => false,
             (None, Some(_)) => true,
-            // An equal value is not growth. Otherwise a gossip protocol would pass it on for ever.
+            // An equal value is not growth. Otherwise a gossip protocol would pass it on forever.
             (Some(mine), Some(theirs)) => theirs > mine,
         };
         if wins {

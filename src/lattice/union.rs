@@ -52,7 +52,7 @@ impl<K: Ord, L: Crdt> Crdt for BTreeMap<K, L> {
 
 impl<T: Ord> Lattice for BTreeSet<T> {
     fn join(&mut self, other: Self) -> bool {
-        // A union never removes anything, so the length tells whether it has added something.
+        // A union never removes anything, so the length shows whether it has added something.
         let before = self.len();
         self.extend(other);
         self.len() > before

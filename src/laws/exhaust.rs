@@ -26,7 +26,7 @@ use crate::lattice::{Crdt, Lattice};
 pub struct Scope {
     /// The number of replicas.
     pub replicas: usize,
-    /// The most mutations in a history.
+    /// The maximum number of mutations in a history.
     pub updates: usize,
     /// True if single deltas travel, in any order and with losses, so a replica may know any set of
     /// events. Otherwise whole states travel, and a replica that knows an event knows all that
@@ -195,7 +195,7 @@ impl<'a, S: Subject> Search<'a, S> {
         let (event, mutation) = (self.events.len(), self.mutations[kind].clone());
         let before = self.known[knows].as_ref().map(|known| known.one_by_one.clone()).unwrap_or_default();
         let previous = self.events.iter().rposition(|event| event.by == who);
-        // A replica goes on with the clock of its last event.
+        // A replica continues with the clock of its last event.
         let mut hand = previous.map_or_else(|| Hand::new(self.ids[who]), |n| self.hands[n].duplicate());
         let mut after = before.clone();
         let delta = self.subject.write(&mut after, &mut hand, &mutation);

@@ -1,4 +1,4 @@
-//! The law for input that nobody vouches for.
+//! The law for untrusted input.
 
 use alloc::borrow::Cow;
 use alloc::format;

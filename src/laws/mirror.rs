@@ -206,7 +206,7 @@ impl<M: Mirror> World<'_, M> {
                 self.apply(who, part, &format!("every other event of delta {}", first?))
             }
             13 | 14 => {
-                // The answer to an old question is partly known.
+                // The answer to an old request is partly known.
                 let old = &self.versions[b / 2 % self.versions.len()];
                 let seen = if b % 2 == 0 { self.replicas[who].replica.version() } else { old };
                 let what = format!("what {} has since {seen:?}", name(other));

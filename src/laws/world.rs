@@ -15,8 +15,8 @@ use crate::lattice::{Crdt, Lattice, OpBased};
 
 pub(super) type Delta<S> = <<S as Subject>::State as Crdt>::Delta;
 
-/// The most events for which the specification is checked after every step, and not only at the
-/// end: its time may grow with their square.
+/// The maximum number of events for which the specification is checked after every step, and not
+/// only at the end: its time may grow with their square.
 const SPECIFIED_AT_EVERY_STEP: usize = 64;
 
 /// A state, and the events in it.

@@ -33,11 +33,11 @@ use crate::lattice::OpBased;
 
 /// Delivers each operation exactly once, and after the operations that its sender had seen.
 ///
-/// An [`OpBased`] type such as [`OpSet`](crate::op::OpSet) needs an inbox between it and a network that
-/// loses, duplicates and reorders messages. An inbox does no I/O: you pass incoming envelopes to
-/// [`receive`](Self::receive), take the operations that are due from [`poll`](Self::poll), and
-/// carry outgoing envelopes yourself. No call has a deadline. Replicas only need to keep telling
-/// each other what they have, or what they miss, and to answer.
+/// An [`OpBased`] type such as [`OpSet`](crate::op::OpSet) needs an inbox between it and a network
+/// that loses, duplicates and reorders messages. An inbox does no I/O: you pass incoming envelopes
+/// to [`receive`](Self::receive), take the operations that are due from [`poll`](Self::poll), and
+/// carry outgoing envelopes yourself. No call has a deadline. Replicas only need to exchange their
+/// versions or their missing events periodically, and to answer.
 ///
 /// # Example
 ///
@@ -95,7 +95,7 @@ use crate::lattice::OpBased;
 /// that waits for nothing is accepted even if there is no room at all, so replicas that answer each
 /// other with [`since`](OpLog::since) always make progress.
 ///
-/// False envelopes are not detected. Of two envelopes with one dot, the first to arrive is
+/// Forged envelopes are not detected. Of two envelopes with one dot, the first to arrive is
 /// delivered and the second is taken for a duplicate, so a sender that sends different ones to
 /// different replicas makes them differ forever. Envelopes in another replica's name are accepted,
 /// except in the name of the receiving replica. So authenticate senders.
@@ -379,7 +379,7 @@ impl<O> CausalInbox<O> {
         if envelope.names().any(is_far) {
             return Err(InboxError::TooFar);
         }
-        // The version keeps an entry for each sender for ever, so their number is limited.
+        // The version keeps an entry for each sender forever, so their number is limited.
         let is_known = delivered.last(sender) > 0 || self.newcomers.contains(&sender);
         if !is_known && delivered.interval_count() + self.newcomers.len() >= self.limits.replicas {
             return Err(InboxError::TooManyReplicas);
@@ -482,7 +482,7 @@ impl<O> CausalInbox<O> {
         self.taken = self.taken.saturating_sub(room);
         if let Entry::Occupied(mut share) = self.shares.entry(sender) {
             match share.get().saturating_sub(room) {
-                // An empty share would stay for ever.
+                // An empty share would stay forever.
                 0 => drop(share.remove()),
                 left => *share.get_mut() = left,
             }

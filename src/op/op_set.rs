@@ -17,12 +17,11 @@ use crate::lattice::OpBased;
 
 /// An add-wins set that is replicated by operations.
 ///
-/// It keeps no version, so it cannot tell whether it has seen an operation before. Each operation
+/// It keeps no version, so it cannot detect whether it has seen an operation before. Each operation
 /// must therefore take effect **exactly once** on every replica, and **after** the operations that
 /// its sender had seen. If something else guarantees that already (a replicated log, reliable
 /// causal broadcast), this is the smallest add-wins set. Otherwise use [`OrSet`](crate::OrSet),
-/// which has no such conditions, or put a [`CausalInbox`](super::CausalInbox) in front
-/// of it.
+/// which has no such conditions, or put a [`CausalInbox`](super::CausalInbox) in front of it.
 ///
 /// # When replicas disagree
 ///

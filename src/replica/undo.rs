@@ -29,7 +29,7 @@ use crate::replica::Replica;
 ///
 /// Only edits that are made through the log can be undone: those of this user, and not the edits of
 /// other users or of the application itself. An undo consists of ordinary writes, which other
-/// replicas take in like any others.
+/// replicas apply like any others.
 ///
 /// ```
 /// use rejoin::{LwwRegister, Replica, Text, UndoLog, record};
@@ -87,8 +87,8 @@ use crate::replica::Replica;
 /// it undoes. In memory, the log has what they have replaced, and some 100 bytes for each place.
 ///
 /// The first edit through a log, and then one a day, walks through the data in `O(n)`. It releases
-/// what was removed more than 30 days ago: the nodes of [trees](crate::MovableTree), and the places
-/// of characters.
+/// what was removed more than 30 days ago: the nodes of [trees](crate::MovableTree), and the
+/// tombstones of characters.
 ///
 /// # Not for
 ///
@@ -379,7 +379,7 @@ impl<S: DotStore + 'static> UndoLog<S> {
         // and more memory.
         if self.successors.runs.len() > self.max_successors {
             self.successors = self.successors.for_inverses(self.inverses().chain(&inverse));
-            // The search visits all steps, so it must be as rare as there are many.
+            // The search visits all steps, so the more steps there are, the less often it runs.
             let least = MAX_SUCCESSORS.max(self.inverses().count());
             self.max_successors = least.max(2 * self.successors.runs.len());
         }

@@ -77,7 +77,7 @@ use crate::lattice::{Crdt, Lattice, join_counts};
 /// Rights belong to a replica *id*. A replica that takes a new id (the default at each start) loses
 /// its rights. So [`transfer`](Self::transfer) them before it stops, or keep the id with a stored
 /// [`Identity`](crate::Identity). A backup has the rights of the time when it was made, so rights
-/// that were spent later could be spent again. After restoring one, take in the events of the other
+/// that were spent later could be spent again. After restoring one, apply the events of the other
 /// replicas before spending, and use a new id if some were missing.
 ///
 /// # Cost
@@ -150,7 +150,7 @@ impl BoundedCounter {
     /// # Ok::<(), rejoin::EditError<rejoin::NotEnough>>(())
     /// ```
     pub fn holders(&self) -> impl Iterator<Item = (ReplicaId, u128)> {
-        // A balance is negative while a transfer to that replica is still on its way.
+        // A balance is negative while a transfer to that replica is still in flight.
         let mut balances = BTreeMap::<ReplicaId, i128>::new();
         for ((from, to), n) in &self.given {
             compared();

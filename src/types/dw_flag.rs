@@ -16,7 +16,7 @@ use crate::kernel::{Dots, DotsChange, Edit, Newtype, Reverting, Settled, Settlin
 /// | `enable()` | `reset()` | enabled: a reset takes away only the operations that it has seen |
 /// | `disable()` | `reset()` | disabled |
 ///
-/// Disabling counts even if the flag is not enabled, because an enabling may be on its way.
+/// Disabling counts even if the flag is not enabled, because an enabling may be in flight.
 ///
 /// # Writing
 ///
@@ -75,7 +75,7 @@ impl Edit<'_, DwFlag> {
 
     /// Disables the flag, even if it is not enabled.
     pub fn disable(&mut self) {
-        // Disabling counts even if the flag is off, since an enabling may be on its way.
+        // Disabling counts even if the flag is off, since an enabling may be in flight.
         self.inner().overwrite(false);
     }
 

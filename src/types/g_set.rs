@@ -164,7 +164,7 @@ impl<T: Ord> Draft<GSet<T>> for GSetDraft<T> {
             return;
         }
         // Each member leaves the draft once it is undone. If comparing one panics, the next call
-        // goes on there.
+        // resumes there.
         while let Some(value) = self.delta.members.last() {
             set.members.remove(value);
             self.delta.members.pop_last();

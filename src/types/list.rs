@@ -44,7 +44,7 @@ use crate::kernel::{Edit, Newtype, Seq, Value};
 ///
 /// Finding, inserting and removing take some hundred nanoseconds. An item takes its own size, and
 /// 80 bytes more if it was not inserted right after the one before it, by the same replica. Removed
-/// items leave their places behind, as in a [`Text`](crate::Text).
+/// items leave tombstones, as in a [`Text`](crate::Text).
 ///
 /// # Not for
 ///

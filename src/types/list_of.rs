@@ -276,7 +276,7 @@ impl<S: DotStore> Newtype for ListOf<S> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct ListDiff<D> {
-    /// The items that came, went and were moved.
+    /// The items that were inserted, removed or moved.
     pub order: Vec<Splice<Vec<Place>>>,
     /// The items that read differently. New ones are compared with an empty item.
     pub items: Vec<(Place, D)>,

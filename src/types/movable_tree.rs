@@ -30,7 +30,7 @@ use crate::kernel::{Applying, DotStore, Edit, Newtype};
 ///
 /// The time of a move is that of its transaction, or just after the latest move that its writer has
 /// seen, if that is later. An [undo](crate::UndoLog) yields to later moves of its node, and to
-/// concurrent moves with which it would make a circle. In a circle, so do the moves that follow it.
+/// concurrent moves with which it would form a cycle. In a cycle, so do the moves that follow it.
 ///
 /// # Writing
 ///
@@ -268,7 +268,8 @@ impl<S: DotStore> Newtype for MovableTree<S> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct TreeDiff<D> {
-    /// The nodes that came and went, also below others that did, and those that read differently.
+    /// The nodes that were inserted or removed, also below others that did, and those that read
+    /// differently.
     pub nodes: Vec<(Place, Entry<D>)>,
     /// The new nodes and those that were moved, by parent and position. A new parent may come after
     /// its children.

@@ -122,7 +122,7 @@ impl<K: Key + Shown, S: Observe> Observe for DotMap<K, S> {
                 change,
                 names,
             };
-            // A copy of the changed places cannot tell, so then the change has a note.
+            // A copy of the changed places does not show this, so the change records it.
             let noted = data.change.and_then(|change| change.was_present(key));
             let was_there = noted.unwrap_or_else(|| before.is_some() && S::was_present(values));
             let entry = Entry::between(was_there, values.after, names, || S::diff(values));

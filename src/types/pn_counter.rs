@@ -4,8 +4,8 @@
 //! shares   A: +2 -0   B: +0 -5      reads -3
 //! ```
 //!
-//! A merge could not tell whether 3 or 5 is the later count of a replica. So each replica has two
-//! totals that only grow, and a merge takes the greater ones.
+//! A merge could not determine whether 3 or 5 is the later count of a replica. So each replica has
+//! two totals that only grow, and a merge takes the greater ones.
 
 use alloc::collections::BTreeMap;
 use core::fmt;

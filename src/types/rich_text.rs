@@ -6,8 +6,8 @@
 //!          "link" -> A:10 = (time, (before "f", after "x", address))
 //! ```
 //!
-//! A mark ends at an anchor. The side of the anchor tells whether text that is inserted there has
-//! the mark. Of several marks of one name over a character, the latest is read.
+//! A mark ends at an anchor. The side of the anchor determines whether text that is inserted there
+//! has the mark. Of several marks of one name over a character, the latest is read.
 
 mod diff;
 mod index;
@@ -138,7 +138,7 @@ type Changes<K, V> = <Parts<K, V> as Editable>::Change;
 /// name away.
 type Mark<V> = (Ticks, (Anchor, Anchor, Option<V>));
 
-/// Returns the characters to which a mark is attached. Their places stay as long as the mark.
+/// Returns the characters to which a mark is attached. Their tombstones stay as long as the mark.
 fn pins<V>((_, (from, to, _)): &Mark<V>) -> impl Iterator<Item = Dot> + use<V> {
     [from.element(), to.element()].into_iter().flatten()
 }
@@ -170,8 +170,9 @@ impl<K: Key, V: Value> Parts<K, V> {
     }
 }
 
-/// The most marks of a name that a write looks at one by one. The index would also visit those of
-/// other names, such as all comments on a paragraph. It is small in tests, so that these use both.
+/// The maximum number of marks of a name that a write checks one by one. The index would also visit
+/// those of other names, such as all comments on a paragraph. It is small in tests, so that these
+/// use both.
 const MAX_SCANNED: usize = if cfg!(test) { 2 } else { 32 };
 
 /// Returns an anchor at a position of a text, after the character before it or before the one after
@@ -553,7 +554,7 @@ impl<K: Key, V: Value> Newtype for RichText<K, V> {
     }
 
     fn tidy_facts(&mut self, change: &mut Changes<K, V>, cx: &EditContext<'_>) {
-        // No mark comes or goes, so the index stays.
+        // No mark is added or removed, so the index stays.
         self.parts.tidy(change, cx);
     }
 

@@ -28,7 +28,7 @@ use crate::kernel::{
 /// | `remove(x)` | `reset()` | `x` is out |
 ///
 /// A value is a member if it was inserted, and if every removal of it was seen by some insertion of
-/// it. A removal counts even if the value was not a member, because an insertion may be on its way.
+/// it. A removal counts even if the value was not a member, because an insertion may be in flight.
 ///
 /// # Writing
 ///

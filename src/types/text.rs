@@ -18,7 +18,7 @@ use crate::kernel::{Chars, Edit, Newtype, Seq, Values};
 /// | inserts `"abc"` at 5 | inserts `"xyz"` at 5 | `"abcxyz"` or `"xyzabc"` there, never a mixture |
 /// | inserts within a word | removes the word | what was inserted |
 /// | removes characters | removes some of the same | all of them are gone |
-/// | types on | types elsewhere | both |
+/// | keeps typing | types elsewhere | both |
 /// | `clear()` | inserts | what was inserted |
 ///
 /// Characters that one writer types in a row stay together, also if they were typed backwards.
@@ -48,9 +48,9 @@ use crate::kernel::{Chars, Edit, Newtype, Seq, Values};
 /// # Cost
 ///
 /// Reading takes `O(n)`, and a write some hundred nanoseconds, wherever it is. A run of characters
-/// that was typed at once takes its bytes and some 80 more. Removed characters leave their places
-/// behind: 40 to 130 bytes for those that were next to each other, and some 5 once the whole text is
-/// empty. [Settling](crate::Causal::settle) drops the places on which nothing hangs.
+/// that was typed at once takes its bytes and some 80 more. Removed characters leave tombstones: 40
+/// to 130 bytes for those that were next to each other, and some 5 once the whole text is empty.
+/// [Settling](crate::Causal::settle) drops the tombstones on which nothing hangs.
 ///
 /// # Not for
 ///

@@ -32,7 +32,7 @@ use crate::types::LwwRegister;
 /// So the latest value wins, by clock, as in an [`LwwMap`](crate::LwwMap), and so does the latest
 /// deadline, each on its own.
 ///
-/// # Promises
+/// # Guarantees
 ///
 /// * A purge removes only writes that it has seen, and whose own deadlines are before its `now`. So
 ///   an entry that was inserted or touched outlasts the purge of a stale replica, however long that
@@ -100,7 +100,7 @@ use crate::types::LwwRegister;
 /// # Not for
 ///
 /// Deadlines that must hold exactly, such as a lock that two replicas must never hold at once: each
-/// replica compares the deadline with its own clock, and a touch may still be on its way.
+/// replica compares the deadline with its own clock, and a touch may still be in flight.
 ///
 /// # Where it comes from
 ///

@@ -55,7 +55,7 @@ use crate::lattice::{Crdt, Lattice};
 ///
 /// # Not for
 ///
-/// Sets whose members come and go: use [`OrSet`](crate::OrSet).
+/// Sets whose members may be inserted again: use [`OrSet`](crate::OrSet).
 ///
 /// # Where it comes from
 ///

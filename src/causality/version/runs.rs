@@ -18,7 +18,8 @@ use core::slice;
 use crate::causality::ReplicaId;
 use crate::counts::{compared, moved};
 
-/// The most intervals in one block. It is small in tests, so that these have many blocks.
+/// The maximum number of intervals in one block. It is small in tests, so that they use many
+/// blocks.
 pub(super) const MAX_BLOCK_RUNS: usize = if cfg!(test) { 1 << 4 } else { 1 << 9 };
 
 /// An event, or the position before the first one.

@@ -86,7 +86,7 @@ proptest! {
         prop_assert_eq!(runs.collect::<Vec<_>>(), counters);
     }
 
-    /// Events and intervals come and go one by one, so blocks are halved and joined.
+    /// Events and intervals are added and removed one by one, so blocks are halved and joined.
     #[test]
     fn intervals_that_come_and_go_one_by_one_behave_as_a_set(steps in prop::collection::vec((0..3u8, 1..200u64, 0..40u64, 0..4u8), 0..100)) {
         let (mut version, mut expected) = (Version::new(), BTreeSet::new());
@@ -118,7 +118,7 @@ fn the_greatest_counters_do_not_overflow() {
     assert_eq!(version.last(last.replica()), Dot::MAX_COUNTER - 1);
 }
 
-/// So many intervals: of each replica two, so that there are gaps.
+/// Returns a version with this many intervals: two of each replica, so that there are gaps.
 fn gappy(intervals: u32) -> Version {
     let ids = (0..intervals / 2).map(|n| u128::from(n.reverse_bits()) << 64);
     let dots = ids.flat_map(|id| [1, 3].map(|n| Dot::trusted(ReplicaId::from_u128(id), n)));
@@ -127,8 +127,8 @@ fn gappy(intervals: u32) -> Version {
     version
 }
 
-/// 900 messages, each with a version of one or two intervals, kept a replica that had heard of
-/// 32,000 replicas busy for a minute.
+/// 900 messages, each with a version of one or two intervals, kept a replica that knew 32,000
+/// replicas busy for a minute.
 #[test]
 fn a_few_intervals_are_compared_with_a_few_of_many() {
     for n in [1 << 9, 1 << 15] {

@@ -332,7 +332,7 @@ fn fields_are_named_once() {
             Err(DecodeErrorKind::Name)
         );
     }
-    // The name in full, as a full roster writes it.
+    // The name in full, as a full name table writes it.
     let bytes = [&[5, 1, 1, 0, 5][..], b"title", &[2, 0x30, 0x10], &[1, 6], b"A book"].concat();
     assert_eq!(read(&bytes, &mut name_table.directory(&[1])), Ok(title));
 }
@@ -358,7 +358,7 @@ fn a_full_name_table_writes_fields_in_full() {
 /// before.
 type Step = (u8, u8, u8);
 
-/// Replicas that write, meet and write again: each delta, groups of them, and states.
+/// Replicas that write, merge and write again: each delta, groups of them, and states.
 fn histories<S>(steps: &[Step], mut write: impl FnMut(&mut crate::kernel::Handle<'_, S>, u8))
 where
     S: crate::codec::Columns + DotStore<Change: PartialEq + Debug> + Debug + PartialEq + 'static,

@@ -24,7 +24,7 @@ use crate::codec::{BLOCK, DecodeError, DecodeErrorKind, Element, Few, Input, Out
 use crate::kernel::Deletion;
 use crate::kernel::seq::{Chain, Direction, Hold, Saved};
 
-/// The lowest bits of a kind tell what the entry is.
+/// The lowest bits of a kind are the sort of the entry.
 const SORT: u8 = 7;
 /// A chain of elements, of which the first is a right child, a left child, or at the top.
 const RIGHT: u8 = 0;
@@ -53,7 +53,7 @@ const FAR: u8 = 128;
 /// No kind, but the prefix of one: the chain is adjacent to its parent, or the deletion has a hold.
 const PREFIX: u8 = NEAR | FAR;
 
-/// The most elements of a chain.
+/// The maximum number of elements in a chain.
 const MAX_LEN: u64 = u32::MAX as u64;
 
 #[derive(Clone, Copy)]

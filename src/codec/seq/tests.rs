@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use crate::{Causal, Codec, Delta, List, Map, Replica, ReplicaId, Text};
 
-/// Two replicas that write at random places, and meet now and then. Returns their deltas too.
+/// Two replicas that write at random places, and merge occasionally. Returns their deltas too.
 fn texts(steps: &[(bool, u16, u8, u8)]) -> ([Replica<Text>; 2], Vec<Delta<Text>>) {
     let mut writers = [2, 1].map(|n| Replica::<Text>::with_id(ReplicaId::from_u128(n)));
     let mut deltas = Vec::new();

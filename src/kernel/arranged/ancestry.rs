@@ -26,7 +26,7 @@ impl Ancestry {
         Ancestry { down: alloc::vec![[NONE; 2]; parents.len()], up: parents }
     }
 
-    /// Moves a node below a parent. Returns false, and does nothing, if that would make a circle.
+    /// Moves a node below a parent. Returns false, and does nothing, if that would make a cycle.
     pub(super) fn try_move(&mut self, node: usize, parent: usize) -> bool {
         if parent < self.up.len() {
             self.expose(parent);

@@ -73,7 +73,7 @@ fn hook<R: Rules>(fact: &Fact, numbers: &ByDot<u32>, slots: &mut Slots) -> Optio
 pub(super) fn reattach(facts: &mut [(Dot, Fact)], mut dropped: BTreeMap<Dot, Dot>) {
     for (_, fact) in facts {
         let (Some(mut anchor), mut path) = (fact.anchor(), Vec::new()) else { continue };
-        // Taking the entries out ends a forged circle, too.
+        // Taking the entries out ends a forged cycle, too.
         while let Some(above) = dropped.remove(&anchor) {
             path.push(core::mem::replace(&mut anchor, above));
         }
@@ -225,7 +225,7 @@ impl<R: Rules> Layout<R> {
             let Board { facts, numbers, waiting, slots, savepoint, .. } = &mut self.board;
             let (dot, fact) = &facts[number as usize];
             match hook::<R>(fact, numbers, slots) {
-                // Forged slots that hang on one another in a circle wait for ever.
+                // Forged slots that hang on one another in a cycle wait forever.
                 Some(Hook::Slot(parent, _)) if slots.list(parent).is_none() => {}
                 Some(hook) => {
                     slots.add(number, hook, &by_dots(facts));

@@ -300,7 +300,7 @@ impl Slots {
         }
     }
 
-    /// Returns the nearest slot of some kind on one side of another. `has` tells whether an entry
+    /// Returns the nearest slot of some kind on one side of another. `has` returns true if an entry
     /// has any such slot.
     fn nearest(&self, from: u32, side: usize, has: impl Fn(&Entry) -> bool) -> Option<u32> {
         self.path(from).find_map(|(node, at)| {

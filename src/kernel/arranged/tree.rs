@@ -11,16 +11,16 @@
 //!
 //! An undo must not revert a later move that has not arrived yet. So it has the ticks of the move
 //! that it undoes, and a move is also skipped if its node is where one with greater ticks has put
-//! it. And it begins a new round, so that it is the one to be skipped if the two make a circle.
-//! The undo of an insertion is skipped if others have put nodes below it meanwhile.
-//! Without undos, the log is in the order of ticks, and these rules never apply.
+//! it. And it begins a new round, so that it is the one to be skipped if the two form a cycle. The
+//! undo of an insertion is skipped if others have put nodes below it meanwhile. Without undos, the
+//! log is in the order of ticks, and these rules never apply.
 //!
 //! Each move is later than all that its writer has seen. So no move can arrive before the longest
 //! prefix of the log that is settled, and the tree after that prefix is final. Of the prefix,
 //! settling keeps the move that has put each node where it is in that tree, which never form a
-//! circle in any order; and the time of its last move, unless no node stays. It drops the subtrees
-//! in the trash of that tree, unless a later move names one of their nodes, or an undo log may still
-//! need them.
+//! cycle in any order; and the time of its last move, unless no node stays. It drops the subtrees
+//! in the trash of that tree, unless a later move names one of their nodes, or an undo log may
+//! still need them.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -42,7 +42,7 @@ const TRASH: usize = usize::MAX - 1;
 pub struct TreeRules {
     /// One for each item of the board, except for the last ones, if no move names them.
     nodes: Vec<Node>,
-    /// The parent of each node. The check for circles reads nothing else.
+    /// The parent of each node. The cycle check reads nothing else.
     parents: Vec<usize>,
     /// Sorted by time and dot, as far as it is done.
     log: Vec<Move>,

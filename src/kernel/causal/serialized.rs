@@ -25,7 +25,8 @@ impl<S: DotStore> Causal<S> {
         }
         let mut state = Causal::<S>::default();
         state
-            // A state is read as a delta that an empty state takes in, with the checks of a delta.
+            // A state is read as a delta that is applied to an empty state, with the checks of a
+            // delta.
             .apply_within(Delta::from_parts(seen, facts, Vec::new())?, Names::FOR_SAVED)
             .map_err(|_| "a state cannot name so many replicas")?;
         if !ahead.covers(&state.context.ahead) {

@@ -35,7 +35,7 @@ macro_rules! __record_store {
         // are written in full, since that module may have a `Vec` or an `Option` of its own.
         const _: () = {
             const _: () = ::core::assert!(
-                // A reader could not tell two fields with one name apart, and would lose the facts
+                // A reader could not distinguish two fields with one name, and would lose the facts
                 // of one.
                 $crate::codec::record::are_distinct(&[$($crate::__record! { @name $field [$($c)*] }),*]),
                 "two fields of this record have one name when they are stored",

@@ -31,8 +31,8 @@ pub struct Run<V> {
     pub(crate) values: Option<V>,
 }
 
-/// The most elements of a run. A state can have more, because a few bytes can encode as many
-/// deleted ones as that.
+/// The maximum number of elements in a run. A state can have more, because a few bytes can encode
+/// as many deleted ones as that.
 pub(crate) const MAX_ELEMENTS: u64 = u32::MAX as u64;
 
 impl<V: Values> Run<V> {
@@ -354,8 +354,7 @@ impl<V: Values> Change for SeqChange<V> {
             });
         }
         for deletion @ Deletion { dot, victims, direction, .. } in &self.deletions {
-            // A run of victims may have four thousand million elements, so it is named by its first
-            // one.
+            // A run of victims may have four billion elements, so it is named by its first one.
             let names: SmallVec<[Dot; 1]> = victims.iter().map(|(first, _)| *first).collect();
             let is_of_state = *direction != Direction::Together;
             visit(Step {

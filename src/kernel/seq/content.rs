@@ -17,9 +17,9 @@ use super::waiting::Waiting;
 use crate::blocks::Few;
 use crate::causality::{Dot, Names, Tag, Version};
 
-/// The most spans of a leaf.
+/// The maximum number of spans in a leaf.
 pub(super) const MAX_SPANS: usize = 32;
-/// The most visible elements of a span, and of a leaf with several spans.
+/// The maximum number of visible elements in a span, and in a leaf with several spans.
 pub(super) const MAX_VALUES: usize = 1_024;
 
 #[derive(Clone)]
@@ -32,7 +32,7 @@ pub(super) struct Content<V> {
     /// The elements that wait for their parents.
     pub(super) waiting: Waiting<V>,
     /// The end of the last insertion; `None` if something else was written since. This span is
-    /// added to the index only when writing goes on elsewhere.
+    /// added to the index only when writing continues elsewhere.
     typing: Option<Typing>,
     /// True if a span may have a stride.
     has_strides: bool,
@@ -311,7 +311,7 @@ impl<V: Values> Content<V> {
         follows && len <= typing.room && !self.waiting.awaits(dot, len as u64)
     }
 
-    /// Returns true if the span of the last insertion can go on with an element after a gap.
+    /// Returns true if the span of the last insertion can continue with an element after a gap.
     #[inline(never)]
     fn is_in_stride(&self, typing: &Typing, next: Tag) -> bool {
         let Ok(stride) = u8::try_from(next.bits().wrapping_sub(typing.last.bits())) else { return false };
@@ -498,7 +498,7 @@ impl<V: Values> Content<V> {
     /// the span end at `end`.
     fn start_typing(&mut self, position: Position, end: usize) {
         let (leaf, span) = (self.leaf(position), self.span(position));
-        // A leaf may have twice its values until writing goes on elsewhere, so typing does not
+        // A leaf may have twice its values until writing continues elsewhere, so typing does not
         // split it.
         let room = (MAX_VALUES - span.visible()).min((2 * MAX_VALUES).saturating_sub(leaf.values.len()));
         self.typing = Some(Typing { position, end, last: span.last(), room, stride: span.stride });
@@ -539,8 +539,8 @@ impl<V: Values> Content<V> {
     ) {
         let (mut at, mut near) = (0, None);
         let mut leaves = Few::new();
-        // A deletion may name four thousand million elements in a few bytes, so it is applied span
-        // by span, and gaps are skipped.
+        // A deletion may name four billion elements in a few bytes, so it is applied span by span,
+        // and gaps are skipped.
         while at < len {
             let tag = later(first, at);
             let spot = self.find_next(tag, &mut near);

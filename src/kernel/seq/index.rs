@@ -36,7 +36,7 @@ impl Entry {
         }
     }
 
-    /// Compares with an entry that is `Equal` if the two overlap, or if it goes on in the same
+    /// Compares with an entry that is `Equal` if the two overlap, or if it continues in the same
     /// leaf.
     fn compare(&self, new: &Entry) -> Ordering {
         if self.last < new.first && !(self.leaf == new.leaf && is_next(self.last, new.first)) {
@@ -70,7 +70,7 @@ impl Index {
     /// Returns the leaf of an element. `near` is the place of the entry that was found before, and
     /// is moved to the one of this element.
     pub(super) fn find(&self, tag: Tag, near: &mut Near) -> Option<u32> {
-        // A walk over many events nearly always goes on in the next entry.
+        // A walk over many events nearly always continues in the next entry.
         if let Some((block, at)) = *near {
             for next in [(block, at + 1), (block + 1, 0)] {
                 if let Some(entry) = self.entries.get(next).filter(|entry| entry.place_of(tag).is_eq()) {

@@ -12,7 +12,7 @@ use alloc::vec::Vec;
 
 use super::content::small;
 
-/// The most leaves of a group.
+/// The maximum number of leaves in a group.
 const MAX_GROUP_LEAVES: usize = 128;
 
 #[derive(Clone, Debug)]

@@ -47,7 +47,7 @@ impl<V: Values> Content<V> {
         } else if is_greater(names, new, (false, span.at(next))) {
             self.split(Spot { offset: next, ..spot })
         } else {
-            // The run goes on with a greater sibling.
+            // The run continues with a greater sibling.
             self.after_parent(names, new, Some(parent), after, rights, true)
         };
         (position, rights + 1, lefts)

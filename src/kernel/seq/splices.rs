@@ -1,8 +1,8 @@
 //! The differences between two readings of a sequence.
 //!
-//! A delta does not tell what it changes: some of its elements may be known or deleted already, some
-//! may have to wait for their parents, and others may have waited for them. So the differences are
-//! read from the tree:
+//! A delta does not show what it changes: some of its elements may be known or deleted already,
+//! some may have to wait for their parents, and others may have waited for them. So the differences
+//! are read from the tree:
 //!
 //! ```text
 //!         a               x has got its place with this change, and y had waited for it.

@@ -91,9 +91,9 @@ impl<V: Values + Eq + fmt::Debug> Content<V> {
 enum Act {
     /// Writes here: at a place from 0 to 255, removes so many characters, and inserts so many.
     Write(u8, u8, u8),
-    /// Types on where the last write was.
+    /// Continues typing at the last write.
     Type(u8),
-    /// Takes in some events, in any order.
+    /// Applies some events, in any order.
     Take(Vec<prop::sample::Index>),
     /// Joins with the state of another replica.
     Join(prop::sample::Index),
@@ -252,7 +252,7 @@ fn strange(dot: Dot, len: u64, place: Option<(Dot, bool)>, victims: &[(Dot, u64)
 }
 
 proptest! {
-    /// Parents in circles, and parents and victims that do not exist or are not elements.
+    /// Parents in cycles, and parents and victims that do not exist or are not elements.
     #[test]
     fn forged_events_have_one_result_in_any_order(
         all in prop::collection::vec(
@@ -340,7 +340,7 @@ fn hundreds_of_words_wait_for_the_first() {
         events.push(writer.edit_at(0, remove).delta);
     }
     let mut late = Causal::<Text>::default();
-    // Each of the others once, in an order that leaps.
+    // Each of the others once, in a scattered order.
     let others = events.len() - 1;
     for at in 0..others {
         late.try_apply(events[1 + at * 7_907 % others].clone()).unwrap();

@@ -1,5 +1,5 @@
-//! The way of a tombstone out of a sequence: it is packed when nothing is visible, and dropped when
-//! it is settled.
+//! The garbage collection of tombstones: a tombstone is packed when nothing is visible, and dropped
+//! when it is settled.
 //!
 //! ```text
 //! before    a - (b) - c - (d) - (e)       b, d and e are deleted, and that is stable

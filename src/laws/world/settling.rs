@@ -1,4 +1,4 @@
-//! Settling must not show: whether a replica settles early, late or never, it reads the same.
+//! Settling must be invisible: a replica reads the same whether it settles early, late or never.
 
 use alloc::format;
 use alloc::vec::Vec;

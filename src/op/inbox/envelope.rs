@@ -1,4 +1,4 @@
-//! Operations on their way, with the events that they follow.
+//! Operations in flight, with the events that they follow.
 //!
 //! ```text
 //! dot     B:5                  the sender and the number of its operation; B:4 is implied
@@ -11,9 +11,9 @@ use core::ops::Bound;
 use crate::causality::{Dot, ReplicaId, VectorClock, Version};
 use crate::codec::{DecodeError, DecodeErrorKind, Element, Input, Output, Shape};
 
-/// An operation on its way to other replicas: its event, and the events that it follows.
+/// An operation in flight to other replicas: its event, and the events that it follows.
 ///
-/// Only the *heads* are named: the events that the sender had taken in since its previous
+/// Only the *heads* are named: the events that the sender had delivered since its previous
 /// operation, except for those that such an event itself follows. The previous operation is
 /// implied. Two replicas that take turns therefore name one event each time, however many others
 /// there are. A dot takes 18 bytes, and so does a head. Where 16 replicas write at random, each
@@ -38,7 +38,7 @@ impl<O> Envelope<O> {
     /// Returns `None` if the envelope would follow itself, or events that cannot exist.
     pub(super) fn new(dot: Dot, after: VectorClock, op: O) -> Option<Self> {
         // An envelope that names a later event of its sender, or one that cannot exist, would wait
-        // for ever.
+        // forever.
         let is_sound =
             after.get(dot.replica()) == 0 && after.iter().all(|(_, count)| count <= Dot::MAX_COUNTER);
         is_sound.then_some(Envelope { dot, after, op })
@@ -73,7 +73,7 @@ impl<O> Envelope<O> {
     pub(super) fn awaits(&self, delivered: &Version, met: Option<Dot>) -> Option<Dot> {
         let sender = self.dot.replica();
         let from = match met {
-            // `delivered` has no gaps, so the last counter tells whether all earlier events are
+            // `delivered` has no gaps, so the last counter shows whether all earlier events are
             // there.
             None if delivered.last(sender) < self.dot.counter() - 1 => {
                 return Some(Dot::trusted(sender, self.dot.counter() - 1));

@@ -19,7 +19,7 @@ pub struct InboxLimits<O> {
     /// The number of events by which an envelope, or an event that it names, may be ahead of the
     /// delivered events of its replica.
     pub ahead: u64,
-    /// The most replicas that may send.
+    /// The maximum number of senders.
     pub replicas: usize,
     /// Returns the number of bytes that an operation has on the heap. It must return the same each
     /// time.

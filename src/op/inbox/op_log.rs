@@ -52,7 +52,7 @@ impl<O> OpLog<O> {
         (has_no_gaps && are_in_order && delivered == version).then_some(OpLog { version, dropped, kept })
     }
 
-    /// Returns the delivered events, to tell other replicas. No replica's part has a gap.
+    /// Returns the delivered events, to report to other replicas. No replica's part has a gap.
     pub fn version(&self) -> &Version {
         &self.version
     }
@@ -64,7 +64,7 @@ impl<O> OpLog<O> {
     /// `O(n)` for the `n` envelopes that were delivered since the first of them.
     pub fn since(&self, seen: &Version) -> Option<Vec<&Envelope<O>>> {
         let lacking = self.version.difference(seen);
-        // Some of the missing operations are gone, and the others would wait for these for ever.
+        // Some of the missing operations are gone, and the others would wait for these forever.
         if lacking.intersects(&self.dropped) {
             return None;
         }

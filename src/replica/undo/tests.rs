@@ -77,9 +77,9 @@ fn events_that_stand_for_themselves_are_refused() {
     let bytes = undo.encode();
     assert!(UndoLog::<OrSet<u8>>::decode(&bytes).is_ok());
     let at = bytes.iter().rposition(|byte| *byte == 9).unwrap();
-    let mut circle = bytes;
-    circle[at] = 1;
-    assert!(UndoLog::<OrSet<u8>>::decode(&circle).is_err());
+    let mut cycle = bytes;
+    cycle[at] = 1;
+    assert!(UndoLog::<OrSet<u8>>::decode(&cycle).is_err());
 }
 
 /// Killed values are moved, and written ones are not copied.

@@ -115,8 +115,8 @@ struct Laid<'a, K, V> {
     reading: usize,
 }
 
-/// Returns the marks over new characters, the marks that came or went, and those that overlap
-/// these. `before` has only the marks that the change names.
+/// Returns the marks over new characters, the marks that were added or removed, and those that
+/// overlap these. `before` has only the marks that the change names.
 fn around_change<'a, K: Key, V: Value>(
     parts: Comparison<'_, Parts<K, V>>,
     change: &'a Changes<K, V>,
