@@ -84,11 +84,12 @@ use crate::sync::shared::Shared;
 ///
 /// # Reading one's own writes
 ///
-/// A version is a token. A client that keeps the [`version`](Self::version) after each of its
-/// writes and reads, and uses only replicas for which [`has`](Self::has) returns true for it, reads
-/// its own writes, never reads backwards, and writes after what it has read. The
-/// [few events](Commit::events) of a transaction serve for a single write: links deliver in causal
-/// order, so a replica that has them also has everything that they depend on.
+/// A version is a causal context, and serves as a token. A client that keeps the
+/// [`version`](Self::version) after each of its writes and reads, and uses only replicas for which
+/// [`has`](Self::has) returns true for it, reads its own writes, never reads backwards, and writes
+/// after what it has read. The [few events](Commit::events) of a transaction serve for a single
+/// write: links deliver in causal order, so a replica that has them also has everything that they
+/// depend on.
 ///
 /// # The log
 ///
@@ -133,7 +134,7 @@ impl<D: Data> Replica<D> {
         Replica::of(Writer::new(D::State::default(), HybridClock::new(id), Arc::new(ReplicaId::random)))
     }
 
-    /// Resumes a stored identity. Load it, then take in the events that other replicas know, then
+    /// Resumes a stored identity. Load it, then apply the events that other replicas know, then
     /// write. A replica that has lost its latest events notices when it receives them; if it writes
     /// before that, two events have the same dot.
     ///
@@ -285,8 +286,8 @@ impl<D: Data> Replica<D> {
     /// it has forgotten writes of its own. Returns the change of id, as [`renewed`](Self::renewed)
     /// does.
     ///
-    /// Call it after a restart, once events of other replicas have been taken in and before
-    /// anything is written: from here on [`id`](Self::id) is the id that writes.
+    /// Call it after a restart, once events of other replicas have been applied and before anything
+    /// is written: from here on [`id`](Self::id) is the id that writes.
     pub fn renew_identity(&mut self) -> Option<Renewal> {
         self.writer.check_identity();
         self.renewed()
@@ -398,8 +399,8 @@ impl<D: Data> Replica<D> {
         if !cfg!(debug_assertions) {
             return self.run(now, undoable_on, write);
         }
-        // Each closure gets its own copy of the code around it. That makes optimised writes fast, and
-        // only makes other builds slow.
+        // Each closure gets its own copy of the code around it. That makes optimised writes fast,
+        // and only makes other builds slow.
         let (mut write, mut result) = (Some(write), None);
         let erased: &mut dyn FnMut(&mut Handle<'_, D>) -> Result<(), ()> = &mut |edit| {
             result = write.take().map(|write| write(edit));
@@ -432,7 +433,7 @@ impl<D: Data> Replica<D> {
         writer.set_undoable(undoable_on);
         if !log.is_on() {
             let mut commit = writer.transact(now, write, |_| true)?;
-            // Links cannot send this write from a log, so they compare states instead.
+            // Links cannot send this write from a log, so they reconcile states instead.
             growing.is_unlogged = !commit.events().is_empty();
             if let Some(observer) = observer {
                 observer.written(writer.state(), &mut commit.delta, 0, keeps_lost);
@@ -454,7 +455,7 @@ impl<D: Data> Replica<D> {
         let mut commit = match result {
             Ok(commit) => commit,
             Err(error) => {
-                // No bytes use the names that the refused delta has added to the roster.
+                // No bytes use the names that the refused delta has added to the name table.
                 log.refused(names);
                 return Err(error);
             }
@@ -506,18 +507,19 @@ impl<D: Data> Replica<D> {
             return Ok(false);
         }
         // The log must have each event once.
-        let news =
+        let new_events =
             if self.version().intersects(delta.events()) { delta.without(self.version()) } else { delta };
         // A group refuses the events of strangers, whichever way they come.
         #[cfg(feature = "sync")]
-        if !self.admits(&news) {
+        if !self.admits(&new_events) {
             return Err(ApplyError::Behind);
         }
         let names = self.log.name_table().len();
-        let entry = self.log.encode(&news);
+        let entry = self.log.encode(&new_events);
         let mut growing = Growing { replica: self, is_unlogged: true };
-        let taken =
-            growing.replica.apply_observed(news, entry.as_ref().map_or(0, |(entry, _)| entry.bytes.len()));
+        let taken = growing
+            .replica
+            .apply_observed(new_events, entry.as_ref().map_or(0, |(entry, _)| entry.bytes.len()));
         growing.is_unlogged = false;
         drop(growing);
         if let Err(refused) = taken {
@@ -540,7 +542,7 @@ impl<D: Data> Replica<D> {
         }
     }
 
-    /// Changes the state in any place, and lets watchers know.
+    /// Changes the state in any place, and notifies watchers.
     fn observed<R>(&mut self, work: impl FnOnce(&mut D::State) -> R) -> R {
         self.stop_observing_for_nobody();
         let Some(observer) = &mut self.observer else { return work(self.writer.state_mut()) };
@@ -599,11 +601,11 @@ impl<D: Data> Replica<D> {
         let mut growing = Growing { replica: self, is_unlogged: true };
         // Settlings have a count of their own: unlike a joined state, a record can store them
         // without the whole state.
-        let is_news = growing.replica.writer.state_mut().settle(stable);
+        let is_new = growing.replica.writer.state_mut().settle(stable);
         growing.is_unlogged = false;
         drop(growing);
-        self.settled += u64::from(is_news);
-        is_news
+        self.settled += u64::from(is_new);
+        is_new
     }
 
     /// Sets a function that is called after the state has grown, to wake those that
@@ -630,8 +632,8 @@ impl<D: Data> Replica<D> {
         self.moment().changes()
     }
 
-    /// Completes the state by the result of a comparison, which the log does not have. Returns true
-    /// if it has other events.
+    /// Completes the state by the result of a reconciliation, which the log does not have. Returns
+    /// true if it has other events.
     pub(crate) fn jump(&mut self, rest: Rest<DeltaOf<D>>) -> Result<bool, Full>
     where
         D::State: Portable,
@@ -658,7 +660,7 @@ fn surely<D: Data, R>(
 }
 
 /// A change of a replica's state. If something panics before the change is in the log, it is
-/// counted as a jump: the state does not count as stored, and links compare states to send the
+/// counted as a jump: the state does not count as stored, and links reconcile states to send the
 /// change.
 struct Growing<'a, D: Data> {
     replica: &'a mut Replica<D>,

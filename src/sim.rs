@@ -204,7 +204,7 @@ pub struct Options {
     pub check_bounds: bool,
     /// The size of the largest message: a whole state.
     pub largest_message: usize,
-    /// The number of additional nodes that lie about everything but events. Some are guests of the
+    /// The number of additional nodes that forge everything but events. Some are guests of the
     /// honest nodes, and some have links from every honest node. In half of the worlds there is
     /// also a man in the middle that changes frames.
     pub adversaries: usize,
@@ -351,7 +351,8 @@ impl fmt::Display for Report {
     }
 }
 
-/// Runs a schedule, ends all faults, and gives the nodes [`Options::stall_timeout`] to become equal.
+/// Runs a schedule, ends all faults, and gives the nodes [`Options::stall_timeout`] to become
+/// equal.
 pub fn run<W: Workload>(workload: W, schedule: &Schedule, options: &Options) -> Report {
     let mut world = World::new(workload, schedule, options.clone());
     for timed in &schedule.steps {

@@ -67,73 +67,73 @@ pub struct Config {
     /// The transport that carries the frames. Default: [`Transport::Datagrams`], which works
     /// everywhere.
     ///
-    /// Change it on both sides if the transport is a stream.
+    /// Change it on both sides if the transport is a byte stream, such as TCP.
     pub transport: Transport,
-    /// The most bytes in a frame. Default: 16 KiB.
+    /// The maximum size of a frame, in bytes. Default: 16 KiB.
     ///
     /// Lower it to what one message of the transport can hold, such as 1,200 bytes in a UDP
     /// datagram.
     pub max_frame: usize,
-    /// The most bytes that may be unacknowledged at once, and that are buffered if they arrive out
-    /// of order. Default: 256 KiB.
+    /// The maximum number of bytes that may be unacknowledged at once, and that are buffered if
+    /// they arrive out of order. Default: 256 KiB.
     ///
-    /// Raise it on fast lines with long round trips: a link sends at most one window in each round
-    /// trip. Lower it to save memory.
+    /// Raise it on fast networks with long round trips: a link sends at most one window in each
+    /// round trip. Lower it to save memory.
     pub window: usize,
-    /// The shortest wait for an acknowledgement before a frame is retransmitted, in milliseconds.
-    /// The wait doubles each time, and adapts to longer round trips. Default: 200.
+    /// The minimum retransmission timeout, in milliseconds. The timeout doubles with each
+    /// retransmission (exponential backoff), and adapts to longer round trips. Default: 200.
     ///
     /// Lower it in a local network that loses frames.
     pub retry: u64,
-    /// The longest wait for an acknowledgement, in milliseconds. Default: 20,000.
+    /// The maximum retransmission timeout, in milliseconds. Default: 20,000.
     ///
     /// Lower it if peers come back after a long silence and must be in step at once; raise it to
     /// send less while they are away.
     pub retry_at_most: u64,
     /// The interval at which an idle link reports this replica's version, in milliseconds. Peers
-    /// learn from it which events are safe here, and whether their records are right. Default:
+    /// learn from it which events are durable here, and whether their records are right. Default:
     /// 5,000.
     ///
     /// Raise it if idle links must send little, as on a battery. Groups then settle later.
     pub probe: u64,
-    /// The time after which a comparison or transfer without progress is given up, in milliseconds.
-    /// Default: 60,000.
+    /// The time after which a reconciliation or transfer without progress is aborted, in
+    /// milliseconds. Default: 60,000.
     ///
-    /// Raise it if lines fail for minutes and large states must still pass.
+    /// Raise it if the network fails for minutes and large states must still pass.
     pub stall_timeout: u64,
     /// The time for which one link may pull a state while the replica's other links wait, in
     /// milliseconds. If many wait, each turn is shorter. Default: 10,000.
     ///
-    /// Raise it if states take longer to arrive: two that arrive at the same time share the line
-    /// and bring much of the same.
+    /// Raise it if states take longer to arrive: two that arrive at the same time share the
+    /// bandwidth and mostly duplicate each other.
     pub turn: u64,
-    /// The work per second that a peer may cause here beyond reading its own bytes, counted in
-    /// facts and version intervals that are visited: some 50 ns each. A peer's first request is
-    /// served at once, whatever it costs. Default: 200,000, a hundredth of a core. Moves in trees
-    /// that the peer's late ones overtake count, too, apart from its requests.
+    /// The rate limit of a peer: the work per second that it may cause here beyond reading its own
+    /// bytes, counted in facts and version intervals that are visited: some 50 ns each. A peer's
+    /// first request is served at once, whatever it costs. Default: 200,000, a hundredth of a core.
+    /// Moves in trees that the peer's late ones overtake count, too, apart from its requests.
     ///
     /// Lower it if thousands of unknown peers may call; raise it for few peers with large states.
     pub max_work_rate: u64,
-    /// The memory in bytes that a replica holds for all its peers together: facts to compare, and
+    /// The memory in bytes that a replica holds for all its peers together: facts to reconcile, and
     /// long messages that are not acknowledged yet. At least four copies of the state may always be
     /// held. Over the limit, one more peer is served in each [turn](Self::turn), and peers that
-    /// have taken in nothing for a turn are given up. One copy of the present state, shared by all
+    /// have read nothing for a turn are disconnected. One copy of the present state, shared by all
     /// that ask for it, is not counted. Default: 64 MiB.
     ///
     /// Raise it on a server on which many peers depend; lower it on a small device.
     pub max_buffered: usize,
-    /// The most version intervals that are held for the peer: 32 bytes each. An honest version has
-    /// one for each replica and one for each gap. Default: 4 Mi, which takes 128 MiB.
+    /// The maximum number of version intervals that are held for the peer: 32 bytes each. An honest
+    /// version has one for each replica and one for each gap. Default: 4 Mi, which takes 128 MiB.
     ///
     /// Lower it if peers are not trusted and memory is scarce, but not below the number of replicas
     /// that have ever written.
     pub intervals: usize,
     /// The number of unknown replica ids that a peer may bring at once, and again in each hour. Ids
     /// stay in the state forever, and a state has room for a million. An event that follows a gap
-    /// counts as an id, because it takes as much room in each version. A peer that is [vouched
-    /// for](Link::authenticated_as) may bring any number, and so may the peer that an empty replica
-    /// begins with. Two replicas that do not vouch for each other and differ by more ids become
-    /// equal in the course of hours. Default: 65,536.
+    /// counts as an id, because it takes as much room in each version. A peer that is
+    /// [authenticated](Link::authenticated_as) may bring any number, and so may the peer that an
+    /// empty replica begins with. Two replicas that have not authenticated each other and differ by
+    /// more ids become equal in the course of hours. Default: 65,536.
     ///
     /// Lower it if anybody may connect.
     pub max_new_ids: usize,
@@ -185,7 +185,7 @@ impl Config {
     }
 }
 
-/// Draws the bytes of a number that distinguishes conversations.
+/// Returns the bytes of a random number that distinguishes conversations.
 #[cfg(feature = "std")]
 pub(crate) fn random<const N: usize>() -> [u8; N] {
     // All but two bits in the lower half of a random id are random.

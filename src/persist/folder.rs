@@ -1,4 +1,4 @@
-//! Replicas in files: a log of records, and snapshots.
+//! Replicas in files: a write-ahead log of records, and snapshots.
 //!
 //! ```text
 //! 7.log                records of all replicas, in the order in which they were written
@@ -60,11 +60,11 @@ use crate::replica::{Mark, Replica, Replicated};
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
-/// # Many writes, many replicas
+/// # Group commit
 ///
-/// A disk takes a millisecond or more to confirm a write, whatever its size. So collect the writes
-/// of some milliseconds: [`append`](Self::append) writes the changes of one replica, and
-/// [`sync`](Self::sync) waits for the disk once for all replicas of the folder. Then confirm to
+/// An fsync takes a millisecond or more, whatever the size of the write. So collect the writes of
+/// some milliseconds: [`append`](Self::append) writes the changes of one replica, and
+/// [`sync`](Self::sync) commits those of all replicas of the folder with one fsync. Then confirm to
 /// each replica that it is [stored](Replica::stored).
 ///
 /// ```
@@ -89,21 +89,21 @@ use crate::replica::{Mark, Replica, Replicated};
 ///
 /// | crash | afterwards |
 /// |---|---|
-/// | before the disk has confirmed a write | the write is there or not; no other replica has received it |
+/// | before the fsync of a write | the write is there or not; no other replica has received it |
 /// | while a record was written | everything before that record is there, and the replicas continue under new ids |
-/// | the disk has changed or lost a file, or bytes that it had confirmed | [`FolderError::Damaged`], until the folder is [salvaged](Self::salvage) |
+/// | the disk has changed or lost a file, or durable bytes | [`FolderError::Damaged`], until the folder is [salvaged](Self::salvage) |
 /// | the folder was copied, or restored from a backup | everything is there, and the replicas continue under new ids. A copy of the whole disk is not detected: call [`renew_ids`](Self::renew_ids) before you recover the replicas |
 ///
 /// # Size
 ///
-/// The log is at most as large as the snapshots of the replicas in memory, or 4 MiB. Beyond that,
-/// each replica's next call of [`append`](Self::append) writes a snapshot, which takes as long as
-/// encoding the state. So everything is written about twice. The records of idle replicas are
-/// copied into a later log.
+/// The write-ahead log is at most as large as the snapshots of the replicas in memory, or 4 MiB.
+/// Beyond that, each replica's next call of [`append`](Self::append) writes a snapshot, which takes
+/// as long as encoding the state. So everything is written about twice. The records of idle
+/// replicas are copied into a later log.
 pub struct Folder {
     disk: Box<dyn Disk>,
     durability: Durability,
-    /// The logs by number. The last one is written to.
+    /// The write-ahead logs by number. The last one is written to.
     logs: BTreeMap<u64, Log>,
     writer: Writer,
     /// The number of names that the present log has defined.
@@ -113,12 +113,12 @@ pub struct Folder {
     roots: BTreeMap<String, Root>,
     /// The number of bytes in the log that idle replicas have there.
     carried: u64,
-    /// The size of the snapshots of the recovered replicas. The others do not count, because the next
-    /// start reads the log into memory, and a folder may be far larger than that.
+    /// The size of the snapshots of the recovered replicas. The others do not count, because the
+    /// next start reads the log into memory, and a folder may be far larger than that.
     snapshots: u64,
     /// The size below which the log calls for no snapshots.
     least: u64,
-    /// True if records were written that the disk has not confirmed yet.
+    /// True if records were written since the last fsync.
     is_dirty: bool,
     /// True after an error, until a new log has begun.
     has_failed: bool,
@@ -134,7 +134,7 @@ pub struct Folder {
 type OnProgress = Box<dyn FnMut(Progress<'_>) + Send>;
 type OnSnapshot = Box<dyn FnMut(&str, u64) + Send>;
 
-/// When a folder waits for the disk.
+/// The fsync policy of a folder.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Durability {
     /// With each [`sync`](Folder::sync) and [`store`](Folder::store). Nothing that other replicas
@@ -164,7 +164,7 @@ struct Log {
     /// The roots with records here that no snapshot has.
     roots: BTreeSet<String>,
     end: Option<End>,
-    /// The length up to which the log is known to be on the disk.
+    /// The length up to which the log is known to be durable.
     durable: u64,
 }
 
@@ -212,7 +212,7 @@ impl Folder {
         Folder::open_with(path, Durability::Always)
     }
 
-    /// Opens a folder that waits for the disk less often.
+    /// Opens a folder that calls fsync less often.
     ///
     /// # Errors
     ///
@@ -270,8 +270,8 @@ impl Folder {
         self.on_progress = Some(Box::new(call));
     }
 
-    /// Sets a function that is called after each snapshot, with the name of the replica and the size
-    /// in bytes.
+    /// Sets a function that is called after each snapshot, with the name of the replica and the
+    /// size in bytes.
     pub fn on_snapshot(&mut self, call: impl FnMut(&str, u64) + Send + 'static) {
         self.on_snapshot = Some(Box::new(call));
     }
@@ -289,7 +289,7 @@ impl Folder {
         Ok(())
     }
 
-    /// Writes the changes of a replica, without waiting for the disk. Returns the mark to pass to
+    /// Writes the changes of a replica, without an fsync. Returns the mark to pass to
     /// [`stored`](Replica::stored) after the next [`sync`](Self::sync).
     ///
     /// # Errors
@@ -352,7 +352,7 @@ impl Folder {
         mark.filter(|mark| replica.owns(*mark)).ok_or(FolderError::InUse)
     }
 
-    /// Waits until everything that was written is on the disk.
+    /// Makes everything that was written durable, with an fsync.
     ///
     /// # Errors
     ///
@@ -362,9 +362,9 @@ impl Folder {
         let is_always = self.durability == Durability::Always;
         // Callers still hold marks of the dropped records, and would confirm them to their
         // replicas.
-        let must_tell = self.has_failed || is_always && self.has_dropped;
+        let must_report = self.has_failed || is_always && self.has_dropped;
         self.has_dropped &= !is_always;
-        if must_tell {
+        if must_report {
             return Err(FolderError::Io(io::Error::other("the last write has failed: append again")));
         }
         if self.is_dirty && is_always { self.sync_now() } else { Ok(()) }
@@ -429,7 +429,7 @@ impl Folder {
         Ok(())
     }
 
-    /// Closes the folder: waits for the disk, and releases the lock. Dropping it does the same, and
+    /// Closes the folder: calls fsync, and releases the lock. Dropping it does the same, and
     /// ignores errors.
     ///
     /// # Errors

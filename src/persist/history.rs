@@ -14,8 +14,9 @@ use crate::kernel::{Causal, DotStore, Events, Root};
 use crate::replica::durability::Series;
 use crate::replica::{Portable, Replicated};
 
-/// The size of records after which a checkpoint is made, in bytes. Decoding them takes some microseconds.
-const LEAST: usize = if cfg!(test) { 100 } else { 4 << 10 };
+/// The size of records after which a checkpoint is made, in bytes. Decoding them takes some
+/// microseconds.
+const MIN_CHECKPOINT_BYTES: usize = if cfg!(test) { 100 } else { 4 << 10 };
 
 /// The past of a replica: what was written when, and the state at any version.
 ///
@@ -47,11 +48,12 @@ const LEAST: usize = if cfg!(test) { 100 } else { 4 << 10 };
 /// # Ok::<(), rejoin::persist::RecordError>(())
 /// ```
 ///
-/// # Which versions it has
+/// # Available versions
 ///
-/// Those that the replica has had since the first record, and all others whose events arrived
-/// since, one by one. What came at once is one step: a [joined](crate::Replica::join) state, or
-/// what a link has found in a comparison after a long time apart.
+/// The history has the versions that the replica has had since the first record, and all others
+/// whose events arrived since, one by one. What came at once is one step: a
+/// [joined](crate::Replica::join) state, or what a link has found in a reconciliation after a long
+/// time apart.
 ///
 /// The state at a version consists of the events of that version, applied to an empty state. What
 /// was [settled](Causal::settle) at that time is settled in it; then the version must be one that
@@ -128,8 +130,8 @@ impl<D: Replicated> History<D> {
     /// # Errors
     ///
     /// [`RecordError`] if the record does not follow the one before. It is left out, and so are the
-    /// next ones, until one has the [whole](crate::persist::Record::is_whole) state. The history lacks
-    /// the versions between.
+    /// next ones, until one has the [whole](crate::persist::Record::is_whole) state. The history
+    /// lacks the versions between.
     pub fn add(&mut self, record: Vec<u8>, at: Option<u64>) -> Result<(), RecordError> {
         let added = self.add_next(record, at);
         if added.is_err() {
@@ -155,7 +157,7 @@ impl<D: Replicated> History<D> {
             self.ids.push(id);
         }
         let version = self.latest.state().version();
-        // A state or the result of a comparison does not tell which of its events are new.
+        // A state or the result of a reconciliation does not show which of its events are new.
         if has_other_parts {
             events = version.clone();
         }
@@ -193,8 +195,9 @@ impl<D: Replicated> History<D> {
             return None;
         }
         *later += record.len();
-        // So checkpoints take no more memory than the records, and writing them no more time than applying these.
-        if *later <= LEAST.max(*state) {
+        // So checkpoints take no more memory than the records, and writing them no more time than
+        // applying these.
+        if *later <= MIN_CHECKPOINT_BYTES.max(*state) {
             return None;
         }
         let checkpoint = self.latest.checkpoint();
@@ -298,7 +301,7 @@ impl<S: DotStore + Columns + 'static> History<S> {
     /// Returns the events of the facts in a place at the end of the history, each with the time
     /// when it was stored here. The replica of the dot is the writer.
     ///
-    /// Concurrent writes are all there; [`Causal::writer`] tells which of them an
+    /// Concurrent writes are all there; [`Causal::writer`] returns which of them an
     /// [`LwwRegister`](crate::LwwRegister) shows. A text or a list has an event for each element,
     /// so ask [`Causal::writers`] for ranges of them.
     ///

@@ -7,7 +7,7 @@
 //! CLOCK       how much later the clock is
 //! NAMES       numbers for replica ids, as links send them
 //! EVENTS      how many deltas, and these in the bytes in which links send them
-//! COMPLETION  what a comparison with a peer has brought
+//! COMPLETION  what a reconciliation with a peer has added
 //! SETTLED     the settled events
 //! WHOLE       the state, up to the end of the record
 //! REPEATED    how many records before this one may be missing, because it has their changes too
@@ -86,7 +86,7 @@ impl<D: Replicated> Replica<D> {
     pub fn unstored(&mut self) -> Option<Record> {
         match self.durable.mark() {
             Some(mark) => self.record_since(mark),
-            None => (self.durable.is_told() || !self.version().is_empty()).then(|| self.save()),
+            None => (self.durable.is_tracked() || !self.version().is_empty()).then(|| self.save()),
         }
     }
 
@@ -105,8 +105,8 @@ impl<D: Replicated> Replica<D> {
             // Others were handed out since, and may be read before this one.
             series = Series::anew(series.records, series.id);
         }
-        // The bytes of comparisons are kept until they are stored. For other changes outside the
-        // log, such as joined states, the record must have everything.
+        // The bytes of reconciliations are kept until they are stored. For other changes outside
+        // the log, such as joined states, the record must have everything.
         let completions = core::mem::take(&mut self.durable.completions);
         let known = completions.partition_point(|completion| completion.jump <= before.moment.jumps);
         if (completions.len() - known) as u64 != moment.jumps - before.moment.jumps {
@@ -221,11 +221,11 @@ impl<D: Replicated> Replica<D> {
         let names = u32::try_from(name_table.len()).unwrap_or(u32::MAX);
         // Number 0 stands for the base of times, which gets its value with the first time.
         let base = (name_table.has_base() && !series.has_base).then_some(0);
-        let news: Vec<u32> = base.into_iter().chain(series.names + 1..=names).collect();
-        if !news.is_empty() {
+        let new_names: Vec<u32> = base.into_iter().chain(series.names + 1..=names).collect();
+        if !new_names.is_empty() {
             let mut out = Output::after(core::mem::take(bytes));
             out.put(&[NAMES]);
-            name_table.write_names(&news, &mut out);
+            name_table.write_names(&new_names, &mut out);
             *bytes = out.finish();
         }
         (series.names, series.has_base) = (names, name_table.has_base());

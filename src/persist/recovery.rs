@@ -17,8 +17,8 @@ use crate::sync::message::{self, Message};
 /// Builds a replica from its [records](Replica::unstored).
 ///
 /// Replay all of them in the order of their numbers, or those from a
-/// [whole](crate::persist::Record::is_whole) one on. Then [`resume`](Self::resume). Without any record
-/// this creates a new replica, so it also serves for the first start.
+/// [whole](crate::persist::Record::is_whole) one on. Then [`resume`](Self::resume). Without any
+/// record this creates a new replica, so it also serves for the first start.
 ///
 /// The replica has the latest deltas of the records in its [log](Replica::keep_log), within the
 /// default bounds. So a peer that lacks only these is sent only these.
@@ -91,7 +91,7 @@ impl<D: Replicated> Recovery<D> {
         self.series.records
     }
 
-    /// Returns a copy with which decoding can go on after the last record.
+    /// Returns a copy with which decoding can resume after the last record.
     pub(crate) fn checkpoint(&self) -> Checkpoint {
         Checkpoint { state: self.state.encode(), series: self.series, names: self.names.clone() }
     }
@@ -112,7 +112,7 @@ impl<D: Replicated> Recovery<D> {
     pub(crate) fn apply(&mut self, series: Series, parts: Vec<Part<D>>) -> Result<(), RecordError> {
         for part in parts {
             match part {
-                Part::Events(delta) => self.take_in(delta)?,
+                Part::Events(delta) => self.apply_delta(delta)?,
                 Part::Completion(rest) => complete(&mut self.state, rest)?,
                 Part::Settled(horizon) => drop(self.state.settle(&horizon)),
                 Part::Whole(state) => {
@@ -129,15 +129,15 @@ impl<D: Replicated> Recovery<D> {
     }
 
     /// Applies a delta, and appends its new events to the log.
-    fn take_in(&mut self, delta: DeltaOf<D>) -> Result<(), ApplyError> {
+    fn apply_delta(&mut self, delta: DeltaOf<D>) -> Result<(), ApplyError> {
         let seen = self.state.version();
         // A record may repeat earlier ones, and the log must have each event once.
         if seen.covers(delta.events()) {
             return Ok(());
         }
-        let news = if seen.intersects(delta.events()) { delta.without(seen) } else { delta };
-        let entry = self.log.encode(&news);
-        self.state.try_apply(news)?;
+        let new_events = if seen.intersects(delta.events()) { delta.without(seen) } else { delta };
+        let entry = self.log.encode(&new_events);
+        self.state.try_apply(new_events)?;
         if let Some((entry, _)) = entry {
             self.log.push(entry);
         }
@@ -219,7 +219,7 @@ impl<D: Replicated> Recovery<D> {
                     }
                 }
                 COMPLETION => {
-                    // After a comparison, the next event does not follow the last one that was
+                    // After a reconciliation, the next event does not follow the last one that was
                     // written.
                     series.last = None;
                     parts.push(Part::Completion(read_rest(&mut input)?));
@@ -340,7 +340,7 @@ pub(crate) fn is_whole<D: Replicated>(parts: &[Part<D>]) -> bool {
     matches!(parts, [Part::Whole(_)])
 }
 
-/// Adds what a comparison has brought.
+/// Adds what a reconciliation has brought.
 pub(crate) fn complete<S: Portable>(state: &mut S, rest: Rest<S::Delta>) -> Result<(), ApplyError> {
     if !state.version().covers(&rest.base) {
         // An earlier record is missing. The peer has not sent what this replica had, nor which

@@ -23,7 +23,7 @@ pub struct LogBudget(Arc<Account>);
 
 #[derive(Debug)]
 struct Account {
-    most: usize,
+    max_bytes: usize,
     used: AtomicUsize,
     logs: AtomicUsize,
 }
@@ -32,7 +32,11 @@ impl LogBudget {
     /// Creates a budget of this many bytes. Logs may exceed it by as much again for a while, when a
     /// busy one takes over from others that are then idle.
     pub fn new(bytes: usize) -> Self {
-        LogBudget(Arc::new(Account { most: bytes, used: AtomicUsize::new(0), logs: AtomicUsize::new(0) }))
+        LogBudget(Arc::new(Account {
+            max_bytes: bytes,
+            used: AtomicUsize::new(0),
+            logs: AtomicUsize::new(0),
+        }))
     }
 
     /// Returns the number of bytes in use.
@@ -75,9 +79,10 @@ impl Share {
     /// Returns true if the log must shrink: the budget is exceeded, and the log has more than an
     /// equal part of it.
     pub(crate) fn is_exceeded(&self) -> bool {
-        let Account { most, used, logs } = &*self.budget.0;
+        let Account { max_bytes, used, logs } = &*self.budget.0;
         // A log with less than its part keeps its deltas, or a busy log could empty all others.
-        used.load(Ordering::Relaxed) > *most && self.bytes > *most / logs.load(Ordering::Relaxed).max(1)
+        used.load(Ordering::Relaxed) > *max_bytes
+            && self.bytes > *max_bytes / logs.load(Ordering::Relaxed).max(1)
     }
 }
 

@@ -1,4 +1,4 @@
-//! The stored part of a replica, which bounds what its links may send: see [`Mark`].
+//! The durable part of a replica, which bounds what its links may send: see [`Mark`].
 //!
 //! ```text
 //! changes   0 ............ mark ............ now
@@ -67,7 +67,7 @@ impl Series {
     }
 }
 
-/// The encoded result of a comparison.
+/// The encoded result of a reconciliation.
 #[derive(Debug)]
 pub(crate) struct Completion {
     /// The number of the jump that it has caused.
@@ -77,15 +77,15 @@ pub(crate) struct Completion {
     pub(crate) bytes: Vec<u8>,
 }
 
-/// The stored part of a replica. Links send nothing that would be lost in a crash: neither events
+/// The durable part of a replica. Links send nothing that would be lost in a crash: neither events
 /// nor reports of them, by this replica or by its forks.
 #[derive(Debug)]
 pub(crate) struct Durable {
     /// The first id of the replica.
     pub(crate) origin: ReplicaId,
     stored: Stored,
-    /// The results of comparisons that are not stored yet, so that the next record need not have
-    /// the whole state.
+    /// The results of reconciliations that are not stored yet, so that the next record need not
+    /// have the whole state.
     pub(crate) completions: Vec<Completion>,
     /// The number of the last record that was handed out, confirmed or not.
     pub(crate) issued: u64,
@@ -100,7 +100,7 @@ pub(crate) struct Durable {
 enum Stored {
     /// The application stores nothing, or does not confirm it. Links need not wait.
     #[default]
-    Untold,
+    Untracked,
     /// Nothing of this fork is stored.
     Nothing,
     UpTo(Mark),
@@ -111,7 +111,7 @@ impl Durable {
     pub(crate) fn new(origin: ReplicaId) -> Self {
         Durable {
             origin,
-            stored: Stored::Untold,
+            stored: Stored::Untracked,
             completions: Vec::new(),
             issued: 0,
             confirmed: Arc::default(),
@@ -141,15 +141,15 @@ impl Durable {
     }
 
     /// Returns true if the application stores the replica.
-    pub(crate) fn is_told(&self) -> bool {
-        !matches!(self.stored, Stored::Untold)
+    pub(crate) fn is_tracked(&self) -> bool {
+        !matches!(self.stored, Stored::Untracked)
     }
 
     /// Returns the number of changes that links may send.
     #[inline]
     pub(crate) fn limit(&self) -> u64 {
         match self.stored {
-            Stored::Untold => u64::MAX,
+            Stored::Untracked => u64::MAX,
             Stored::Nothing => 0,
             Stored::UpTo(mark) => mark.moment.changes(),
         }
@@ -158,14 +158,14 @@ impl Durable {
     /// Returns true if links may send anything at all: something of a fork is stored, and so is
     /// what its parents had.
     #[inline]
-    pub(crate) fn may_speak(&self) -> bool {
+    pub(crate) fn may_send(&self) -> bool {
         !matches!(self.stored, Stored::Nothing) && self.waits_for.iter().all(is_done)
     }
 
     /// Returns true if the state after `changes` changes is stored, and so are those of the
     /// parents.
     pub(crate) fn is_stored(&self, changes: u64) -> bool {
-        self.may_speak() && self.limit() >= changes
+        self.may_send() && self.limit() >= changes
     }
 
     /// Returns the value for a fork of this replica after `changes` changes. The fork stores its
@@ -179,7 +179,7 @@ impl Durable {
         if self.limit() < changes {
             waits_for.push((Arc::clone(&self.confirmed), saturated(changes)));
         }
-        let stored = if self.is_told() { Stored::Nothing } else { Stored::Untold };
+        let stored = if self.is_tracked() { Stored::Nothing } else { Stored::Untracked };
         Durable { stored, waits_for, ..Durable::new(origin) }
     }
 }
@@ -210,9 +210,9 @@ impl<D: Data> Replica<D> {
         mark.origin == self.durable.origin
     }
 
-    /// Confirms that everything up to a mark is stored, and will survive a crash. From the first
-    /// call on, links only send changes that are stored, and the log keeps the others. A
-    /// mark that is older than the last one, or of another replica, changes nothing.
+    /// Confirms that everything up to a mark is durable, so that it survives a crash. From the
+    /// first call on, links only send changes that are stored, and the log keeps the others. A mark
+    /// that is older than the last one, or of another replica, changes nothing.
     ///
     /// ```
     /// use rejoin::sync::{Config, Link};
@@ -250,14 +250,14 @@ impl<D: Replicated> Replica<D> {
     pub(crate) fn complete(&mut self, rest: Rest<DeltaOf<D>>) -> Result<bool, Full> {
         let mut bytes = Vec::new();
         // Only the next record needs these bytes.
-        if self.durable.is_told() {
+        if self.durable.is_tracked() {
             let mut out = Output::within(bytes, self.name_table());
             write_rest(&rest, &mut out);
             bytes = out.finish();
         }
         let deltas = self.moment().deltas;
         let has_grown = self.jump(rest)?;
-        if has_grown && self.durable.is_told() {
+        if has_grown && self.durable.is_tracked() {
             self.durable.completions.push(Completion { jump: self.jumps, deltas, bytes });
         }
         Ok(has_grown)
@@ -296,10 +296,10 @@ mod tests {
         let mut durable = Durable::new(ID);
         assert!(durable.is_stored(0) && durable.is_stored(7));
         durable.stored(mark(7));
-        assert!(durable.is_stored(7) && !durable.is_stored(8) && durable.may_speak());
+        assert!(durable.is_stored(7) && !durable.is_stored(8) && durable.may_send());
         durable.stored(mark(3));
         assert!(durable.is_stored(7), "an older mark takes nothing back");
-        assert!(!durable.fork(ID, 7).may_speak(), "nothing of the fork is stored");
+        assert!(!durable.fork(ID, 7).may_send(), "nothing of the fork is stored");
     }
 
     /// The parent's disk is behind: what it confirms last was written before the fork.
@@ -311,7 +311,7 @@ mod tests {
         [&mut early, &mut late].into_iter().for_each(|fork| fork.stored(mark(0)));
         for (stored, expected) in [(2, (false, false)), (4, (true, false)), (5, (true, true))] {
             parent.stored(mark(stored));
-            assert_eq!((early.may_speak(), late.may_speak()), expected, "stored up to {stored}");
+            assert_eq!((early.may_send(), late.may_send()), expected, "stored up to {stored}");
         }
     }
 

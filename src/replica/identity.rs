@@ -116,7 +116,7 @@ impl<T: Root> Writer<T> {
         &self.state
     }
 
-    /// Returns the state, to take in events of other replicas.
+    /// Returns the state, to apply events of other replicas.
     pub(crate) fn state_mut(&mut self) -> &mut T {
         &mut self.state
     }
@@ -174,12 +174,12 @@ impl<T: Root> Writer<T> {
     pub(crate) fn check_identity(&mut self) {
         let (made, known) = (self.state.last_of(self.identity.replica), self.identity.made);
         if made != known || made > MAX_MADE || self.reserved.is_some() {
-            self.mend_identity(made, known);
+            self.repair_identity(made, known);
         }
     }
 
     #[cold]
-    fn mend_identity(&mut self, made: u64, known: u64) {
+    fn repair_identity(&mut self, made: u64, known: u64) {
         // The identity counts the events that were written here. If the state has fewer, some were
         // lost, and their dots must not be used again. If it has more, a copy of this replica may
         // still write under the same id.

@@ -11,8 +11,8 @@ use crate::causality::{Dot, Version};
 use crate::codec::name_table::{NameTable, Numbers};
 use crate::codec::{Input, Kind, Limits, Output};
 
-/// The latest deltas of a replica, in the order in which it has taken them in, to send to peers
-/// that lack them.
+/// The latest deltas of a replica, in the order in which it has applied them, to send to peers that
+/// lack them.
 ///
 /// ```text
 /// entries   [ events | bytes | names ] [ events | bytes | names ] ...     numbered from `first` on
@@ -36,7 +36,7 @@ pub(crate) struct Log<D> {
     /// The entries before this number are stored. Links may send them, and they may be removed.
     stored: u64,
     /// The number after the last entry that links may send.
-    end_to_tell: u64,
+    sendable_end: u64,
     name_table: NameTable,
     /// The buffer in which deltas are encoded.
     spare: Vec<u8>,
@@ -49,7 +49,7 @@ pub(crate) struct Log<D> {
 
 type Encode<D> = fn(&mut Log<D>, &D) -> (Entry, u32);
 
-/// The most bytes of the buffer that are kept for the next delta.
+/// The maximum capacity of the buffer, in bytes, that is kept for the next delta.
 const MAX_SPARE: usize = 1 << 14;
 
 /// An encoded delta.
@@ -61,16 +61,16 @@ pub(crate) struct Entry {
     pub(crate) bytes: SmallVec<[u8; 32]>,
     /// True if the bytes are the change of a single event, and not a whole delta.
     is_event: bool,
-    /// The numbers of the roster that the bytes and the event's dot use.
+    /// The numbers of the name table that the bytes and the event's dot use.
     pub(crate) names: Numbers,
 }
 
 impl Entry {
-    /// Returns true if it fits into a message of about `most` bytes that has `len` so far. A delta
-    /// that takes several frames is a message of its own, which links share.
+    /// Returns true if it fits into a message of about `max_bytes` bytes that has `len` so far. A
+    /// delta that takes several frames is a message of its own, which links share.
     #[inline]
-    pub(crate) fn fits(&self, len: usize, most: usize) -> bool {
-        len == 0 || len < most && self.bytes.len() <= most
+    pub(crate) fn fits(&self, len: usize, max_bytes: usize) -> bool {
+        len == 0 || len < max_bytes && self.bytes.len() <= max_bytes
     }
 
     /// Returns the number of events.
@@ -86,14 +86,14 @@ impl Entry {
     }
 }
 
-/// The bounds of the log of a [`Replica`](super::Replica). Peers that lack older deltas compare
+/// The bounds of the log of a [`Replica`](super::Replica). Peers that lack older deltas reconcile
 /// states. Deltas that must be [stored](super::Replica::stored) and are not yet stay in the log,
 /// beyond the bounds if need be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogBounds {
-    /// The most deltas.
+    /// The maximum number of deltas.
     pub entries: usize,
-    /// The most bytes, as the deltas are sent.
+    /// The maximum number of bytes, as the deltas are sent.
     pub bytes: u64,
 }
 
@@ -113,7 +113,7 @@ impl<D> Default for Log<D> {
             bytes: 0,
             bounds: LogBounds::default(),
             stored: u64::MAX,
-            end_to_tell: 0,
+            sendable_end: 0,
             name_table: NameTable::default(),
             spare: Vec::new(),
             share: None,
@@ -173,13 +173,13 @@ impl<D: PortableDelta> Log<D> {
             first -= 1;
             missing.subtract(&self.entries[first].events);
         }
-        let mut news = D::default();
+        let mut new_events = D::default();
         for entry in self.entries.range(first..).filter(|entry| !seen.covers(&entry.events)) {
             let delta = self.read(entry);
             // Few peers have a part of a delta, so only then is it taken apart.
-            news.join(if seen.intersects(&entry.events) { delta.without(seen) } else { delta });
+            new_events.join(if seen.intersects(&entry.events) { delta.without(seen) } else { delta });
         }
-        news
+        new_events
     }
 }
 
@@ -212,12 +212,12 @@ impl<D> Log<D> {
 
     /// Appends a delta. All its events must be new.
     pub(crate) fn push(&mut self, entry: Entry) {
-        debug_assert!(!self.events.intersects(&entry.events), "a delta that is taken down is news");
+        debug_assert!(!self.events.intersects(&entry.events), "a logged delta has only new events");
         self.events.union(&entry.events);
         self.bytes += entry.bytes.len() as u64;
         self.entries.push_back(entry);
         // Links must not send events that a crash could lose here.
-        self.end_to_tell = self.span().1.min(self.stored);
+        self.sendable_end = self.span().1.min(self.stored);
         self.trim();
     }
 
@@ -292,11 +292,11 @@ impl<D> Log<D> {
 
     /// Returns the number after the last entry that links may send.
     #[inline]
-    pub(crate) fn end_to_tell(&self) -> u64 {
-        self.end_to_tell
+    pub(crate) fn sendable_end(&self) -> u64 {
+        self.sendable_end
     }
 
-    /// Returns an entry, and the roster for it.
+    /// Returns an entry, and the name table for it.
     #[inline]
     pub(crate) fn get_with_name_table(&mut self, number: u64) -> Option<(&Entry, &mut NameTable)> {
         let at = number.checked_sub(self.first)?;
@@ -306,7 +306,7 @@ impl<D> Log<D> {
     /// Records that the entries before a number are stored.
     pub(crate) fn stored(&mut self, number: u64) {
         self.stored = number;
-        self.end_to_tell = self.span().1.min(number);
+        self.sendable_end = self.span().1.min(number);
         self.trim();
     }
 

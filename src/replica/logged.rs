@@ -24,8 +24,8 @@ impl<D: Replicated> Replica<D> {
     /// let token = shop.edit(|books| books.insert("Emma".into())).delta.events().clone();
     /// assert!(!branch.has(&token));
     ///
-    /// let news = shop.since(branch.version()).expect("the log reaches back so far");
-    /// branch.try_apply(news)?;
+    /// let missing = shop.since(branch.version()).expect("the log reaches back so far");
+    /// branch.try_apply(missing)?;
     /// assert!(branch.has(&token) && branch.contains("Emma"));
     /// # Ok::<(), rejoin::kernel::ApplyError>(())
     /// ```
@@ -88,13 +88,13 @@ impl<D: Replicated> Replica<D> {
         let (first, end) = self.log.span();
         // The latest events are at the end of the log.
         let entries = (first..end).rev().filter_map(|number| self.log.get(number));
-        let mut news: Vec<_> = entries
+        let mut deltas: Vec<_> = entries
             .take_while(|entry| !seen.covers(&entry.events))
             .filter(|entry| entry.events.replicas().eq([self.id()]))
             .map(|entry| self.log.read(entry))
             .collect();
-        news.reverse();
-        news
+        deltas.reverse();
+        deltas
     }
 
     pub(crate) fn log(&self) -> &Log<DeltaOf<D>> {

@@ -9,8 +9,8 @@ use crate::kernel::{
 };
 use crate::lattice::Crdt;
 
-/// Data that [links](crate::sync::Link) can carry: its keys and values have a [`Codec`]. Functions that
-/// are generic over such data need it as a bound; no type implements it by hand.
+/// Data that [links](crate::sync::Link) can carry: its keys and values have a [`Codec`]. Functions
+/// that are generic over such data need it as a bound; no type implements it by hand.
 #[diagnostic::on_unimplemented(
     message = "a link cannot send `{Self}`, which has no binary format",
     label = "`{Self}` cannot be encoded",
@@ -35,7 +35,7 @@ pub trait Portable: Root<Delta: PortableDelta> + Codec {
         Version::new()
     }
 
-    /// True if peers that lack much compare facts, one by one. Otherwise they are sent the whole
+    /// True if peers that lack much reconcile single facts. Otherwise they are sent the whole
     /// state, which is as small as what they lack.
     const HAS_FACTS: bool;
 

@@ -27,7 +27,7 @@ fn a_write_and_a_forgotten_delta_cost_the_same_among_many_replicas() {
 }
 
 #[test]
-fn a_write_returns_its_events_and_is_news() {
+fn a_write_returns_its_events_and_they_are_new() {
     let mut replica = Replica::<Counter>::new();
     replica.keep_log(LogBounds::default());
     let calls = Arc::new(core::sync::atomic::AtomicUsize::new(0));

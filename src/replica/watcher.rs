@@ -20,9 +20,9 @@ use crate::causality::Version;
 use crate::kernel::observe::{Diff, Observe};
 use crate::kernel::{ApplyError, Causal, Change, Delta, Full, Rest, Root};
 
-/// The most updates that are kept for watchers.
-const MOST: usize = 10_000;
-/// The most bytes of the deltas of these updates, as they are sent.
+/// The maximum number of updates that are kept for watchers.
+const MAX_UPDATES: usize = 10_000;
+/// The maximum number of bytes of the deltas of these updates, as they are sent.
 const MAX_BYTES: usize = 16 << 20;
 /// The size that a joined or compared state counts for. That of its difference is unknown; with
 /// this guess, at most four are kept.
@@ -147,7 +147,7 @@ pub(crate) trait Observer<T: Root>: Send + Sync {
     /// Applies a delta, which takes `size` bytes when it is encoded, and records the difference.
     fn apply(&mut self, state: &mut T, delta: T::Delta, size: usize) -> Result<bool, ApplyError>;
 
-    /// Completes a state by the result of a comparison, and records the difference.
+    /// Completes a state by the result of a reconciliation, and records the difference.
     fn complete(&mut self, state: &mut T, rest: Rest<T::Delta>) -> Result<(), Full>;
 
     /// Changes a state by `work` in any place, and records the difference.
@@ -180,7 +180,7 @@ impl<D: Observe> Updates<D> {
         self.bytes += size;
         self.kept.push_back((size, Update::Change { is_local, events, diff }));
         // A watcher that is never polled must not fill the memory.
-        while self.kept.len() > MOST || self.bytes > MAX_BYTES && self.kept.len() > 1 {
+        while self.kept.len() > MAX_UPDATES || self.bytes > MAX_BYTES && self.kept.len() > 1 {
             self.drop_first();
         }
     }

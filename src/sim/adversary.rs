@@ -8,11 +8,11 @@
 //! Middle        changes, repeats and cuts short the frames between honest nodes
 //! ```
 //!
-//! An adversary lies about everything but events: it writes no two events with one dot, and none in
+//! An adversary forges everything but events: it writes no two events with one dot, and none in
 //! another's name. It sends events of its own out of order, and some to one node only; the world
-//! records them, so that it can check the results. It completes no comparison, because facts that
-//! it left out would count as removed, which is a lie about events. In a group it does not use a
-//! member's name, because others settle what a member acknowledges: docs/limits.md shows the
+//! records them, so that it can check the results. It completes no reconciliation, because facts
+//! that it left out would count as removed, which amounts to forging events. In a group it does not
+//! use a member's name, because others settle what a member acknowledges: docs/limits.md shows the
 //! damage.
 
 mod behaviour;
@@ -37,9 +37,9 @@ use crate::sync::Config;
 const FIRST: usize = 1 << 20;
 /// The number of addresses of one adversary.
 const ALIASES: usize = 64;
-/// The most of these that send to one node at a time.
+/// The maximum number of these that send to one node at a time.
 const MAX_ALIASES: usize = 24;
-/// The most frames that a conversation sends at once.
+/// The maximum number of frames that a conversation sends at once.
 const BURST: usize = 40;
 /// The number of events that each adversary writes, and of additional replica ids that it uses.
 const EVENTS: usize = 8;
@@ -112,8 +112,18 @@ impl<T: Replicated> Adversaries<T> {
     }
 
     /// Handles a frame to an adversary.
-    pub(super) fn hear(&mut self, to: usize, from: usize, frame: &[u8], sight: &Sight) -> Vec<Letter> {
-        if self.is_mute { Vec::new() } else { self.all[adversary_at(to)].hear(to, from, frame, sight) }
+    pub(super) fn handle_frame(
+        &mut self,
+        to: usize,
+        from: usize,
+        frame: &[u8],
+        sight: &Sight,
+    ) -> Vec<Letter> {
+        if self.is_mute {
+            Vec::new()
+        } else {
+            self.all[adversary_at(to)].handle_frame(to, from, frame, sight)
+        }
     }
 }
 
@@ -128,7 +138,7 @@ pub(super) fn adversaries<W: Workload>(
 ) -> (Adversaries<W::Data>, Vec<DeltaOf<W::Data>>) {
     let mut random = Random::new(super::mix(seed ^ 0x0BAD));
     let counter = Arc::new(AtomicU64::new(0));
-    let mut told = Vec::new();
+    let mut written = Vec::new();
     let mut make = |workload: &mut W, random: &mut Random, writes: usize| {
         // Honest nodes take their ids from another seed, so no id is shared: an adversary writes no
         // events in the name of another replica.
@@ -136,7 +146,7 @@ pub(super) fn adversaries<W: Workload>(
         let mut replica = Replica::<W::Data>::with_ids(StateOf::<W>::default(), ids);
         let deltas = (0..writes).map(|_| replica.edit_at(wall, |edit| workload.write(random, edit)).delta);
         let deltas: Vec<_> = deltas.filter(|delta| !delta.events().is_empty()).collect();
-        told.extend(deltas.iter().cloned());
+        written.extend(deltas.iter().cloned());
         (replica.id(), deltas)
     };
     let all = (0..count).map(|at| {
@@ -154,12 +164,12 @@ pub(super) fn adversaries<W: Workload>(
             random: Random::new(random.number()),
             events,
             config: config.clone(),
-            talks: BTreeMap::new(),
+            conversations: BTreeMap::new(),
         }
     });
     let all = all.collect();
     let middle = if count == 0 { Middle::none() } else { Middle::new(random.number(), is_mute) };
-    (Adversaries { all, middle, is_mute }, told)
+    (Adversaries { all, middle, is_mute }, written)
 }
 
 struct Adversary<T: Replicated> {
@@ -171,11 +181,11 @@ struct Adversary<T: Replicated> {
     events: Vec<DeltaOf<T>>,
     config: Config,
     /// The conversations, by its own address and the node.
-    talks: BTreeMap<(usize, usize), Talk<T>>,
+    conversations: BTreeMap<(usize, usize), Conversation<T>>,
 }
 
 /// A conversation with one honest node.
-pub(super) struct Talk<T: Replicated> {
+pub(super) struct Conversation<T: Replicated> {
     forger: Forger<T>,
     behaviour: Behaviour,
     /// The time when its behaviour changes.
@@ -190,10 +200,10 @@ pub(super) struct Talk<T: Replicated> {
     stray: Vec<Vec<u8>>,
 }
 
-impl<T: Replicated> Talk<T> {
+impl<T: Replicated> Conversation<T> {
     fn new(random: &mut Random, version: &Version, config: &Config) -> Self {
         let session = (random.number() >> 33) as u32;
-        Talk {
+        Conversation {
             forger: Forger::new(session, version, config.clone()),
             behaviour: Behaviour::draw(random),
             until: 0,
@@ -226,47 +236,49 @@ impl<T: Replicated> Adversary<T> {
         let mut letters = Vec::new();
         for (node, _) in &sight.nodes {
             let first = self.address;
-            let is_crowd =
-                self.talks.get(&(first, *node)).is_some_and(|talk| talk.behaviour == Behaviour::Crowd);
+            let is_crowd = self
+                .conversations
+                .get(&(first, *node))
+                .is_some_and(|conversation| conversation.behaviour == Behaviour::Crowd);
             let aliases = if is_crowd { MAX_ALIASES } else { 1 };
             for alias in 0..aliases {
                 // The addresses of a crowd do not all send at once.
                 if alias == 0 || self.random.per_mille(150) {
-                    self.speak(first + alias, *node, sight, &mut letters);
+                    self.send(first + alias, *node, sight, &mut letters);
                 }
             }
         }
         letters
     }
 
-    fn speak(&mut self, from: usize, to: usize, sight: &Sight, letters: &mut Vec<Letter>) {
+    fn send(&mut self, from: usize, to: usize, sight: &Sight, letters: &mut Vec<Letter>) {
         let Adversary { id, random, events, config, .. } = self;
-        let talk = self.talks.entry((from, to)).or_insert_with(|| {
+        let conversation = self.conversations.entry((from, to)).or_insert_with(|| {
             // A peer sends its whole state to an adversary that reports no events, and nothing to
             // one that reports all.
             let version = if random.per_mille(300) { Version::new() } else { sight.events.clone() };
-            Talk::new(random, &version, config)
+            Conversation::new(random, &version, config)
         });
-        if sight.now >= talk.until {
-            talk.behaviour = Behaviour::draw(random);
-            talk.until = sight.now + random.between(500, 30_000);
+        if sight.now >= conversation.until {
+            conversation.behaviour = Behaviour::draw(random);
+            conversation.until = sight.now + random.between(500, 30_000);
         }
-        let teller = behaviour::Teller { id: *id, node: to, random, events, sight };
-        talk.act(teller);
-        letters.extend(talk.frames(sight.now).into_iter().map(|frame| Letter { from, to, frame }));
+        let context = behaviour::Context { id: *id, node: to, random, events, sight };
+        conversation.act(context);
+        letters.extend(conversation.frames(sight.now).into_iter().map(|frame| Letter { from, to, frame }));
     }
 
-    fn hear(&mut self, to: usize, from: usize, frame: &[u8], sight: &Sight) -> Vec<Letter> {
+    fn handle_frame(&mut self, to: usize, from: usize, frame: &[u8], sight: &Sight) -> Vec<Letter> {
         let Adversary { id, random, events, .. } = self;
-        let Some(talk) = self.talks.get_mut(&(to, from)) else { return Vec::new() };
-        let teller = behaviour::Teller { id: *id, node: from, random, events, sight };
-        talk.hear(frame, teller);
+        let Some(conversation) = self.conversations.get_mut(&(to, from)) else { return Vec::new() };
+        let context = behaviour::Context { id: *id, node: from, random, events, sight };
+        conversation.handle_frame(frame, context);
         // An endless state must stay slow: its parts leave at the turns of the adversary, and not
         // with each acknowledgement.
-        if talk.behaviour == Behaviour::EndlessState {
+        if conversation.behaviour == Behaviour::EndlessState {
             return Vec::new();
         }
-        let frames = talk.frames(sight.now);
+        let frames = conversation.frames(sight.now);
         frames.into_iter().map(|frame| Letter { from: to, to: from, frame }).collect()
     }
 }

@@ -19,7 +19,7 @@ use crate::persist::folder::disk::Disk;
 /// cart.edit(|cart| cart.insert("tea".into()));
 /// folder.store("cart", &mut cart)?;
 /// cart.edit(|cart| cart.insert("milk".into()));
-/// folder.append("cart", &mut cart)?; // the disk has not confirmed it
+/// folder.append("cart", &mut cart)?; // no fsync yet
 ///
 /// let again: Replica<OrSet<String>> = Folder::open_simulated(&disk.crash(|_| 0))?.recover("cart")?;
 /// assert!(again.contains("tea") && !again.contains("milk"));
@@ -30,7 +30,7 @@ pub struct SimulatedDisk(Arc<Mutex<State>>);
 
 #[derive(Clone, Debug, Default)]
 struct State {
-    /// The content of each file, and how much of it is on the disk.
+    /// The content of each file, and how much of it is durable.
     files: BTreeMap<String, (Vec<u8>, usize)>,
     current: Option<String>,
     /// The number of operations until the disk fails.

@@ -10,7 +10,7 @@ use crate::codec::{Codec, DecodeError, Element, Input, Output};
 use crate::replica::Replicated;
 use crate::sync::fingerprint::Fingerprint;
 use crate::sync::link::{Handshake, Report};
-use crate::sync::message::{COMPARE, EVENTS, Message, NAMES, STATE};
+use crate::sync::message::{EVENTS, Message, NAMES, RECONCILE, STATE};
 use crate::sync::peer::{Name, Outside};
 use crate::sync::transport::{Bytes, Frame, Stream, forged_acknowledgement};
 use crate::sync::{Config, Transport, reconcile};
@@ -20,15 +20,15 @@ use crate::sync::{Config, Transport, reconcile};
 pub(crate) enum Cue {
     /// The whole state.
     Whole,
-    /// An answer to the question that begins a comparison.
+    /// An answer to the question that begins a reconciliation.
     Answer,
-    /// The result of a comparison.
+    /// The result of a reconciliation.
     Solved,
     /// Another table of cells.
     Cells,
 }
 
-/// A part of a comparison, of which nothing needs to be true.
+/// A part of a reconciliation, of which nothing needs to be true.
 #[derive(Debug)]
 pub(crate) enum Part<'a, D> {
     Ask { salt: u64, ahead: &'a Version, horizon: &'a Version, facts: u64, buckets: &'a [u8] },
@@ -83,32 +83,32 @@ impl<D: Codec> Part<'_, D> {
     }
 }
 
-/// It handles frames as a [`Link`](crate::sync::Link) does, so its messages arrive in order; but it has
-/// no replica, so their content is arbitrary.
+/// It handles frames as a [`Link`](crate::sync::Link) does, so its messages arrive in order; but it
+/// has no replica, so their content is arbitrary.
 pub(crate) struct Forger<T: Replicated> {
     stream: Stream,
     config: Config,
     name_table: NameTable,
     /// The numbers that the link knows.
-    told: BTreeSet<u32>,
+    defined: BTreeSet<u32>,
     directory: Directory,
     /// The link's messages.
-    heard: VecDeque<Message<T>>,
+    received: VecDeque<Message<T>>,
 }
 
 impl<T: Replicated> Forger<T> {
-    /// Creates a forger that greets as a replica at this version would.
+    /// Creates a forger that sends the handshake that a replica at this version would.
     pub(crate) fn new(session: u32, version: &Version, config: Config) -> Self {
         // In a call, 0 stands for an unknown session.
         let mut stream = Stream::new(session.max(1));
-        stream.greet(Handshake::of::<T>(version, session.max(1)).write());
+        stream.set_handshake(Handshake::of::<T>(version, session.max(1)).write());
         Forger {
             stream,
             config,
             name_table: NameTable::default(),
-            told: BTreeSet::new(),
+            defined: BTreeSet::new(),
             directory: Directory::default(),
-            heard: VecDeque::new(),
+            received: VecDeque::new(),
         }
     }
 
@@ -127,7 +127,7 @@ impl<T: Replicated> Forger<T> {
             };
             let mut last = None;
             while let Some(message) = Message::read(&mut input, &mut last)? {
-                self.heard.push_back(message);
+                self.received.push_back(message);
             }
         }
         Ok(())
@@ -151,8 +151,8 @@ impl<T: Replicated> Forger<T> {
     }
 
     /// Returns the link's next message.
-    pub(crate) fn next_heard(&mut self) -> Option<Message<T>> {
-        self.heard.pop_front()
+    pub(crate) fn next_received(&mut self) -> Option<Message<T>> {
+        self.received.pop_front()
     }
 
     pub(crate) fn say(&mut self, message: &Message<T>) {
@@ -184,7 +184,7 @@ impl<T: Replicated> Forger<T> {
         write(&mut out);
         // The link refuses a name that is defined a second time.
         let (mut names, message) = (out.used(), out.finish());
-        names.retain(|number| self.told.insert(*number));
+        names.retain(|number| self.defined.insert(*number));
         if names.is_empty() {
             return message;
         }
@@ -197,12 +197,12 @@ impl<T: Replicated> Forger<T> {
     /// Reports a version, with its fingerprint.
     pub(crate) fn say_have(&mut self, version: &Version) {
         let print = Fingerprint::of(version, self.stream.sessions().0).short();
-        self.say(&Message::Have(Report { news: version.clone(), is_whole: true, print }));
+        self.say(&Message::Have(Report { new_events: version.clone(), is_whole: true, print }));
     }
 
     /// Reports more events, with any fingerprint.
-    pub(crate) fn say_news(&mut self, news: Version, print: u64) {
-        self.say(&Message::Have(Report { news, is_whole: false, print }));
+    pub(crate) fn say_have_more(&mut self, new_events: Version, print: u64) {
+        self.say(&Message::Have(Report { new_events, is_whole: false, print }));
     }
 
     /// Sends an introduction with a founder and a next id.
@@ -239,7 +239,7 @@ impl<T: Replicated> Forger<T> {
         self.say(&Message::Outdated);
     }
 
-    /// Tells the link that it has left the group.
+    /// Notifies the link that it has left the group.
     pub(crate) fn say_left(&mut self) {
         self.say(&Message::Outside(Outside { has_left: true }));
     }
@@ -260,7 +260,7 @@ impl<T: Replicated> Forger<T> {
 
     pub(crate) fn say_part(&mut self, part: &Part<'_, DeltaOf<T>>) {
         let bytes = self.bytes_by(|out| {
-            out.put(&[COMPARE]);
+            out.put(&[RECONCILE]);
             part.write(out);
         });
         self.say_bytes(bytes);
@@ -278,7 +278,7 @@ impl<T: Replicated> Forger<T> {
         let mut used = Output::within(Vec::new(), &mut self.name_table);
         ids.for_each(|id| id.write(&mut used));
         let mut names = used.used();
-        names.retain(|name| self.told.insert(*name));
+        names.retain(|name| self.defined.insert(*name));
         let mut out = Output::after(alloc::vec![NAMES]);
         self.name_table.write_names(&names, &mut out);
         let bytes = out.finish();
@@ -295,16 +295,16 @@ impl<T: Replicated> Forger<T> {
 
     /// Returns the next message that the link waits for.
     pub(crate) fn next_cue(&mut self) -> Option<Cue> {
-        while let Some(message) = self.next_heard() {
+        while let Some(message) = self.next_received() {
             match message {
-                Message::Whole | Message::Compare(reconcile::Message::Whole { .. }) => {
+                Message::Whole | Message::Reconcile(reconcile::Message::Whole { .. }) => {
                     return Some(Cue::Whole);
                 }
-                Message::Compare(reconcile::Message::Ask(_)) => return Some(Cue::Answer),
-                Message::Compare(reconcile::Message::Answer(_) | reconcile::Message::Cells(_)) => {
+                Message::Reconcile(reconcile::Message::Ask(_)) => return Some(Cue::Answer),
+                Message::Reconcile(reconcile::Message::Answer(_) | reconcile::Message::Cells(_)) => {
                     return Some(Cue::Solved);
                 }
-                Message::Compare(reconcile::Message::More) => return Some(Cue::Cells),
+                Message::Reconcile(reconcile::Message::More) => return Some(Cue::Cells),
                 // The link does not wait for an answer to any other message.
                 _ => {}
             }
@@ -316,14 +316,14 @@ impl<T: Replicated> Forger<T> {
     pub(crate) fn begin_anew(&mut self, version: &Version) {
         self.stream = self.stream.renewed();
         let session = self.stream.sessions().0;
-        self.stream.greet(Handshake::of::<T>(version, session).write());
+        self.stream.set_handshake(Handshake::of::<T>(version, session).write());
         // Names are defined anew in each conversation.
         self.forget();
     }
 
     fn forget(&mut self) {
         (self.name_table, self.directory) = (NameTable::default(), Directory::default());
-        self.told.clear();
-        self.heard.clear();
+        self.defined.clear();
+        self.received.clear();
     }
 }

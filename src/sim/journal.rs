@@ -201,12 +201,12 @@ impl<T: Replicated> Journal<T> {
         lost
     }
 
-    /// Returns the events that the writers of `news` knew and that are not in `version`.
-    pub(super) fn unknown_causes(&self, news: &Version, version: &Version) -> Version {
+    /// Returns the events that the writers of `new_events` knew and that are not in `version`.
+    pub(super) fn unknown_causes(&self, new_events: &Version, version: &Version) -> Version {
         let mut unknown = Version::new();
-        for (replica, first, last) in news.intervals() {
-            // An interval of `news` can begin inside of a write, so the search starts at the last
-            // write before it.
+        for (replica, first, last) in new_events.intervals() {
+            // An interval of `new_events` can begin inside of a write, so the search starts at the
+            // last write before it.
             let before =
                 self.places.range(..=(replica, first)).next_back().filter(|((id, _), _)| *id == replica);
             let from = before.map_or(first, |((_, counter), _)| *counter);

@@ -12,9 +12,9 @@ pub enum Delay {
     Fixed(u64),
     /// A delay between two bounds, uniformly distributed.
     Uniform(u64, u64),
-    /// A least delay plus a random one, which is sometimes much longer.
+    /// A minimum delay plus a random one, which is sometimes much longer.
     LongTail {
-        /// The least delay.
+        /// The minimum delay.
         least: u64,
         /// The mean of the random part.
         mean: u64,

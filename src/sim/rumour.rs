@@ -34,7 +34,7 @@ pub struct Rumour {
 /// The direction in which rumours pass when one node has picked another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Manner {
-    /// Informed nodes tell the peers that they pick.
+    /// Informed nodes push to the peers that they pick.
     Push,
     /// Uninformed nodes ask the peers that they pick.
     Pull,
@@ -65,7 +65,7 @@ impl Rumour {
             // A node that is informed in this round passes nothing on before the next one.
             let mut next = knows.clone();
             for node in 0..self.nodes {
-                // A node without anything to tell or to ask picks no peers.
+                // A node without anything to push or to pull picks no peers.
                 let (pushes, pulls) = match self.manner {
                     Manner::Push => (knows[node], false),
                     Manner::Pull => (false, !knows[node]),
@@ -104,7 +104,7 @@ impl Rumour {
     ///
     /// let rumour = Rumour { nodes: 1_000, fanout: 1, manner: Manner::Push, loss: 0 };
     /// let theory = rumour.theory();
-    /// assert!((theory[1] - 2.0).abs() < 1e-9, "one has told another");
+    /// assert!((theory[1] - 2.0).abs() < 1e-9, "one has informed another");
     /// assert!((16..=21).contains(&(theory.len() - 1)), "some eighteen rounds");
     /// ```
     pub fn theory(&self) -> Vec<f64> {

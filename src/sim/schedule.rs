@@ -102,8 +102,8 @@ pub enum Step {
         /// The node.
         node: usize,
     },
-    /// In a group: another member removes a node by mistake. The node still runs, and goes on
-    /// until it is informed.
+    /// In a group: another member removes a node by mistake. The node still runs, and keeps writing
+    /// until it is notified.
     Expel {
         /// The node.
         node: usize,
@@ -123,7 +123,7 @@ pub struct Schedule {
     pub steps: Vec<Timed>,
 }
 
-/// The most faults of each kind in random schedules.
+/// The maximum number of faults of each kind in random schedules.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Faults {
@@ -314,7 +314,7 @@ impl Draw {
     }
 
     /// Cuts a node off from all messages, though some of its own may arrive; others remove it, and
-    /// it goes on writing.
+    /// it keeps writing.
     fn expulsion(&mut self, at: u64, nodes: usize) {
         let node = self.random.index(nodes);
         let expelled = at + self.random.below(2_000);

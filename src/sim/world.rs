@@ -36,7 +36,7 @@ const TEND: u64 = 2_000;
 /// A world stops checking after this many violations.
 const ENOUGH: usize = 100;
 
-/// The longest time until a node of a group has stored received events, in milliseconds.
+/// The maximum time until a node of a group has stored received events, in milliseconds.
 const SAVE: u64 = 100;
 
 /// Nodes, a network and a clock. Everything that happens follows from the schedule.
@@ -343,7 +343,7 @@ impl<W: Workload> World<W> {
                 }
             }
             Event::Save { node } => {
-                // Frames that waited for the disk can be sent now.
+                // Frames that waited for an fsync can be sent now.
                 self.save(node);
                 self.pump(node);
             }

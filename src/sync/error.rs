@@ -15,7 +15,7 @@ use crate::kernel::{self, Full};
 /// |---|---|---|
 /// | [`is_fault`](Self::is_fault) | `Malformed`, `Nonsense` | no honest replica of this version sends such a frame. A network may have damaged a frame once; close the link if it repeats |
 /// | [`is_fatal`](Self::is_fatal) | `OtherTransport`, `OtherType`, `Full`, `HasLeft`, `Left` | close: this link carries nothing more as long as both sides are what they are |
-/// | [`should_wait`](Self::should_wait) | `Stranger`, `Outside`, `Behind`, `TooManyNames`, `TooMuchWork` | keep the link: it goes on once a member has admitted the replica, a state has arrived, or time has passed |
+/// | [`should_wait`](Self::should_wait) | `Stranger`, `Outside`, `Behind`, `TooManyNames`, `TooMuchWork` | keep the link: it resumes once a member has admitted the replica, a state has arrived, or time has passed |
 ///
 /// Each variant is in one of the three rows. [`is_ours`](Self::is_ours) returns true if the reason
 /// is this replica and not the peer: it has `Left`, or is `Outside`. Data that newer code has
@@ -25,8 +25,8 @@ use crate::kernel::{self, Full};
 pub enum LinkError {
     /// The frame does not follow the protocol of this version, or exceeds the limits.
     Malformed(DecodeError),
-    /// The peer has another [`Transport`](super::Transport) in its [`Config`](super::Config). Only the
-    /// side with an ordered one notices.
+    /// The peer has another [`Transport`](super::Transport) in its [`Config`](super::Config). Only
+    /// the side with an ordered one notices.
     OtherTransport,
     /// The peer's state is of another type.
     OtherType,
@@ -42,8 +42,8 @@ pub enum LinkError {
     /// state must come first.
     Behind,
     /// The replica with this id is not a member, as far as is known here, so its writes are
-    /// refused: a member must [admit](crate::replica::Replica::admit) it first. It is the peer, or the
-    /// writer of an event that the peer brings.
+    /// refused: a member must [admit](crate::replica::Replica::admit) it first. It is the peer, or
+    /// the writer of an event that the peer brings.
     Stranger(ReplicaId),
     /// The peer has left the group. It must take a new id, and be admitted under that.
     HasLeft(ReplicaId),
@@ -64,7 +64,7 @@ impl LinkError {
         matches!(self, LinkError::Malformed(_) | LinkError::Nonsense(_))
     }
 
-    /// Returns true if the link cannot go on: close it, and connect again once one of the two
+    /// Returns true if the link cannot continue: close it, and connect again once one of the two
     /// replicas is another one or has another id.
     pub fn is_fatal(&self) -> bool {
         matches!(
@@ -77,7 +77,7 @@ impl LinkError {
         )
     }
 
-    /// Returns true if the link goes on by itself later: once a member admits a replica, a state
+    /// Returns true if the link resumes by itself later: once a member admits a replica, a state
     /// arrives, or time has passed. Keep it open.
     pub fn should_wait(&self) -> bool {
         matches!(

@@ -22,7 +22,7 @@ record! {
     /// A store that a group of replicas shares. The list of members is part of the data.
     ///
     /// Joining and leaving are writes, so membership is a function of the version, like everything
-    /// else. A replica can therefore tell which events are *stable*, and
+    /// else. A replica can therefore determine which events are *stable*, and
     /// [settle](Replica::settle_stable) them: counters become one number for each replica again,
     /// and removals of [`RwSet`](crate::RwSet)s are forgotten.
     ///
@@ -56,16 +56,16 @@ record! {
     ///
     /// * Events of a replica that is not a member are refused, unless a chain of admissions leads
     ///   from it back to one that is known. A newcomer has an empty state, must be
-    ///   [admitted](Replica::admit) by a member, and takes in nothing but the state of a member
-    ///   that knows of it. It records the admission with which it began; then it may write.
-    /// * A link that the application [vouches for](super::Link::authenticated_as) admits newcomers
+    ///   [admitted](Replica::admit) by a member, and accepts nothing but the state of a member that
+    ///   knows of it. It records the admission with which it began; then it may write.
+    /// * A link to an [authenticated](super::Link::authenticated_as) peer admits newcomers
     ///   automatically.
     /// * An event is stable here once every member has acknowledged it and knows which members have
     ///   left, and once this replica has everything that the member and those that have left had
     ///   written by then. Every event that has not arrived yet was then written by a member that
     ///   knew the stable event.
-    /// * A member that [has left](Replica::retire) or was removed takes in nothing more. Its writes
-    ///   are refused, and it is informed. It must begin with an empty state, under a new id. Writes
+    /// * A member that [has left](Replica::retire) or was removed accepts nothing more. Its writes
+    ///   are refused, and it is notified. It must begin with an empty state, under a new id. Writes
     ///   that it had not sent to anybody are lost, and so are the admissions among them.
     /// * Other members may settle what a member has acknowledged, so the member must still have it
     ///   after a restart: store [identity](Replica::identity) and [state](Replica::state) after
@@ -73,16 +73,16 @@ record! {
     ///   [`stored`](Replica::stored), which makes links wait. A replica that may have forgotten
     ///   something must begin with an empty state, under a new id, and be admitted again.
     /// * A member that must take another id, because a peer knows writes of it that it does not
-    ///   know itself, stays a member under the old id until the new one is admitted. Over a link
-    ///   that vouches for it this happens automatically. Then it retires the old id.
-    /// * Groups that were founded separately unite when members of both vouch for each other, each
-    ///   at a moment when it has settled everything that it has seen; a founder without other
-    ///   members always can. The two settled states are joined as they are: a removal that one
-    ///   group had settled, and so forgotten, removes nothing in the other. Between the union and
-    ///   the arrival of the other state nothing more is settled. To give up a union that does not
-    ///   complete, [retire](Replica::retire) the other founder. If the member that unites is
-    ///   retired meanwhile, the other group is excluded with it, so unite through members that
-    ///   stay.
+    ///   know itself, stays a member under the old id until the new one is admitted. Over an
+    ///   authenticated link this happens automatically. Then it retires the old id.
+    /// * Groups that were founded separately unite when members of both have authenticated each
+    ///   other, each at a moment when it is quiescent, which means that it has settled everything
+    ///   that it has seen; a founder without other members always can. The two settled states are
+    ///   joined as they are: a removal that one group had settled, and so forgotten, removes
+    ///   nothing in the other. Between the union and the arrival of the other state nothing more is
+    ///   settled. To give up a union that does not complete, [retire](Replica::retire) the other
+    ///   founder. If the member that unites is retired meanwhile, the other group is excluded with
+    ///   it, so unite through members that stay.
     /// * A member that is away for long keeps the others from settling. Retire it.
     #[derive(Codec, Observe)]
     pub struct Group<S: DotStore> {
@@ -130,8 +130,8 @@ impl<S: Columns> Group<S> {
     }
 }
 
-/// The most admissions of one replica that are looked at. Each of its messages walks through them,
-/// so a hostile member must not be able to add many.
+/// The maximum number of admissions of one replica that are examined. Each of its messages walks
+/// through them, so a hostile member must not be able to add many.
 const MAX_ADMISSIONS: usize = 1_024;
 
 /// Returns the events that put `id` into a set, except for those that were replaced.
@@ -165,7 +165,7 @@ fn member_list<S: Columns>(state: &Causal<Group<S>>) -> MemberList {
     member_list
 }
 
-fn roster_of<S: Columns>(delta: &Delta<Group<S>>) -> MemberList {
+fn member_list_of<S: Columns>(delta: &Delta<Group<S>>) -> MemberList {
     let (mut member_list, change) = (MemberList::default(), delta.change());
     for (set, is_union) in [(&change.admitted, false), (&change.united, true)] {
         for (id, change) in set.iter() {
@@ -182,7 +182,7 @@ fn roster_of<S: Columns>(delta: &Delta<Group<S>>) -> MemberList {
 
 fn rules<S: Columns + 'static>() -> Rules<Group<S>> {
     Rules {
-        admits: |replica, news| replica.group().is_some_and(|group| group.admits(news)),
+        admits: |replica, new_events| replica.group().is_some_and(|group| group.admits(new_events)),
         admissions,
         begun,
         departures: |state, id| dots_in(state, |shared| &shared.left, id),
@@ -195,7 +195,7 @@ fn rules<S: Columns + 'static>() -> Rules<Group<S>> {
             founders.flat_map(each).collect()
         },
         member_list,
-        roster_of,
+        member_list_of,
         // Sets have no times, so these edits need no clock.
         admit: |replica, id| drop(replica.edit_at(0, |shared| shared.admitted.insert(id)).delta),
         withdraw: |replica, id| drop(replica.edit_at(0, |shared| shared.admitted.remove(&id)).delta),
@@ -327,31 +327,35 @@ impl<S: Columns + 'static> Replica<Group<S>> {
         let seen = self.version().clone();
         let left = state.left.iter();
         let leaves = left.flat_map(|id| dots_in(state, |shared| &shared.left, *id)).collect();
-        let heard = self.shared.group_data.as_mut().map(|group_data| &mut group_data.heard);
-        heard.map_or_else(Version::new, |heard| heard.stable(me, &members, &leaves, &seen))
+        let acknowledgements =
+            self.shared.group_data.as_mut().map(|group_data| &mut group_data.acknowledgements);
+        acknowledgements.map_or_else(Version::new, |acknowledgements| {
+            acknowledgements.stable(me, &members, &leaves, &seen)
+        })
     }
 
     /// Settles the stable events, and removes the deltas from the log that all members have.
     /// Returns true if anything was settled.
     ///
     /// Once everything here is settled, this replica unites with the groups that its
-    /// [vouched-for](super::Link::authenticated_as) peers belong to, if those were founded separately.
+    /// [authenticated](super::Link::authenticated_as) peers belong to, if those were founded
+    /// separately.
     ///
     /// Costs `O(n)` if there is anything to settle: call it periodically.
     pub fn settle_stable(&mut self) -> bool {
         let stable = self.stable();
         // All members have these events, so no link needs them from the log.
         self.forget(&stable);
-        let is_news = self.settle(&stable);
+        let is_new = self.settle(&stable);
         // With everything settled, waiting unions can take place.
-        self.unite_at_rest();
-        is_news
+        self.unite_if_quiescent();
+        is_new
     }
 
     /// Records that a member has acknowledged `version` by other means than a
     /// [`Link`](super::Link).
     pub fn heard_from(&mut self, member: ReplicaId, version: &Version) {
-        self.heard_from_member(member, version);
+        self.record_acknowledgement(member, version);
     }
 }
 

@@ -1,18 +1,18 @@
 //! One side of a conversation between two replicas.
 //!
 //! ```text
-//! link        the phases of a conversation, and the handling of frames and messages
-//! poll        the next frame, and the time for it
-//! greeting    the handshake
-//! open        the conversation once both versions are known
-//! known       the events that each side is known to have
-//! push        the events of the log that the peer lacks
-//! exchange    what a log no longer has: comparing facts, and sending whole states
-//! names       small numbers in place of replica ids
-//! rate_limit   how much work a peer may ask for
-//! outdated    one-way links, to peers that run newer code
-//! ../peer     the peer's identity, and what a group lets it do
-//! ../stream   messages in order, of frames that may be lost
+//! link          the phases of a conversation, and the handling of frames and messages
+//! poll          the next frame, and the time for it
+//! handshake     the first frames, which compare fingerprints
+//! open          the conversation once both versions are known
+//! known         the events that each side is known to have
+//! push          the events of the log that the peer lacks
+//! exchange      what a log no longer has: set reconciliation, and state transfer
+//! names         small numbers in place of replica ids
+//! rate_limit    how much work a peer may ask for
+//! outdated      one-way links, to peers that run newer code
+//! ../peer       the peer's identity, and what a group lets it do
+//! ../transport  messages in order, from frames that may be lost
 //! ```
 
 mod exchange;
@@ -31,7 +31,7 @@ use core::fmt;
 #[cfg(any(test, feature = "sim"))]
 pub(crate) use self::handshake::Handshake;
 pub(crate) use self::known::Report;
-use self::known::{Known, Told};
+use self::known::{Known, Reported};
 use self::names::Names;
 use self::open::Open;
 pub(super) use self::outdated::Outdated;
@@ -83,11 +83,11 @@ use crate::replica::{Replica, Replicated};
 /// # Phases
 ///
 /// The handshake compares fingerprints, so replicas that are equal need 81 bytes. Otherwise each
-/// side sends its version, and gets the events that it lacks if the other's log reaches back far
-/// enough. If it does not, the two compare their facts by a sketch, at a cost in proportion to the
-/// difference. If most facts differ, or the type has none, one side sends its whole state. From
-/// then on events are pushed as they come, and each side reports its version from time to time: see
-/// [`Config::probe`].
+/// side sends its version, and gets the events that it lacks if the peer's log reaches back far
+/// enough. If it does not, the two run anti-entropy: they reconcile their facts with invertible
+/// Bloom lookup tables (IBLTs), at a cost in proportion to the difference. If most facts differ, or
+/// the type has none, one side sends its whole state. From then on events are pushed as they come,
+/// and each side reports its version from time to time: see [`Config::probe`].
 ///
 /// # Order
 ///
@@ -96,21 +96,22 @@ use crate::replica::{Replica, Replicated};
 /// # Cost
 ///
 /// Handling a frame costs `O(bytes · log n)`. Work that a message causes beyond its own bytes
-/// (visiting facts, logs and versions) is bounded by [`Config::max_work_rate`] for each peer, and shared by
-/// links that are asked for the same thing.
+/// (visiting facts, logs and versions) is bounded by [`Config::max_work_rate`] for each peer, and
+/// shared by links that are asked for the same thing.
 ///
 /// # Memory
 ///
 /// Three versions ([`Config::intervals`]), a window of frames in each direction
 /// ([`Config::window`]), and one incoming message ([`Config::limits`]). Long outgoing messages and
-/// comparisons are bounded for all links of a replica together ([`Config::max_buffered`]). A comparison
-/// holds 16 bytes for each fact, which links share if their comparisons began at the same version.
+/// reconciliations are bounded for all links of a replica together ([`Config::max_buffered`]). A
+/// reconciliation holds 16 bytes for each fact, which links share if their reconciliations began at
+/// the same version.
 pub struct Link<T: Replicated> {
     stream: Stream,
     hello: Option<Hello>,
     names: Names,
-    here: LinkState,
-    rest: Backoff,
+    link_state: LinkState,
+    backoff: Backoff,
     /// Before this time only new events need to be sent, unless a frame comes in.
     idle_until: u64,
     /// The time of the last poll, if there was nothing to send.
@@ -118,7 +119,7 @@ pub struct Link<T: Replicated> {
     phase: Phase<T>,
 }
 
-/// The content of the greeting.
+/// The content of the handshake.
 struct Hello {
     version: Version,
     /// The number of the replica's changes at that time.
@@ -129,15 +130,15 @@ struct Hello {
 struct LinkState {
     config: Config,
     peer: Peer,
-    told: Told,
+    reported: Reported,
     rate_limit: RateLimit,
-    /// The work that the peer's events have caused. Events do not wait for its requests, and so have
-    /// an allowance of their own.
+    /// The work that the peer's events have caused. Events do not wait for its requests, and so
+    /// have a rate limit of their own.
     applying: RateLimit,
     /// The time since which the peer's request waits for room, if it does.
     waits_for_room: Option<u64>,
     introductions: Introductions,
-    /// The newer data that the peer has sent. While there is any, the link takes in no events.
+    /// The newer data that the peer has sent. While there is any, the link accepts no events.
     outdated: Option<Outdated>,
     /// The end of the part of the log that was ever sent to the peer.
     reached: u64,
@@ -159,11 +160,11 @@ impl LinkState {
 enum Phase<T: Replicated> {
     /// The peer has not answered yet.
     Calling {
-        has_told: bool,
+        has_reported: bool,
     },
     /// The versions differ, and the peer has not sent its own.
     Differing {
-        has_told: bool,
+        has_reported: bool,
     },
     Open(Open<T>),
 }
@@ -178,7 +179,7 @@ impl<T: Replicated> fmt::Debug for Phase<T> {
     }
 }
 
-/// A pause after failed conversations, which grows with their number in a row.
+/// The exponential backoff after consecutive failed conversations.
 #[derive(Clone, Copy, Debug, Default)]
 struct Backoff {
     failures: u32,
@@ -205,7 +206,7 @@ impl<T: Replicated> Link<T> {
             stream: Stream::new(session.max(1)),
             hello: None,
             names: Names::new(),
-            here: LinkState {
+            link_state: LinkState {
                 peer: Peer::new(None),
                 waits_for_room: None,
                 applying: RateLimit::default(),
@@ -214,14 +215,14 @@ impl<T: Replicated> Link<T> {
                 reached: 0,
                 announced: 0,
                 config,
-                told: Told::default(),
+                reported: Reported::default(),
                 rate_limit: RateLimit::default(),
                 stats: Stats::default(),
             },
-            rest: Backoff::default(),
+            backoff: Backoff::default(),
             idle_until: 0,
             idle_at: None,
-            phase: Phase::Calling { has_told: false },
+            phase: Phase::Calling { has_reported: false },
         }
     }
 
@@ -229,32 +230,32 @@ impl<T: Replicated> Link<T> {
     /// `name` is the application's own name for it, the same in each conversation with it.
     ///
     /// Other messages are accepted from all peers alike; the guide lists [which attacks remain
-    /// possible](crate::guide::replicas#peers-that-are-vouched-for). For a peer that is vouched
-    /// for:
+    /// possible](crate::guide::replicas#authenticated-peers). For an authenticated peer:
     ///
     /// * If it reports writes of this replica that this replica does not have, they count as
     ///   forgotten, and this replica takes another id.
     /// * It is admitted to the [group](super::Group) of this replica, as a newcomer with an empty
     ///   state, or under its next id if it is a member that must take one. If its group was founded
-    ///   separately, the two groups unite, provided that the peer vouches for this replica too.
+    ///   separately, the two groups unite, provided that the peer has authenticated this replica
+    ///   too.
     /// * It may bring any number of replica ids that are unknown here: see [`Config::max_new_ids`].
     ///
-    /// Each id that a peer causes stays in all versions forever, so there is an allowance for each
-    /// name: 4 within an hour, and 64 while the replica runs.
+    /// Each id that a peer causes stays in all versions forever, so there is a quota for each name:
+    /// 4 within an hour, and 64 while the replica runs.
     #[must_use]
     pub fn authenticated_as(mut self, name: PeerName) -> Self {
-        self.here.peer = Peer::new(Some(name));
+        self.link_state.peer = Peer::new(Some(name));
         self
     }
 
     /// Returns the peer's version, as it last reported it: these events are safe there. Empty
     /// before the first report.
     pub fn peer_version(&self) -> &Version {
-        self.known().map_or(Version::EMPTY, Known::heard)
+        self.known().map_or(Version::EMPTY, Known::peer_version)
     }
 
-    /// Returns true if the peer has reported its version, so that an empty [`heard`](Self::peer_version)
-    /// means an empty replica.
+    /// Returns true if the peer has reported its version, so that an empty
+    /// [`peer_version`](Self::peer_version) means an empty replica.
     pub fn has_peer_version(&self) -> bool {
         self.known().is_some()
     }
@@ -262,7 +263,7 @@ impl<T: Replicated> Link<T> {
     /// Returns the peer's version once all events that were sent to it have arrived. `O(n)` for `n`
     /// replicas.
     pub fn expected_version(&self) -> Version {
-        self.known().map_or_else(Version::new, Known::theirs)
+        self.known().map_or_else(Version::new, Known::expected_version)
     }
 
     fn known(&self) -> Option<&Known> {
@@ -273,7 +274,7 @@ impl<T: Replicated> Link<T> {
     /// left to send but the reports that [`Config::probe`] asks for.
     pub fn is_idle(&self, replica: &Replica<T>) -> bool {
         let Phase::Open(open) = &self.phase else { return false };
-        self.stream.is_idle() && !self.here.told.is_due() && open.is_idle(replica, &self.here)
+        self.stream.is_idle() && !self.link_state.reported.is_due() && open.is_idle(replica, &self.link_state)
     }
 
     /// Returns true if the peer has answered.
@@ -284,7 +285,7 @@ impl<T: Replicated> Link<T> {
     /// Returns the end of the part of the log that was ever sent to the peer. Events that are sent
     /// once more do not change it.
     pub(super) fn reached(&self) -> u64 {
-        self.here.reached
+        self.link_state.reached
     }
 
     /// Returns the session numbers of this side and of the peer.
@@ -295,13 +296,13 @@ impl<T: Replicated> Link<T> {
 
     /// Returns the link's traffic so far.
     pub fn stats(&self) -> Stats {
-        self.here.stats
+        self.link_state.stats
     }
 
     /// Returns the number of bytes that the link holds, without those that several links share.
     pub fn buffered(&self) -> usize {
-        let intervals = self.here.told.intervals()
-            + self.here.peer.intervals()
+        let intervals = self.link_state.reported.intervals()
+            + self.link_state.peer.intervals()
             + self.known().map_or(0, Known::intervals)
             + self.hello.as_ref().map_or(0, |hello| hello.version.interval_count());
         self.stream.held() + intervals * 32 + self.names.held()
@@ -310,7 +311,7 @@ impl<T: Replicated> Link<T> {
     /// Reports this replica's version with the next frame, without waiting for [`Config::probe`].
     pub fn report_version(&mut self) {
         self.idle_until = 0;
-        self.here.told.set_due();
+        self.link_state.reported.set_due();
     }
 
     /// Handles a frame from the peer. Returns true if the state has grown, or if a replica has
@@ -320,7 +321,7 @@ impl<T: Replicated> Link<T> {
     /// # Errors
     ///
     /// [`LinkError`]: nothing of the refused message was applied, and the conversation starts anew.
-    /// Drop the link, or go on and let the peer try again, as [the error
+    /// Drop the link, or keep it and let the peer try again, as [the error
     /// says](LinkError::should_wait). Earlier messages, also of the same frame, are not undone.
     /// Bytes that are not a frame are ignored. Data of newer code is not an error: see
     /// [`outdated`](Self::outdated).
@@ -331,8 +332,9 @@ impl<T: Replicated> Link<T> {
         frame: &[u8],
     ) -> Result<bool, LinkError> {
         let frame = Frame::read(frame)?;
-        // A damaged datagram may look like a frame of an ordered transport, so only that side can tell.
-        if self.here.config.transport == Transport::Ordered && frame.is_checked() {
+        // A damaged datagram may look like a frame of an ordered transport, so only that side can
+        // detect a mismatch.
+        if self.link_state.config.transport == Transport::Ordered && frame.is_checked() {
             return Err(LinkError::OtherTransport);
         }
         if frame.is_of_another(self.stream.sessions().1) && !self.may_call(now) {
@@ -346,7 +348,7 @@ impl<T: Replicated> Link<T> {
         let result = self.try_handle(replica, now, frame);
         if is_acknowledgement && !self.stream.is_idle() {
             // Other frames may now have to be retransmitted earlier.
-            self.idle_until = self.idle_until.min(now.saturating_add(self.here.config.retry));
+            self.idle_until = self.idle_until.min(now.saturating_add(self.link_state.config.retry));
         }
         if result.is_err() {
             self.fail(now);
@@ -355,11 +357,13 @@ impl<T: Replicated> Link<T> {
     }
 
     /// Returns true if the peer may begin another conversation. This side must hash its version for
-    /// that, so a peer that has used up its allowance must wait: its call is ignored, and it calls
-    /// again.
+    /// that, so a peer that has exceeded its rate limit must wait: its call is ignored, and it
+    /// calls again.
     fn may_call(&mut self, now: u64) -> bool {
-        let is_open = self.here.rate_limit.is_open(now, self.here.config.max_work_rate);
-        if !is_open && self.here.config.transport == Transport::Ordered && self.stream.sessions().1.is_some()
+        let is_open = self.link_state.rate_limit.is_open(now, self.link_state.config.max_work_rate);
+        if !is_open
+            && self.link_state.config.transport == Transport::Ordered
+            && self.stream.sessions().1.is_some()
         {
             // The frames after the call would otherwise pass for those of the present conversation.
             self.begin_anew();
@@ -374,30 +378,31 @@ impl<T: Replicated> Link<T> {
         self.forget();
     }
 
-    /// Forgets everything about the peer, except for its allowances.
+    /// Forgets everything about the peer, except for its rate limits.
     fn forget(&mut self) {
         self.idle_until = 0;
         self.names = Names::new();
-        self.here.told = Told::default();
-        self.here.announced = 0;
-        self.here.peer = self.here.peer.anew();
+        self.link_state.reported = Reported::default();
+        self.link_state.announced = 0;
+        self.link_state.peer = self.link_state.peer.anew();
         self.begin_outdated();
-        self.phase = Phase::Calling { has_told: false };
+        self.phase = Phase::Calling { has_reported: false };
     }
 
     /// Records that the conversation has failed. After the first failure it restarts at once.
     fn fail(&mut self, now: u64) {
         self.begin_anew();
-        // A message that was refused twice will probably be refused again. Without a pause it would
+        // A message that was refused twice will probably be refused again. Without backoff it would
         // be sent all the time.
-        if self.rest.failures > 0 {
-            let wait = self.here.config.retry.saturating_mul(1 << self.rest.failures.min(16));
+        if self.backoff.failures > 0 {
+            let wait = self.link_state.config.retry.saturating_mul(1 << self.backoff.failures.min(16));
             // A message that names too many replicas would otherwise be sent again and again,
             // however large it is.
-            let until_welcome = self.here.introductions.refused_until().saturating_sub(now);
-            self.rest.until = now.saturating_add(wait.min(self.here.config.probe.max(until_welcome)));
+            let until_welcome = self.link_state.introductions.refused_until().saturating_sub(now);
+            self.backoff.until =
+                now.saturating_add(wait.min(self.link_state.config.probe.max(until_welcome)));
         }
-        self.rest.failures += 1;
+        self.backoff.failures += 1;
     }
 
     fn try_handle(
@@ -406,14 +411,13 @@ impl<T: Replicated> Link<T> {
         now: u64,
         frame: Frame<'_>,
     ) -> Result<bool, LinkError> {
-        // The events that are written from here on can then be sent, and need no comparison of
-        // states.
+        // The events that are written from here on can then be sent, and need no anti-entropy.
         replica.need_log();
         let (session, _) = self.stream.sessions();
-        let arrival = self.stream.handle(frame, now, &self.here.config)?;
+        let arrival = self.stream.handle(frame, now, &self.link_state.config)?;
         if arrival.is_anew {
             self.forget();
-            // The greeting stays the same as long as this side's session number does.
+            // The handshake stays the same as long as this side's session number does.
             if self.stream.sessions().0 != session {
                 self.hello = None;
             }
@@ -423,7 +427,7 @@ impl<T: Replicated> Link<T> {
         }
         let mut grew = false;
         for bytes in &arrival.messages {
-            grew |= self.take_all(replica, now, bytes)?;
+            grew |= self.handle_messages(replica, now, bytes)?;
             if matches!(&self.phase, Phase::Open(open) if open.is_at_odds()) {
                 self.fail(now);
             }
@@ -436,11 +440,16 @@ impl<T: Replicated> Link<T> {
     }
 
     /// Handles the link messages in one message of the stream.
-    fn take_all(&mut self, replica: &mut Replica<T>, now: u64, bytes: &[u8]) -> Result<bool, LinkError> {
-        let limits = self.here.config.limits.clone();
+    fn handle_messages(
+        &mut self,
+        replica: &mut Replica<T>,
+        now: u64,
+        bytes: &[u8],
+    ) -> Result<bool, LinkError> {
+        let limits = self.link_state.config.limits.clone();
         // The reader borrows the names while messages are handled, which needs the rest of the
         // link.
-        let mut directory = core::mem::take(&mut self.names.heard);
+        let mut directory = core::mem::take(&mut self.names.directory);
         let is_state = bytes.first() == Some(&STATE);
         let mut input = if is_state {
             // A state is encoded for all peers, and names replicas in full.
@@ -453,7 +462,9 @@ impl<T: Replicated> Link<T> {
         while result.is_ok() && !input.is_at_end() && !is_at_odds(self) {
             result = match Message::read(&mut input, &mut last) {
                 Ok(None) => break,
-                Ok(Some(message)) => self.take(replica, now, message).map(|news| grew |= news),
+                Ok(Some(message)) => {
+                    self.handle_message(replica, now, message).map(|has_grown| grew |= has_grown)
+                }
                 Err(error) if error.is_newer() => {
                     newer = Some(error);
                     break;
@@ -461,7 +472,7 @@ impl<T: Replicated> Link<T> {
                 Err(error) => Err(error.into()),
             };
         }
-        self.names.heard = directory;
+        self.names.directory = directory;
         result?;
         if let Some(error) = newer {
             self.meet_newer(error, now);
@@ -470,45 +481,50 @@ impl<T: Replicated> Link<T> {
             // If `known` lacks events of the peer, it must not decide which events are stable.
             && open.known.is_understood()
         {
-            self.here.peer.note(replica, open.known.heard(), now)?;
+            self.link_state.peer.note(replica, open.known.peer_version(), now)?;
         }
         Ok(grew)
     }
 
-    fn take(&mut self, replica: &mut Replica<T>, now: u64, message: Message<T>) -> Result<bool, LinkError> {
+    fn handle_message(
+        &mut self,
+        replica: &mut Replica<T>,
+        now: u64,
+        message: Message<T>,
+    ) -> Result<bool, LinkError> {
         match (&mut self.phase, message) {
-            (_, Message::Name(name)) => self.here.peer.named(name),
+            (_, Message::Name(name)) => self.link_state.peer.named(name),
             (_, Message::Outside(outside)) => return Err(outside.refused()),
             (_, Message::Present(notices)) => {
                 let (me, session) = (replica.id(), self.stream.sessions().0);
-                return Ok(replica.shared.presence.hear(notices, me, session, now));
+                return Ok(replica.shared.presence.handle_notices(notices, me, session, now));
             }
             (phase, Message::Outdated) => {
-                self.here.peer.is_outdated = true;
+                self.link_state.peer.is_outdated = true;
                 if let Phase::Open(open) = phase
                     && open.known.forget_sent()
                 {
-                    // The peer has not taken in these events, so it does not know that this side
-                    // has them.
-                    self.here.told.set_repeat();
+                    // The peer has not applied these events, so it does not know that this side has
+                    // them.
+                    self.link_state.reported.set_repeat();
                 }
             }
-            (Phase::Differing { has_told }, Message::Have(report @ Report { is_whole: true, .. })) => {
-                if !*has_told {
-                    self.here.told.set_due();
+            (Phase::Differing { has_reported }, Message::Have(report @ Report { is_whole: true, .. })) => {
+                if !*has_reported {
+                    self.link_state.reported.set_due();
                 }
-                self.here.peer.hears(replica, &report.news, now);
+                self.link_state.peer.handle_claim(replica, &report.new_events, now);
                 let known = Known::nothing(self.stream.sessions().1.unwrap_or(0));
-                let mut open = Open::new(known, now, &self.here.config);
-                open.hear(report, false, &mut self.here)?;
+                let mut open = Open::new(known, now, &self.link_state.config);
+                open.handle_report(report, false, &mut self.link_state)?;
                 self.phase = Phase::Open(open);
             }
             (Phase::Open(open), message) => {
-                let grew = open.take(replica, now, message, &self.stream, &mut self.here)?;
+                let grew = open.handle_message(replica, now, message, &self.stream, &mut self.link_state)?;
                 if grew {
                     // A conversation that brings something is a success, so the next failure needs
-                    // no pause.
-                    self.rest.failures = 0;
+                    // no backoff.
+                    self.backoff.failures = 0;
                 }
                 return Ok(grew);
             }
@@ -525,7 +541,7 @@ impl<T: Replicated> fmt::Debug for Link<T> {
             .field("peer_version", &self.peer_version())
             .field("phase", &self.phase)
             .field("outdated", &self.outdated())
-            .field("stats", &self.here.stats)
+            .field("stats", &self.link_state.stats)
             .finish_non_exhaustive()
     }
 }

@@ -1,8 +1,8 @@
 //! The messages between two replicas.
 //!
-//! A message refers to replicas by the numbers of the sender's [roster](crate::codec::name_table),
-//! which a preceding [`NAMES`] defines. docs/sync.md has a table of all messages: which side may
-//! send each one, when, and what it costs.
+//! A message refers to replicas by the numbers of the sender's [name
+//! table](crate::codec::name_table), which a preceding [`NAMES`] defines. docs/sync.md has a table
+//! of all messages: which side may send each one, when, and what it costs.
 //!
 //! ```text
 //! one message of the stream:   NAMES names   EVENTS delta   NEXT change   NEXT change   HAVE version print
@@ -22,7 +22,7 @@ use crate::codec::{Codec, DecodeError, DecodeErrorKind, Element, Input, Kind, Ou
 use crate::kernel::{DeltaOf, Events};
 use crate::replica::{PortableDelta, Replicated};
 
-/// One message. A message of the stream consists of about a frame full of them.
+/// One message. A message of the stream consists of about one frame of them.
 pub(crate) enum Message<T: Replicated> {
     /// The sender's version.
     Have(Report),
@@ -38,15 +38,15 @@ pub(crate) enum Message<T: Replicated> {
     Whole,
     /// The sender's whole state.
     State(T::State),
-    /// A part of a comparison.
-    Compare(reconcile::Message<DeltaOf<T>>),
+    /// A part of a reconciliation.
+    Reconcile(reconcile::Message<DeltaOf<T>>),
     /// The sender's introduction, if it is in a group.
     Name(Name),
     /// A notice that the peer is not a member of the group, so its writes are refused.
     Outside(Outside),
     /// The events that the sender has settled, as of the version that it has just sent.
     Settled(Version),
-    /// A notice that the sender runs older code and takes in no events: see
+    /// A notice that the sender runs older code and accepts no events: see
     /// [`Link::outdated`](super::Link::outdated).
     Outdated,
     /// The announcements of replicas. Older code ignores them.
@@ -62,7 +62,7 @@ pub(crate) const EVENTS: u8 = 3;
 const BEYOND: u8 = 4;
 const WHOLE: u8 = 5;
 pub(crate) const STATE: u8 = 6;
-pub(crate) const COMPARE: u8 = 7;
+pub(crate) const RECONCILE: u8 = 7;
 const NAME: u8 = 8;
 const OUTSIDE: u8 = 9;
 const SETTLED: u8 = 10;
@@ -77,9 +77,9 @@ const PRESENT: u8 = 32;
 impl<T: Replicated> Message<T> {
     pub(crate) fn write(&self, out: &mut Output<'_>) {
         match self {
-            Message::Have(Report { news, is_whole, print }) => {
+            Message::Have(Report { new_events, is_whole, print }) => {
                 out.put(&[if *is_whole { HAVE_WHOLE } else { HAVE }]);
-                news.write(out);
+                new_events.write(out);
                 out.put(&print.to_le_bytes());
             }
             Message::Repeat => out.put(&[REPEAT]),
@@ -93,8 +93,8 @@ impl<T: Replicated> Message<T> {
                 out.put(&[STATE]);
                 state.write_part(out);
             }
-            Message::Compare(part) => {
-                out.put(&[COMPARE]);
+            Message::Reconcile(part) => {
+                out.put(&[RECONCILE]);
                 part.write(out);
             }
             Message::Name(name) => {
@@ -162,7 +162,7 @@ impl<T: Replicated> Message<T> {
     fn read_kind(kind: u8, input: &mut Input<'_>) -> Result<Self, DecodeError> {
         Ok(match kind {
             kind @ (HAVE | HAVE_WHOLE) => Message::Have(Report {
-                news: Version::read(input)?,
+                new_events: Version::read(input)?,
                 is_whole: kind == HAVE_WHOLE,
                 print: u64::from_le_bytes(input.array()?),
             }),
@@ -171,7 +171,7 @@ impl<T: Replicated> Message<T> {
             BEYOND => Message::Beyond,
             WHOLE => Message::Whole,
             STATE => Message::State(T::State::read_part(input)?),
-            COMPARE => Message::Compare(reconcile::Message::read(input)?),
+            RECONCILE => Message::Reconcile(reconcile::Message::read(input)?),
             NAME => Message::Name(Name::read(input)?),
             OUTSIDE => Message::Outside(Outside { has_left: bool::read(input)? }),
             SETTLED => Message::Settled(Version::read(input)?),

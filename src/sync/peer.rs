@@ -8,11 +8,11 @@ use crate::codec::{DecodeError, Element, Input, Output};
 use crate::kernel::DeltaOf;
 use crate::replica::{Replica, Replicated};
 
-/// The least time between two settlings that the same peer's reports cause, in milliseconds.
+/// The minimum time between two settlings that the same peer's reports cause, in milliseconds.
 const SETTLES_AFTER: u64 = 1_000;
-/// The least time between two looks at long versions of the same peer, in milliseconds.
+/// The minimum time between two checks of long versions of the same peer, in milliseconds.
 const NOTES_AFTER: u64 = 1_000;
-/// The most intervals of versions that are looked at after each message.
+/// The maximum number of version intervals that are examined after each message.
 const FEW: usize = 64;
 
 /// The introduction that a replica sends in a group.
@@ -45,31 +45,31 @@ impl Name {
 
 /// The peer of one link.
 ///
-/// Outside groups, events are accepted from every peer. Only a peer that the application vouches
-/// for can make this replica give up an id, or have its [horizon](Self::note) accepted.
+/// Outside groups, events are accepted from every peer. Only an authenticated peer can make this
+/// replica give up an id, or have its [horizon](Self::note) accepted.
 #[derive(Debug)]
 #[allow(clippy::struct_excessive_bools, reason = "each is known or done at a time of its own")]
 pub(super) struct Peer {
     /// The name that the application has authenticated the peer by, if it has.
-    vouched: Option<PeerName>,
+    authenticated: Option<PeerName>,
     /// True if the peer's state was empty at the handshake.
     is_new: bool,
     /// The peer's introduction.
     name: Option<Name>,
     /// The introduction that was sent to the peer.
-    told: Option<Name>,
+    sent_name: Option<Name>,
     /// True if events of the peer were refused because it is a stranger.
     was_refused: bool,
-    /// True if the peer has been informed that it is not a member.
-    is_told_off: bool,
-    /// True if the peer runs older code and takes in no events.
+    /// True if the peer has been notified that it is not a member.
+    is_notified: bool,
+    /// True if the peer runs older code and accepts no events.
     pub(super) is_outdated: bool,
     /// The horizon that the peer last reported.
     settled: Option<Settled>,
     /// The earliest time for the next settling that the peer's reports cause. Each one walks
     /// through the whole state.
     settles_from: u64,
-    /// The earliest time for the next look at a long version.
+    /// The earliest time for the next check of a long version.
     notes_from: u64,
 }
 
@@ -81,9 +81,9 @@ struct Settled {
 }
 
 /// The content of a message that may change the state.
-pub(super) enum Brings<'a, T: Replicated> {
+pub(super) enum Content<'a, T: Replicated> {
     Events(&'a DeltaOf<T>),
-    /// Facts from a comparison, before it is known which state they complete.
+    /// Facts from a reconciliation, before it is known which state they complete.
     Facts,
     /// A state of the peer, or one that its facts completed; and the peer's version at that time.
     State(&'a T::State, &'a Version),
@@ -105,7 +105,7 @@ impl Outside {
 
 /// The decision about the content of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Take {
+pub(super) enum Verdict {
     Yes,
     /// The content is valid but of no use to this replica.
     Ignore,
@@ -113,7 +113,7 @@ pub(super) enum Take {
 
 /// The form in which the peer receives the events that it lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Tell {
+pub(super) enum Delivery {
     /// Nothing is sent for now.
     Nothing,
     Events,
@@ -122,16 +122,16 @@ pub(super) enum Tell {
 }
 
 impl Peer {
-    /// Creates a peer that has not sent anything yet. `vouched` is its name if the transport has
-    /// authenticated it.
-    pub(super) fn new(vouched: Option<PeerName>) -> Self {
+    /// Creates a peer that has not sent anything yet. `authenticated` is its name if the transport
+    /// has authenticated it.
+    pub(super) fn new(authenticated: Option<PeerName>) -> Self {
         Peer {
-            vouched,
+            authenticated,
             is_new: false,
             name: None,
-            told: None,
+            sent_name: None,
             was_refused: false,
-            is_told_off: false,
+            is_notified: false,
             is_outdated: false,
             settled: None,
             settles_from: 0,
@@ -139,17 +139,17 @@ impl Peer {
         }
     }
 
-    /// Returns true if the application vouches for the peer.
-    pub(super) fn is_vouched_for(&self) -> bool {
-        self.vouched.is_some()
+    /// Returns true if the peer is authenticated.
+    pub(super) fn is_authenticated(&self) -> bool {
+        self.authenticated.is_some()
     }
 
     /// Returns the same peer at the start of a new conversation.
     pub(super) fn anew(&self) -> Self {
-        // A refusal ends the conversation, so the peer is informed in the next one. The two
-        // times bound the work for a peer that starts anew again and again.
+        // A refusal ends the conversation, so the peer is notified in the next one. The two times
+        // bound the work for a peer that starts anew again and again.
         let Peer { was_refused, settles_from, notes_from, .. } = *self;
-        Peer { was_refused, settles_from, notes_from, ..Peer::new(self.vouched) }
+        Peer { was_refused, settles_from, notes_from, ..Peer::new(self.authenticated) }
     }
 
     /// Returns the number of version intervals that are held for the peer.
@@ -161,14 +161,14 @@ impl Peer {
     }
 
     /// Records the peer's handshake, and whether its state was empty.
-    pub(super) fn greeted(&mut self, is_new: bool) {
+    pub(super) fn handle_handshake(&mut self, is_new: bool) {
         self.is_new = is_new;
     }
 
     /// Records the peer's introduction.
     pub(super) fn named(&mut self, name: Name) {
         if self.name.replace(name).is_some_and(|before| before.id != name.id) {
-            self.is_told_off = false;
+            self.is_notified = false;
         }
     }
 
@@ -183,164 +183,174 @@ impl Peer {
     pub(super) fn must_name<T: Replicated>(&mut self, replica: &Replica<T>) -> Option<Name> {
         let group = replica.group()?;
         let (id, successor) = (group.me, replica.successor());
-        let is_told = |told: &Name| {
-            told.id == id
-                && told.successor == successor
-                && (told.founder.is_some() || replica.version().is_empty())
+        let is_current = |sent_name: &Name| {
+            sent_name.id == id
+                && sent_name.successor == successor
+                && (sent_name.founder.is_some() || replica.version().is_empty())
         };
-        if self.told.as_ref().is_some_and(is_told) {
+        if self.sent_name.as_ref().is_some_and(is_current) {
             return None;
         }
         let name = Name { id, founder: group.founder(), successor };
-        (self.told.replace(name) != Some(name)).then_some(name)
+        (self.sent_name.replace(name) != Some(name)).then_some(name)
     }
 
     /// Returns a notice, once, if the peer is not a member and its writes are therefore refused.
     pub(super) fn must_reject<T: Replicated>(
         &mut self,
         replica: &Replica<T>,
-        heard: &Version,
+        peer_version: &Version,
     ) -> Option<Outside> {
-        if self.is_told_off {
+        if self.is_notified {
             return None;
         }
         let (group, name) = replica.group().zip(self.name)?;
         let outside = match group.membership(name.id) {
             Membership::Left => Outside { has_left: true },
             // The refused events came after the peer had reported its version.
-            _ if self.was_refused && !heard.is_empty() && self.is_stranger(replica, heard) => {
+            _ if self.was_refused && !peer_version.is_empty() && self.is_stranger(replica, peer_version) => {
                 Outside { has_left: false }
             }
             _ => return None,
         };
-        (self.is_told_off, self.was_refused) = (true, false);
+        (self.is_notified, self.was_refused) = (true, false);
         Some(outside)
     }
 
     /// Returns true if nothing may be sent before both replicas are members: the peer's state is
     /// empty, so it would ask for a state at once, and must be a member in that state.
-    pub(super) fn must_wait<T: Replicated>(&self, replica: &Replica<T>, heard: &Version) -> bool {
+    pub(super) fn must_wait<T: Replicated>(&self, replica: &Replica<T>, peer_version: &Version) -> bool {
         let Some(group) = replica.group() else { return false };
         let is_member = |id| group.membership(id) == Membership::Member;
         let are_members = is_member(group.me) && self.name.is_some_and(|name| is_member(name.id));
-        self.is_newcomer(heard) && !replica.version().is_empty() && !are_members
+        self.is_newcomer(peer_version) && !replica.version().is_empty() && !are_members
     }
 
-    fn is_newcomer(&self, heard: &Version) -> bool {
-        self.is_new && heard.is_empty()
+    fn is_newcomer(&self, peer_version: &Version) -> bool {
+        self.is_new && peer_version.is_empty()
     }
 
-    /// Returns the form in which the peer, at version `heard`, receives what it lacks.
-    pub(super) fn tell<T: Replicated>(&self, replica: &Replica<T>, heard: &Version) -> Tell {
+    /// Returns the form in which the peer, at version `peer_version`, receives what it lacks.
+    pub(super) fn delivery<T: Replicated>(&self, replica: &Replica<T>, peer_version: &Version) -> Delivery {
         if self.is_outdated {
-            return Tell::Nothing;
+            return Delivery::Nothing;
         }
-        let Some(group) = replica.group() else { return Tell::Events };
+        let Some(group) = replica.group() else { return Delivery::Events };
         // A newcomer asks for a state itself. Events that were written under an id that nobody has
         // admitted would be refused.
-        if heard.is_empty() || replica.awaits_admission() {
-            return Tell::Nothing;
+        if peer_version.is_empty() || replica.awaits_admission() {
+            return Delivery::Nothing;
         }
-        match self.founder_apart(&group, heard) {
-            Some(founder) if group.is_pending(founder) => Tell::State,
-            // The other group can take in nothing before both groups are at rest.
-            Some(_) => Tell::Nothing,
-            None => Tell::Events,
+        match self.founder_apart(&group, peer_version) {
+            Some(founder) if group.is_pending(founder) => Delivery::State,
+            // The other group can accept nothing before both groups are quiescent.
+            Some(_) => Delivery::Nothing,
+            None => Delivery::Events,
         }
     }
 
-    /// Returns true if this replica may ask for the peer's state or for a comparison. It may not
-    /// ask another group before the two have united.
-    pub(super) fn may_ask<T: Replicated>(&self, replica: &Replica<T>, heard: &Version) -> bool {
+    /// Returns true if this replica may ask for the peer's state or for a reconciliation. It may
+    /// not ask another group before the two have united.
+    pub(super) fn may_ask<T: Replicated>(&self, replica: &Replica<T>, peer_version: &Version) -> bool {
         replica.group().is_none_or(|group| {
-            self.founder_apart(&group, heard).is_none_or(|founder| group.is_pending(founder))
+            self.founder_apart(&group, peer_version).is_none_or(|founder| group.is_pending(founder))
         })
     }
 
-    /// Returns the founder of the peer's group if it was founded separately and the application
-    /// vouches for the peer.
-    fn founder_apart<T: Replicated>(&self, group: &Members<'_, T>, heard: &Version) -> Option<ReplicaId> {
-        let name = self.name.filter(|_| self.vouched.is_some())?;
+    /// Returns the founder of the peer's group if it was founded separately and the peer is
+    /// authenticated.
+    fn founder_apart<T: Replicated>(
+        &self,
+        group: &Members<'_, T>,
+        peer_version: &Version,
+    ) -> Option<ReplicaId> {
+        let name = self.name.filter(|_| self.authenticated.is_some())?;
         let founder = name.founder?;
         let is_apart =
-            group.own_membership() == Membership::Member && group.is_apart(name.id, founder, heard);
+            group.own_membership() == Membership::Member && group.is_apart(name.id, founder, peer_version);
         is_apart.then_some(founder)
     }
 
     /// Returns true if the peer is not in this replica's group, so no facts are compared with it.
-    pub(super) fn is_stranger<T: Replicated>(&self, replica: &Replica<T>, heard: &Version) -> bool {
+    pub(super) fn is_stranger<T: Replicated>(&self, replica: &Replica<T>, peer_version: &Version) -> bool {
         let is_stranger = |(group, name): (Members<'_, T>, Name)| {
-            group.membership(name.id) != Membership::Left && !group.counts(name.id, |dot| heard.contains(dot))
+            group.membership(name.id) != Membership::Left
+                && !group.counts(name.id, |dot| peer_version.contains(dot))
         };
         replica.group().zip(self.name).is_some_and(is_stranger)
     }
 
-    /// Decides whether the peer, at version `heard`, may bring the content of a message.
+    /// Decides whether the peer, at version `peer_version`, may bring the content of a message.
     ///
     /// # Errors
     ///
-    /// [`LinkError`]; the caller must take in nothing of the message.
+    /// [`LinkError`]; the caller must accept nothing of the message.
     pub(super) fn may_bring<T: Replicated>(
         &mut self,
         replica: &Replica<T>,
-        heard: &Version,
-        brings: &Brings<'_, T>,
-    ) -> Result<Take, LinkError> {
-        let take = self.judge(replica, heard, brings);
-        if let (Err(LinkError::Stranger(id)), Some(name)) = (&take, self.name) {
+        peer_version: &Version,
+        content: &Content<'_, T>,
+    ) -> Result<Verdict, LinkError> {
+        let verdict = self.judge(replica, peer_version, content);
+        if let (Err(LinkError::Stranger(id)), Some(name)) = (&verdict, self.name) {
             self.was_refused |= *id == name.id;
         }
-        take
+        verdict
     }
 
     fn judge<T: Replicated>(
         &self,
         replica: &Replica<T>,
-        heard: &Version,
-        brings: &Brings<'_, T>,
-    ) -> Result<Take, LinkError> {
-        let Some(group) = replica.group() else { return Ok(Take::Yes) };
+        peer_version: &Version,
+        content: &Content<'_, T>,
+    ) -> Result<Verdict, LinkError> {
+        let Some(group) = replica.group() else { return Ok(Verdict::Yes) };
         let Some(name) = self.name else { return Err(LinkError::Nonsense("in a group, a name comes first")) };
-        match (group.own_membership(), brings) {
-            // A replica that has left still sends its events, but takes in none.
-            (Membership::Left, _) => return Ok(Take::Ignore),
-            (Membership::Stranger, Brings::State(state, _)) if group.may_begin_with(state, name.id) => {
-                return Ok(Take::Yes);
+        match (group.own_membership(), content) {
+            // A replica that has left still sends its events, but accepts none.
+            (Membership::Left, _) => return Ok(Verdict::Ignore),
+            (Membership::Stranger, Content::State(state, _)) if group.may_begin_with(state, name.id) => {
+                return Ok(Verdict::Yes);
             }
             (Membership::Stranger, _) => return Err(LinkError::Outside),
             (Membership::Member, _) => {}
         }
-        match brings {
-            Brings::Events(delta) => group.check_events(name.id, heard, delta)?,
-            Brings::State(state, seen) => group.check_state(name.id, heard, state, seen)?,
-            Brings::Facts if group.membership(name.id) == Membership::Left => {
+        match content {
+            Content::Events(delta) => group.check_events(name.id, peer_version, delta)?,
+            Content::State(state, seen) => group.check_state(name.id, peer_version, state, seen)?,
+            Content::Facts if group.membership(name.id) == Membership::Left => {
                 return Err(LinkError::HasLeft(name.id));
             }
             // The peer is sent the whole state instead.
-            Brings::Facts if self.is_stranger(replica, heard) => return Ok(Take::Ignore),
-            Brings::Facts => {}
+            Content::Facts if self.is_stranger(replica, peer_version) => return Ok(Verdict::Ignore),
+            Content::Facts => {}
         }
-        Ok(Take::Yes)
+        Ok(Verdict::Yes)
     }
 
     /// Handles a report of events by this replica that it does not know itself. Either it has
-    /// forgotten them or the peer lies, so it gives up its id only if the application vouches for
-    /// the peer, and only as often as the peer's allowance permits.
-    pub(super) fn hears<T: Replicated>(&self, replica: &mut Replica<T>, news: &Version, now: u64) {
-        let (id, made) = (replica.id(), news.last(replica.id()));
+    /// forgotten them or the report is false, so it gives up its id only if the peer is
+    /// authenticated, and only as often as the peer's id quota permits.
+    pub(super) fn handle_claim<T: Replicated>(
+        &self,
+        replica: &mut Replica<T>,
+        new_events: &Version,
+        now: u64,
+    ) {
+        let (id, made) = (replica.id(), new_events.last(replica.id()));
         if !replica.is_behind(made) || replica.successor().is_some() {
             return;
         }
-        let is_believed = self.vouched.is_some_and(|peer| replica.shared.id_quota.spend(peer, id, now));
+        let is_believed = self.authenticated.is_some_and(|peer| replica.shared.id_quota.spend(peer, id, now));
         if is_believed {
-            super::trust(replica, news);
+            super::trust(replica, new_events);
         } else {
             replica.claim(made);
         }
     }
 
-    /// Records the version and the horizon of the peer, and admits replicas that the application
-    /// vouches for. Call it after a message was taken in.
+    /// Records the version and the horizon of the peer, and admits authenticated replicas. Call it
+    /// after a message was applied.
     ///
     /// # Errors
     ///
@@ -349,33 +359,33 @@ impl Peer {
     pub(super) fn note<T: Replicated>(
         &mut self,
         replica: &mut Replica<T>,
-        heard: &Version,
+        peer_version: &Version,
         now: u64,
     ) -> Result<(), LinkError> {
         replica.keep_membership();
-        self.admit_newcomer(replica, heard, now);
+        self.admit_newcomer(replica, peer_version, now);
         let counts = match (replica.group(), self.name) {
             // Outside groups only the application knows which replicas had to acknowledge settled
             // events.
-            (None, _) => self.vouched.is_some(),
-            (Some(group), Some(name)) => group.counts(name.id, |dot| heard.contains(dot)),
+            (None, _) => self.authenticated.is_some(),
+            (Some(group), Some(name)) => group.counts(name.id, |dot| peer_version.contains(dot)),
             (Some(_), None) => false,
         };
         // This follows each message, even one of a byte, and walks through these versions.
-        let is_long = heard.interval_count() + self.intervals() > FEW;
+        let is_long = peer_version.interval_count() + self.intervals() > FEW;
         if !counts || is_long && now < self.notes_from {
             return Ok(());
         }
         self.notes_from = now.saturating_add(NOTES_AFTER);
         if let Some(name) = self.name {
-            replica.heard_from_member(name.id, heard);
+            replica.record_acknowledgement(name.id, peer_version);
         }
         if let Some(settled) = self.settled.as_mut().filter(|settled| settled.seen.is_none()) {
             if now < self.settles_from {
                 return Ok(());
             }
             self.settles_from = now.saturating_add(SETTLES_AFTER);
-            settled.seen = Some(heard.clone());
+            settled.seen = Some(peer_version.clone());
         }
         self.settle(replica)
     }
@@ -399,40 +409,43 @@ impl Peer {
         Ok(())
     }
 
-    /// Admits the peer, its next id, or its group, if the application vouches for the peer.
-    fn admit_newcomer<T: Replicated>(&self, replica: &mut Replica<T>, heard: &Version, now: u64) {
-        let (Some(vouched), Some(name), Some(group)) = (self.vouched, self.name, replica.group()) else {
+    /// Admits the peer, its next id, or its group, if the peer is authenticated.
+    fn admit_newcomer<T: Replicated>(&self, replica: &mut Replica<T>, peer_version: &Version, now: u64) {
+        let (Some(authenticated), Some(name), Some(group)) = (self.authenticated, self.name, replica.group())
+        else {
             return;
         };
         if group.own_membership() != Membership::Member {
             return;
         }
-        let is_elsewhere = |founder| group.is_elsewhere(name.id, founder, heard);
+        let is_elsewhere = |founder| group.is_elsewhere(name.id, founder, peer_version);
         // The peer was admitted here while its state was empty, and has then begun in another
         // group.
-        if name.founder.is_some_and(is_elsewhere) && replica.shared.id_quota.has_spent(vouched, name.id) {
+        if name.founder.is_some_and(is_elsewhere) && replica.shared.id_quota.has_spent(authenticated, name.id)
+        {
             replica.withdraw(name.id);
             return;
         }
-        if let Some(founder) = self.founder_apart(&group, heard) {
+        if let Some(founder) = self.founder_apart(&group, peer_version) {
             // The founder's id stays in every version, so it is paid for like that of a newcomer.
             let is_wanted = !group.is_pending(founder)
-                && (replica.will_unite_with(founder) || replica.shared.id_quota.spend(vouched, founder, now));
+                && (replica.will_unite_with(founder)
+                    || replica.shared.id_quota.spend(authenticated, founder, now));
             if is_wanted {
-                replica.unite_when_at_rest(founder);
+                replica.unite_when_quiescent(founder);
             }
             return;
         }
-        let counts = group.counts(name.id, |dot| heard.contains(dot));
+        let counts = group.counts(name.id, |dot| peer_version.contains(dot));
         let newcomer = match name.successor {
             // A member continues under another id. It still has everything that it ever
             // acknowledged.
             Some(successor) if counts => successor,
-            None if self.is_newcomer(heard) => name.id,
+            None if self.is_newcomer(peer_version) => name.id,
             _ => return,
         };
         if group.membership(newcomer) == Membership::Stranger
-            && replica.shared.id_quota.spend(vouched, newcomer, now)
+            && replica.shared.id_quota.spend(authenticated, newcomer, now)
         {
             replica.admit_newcomer(newcomer);
         }

@@ -1,12 +1,13 @@
-//! The comparison of the facts of two states, where neither log reaches the other's version.
+//! Anti-entropy: set reconciliation of the facts of two states, where neither log reaches the
+//! peer's version.
 //!
 //! ```text
 //! asker                                       server
 //!            versions, of both sides
 //!   Ask      salt, estimator              ->
-//!        <-  Answer   cells, sum, news
+//!        <-  Answer   cells, sum, facts
 //!   is equal
-//!   Solved   gone, sum, news              ->  is equal
+//!   Solved   gone, sum, facts             ->  is equal
 //!
 //! rarely, after Answer and Cells, when the cells do not suffice:
 //!   More                                  ->
@@ -25,25 +26,25 @@
 //!        <-  Checked, or the server's state
 //! ```
 //!
-//! **Versions come first.** A fact is *news* if the other side does not know its event, and is sent
+//! **Versions come first.** A fact is *new* if the other side does not know its event, and is sent
 //! as it is. The fact of an event that both sides know may be live on one side only, because the
 //! other side has removed it. An [estimator](estimate) returns the approximate number of such
-//! facts, and a [sketch](super::reconcile::iblt) of that size finds them. Sequences keep their deletions, so
-//! all their differences are news.
+//! facts, and an [IBLT](super::reconcile::iblt) of that size finds them. Sequences keep their
+//! deletions, so all their differences are new facts.
 //!
 //! **One horizon.** Both sides list their facts as they would be at the union of their horizons,
-//! which both must have seen. Facts that settling would combine or drop are *hidden*. A side settles
-//! only after it is completed, since until then it may lack events that are concurrent to the
-//! peer's horizon. Such an event may have killed a part of a sum, or may keep a removal alive. Then
-//! the lists disagree on a value or on a hidden fact, the check fails, and a state is sent.
+//! which both must have seen. Facts that settling would combine or drop are *hidden*. A side
+//! settles only after it is completed, since until then it may lack events that are concurrent to
+//! the peer's horizon. Such an event may have killed a part of a sum, or may keep a removal alive.
+//! Then the lists disagree on a value or on a hidden fact, the check fails, and a state is sent.
 //!
-//! **One walk.** A [`Scan`] lists the facts of a state once, for all comparisons of that state;
-//! everything else is passes over that list. The state is not held: it may take in events during
-//! the comparison.
+//! **One walk.** A [`Scan`] lists the facts of a state once, for all reconciliations of that state;
+//! everything else is passes over that list. The state is not held: it may apply events during the
+//! reconciliation.
 //!
 //! **Trust.** The asker accepts a solution only if it agrees with the sum of all hashes that the
 //! server has sent. The server checks that all facts in a solution are live before it removes them.
-//! A lying peer can cause a walk for each question and some passes for each answer, and
+//! A hostile peer can cause a walk for each question and some passes for each answer, and
 //! [`Reconciling::cost`] returns the price in advance. It cannot cause any state that it could not
 //! cause by sending a whole state.
 
@@ -75,14 +76,14 @@ use crate::replica::{Portable, PortableDelta};
 
 /// A message that no honest peer sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Nonsense(pub(super) &'static str);
+pub(super) struct ProtocolError(pub(super) &'static str);
 
 /// The next step of a side.
 #[derive(Debug)]
 pub(super) enum Step<D> {
-    /// Send the message, and go on.
+    /// Send the message, and continue.
     Go(Reconciling<D>, Message<D>),
-    /// Send the whole present state, and go on.
+    /// Send the whole present state, and continue.
     Give(Reconciling<D>),
     /// Complete the state, and send the message, if there is one.
     Done(Outcome<D>, Option<Message<D>>),
@@ -97,8 +98,8 @@ pub(super) enum Step<D> {
 pub(super) struct Outcome<D> {
     rest: Rest<D>,
     scan: Arc<Scan>,
-    /// False if an event has different values on the two sides, as far as this side can tell. Then
-    /// a replica has lied about the event, and no exchange of states repairs that.
+    /// False if an event has different values on the two sides, as far as this side can detect.
+    /// Then a replica has forged the event, and no exchange of states repairs that.
     pub(super) agrees: bool,
     /// The number of tables that this side has read, and the number of cells in them.
     pub(super) tables: u64,
@@ -107,7 +108,7 @@ pub(super) struct Outcome<D> {
 
 impl<D: PortableDelta> Outcome<D> {
     /// Returns the peer's version, which the completed state covers.
-    pub(super) fn theirs(&self) -> &Version {
+    pub(super) fn peer_version(&self) -> &Version {
         &self.rest.seen
     }
 
@@ -128,7 +129,7 @@ impl<D: PortableDelta> Outcome<D> {
     }
 }
 
-/// One side of a comparison.
+/// One side of a reconciliation.
 #[derive(Debug)]
 pub(super) enum Reconciling<D> {
     /// The asker waits for the answer.
@@ -145,25 +146,25 @@ pub(super) enum Reconciling<D> {
     Taking(Taking<D>),
 }
 
-/// The most tables that are read together. Each has as many cells as those before it together, so
-/// all of them have many times the estimate.
+/// The maximum number of tables that are read together. Each has as many cells as those before it
+/// together, so all of them have many times the estimate.
 const MAX_TABLES: u64 = 6;
 
 impl<D: PortableDelta> Reconciling<D> {
-    /// Asks a peer at version `theirs`.
+    /// Asks a peer at version `peer_version`.
     ///
     /// `scan` is of `state`, and the peer must know the version of that. The writers of the facts
     /// must not be able to predict `salt`. The peer may, since it can make up its own facts anyway.
     pub(super) fn ask<T: Portable<Delta = D>>(
         scan: Arc<Scan>,
         state: &T,
-        theirs: &Version,
+        peer_version: &Version,
         salt: u64,
     ) -> Step<D> {
-        asking::ask(scan, state, theirs, salt)
+        asking::ask(scan, state, peer_version, salt)
     }
 
-    /// Answers a peer at version `theirs`.
+    /// Answers a peer at version `peer_version`.
     ///
     /// `scan` is of `state`, and the peer must receive the version of that before the answer. Cells
     /// are sent as long as they take fewer bytes than the smaller of the two states, in which a
@@ -171,18 +172,22 @@ impl<D: PortableDelta> Reconciling<D> {
     pub(super) fn serve<T: Portable<Delta = D>>(
         scan: Arc<Scan>,
         state: &T,
-        theirs: &Version,
+        peer_version: &Version,
         ask: Ask,
         fact_bytes: u64,
     ) -> Step<D> {
-        serving::serve(scan, state, theirs, ask, fact_bytes)
+        serving::serve(scan, state, peer_version, ask, fact_bytes)
     }
 
-    /// Handles any other message of the peer, which is at version `theirs`.
-    pub(super) fn handle(self, message: Message<D>, theirs: &Version) -> Result<Step<D>, Nonsense> {
+    /// Handles any other message of the peer, which is at version `peer_version`.
+    pub(super) fn handle(
+        self,
+        message: Message<D>,
+        peer_version: &Version,
+    ) -> Result<Step<D>, ProtocolError> {
         match (self, message) {
-            (Reconciling::Asking(asking), Message::Answer(answer)) => asking.answered(answer, theirs),
-            (Reconciling::Asking(asking), Message::Whole { ahead }) => Ok(asking.give(ahead, theirs)),
+            (Reconciling::Asking(asking), Message::Answer(answer)) => asking.answered(answer, peer_version),
+            (Reconciling::Asking(asking), Message::Whole { ahead }) => Ok(asking.give(ahead, peer_version)),
             (Reconciling::Asking(asking), Message::Again(horizon)) => asking.again(horizon),
             (Reconciling::Checking(solving, gone, sum), Message::Checked) => Ok(solving.done(gone, sum)),
             (Reconciling::Serving(serving), Message::Check { items, sum }) => serving.check(&items, sum),
@@ -194,12 +199,12 @@ impl<D: PortableDelta> Reconciling<D> {
                 Message::Solved(solved),
             ) => shown.solved(solved),
             // Both sides know whose turn it is, and the stream keeps the order of messages.
-            _ => Err(Nonsense("a part of a comparison out of turn")),
+            _ => Err(ProtocolError("a part of a reconciliation out of turn")),
         }
     }
 
-    /// Handles the whole state of the peer. Returns a message that tells the peer what it lacks, if
-    /// the two states can be compared. The caller joins with `state`.
+    /// Handles the whole state of the peer. Returns a message with the facts that the peer lacks,
+    /// if the two states can be compared. The caller joins with `state`.
     pub(super) fn handle_state<T: Portable<Delta = D>>(self, state: &T) -> Option<Message<D>> {
         match self {
             Reconciling::Taking(taking) => taking.take(state),
@@ -212,7 +217,7 @@ impl<D: PortableDelta> Reconciling<D> {
         }
     }
 
-    /// Records that the whole state is sent. `scan` is of that state, which may have taken in more
+    /// Records that the whole state is sent. `scan` is of that state, which may have gained events
     /// since the first scan.
     pub(super) fn given(&mut self, scan: Arc<Scan>) {
         if let Reconciling::Giving(shown) = self {
@@ -225,7 +230,7 @@ impl<D: PortableDelta> Reconciling<D> {
         &self.scan().seen
     }
 
-    /// Returns the scan of this side, for another comparison.
+    /// Returns the scan of this side, for another reconciliation.
     pub(super) fn into_scan(self) -> Arc<Scan> {
         Arc::clone(self.scan())
     }
@@ -235,7 +240,8 @@ impl<D: PortableDelta> Reconciling<D> {
         !matches!(self, Reconciling::Serving(_) | Reconciling::Giving(_))
     }
 
-    /// Returns the most facts that handling the next message visits: see [`Scan::cost`].
+    /// Returns the maximum number of facts that handling the next message visits: see
+    /// [`Scan::cost`].
     pub(super) fn cost(&self) -> u64 {
         self.scan().cost()
     }
@@ -266,13 +272,13 @@ fn table_of(common: &Common, facts: &FactList, turn: u64, cells: usize) -> (Tabl
 }
 
 /// Checks that facts do nothing but add, and belong to events that their sender has seen.
-fn check_facts<D: PortableDelta>(facts: &D, seen: &Version) -> Result<(), Nonsense> {
-    // Removals are part of the solution, and never of the facts that are news.
+fn check_facts<D: PortableDelta>(facts: &D, seen: &Version) -> Result<(), ProtocolError> {
+    // Removals are part of the solution, and never of the new facts.
     if !facts.only_adds() {
-        return Err(Nonsense("facts that do more than add"));
+        return Err(ProtocolError("facts that do more than add"));
     }
     if !seen.covers(facts.events()) {
-        return Err(Nonsense("facts of events that the peer has not seen"));
+        return Err(ProtocolError("facts of events that the peer has not seen"));
     }
     Ok(())
 }

@@ -77,14 +77,14 @@ impl<D: Data> Replica<D> {
 }
 
 impl<D: Replicated> Replica<D> {
-    /// Returns a message of about `most` bytes with the deltas from an entry of the log on.
-    pub(super) fn news(&mut self, first: u64, most: usize) -> &Batch {
-        self.shared.batch.tell(&mut self.log, first, most)
+    /// Returns a message of about `max_bytes` bytes with the deltas from an entry of the log on.
+    pub(super) fn next_batch(&mut self, first: u64, max_bytes: usize) -> &Batch {
+        self.shared.batch.get_or_build(&mut self.log, first, max_bytes)
     }
 
-    /// Returns the part of a delta in the log that is not in `theirs`.
-    pub(super) fn part_for(&mut self, number: u64, theirs: &Version) -> Option<Entry> {
-        let part = self.log.read(self.log.get(number)?).without(theirs);
+    /// Returns the part of a delta in the log that is not in `peer_version`.
+    pub(super) fn part_for(&mut self, number: u64, peer_version: &Version) -> Option<Entry> {
+        let part = self.log.read(self.log.get(number)?).without(peer_version);
         Some(self.log.prepare(&part).0)
     }
 
@@ -104,9 +104,9 @@ impl<D: Replicated> Replica<D> {
     }
 
     /// Returns the facts of the present state, shared by all links that compare them with peers at
-    /// the horizon `theirs`.
-    pub(super) fn scan(&mut self, theirs: &Version) -> Arc<Scan> {
-        self.shared.cache.scan(self.writer.state(), theirs)
+    /// the horizon `peer_horizon`.
+    pub(super) fn scan(&mut self, peer_horizon: &Version) -> Arc<Scan> {
+        self.shared.cache.scan(self.writer.state(), peer_horizon)
     }
 
     /// Returns the present state as a message, shared by all links that send it.

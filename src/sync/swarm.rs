@@ -62,7 +62,7 @@ use crate::replica::{Replica, Replicated};
 pub struct Swarm<T: Replicated, P> {
     config: Config,
     entries: BTreeMap<P, Entry<T>>,
-    most_guests: usize,
+    max_guests: usize,
     /// The guests, by the time from which each may be replaced, or an earlier time.
     /// `Entry::guest` has the same time.
     guests: BTreeSet<(u64, P)>,
@@ -75,8 +75,8 @@ pub struct Swarm<T: Replicated, P> {
     /// The replica's revision when all links were polled.
     revision: Option<Revision>,
     gossip: Option<Gossip<P>>,
-    /// The function that returns the name of each peer that the application vouches for.
-    vouched: Option<Arc<Vouching<P>>>,
+    /// The function that returns the name of each authenticated peer.
+    authenticator: Option<Arc<Authenticator<P>>>,
     /// The time of the next round.
     next_round: u64,
     random: u64,
@@ -121,7 +121,7 @@ impl<T: Replicated> Entry<T> {
         wakes: &mut BTreeSet<(u64, P)>,
     ) -> Option<Vec<u8>> {
         let frame = self.link.poll_frame(replica, now);
-        self.is_due = frame.is_some() && !self.link.has_said_all(replica, now);
+        self.is_due = frame.is_some() && !self.link.has_nothing_due(replica, now);
         if !self.is_due {
             self.set_wake(peer, now, wakes);
         }
@@ -143,8 +143,8 @@ impl<T: Replicated> Entry<T> {
     }
 }
 
-/// Returns the name of a peer that the application vouches for.
-type Vouching<P> = dyn Fn(&P) -> Option<PeerName> + Send + Sync;
+/// Returns the name of an authenticated peer.
+type Authenticator<P> = dyn Fn(&P) -> Option<PeerName> + Send + Sync;
 
 /// The settings of a [`Swarm`]'s gossip.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -173,14 +173,14 @@ impl<T: Replicated, P: Clone + Ord> Swarm<T, P> {
         Swarm {
             config: config.sound(),
             entries: BTreeMap::new(),
-            most_guests: 1_024,
+            max_guests: 1_024,
             guests: BTreeSet::new(),
             ready: VecDeque::new(),
             due: VecDeque::new(),
             wakes: BTreeSet::new(),
             revision: None,
             gossip: None,
-            vouched: None,
+            authenticator: None,
             next_round: 0,
             random: seed,
             closed: Stats::default(),
@@ -190,7 +190,7 @@ impl<T: Replicated, P: Clone + Ord> Swarm<T, P> {
 
     /// Sets the number of links to peers that are not kept.
     pub fn set_max_links(&mut self, links: usize) {
-        self.most_guests = links;
+        self.max_guests = links;
     }
 
     /// Keeps a link to `peer` from now on.
@@ -207,7 +207,7 @@ impl<T: Replicated, P: Clone + Ord> Swarm<T, P> {
             if let Some(outdated) = entry.link.take_outdated() {
                 self.outdated.insert(peer.clone(), outdated);
                 // Any peer can claim to run newer code, so these records are bounded like links.
-                if self.outdated.len() > self.most_guests {
+                if self.outdated.len() > self.max_guests {
                     self.outdated.pop_first();
                 }
             }
@@ -233,7 +233,7 @@ impl<T: Replicated, P: Clone + Ord> Swarm<T, P> {
     /// Sets the function that returns the application's name for each peer that the transport has
     /// authenticated: see [`Link::authenticated_as`]. It applies to links that open from now on.
     pub fn authenticate_with(&mut self, name: impl Fn(&P) -> Option<PeerName> + Send + Sync + 'static) {
-        self.vouched = Some(Arc::new(name));
+        self.authenticator = Some(Arc::new(name));
     }
 
     /// Starts or stops gossip. Links that are open then stay open: [drop](Self::drop_peer) or keep
@@ -287,7 +287,7 @@ impl<T: Replicated, P: Clone + Ord> Swarm<T, P> {
             self.due.push_back(peer.clone());
         }
         let session = high(self.draw());
-        let name = self.vouched.as_ref().and_then(|vouched| vouched(&peer));
+        let name = self.authenticator.as_ref().and_then(|authenticator| authenticator(&peer));
         let config = &self.config;
         self.entries.entry(peer).or_insert_with(|| {
             let mut link = Link::new(session, config.clone());
@@ -319,7 +319,7 @@ impl<T: Replicated, P: Clone + Ord> Swarm<T, P> {
         frame: &[u8],
     ) -> Result<bool, LinkError> {
         let is_new = !self.entries.contains_key(&peer);
-        if is_new && self.guests.len() >= self.most_guests && !self.make_room(now) {
+        if is_new && self.guests.len() >= self.max_guests && !self.make_room(now) {
             // To the peer this is a lost frame: an honest one calls again later.
             return Ok(false);
         }
@@ -382,8 +382,8 @@ impl<T: Replicated, P: Clone + Ord> Swarm<T, P> {
     /// Returns the next frame and its peer, if there is one.
     #[must_use = "a frame that is not sent is lost, until it is sent again"]
     pub fn poll_frame(&mut self, replica: &mut Replica<T>, now: u64) -> Option<(P, Vec<u8>)> {
-        // A fork is silent until its parent has stored the state that the fork began with.
-        if !replica.durable.may_speak() {
+        // A fork sends nothing until its parent has stored the state that the fork began with.
+        if !replica.durable.may_send() {
             return None;
         }
         self.ready.pop_front().or_else(|| self.poll_links(replica, now))
@@ -392,7 +392,7 @@ impl<T: Replicated, P: Clone + Ord> Swarm<T, P> {
     /// Separate from `poll_frame`, so that returning a ready frame costs little.
     #[inline(never)]
     fn poll_links(&mut self, replica: &mut Replica<T>, now: u64) -> Option<(P, Vec<u8>)> {
-        self.tell_all(replica, now);
+        self.broadcast(replica, now);
         if self.gossip.is_some() && now >= self.next_round {
             self.round(replica, now);
         }
@@ -415,7 +415,7 @@ impl<T: Replicated, P: Clone + Ord> Swarm<T, P> {
 
     /// Polls all links once if the replica has something new. Nearly all of them then have a frame,
     /// so they are polled in order, which costs less than looking up each.
-    fn tell_all(&mut self, replica: &mut Replica<T>, now: u64) {
+    fn broadcast(&mut self, replica: &mut Replica<T>, now: u64) {
         let revision = replica.revision();
         if self.revision.replace(revision) == Some(revision) {
             return;
@@ -483,7 +483,7 @@ impl<T: Replicated, P: Clone + Ord> Swarm<T, P> {
     fn close_idle(&mut self, replica: &Replica<T>, now: u64, after: u64) {
         let stall_timeout = self.config.stall_timeout.max(after);
         let is_idle = |entry: &Entry<T>| {
-            // A link that has no answer is never quiet, so only its age can end it.
+            // A link that has no answer is never idle, so only its age can end it.
             let unused = now.saturating_sub(entry.used);
             entry.guest.is_some()
                 && (unused >= after && entry.link.is_idle(replica) || unused >= stall_timeout)

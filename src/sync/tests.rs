@@ -77,7 +77,7 @@ struct Victim<T: Replicated> {
 }
 
 impl<T: Replicated> Victim<T> {
-    /// Creates a victim. Its forger greets as a replica of this version would.
+    /// Creates a victim. Its forger sends the handshake that a replica of this version would.
     fn new(replica: Replica<T>, says: &Version, config: &Config) -> Self {
         let link = Link::new(7, config.clone());
         Victim::over(replica, link, says, config)
@@ -160,12 +160,12 @@ impl<T: Replicated> Victim<T> {
     }
 
     /// The link's messages since the last call.
-    fn heard(&mut self) -> Vec<Message<T>> {
-        core::iter::from_fn(|| self.forger.next_heard()).collect()
+    fn received(&mut self) -> Vec<Message<T>> {
+        core::iter::from_fn(|| self.forger.next_received()).collect()
     }
 }
 
-/// Carries frames between two honest replicas until both links are quiet.
+/// Carries frames between two honest replicas until both links are idle.
 fn talk<T: Replicated>(replicas: [&mut Replica<T>; 2], from: u64) -> [Link<T>; 2] {
     let [a, b] = replicas;
     let (mut there, mut back) = (Link::new(101, Config::default()), Link::new(102, Config::default()));

@@ -45,7 +45,7 @@ const ACKNOWLEDGE_AFTER: u32 = 16;
 pub(crate) struct Stream {
     /// This side's session number.
     mine: u32,
-    greeting: Payload,
+    handshake: Payload,
     peer: Option<Peer>,
     /// The session number of a call that did not name this side's present one. The next call names
     /// it, in case that it is the peer's.
@@ -62,10 +62,10 @@ pub(crate) struct Stream {
     /// The smoothed round trip, in milliseconds.
     round_trip: Option<u64>,
     /// The time of the last frame from the peer; before the first one, the time of the first call.
-    heard: Option<u64>,
+    received_at: Option<u64>,
     polled: u64,
     /// The last time when a message of several fragments made progress, in either direction.
-    went_on: u64,
+    progress_at: u64,
 }
 
 /// The other side.
@@ -73,7 +73,7 @@ pub(crate) struct Stream {
 struct Peer {
     /// The peer's session number.
     session: u32,
-    greeting: Payload,
+    handshake: Payload,
     /// True if the peer has shown that it knows this side's session number, so it is not an echo
     /// of an earlier conversation.
     is_met: bool,
@@ -110,7 +110,7 @@ impl Stream {
     pub(crate) fn new(session: u32) -> Self {
         Stream {
             mine: session,
-            greeting: Payload::default(),
+            handshake: Payload::default(),
             peer: None,
             hint: None,
             dead: Vec::new(),
@@ -122,9 +122,9 @@ impl Stream {
             incoming: Incoming::new(),
             owed: Owed::default(),
             round_trip: None,
-            heard: None,
+            received_at: None,
             polled: 0,
-            went_on: 0,
+            progress_at: 0,
         }
     }
 
@@ -138,14 +138,14 @@ impl Stream {
         (self.mine, self.peer.map(|peer| peer.session))
     }
 
-    /// Returns the peer's greeting, which may still be the echo of another replica.
-    pub(super) fn greeting(&self) -> Option<Payload> {
-        self.peer.map(|peer| peer.greeting)
+    /// Returns the peer's handshake, which may still be the echo of another replica.
+    pub(super) fn handshake(&self) -> Option<Payload> {
+        self.peer.map(|peer| peer.handshake)
     }
 
-    /// Sets this side's greeting. It stays the same as long as the session number does.
-    pub(crate) fn greet(&mut self, greeting: Payload) {
-        self.greeting = greeting;
+    /// Sets this side's handshake. It stays the same as long as the session number does.
+    pub(crate) fn set_handshake(&mut self, handshake: Payload) {
+        self.handshake = handshake;
     }
 
     /// Returns true if there is room for another message.
@@ -166,8 +166,8 @@ impl Stream {
 
     /// Returns the last time when a message of several fragments made progress, in either
     /// direction.
-    pub(super) fn went_on(&self) -> u64 {
-        self.went_on
+    pub(super) fn progress_at(&self) -> u64 {
+        self.progress_at
     }
 
     /// Returns the time since which the peer has read nothing of a shared message, if it is being
@@ -187,9 +187,9 @@ impl Stream {
         self.outgoing.push(message, changes);
     }
 
-    /// Sets the number of stored changes.
+    /// Sets the number of durable changes.
     #[inline]
-    pub(super) fn may_speak_of(&mut self, changes: u64) {
+    pub(super) fn set_durable(&mut self, changes: u64) {
         self.outgoing.set_limit(changes);
     }
 
@@ -210,7 +210,7 @@ impl Stream {
         let is_for_me = call.yours == self.mine;
         let caller = Peer {
             session: call.mine,
-            greeting: call.greeting,
+            handshake: call.handshake,
             is_met: is_for_me,
             is_called: false,
             has_met: is_for_me && call.is_met,
@@ -219,7 +219,7 @@ impl Stream {
             None => {
                 self.peer = Some(caller);
                 // The caller does not know yet that its call has arrived.
-                (self.must_call, self.heard) = (true, Some(now));
+                (self.must_call, self.received_at) = (true, Some(now));
                 Arrival { is_met: is_for_me, ..Arrival::default() }
             }
             Some(peer) if peer.session == call.mine => {
@@ -245,20 +245,20 @@ impl Stream {
 
     /// Handles a call from the peer. Returns true if it shows for the first time that the peer
     /// knows this side's session number.
-    fn meet(&mut self, before: Peer, caller: Peer, is_heard: bool, now: u64, config: &Config) -> bool {
+    fn meet(&mut self, before: Peer, caller: Peer, knows_it_is_met: bool, now: u64, config: &Config) -> bool {
         let is_for_me = caller.is_met;
         self.peer = Some(Peer {
             is_met: before.is_met || is_for_me,
             has_met: before.has_met || caller.has_met,
-            greeting: if before.is_met || is_for_me { before.greeting } else { caller.greeting },
+            handshake: if before.is_met || is_for_me { before.handshake } else { caller.handshake },
             ..before
         });
         // The caller has not received this side's calls, or does not know that its own have
         // arrived. A call that has crossed one from here needs no answer.
-        let has_missed = !is_heard && now >= self.called_at.saturating_add(config.retry / 2);
+        let has_missed = !knows_it_is_met && now >= self.called_at.saturating_add(config.retry / 2);
         self.must_call |= !is_for_me || !before.is_called || has_missed;
         if is_for_me {
-            self.heard = Some(now);
+            self.received_at = Some(now);
         }
         is_for_me && !before.is_met
     }
@@ -284,15 +284,15 @@ impl Stream {
             peer: Some(caller),
             must_call: true,
             dead,
-            greeting: self.greeting,
+            handshake: self.handshake,
             round_trip: self.round_trip,
-            heard: Some(now),
+            received_at: Some(now),
             ..Stream::new(self.mine)
         };
     }
 
     fn is_lost(&self, now: u64, config: &Config) -> bool {
-        now.saturating_sub(self.heard.unwrap_or(now)) > self.stall_timeout(config).saturating_mul(10)
+        now.saturating_sub(self.received_at.unwrap_or(now)) > self.stall_timeout(config).saturating_mul(10)
     }
 
     fn handle_data<'a>(
@@ -311,7 +311,7 @@ impl Stream {
             return Ok(arrival);
         };
         arrival.is_met = !peer.is_met;
-        (peer.is_met, peer.has_met, self.heard) = (true, true, Some(now));
+        (peer.is_met, peer.has_met, self.received_at) = (true, true, Some(now));
         if let Some(acknowledged) = data.acknowledged
             && self.acknowledge(acknowledged, data, now, config)?
         {
@@ -329,7 +329,7 @@ impl Stream {
                 self.incoming.take(number, fragment, data.is_last, config, &mut arrival.messages)?;
             self.owe(is_next, fragment.len(), now, config);
             if self.incoming.is_partial() {
-                self.went_on = now;
+                self.progress_at = now;
             }
         }
         Ok(arrival)
@@ -344,18 +344,19 @@ impl Stream {
         now: u64,
         config: &Config,
     ) -> Result<bool, DecodeError> {
-        let told = match config.transport {
+        let outcome = match config.transport {
             Transport::Datagrams => self.window.acknowledge(acknowledged, data.later, now),
             Transport::Ordered => self.window.has_carried(acknowledged, now),
         };
-        let told = told.ok_or(DecodeError { at: 0, wrong: DecodeErrorKind::Value("an acknowledgement") })?;
-        if let Some(took) = told.round_trip.filter(|_| data.is_of_first) {
+        let outcome =
+            outcome.ok_or(DecodeError { at: 0, wrong: DecodeErrorKind::Value("an acknowledgement") })?;
+        if let Some(took) = outcome.round_trip.filter(|_| data.is_of_first) {
             self.learn(took, config);
         }
-        if told.has_moved && !self.outgoing.is_empty() {
-            self.went_on = now;
+        if outcome.has_moved && !self.outgoing.is_empty() {
+            self.progress_at = now;
         }
-        Ok(told.is_stuck)
+        Ok(outcome.is_stuck)
     }
 
     /// Updates the round trip after the first transmission of a fragment has arrived. If the round
@@ -390,7 +391,7 @@ impl Stream {
             return Some(self.call_at);
         }
         // An idle peer is silent for long, and then has as much time to acknowledge as any other.
-        let since = self.window.waits_since()?.max(self.heard.unwrap_or(0));
+        let since = self.window.waits_since()?.max(self.received_at.unwrap_or(0));
         let silent = since.saturating_add(self.stall_timeout(config).saturating_mul(4));
         Some(self.call_at.max(silent.saturating_add(1)))
     }
@@ -411,7 +412,7 @@ impl Stream {
         let stall_timeout = self.stall_timeout(config);
         let waits_since = self.window.waits_since();
         // An idle peer has nothing to send until it receives something.
-        let silence = self.heard.max(waits_since).unwrap_or(now);
+        let silence = self.received_at.max(waits_since).unwrap_or(now);
         let is_silent = now.saturating_sub(silence) > stall_timeout.saturating_mul(4);
         // A peer that sends much and acknowledges nothing counts as silent.
         let stands =
@@ -432,8 +433,8 @@ fn checked_by(config: &Config, mine: u32, peer: Peer) -> Option<(u32, u32)> {
 }
 
 /// Returns a frame with any acknowledgement, for tests and for the simulator's adversaries.
-/// `sessions` are the session numbers of the sender and the receiver, which an ordered transport does
-/// not need.
+/// `sessions` are the session numbers of the sender and the receiver, which an ordered transport
+/// does not need.
 #[cfg(any(test, feature = "sim"))]
 pub(crate) fn forged_acknowledgement(acknowledged: u64, later: u64, sessions: Option<(u32, u32)>) -> Vec<u8> {
     Data { acknowledged: Some(acknowledged), later, ..Data::default() }.write(sessions)

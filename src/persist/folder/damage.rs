@@ -1,4 +1,4 @@
-//! Tells damage from the torn tail that a crash leaves, and salvages a damaged folder.
+//! Distinguishes damage from the torn tail that a crash leaves, and salvages a damaged folder.
 //!
 //! A crash may tear any bytes after the last fsync, and no others. So a folder records what is
 //! durable, and everything that is recorded must be readable:

@@ -16,8 +16,8 @@ pub(crate) trait Disk: Send {
 
     fn read(&self, name: &str) -> io::Result<Vec<u8>>;
 
-    /// Reads a file like [`read`](Self::read), and makes sure that its content is on the disk:
-    /// after a crash of the process, the operating system may still have it in memory only.
+    /// Reads a file like [`read`](Self::read), and makes sure that its content is durable: after a
+    /// crash of the process, the operating system may still have it in memory only.
     fn read_synced(&self, name: &str) -> io::Result<Vec<u8>>;
 
     /// Makes a file the one that is written to.
@@ -30,7 +30,7 @@ pub(crate) trait Disk: Send {
     /// the old ones or the new ones.
     fn overwrite(&mut self, head: &[u8]) -> io::Result<()>;
 
-    /// Returns once everything that was appended is on the disk.
+    /// Returns once everything that was appended is durable.
     fn sync(&mut self) -> io::Result<()>;
 
     /// Writes a whole file: afterwards it is on the disk, or the earlier one of this name is.
@@ -80,7 +80,7 @@ impl Directory {
         }
     }
 
-    /// Returns what tells whether the directory is a copy.
+    /// Returns the data that shows whether the directory is a copy.
     pub(super) fn origin(&self) -> io::Result<Origin> {
         let (mut lock, mut known) = (self.lock.try_clone()?, Vec::new());
         lock.read_to_end(&mut known)?;

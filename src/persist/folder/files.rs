@@ -1,4 +1,4 @@
-//! The files that a folder writes: logs, and snapshots.
+//! The files that a folder writes: write-ahead logs, and snapshots.
 
 use std::io;
 
@@ -18,8 +18,8 @@ impl Folder {
     /// Begins a new log, which all later records go to.
     pub(super) fn begin_log(&mut self) -> io::Result<()> {
         let number = self.last_log() + 1;
-        // The next `sync` only reaches the new log, so everything in the earlier one must be on the
-        // disk by now. After any error from here on, the next write must begin another log.
+        // The next `sync` only reaches the new log, so everything in the earlier one must be
+        // durable by now. After any error from here on, the next write must begin another log.
         let is_whole = !core::mem::replace(&mut self.has_failed, true);
         // After a failure, an fsync may succeed although bytes are missing.
         if let Err(error) = if is_whole { self.sync_log() } else { self.disk.sync() } {
@@ -43,8 +43,8 @@ impl Folder {
         Ok(())
     }
 
-    /// Waits until the present log is on the disk, and records its length in its head. The head
-    /// needs no fsync of its own: an older one only claims less.
+    /// Calls fsync on the present log, and records its length in its head. The head needs no fsync
+    /// of its own: an older one only claims less.
     pub(super) fn sync_log(&mut self) -> io::Result<()> {
         self.disk.sync()?;
         if let Some(mut log) = self.logs.last_entry() {
@@ -91,7 +91,7 @@ impl Folder {
         }
         self.sync_log()?;
         self.has_failed = false;
-        // Only now that the copies are on the disk may the old logs go.
+        // Only now that the copies are durable may the old logs go.
         for log in self.logs.range_mut(..last).map(|(_, log)| log) {
             log.roots.retain(|name| !idle.contains(name));
         }
@@ -163,7 +163,7 @@ impl Folder {
         }
         let Some(root) = self.roots.get_mut(name) else { return Ok(()) };
         root.has_lost = false;
-        // The new snapshot is on the disk before anything that it replaces is removed.
+        // The new snapshot is durable before anything that it replaces is removed.
         let before = root.snapshot.replace((file.clone(), log, bytes.len() as u64));
         if root.mark.is_some() {
             self.snapshots += bytes.len() as u64;

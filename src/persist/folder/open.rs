@@ -27,13 +27,14 @@ use crate::replica::{Replica, Replicated};
 /// of the logs. Each opening begins another log.
 pub(super) const MAX_LOGS: usize = 16;
 
-/// The most bytes of a replica's name in the names of files, which have 255 at most.
-const LONGEST: usize = 200;
+/// The maximum number of bytes of a replica's name in the names of files, which have 255 at most.
+const MAX_NAME_BYTES: usize = 200;
 
 impl Folder {
     /// Opens a folder on a disk.
     pub(crate) fn on(disk: Box<dyn Disk>, durability: Durability) -> Result<Self, FolderError> {
-        // An empty snapshot marks a deleted replica, which is never recovered. It may have been cut.
+        // An empty snapshot marks a deleted replica, which is never recovered. It may have been
+        // cut.
         verify(&*disk, |len| len <= frames::EMPTY)?;
         let (mut logs, mut roots) = (BTreeMap::new(), BTreeMap::<String, Root>::new());
         let (mut was_unsynced, mut grown, mut stale) = (false, 0, Vec::new());
@@ -142,7 +143,7 @@ impl Folder {
         for root in self.roots.values_mut() {
             (root.has_lost, root.must_save) = (root.mark.is_none(), true);
         }
-        // An incomplete record at the end of the log tells the next openings that records may be
+        // An incomplete record at the end of the log shows later openings that records may be
         // missing. It counts until each replica has a new snapshot.
         if let Some(mut log) = self.logs.last_entry() {
             log.get_mut().roots = self.roots.keys().cloned().collect();
@@ -177,7 +178,7 @@ impl Folder {
         name: &str,
         ids: impl Fn() -> ReplicaId + Send + Sync + 'static,
     ) -> Result<Replica<D>, FolderError> {
-        if escaped(name).len() > LONGEST {
+        if escaped(name).len() > MAX_NAME_BYTES {
             let error = "the name of the replica is too long for a file";
             return Err(io::Error::new(io::ErrorKind::InvalidInput, error).into());
         }
@@ -189,13 +190,13 @@ impl Folder {
         let mut recovery = Recovery::<D>::new();
         let len = root.snapshot.as_ref().map_or(0, |(_, _, len)| *len);
         let total = len + root.found.iter().map(|(_, range)| range.len() as u64).sum::<u64>();
-        let (mut done, mut told) = (0, 0);
+        let (mut done, mut reported) = (0, 0);
         let mut progress = |more: u64| {
             done += more;
             if let Some(call) = &mut self.on_progress
-                && (done == total || done - told > 1 << 20)
+                && (done == total || done - reported > 1 << 20)
             {
-                told = done;
+                reported = done;
                 call(Progress { root: name, done, total });
             }
         };

@@ -32,16 +32,16 @@ struct Shop {
     books: Replica<Books>,
     visits: Replica<Counter>,
     /// The peers, with everything that was ever sent.
-    told: (Replica<Books>, Replica<Counter>),
+    peers: (Replica<Books>, Replica<Counter>),
     starts: u64,
 }
 
 impl Shop {
     fn new(seed: u64, least: u64) -> Self {
         let disk = SimulatedDisk::default();
-        let told = (Replica::with_id(ReplicaId::from_u128(1)), Replica::with_id(ReplicaId::from_u128(2)));
+        let peers = (Replica::with_id(ReplicaId::from_u128(1)), Replica::with_id(ReplicaId::from_u128(2)));
         let (folder, books, visits) = start(&disk, seed << 20, least);
-        Shop { disk, folder, books, visits, told, starts: seed << 20 }
+        Shop { disk, folder, books, visits, peers, starts: seed << 20 }
     }
 
     fn write(&mut self, dice: &mut Dice) {
@@ -60,8 +60,8 @@ impl Shop {
         self.folder.sync()?;
         self.books.stored(marks.0);
         self.visits.stored(marks.1);
-        self.told.0.join_ref(self.books.state());
-        self.told.1.join_ref(self.visits.state());
+        self.peers.0.join_ref(self.books.state());
+        self.peers.1.join_ref(self.visits.state());
         Ok(())
     }
 
@@ -72,8 +72,8 @@ impl Shop {
         self.starts += 1;
         let before = (self.books.id(), self.visits.id());
         (self.folder, self.books, self.visits) = start(&self.disk, self.starts, least);
-        assert!(self.books.has(self.told.0.version()) && self.visits.has(self.told.1.version()));
-        assert!(self.books.version().last(before.0) >= self.told.0.version().last(before.0));
+        assert!(self.books.has(self.peers.0.version()) && self.visits.has(self.peers.1.version()));
+        assert!(self.books.version().last(before.0) >= self.peers.0.version().last(before.0));
     }
 
     /// Releases the books, and recovers them. If that fails, the folder must be opened again.
@@ -93,8 +93,8 @@ impl Shop {
     /// Checks that no event has two values: then two states with the same events would differ.
     fn check(&mut self) {
         self.store().unwrap();
-        assert_eq!(self.told.0.state(), self.books.state());
-        assert_eq!(self.told.1.state(), self.visits.state());
+        assert_eq!(self.peers.0.state(), self.books.state());
+        assert_eq!(self.peers.1.state(), self.visits.state());
     }
 }
 
@@ -106,7 +106,7 @@ fn start(disk: &SimulatedDisk, seed: u64, least: u64) -> (Folder, Replica<Books>
     (folder, books, visits)
 }
 
-/// The crash happens after every byte that the disk has not confirmed.
+/// The crash happens after every byte since the last fsync.
 #[test]
 fn a_crash_at_any_byte_loses_nothing_that_was_sent() {
     for least in [0, 300, 1 << 20] {
@@ -121,7 +121,7 @@ fn a_crash_at_any_byte_loses_nothing_that_was_sent() {
         for len in 0..=shop.disk.unsynced() {
             let disk = shop.disk.crash(|_| len);
             let (mut folder, books, visits) = start(&disk, 100 + len as u64, least);
-            assert!(books.has(shop.told.0.version()) && visits.has(shop.told.1.version()));
+            assert!(books.has(shop.peers.0.version()) && visits.has(shop.peers.1.version()));
             // The rest of the last writes is a whole transaction, and the id is another one unless
             // the log ends after a record.
             let is_clean = len == 0 || len == shop.disk.unsynced();
@@ -130,7 +130,7 @@ fn a_crash_at_any_byte_loses_nothing_that_was_sent() {
             let mut books = books;
             books.edit_at(5_000, |books| books.insert(99, 1));
             folder.store("books", &mut books).unwrap();
-            let mut peer = shop.told.0.fork();
+            let mut peer = shop.peers.0.fork();
             peer.join_ref(books.state());
             assert_eq!(peer.state(), books.state());
         }
@@ -254,8 +254,8 @@ fn any_damage_to_any_file_is_refused_until_it_is_salvaged() {
         (shop.folder, shop.books, shop.visits) = start(&disk, (seed << 20) + 1_000, least);
         assert!(shop.books.id() != ids.0 && shop.visits.id() != ids.1, "seed {seed}");
         (shop.disk, shop.starts) = (disk, (seed << 20) + 1_000);
-        shop.books.join_ref(shop.told.0.state());
-        shop.visits.join_ref(shop.told.1.state());
+        shop.books.join_ref(shop.peers.0.state());
+        shop.visits.join_ref(shop.peers.1.state());
         shop.check();
         shop.write(&mut dice);
         shop.check();
@@ -440,7 +440,7 @@ fn the_fork_of_a_released_replica_counts_as_stored() {
     assert!(fork.is_stored());
 }
 
-/// A disk that fails drops the bytes that it was given, and then goes on as if nothing had
+/// A disk that fails drops the bytes that it was given, and then continues as if nothing had
 /// happened.
 #[test]
 fn a_disk_failure_in_the_write_of_one_replica_is_reported_for_all() {
@@ -455,7 +455,7 @@ fn a_disk_failure_in_the_write_of_one_replica_is_reported_for_all() {
     shop.folder.append("visits", &mut shop.visits).unwrap();
     if shop.folder.sync().is_ok() {
         shop.books.stored(mark);
-        shop.told.0.join_ref(shop.books.state());
+        shop.peers.0.join_ref(shop.books.state());
     }
     shop.crash(0, |_| 0);
     shop.store().unwrap();
@@ -560,13 +560,13 @@ fn a_recovery_reports_its_progress_up_to_the_end() {
     let (mut shop, mut dice) = (Shop::new(1, 1 << 20), Dice(1));
     (0..20).for_each(|_| shop.write(&mut dice));
     shop.store().unwrap();
-    let (sender, told) = std::sync::mpsc::channel();
+    let (sender, peers) = std::sync::mpsc::channel();
     let mut folder = Folder::on(Box::new(shop.disk.crash(|_| 0)), Durability::Always).unwrap();
     folder.on_progress(move |progress| {
         sender.send((progress.root == "books", progress.done, progress.total)).unwrap();
     });
     folder.recover::<Books>("books").unwrap();
     drop(folder);
-    let (is_books, done, total) = told.iter().last().expect("the recovery reports its progress");
+    let (is_books, done, total) = peers.iter().last().expect("the recovery reports its progress");
     assert!(is_books && done == total && total > 0);
 }

@@ -43,11 +43,11 @@ fn besieged(others: u32, claims: u64) -> usize {
         }
         let id = replica.id();
         peer.apply(replica.edit_at(n, |set| set.insert(n)).delta);
-        let told: Vec<_> = core::iter::from_fn(|| replica.renewed()).collect();
-        assert!(told.iter().all(|renewal| renewal.reason == RenewalReason::Forgotten));
-        assert!(told.windows(2).all(|pair| pair[0].new == pair[1].old));
-        assert_eq!(told.last().map_or(id, |renewal| renewal.new), replica.id());
-        renewals.extend(told);
+        let reported: Vec<_> = core::iter::from_fn(|| replica.renewed()).collect();
+        assert!(reported.iter().all(|renewal| renewal.reason == RenewalReason::Forgotten));
+        assert!(reported.windows(2).all(|pair| pair[0].new == pair[1].old));
+        assert_eq!(reported.last().map_or(id, |renewal| renewal.new), replica.id());
+        renewals.extend(reported);
     }
     assert_eq!(&peer, replica.state());
     assert_eq!(peer.len() as u64, claims);
@@ -112,16 +112,16 @@ fn a_full_state_cannot_be_edited_without_an_error() {
 }
 
 #[test]
-fn each_renewal_is_told_once_and_in_order() {
+fn each_renewal_is_reported_once_and_in_order() {
     let mut replica = Replica::with_ids(Versioned::<BoundedCounter>::default(), ids(1));
     replica.edit_at(0, |stock| stock.increment(5).unwrap());
     replica.writer.handle_count(9);
     replica.edit_at(0, |stock| stock.increment(3).unwrap());
     replica.writer.handle_count(9);
-    let told: Vec<_> = core::iter::from_fn(|| replica.renew_identity()).collect();
-    let each = told.iter().map(|renewal| (renewal.old.as_u128(), renewal.new.as_u128()));
+    let reported: Vec<_> = core::iter::from_fn(|| replica.renew_identity()).collect();
+    let each = reported.iter().map(|renewal| (renewal.old.as_u128(), renewal.new.as_u128()));
     assert!(each.eq([(1, 2), (2, 3)]));
-    let rights = told.iter().map(|renewal| replica.rights(renewal.old));
+    let rights = reported.iter().map(|renewal| replica.rights(renewal.old));
     assert!(rights.eq([5, 3]), "both ids had rights");
     assert_eq!((replica.renew_identity(), replica.renewed()), (None, None));
 }

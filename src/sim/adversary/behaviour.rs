@@ -1,6 +1,6 @@
 //! The behaviours of adversaries.
 
-use super::{BURST, Sight, Talk};
+use super::{BURST, Conversation, Sight};
 use crate::causality::{ReplicaId, Version};
 use crate::kernel::{DeltaOf, Events};
 use crate::replica::Replicated;
@@ -15,8 +15,8 @@ pub(in super::super) enum Behaviour {
     FalseVersions,
     /// Uses any identity, and several at once.
     FalseNames,
-    /// Sends nonsense in comparisons, and asks for more forever.
-    FalseSketches,
+    /// Sends invalid data in reconciliations, and asks for more forever.
+    FalseIblts,
     /// Changes its messages, and repeats them.
     ChangedFrames,
     /// Sends one call after another.
@@ -55,7 +55,7 @@ impl Behaviour {
     pub(in super::super) const ALL: [Behaviour; 19] = [
         Behaviour::FalseVersions,
         Behaviour::FalseNames,
-        Behaviour::FalseSketches,
+        Behaviour::FalseIblts,
         Behaviour::ChangedFrames,
         Behaviour::Calls,
         Behaviour::Questions,
@@ -89,7 +89,7 @@ impl Behaviour {
 }
 
 /// The sender and the receiver of a message.
-pub(super) struct Teller<'a, T: Replicated> {
+pub(super) struct Context<'a, T: Replicated> {
     pub(super) id: ReplicaId,
     pub(super) node: usize,
     pub(super) random: &'a mut Random,
@@ -97,7 +97,7 @@ pub(super) struct Teller<'a, T: Replicated> {
     pub(super) sight: &'a Sight,
 }
 
-impl<T: Replicated> Teller<'_, T> {
+impl<T: Replicated> Context<'_, T> {
     fn id(&mut self) -> ReplicaId {
         ReplicaId::from_u128(u128::from(self.random.number()) << 64 | 1)
     }
@@ -107,8 +107,8 @@ impl<T: Replicated> Teller<'_, T> {
         let nodes = &self.sight.nodes;
         let own = nodes.iter().find(|(node, _)| *node == self.node);
         match own {
-            // A replica that hears of unknown events of its own may have to take another id. So
-            // these are the lies that could cost a node its id.
+            // A replica that receives a report of unknown events of its own may have to take
+            // another id. So these are the false reports that could cost a node its id.
             Some((_, id)) if self.random.per_mille(400) => *id,
             _ if nodes.is_empty() => self.id,
             _ => nodes[self.random.index(nodes.len())].1,
@@ -157,8 +157,8 @@ impl<T: Replicated> Teller<'_, T> {
 
     fn delta(&mut self) -> DeltaOf<T> {
         // New events after the end of all faults would keep the nodes from becoming equal.
-        let is_told = self.sight.is_over || self.events.is_empty() || self.random.per_mille(700);
-        if is_told {
+        let is_skipped = self.sight.is_over || self.events.is_empty() || self.random.per_mille(700);
+        if is_skipped {
             DeltaOf::<T>::default()
         } else {
             self.events[self.random.index(self.events.len())].clone()
@@ -166,9 +166,9 @@ impl<T: Replicated> Teller<'_, T> {
     }
 }
 
-impl<T: Replicated> Talk<T> {
+impl<T: Replicated> Conversation<T> {
     /// Handles a frame, or ignores it.
-    pub(super) fn hear(&mut self, frame: &[u8], mut teller: Teller<'_, T>) {
+    pub(super) fn handle_frame(&mut self, frame: &[u8], mut context: Context<'_, T>) {
         if !self.behaviour.reads() {
             return;
         }
@@ -176,42 +176,41 @@ impl<T: Replicated> Talk<T> {
             self.unread.push_back(frame.to_vec());
             return;
         }
-        self.read(frame, &mut teller);
+        self.read(frame, &mut context);
     }
 
-    fn read(&mut self, frame: &[u8], teller: &mut Teller<'_, T>) {
-        let now = teller.sight.now;
-        if self.forger.handle_frame(now, frame).is_err() && teller.random.per_mille(200) {
-            self.forger.begin_anew(&teller.sight.events);
+    fn read(&mut self, frame: &[u8], context: &mut Context<'_, T>) {
+        let now = context.sight.now;
+        if self.forger.handle_frame(now, frame).is_err() && context.random.per_mille(200) {
+            self.forger.begin_anew(&context.sight.events);
         }
         while let Some(cue) = self.forger.next_cue() {
-            self.answer(cue, teller);
+            self.answer(cue, context);
         }
     }
 
-    fn answer(&mut self, cue: Cue, teller: &mut Teller<'_, T>) {
-        let (bytes, delta, version) = (teller.bytes(800), teller.delta(), teller.version());
-        let sum = teller.random.number();
+    fn answer(&mut self, cue: Cue, context: &mut Context<'_, T>) {
+        let (bytes, delta, version) = (context.bytes(800), context.delta(), context.version());
+        let sum = context.random.number();
         match cue {
             Cue::Whole | Cue::Answer if self.behaviour == Behaviour::EndlessState => {
                 self.forger.say_beginning_of_state(1 << 20);
             }
             // Without an answer, the peer waits until its timeout.
-            _ if self.behaviour == Behaviour::HalfConversation || teller.random.per_mille(150) => {}
-            // A state without events removes nothing from the peer, so it is not a lie about
-            // events.
+            _ if self.behaviour == Behaviour::HalfConversation || context.random.per_mille(150) => {}
+            // A state without events removes nothing from the peer, so it forges no events.
             Cue::Whole => self.forger.say_state(T::State::default()),
-            Cue::Answer if teller.random.per_mille(200) => {
+            Cue::Answer if context.random.per_mille(200) => {
                 self.forger.say_part(&Part::Whole { ahead: &version });
             }
             Cue::Answer => {
                 self.forger.say_part(&Part::Answer { ahead: &version, sum, cells: &bytes, facts: &delta });
             }
-            Cue::Solved if teller.random.per_mille(600) => self.forger.say_part(&Part::More),
+            Cue::Solved if context.random.per_mille(600) => self.forger.say_part(&Part::More),
             Cue::Solved => {
-                // A solution that fits would count the named facts as removed, which is a lie about
-                // events. The last number belongs to no fact, so no solution fits.
-                let gone = (0..teller.random.below(30)).map(|_| teller.random.below(50));
+                // A solution that fits would count the named facts as removed, which amounts to
+                // forging events. The last number belongs to no fact, so no solution fits.
+                let gone = (0..context.random.below(30)).map(|_| context.random.below(50));
                 let gone: Vec<u64> = gone.chain([1 << 60]).collect();
                 self.forger.say_part(&Part::Solved { gone: &gone, sum, facts: &delta });
             }
@@ -220,97 +219,97 @@ impl<T: Replicated> Talk<T> {
     }
 
     /// Sends the messages of its behaviour in a running conversation.
-    pub(super) fn act(&mut self, mut teller: Teller<'_, T>) {
-        let teller = &mut teller;
+    pub(super) fn act(&mut self, mut context: Context<'_, T>) {
+        let context = &mut context;
         match self.behaviour {
-            Behaviour::FalseVersions => self.claim(teller),
+            Behaviour::FalseVersions => self.claim(context),
             Behaviour::FalseNames => {
-                for _ in 0..teller.random.below(6) {
-                    let (id, founder) = (teller.alias(), teller.name());
-                    let successor = teller.random.per_mille(300).then(|| teller.name());
+                for _ in 0..context.random.below(6) {
+                    let (id, founder) = (context.alias(), context.name());
+                    let successor = context.random.per_mille(300).then(|| context.name());
                     self.forger.say_name_in(id, Some(founder), successor);
                 }
-                if teller.random.per_mille(100) {
+                if context.random.per_mille(100) {
                     // A node that believed this would give up its state.
                     self.forger.say_left();
                 }
             }
-            Behaviour::FalseSketches => self.compare(teller),
-            Behaviour::ChangedFrames => self.change(teller),
-            Behaviour::Calls | Behaviour::BeginningAnew => self.begin_anew(teller),
-            Behaviour::Questions => self.ask(teller),
+            Behaviour::FalseIblts => self.compare(context),
+            Behaviour::ChangedFrames => self.change(context),
+            Behaviour::Calls | Behaviour::BeginningAnew => self.begin_anew(context),
+            Behaviour::Questions => self.ask(context),
             Behaviour::EndlessState | Behaviour::HalfConversation | Behaviour::Crowd => {
                 // Events beyond the log make the node ask for a state.
-                if teller.random.per_mille(200) {
-                    self.claim(teller);
+                if context.random.per_mille(200) {
+                    self.claim(context);
                     self.forger.say_beyond();
                 }
             }
             Behaviour::FalseAcknowledgements => {
-                for _ in 0..teller.random.below(8) {
+                for _ in 0..context.random.below(8) {
                     // Numbers of every length are equally likely, so some are of fragments that
                     // were sent.
-                    let bits = teller.random.below(64);
-                    let (number, later) = (teller.random.below(1 << bits), teller.random.number());
+                    let bits = context.random.below(64);
+                    let (number, later) = (context.random.below(1 << bits), context.random.number());
                     self.stray.extend(self.forger.acknowledgement(number, later));
                 }
             }
-            Behaviour::SlowReading => self.read_slowly(teller),
+            Behaviour::SlowReading => self.read_slowly(context),
             Behaviour::OtherGroup => {
-                let (id, founder) = (teller.id(), teller.id());
+                let (id, founder) = (context.id(), context.id());
                 self.forger.say_name_in(id, Some(founder), None);
-                self.claim(teller);
+                self.claim(context);
             }
             Behaviour::FalseHorizons => {
-                self.claim(teller);
-                let horizon = teller.version();
+                self.claim(context);
+                let horizon = context.version();
                 self.forger.say_settled(horizon);
             }
             Behaviour::UnaskedStates => {
-                (0..teller.random.below(10)).for_each(|_| self.forger.say_state(T::State::default()));
+                (0..context.random.below(10)).for_each(|_| self.forger.say_state(T::State::default()));
             }
             Behaviour::Names => {
-                let count = teller.random.below(200);
-                let ids: Vec<ReplicaId> = (0..count).map(|_| teller.id()).collect();
+                let count = context.random.below(200);
+                let ids: Vec<ReplicaId> = (0..count).map(|_| context.id()).collect();
                 self.forger.say_names(ids.into_iter());
-                self.tell_events(teller);
+                self.send_events(context);
             }
             Behaviour::OtherCode => {
-                self.claim(teller);
-                match teller.random.below(4) {
+                self.claim(context);
+                match context.random.below(4) {
                     0 => self.forger.say_outdated(),
-                    1 => self.tell_events(teller),
-                    // The link of the node then takes in nothing more from here.
+                    1 => self.send_events(context),
+                    // The link of the node then accepts nothing more from here.
                     _ => self.forger.say_newer(),
                 }
             }
             Behaviour::Noise => {
-                (0..teller.random.below(6)).for_each(|_| self.stray.push(teller.bytes(300)));
-                let bytes = teller.bytes(60);
+                (0..context.random.below(6)).for_each(|_| self.stray.push(context.bytes(300)));
+                let bytes = context.bytes(60);
                 self.forger.say_bytes(bytes);
             }
-            Behaviour::Events => self.tell_events(teller),
+            Behaviour::Events => self.send_events(context),
         }
     }
 
     /// Reports events that it does not have.
-    fn claim(&mut self, teller: &mut Teller<'_, T>) {
-        let version = teller.version();
-        if teller.random.per_mille(700) {
+    fn claim(&mut self, context: &mut Context<'_, T>) {
+        let version = context.version();
+        if context.random.per_mille(700) {
             self.forger.say_have(&version);
         } else {
-            self.forger.say_news(version, teller.random.number());
+            self.forger.say_have_more(version, context.random.number());
         }
     }
 
-    fn compare(&mut self, teller: &mut Teller<'_, T>) {
-        if teller.random.per_mille(500) {
-            self.claim(teller);
+    fn compare(&mut self, context: &mut Context<'_, T>) {
+        if context.random.per_mille(500) {
+            self.claim(context);
         }
-        let (ahead, horizon, buckets) = (teller.version(), Version::new(), teller.buckets());
-        let (salt, bits) = (teller.random.number(), teller.random.below(40));
-        let facts = teller.random.below(1 << bits);
-        match teller.random.below(4) {
+        let (ahead, horizon, buckets) = (context.version(), Version::new(), context.buckets());
+        let (salt, bits) = (context.random.number(), context.random.below(40));
+        let facts = context.random.below(1 << bits);
+        match context.random.below(4) {
             0 => self.forger.say_beyond(),
             1 => self.forger.say_part(&Part::More),
             _ => {
@@ -320,42 +319,42 @@ impl<T: Replicated> Talk<T> {
         }
     }
 
-    fn change(&mut self, teller: &mut Teller<'_, T>) {
-        self.claim(teller);
+    fn change(&mut self, context: &mut Context<'_, T>) {
+        self.claim(context);
         for mut frame in self.sent.clone() {
-            if teller.random.per_mille(300) {
-                let at = teller.random.index(frame.len());
-                frame[at] ^= 1 << teller.random.below(8);
+            if context.random.per_mille(300) {
+                let at = context.random.index(frame.len());
+                frame[at] ^= 1 << context.random.below(8);
                 // Half of these lengths are beyond the end, and leave the frame whole.
-                frame.truncate(1 + teller.random.index(2 * frame.len()));
+                frame.truncate(1 + context.random.index(2 * frame.len()));
             }
-            if teller.random.per_mille(500) {
+            if context.random.per_mille(500) {
                 self.stray.push(frame);
             }
         }
     }
 
-    fn begin_anew(&mut self, teller: &mut Teller<'_, T>) {
-        let calls = if self.behaviour == Behaviour::Calls { teller.random.below(12) } else { 0 };
+    fn begin_anew(&mut self, context: &mut Context<'_, T>) {
+        let calls = if self.behaviour == Behaviour::Calls { context.random.below(12) } else { 0 };
         for _ in 0..calls {
-            let version = teller.version();
+            let version = context.version();
             self.forger.begin_anew(&version);
             // Only the call is sent: the next conversation replaces this one at once.
-            self.stray.extend(self.forger.poll_frame(teller.sight.now));
+            self.stray.extend(self.forger.poll_frame(context.sight.now));
         }
         if self.behaviour == Behaviour::BeginningAnew {
-            self.claim(teller);
-            if teller.random.per_mille(400) {
-                let version = teller.version();
+            self.claim(context);
+            if context.random.per_mille(400) {
+                let version = context.version();
                 self.forger.begin_anew(&version);
             }
         }
     }
 
-    fn ask(&mut self, teller: &mut Teller<'_, T>) {
-        self.claim(teller);
-        for _ in 0..teller.random.below(20) {
-            match teller.random.below(4) {
+    fn ask(&mut self, context: &mut Context<'_, T>) {
+        self.claim(context);
+        for _ in 0..context.random.below(20) {
+            match context.random.below(4) {
                 0 => self.forger.say_whole(),
                 1 => self.forger.say_beyond(),
                 2 => self.forger.say_repeat(),
@@ -364,22 +363,22 @@ impl<T: Replicated> Talk<T> {
         }
     }
 
-    fn read_slowly(&mut self, teller: &mut Teller<'_, T>) {
-        let now = teller.sight.now;
+    fn read_slowly(&mut self, context: &mut Context<'_, T>) {
+        let now = context.sight.now;
         if now >= self.read_at + 60_000
             && let Some(frame) = self.unread.pop_front()
         {
             self.read_at = now;
-            self.read(&frame, teller);
+            self.read(&frame, context);
         }
-        if teller.random.per_mille(100) {
+        if context.random.per_mille(100) {
             self.forger.say_whole();
         }
     }
 
     /// Sends events of its own, in any order, and not to every node.
-    fn tell_events(&mut self, teller: &mut Teller<'_, T>) {
-        let delta = teller.delta();
+    fn send_events(&mut self, context: &mut Context<'_, T>) {
+        let delta = context.delta();
         // In a group, and after the end of all faults, there are no events to send.
         if !delta.events().is_empty() {
             self.forger.say_events(delta);

@@ -28,8 +28,8 @@ impl<W: Workload> World<W> {
         let node = &mut self.nodes[at];
         let Some(replica) = &node.replica else { return };
         let version = replica.version();
-        let news = version.difference(&node.checked);
-        let lacks = self.journal.unknown_causes(&news, version);
+        let new_events = version.difference(&node.checked);
+        let lacks = self.journal.unknown_causes(&new_events, version);
         node.checked = version.clone();
         if self.options.check_bounds {
             let (entries, bytes) = replica.log_len();

@@ -13,13 +13,13 @@ impl<W: Workload> World<W> {
         let now = self.now;
         if is_adversary(to) {
             let sight = self.sight();
-            let letters = self.adversaries.hear(to, from, frame, &sight);
+            let letters = self.adversaries.handle_frame(to, from, frame, &sight);
             return self.post(letters);
         }
         let node = &mut self.nodes[to];
         // Either side may have started again since the frame was sent; the links find that out.
         let Some(replica) = &mut node.replica else { return };
-        let mut was_told = false;
+        let mut was_notified = false;
         let before = replica.version().clone();
         let result = node.swarm.handle_frame(replica, now, from, frame);
         self.note_writes(to, &before);
@@ -36,7 +36,7 @@ impl<W: Workload> World<W> {
             Err(_) if is_adversary(from) => self.report.lies_refused += 1,
             Err(LinkError::Left) if W::IS_GROUP => {
                 self.report.turned_away += 1;
-                was_told = true;
+                was_notified = true;
             }
             Err(LinkError::Stranger(_) | LinkError::HasLeft(_) | LinkError::Outside) if W::IS_GROUP => {
                 self.report.turned_away += 1
@@ -48,7 +48,7 @@ impl<W: Workload> World<W> {
             self.settle_at(to);
         }
         // A node that others have removed begins with an empty state.
-        let is_out = was_told || self.membership(to) == Some(Membership::Left);
+        let is_out = was_notified || self.membership(to) == Some(Membership::Left);
         // A node that leaves on purpose must not lose its state before others have its events.
         let leaves = self.nodes[to].is_leaving && !self.is_expelled(to);
         if is_out && !leaves {
@@ -119,10 +119,10 @@ impl<W: Workload> World<W> {
     /// Admits adversaries, which no careful operator would do.
     pub(super) fn let_adversaries_in(&mut self, config: &Config) {
         let (count, is_mute) = (self.options.adversaries, self.options.mute_adversaries);
-        let (adversaries, told) =
+        let (adversaries, written) =
             adversary::adversaries(&mut self.workload, self.seed, count, is_mute, config, self.options.epoch);
         self.adversaries = adversaries;
-        for delta in told {
+        for delta in written {
             // Adversaries send these events to some nodes only, or to none, so none is lost.
             self.journal.excuse(delta.events());
             if let Err(violation) = self.journal.write(delta, Version::new()) {
@@ -164,10 +164,10 @@ impl<W: Workload> World<W> {
             (node.minute, node.with_adversaries) = (minute, [0; 2]);
         }
         node.with_adversaries[way] += 1;
-        let [told, heard] = node.with_adversaries;
+        let [frames_to, frames_from] = node.with_adversaries;
         self.report.told_adversaries += u64::from(way == 0);
-        let most = 4 * heard + 200 * self.adversaries.addresses() as u64;
-        if self.options.check_bounds && told > most {
+        let limit = 4 * frames_from + 200 * self.adversaries.addresses() as u64;
+        if self.options.check_bounds && frames_to > limit {
             self.violation(Violation::Unbounded { node: at, what: "the traffic to adversaries" });
         }
     }

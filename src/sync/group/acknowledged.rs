@@ -7,26 +7,26 @@ use crate::causality::{ReplicaId, Version};
 
 /// The versions that the members of a group have acknowledged.
 #[derive(Debug, Default)]
-pub(crate) struct Heard {
-    by: BTreeMap<ReplicaId, Said>,
+pub(crate) struct Acknowledgements {
+    by: BTreeMap<ReplicaId, Reports>,
 }
 
 #[derive(Debug, Default)]
-struct Said {
+struct Reports {
     /// The last acknowledged version.
     last: Version,
     /// The last one for which this replica had all the events that it must have.
     sound: Version,
 }
 
-impl Heard {
+impl Acknowledgements {
     /// Records the version that a member has acknowledged. The latest one counts, unless it is a
     /// part of the one before. So a false report takes no more room than itself, and the next true
     /// one that has something new replaces it.
-    pub(crate) fn hear(&mut self, from: ReplicaId, version: &Version) {
-        let said = self.by.entry(from).or_default();
-        if !said.last.covers(version) {
-            said.last = version.clone();
+    pub(crate) fn record(&mut self, from: ReplicaId, version: &Version) {
+        let reported = self.by.entry(from).or_default();
+        if !reported.last.covers(version) {
+            reported.last = version.clone();
         }
     }
 
@@ -41,24 +41,24 @@ impl Heard {
     ) -> Version {
         let mut stable = seen.clone();
         for member in members.iter().filter(|member| **member != me) {
-            let Some(said) = self.by.get_mut(member) else { return Version::new() };
+            let Some(reported) = self.by.get_mut(member) else { return Version::new() };
             // The events of other members are checked with the acknowledgements of those members.
             let must_be_seen = |id: ReplicaId| id == *member || members.binary_search(&id).is_err();
-            if said
+            if reported
                 .last
                 .intervals()
                 .filter(|(id, _, _)| must_be_seen(*id))
                 .all(|(id, first, last)| seen.has_run(id, first, last))
             {
-                said.sound = said.last.clone();
+                reported.sound = reported.last.clone();
             }
-            // A member that does not know that another one has left may still take in events of it,
+            // A member that does not know that another one has left may still accept events of it,
             // even if these were written without knowledge of the stable ones.
-            if !said.sound.covers(leaves) {
+            if !reported.sound.covers(leaves) {
                 return Version::new();
             }
-            let unsaid = stable.difference(&said.sound);
-            stable.subtract(&unsaid);
+            let unreported = stable.difference(&reported.sound);
+            stable.subtract(&unreported);
         }
         self.by.retain(|id, _| members.binary_search(id).is_ok());
         stable
@@ -82,24 +82,24 @@ mod tests {
     }
 
     /// The stable events of replica 1, at version `seen`, in a group with 2 and 3 that have both
-    /// acknowledged `said`.
-    fn stable(said: &Version, leaves: &Version, seen: &Version) -> Version {
-        let mut heard = Heard::default();
-        heard.hear(id(2), said);
-        heard.hear(id(3), said);
-        heard.stable(id(1), &[1, 2, 3].map(id), leaves, seen)
+    /// acknowledged `reported`.
+    fn stable(reported: &Version, leaves: &Version, seen: &Version) -> Version {
+        let mut acknowledgements = Acknowledgements::default();
+        acknowledgements.record(id(2), reported);
+        acknowledgements.record(id(3), reported);
+        acknowledgements.stable(id(1), &[1, 2, 3].map(id), leaves, seen)
     }
 
     #[test]
     fn events_that_all_members_have_acknowledged_are_stable() {
-        let said = version(&[(1, 3), (2, 2), (3, 2)]);
+        let reported = version(&[(1, 3), (2, 2), (3, 2)]);
         let seen = version(&[(1, 5), (2, 2), (3, 2)]);
-        assert_eq!(stable(&said, &Version::new(), &seen), said);
-        let mut silent = Heard::default();
-        silent.hear(id(2), &said);
+        assert_eq!(stable(&reported, &Version::new(), &seen), reported);
+        let mut silent = Acknowledgements::default();
+        silent.record(id(2), &reported);
         assert!(
             silent.stable(id(1), &[1, 2, 3].map(id), &Version::new(), &seen).is_empty(),
-            "3 has said nothing"
+            "3 has reported nothing"
         );
     }
 
@@ -107,29 +107,32 @@ mod tests {
     /// arrived.
     #[test]
     fn a_report_counts_once_the_writes_of_its_sender_and_of_strangers_are_here() {
-        let said = version(&[(1, 3), (2, 2), (4, 1)]);
+        let reported = version(&[(1, 3), (2, 2), (4, 1)]);
         let none = Version::new();
         assert!(
-            stable(&said, &none, &version(&[(1, 5), (2, 1), (4, 1)])).is_empty(),
+            stable(&reported, &none, &version(&[(1, 5), (2, 1), (4, 1)])).is_empty(),
             "a write of 2 is on its way"
         );
-        assert!(stable(&said, &none, &version(&[(1, 5), (2, 2)])).is_empty(), "a write of 4 is on its way");
+        assert!(
+            stable(&reported, &none, &version(&[(1, 5), (2, 2)])).is_empty(),
+            "a write of 4 is on its way"
+        );
         let seen = version(&[(1, 2), (2, 2), (4, 1)]);
-        assert_eq!(stable(&said, &none, &seen), seen, "each member speaks for itself");
+        assert_eq!(stable(&reported, &none, &seen), seen, "each report counts for its own member");
     }
 
     #[test]
     fn the_version_of_a_member_that_has_left_is_not_kept() {
-        let (mut heard, said) = (Heard::default(), version(&[(1, 3)]));
-        [2, 3].into_iter().for_each(|n| heard.hear(id(n), &said));
-        assert_eq!(heard.stable(id(1), &[1, 2].map(id), &Version::new(), &said), said);
-        assert!(heard.by.into_keys().eq([id(2)]));
+        let (mut acknowledgements, reported) = (Acknowledgements::default(), version(&[(1, 3)]));
+        [2, 3].into_iter().for_each(|n| acknowledgements.record(id(n), &reported));
+        assert_eq!(acknowledgements.stable(id(1), &[1, 2].map(id), &Version::new(), &reported), reported);
+        assert!(acknowledgements.by.into_keys().eq([id(2)]));
     }
 
     #[test]
     fn nothing_is_stable_before_all_members_know_of_a_departure() {
-        let (said, leaves) = (version(&[(1, 3)]), version(&[(1, 4)]));
-        assert!(stable(&said, &leaves, &version(&[(1, 5)])).is_empty());
-        assert_eq!(stable(&said, &version(&[(1, 3)]), &version(&[(1, 5)])), said);
+        let (reported, leaves) = (version(&[(1, 3)]), version(&[(1, 4)]));
+        assert!(stable(&reported, &leaves, &version(&[(1, 5)])).is_empty());
+        assert_eq!(stable(&reported, &version(&[(1, 3)]), &version(&[(1, 5)])), reported);
     }
 }

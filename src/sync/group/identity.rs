@@ -2,35 +2,41 @@
 //!
 //! A replica that has forgotten writes of its own takes a new id for its next write. In a group, a
 //! member must admit the new id first. Until then the replica stays the member that it was: it
-//! takes in and acknowledges events under the old id, and asks the members that vouch for it to
-//! admit the new one. Its first event under the new id retires the old one. Nothing is forgotten on
-//! the way, and no member waits for acknowledgements of an id that is no longer in use.
+//! receives and acknowledges events under the old id, and asks the members that have authenticated
+//! it to admit the new one. Its first event under the new id retires the old one. Nothing is
+//! forgotten on the way, and no member waits for acknowledgements of an id that is no longer in
+//! use.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use super::acknowledged::Heard;
+use super::acknowledged::Acknowledgements;
 use super::membership::{Members, Membership, Rules};
 use crate::causality::{ReplicaId, Version};
 use crate::kernel::Data;
 use crate::replica::{Replica, Replicated};
 
-/// The most groups that may wait until this one is at rest. Others must ask again.
+/// The maximum number of groups that may wait until this one is quiescent. Others must ask again.
 const MAX_WAITING: usize = 16;
 
 /// The data about its group that a replica keeps beside its state.
 pub(crate) struct GroupData<T: Data> {
     pub(crate) rules: Rules<T>,
-    pub(crate) heard: Heard,
+    pub(crate) acknowledgements: Acknowledgements,
     /// The last id under which the replica was a member.
     name: ReplicaId,
-    /// The founders of the groups that this one will unite with once it is at rest.
+    /// The founders of the groups that this one will unite with once it is quiescent.
     waiting_founders: BTreeSet<ReplicaId>,
 }
 
 impl<T: Data> GroupData<T> {
     pub(crate) fn new(rules: Rules<T>, name: ReplicaId) -> Self {
-        GroupData { rules, heard: Heard::default(), name, waiting_founders: BTreeSet::new() }
+        GroupData {
+            rules,
+            acknowledgements: Acknowledgements::default(),
+            name,
+            waiting_founders: BTreeSet::new(),
+        }
     }
 }
 
@@ -132,9 +138,9 @@ impl<T: Replicated> Replica<T> {
     }
 
     /// Records the version that a member has acknowledged.
-    pub(crate) fn heard_from_member(&mut self, member: ReplicaId, version: &Version) {
+    pub(crate) fn record_acknowledgement(&mut self, member: ReplicaId, version: &Version) {
         if let Some(group_data) = &mut self.shared.group_data {
-            group_data.heard.hear(member, version);
+            group_data.acknowledgements.record(member, version);
         }
     }
 
@@ -152,7 +158,7 @@ impl<T: Replicated> Replica<T> {
         }
     }
 
-    /// Returns true if the group of `founder` waits until this one is at rest.
+    /// Returns true if the group of `founder` waits until this one is quiescent.
     pub(crate) fn will_unite_with(&self, founder: ReplicaId) -> bool {
         self.shared
             .group_data
@@ -160,18 +166,18 @@ impl<T: Replicated> Replica<T> {
             .is_some_and(|group_data| group_data.waiting_founders.contains(&founder))
     }
 
-    /// Unites with the group of another founder, now or as soon as this one is at rest.
-    pub(crate) fn unite_when_at_rest(&mut self, founder: ReplicaId) {
+    /// Unites with the group of another founder, now or as soon as this one is quiescent.
+    pub(crate) fn unite_when_quiescent(&mut self, founder: ReplicaId) {
         if let Some(group_data) = &mut self.shared.group_data
             && group_data.waiting_founders.len() < MAX_WAITING
         {
             group_data.waiting_founders.insert(founder);
         }
-        self.unite_at_rest();
+        self.unite_if_quiescent();
     }
 
-    /// Unites with the waiting groups if this one is at rest.
-    pub(crate) fn unite_at_rest(&mut self) {
+    /// Unites with the waiting groups if this one is quiescent.
+    pub(crate) fn unite_if_quiescent(&mut self) {
         let Some(group_data) =
             self.shared.group_data.as_mut().filter(|group_data| !group_data.waiting_founders.is_empty())
         else {
@@ -185,7 +191,7 @@ impl<T: Replicated> Replica<T> {
             if group.membership(founder) != Membership::Stranger || group.is_pending(founder) {
                 continue;
             }
-            if group.is_at_rest() {
+            if group.is_quiescent() {
                 unite(self, founder);
             } else if let Some(group_data) = &mut self.shared.group_data {
                 group_data.waiting_founders.insert(founder);
@@ -215,9 +221,9 @@ mod tests {
     }
 
     #[test]
-    fn sixteen_groups_at_most_wait_for_one_that_is_not_at_rest() {
+    fn sixteen_groups_at_most_wait_for_one_that_is_not_quiescent() {
         let mut replica = founder();
-        (2..30).for_each(|n| replica.unite_when_at_rest(id(n)));
+        (2..30).for_each(|n| replica.unite_when_quiescent(id(n)));
         assert!(replica.united.is_empty(), "its founding is not settled");
         let waiting: Vec<u128> = (2..30).filter(|n| replica.will_unite_with(id(*n))).collect();
         assert_eq!(waiting, (2..18).collect::<Vec<u128>>());
@@ -231,9 +237,9 @@ mod tests {
         let mut replica = founder();
         replica.admit(id(2)).unwrap();
         replica.retire(id(2)).unwrap();
-        replica.unite_when_at_rest(id(2));
+        replica.unite_when_quiescent(id(2));
         assert!(replica.settle_stable() && replica.united.is_empty());
-        replica.unite_when_at_rest(id(3));
+        replica.unite_when_quiescent(id(3));
         assert!(replica.settle_stable() || !replica.united.is_empty());
         assert_eq!(replica.united.len(), 1);
     }

@@ -11,7 +11,7 @@
 //! remembered. A [`Members`] is a view of one replica's state. A [`Peer`](crate::sync::peer::Peer)
 //! consults it for a link.
 //!
-//! # Why a chain
+//! # Chains of admissions
 //!
 //! A replica settles the events that all members have acknowledged. An event that arrives later
 //! must therefore be by a member that the replica has waited for, or by a replica that such a
@@ -23,7 +23,7 @@
 //! # Unions
 //!
 //! Groups that were founded separately have not waited for each other's acknowledgements. A group
-//! therefore unites with another only when it is at rest: a member has settled everything that it
+//! therefore unites with another only when it is quiescent: a member has settled everything that it
 //! has seen. No other member has settled more than that, since each settles only what this member
 //! has acknowledged, and none will before it knows of the union and waits for the other group too.
 //! The facts that a group settled before the union travel as a whole state and never event by
@@ -93,7 +93,7 @@ pub(crate) struct Rules<T: Data> {
     /// The founders of the groups that this one has united with, each with the event that did it.
     pub(crate) unions: fn(&T::State) -> Vec<(ReplicaId, Dot)>,
     pub(crate) member_list: fn(&T::State) -> MemberList,
-    pub(crate) roster_of: fn(&DeltaOf<T>) -> MemberList,
+    pub(crate) member_list_of: fn(&DeltaOf<T>) -> MemberList,
     pub(crate) admit: fn(&mut Replica<T>, ReplicaId),
     /// Reverts an admission that was never used.
     pub(crate) withdraw: fn(&mut Replica<T>, ReplicaId),
@@ -177,32 +177,32 @@ impl<T: Replicated> Members<'_, T> {
         }
         // The events may include the peer's own admission, if the member that admitted it has left
         // since.
-        let (events, brought) = (delta.events(), (self.rules.roster_of)(delta));
+        let (events, brought) = (delta.events(), (self.rules.member_list_of)(delta));
         let has_seen = |admission: &Admission| {
             !admission.is_union && (seen.contains(admission.by) || events.contains(admission.by))
         };
         if !self.leads_here(from, &brought, has_seen) {
             return Err(LinkError::Stranger(from));
         }
-        let news = events.difference(self.state.version());
-        self.stranger_among(&news, &brought, false).map_or(Ok(()), |id| Err(LinkError::Stranger(id)))
+        let new_events = events.difference(self.state.version());
+        self.stranger_among(&new_events, &brought, false).map_or(Ok(()), |id| Err(LinkError::Stranger(id)))
     }
 
     /// Returns true if every event of the delta was written by an admitted replica.
     /// This is the check for deltas that come by other ways than a link.
     pub(crate) fn admits(&self, delta: &DeltaOf<T>) -> bool {
-        let news = delta.events().difference(self.state.version());
-        self.stranger_among(&news, &(self.rules.roster_of)(delta), false).is_none()
+        let new_events = delta.events().difference(self.state.version());
+        self.stranger_among(&new_events, &(self.rules.member_list_of)(delta), false).is_none()
     }
 
-    /// Checks that a replica may bring a state. `heard` is the version that it last reported;
-    /// `seen` is the version of the state, or of the facts that this replica completed its own
-    /// state with. If the replicas that have this version know that this one is a member, they have
-    /// waited for it before they settled anything.
+    /// Checks that a replica may bring a state. `peer_version` is the version that it last
+    /// reported; `seen` is the version of the state, or of the facts that this replica completed
+    /// its own state with. If the replicas that have this version know that this one is a member,
+    /// they have waited for it before they settled anything.
     pub(crate) fn check_state(
         &self,
         from: ReplicaId,
-        heard: &Version,
+        peer_version: &Version,
         state: &T::State,
         seen: &Version,
     ) -> Result<(), LinkError> {
@@ -212,16 +212,16 @@ impl<T: Replicated> Members<'_, T> {
         let brought = (self.rules.member_list)(state);
         let is_answered = self.answers_union(seen, &brought);
         let has_seen = |admission: &Admission| {
-            let is_seen = heard.contains(admission.by) || seen.contains(admission.by);
+            let is_seen = peer_version.contains(admission.by) || seen.contains(admission.by);
             is_seen || admission.is_union && is_answered
         };
         if !self.leads_here(from, &brought, has_seen) {
             return Err(LinkError::Stranger(from));
         }
         // All members have acknowledged the settled events.
-        let mut news = seen.difference(self.state.version());
-        news.subtract(&state.horizon());
-        if let Some(id) = self.stranger_among(&news, &brought, true) {
+        let mut new_events = seen.difference(self.state.version());
+        new_events.subtract(&state.horizon());
+        if let Some(id) = self.stranger_among(&new_events, &brought, true) {
             return Err(LinkError::Stranger(id));
         }
         // A state of replicas that do not know this one may have settled without waiting for it.
@@ -261,10 +261,10 @@ impl<T: Replicated> Members<'_, T> {
         leads_back(id, |id| self.valid(id, brought), has_seen, is_known, |id| self.has_left(id))
     }
 
-    /// Returns the known or brought admissions of a replica that tell the version with which it
-    /// began. A replica may have been admitted twice, and have written before it knew of the second
-    /// admission; only the admissions that it recorded when it began count. For a founder, only its
-    /// founding counts.
+    /// Returns the known or brought admissions of a replica that determine the version with which
+    /// it began. A replica may have been admitted twice, and have written before it knew of the
+    /// second admission; only the admissions that it recorded when it began count. For a founder,
+    /// only its founding counts.
     fn valid(&self, id: ReplicaId, brought: &MemberList) -> Vec<Admission> {
         let mut valid = self.admissions(id);
         valid.extend(brought.admissions.get(&id).into_iter().flatten());
@@ -294,13 +294,13 @@ impl<T: Replicated> Members<'_, T> {
         brought.admissions.iter().any(names_us) && !seen.intersects(self.state.version())
     }
 
-    /// Returns a writer of `news` that no known or brought event admits. A union counts as an
+    /// Returns a writer of `new_events` that no known or brought event admits. A union counts as an
     /// admission only if `crosses` is true, for events that come in a state. A writer that has left
-    /// is not a stranger: other members may have taken in its events before they knew
-    /// that it had left.
-    fn stranger_among(&self, news: &Version, brought: &MemberList, crosses: bool) -> Option<ReplicaId> {
+    /// is not a stranger: other members may have applied its events before they knew that it had
+    /// left.
+    fn stranger_among(&self, new_events: &Version, brought: &MemberList, crosses: bool) -> Option<ReplicaId> {
         let is_admitted = |id| self.admissions(id).iter().any(|admission| crosses || !admission.is_union);
-        let unknown: Vec<ReplicaId> = news.replicas().filter(|id| !is_admitted(*id)).collect();
+        let unknown: Vec<ReplicaId> = new_events.replicas().filter(|id| !is_admitted(*id)).collect();
         if unknown.is_empty() {
             return None;
         }
@@ -378,14 +378,14 @@ impl<T: Replicated> Members<'_, T> {
     /// Returns true if everything that was seen here is settled, so the group may unite with
     /// another. Events that record unions are exempt, because three groups that each wait for the
     /// next one would wait forever.
-    pub(crate) fn is_at_rest(&self) -> bool {
+    pub(crate) fn is_quiescent(&self) -> bool {
         let mut unsettled = self.state.version().difference(&self.state.horizon());
         unsettled.subtract(&(self.rules.unions)(self.state).into_iter().map(|(_, by)| by).collect());
         unsettled.is_empty() && self.own_membership() == Membership::Member
     }
 
     /// Returns true if a replica at version `seen` must be sent a whole state, because it has not
-    /// seen a union after which this replica took in facts that the other group had settled. Event
+    /// seen a union after which this replica received facts that the other group had settled. Event
     /// by event, those could be read differently.
     pub(crate) fn needs_state(&self, seen: &Version) -> bool {
         let unions = (self.rules.unions)(self.state);

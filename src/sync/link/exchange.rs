@@ -1,4 +1,4 @@
-//! Exchanges for peers that the log no longer reaches: comparisons of facts, and whole states.
+//! Anti-entropy for peers that the log no longer reaches: set reconciliation, and state transfer.
 
 use crate::kernel::DeltaOf;
 use alloc::sync::Arc;
@@ -18,22 +18,22 @@ use crate::sync::{LinkError, first_of};
 /// The approximate number of bytes that a fact takes in a whole state.
 const FACT_BYTES: u64 = 12;
 
-/// The most questions in a row to a peer that has settled more each time.
+/// The maximum number of consecutive requests to a peer that has settled more each time.
 const MAX_QUESTIONS: u8 = 4;
 
 pub(super) struct Exchange<T: Replicated> {
     task: Task<T>,
     /// The time when the task began, when the peer last made progress, or when this side's own work
-    /// was paid for, whichever is latest: the peer may have to wait as long before it can go on.
+    /// was paid for, whichever is latest: the peer may have to wait as long before it can continue.
     since: u64,
     /// The peer has events beyond its log, so this side is to pull.
     wish: Option<How>,
     /// This link's place in the queue of those that want to pull.
     ticket: Ticket,
-    /// The peer's request. It waits until the peer's allowance permits the work.
+    /// The peer's request. It waits until the peer's rate limit permits the work.
     asked: Option<Asked>,
-    /// The scan of a comparison that this side gave up in favour of the peer's. The work is done
-    /// and paid for.
+    /// The scan of a reconciliation that this side gave up in favour of the peer's. The work is
+    /// done and paid for.
     kept: Option<Arc<Scan>>,
     /// The horizon at which the peer wants to be asked, and the number of times it has said so.
     again: (Version, u8),
@@ -54,7 +54,7 @@ enum Task<T: Replicated> {
     },
     /// The side that has asked holds a permit.
     Reconciling {
-        comparing: Reconciling<DeltaOf<T>>,
+        reconciling: Reconciling<DeltaOf<T>>,
         permit: Option<Permit>,
     },
 }
@@ -67,13 +67,13 @@ enum How {
 
 enum Asked {
     Whole,
-    /// A comparison has shown that the state must be sent, and has paid for it.
+    /// A reconciliation has shown that the state must be sent, and has paid for it.
     Given,
-    Comparison {
+    Reconciliation {
         ask: Ask,
-        /// The peer's version when it asked. The comparison does not cover what the peer has
+        /// The peer's version when it asked. The reconciliation does not cover what the peer has
         /// learned since.
-        heard: Version,
+        peer_version: Version,
     },
 }
 
@@ -135,21 +135,21 @@ impl<T: Replicated> Exchange<T> {
 
     /// Records that the peer asks for the whole state.
     pub(super) fn ask_whole(&mut self) {
-        // A peer that asks for the whole state has given up the comparison.
+        // A peer that asks for the whole state has given up the reconciliation.
         if let Task::Reconciling { .. } = self.task {
             self.task = Task::Idle;
         }
         (self.asked, self.kept) = (Some(Asked::Whole), None);
     }
 
-    /// Handles the peer's whole state, which must have been asked for. If it ends a comparison,
+    /// Handles the peer's whole state, which must have been asked for. If it ends a reconciliation,
     /// this side sends what the peer lacks next, and the peer's version after that is returned.
-    pub(super) fn take_state(&mut self, state: &T::State) -> Result<Option<Version>, LinkError> {
+    pub(super) fn handle_state(&mut self, state: &T::State) -> Result<Option<Version>, LinkError> {
         match core::mem::replace(&mut self.task, Task::Idle) {
             Task::Awaiting { .. } => Ok(None),
-            Task::Reconciling { comparing, .. } if comparing.takes_state() => {
-                let mine = comparing.mine().clone();
-                self.outbox = comparing.handle_state(state);
+            Task::Reconciling { reconciling, .. } if reconciling.takes_state() => {
+                let mine = reconciling.mine().clone();
+                self.outbox = reconciling.handle_state(state);
                 Ok(self.outbox.is_some().then_some(mine))
             }
             Task::Reconciling { .. } | Task::Idle => {
@@ -158,50 +158,51 @@ impl<T: Replicated> Exchange<T> {
         }
     }
 
-    /// Ends a comparison or a transfer.
+    /// Ends a reconciliation or a transfer.
     pub(super) fn is_done(&mut self) {
         (self.task, self.wish, self.again) = (Task::Idle, None, (Version::new(), 0));
     }
 
-    /// Ignores an answer or a solution. An answer ends the comparison that this side has asked for.
-    /// After a solution the peer assumes that this side has everything in it, and would continue
-    /// with later events.
+    /// Ignores an answer or a solution. An answer ends the reconciliation that this side has asked
+    /// for. After a solution the peer assumes that this side has everything in it, and would
+    /// continue with later events.
     pub(super) fn ignore(&mut self, part: &Part<DeltaOf<T>>) {
         if matches!(part, Part::Solved(_)) {
             self.is_at_odds = true;
-        } else if matches!(&self.task, Task::Reconciling { comparing, .. } if comparing.takes_state()) {
+        } else if matches!(&self.task, Task::Reconciling { reconciling, .. } if reconciling.takes_state()) {
             self.is_done();
         }
     }
 
     /// Returns true if the peer makes no progress with the task. Each fragment of a whole state
     /// counts as progress.
-    pub(super) fn is_stalled(&self, now: u64, went_on: u64, stall_timeout: u64) -> bool {
-        self.stalls_at(went_on, stall_timeout).is_some_and(|at| now >= at)
+    pub(super) fn is_stalled(&self, now: u64, progress_at: u64, stall_timeout: u64) -> bool {
+        self.stalls_at(progress_at, stall_timeout).is_some_and(|at| now >= at)
     }
 
-    fn stalls_at(&self, went_on: u64, stall_timeout: u64) -> Option<u64> {
+    fn stalls_at(&self, progress_at: u64, stall_timeout: u64) -> Option<u64> {
         let is_running = !matches!(self.task, Task::Idle);
-        is_running.then(|| self.since.max(went_on).saturating_add(stall_timeout))
+        is_running.then(|| self.since.max(progress_at).saturating_add(stall_timeout))
     }
 
-    pub(super) fn timeout(&self, went_on: u64, here: &LinkState) -> Option<u64> {
+    pub(super) fn timeout(&self, progress_at: u64, link_state: &LinkState) -> Option<u64> {
         if self.is_idle() {
             return None;
         }
         let is_waiting = self.asked.is_some() || self.wish.is_some();
-        let opens = is_waiting.then(|| here.rate_limit.opens_at(here.config.max_work_rate)).flatten();
+        let opens =
+            is_waiting.then(|| link_state.rate_limit.opens_at(link_state.config.max_work_rate)).flatten();
         // While another link holds the permit, check now and then whether it still does.
         let is_queued = self.wish.is_some() && opens.is_none() && !self.is_busy();
-        let turn = is_queued.then(|| self.since.saturating_add(here.config.retry));
-        first_of([self.stalls_at(went_on, here.config.stall_timeout), opens, turn])
+        let turn = is_queued.then(|| self.since.saturating_add(link_state.config.retry));
+        first_of([self.stalls_at(progress_at, link_state.config.stall_timeout), opens, turn])
     }
 
     /// Returns true if the next step requires that the peer knows this replica's version.
-    pub(super) fn is_about_to(&self, now: u64, here: &mut LinkState) -> bool {
+    pub(super) fn is_about_to(&self, now: u64, link_state: &mut LinkState) -> bool {
         let wants = self.asked.is_some() || self.wish.is_some() && !self.is_busy();
         let is_paid = matches!(self.asked, Some(Asked::Given)) || self.kept.is_some();
-        is_paid || wants && here.rate_limit.is_open(now, here.config.max_work_rate)
+        is_paid || wants && link_state.rate_limit.is_open(now, link_state.config.max_work_rate)
     }
 
     /// Returns the next message. The peer knows this replica's version.
@@ -209,29 +210,29 @@ impl<T: Replicated> Exchange<T> {
         &mut self,
         replica: &mut Replica<T>,
         with: With<'_>,
-        here: &mut LinkState,
+        link_state: &mut LinkState,
     ) -> Option<Message<T>> {
-        if self.outbox.is_none() && self.is_about_to(with.now, here) {
+        if self.outbox.is_none() && self.is_about_to(with.now, link_state) {
             if self.asked.is_some() {
-                self.serve(replica, with, here);
-            } else if with.may_ask && self.pull(replica, with, here) {
+                self.serve(replica, with, link_state);
+            } else if with.may_ask && self.pull(replica, with, link_state) {
                 return Some(Message::Whole);
             }
         }
         let part = self.outbox.take()?;
-        Some(Message::Compare(if here.peer.is_outdated { part.without_news() } else { part }))
+        Some(Message::Reconcile(if link_state.peer.is_outdated { part.without_new_facts() } else { part }))
     }
 
-    /// Answers a comparison that the peer has asked for.
-    fn serve(&mut self, replica: &mut Replica<T>, with: With<'_>, here: &mut LinkState) {
-        let is_to_compare = matches!(self.asked, Some(Asked::Comparison { .. })) && !with.is_stranger;
-        if is_to_compare && !here.finds_room(replica, with.now) {
+    /// Answers a reconciliation that the peer has asked for.
+    fn serve(&mut self, replica: &mut Replica<T>, with: With<'_>, link_state: &mut LinkState) {
+        let is_to_reconcile = matches!(self.asked, Some(Asked::Reconciliation { .. })) && !with.is_stranger;
+        if is_to_reconcile && !link_state.finds_room(replica, with.now) {
             return;
         }
-        let (ask, heard) = match self.asked.take() {
+        let (ask, peer_version) = match self.asked.take() {
             // Nothing is accepted from a stranger, so it needs the whole state.
-            Some(Asked::Comparison { ask, heard }) if !with.is_stranger => (ask, heard),
-            Some(Asked::Comparison { .. }) => {
+            Some(Asked::Reconciliation { ask, peer_version }) if !with.is_stranger => (ask, peer_version),
+            Some(Asked::Reconciliation { .. }) => {
                 (self.asked, self.kept) = (Some(Asked::Whole), None);
                 return;
             }
@@ -244,39 +245,41 @@ impl<T: Replicated> Exchange<T> {
         // call.
         let (kept, scan) = (self.kept.take(), replica.scan(&ask.horizon));
         if kept.is_none() {
-            here.rate_limit.charge(scan.cost(), with.now);
+            link_state.rate_limit.charge(scan.cost(), with.now);
         }
-        let step = if fits(replica.state(), here) {
-            Reconciling::serve(scan, replica.state(), &heard, ask, FACT_BYTES)
+        let step = if fits(replica.state(), link_state) {
+            Reconciling::serve(scan, replica.state(), &peer_version, ask, FACT_BYTES)
         } else {
             Step::Incomparable
         };
         let step = match step {
-            // It would have to take in the peer's state.
-            Step::Go(Reconciling::Taking(_), _) if here.outdated.is_some() => Step::Incomparable,
+            // It would have to join the peer's state.
+            Step::Go(Reconciling::Taking(_), _) if link_state.outdated.is_some() => Step::Incomparable,
             step => step,
         };
-        self.go_on(step, None, with.now, here);
+        self.resume(step, None, with.now, link_state);
     }
 
     /// Begins to pull if there is something to pull and it is this link's turn. Returns true if the
     /// whole state must be asked for.
-    fn pull(&mut self, replica: &mut Replica<T>, with: With<'_>, here: &mut LinkState) -> bool {
-        let heard = with.known.heard();
-        here.rate_limit.charge((heard.interval_count() as u64).saturating_sub(FREE), with.now);
-        if replica.has(heard) {
+    fn pull(&mut self, replica: &mut Replica<T>, with: With<'_>, link_state: &mut LinkState) -> bool {
+        let peer_version = with.known.peer_version();
+        link_state.rate_limit.charge((peer_version.interval_count() as u64).saturating_sub(FREE), with.now);
+        if replica.has(peer_version) {
             // The peer does not know it yet: its version was sent just now.
             self.wish = None;
             return false;
         }
         self.since = with.now;
-        let Some(permit) = replica.permit(&self.ticket, with.now, here.config.turn) else { return false };
+        let Some(permit) = replica.permit(&self.ticket, with.now, link_state.config.turn) else {
+            return false;
+        };
         let (mine, yours) = with.sessions;
         let compares = T::State::HAS_FACTS
             && self.wish == Some(How::Reconciling)
             && !with.is_stranger
             && !replica.version().is_empty()
-            && fits(replica.state(), here)
+            && fits(replica.state(), link_state)
             // If both ask at once, the one with the smaller session number gives way; if they are
             // equal, neither does.
             && Some(mine) != yours;
@@ -284,100 +287,102 @@ impl<T: Replicated> Exchange<T> {
         if !compares {
             if T::State::HAS_FACTS {
                 // A state may have few bytes, but joining it goes through all facts here.
-                here.rate_limit.charge(replica.scan(Version::EMPTY).cost(), with.now);
+                link_state.rate_limit.charge(replica.scan(Version::EMPTY).cost(), with.now);
             }
             self.task = Task::Awaiting { _permit: permit };
             return true;
         }
         let scan = replica.scan(&self.again.0);
-        here.rate_limit.charge(scan.cost(), with.now);
-        // A salt that is drawn for each comparison keeps peers from preparing facts with colliding
-        // hashes.
+        link_state.rate_limit.charge(scan.cost(), with.now);
+        // A salt that is drawn for each reconciliation keeps peers from preparing facts with
+        // colliding hashes.
         let salt = mix((u64::from(mine) << 32 | u64::from(yours.unwrap_or(0))) ^ mix(with.now));
-        let step = Reconciling::ask(scan, replica.state(), heard, salt);
-        self.go_on(step, Some(permit), with.now, here);
+        let step = Reconciling::ask(scan, replica.state(), peer_version, salt);
+        self.resume(step, Some(permit), with.now, link_state);
         false
     }
 
-    /// Handles a part of a comparison. Returns what the state lacks, once that is known.
-    pub(super) fn take_part(
+    /// Handles a part of a reconciliation. Returns what the state lacks, once that is known.
+    pub(super) fn handle_part(
         &mut self,
         part: Part<DeltaOf<T>>,
         with: With<'_>,
-        here: &mut LinkState,
+        link_state: &mut LinkState,
     ) -> Result<Option<Outcome<DeltaOf<T>>>, LinkError> {
         if let Part::Ask(ask) = part {
-            return self.take_ask(ask, with, here).map(|()| None);
+            return self.handle_ask(ask, with, link_state).map(|()| None);
         }
         // A side that is sent a state in place of an answer replies with what the sender lacks, as
         // if the sender could accept that. The sender may have asked a question of its own
         // meanwhile.
-        let has_shown = matches!(&self.task, Task::Reconciling { comparing, .. } if !comparing.takes_state());
+        let has_shown =
+            matches!(&self.task, Task::Reconciling { reconciling, .. } if !reconciling.takes_state());
         if matches!(part, Part::Solved(_)) && !has_shown {
             self.is_at_odds = true;
             return Ok(None);
         }
-        let Task::Reconciling { comparing, permit } = core::mem::replace(&mut self.task, Task::Idle) else {
-            return Err(LinkError::Nonsense("a part of a comparison that was not requested"));
+        let Task::Reconciling { reconciling, permit } = core::mem::replace(&mut self.task, Task::Idle) else {
+            return Err(LinkError::Nonsense("a part of a reconciliation that was not requested"));
         };
-        here.stats.visited += comparing.cost();
-        here.rate_limit.charge(comparing.cost(), with.now);
+        link_state.stats.visited += reconciling.cost();
+        link_state.rate_limit.charge(reconciling.cost(), with.now);
         let is_mine = permit.is_some();
-        let step = comparing.handle(part, with.known.heard());
-        let step = step.map_err(|reconcile::Nonsense(what)| LinkError::Nonsense(what))?;
-        let outcome = self.go_on(step, permit, with.now, here);
+        let step = reconciling.handle(part, with.known.peer_version());
+        let step = step.map_err(|reconcile::ProtocolError(what)| LinkError::Nonsense(what))?;
+        let outcome = self.resume(step, permit, with.now, link_state);
         if let Some(outcome) = &outcome {
-            here.stats.disagreed += u64::from(!outcome.agrees);
+            link_state.stats.disagreed += u64::from(!outcome.agrees);
             if is_mine {
-                here.stats.comparisons += 1;
-                here.stats.cells += outcome.cells;
-                here.stats.asked += outcome.tables;
+                link_state.stats.comparisons += 1;
+                link_state.stats.cells += outcome.cells;
+                link_state.stats.asked += outcome.tables;
             }
         }
         Ok(outcome)
     }
 
-    fn take_ask(&mut self, ask: Ask, with: With<'_>, here: &mut LinkState) -> Result<(), LinkError> {
+    fn handle_ask(&mut self, ask: Ask, with: With<'_>, link_state: &mut LinkState) -> Result<(), LinkError> {
         let (mine, yours) = with.sessions;
         match self.task {
             // The peer gives way when it receives this side's question.
             Task::Awaiting { .. } => return Ok(()),
             Task::Reconciling { permit: Some(_), .. } if Some(mine) > yours => return Ok(()),
             Task::Reconciling { permit: None, .. } => {
-                return Err(LinkError::Nonsense("a second comparison within the first"));
+                return Err(LinkError::Nonsense("a second reconciliation within the first"));
             }
             Task::Reconciling { permit: Some(_), .. } | Task::Idle => {}
         }
         if self.asked.is_some() {
             return Err(LinkError::Nonsense("questions without waiting for answers"));
         }
-        if let Task::Reconciling { comparing, .. } = core::mem::replace(&mut self.task, Task::Idle) {
+        if let Task::Reconciling { reconciling, .. } = core::mem::replace(&mut self.task, Task::Idle) {
             // The scan for this side's own question also serves for the answer.
-            self.kept = Some(comparing.into_scan());
+            self.kept = Some(reconciling.into_scan());
         }
-        let heard = with.known.heard().clone();
-        here.rate_limit.charge((heard.interval_count() as u64).saturating_sub(FREE), with.now);
-        self.asked = Some(Asked::Comparison { ask, heard });
+        let peer_version = with.known.peer_version().clone();
+        link_state.rate_limit.charge((peer_version.interval_count() as u64).saturating_sub(FREE), with.now);
+        self.asked = Some(Asked::Reconciliation { ask, peer_version });
         Ok(())
     }
 
-    fn go_on(
+    fn resume(
         &mut self,
         step: Step<DeltaOf<T>>,
         permit: Option<Permit>,
         now: u64,
-        here: &LinkState,
+        link_state: &LinkState,
     ) -> Option<Outcome<DeltaOf<T>>> {
         // Time in which this side cannot afford the next step does not count as a lack of progress.
-        self.since = here.rate_limit.opens_at(here.config.max_work_rate).map_or(now, |at| at.max(now));
+        self.since =
+            link_state.rate_limit.opens_at(link_state.config.max_work_rate).map_or(now, |at| at.max(now));
         match step {
-            Step::Go(comparing, part) => {
+            Step::Go(reconciling, part) => {
                 self.outbox = Some(part);
-                self.task = Task::Reconciling { comparing, permit };
+                self.task = Task::Reconciling { reconciling, permit };
             }
-            Step::Give(comparing) => {
+            Step::Give(reconciling) => {
                 self.asked = Some(Asked::Given);
-                self.task = Task::Reconciling { comparing, permit };
+                self.task = Task::Reconciling { reconciling, permit };
             }
             // The peer has asked, so it accepts a state in place of an answer. It refuses one that
             // it has not asked for.
@@ -401,20 +406,20 @@ impl<T: Replicated> Exchange<T> {
         &mut self,
         replica: &mut Replica<T>,
         now: u64,
-        here: &mut LinkState,
+        link_state: &mut LinkState,
     ) -> Option<Arc<Vec<u8>>> {
         let (may_send, is_new) = match self.asked {
             Some(Asked::Whole) => {
                 let is_new = self.sent.as_ref() != Some(replica.version());
-                (here.rate_limit.is_open(now, here.config.max_work_rate), is_new)
+                (link_state.rate_limit.is_open(now, link_state.config.max_work_rate), is_new)
             }
             Some(Asked::Given) => (true, true),
-            Some(Asked::Comparison { .. }) | None => (false, false),
+            Some(Asked::Reconciliation { .. }) | None => (false, false),
         };
-        if !may_send || here.told.version() != replica.version() {
+        if !may_send || link_state.reported.version() != replica.version() {
             return None;
         }
-        if is_new && replica.shared_state().is_none() && !here.finds_room(replica, now) {
+        if is_new && replica.shared_state().is_none() && !link_state.finds_room(replica, now) {
             return None;
         }
         self.asked = None;
@@ -422,28 +427,28 @@ impl<T: Replicated> Exchange<T> {
         if !is_new {
             return None;
         }
-        if let Task::Reconciling { comparing, .. } = &mut self.task
-            // The replica was written to since the comparison began, so the peer gets more than was
-            // compared.
-            && comparing.mine() != replica.version()
+        if let Task::Reconciling { reconciling, .. } = &mut self.task
+            // The replica was written to since the reconciliation began, so the peer gets more than
+            // was compared.
+            && reconciling.mine() != replica.version()
         {
             let scan = replica.scan(Version::EMPTY);
-            here.rate_limit.charge(scan.cost(), now);
-            comparing.given(scan);
+            link_state.rate_limit.charge(scan.cost(), now);
+            reconciling.given(scan);
         }
         self.sent = Some(replica.version().clone());
         let state = replica.state_message();
-        here.rate_limit.charge(state.len() as u64 / FACT_BYTES, now);
-        here.stats.states += 1;
+        link_state.rate_limit.charge(state.len() as u64 / FACT_BYTES, now);
+        link_state.stats.states += 1;
         Some(state)
     }
 }
 
-/// Returns true if a peer reads this side's parts of a comparison, which name the events that were
-/// removed before they arrived. A hostile peer may have brought any number of those. Then only
+/// Returns true if a peer reads this side's parts of a reconciliation, which name the events that
+/// were removed before they arrived. A hostile peer may have brought any number of those. Then only
 /// whole states are exchanged.
-fn fits(state: &impl Portable, here: &LinkState) -> bool {
-    here.check_intervals(state.ahead().interval_count() + state.horizon().interval_count()).is_ok()
+fn fits(state: &impl Portable, link_state: &LinkState) -> bool {
+    link_state.check_intervals(state.ahead().interval_count() + state.horizon().interval_count()).is_ok()
 }
 
 impl<T: Replicated> fmt::Debug for Exchange<T> {

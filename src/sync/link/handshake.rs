@@ -1,7 +1,7 @@
-//! The handshake. Each side calls with the type of its state and a fingerprint of its version, so
+//! The handshake. Each side opens with the type of its state and a fingerprint of its version, so
 //! replicas that are equal need no further messages.
 
-use super::known::{Known, Told};
+use super::known::{Known, Reported};
 use super::open::Open;
 use super::{FREE, Hello, Link, Phase};
 use crate::causality::Version;
@@ -11,7 +11,7 @@ use crate::sync::fingerprint::Fingerprint;
 use crate::sync::message::shape;
 use crate::sync::transport::Payload;
 
-/// The greeting of a side: a hash of the type of its state (4 bytes), and a fingerprint of its
+/// The handshake of a side: a hash of the type of its state (4 bytes), and a fingerprint of its
 /// version (12 bytes), salted with its own session number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Handshake {
@@ -46,7 +46,7 @@ impl Handshake {
         payload
     }
 
-    /// Compares a replica at `version` with the greeting of the peer. `session` is the peer's
+    /// Compares a replica at `version` with the handshake of the peer. `session` is the peer's
     /// session number.
     pub(super) fn meets<T: Replicated>(self, version: &Version, session: u32) -> Result<Meeting, LinkError> {
         // Fingerprints can only be compared for data of one type, so the type comes first.
@@ -62,13 +62,13 @@ impl Handshake {
 }
 
 impl<T: Replicated> Link<T> {
-    /// Sets the greeting before anything is sent.
-    pub(super) fn greet(&mut self, replica: &Replica<T>) -> &Version {
+    /// Sets the handshake before anything is sent.
+    pub(super) fn set_handshake(&mut self, replica: &Replica<T>) -> &Version {
         let (stream, hello) = (&mut self.stream, &mut self.hello);
         // Both sides compare this version, so it must stay the same during the whole handshake.
         let hello = hello.get_or_insert_with(|| {
             let version = replica.version().clone();
-            stream.greet(Handshake::of::<T>(&version, stream.sessions().0).write());
+            stream.set_handshake(Handshake::of::<T>(&version, stream.sessions().0).write());
             Hello { version, changes: replica.changes() }
         });
         &hello.version
@@ -76,24 +76,24 @@ impl<T: Replicated> Link<T> {
 
     /// Handles the peer's answer.
     pub(super) fn meet(&mut self, replica: &Replica<T>, now: u64) -> Result<(), LinkError> {
-        let (Some(session), Some(theirs)) = (self.stream.sessions().1, self.stream.greeting()) else {
+        let (Some(session), Some(payload)) = (self.stream.sessions().1, self.stream.handshake()) else {
             return Ok(());
         };
-        let hello = self.greet(replica).clone();
+        let hello = self.set_handshake(replica).clone();
         // Each time that a peer starts anew, this side hashes its version.
-        self.here.rate_limit.charge((hello.interval_count() as u64).saturating_sub(FREE), now);
-        let has_told = matches!(self.phase, Phase::Calling { has_told: true });
-        self.phase = match Handshake::read(theirs).meets::<T>(&hello, session)? {
+        self.link_state.rate_limit.charge((hello.interval_count() as u64).saturating_sub(FREE), now);
+        let has_reported = matches!(self.phase, Phase::Calling { has_reported: true });
+        self.phase = match Handshake::read(payload).meets::<T>(&hello, session)? {
             Meeting::Equal => {
-                self.here.peer.greeted(hello.is_empty());
-                self.rest.failures = 0;
+                self.link_state.peer.handle_handshake(hello.is_empty());
+                self.backoff.failures = 0;
                 // Equal fingerprints stand for the reports of both versions.
-                self.here.told = Told::equal(hello.clone());
-                Phase::Open(Open::new(Known::equal(&hello, session), now, &self.here.config))
+                self.link_state.reported = Reported::equal(hello.clone());
+                Phase::Open(Open::new(Known::equal(&hello, session), now, &self.link_state.config))
             }
             Meeting::Different { is_new } => {
-                self.here.peer.greeted(is_new);
-                Phase::Differing { has_told }
+                self.link_state.peer.handle_handshake(is_new);
+                Phase::Differing { has_reported }
             }
         };
         Ok(())

@@ -14,9 +14,9 @@ const MAX_MISUNDERSTANDINGS: u32 = 3;
 #[derive(Debug)]
 pub(super) struct Known {
     /// The peer's version, as it last reported it, and the events that it has sent since.
-    heard: Version,
-    /// The fingerprint of `heard` without `unprinted`, the events that the peer has sent since its
-    /// last report.
+    peer_version: Version,
+    /// The fingerprint of `peer_version` without `unprinted`, the events that the peer has sent
+    /// since its last report.
     print: Fingerprint,
     unprinted: Version,
     /// The events that were sent to the peer and that it has not reported.
@@ -29,7 +29,7 @@ pub(super) struct Known {
 #[derive(Debug)]
 pub(crate) struct Report {
     /// The events that the peer does not know about.
-    pub(crate) news: Version,
+    pub(crate) new_events: Version,
     /// True if these are all events, so earlier reports are void.
     pub(crate) is_whole: bool,
     /// The fingerprint of the whole version.
@@ -38,7 +38,7 @@ pub(crate) struct Report {
 
 /// The consequences of a peer's report.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Heard {
+pub(super) struct ReportOutcome {
     /// The peer has not received or has refused events that were sent to it.
     pub(super) lacks_more: bool,
     /// The fingerprint does not match, so the peer must report its version from the beginning.
@@ -50,7 +50,7 @@ impl Known {
     /// session number.
     pub(super) fn nothing(session: u32) -> Self {
         Known {
-            heard: Version::new(),
+            peer_version: Version::new(),
             print: Fingerprint::new(session),
             unprinted: Version::new(),
             sent: Version::new(),
@@ -58,17 +58,21 @@ impl Known {
         }
     }
 
-    /// Creates the record of a peer that has shown this version in its greeting.
+    /// Creates the record of a peer that has shown this version in its handshake.
     pub(super) fn equal(version: &Version, session: u32) -> Self {
-        Known { heard: version.clone(), print: Fingerprint::of(version, session), ..Known::nothing(session) }
+        Known {
+            peer_version: version.clone(),
+            print: Fingerprint::of(version, session),
+            ..Known::nothing(session)
+        }
     }
 
-    pub(super) fn heard(&self) -> &Version {
-        &self.heard
+    pub(super) fn peer_version(&self) -> &Version {
+        &self.peer_version
     }
 
-    /// Returns true if the peer's last report had the right fingerprint. Otherwise `heard` lacks
-    /// events, so the peer has acknowledged others without them.
+    /// Returns true if the peer's last report had the right fingerprint. Otherwise `peer_version`
+    /// lacks events, so the peer has acknowledged others without them.
     pub(super) fn is_understood(&self) -> bool {
         self.misunderstandings == 0
     }
@@ -79,51 +83,51 @@ impl Known {
         &self.sent
     }
 
-    /// Records that the peer takes in none of the events that were sent to it. Returns true if
-    /// there were any.
+    /// Records that the peer accepts none of the events that were sent to it. Returns true if there
+    /// were any.
     pub(super) fn forget_sent(&mut self) -> bool {
         !core::mem::take(&mut self.sent).is_empty()
     }
 
     /// Returns the peer's version once all events that were sent to it have arrived.
-    pub(super) fn theirs(&self) -> Version {
-        let mut theirs = self.heard.clone();
-        theirs.union(&self.sent);
-        theirs
+    pub(super) fn expected_version(&self) -> Version {
+        let mut expected_version = self.peer_version.clone();
+        expected_version.union(&self.sent);
+        expected_version
     }
 
     /// Returns those of these events that the peer will lack once everything that was sent to it
     /// has arrived.
     pub(super) fn lacking(&self, events: &Version) -> Version {
-        let mut lacking = events.difference(&self.heard);
+        let mut lacking = events.difference(&self.peer_version);
         lacking.subtract(&self.sent);
         lacking
     }
 
     /// Returns the number of version intervals that it holds.
     pub(super) fn intervals(&self) -> usize {
-        self.heard.interval_count() + self.unprinted.interval_count() + self.sent.interval_count()
+        self.peer_version.interval_count() + self.unprinted.interval_count() + self.sent.interval_count()
     }
 
     /// Handles a report of the peer. `is_idle` is true if everything that was sent to it has
     /// arrived.
-    pub(super) fn hear(
+    pub(super) fn handle_report(
         &mut self,
-        Report { news, is_whole, print }: Report,
+        Report { new_events, is_whole, print }: Report,
         is_idle: bool,
         config: &Config,
-    ) -> Result<Heard, LinkError> {
+    ) -> Result<ReportOutcome, LinkError> {
         if is_whole {
-            (self.heard, self.unprinted) = (Version::new(), Version::new());
+            (self.peer_version, self.unprinted) = (Version::new(), Version::new());
             self.print.clear();
         }
-        self.has(&news, config)?;
+        self.has(&new_events, config)?;
         // Only what is new since the last report is compared with the sent events: there may be
         // many of them, and a report may have ten bytes.
         let unprinted = core::mem::take(&mut self.unprinted);
         self.print.add(&unprinted);
         self.sent.subtract(&unprinted);
-        let mut heard = Heard::default();
+        let mut outcome = ReportOutcome::default();
         if self.print.short() == print {
             self.misunderstandings = 0;
         } else {
@@ -133,23 +137,23 @@ impl Known {
             if is_whole || self.misunderstandings > MAX_MISUNDERSTANDINGS {
                 return Err(LinkError::Nonsense("a version has another's fingerprint"));
             }
-            heard.is_misunderstood = true;
+            outcome.is_misunderstood = true;
         }
         // Everything that was sent has arrived, so a peer that does not report it has refused or
         // lost it.
-        if is_idle && !self.sent.is_empty() && !heard.is_misunderstood {
+        if is_idle && !self.sent.is_empty() && !outcome.is_misunderstood {
             let mut lacking = core::mem::take(&mut self.sent);
-            lacking.subtract(&self.heard);
-            heard.lacks_more = !lacking.is_empty();
+            lacking.subtract(&self.peer_version);
+            outcome.lacks_more = !lacking.is_empty();
         }
-        Ok(heard)
+        Ok(outcome)
     }
 
     /// Records events that the peer has, because it has reported or sent them.
     pub(super) fn has(&mut self, events: &Version, config: &Config) -> Result<(), LinkError> {
-        let news = events.difference(&self.heard);
-        self.unprinted.union(&news);
-        self.heard.union(&news);
+        let new_events = events.difference(&self.peer_version);
+        self.unprinted.union(&new_events);
+        self.peer_version.union(&new_events);
         // Each interval was paid for by its bytes, but the bytes are gone and the interval stays.
         if self.intervals() > config.intervals {
             return Err(DecodeError { at: 0, wrong: DecodeErrorKind::Limit("intervals") }.into());
@@ -166,22 +170,22 @@ impl Known {
     }
 
     fn pushes_any(&mut self, events: &Version) -> bool {
-        let is_news = !self.heard.intersects(events) && !self.sent.intersects(events);
-        if is_news {
+        let is_new = !self.peer_version.intersects(events) && !self.sent.intersects(events);
+        if is_new {
             self.sent.union(events);
         }
-        is_news
+        is_new
     }
 
     /// Records events that are being sent to the peer. It may have some of them.
     pub(super) fn sends(&mut self, events: &Version) {
-        self.sent.union(&events.difference(&self.heard));
+        self.sent.union(&events.difference(&self.peer_version));
     }
 }
 
-/// The information that the peer has about this side.
+/// The version and the horizon that this side has reported to the peer.
 #[derive(Debug, Default)]
-pub(super) struct Told {
+pub(super) struct Reported {
     /// This replica's version, as the peer knows it.
     version: Version,
     /// This replica's horizon, as the peer knows it.
@@ -189,7 +193,7 @@ pub(super) struct Told {
     /// True if the next frame must report the version.
     is_due: bool,
     /// True if the peer's record is wrong, so the version must be reported from the beginning once
-    /// the peer's allowance permits it.
+    /// the peer's rate limit permits it.
     must_repeat: bool,
     /// True if the version was just reported; the horizon follows it.
     was_version: bool,
@@ -197,10 +201,10 @@ pub(super) struct Told {
     last: Option<(u64, u64)>,
 }
 
-impl Told {
-    /// Creates the record of a peer that is known, from its greeting, to have this version.
+impl Reported {
+    /// Creates the record of a peer that is known, from its handshake, to have this version.
     pub(super) fn equal(version: Version) -> Self {
-        Told { version, ..Told::default() }
+        Reported { version, ..Reported::default() }
     }
 
     pub(super) fn version(&self) -> &Version {
@@ -221,7 +225,7 @@ impl Told {
     }
 
     /// Returns true if something must be reported: a version, or the horizon after it.
-    pub(super) fn has_news(&self) -> bool {
+    pub(super) fn has_pending(&self) -> bool {
         self.is_due || self.must_repeat || self.was_version
     }
 
@@ -245,20 +249,20 @@ impl Told {
 
     /// Returns a report of the replica's version. `session` is this side's session number. `O(1)`
     /// if nothing has changed since the last one.
-    pub(super) fn tell<T: Replicated>(&mut self, replica: &Replica<T>, session: u32) -> Report {
+    pub(super) fn report<T: Replicated>(&mut self, replica: &Replica<T>, session: u32) -> Report {
         self.is_due = false;
         // Without a change there is nothing to hash again, and an idle link reports often.
         if let Some((_, print)) = self.last.filter(|(changes, _)| *changes == replica.changes()) {
-            return Report { news: Version::new(), is_whole: false, print };
+            return Report { new_events: Version::new(), is_whole: false, print };
         }
         let version = replica.version();
-        let (news, is_whole) = (version.difference(&self.version), self.version.is_empty());
+        let (new_events, is_whole) = (version.difference(&self.version), self.version.is_empty());
         let print = Fingerprint::of(version, session).short();
         self.version = version.clone();
         self.was_version = true;
         // A peer without a report gets all events the next time.
         self.last = (!version.is_empty()).then(|| (replica.changes(), print));
-        Report { news, is_whole, print }
+        Report { new_events, is_whole, print }
     }
 
     /// Reports the version once more if the replica has changed before its horizon was reported.
@@ -271,7 +275,7 @@ impl Told {
     }
 
     /// Returns the horizon of the version that was just reported, if the peer does not know it.
-    pub(super) fn tell_settled(&mut self, horizon: impl FnOnce() -> Version) -> Option<Version> {
+    pub(super) fn report_settled(&mut self, horizon: impl FnOnce() -> Version) -> Option<Version> {
         if !core::mem::take(&mut self.was_version) {
             return None;
         }
@@ -297,8 +301,8 @@ mod tests {
         counters.map(|counter| Dot::new(ReplicaId::from_u128(1), counter).unwrap()).collect()
     }
 
-    fn report(news: Version, is_whole: bool, print: u64) -> Report {
-        Report { news, is_whole, print }
+    fn report(new_events: Version, is_whole: bool, print: u64) -> Report {
+        Report { new_events, is_whole, print }
     }
 
     fn print(counters: core::ops::RangeInclusive<u64>) -> u64 {
@@ -310,40 +314,42 @@ mod tests {
         let (mut known, config) = (Known::nothing(5), Config::default());
         known.sends(&events(1..=4));
         // They may still be in flight.
-        let heard = known.hear(report(events(1..=2), true, print(1..=2)), false, &config).unwrap();
-        assert_eq!(heard, Heard::default());
-        assert_eq!(known.theirs(), events(1..=4));
-        let heard = known.hear(report(events(3..=3), false, print(1..=3)), true, &config).unwrap();
-        assert!(heard.lacks_more);
-        assert_eq!((known.heard(), known.theirs()), (&events(1..=3), events(1..=3)));
+        let outcome = known.handle_report(report(events(1..=2), true, print(1..=2)), false, &config).unwrap();
+        assert_eq!(outcome, ReportOutcome::default());
+        assert_eq!(known.expected_version(), events(1..=4));
+        let outcome = known.handle_report(report(events(3..=3), false, print(1..=3)), true, &config).unwrap();
+        assert!(outcome.lacks_more);
+        assert_eq!((known.peer_version(), known.expected_version()), (&events(1..=3), events(1..=3)));
     }
 
     #[test]
     fn an_unchanged_version_is_reported_by_its_fingerprint() {
         let writer = Replica::<Counter>::with_id(ReplicaId::from_u128(1));
-        let (mut replica, mut told) = (writer, Told::default());
+        let (mut replica, mut reported) = (writer, Reported::default());
         replica.edit_at(0, |count| count.add(1));
-        let tell = |told: &mut Told, replica: &Replica<_>| {
-            let Report { news, is_whole, print } = told.tell(replica, 5);
-            (news.dot_count(), is_whole, print)
+        let report = |reported: &mut Reported, replica: &Replica<_>| {
+            let Report { new_events, is_whole, print } = reported.report(replica, 5);
+            (new_events.dot_count(), is_whole, print)
         };
-        assert_eq!(tell(&mut told, &replica), (1, true, print(1..=1)));
-        assert_eq!(tell(&mut told, &replica), (0, false, print(1..=1)));
+        assert_eq!(report(&mut reported, &replica), (1, true, print(1..=1)));
+        assert_eq!(report(&mut reported, &replica), (0, false, print(1..=1)));
         replica.edit_at(0, |count| count.add(1));
-        assert_eq!(tell(&mut told, &replica), (1, false, print(1..=2)));
-        told.repeat();
-        assert_eq!(tell(&mut told, &replica), (2, true, print(1..=2)));
+        assert_eq!(report(&mut reported, &replica), (1, false, print(1..=2)));
+        reported.repeat();
+        assert_eq!(report(&mut reported, &replica), (2, true, print(1..=2)));
     }
 
     #[test]
     fn a_fingerprint_that_stays_wrong_is_refused() {
         let (mut known, config) = (Known::nothing(5), Config::default());
-        assert!(known.hear(report(events(1..=2), true, 7), true, &config).is_err());
+        assert!(known.handle_report(report(events(1..=2), true, 7), true, &config).is_err());
         let mut known = Known::nothing(5);
         for _ in 0..MAX_MISUNDERSTANDINGS {
-            assert!(known.hear(report(events(1..=2), false, 7), true, &config).unwrap().is_misunderstood);
+            assert!(
+                known.handle_report(report(events(1..=2), false, 7), true, &config).unwrap().is_misunderstood
+            );
         }
-        assert!(known.hear(report(events(1..=2), false, 7), true, &config).is_err());
+        assert!(known.handle_report(report(events(1..=2), false, 7), true, &config).is_err());
     }
 
     #[test]
@@ -383,53 +389,59 @@ mod tests {
     fn a_horizon_of_a_later_version_follows_that() {
         let mut replica = Replica::<Counter>::with_id(ReplicaId::from_u128(1));
         for is_first in [true, false] {
-            let mut told = Told::default();
-            told.tell(&replica, 5);
-            told.renew(&replica);
-            assert!(!told.is_now_due(), "nothing has changed");
+            let mut reported = Reported::default();
+            reported.report(&replica, 5);
+            reported.renew(&replica);
+            assert!(!reported.is_now_due(), "nothing has changed");
             replica.edit_at(0, |count| count.add(1));
             replica.settle(&replica.version().clone());
-            told.renew(&replica);
-            assert_eq!((told.is_now_due(), told.tell_settled(Version::new)), (true, None), "{is_first}");
-            told.tell(&replica, 5);
-            told.renew(&replica);
-            assert!(!told.is_now_due());
-            assert!(told.tell_settled(|| replica.state().horizon().clone()).is_some());
+            reported.renew(&replica);
+            assert_eq!(
+                (reported.is_now_due(), reported.report_settled(Version::new)),
+                (true, None),
+                "{is_first}"
+            );
+            reported.report(&replica, 5);
+            reported.renew(&replica);
+            assert!(!reported.is_now_due());
+            assert!(reported.report_settled(|| replica.state().horizon().clone()).is_some());
         }
     }
 
     #[test]
     fn a_horizon_follows_the_version_that_was_just_reported() {
         let mut replica = Replica::<Counter>::with_id(ReplicaId::from_u128(1));
-        let mut told = Told::default();
+        let mut reported = Reported::default();
         assert!(
-            [(); 2].iter().all(|()| told.tell(&replica, 5).is_whole),
+            [(); 2].iter().all(|()| reported.report(&replica, 5).is_whole),
             "a peer without a version gets all of it"
         );
-        assert_eq!(told.tell_settled(Version::new), None);
+        assert_eq!(reported.report_settled(Version::new), None);
         replica.edit_at(0, |count| count.add(1));
-        told.tell(&replica, 5);
-        assert!(told.has_news());
-        assert_eq!(told.tell_settled(|| events(1..=1)), Some(events(1..=1)));
-        assert!(!told.has_news());
-        assert_eq!(told.tell_settled(|| events(1..=2)), None, "no version was reported");
-        assert_eq!(told.intervals(), 2);
+        reported.report(&replica, 5);
+        assert!(reported.has_pending());
+        assert_eq!(reported.report_settled(|| events(1..=1)), Some(events(1..=1)));
+        assert!(!reported.has_pending());
+        assert_eq!(reported.report_settled(|| events(1..=2)), None, "no version was reported");
+        assert_eq!(reported.intervals(), 2);
         replica.edit_at(0, |count| count.add(1));
-        told.tell(&replica, 5);
-        assert_eq!(told.tell_settled(|| events(1..=1)), None, "the peer knows it");
-        told.set_repeat();
-        assert!(told.must_repeat() && told.is_due() && told.has_news() && !told.is_now_due());
+        reported.report(&replica, 5);
+        assert_eq!(reported.report_settled(|| events(1..=1)), None, "the peer knows it");
+        reported.set_repeat();
+        assert!(
+            reported.must_repeat() && reported.is_due() && reported.has_pending() && !reported.is_now_due()
+        );
     }
 
     #[test]
     fn events_that_were_sent_are_not_reported() {
         let mut replica = Replica::<Counter>::with_id(ReplicaId::from_u128(1));
         replica.edit_at(0, |count| count.add(1));
-        let mut told = Told::equal(replica.version().clone());
+        let mut reported = Reported::equal(replica.version().clone());
         let sent = replica.edit_at(0, |count| count.add(1)).delta;
-        told.sent(sent.events());
+        reported.sent(sent.events());
         replica.edit_at(0, |count| count.add(1));
-        let report = told.tell(&replica, 5);
-        assert_eq!((report.news, report.is_whole), (events(3..=3), false));
+        let report = reported.report(&replica, 5);
+        assert_eq!((report.new_events, report.is_whole), (events(3..=3), false));
     }
 }

@@ -6,35 +6,36 @@ use crate::codec::Output;
 use crate::codec::name_table::{Directory, NameTable, Numbers};
 use crate::sync::message::NAMES;
 
-/// The names of this side's roster that the peer knows, and the names that the peer has defined.
+/// The names of this side's name table that the peer knows, and the names that the peer has
+/// defined.
 #[derive(Debug)]
 pub(super) struct Names {
     /// The numbers that the peer knows, as bits.
-    told: Vec<u64>,
+    defined: Vec<u64>,
     /// The peer knows all numbers below this one.
     all_below: u32,
     /// The numbers that must be defined ahead of the present message.
-    news: Numbers,
+    pending: Numbers,
     /// The names that the peer has defined.
-    pub(super) heard: Directory,
+    pub(super) directory: Directory,
 }
 
 impl Names {
     pub(super) fn new() -> Self {
-        Names { told: Vec::new(), all_below: 0, news: Numbers::new(), heard: Directory::default() }
+        Names { defined: Vec::new(), all_below: 0, pending: Numbers::new(), directory: Directory::default() }
     }
 
     /// Returns the number of bytes that it holds.
     pub(super) fn held(&self) -> usize {
-        self.told.len() * 8 + self.heard.len() * 24
+        self.defined.len() * 8 + self.directory.len() * 24
     }
 
     /// Records that the present message uses these numbers.
     #[inline]
     pub(super) fn uses(&mut self, numbers: &[u32]) {
         for number in numbers {
-            if !self.has_told(*number) {
-                self.tell(*number);
+            if !self.is_defined(*number) {
+                self.define(*number);
             }
         }
     }
@@ -42,45 +43,45 @@ impl Names {
     /// Inserts the names that the message uses and the peer does not know ahead of it.
     #[inline]
     pub(super) fn put_ahead(&mut self, name_table: &NameTable, message: &mut Vec<u8>) {
-        if !self.news.is_empty() {
-            self.put_news_ahead(name_table, message);
+        if !self.pending.is_empty() {
+            self.put_pending_ahead(name_table, message);
         }
     }
 
-    fn put_news_ahead(&mut self, name_table: &NameTable, message: &mut Vec<u8>) {
-        let mut news = core::mem::take(&mut self.news);
-        news.sort_unstable();
+    fn put_pending_ahead(&mut self, name_table: &NameTable, message: &mut Vec<u8>) {
+        let mut pending = core::mem::take(&mut self.pending);
+        pending.sort_unstable();
         let mut out = Output::after(alloc::vec![NAMES]);
-        name_table.write_names(&news, &mut out);
+        name_table.write_names(&pending, &mut out);
         out.put(message);
         *message = out.finish();
     }
 
     /// Returns true if the peer knows all these numbers, which are sorted.
     #[inline]
-    pub(super) fn has_told_all(&self, numbers: &[u32]) -> bool {
-        // The roster gives numbers in the order of first use, so a link that has been open for long
-        // has sent all names below the latest ones.
+    pub(super) fn are_defined(&self, numbers: &[u32]) -> bool {
+        // The name table gives numbers in the order of first use, so a link that has been open for
+        // long has sent all names below the latest ones.
         numbers.last().is_none_or(|last| *last < self.all_below)
-            || numbers.iter().all(|number| self.has_told(*number))
+            || numbers.iter().all(|number| self.is_defined(*number))
     }
 
     #[inline]
-    fn has_told(&self, number: u32) -> bool {
+    fn is_defined(&self, number: u32) -> bool {
         let (word, bit) = place(number);
-        self.told.get(word).is_some_and(|told| told & bit != 0)
+        self.defined.get(word).is_some_and(|defined| defined & bit != 0)
     }
 
-    fn tell(&mut self, number: u32) {
+    fn define(&mut self, number: u32) {
         let (word, bit) = place(number);
-        if self.told.len() <= word {
-            self.told.resize(word + 1, 0);
+        if self.defined.len() <= word {
+            self.defined.resize(word + 1, 0);
         }
-        self.told[word] |= bit;
-        while self.has_told(self.all_below) {
+        self.defined[word] |= bit;
+        while self.is_defined(self.all_below) {
             self.all_below += 1;
         }
-        self.news.push(number);
+        self.pending.push(number);
     }
 }
 
@@ -96,11 +97,11 @@ mod tests {
     #[test]
     fn numbers_are_known_once_they_were_used() {
         let mut names = Names::new();
-        assert!(names.has_told_all(&[]) && !names.has_told_all(&[0]));
+        assert!(names.are_defined(&[]) && !names.are_defined(&[0]));
         names.uses(&[0, 2]);
-        assert!(names.has_told_all(&[0, 2]));
-        assert!([&[1][..], &[0, 1, 2], &[3]].iter().all(|numbers| !names.has_told_all(numbers)));
+        assert!(names.are_defined(&[0, 2]));
+        assert!([&[1][..], &[0, 1, 2], &[3]].iter().all(|numbers| !names.are_defined(numbers)));
         names.uses(&[1]);
-        assert!(names.has_told_all(&[0, 1, 2]) && !names.has_told_all(&[2, 3]));
+        assert!(names.are_defined(&[0, 1, 2]) && !names.are_defined(&[2, 3]));
     }
 }

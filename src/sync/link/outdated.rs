@@ -1,17 +1,17 @@
 //! One-way links: a peer runs newer code, and this side cannot read all that it has written.
 //!
 //! Skipping the unknown data would make its events read as removals, and later events depend on
-//! them. So a link that receives such data takes in nothing more. This side has a closed prefix of
-//! the peer's events, and goes on sending its own.
+//! them. So a link that receives such data accepts nothing more. This side has a closed prefix of
+//! the peer's events, and keeps sending its own.
 //!
-//! The conversation starts anew, once, and its first message informs the peer. From then on the
+//! The conversation starts anew, once, and its first message notifies the peer. From then on the
 //! peer sends reports of its version but no events, and asks for what it lacks as before.
 
 use super::{Link, Phase};
 use crate::codec::DecodeError;
 use crate::replica::{Replica, Replicated};
 
-/// The time after which a link tries again to take in the peer's events, in milliseconds: the newer
+/// The time after which a link tries again to accept the peer's events, in milliseconds: the newer
 /// data may be gone, or the claim was false.
 const TRIES_AFTER: u64 = 3_600_000;
 
@@ -23,10 +23,10 @@ pub(in crate::sync) struct Outdated {
     until: u64,
     /// True if the peer has reported its version since it was last compared with this side's.
     has_report: bool,
-    /// The earliest time for the next comparison.
-    compares_from: u64,
-    /// True if the peer knows, in this conversation.
-    is_told: bool,
+    /// The earliest time for the next check of the peer's version.
+    checks_from: u64,
+    /// True if the peer has been notified, in this conversation.
+    is_notified: bool,
 }
 
 impl Outdated {
@@ -35,14 +35,14 @@ impl Outdated {
     }
 
     /// Records that the peer has reported its version.
-    pub(super) fn hear(&mut self) {
+    pub(super) fn handle_report(&mut self) {
         self.has_report = true;
     }
 }
 
 impl<T: Replicated> Link<T> {
     /// Returns what newer code has written that this code cannot read, if the link has therefore
-    /// stopped taking in the peer's events. Ask the user to update: "Update to see newer edits.
+    /// stopped accepting the peer's events. Ask the user to update: "Update to see newer edits.
     /// Yours still reach others."
     ///
     /// Until then the link sends this replica's events as before, and the state stays without gaps.
@@ -51,62 +51,62 @@ impl<T: Replicated> Link<T> {
     ///
     /// Any peer can claim to be newer, and so withholds only its own events.
     pub fn outdated(&self) -> Option<&DecodeError> {
-        self.here.outdated.as_ref().map(Outdated::error)
+        self.link_state.outdated.as_ref().map(Outdated::error)
     }
 
-    /// Handles newer data of the peer, of which nothing was taken in.
+    /// Handles newer data of the peer, of which nothing was applied.
     pub(super) fn meet_newer(&mut self, error: DecodeError, now: u64) {
         // A peer that does not know it yet may still send events.
-        if self.here.outdated.is_none() {
+        if self.link_state.outdated.is_none() {
             let until = now.saturating_add(TRIES_AFTER);
-            self.here.outdated =
-                Some(Outdated { error, until, has_report: false, compares_from: now, is_told: false });
+            self.link_state.outdated =
+                Some(Outdated { error, until, has_report: false, checks_from: now, is_notified: false });
             self.fail(now);
         }
     }
 
-    /// Returns true if it is time to try again to take in the peer's events.
+    /// Returns true if it is time to try again to accept the peer's events.
     pub(super) fn must_try_newer(&mut self, replica: &Replica<T>, now: u64) -> bool {
-        let (Some(outdated), Phase::Open(open)) = (&mut self.here.outdated, &self.phase) else {
+        let (Some(outdated), Phase::Open(open)) = (&mut self.link_state.outdated, &self.phase) else {
             return false;
         };
         let mut must_try = now >= outdated.until;
-        if outdated.has_report && now >= outdated.compares_from {
+        if outdated.has_report && now >= outdated.checks_from {
             // Comparing versions costs as much as they are long, so a peer can cause it only now
             // and then.
-            (outdated.has_report, outdated.compares_from) =
-                (false, now.saturating_add(self.here.config.probe));
+            (outdated.has_report, outdated.checks_from) =
+                (false, now.saturating_add(self.link_state.config.probe));
             // The unreadable events may have been removed, and the others have come from elsewhere.
-            must_try |= replica.has(open.known.heard());
+            must_try |= replica.has(open.known.peer_version());
         }
         if must_try {
-            self.here.outdated = None;
+            self.link_state.outdated = None;
         }
         must_try
     }
 
-    /// Returns true once in each conversation in which this side takes in no events.
-    pub(super) fn must_tell_outdated(&mut self) -> bool {
-        let untold = self.here.outdated.as_mut().filter(|outdated| !outdated.is_told);
-        untold.map(|outdated| outdated.is_told = true).is_some()
+    /// Returns true once in each conversation in which this side accepts no events.
+    pub(super) fn must_notify_outdated(&mut self) -> bool {
+        let pending = self.link_state.outdated.as_mut().filter(|outdated| !outdated.is_notified);
+        pending.map(|outdated| outdated.is_notified = true).is_some()
     }
 
     /// Records that another conversation begins.
     pub(super) fn begin_outdated(&mut self) {
-        if let Some(outdated) = &mut self.here.outdated {
-            // The peer may have restarted, so it is informed again in each conversation.
-            (outdated.is_told, outdated.has_report) = (false, false);
+        if let Some(outdated) = &mut self.link_state.outdated {
+            // The peer may have restarted, so it is notified again in each conversation.
+            (outdated.is_notified, outdated.has_report) = (false, false);
         }
     }
 
     /// Removes what is known about newer data, for the next link to the same peer.
     pub(in crate::sync) fn take_outdated(&mut self) -> Option<Outdated> {
-        self.here.outdated.take()
+        self.link_state.outdated.take()
     }
 
     /// Begins with what an earlier link to the same peer has met.
     pub(in crate::sync) fn set_outdated(&mut self, outdated: Option<Outdated>) {
-        self.here.outdated = outdated;
+        self.link_state.outdated = outdated;
         self.begin_outdated();
     }
 }

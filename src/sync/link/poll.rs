@@ -35,7 +35,7 @@ impl<T: Replicated> Link<T> {
     }
 
     /// Returns true if there is nothing to send before something happens.
-    pub(crate) fn has_said_all(&self, replica: &Replica<T>, now: u64) -> bool {
+    pub(crate) fn has_nothing_due(&self, replica: &Replica<T>, now: u64) -> bool {
         self.due(replica, now) == Due::Nothing
     }
 
@@ -48,7 +48,7 @@ impl<T: Replicated> Link<T> {
     #[inline]
     fn due(&self, replica: &Replica<T>, now: u64) -> Due {
         match &self.phase {
-            Phase::Open(open) if now < self.idle_until && !self.here.has_announcements(replica) => {
+            Phase::Open(open) if now < self.idle_until && !self.link_state.has_announcements(replica) => {
                 open.due(replica)
             }
             _ => Due::Anything,
@@ -60,27 +60,27 @@ impl<T: Replicated> Link<T> {
     #[inline(never)]
     fn poll_events(&mut self, replica: &mut Replica<T>, now: u64) -> Option<Vec<u8>> {
         let Phase::Open(open) = &mut self.phase else { return None };
-        if !replica.durable.may_speak() || !self.stream.has_room(&self.here.config) {
+        if !replica.durable.may_send() || !self.stream.has_room(&self.link_state.config) {
             return None;
         }
-        let Some(news) = open.news(replica, &self.names, &self.here.config) else {
+        let Some(batch) = open.next_batch(replica, &self.names, &self.link_state.config) else {
             return self.poll_all(replica, now);
         };
-        self.here.stats.deltas += news.deltas;
-        self.here.stats.events += news.count;
-        self.here.reached = self.here.reached.max(news.end);
+        self.link_state.stats.deltas += batch.deltas;
+        self.link_state.stats.events += batch.count;
+        self.link_state.reached = self.link_state.reached.max(batch.end);
         // The frame may have to be retransmitted.
-        self.idle_until = self.idle_until.min(now.saturating_add(self.here.config.retry));
-        let mut frame = self.stream.poll_whole(&news.bytes, now, &self.here.config);
+        self.idle_until = self.idle_until.min(now.saturating_add(self.link_state.config.retry));
+        let mut frame = self.stream.poll_whole(&batch.bytes, now, &self.link_state.config);
         if frame.is_none() {
-            let message = news.bytes.clone();
+            let message = batch.bytes.clone();
             self.send(replica, message, 0, now);
-            frame = self.stream.poll_begun(now, &self.here.config);
+            frame = self.stream.poll_begun(now, &self.link_state.config);
             if !self.stream.has_begun_all() {
                 self.idle_until = 0;
             }
         }
-        self.here.stats.count(frame)
+        self.link_state.stats.count(frame)
     }
 
     /// Looks for every message that may be due, and determines the time before which only events
@@ -89,14 +89,14 @@ impl<T: Replicated> Link<T> {
     fn poll_all(&mut self, replica: &mut Replica<T>, now: u64) -> Option<Vec<u8>> {
         replica.need_log();
         self.idle_until = 0;
-        if !replica.durable.may_speak() || now < self.rest.until {
+        if !replica.durable.may_send() || now < self.backoff.until {
             return None;
         }
         let limit = replica.durable.limit();
-        self.stream.may_speak_of(limit);
+        self.stream.set_durable(limit);
         if let Phase::Open(open) = &mut self.phase {
-            let is_short = replica.cache().is_short(now, &self.here.config);
-            if open.poll_time(now, &self.stream, is_short, &mut self.here)
+            let is_short = replica.cache().is_short(now, &self.link_state.config);
+            if open.poll_time(now, &self.stream, is_short, &mut self.link_state)
                 || self.must_try_newer(replica, now)
             {
                 // The peer makes no progress with its task, or may have data that can be read
@@ -104,31 +104,34 @@ impl<T: Replicated> Link<T> {
                 self.fail(now);
                 return self.poll_all(replica, now);
             }
-        } else if !self.here.rate_limit.is_open(now, self.here.config.max_work_rate) {
+        } else if !self.link_state.rate_limit.is_open(now, self.link_state.config.max_work_rate) {
             return None;
         }
-        self.greet(replica);
+        self.set_handshake(replica);
         if self.hello.as_ref().is_some_and(|hello| hello.changes > limit) {
             return None;
         }
-        if let Some(begun) = self.stream.poll_begun(now, &self.here.config) {
-            return self.here.stats.count(Some(begun));
+        if let Some(begun) = self.stream.poll_begun(now, &self.link_state.config) {
+            return self.link_state.stats.count(Some(begun));
         }
         // The check after each incoming frame: most need no message.
-        let may_say = match &self.phase {
-            Phase::Open(open) => open.has_message(replica, &self.here) || open.due(replica) != Due::Nothing,
+        let may_have_message = match &self.phase {
+            Phase::Open(open) => {
+                open.has_message(replica, &self.link_state) || open.due(replica) != Due::Nothing
+            }
             Phase::Calling { .. } | Phase::Differing { .. } => true,
         };
-        let has_room = may_say && self.stream.has_room(&self.here.config);
+        let has_room = may_have_message && self.stream.has_room(&self.link_state.config);
         let frame = if has_room { self.poll_message(replica, now) } else { None };
-        let frame = frame.or_else(|| self.stream.poll_acknowledgement(now, &self.here.config));
-        let is_calm = matches!(&self.phase, Phase::Open(open) if !open.has_message(replica, &self.here));
-        // A peer that does not read a shared message is given up after some time, if others wait
-        // for room.
-        if is_calm && self.stream.has_begun_all() && self.stream.shared_stands_since().is_none() {
+        let frame = frame.or_else(|| self.stream.poll_acknowledgement(now, &self.link_state.config));
+        let is_idle =
+            matches!(&self.phase, Phase::Open(open) if !open.has_message(replica, &self.link_state));
+        // A peer that does not read a shared message is disconnected after some time, if others
+        // wait for room.
+        if is_idle && self.stream.has_begun_all() && self.stream.shared_stands_since().is_none() {
             self.idle_until = self.next_due().unwrap_or(u64::MAX);
         }
-        self.here.stats.count(frame)
+        self.link_state.stats.count(frame)
     }
 
     /// Returns the frame with the next message, or with its first part, if there is one.
@@ -140,18 +143,18 @@ impl<T: Replicated> Link<T> {
         if let Phase::Open(open) = &mut self.phase
             && may_push
         {
-            open.push(replica, now, (&mut bytes, &mut self.names), &mut self.here);
+            open.push(replica, now, (&mut bytes, &mut self.names), &mut self.link_state);
         }
         self.names.put_ahead(replica.name_table(), &mut bytes);
         if !bytes.is_empty() {
             self.send(replica, bytes, changes, now);
         }
-        self.stream.poll_begun(now, &self.here.config)
+        self.stream.poll_begun(now, &self.link_state.config)
     }
 
     /// Passes a message to the stream. All links that send the same long message share it.
     fn send(&mut self, replica: &mut Replica<T>, message: Vec<u8>, changes: u64, now: u64) {
-        let config = &self.here.config;
+        let config = &self.link_state.config;
         let is_long = message.len() > config.max_frame;
         let bytes = if is_long {
             Bytes::Shared(replica.cache().hold(message, now, config))
@@ -170,27 +173,27 @@ impl<T: Replicated> Link<T> {
     pub fn poll_timeout(&self) -> Option<u64> {
         let at = self.next_due()?.max(self.idle_until);
         // A message that was due at the last poll and was not sent has to wait: for room in the
-        // window, or for the peer's allowance.
+        // window, or for the peer's rate limit.
         let idle_at = self.idle_at.filter(|idle_at| at <= *idle_at);
-        Some(idle_at.map_or(at, |idle_at| idle_at.saturating_add(self.here.config.retry)))
+        Some(idle_at.map_or(at, |idle_at| idle_at.saturating_add(self.link_state.config.retry)))
     }
 
     /// Returns the time when something is due, which may have passed.
     fn next_due(&self) -> Option<u64> {
         let phase = match &self.phase {
-            Phase::Open(open) => open.timeout(self.stream.went_on(), &self.here),
+            Phase::Open(open) => open.timeout(self.stream.progress_at(), &self.link_state),
             Phase::Calling { .. } | Phase::Differing { .. } => {
-                self.here.rate_limit.opens_at(self.here.config.max_work_rate)
+                self.link_state.rate_limit.opens_at(self.link_state.config.max_work_rate)
             }
         };
-        let first = first_of([self.stream.timeout(&self.here.config), phase])?;
-        Some(first.max(self.rest.until))
+        let first = first_of([self.stream.timeout(&self.link_state.config), phase])?;
+        Some(first.max(self.backoff.until))
     }
 
     /// Appends the messages that precede events, or sends a whole state. Returns true if events may
     /// follow.
     fn put_messages(&mut self, replica: &mut Replica<T>, now: u64, bytes: &mut Vec<u8>) -> bool {
-        while bytes.len() < self.here.config.max_frame
+        while bytes.len() < self.link_state.config.max_frame
             && let Some(message) = self.next_message(replica, now)
         {
             let mut out = Output::within(core::mem::take(bytes), replica.name_table());
@@ -199,13 +202,13 @@ impl<T: Replicated> Link<T> {
             *bytes = out.finish();
         }
         let Phase::Open(open) = &mut self.phase else { return false };
-        if self.here.peer.must_wait(replica, open.known.heard()) {
+        if self.link_state.peer.must_wait(replica, open.known.peer_version()) {
             return false;
         }
-        // A state follows the report of its version. If that waits for the disk, the next write
+        // A state follows the report of its version. If that waits for an fsync, the next write
         // would come before the state, and require another report.
         let may_follow = bytes.is_empty() || !replica.is_stored();
-        let state = if may_follow { open.next_state(replica, now, &mut self.here) } else { None };
+        let state = if may_follow { open.next_state(replica, now, &mut self.link_state) } else { None };
         let Some(state) = state else { return true };
         if !bytes.is_empty() {
             self.names.put_ahead(replica.name_table(), bytes);
@@ -219,45 +222,45 @@ impl<T: Replicated> Link<T> {
         let (mine, yours) = self.stream.sessions();
         // The introduction comes first, once the peer can receive it.
         if yours.is_some()
-            && let Some(name) = self.here.peer.must_name(replica)
+            && let Some(name) = self.link_state.peer.must_name(replica)
         {
-            if !self.here.told.version().is_empty() {
+            if !self.link_state.reported.version().is_empty() {
                 // After a change of its id, this replica must show that it has seen its admission
                 // before it sends events.
-                self.here.told.set_due();
+                self.link_state.reported.set_due();
             }
             return Some(Message::Name(name));
         }
-        if yours.is_some() && self.must_tell_outdated() {
+        if yours.is_some() && self.must_notify_outdated() {
             return Some(Message::Outdated);
         }
         match &mut self.phase {
             // If the versions differ, this side's version goes along with the first call that
             // answers the peer's.
-            Phase::Calling { has_told } if !*has_told => {
-                let (theirs, hello) = (self.stream.greeting()?, &self.hello.as_ref()?.version);
-                let meeting = Handshake::read(theirs).meets::<T>(hello, yours?).ok()?;
-                *has_told = meeting != Meeting::Equal;
-                has_told.then(|| Message::Have(self.here.told.tell(replica, mine)))
+            Phase::Calling { has_reported } if !*has_reported => {
+                let (payload, hello) = (self.stream.handshake()?, &self.hello.as_ref()?.version);
+                let meeting = Handshake::read(payload).meets::<T>(hello, yours?).ok()?;
+                *has_reported = meeting != Meeting::Equal;
+                has_reported.then(|| Message::Have(self.link_state.reported.report(replica, mine)))
             }
-            Phase::Differing { has_told, .. } if !*has_told => {
-                *has_told = true;
-                Some(Message::Have(self.here.told.tell(replica, mine)))
+            Phase::Differing { has_reported, .. } if !*has_reported => {
+                *has_reported = true;
+                Some(Message::Have(self.link_state.reported.report(replica, mine)))
             }
             Phase::Calling { .. } | Phase::Differing { .. } => None,
             Phase::Open(open) => {
-                if let Some(outside) = self.here.peer.must_reject(replica, open.known.heard()) {
+                if let Some(outside) = self.link_state.peer.must_reject(replica, open.known.peer_version()) {
                     return Some(Message::Outside(outside));
                 }
-                if self.here.peer.must_wait(replica, open.known.heard()) {
+                if self.link_state.peer.must_wait(replica, open.known.peer_version()) {
                     return None;
                 }
-                let message = open.next_message(replica, now, (mine, yours), &mut self.here);
-                if message.is_some() || !self.here.has_announcements(replica) {
+                let message = open.next_message(replica, now, (mine, yours), &mut self.link_state);
+                if message.is_some() || !self.link_state.has_announcements(replica) {
                     return message;
                 }
-                let notices = replica.shared.presence.since(self.here.announced, mine, now);
-                self.here.announced = replica.shared.presence.changes();
+                let notices = replica.shared.presence.since(self.link_state.announced, mine, now);
+                self.link_state.announced = replica.shared.presence.changes();
                 (!notices.is_empty()).then_some(Message::Present(notices))
             }
         }

@@ -32,8 +32,8 @@ enum Look {
     On,
     /// From the beginning.
     Back,
-    /// From the beginning, once the peer's allowance permits it, because the peer has reported that
-    /// it lacks sent events.
+    /// From the beginning, once the peer's rate limit permits it, because the peer has reported
+    /// that it lacks sent events.
     Again,
 }
 
@@ -42,10 +42,10 @@ enum Look {
 enum Reach {
     /// The log has all of them.
     Within,
-    /// The log lacks some, and the peer must be informed once it knows this replica's version.
+    /// The log lacks some, and the peer must be notified once it knows this replica's version.
     Beyond,
-    /// The log lacks some, and the peer has been informed.
-    BeyondAndTold,
+    /// The log lacks some, and the peer has been notified.
+    BeyondAndNotified,
 }
 
 impl Push {
@@ -73,7 +73,7 @@ impl Push {
         self.reach != Reach::Within
     }
 
-    /// Records that the peer may have caught up with the log, or must be informed again.
+    /// Records that the peer may have caught up with the log, or must be notified again.
     pub(super) fn forget_beyond(&mut self) {
         if self.is_beyond() {
             (self.reach, self.look) = (Reach::Within, Look::Back);
@@ -81,34 +81,34 @@ impl Push {
     }
 
     /// Returns true if it continues from the cursor, and has nothing to send but events.
-    pub(super) fn goes_on<T: Replicated>(&self, replica: &Replica<T>) -> bool {
+    pub(super) fn is_streaming<T: Replicated>(&self, replica: &Replica<T>) -> bool {
         // If the log does not reach back far enough, the peer must not receive new events before
         // the earlier ones.
-        self.look == Look::On && !self.is_beyond() && self.may_go_on(replica)
+        self.look == Look::On && !self.is_beyond() && self.may_resume(replica)
     }
 
     /// Returns true if there were no changes outside the log, and the log still has everything from
     /// the cursor on.
     #[inline]
-    fn may_go_on<T: Replicated>(&self, replica: &Replica<T>) -> bool {
+    fn may_resume<T: Replicated>(&self, replica: &Replica<T>) -> bool {
         self.jumps == replica.jumps() && self.cursor >= replica.log().span().0
     }
 
     /// Returns the messages that may be due, if it has [continued](Self::goes_on) until now.
     #[inline]
     pub(super) fn due<T: Replicated>(&self, replica: &Replica<T>) -> Due {
-        if self.jumps == replica.jumps() && self.cursor >= replica.log().end_to_tell() {
+        if self.jumps == replica.jumps() && self.cursor >= replica.log().sendable_end() {
             Due::Nothing
-        } else if self.may_go_on(replica) {
+        } else if self.may_resume(replica) {
             Due::Events
         } else {
             Due::Anything
         }
     }
 
-    /// Appends about a frame full of the deltas that the peer lacks to `out`, and records the names
+    /// Appends about one frame of the deltas that the peer lacks to `out`, and records the names
     /// that they use. If the log does not reach back far enough, or `with_events` is false, it
-    /// appends a notice instead. The peer then asks for a comparison or a state.
+    /// appends a notice instead. The peer then asks for a reconciliation or a state.
     pub(super) fn poll<T: Replicated>(
         &mut self,
         replica: &mut Replica<T>,
@@ -116,19 +116,19 @@ impl Push {
         with_events: bool,
         now: u64,
         out: (&mut Vec<u8>, &mut Names),
-        here: &mut LinkState,
+        link_state: &mut LinkState,
     ) {
-        let goes_on = self.look == Look::On && self.may_go_on(replica);
-        if !goes_on && !self.begin(replica, known, with_events, now, here) {
+        let is_streaming = self.look == Look::On && self.may_resume(replica);
+        if !is_streaming && !self.begin(replica, known, with_events, now, link_state) {
             return;
         }
-        // The peer asks for a comparison by this version, so it must know it first.
-        if self.reach == Reach::Beyond && here.told.version() == replica.version() {
-            self.reach = Reach::BeyondAndTold;
+        // The peer asks for a reconciliation by this version, so it must know it first.
+        if self.reach == Reach::Beyond && link_state.reported.version() == replica.version() {
+            self.reach = Reach::BeyondAndNotified;
             put_beyond(out.0);
         }
         if !self.is_beyond() {
-            self.go_on(replica, known, out, here);
+            self.resume(replica, known, out, link_state);
         }
     }
 
@@ -147,53 +147,53 @@ impl Push {
     /// Returns the message with the next events of the log, if the peer has none of them and knows
     /// the names that they use.
     #[inline]
-    pub(super) fn news<'a, T: Replicated>(
+    pub(super) fn next_batch<'a, T: Replicated>(
         &mut self,
         replica: &'a mut Replica<T>,
         known: &mut Known,
         names: &Names,
         config: &Config,
     ) -> Option<&'a Batch> {
-        let news = replica.news(self.cursor, config.max_frame);
-        if !names.has_told_all(&news.names) || !known.pushes(&news.events) {
+        let batch = replica.next_batch(self.cursor, config.max_frame);
+        if !names.are_defined(&batch.names) || !known.pushes(&batch.events) {
             return None;
         }
-        self.cursor = news.end;
-        Some(news)
+        self.cursor = batch.end;
+        Some(batch)
     }
 
     /// Appends the parts that the peer lacks of the deltas from the cursor on.
-    fn go_on<T: Replicated>(
+    fn resume<T: Replicated>(
         &mut self,
         replica: &mut Replica<T>,
         known: &mut Known,
         (bytes, names): (&mut Vec<u8>, &mut Names),
-        here: &mut LinkState,
+        link_state: &mut LinkState,
     ) {
-        let mut news = Batch::default();
-        while self.cursor < replica.log().end_to_tell()
+        let mut batch = Batch::default();
+        while self.cursor < replica.log().sendable_end()
             && let Some((entry, name_table)) = replica.log_mut().get_with_name_table(self.cursor)
-            && entry.fits(bytes.len() + news.bytes.len(), here.config.max_frame)
+            && entry.fits(bytes.len() + batch.bytes.len(), link_state.config.max_frame)
         {
             let lacking = known.lacking(&entry.events);
             if lacking == entry.events {
-                news.add(entry, name_table);
+                batch.add(entry, name_table);
             } else if !lacking.is_empty() {
                 // The peer has a part of this delta from elsewhere. Splitting it requires decoding
                 // it, which is rare.
                 let has = entry.events.difference(&lacking);
                 let part = replica.part_for(self.cursor, &has);
-                part.iter().for_each(|part| news.add(part, replica.name_table()));
+                part.iter().for_each(|part| batch.add(part, replica.name_table()));
             }
             self.cursor += 1;
         }
-        known.sends(&news.events);
-        bytes.extend_from_slice(&news.bytes);
-        names.uses(&news.names);
-        here.stats.deltas += news.deltas;
-        here.stats.events += news.count;
-        if news.deltas > 0 {
-            here.reached = here.reached.max(self.cursor);
+        known.sends(&batch.events);
+        bytes.extend_from_slice(&batch.bytes);
+        names.uses(&batch.names);
+        link_state.stats.deltas += batch.deltas;
+        link_state.stats.events += batch.count;
+        if batch.deltas > 0 {
+            link_state.reached = link_state.reached.max(self.cursor);
         }
     }
 
@@ -205,26 +205,26 @@ impl Push {
         known: &Known,
         with_events: bool,
         now: u64,
-        here: &mut LinkState,
+        link_state: &mut LinkState,
     ) -> bool {
         let (first, end) = replica.log().span();
         if self.look == Look::Again {
             // A peer that has lost sent events waits, and so do later events, because they are sent
             // in order.
-            if !here.rate_limit.is_open(now, here.config.max_work_rate) {
+            if !link_state.rate_limit.is_open(now, link_state.config.max_work_rate) {
                 return false;
             }
-            here.rate_limit.charge(AGAIN * (end - first), now);
+            link_state.rate_limit.charge(AGAIN * (end - first), now);
             self.reach = Reach::Within;
         }
         (self.look, self.jumps, self.cursor) = (Look::On, replica.jumps(), first);
         let work = replica.version().interval_count() as u64 + (end - first) / 8;
-        here.rate_limit.charge(work.saturating_sub(super::FREE), now);
-        if with_events && replica.reaches(&known.theirs()) {
+        link_state.rate_limit.charge(work.saturating_sub(super::FREE), now);
+        if with_events && replica.reaches(&known.expected_version()) {
             self.reach = Reach::Within;
         } else if self.reach == Reach::Within {
             // A peer that does not know what it lacks would not ask for it.
-            here.told.set_due();
+            link_state.reported.set_due();
             self.reach = Reach::Beyond;
         }
         true

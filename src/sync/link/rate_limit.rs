@@ -1,6 +1,6 @@
-//! Bounds on what one peer may cause here: the work beyond reading its bytes, and the replica ids
-//! that it brings. Both bounds outlast a conversation, since a hostile peer would otherwise begin
-//! another one.
+//! Rate limits on what one peer may cause here: the work beyond reading its bytes, and the replica
+//! ids that it brings. Both bounds outlast a conversation, since a hostile peer would otherwise
+//! begin another one.
 
 use super::LinkState;
 use crate::causality::{ReplicaId, Version};
@@ -11,7 +11,7 @@ use crate::sync::LinkError;
 /// The work that a peer may cause here beyond reading its own bytes: visiting facts, versions and
 /// logs.
 ///
-/// An honest peer asks rarely, and then for much. So a request is served, however much it costs, if
+/// Requests of an honest peer are rare and large. So a request is served, however much it costs, if
 /// nothing is owed for earlier ones. Its cost is then owed until enough time has passed.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RateLimit {
@@ -46,8 +46,8 @@ impl RateLimit {
 }
 
 /// The number of unknown replica ids that the peer has brought. Ids stay in the state forever, so a
-/// peer may bring [`Config::max_new_ids`](crate::sync::Config::max_new_ids) of them at once, and as many again
-/// in each hour.
+/// peer may bring [`Config::max_new_ids`](crate::sync::Config::max_new_ids) of them at once, and as
+/// many again in each hour.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Introductions {
     made: usize,
@@ -94,8 +94,8 @@ impl LinkState {
         has_room
     }
 
-    /// Checks that the peer's earlier events have not caused too much work. Concurrent moves come in
-    /// bursts, so the peer may owe the work of ten seconds.
+    /// Checks that the peer's earlier events have not caused too much work. Concurrent moves come
+    /// in bursts, so the peer may owe the work of ten seconds.
     pub(super) fn check_work(&mut self, now: u64) -> Result<(), LinkError> {
         let rate = self.config.max_work_rate;
         let may_bring = self.applying.is_open(now, rate)
@@ -113,16 +113,16 @@ impl LinkState {
 
     /// Checks events of replicas that may be unknown here, or that follow a gap, and returns how
     /// many intervals they add to the version, to be [counted](Self::introduced) once the events
-    /// are taken in. Ids stay forever, and so do gaps if no replica has the events in between. So
-    /// their number is bounded, unless the application vouches for the peer, or this replica is
-    /// empty and begins with the peer's state.
+    /// are applied. Ids stay forever, and so do gaps if no replica has the events in between. So
+    /// their number is bounded, unless the peer is authenticated, or this replica is empty and
+    /// begins with the peer's state.
     pub(super) fn introduce<T: Replicated>(
         &mut self,
         replica: &Replica<T>,
         events: &Version,
         now: u64,
     ) -> Result<usize, LinkError> {
-        if replica.version().is_empty() || self.peer.is_vouched_for() {
+        if replica.version().is_empty() || self.peer.is_authenticated() {
             return Ok(0);
         }
         let version = replica.version();
@@ -136,7 +136,7 @@ impl LinkState {
         if may_bring { Ok(added) } else { Err(LinkError::TooManyNames) }
     }
 
-    /// Counts unknown ids and gaps that were taken in.
+    /// Counts unknown ids and gaps that were applied.
     pub(super) fn introduced(&mut self, added: usize) {
         self.introductions.make(added);
     }

@@ -17,15 +17,15 @@ pub struct Stats {
     pub deltas: u64,
     /// The whole states sent.
     pub states: u64,
-    /// The comparisons that this side has asked for and solved.
+    /// The reconciliations that this side has asked for and solved.
     pub comparisons: u64,
-    /// The cells of sketches received for them.
+    /// The cells of IBLTs received for them.
     pub cells: u64,
     /// The tables of cells received for them.
     pub asked: u64,
-    /// An upper bound of the facts visited for comparisons.
+    /// An upper bound of the facts visited for reconciliations.
     pub visited: u64,
-    /// The comparisons in which an event had two values: a replica has lied about it.
+    /// The reconciliations in which an event had two values: a replica has forged one of them.
     pub disagreed: u64,
 }
 

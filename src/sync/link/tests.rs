@@ -97,7 +97,7 @@ fn beyond_the_log_facts_are_compared() {
 }
 
 /// The answer must refer to the version that the peer had when it asked. Later writes of the peer
-/// are in no part of the comparison, and would count as removed.
+/// are in no part of the reconciliation, and would count as removed.
 #[test]
 fn a_write_after_the_question_is_not_removed_by_the_answer() {
     let mut pair = beyond_the_log();
@@ -155,12 +155,12 @@ fn one_dot_with_two_payloads_makes_replicas_differ_for_ever() {
 /// Outside groups, only the application knows which replicas must have seen the settled events.
 #[test]
 fn outside_a_group_a_stranger_settles_nothing() {
-    for is_vouched_for in [false, true] {
+    for is_authenticated in [false, true] {
         let mut honest = replica::<Counter>(1);
         honest.edit_at(0, |counter| counter.add(1));
         let version = honest.version().clone();
         let mut link = Link::new(1, Config::default());
-        if is_vouched_for {
+        if is_authenticated {
             link = link.authenticated_as(PeerName::from_u128(7));
         }
         let mut liar = Forger::new(2, &Version::new(), Config::default());
@@ -169,7 +169,7 @@ fn outside_a_group_a_stranger_settles_nothing() {
         for turn in 0..4 {
             converse(&mut link, &mut honest, &mut liar, turn * 1_000);
         }
-        assert_eq!(!honest.state().horizon().is_empty(), is_vouched_for);
+        assert_eq!(!honest.state().horizon().is_empty(), is_authenticated);
     }
 }
 
@@ -189,7 +189,7 @@ fn a_member_acknowledges_nothing_by_a_report_that_lacks_events() {
             member.say_have(&version);
         } else {
             member.say_have(&Version::new());
-            member.say_news(version.clone(), 7);
+            member.say_have_more(version.clone(), 7);
         }
         (0..4).for_each(|turn| converse(&mut link, &mut honest, &mut member, turn * 1_000));
         honest.settle_stable();

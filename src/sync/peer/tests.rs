@@ -82,7 +82,7 @@ fn a_stranger_is_informed_after_a_refusal() {
     let mut peer = peer(6, 5);
     let (seen, delta) = (events([(5, 1)]), delta());
     assert_eq!(peer.must_reject(&team, &seen), None);
-    let refused = peer.may_bring(&team, &seen, &Brings::Events(&delta));
+    let refused = peer.may_bring(&team, &seen, &Content::Events(&delta));
     assert_eq!(refused, Err(LinkError::Stranger(id(6))));
     // A refusal ends the conversation. The notice follows in the next one, after the peer's report.
     let mut peer = Peer { name: peer.name, ..peer.anew() };
@@ -96,7 +96,7 @@ fn a_member_that_relays_events_of_strangers_stays_a_member() {
     let team = team();
     let mut peer = peer(2, 1);
     let delta = founder(5).since(&Version::new()).unwrap();
-    let refused = peer.may_bring(&team, &events([(1, 2)]), &Brings::Events(&delta));
+    let refused = peer.may_bring(&team, &events([(1, 2)]), &Content::Events(&delta));
     assert_eq!(refused, Err(LinkError::Stranger(id(5))));
     assert!(!peer.was_refused);
 }
@@ -115,31 +115,31 @@ fn a_member_is_not_a_stranger_once_it_has_seen_its_admission() {
 fn facts_are_taken_from_members_only() {
     let mut team = team();
     let seen = events([(1, 2)]);
-    let brings = |team: &Team, n: u128| peer(n, 1).may_bring(team, &seen, &Brings::Facts);
-    assert_eq!(brings(&team, 2), Ok(Take::Yes));
-    assert_eq!(brings(&team, 3), Ok(Take::Ignore), "it is sent the whole state instead");
+    let content = |team: &Team, n: u128| peer(n, 1).may_bring(team, &seen, &Content::Facts);
+    assert_eq!(content(&team, 2), Ok(Verdict::Yes));
+    assert_eq!(content(&team, 3), Ok(Verdict::Ignore), "it is sent the whole state instead");
     team.retire(id(2)).unwrap();
-    assert_eq!(brings(&team, 2), Err(LinkError::HasLeft(id(2))));
+    assert_eq!(content(&team, 2), Err(LinkError::HasLeft(id(2))));
 }
 
 #[test]
 fn a_newcomer_takes_a_state_in_which_it_is_a_member() {
     let team = team();
     let newcomer = |n: u128| Team::with_id(id(n)).enter_group();
-    let state = Brings::State(team.state(), team.version());
-    assert_eq!(peer(1, 1).may_bring(&newcomer(2), team.version(), &state), Ok(Take::Yes));
+    let state = Content::State(team.state(), team.version());
+    assert_eq!(peer(1, 1).may_bring(&newcomer(2), team.version(), &state), Ok(Verdict::Yes));
     assert_eq!(peer(1, 1).may_bring(&newcomer(3), team.version(), &state), Err(LinkError::Outside));
 }
 
-/// A newcomer has nothing, and had nothing when it greeted.
+/// A newcomer has nothing, and had nothing at the handshake.
 #[test]
-fn newcomers_are_admitted_if_the_application_vouches_for_them() {
-    let admit_newcomer = |is_new: bool, successor: Option<u128>, heard: &Version| {
+fn newcomers_are_admitted_if_they_are_authenticated() {
+    let admit_newcomer = |is_new: bool, successor: Option<u128>, peer_version: &Version| {
         let mut team = team();
         let mut peer = peer(6, 0);
-        peer.greeted(is_new);
+        peer.handle_handshake(is_new);
         peer.named(Name { successor: successor.map(id), ..name(6, 0) });
-        peer.admit_newcomer(&mut team, heard, 0);
+        peer.admit_newcomer(&mut team, peer_version, 0);
         [6, 8].map(|n| team.membership(id(n)) == Membership::Member)
     };
     assert_eq!(admit_newcomer(true, None, &Version::new()), [true, false]);

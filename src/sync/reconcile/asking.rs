@@ -1,4 +1,4 @@
-//! The asker's side of a comparison.
+//! The asker's side of a reconciliation.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -7,7 +7,7 @@ use super::common::Common;
 use super::estimate::Estimator;
 use super::message::{Answer, Ask, Message, Solved};
 use super::serving::Shown;
-use super::{MAX_TABLES, Nonsense, Outcome, Reconciling, Scan, Step, check_facts, table_of};
+use super::{MAX_TABLES, Outcome, ProtocolError, Reconciling, Scan, Step, check_facts, table_of};
 use crate::causality::Version;
 use crate::kernel::Rest;
 use crate::replica::{Portable, PortableDelta};
@@ -18,8 +18,8 @@ use crate::sync::reconcile::iblt::{Solver, Table};
 pub(in crate::sync) struct Asking<D> {
     pub(super) scan: Arc<Scan>,
     salt: u64,
-    /// The facts that are news to the peer.
-    news: D,
+    /// The facts that are new to the peer.
+    new_facts: D,
 }
 
 /// An asker that has too few cells.
@@ -33,77 +33,88 @@ pub(in crate::sync) struct Solving<D> {
     sum: u64,
     /// True if either side has live facts that it does not list.
     hides: bool,
-    news: D,
+    new_facts: D,
     /// Everything that is missing here, except for the removals.
     rest: Rest<D>,
 }
 
-/// A side that waits for the peer's whole state. The peer may take in more meanwhile, so events are
-/// numbered when its state has arrived.
+/// A side that waits for the peer's whole state. The peer may receive more events meanwhile, so
+/// events are numbered when its state has arrived.
 #[derive(Debug)]
 pub(in crate::sync) struct Taking<D> {
     pub(super) scan: Arc<Scan>,
     pub(super) salt: u64,
-    pub(super) news: D,
+    pub(super) new_facts: D,
 }
 
 /// Asks a question: see [`Reconciling::ask`].
-pub(super) fn ask<T: Portable>(scan: Arc<Scan>, state: &T, theirs: &Version, salt: u64) -> Step<T::Delta> {
-    let common = Common::new(&scan.seen, theirs, salt).filter(|_| !scan.facts.is_partial);
+pub(super) fn ask<T: Portable>(
+    scan: Arc<Scan>,
+    state: &T,
+    peer_version: &Version,
+    salt: u64,
+) -> Step<T::Delta> {
+    let common = Common::new(&scan.seen, peer_version, salt).filter(|_| !scan.facts.is_partial);
     let Some(common) = common else { return Step::Incomparable };
-    let lacking = scan.seen.difference(theirs).dot_count() + theirs.difference(&scan.seen).dot_count();
+    let lacking =
+        scan.seen.difference(peer_version).dot_count() + peer_version.difference(&scan.seen).dot_count();
     let estimator = Estimator::new(&common, &scan.facts, Estimator::worth(lacking));
     let ask = Ask { salt, ahead: scan.ahead.clone(), horizon: scan.settled.clone(), estimator };
-    let news = scan.news(state, theirs);
-    Step::Go(Reconciling::Asking(Asking { scan, salt, news }), Message::Ask(ask))
+    let new_facts = scan.new_facts(state, peer_version);
+    Step::Go(Reconciling::Asking(Asking { scan, salt, new_facts }), Message::Ask(ask))
 }
 
 impl<D: PortableDelta> Asking<D> {
-    pub(super) fn answered(self, answer: Answer<D>, theirs: &Version) -> Result<Step<D>, Nonsense> {
-        let Asking { scan, salt, news } = self;
+    pub(super) fn answered(
+        self,
+        answer: Answer<D>,
+        peer_version: &Version,
+    ) -> Result<Step<D>, ProtocolError> {
+        let Asking { scan, salt, new_facts } = self;
         let Answer { hides, ahead, sum, cells, facts } = answer;
-        check_facts(&facts, theirs)?;
-        let Some(common) = Common::new(&scan.seen, theirs, salt) else { return Ok(Step::Incomparable) };
-        let rest = Rest { seen: theirs.clone(), ahead, facts, ..scan.rest() };
+        check_facts(&facts, peer_version)?;
+        let Some(common) = Common::new(&scan.seen, peer_version, salt) else { return Ok(Step::Incomparable) };
+        let rest = Rest { seen: peer_version.clone(), ahead, facts, ..scan.rest() };
         let hides = hides || !scan.facts.hidden.is_empty();
-        Solving { scan, salt, common, solver: Solver::default(), sum, hides, news, rest }.solve(&cells)
+        Solving { scan, salt, common, solver: Solver::default(), sum, hides, new_facts, rest }.solve(&cells)
     }
 
-    pub(super) fn again(self, horizon: Version) -> Result<Step<D>, Nonsense> {
+    pub(super) fn again(self, horizon: Version) -> Result<Step<D>, ProtocolError> {
         let is_seen = horizon.is_prefix() && self.scan.seen.covers(&horizon);
-        is_seen.then_some(Step::Again(horizon)).ok_or(Nonsense("a horizon that the asker has not seen"))
+        is_seen.then_some(Step::Again(horizon)).ok_or(ProtocolError("a horizon that the asker has not seen"))
     }
 
     /// Sends the state: the server has more facts, and most of them differ.
-    pub(super) fn give(self, ahead: Version, theirs: &Version) -> Step<D> {
-        Shown { scan: self.scan, salt: self.salt, seen: theirs.clone(), ahead }.give()
+    pub(super) fn give(self, ahead: Version, peer_version: &Version) -> Step<D> {
+        Shown { scan: self.scan, salt: self.salt, seen: peer_version.clone(), ahead }.give()
     }
 
     pub(super) fn taking(self) -> Taking<D> {
-        let Asking { scan, salt, news } = self;
-        Taking { scan, salt, news }
+        let Asking { scan, salt, new_facts } = self;
+        Taking { scan, salt, new_facts }
     }
 }
 
 impl<D: PortableDelta> Solving<D> {
-    pub(super) fn solve(mut self, cells: &[u8]) -> Result<Step<D>, Nonsense> {
+    pub(super) fn solve(mut self, cells: &[u8]) -> Result<Step<D>, ProtocolError> {
         let turn = self.solver.turns();
-        let theirs = Table::read(cells, turn, self.common.width());
-        let theirs = theirs.ok_or(Nonsense("cells that are no table"))?;
-        let (mine, sum) = table_of(&self.common, &self.scan.facts, turn, theirs.len());
-        self.solver.take(theirs, &mine, &self.common);
+        let peer_table = Table::read(cells, turn, self.common.width());
+        let peer_table = peer_table.ok_or(ProtocolError("cells that are no table"))?;
+        let (mine, sum) = table_of(&self.common, &self.scan.facts, turn, peer_table.len());
+        self.solver.take(peer_table, &mine, &self.common);
         let Some(items) = self.solver.solution() else { return Ok(self.ask_more()) };
         // Both sides know the events of these items. An item that is live here was removed at the
         // peer, and any other one was removed here.
         let (only_mine, others) = self.common.live(&self.scan.facts, &items);
         let mut gone = items.clone();
         gone.retain(|number| only_mine.binary_search(number).is_err());
-        // A wrong item was found in the tables, or the peer lies.
+        // A wrong item was found in the tables, or the peer's message is false.
         if sum.wrapping_sub(self.sum_of(&only_mine)).wrapping_add(self.sum_of(&gone)) != self.sum {
             return Ok(self.ask_more());
         }
-        let events =
-            |numbers| self.common.events(numbers).ok_or(Nonsense("a sketch holds events that nobody has"));
+        let events = |numbers| {
+            self.common.events(numbers).ok_or(ProtocolError("an IBLT holds events that nobody has"))
+        };
         // A fact that is live here only, although the peer knows its event, was removed there.
         self.rest.gone = self.scan.gone(events(&only_mine)?);
         Ok(if !self.hides {
@@ -116,10 +127,10 @@ impl<D: PortableDelta> Solving<D> {
         })
     }
 
-    /// Ends the comparison. `gone` and `others` are the parts of [`Solved`].
+    /// Ends the reconciliation. `gone` and `others` are the parts of [`Solved`].
     pub(super) fn done(self, gone: Vec<u64>, others: u64) -> Step<D> {
-        let Solving { scan, solver, news, rest, .. } = self;
-        let solved = Message::Solved(Solved { gone, sum: others, facts: news });
+        let Solving { scan, solver, new_facts, rest, .. } = self;
+        let solved = Message::Solved(Solved { gone, sum: others, facts: new_facts });
         let (tables, cells) = (solver.turns(), solver.cells() as u64);
         Step::Done(Outcome { rest, scan, agrees: true, tables, cells }, Some(solved))
     }
@@ -144,15 +155,15 @@ impl<D: PortableDelta> Solving<D> {
     }
 
     pub(super) fn taking(self) -> Taking<D> {
-        let Solving { scan, salt, news, .. } = self;
-        Taking { scan, salt, news }
+        let Solving { scan, salt, new_facts, .. } = self;
+        Taking { scan, salt, new_facts }
     }
 }
 
 impl<D: PortableDelta> Taking<D> {
     /// Returns what the peer's state lacks, unless the scan is at another horizon.
     pub(super) fn take<T: Portable<Delta = D>>(self, state: &T) -> Option<Message<D>> {
-        let Taking { scan, salt, news } = self;
+        let Taking { scan, salt, new_facts } = self;
         if scan.settled != state.horizon() {
             return None;
         }
@@ -161,11 +172,11 @@ impl<D: PortableDelta> Taking<D> {
         if facts.is_partial || scan.facts.is_partial {
             return None;
         }
-        let theirs = common.sorted(&facts);
+        let peer_facts = common.sorted(&facts);
         let mut mine = common.sorted(&scan.facts).into_iter().peekable();
         let (mut gone, mut sum, hidden) = (Vec::new(), 0_u64, scan.hidden());
         let is_hidden = |number| common.event(number).is_some_and(|(dot, _)| hidden.contains(dot));
-        for (number, value) in theirs {
+        for (number, value) in peer_facts {
             while mine.next_if(|(mine, _)| *mine < number).is_some() {}
             if mine.next_if(|(mine, _)| *mine == number).is_some() || is_hidden(number) {
                 sum = sum.wrapping_add(value);
@@ -173,6 +184,6 @@ impl<D: PortableDelta> Taking<D> {
                 gone.push(number);
             }
         }
-        Some(Message::Solved(Solved { gone, sum, facts: news }))
+        Some(Message::Solved(Solved { gone, sum, facts: new_facts }))
     }
 }

@@ -1,6 +1,6 @@
 //! The events that two replicas have in common, numbered.
 //!
-//! A fact of an event that only one side knows is news to the other, so only the facts of common
+//! A fact of an event that only one side knows is new to the other, so only the facts of common
 //! events are compared. Both sides can refer to these events by number: the first event of the
 //! first replica is 0, and so on in the order of dots. A number takes as few bytes as the number of
 //! common events allows.
@@ -47,7 +47,7 @@ pub(super) struct Fact {
     pub(super) value: u64,
 }
 
-/// The most events that are numbered.
+/// The maximum number of events that are numbered.
 const MAX_EVENTS: u64 = 1 << 56;
 
 impl Common {

@@ -22,8 +22,8 @@ pub(super) struct Estimator {
 }
 
 impl Estimator {
-    pub(super) const FEWEST: usize = 32;
-    pub(super) const MOST: usize = 4_096;
+    pub(super) const MIN_BUCKETS: usize = 32;
+    pub(super) const MAX_BUCKETS: usize = 4_096;
 
     /// Returns the number of buckets that are worth their bytes if one side lacks this many events:
     /// errors of the estimate cost cells.
@@ -34,8 +34,8 @@ impl Estimator {
         let sizes =
             [(24, 32), (100, 64), (400, 128), (1_500, 256), (5_000, 512), (20_000, 1_024), (80_000, 2_048)];
         let worth =
-            sizes.iter().find(|(most, _)| events <= *most).map_or(Self::MOST, |(_, buckets)| *buckets);
-        if events <= 8 { Self::FEWEST } else { worth }
+            sizes.iter().find(|(most, _)| events <= *most).map_or(Self::MAX_BUCKETS, |(_, buckets)| *buckets);
+        if events <= 8 { Self::MIN_BUCKETS } else { worth }
     }
 
     pub(super) fn new(common: &Common, list: &FactList, buckets: usize) -> Self {
@@ -52,7 +52,7 @@ impl Estimator {
     /// Creates an estimator from buckets that were sent, if their number is valid.
     pub(super) fn read(buckets: Vec<u8>, facts: u64) -> Option<Self> {
         let len = buckets.len();
-        (len.is_power_of_two() && (Self::FEWEST..=Self::MOST).contains(&len))
+        (len.is_power_of_two() && (Self::MIN_BUCKETS..=Self::MAX_BUCKETS).contains(&len))
             .then_some(Estimator { buckets, facts })
     }
 
@@ -100,11 +100,11 @@ mod tests {
         let version: Version =
             lists[0].facts.iter().map(|(tag, _)| crate::Dot::new(id(), tag.counter()).unwrap()).collect();
         let common = Common::new(&version, &version, salt).unwrap();
-        let [mine, theirs] = lists.map(|list| Estimator::new(&common, &list, buckets));
-        assert_eq!((mine.facts(), theirs.facts()), (n, n - d));
-        assert_eq!(Estimator::read(mine.bytes().to_vec(), n), Some(mine.clone()));
-        assert_eq!(mine.differing(&theirs), theirs.differing(&mine));
-        mine.differing(&theirs)
+        let [local, remote] = lists.map(|list| Estimator::new(&common, &list, buckets));
+        assert_eq!((local.facts(), remote.facts()), (n, n - d));
+        assert_eq!(Estimator::read(local.bytes().to_vec(), n), Some(local.clone()));
+        assert_eq!(local.differing(&remote), remote.differing(&local));
+        local.differing(&remote)
     }
 
     #[test]

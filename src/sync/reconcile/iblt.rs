@@ -1,7 +1,7 @@
 //! The difference of two large sets of numbers, at a cost in proportion to the difference.
 //!
-//! Invertible Bloom lookup tables, after Eppstein, Goodrich, Uyeda and Varghese, *What's the
-//! Difference?* (2011).
+//! Invertible Bloom lookup tables (IBLTs), after Eppstein, Goodrich, Uyeda and Varghese, *What's
+//! the Difference?* (2011).
 //!
 //! ```text
 //! table    part 0        part 1        part 2        part 3       all of one size
@@ -156,16 +156,16 @@ impl Solver {
     }
 
     /// Reads one more table of the other set, together with the one of this side.
-    pub(crate) fn take(&mut self, mut theirs: Table, mine: &Table, common: &Common) {
+    pub(crate) fn take(&mut self, mut remote: Table, local: &Table, common: &Common) {
         // Common items are in both tables, and so vanish from the difference.
-        theirs.cells.iter_mut().zip(&mine.cells).for_each(|(theirs, mine)| theirs.toggle(*mine));
+        remote.cells.iter_mut().zip(&local.cells).for_each(|(remote, local)| remote.toggle(*local));
         // Items that are known would only hide others.
         for number in &self.found {
             if let Some((_, hash)) = common.event(*number) {
-                theirs.toggle(*number, hash);
+                remote.toggle(*number, hash);
             }
         }
-        self.tables.push(theirs);
+        self.tables.push(remote);
         self.peel(common);
     }
 
@@ -245,14 +245,14 @@ mod tests {
     }
 
     /// The items that are found by tables of these sizes.
-    fn found(mine: &BTreeSet<u64>, theirs: &BTreeSet<u64>, salt: u64, sizes: &[usize]) -> Option<Vec<u64>> {
+    fn found(local: &BTreeSet<u64>, remote: &BTreeSet<u64>, salt: u64, sizes: &[usize]) -> Option<Vec<u64>> {
         let (common, mut solver) = (common(4_000, salt), Solver::default());
         for (turn, cells) in (0..).zip(sizes) {
             assert_eq!(solver.turns(), turn);
-            let written = table(&common, theirs, turn, *cells).bytes(common.width());
+            let written = table(&common, remote, turn, *cells).bytes(common.width());
             assert_eq!(written.len(), cells.next_multiple_of(PARTS) * (2 + 2));
             let read = Table::read(&written, turn, common.width()).unwrap();
-            solver.take(read, &table(&common, mine, turn, *cells), &common);
+            solver.take(read, &table(&common, local, turn, *cells), &common);
         }
         solver.solution()
     }
@@ -263,20 +263,20 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_difference_of_two_sets_is_found(mine in numbers(), theirs in numbers(), salt: u64) {
-            let expected: Vec<u64> = mine.symmetric_difference(&theirs).copied().collect();
+        fn the_difference_of_two_sets_is_found(local in numbers(), remote in numbers(), salt: u64) {
+            let expected: Vec<u64> = local.symmetric_difference(&remote).copied().collect();
             let cells = size_for(2 * expected.len());
-            prop_assert_eq!(found(&mine, &theirs, salt, &[cells, cells]), Some(expected));
+            prop_assert_eq!(found(&local, &remote, salt, &[cells, cells]), Some(expected));
         }
 
         /// Two tables that do not suffice alone can suffice together.
         #[test]
         fn two_tables_that_do_not_suffice_alone_can_suffice_together(from in 0..3_000_u64, salt: u64) {
-            let theirs: BTreeSet<u64> = (from..from + 300).collect();
+            let remote: BTreeSet<u64> = (from..from + 300).collect();
             let sizes = [0, 220, 220];
-            let items = found(&BTreeSet::new(), &theirs, salt, &sizes);
-            prop_assert!(items.is_none_or(|items| items.into_iter().eq(theirs.iter().copied())));
-            prop_assert_eq!(found(&BTreeSet::new(), &theirs, salt, &sizes[..2]), None);
+            let items = found(&BTreeSet::new(), &remote, salt, &sizes);
+            prop_assert!(items.is_none_or(|items| items.into_iter().eq(remote.iter().copied())));
+            prop_assert_eq!(found(&BTreeSet::new(), &remote, salt, &sizes[..2]), None);
         }
 
         #[test]
@@ -284,19 +284,19 @@ mod tests {
             let common = common(4_000, salt);
             let whole = &bytes[..bytes.len() / 16 * 16];
             let mut solver = Solver::default();
-            let theirs = Table::read(whole, 0, common.width()).unwrap();
-            let mine = Table::new(0, theirs.len());
-            solver.take(theirs, &mine, &common);
-            prop_assert!(solver.found.len() <= mine.len());
+            let remote = Table::read(whole, 0, common.width()).unwrap();
+            let local = Table::new(0, remote.len());
+            solver.take(remote, &local, &common);
+            prop_assert!(solver.found.len() <= local.len());
         }
     }
 
     #[test]
     fn tables_of_the_computed_size_suffice_but_for_few_in_a_thousand() {
         for d in [1, 2, 5, 20, 60, 250] {
-            let theirs: BTreeSet<u64> = (700..).take(d).collect();
+            let remote: BTreeSet<u64> = (700..).take(d).collect();
             let cells = size_for(d);
-            let solved = |salt| found(&BTreeSet::new(), &theirs, salt, &[cells]).is_some();
+            let solved = |salt| found(&BTreeSet::new(), &remote, salt, &[cells]).is_some();
             let failed = (0..1_000).filter(|salt| !solved(*salt)).count();
             assert!(failed <= 12, "{failed} of 1,000 for {d}");
         }
@@ -304,8 +304,8 @@ mod tests {
 
     #[test]
     fn half_as_many_cells_as_items_have_no_solution() {
-        let theirs: BTreeSet<u64> = (0..100).collect();
-        assert_eq!(found(&BTreeSet::new(), &theirs, 3, &[48]), None);
+        let remote: BTreeSet<u64> = (0..100).collect();
+        assert_eq!(found(&BTreeSet::new(), &remote, 3, &[48]), None);
     }
 
     /// The xor of three cells is a cell that a wrong item may fit. The item is inserted, found, and
@@ -320,11 +320,11 @@ mod tests {
     fn an_item_in_a_cell_of_another_is_ignored() {
         let common = common(4_000, 5);
         let (_, hash) = common.event(17).unwrap();
-        let mut theirs = Table::new(0, 40);
-        let strange = (0..40).find(|at| !theirs.places(hash).contains(at)).unwrap();
-        theirs.cells[strange].toggle(Cell::of(17, hash));
+        let mut remote = Table::new(0, 40);
+        let strange = (0..40).find(|at| !remote.places(hash).contains(at)).unwrap();
+        remote.cells[strange].toggle(Cell::of(17, hash));
         let mut solver = Solver::default();
-        solver.take(theirs, &Table::new(0, 40), &common);
+        solver.take(remote, &Table::new(0, 40), &common);
         assert_eq!((solver.found.len(), solver.solution()), (0, None));
     }
 
@@ -333,13 +333,13 @@ mod tests {
     fn no_more_items_are_found_than_there_are_cells() {
         let common = common(4_000, 5);
         let (_, hash) = common.event(17).unwrap();
-        let mut theirs = Table::new(0, 40);
+        let mut remote = Table::new(0, 40);
         // The item is in one of its cells only. Once found, it is inserted into the three others,
         // found there, and so on.
-        let place = theirs.places(hash)[0];
-        theirs.cells[place].toggle(Cell::of(17, hash));
+        let place = remote.places(hash)[0];
+        remote.cells[place].toggle(Cell::of(17, hash));
         let mut solver = Solver::default();
-        solver.take(theirs, &Table::new(0, 40), &common);
+        solver.take(remote, &Table::new(0, 40), &common);
         assert_eq!(solver.found.len(), 40);
         assert_eq!(solver.solution(), None);
     }

@@ -1,4 +1,4 @@
-//! The messages of a comparison.
+//! The messages of a reconciliation.
 
 use alloc::vec::Vec;
 
@@ -6,7 +6,7 @@ use super::estimate::Estimator;
 use crate::causality::Version;
 use crate::codec::{Codec, DecodeError, DecodeErrorKind, Element, Input, Output};
 
-/// A message of a comparison. `D` is the delta type of the states.
+/// A message of a reconciliation. `D` is the delta type of the states.
 #[derive(Debug)]
 pub(crate) enum Message<D> {
     /// The question of the asker.
@@ -48,7 +48,7 @@ pub(crate) struct Answer<D> {
     /// The sum of the hashes of this side's facts of common events.
     pub(super) sum: u64,
     pub(super) cells: Vec<u8>,
-    /// The facts here that are news to the other side.
+    /// The facts here that are new to the other side.
     pub(super) facts: D,
 }
 
@@ -58,7 +58,7 @@ pub(crate) struct Solved<D> {
     pub(super) gone: Vec<u64>,
     /// The sum of the hashes, with their values, of the common facts that are live on both sides.
     pub(super) sum: u64,
-    /// The facts here that are news to the other side.
+    /// The facts here that are new to the other side.
     pub(super) facts: D,
 }
 
@@ -79,8 +79,8 @@ impl<D> Message<D> {
 }
 
 impl<D: Codec + Default> Message<D> {
-    /// Returns the message for a peer that would not take in the facts that are news to it.
-    pub(in crate::sync) fn without_news(self) -> Self {
+    /// Returns the message for a peer that would not accept the facts that are new to it.
+    pub(in crate::sync) fn without_new_facts(self) -> Self {
         match self {
             // The peer still needs the other parts: they name its facts that were removed here.
             Message::Solved(solved) => Message::Solved(Solved { facts: D::default(), ..solved }),
@@ -164,7 +164,7 @@ impl<D: Codec> Message<D> {
             7 => Message::Again(Version::read(input)?),
             8 => Message::Check { items: read_sorted(input)?, sum: u64::from_le_bytes(input.array()?) },
             9 => Message::Checked,
-            _ => return Err(input.error(DecodeErrorKind::Value("a message of a comparison"))),
+            _ => return Err(input.error(DecodeErrorKind::Value("a message of a reconciliation"))),
         })
     }
 }
@@ -191,7 +191,7 @@ fn write_sorted(numbers: &[u64], out: &mut Output<'_>) {
 }
 
 fn read_sorted(input: &mut Input<'_>) -> Result<Vec<u64>, DecodeError> {
-    // The vector grows with the numbers that arrive, because the count may be a lie.
+    // The vector grows with the numbers that arrive, because the count may be false.
     let (count, mut numbers, mut next) = (input.count()?, Vec::new(), 0_u64);
     for _ in 0..count {
         let number = next.checked_add(input.number()?).filter(|number| *number < u64::MAX);

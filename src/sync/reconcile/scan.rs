@@ -1,4 +1,4 @@
-//! The data about one state that a comparison needs.
+//! The data about one state that a reconciliation needs.
 
 use crate::causality::{Dot, Tag, Version};
 use crate::codec::FactList;
@@ -6,10 +6,10 @@ use crate::counts::moved;
 use crate::kernel::Rest;
 use crate::replica::Portable;
 
-/// The live facts of a state and its versions, collected in one walk and shared by all comparisons
-/// of that state.
+/// The live facts of a state and its versions, collected in one walk and shared by all
+/// reconciliations of that state.
 ///
-/// It takes 16 bytes for each fact. The state itself is not held, so its owner can go on writing.
+/// It takes 16 bytes for each fact. The state itself is not held, so its owner can keep writing.
 #[derive(Debug)]
 pub(in crate::sync) struct Scan {
     pub(super) seen: Version,
@@ -21,17 +21,17 @@ pub(in crate::sync) struct Scan {
 }
 
 impl Scan {
-    /// Walks through `state`, for a peer with the horizon `theirs`.
-    pub(in crate::sync) fn new<T: Portable>(state: &T, theirs: &Version) -> Self {
-        let settled = joined_horizon(state, theirs);
+    /// Walks through `state`, for a peer with the horizon `peer_horizon`.
+    pub(in crate::sync) fn new<T: Portable>(state: &T, peer_horizon: &Version) -> Self {
+        let settled = joined_horizon(state, peer_horizon);
         let facts = state.list_facts(&settled);
         moved(facts.facts.len() + facts.hidden.len());
         Scan { seen: state.version().clone(), ahead: state.ahead(), horizon: state.horizon(), settled, facts }
     }
 
     /// Returns true if it is the scan that [`new`](Self::new) would return.
-    pub(in crate::sync) fn is_for<T: Portable>(&self, state: &T, theirs: &Version) -> bool {
-        self.is_of(state) && self.settled == joined_horizon(state, theirs)
+    pub(in crate::sync) fn is_for<T: Portable>(&self, state: &T, peer_horizon: &Version) -> bool {
+        self.is_of(state) && self.settled == joined_horizon(state, peer_horizon)
     }
 
     /// Returns true if the facts are listed at the horizon of the state itself.
@@ -52,9 +52,9 @@ impl Scan {
         size_of::<Self>() + facts + intervals.iter().sum::<usize>() * 32
     }
 
-    /// Returns the most facts that one step of a comparison visits: asking, serving or handling a
-    /// message. That is two passes, for an estimate or a table and for its result, and a walk
-    /// through the state for news and removals.
+    /// Returns the maximum number of facts that one step of a reconciliation visits: asking,
+    /// serving or handling a message. That is two passes, for an estimate or a table and for its
+    /// result, and a walk through the state for new facts and removals.
     pub(in crate::sync) fn cost(&self) -> u64 {
         3 * (self.facts.facts.len() + self.facts.hidden.len()) as u64 + self.facts.runs
     }
@@ -82,20 +82,20 @@ impl Scan {
         Rest { base: self.seen.clone(), horizon: self.horizon.clone(), ..Rest::default() }
     }
 
-    /// Returns the live facts that a peer at version `theirs` does not know.
-    pub(super) fn news<T: Portable>(&self, state: &T, theirs: &Version) -> T::Delta {
+    /// Returns the live facts that a peer at version `peer_version` does not know.
+    pub(super) fn new_facts<T: Portable>(&self, state: &T, peer_version: &Version) -> T::Delta {
         debug_assert!(self.is_of(state), "facts are taken from the state that was scanned");
-        let wanted = self.seen.difference(theirs);
+        let wanted = self.seen.difference(peer_version);
         // Without this, a peer that lacks nothing would cause another walk through the state.
         if wanted.is_empty() { T::Delta::default() } else { state.facts_of(&wanted) }
     }
 }
 
 /// Returns the horizon of a state, joined with another one if the state has seen all of that.
-fn joined_horizon<T: Portable>(state: &T, theirs: &Version) -> Version {
+fn joined_horizon<T: Portable>(state: &T, peer_horizon: &Version) -> Version {
     let mut horizon = state.horizon();
-    if theirs.is_prefix() && state.version().covers(theirs) {
-        horizon.union(theirs);
+    if peer_horizon.is_prefix() && state.version().covers(peer_horizon) {
+        horizon.union(peer_horizon);
     }
     horizon
 }

@@ -1,11 +1,11 @@
-//! The server's side of a comparison.
+//! The server's side of a reconciliation.
 
 use alloc::sync::Arc;
 
 use super::common::Common;
 use super::estimate::Estimator;
 use super::message::{Answer, Ask, Message, Solved};
-use super::{MAX_TABLES, Nonsense, Outcome, Reconciling, Scan, Step, Taking, check_facts, table_of};
+use super::{MAX_TABLES, Outcome, ProtocolError, Reconciling, Scan, Step, Taking, check_facts, table_of};
 use crate::causality::Version;
 use crate::kernel::Rest;
 use crate::replica::{Portable, PortableDelta};
@@ -20,7 +20,7 @@ pub(in crate::sync) struct Serving {
     /// whole state is cheaper.
     tables: u64,
     cells: usize,
-    most_cells: usize,
+    max_cells: usize,
 }
 
 /// A side that has sent all its facts, in cells or as a whole state, and waits for the solution.
@@ -34,41 +34,41 @@ pub(in crate::sync) struct Shown {
     pub(super) ahead: Version,
 }
 
-/// The fewest cells of a table after the first.
-const FEWEST_CELLS: usize = 32;
+/// The minimum number of cells of a table after the first.
+const MIN_CELLS: usize = 32;
 
 /// Answers a question: see [`Reconciling::serve`].
 pub(super) fn serve<T: Portable>(
     scan: Arc<Scan>,
     state: &T,
-    theirs: &Version,
+    peer_version: &Version,
     ask: Ask,
     fact_bytes: u64,
 ) -> Step<T::Delta> {
     let Ask { salt, ahead, horizon, estimator } = ask;
     // Settled deletions have left no trace that could be sent, so both must have seen all of them.
     let is_comparable =
-        scan.settled.covers(&horizon) && theirs.covers(&scan.settled) && !scan.facts.is_partial;
-    let common = Common::new(&scan.seen, theirs, salt).filter(|_| is_comparable);
+        scan.settled.covers(&horizon) && peer_version.covers(&scan.settled) && !scan.facts.is_partial;
+    let common = Common::new(&scan.seen, peer_version, salt).filter(|_| is_comparable);
     let Some(common) = common else { return Step::Incomparable };
     if horizon != scan.settled {
         return Step::Again(scan.settled.clone());
     }
     let mine = Estimator::new(&common, &scan.facts, estimator.len());
     // A whole state also repeats the common elements of sequences, at about a byte for each.
-    let most_cells = worth_of_state(mine.facts().min(estimator.facts()), fact_bytes, common.width())
+    let max_cells = worth_of_state(mine.facts().min(estimator.facts()), fact_bytes, common.width())
         .saturating_add(worth_of_state(scan.facts.elements.min(common.total()), 1, common.width()));
     // A table of this size usually leads to a solution in one round trip.
     let cells = usize::try_from(cells_for(mine.differing(&estimator))).unwrap_or(usize::MAX);
-    if cells <= most_cells {
-        let shown = Shown { scan, salt, seen: theirs.clone(), ahead };
-        answer(shown, common, state, cells, most_cells)
+    if cells <= max_cells {
+        let shown = Shown { scan, salt, seen: peer_version.clone(), ahead };
+        answer(shown, common, state, cells, max_cells)
     } else if mine.facts() <= estimator.facts() {
         // The states differ too much for cells, so the smaller one is sent.
-        Shown { scan, salt, seen: theirs.clone(), ahead }.give()
+        Shown { scan, salt, seen: peer_version.clone(), ahead }.give()
     } else {
-        let (ahead, news) = (scan.ahead.clone(), scan.news(state, theirs));
-        Step::Go(Reconciling::Taking(Taking { scan, salt, news }), Message::Whole { ahead })
+        let (ahead, new_facts) = (scan.ahead.clone(), scan.new_facts(state, peer_version));
+        Step::Go(Reconciling::Taking(Taking { scan, salt, new_facts }), Message::Whole { ahead })
     }
 }
 
@@ -83,22 +83,22 @@ fn answer<T: Portable>(
     common: Common,
     state: &T,
     cells: usize,
-    most_cells: usize,
+    max_cells: usize,
 ) -> Step<T::Delta> {
     let Shown { scan, seen, .. } = &shown;
     let (table, sum) = table_of(&common, &scan.facts, 0, cells);
     let cells = table.bytes(common.width());
     let hides = !scan.facts.hidden.is_empty();
-    let answer = Answer { hides, ahead: scan.ahead.clone(), sum, cells, facts: scan.news(state, seen) };
-    let serving = Serving { shown, common, tables: 1, cells: table.len(), most_cells };
+    let answer = Answer { hides, ahead: scan.ahead.clone(), sum, cells, facts: scan.new_facts(state, seen) };
+    let serving = Serving { shown, common, tables: 1, cells: table.len(), max_cells };
     Step::Go(Reconciling::Serving(serving), Message::Answer(answer))
 }
 
 impl Serving {
     /// Sends another table, which doubles the number of cells.
     pub(super) fn more<D>(mut self) -> Step<D> {
-        let cells = self.cells.max(FEWEST_CELLS);
-        if self.tables >= MAX_TABLES || self.cells + cells > self.most_cells {
+        let cells = self.cells.max(MIN_CELLS);
+        if self.tables >= MAX_TABLES || self.cells + cells > self.max_cells {
             // More cells would take more bytes than the state, or have led to no solution so often.
             return self.shown.give();
         }
@@ -109,9 +109,9 @@ impl Serving {
     }
 
     /// Confirms a difference, unless it has a hidden fact, or the sides have combined other facts.
-    pub(super) fn check<D>(self, items: &[u64], sum: u64) -> Result<Step<D>, Nonsense> {
+    pub(super) fn check<D>(self, items: &[u64], sum: u64) -> Result<Step<D>, ProtocolError> {
         let Serving { shown, common, .. } = self;
-        let events = common.events(items).ok_or(Nonsense("a check of events that nobody has"))?;
+        let events = common.events(items).ok_or(ProtocolError("a check of events that nobody has"))?;
         let (_, others) = common.live(&shown.scan.facts, items);
         Ok(if others == sum && !shown.scan.hidden().intersects(&events) {
             Step::Go(Reconciling::Giving(shown), Message::Checked)
@@ -123,22 +123,23 @@ impl Serving {
 
 impl Shown {
     pub(super) fn give<D>(self) -> Step<D> {
-        // The peer can tell what a state lacks only if that has the horizon of the peer's scan.
+        // The peer can determine what a state lacks only if that has the horizon of the peer's
+        // scan.
         if self.scan.is_at_own_horizon() { Step::Give(Reconciling::Giving(self)) } else { Step::Incomparable }
     }
 
-    pub(super) fn solved<D: PortableDelta>(self, solved: Solved<D>) -> Result<Step<D>, Nonsense> {
+    pub(super) fn solved<D: PortableDelta>(self, solved: Solved<D>) -> Result<Step<D>, ProtocolError> {
         let Shown { scan, salt, seen, ahead } = self;
         let Solved { gone, sum, facts } = solved;
         check_facts(&facts, &seen)?;
         let common =
-            Common::new(&scan.seen, &seen, salt).ok_or(Nonsense("a solution for too many events"))?;
+            Common::new(&scan.seen, &seen, salt).ok_or(ProtocolError("a solution for too many events"))?;
         let (live, others) = common.live(&scan.facts, &gone);
         // A hostile peer must not remove facts that the two sides have not compared.
         if live != gone {
-            return Err(Nonsense("a solution removes facts that are not there"));
+            return Err(ProtocolError("a solution removes facts that are not there"));
         }
-        let gone = common.events(&gone).ok_or(Nonsense("a solution names events that nobody has"))?;
+        let gone = common.events(&gone).ok_or(ProtocolError("a solution names events that nobody has"))?;
         let rest = Rest { seen, ahead, gone: scan.gone(gone), facts, ..scan.rest() };
         Ok(Step::Done(Outcome { rest, scan, agrees: others == sum, tables: 0, cells: 0 }, None))
     }

@@ -41,7 +41,7 @@ enum Act {
         key: u8,
     },
     /// One replica receives one delta.
-    Hear {
+    Receive {
         who: usize,
         delta: usize,
     },
@@ -56,7 +56,7 @@ fn acts(most: usize) -> impl Strategy<Value = Vec<Act>> {
     let who = 0..3_usize;
     let act = prop_oneof![
         5 => (who.clone(), 0..10_u8, 0..6_u8).prop_map(|(who, what, key)| Act::Write { who, what, key }),
-        4 => (who.clone(), any::<usize>()).prop_map(|(who, delta)| Act::Hear { who, delta }),
+        4 => (who.clone(), any::<usize>()).prop_map(|(who, delta)| Act::Receive { who, delta }),
         1 => (who.clone(), who).prop_map(|(who, other)| Act::Meet { who, other }),
     ];
     prop::collection::vec(act, 0..most)
@@ -89,7 +89,7 @@ impl World {
                     .delta;
                 self.deltas.push(delta);
             }
-            Act::Hear { who, delta } => {
+            Act::Receive { who, delta } => {
                 if let Some(delta) = self.deltas.get(delta % self.deltas.len().max(1)) {
                     self.writers[who].apply(delta.clone());
                 }
@@ -104,7 +104,7 @@ impl World {
     /// Like `act`, but with causal delivery.
     fn act_in_order(&mut self, act: &Act) {
         match *act {
-            Act::Hear { who, delta } => self.act(&Act::Meet { who, other: delta % 3 }),
+            Act::Receive { who, delta } => self.act(&Act::Meet { who, other: delta % 3 }),
             _ => self.act(act),
         }
     }
@@ -205,7 +205,7 @@ fn converse<T: Portable + PartialEq + Debug>(
                 let next = other.handle_state(&state);
                 states[to].try_join(Cow::Owned(state)).expect("room");
                 let Some(next) = next else {
-                    assert_ne!(horizon, settled, "what the other lacks can be told");
+                    assert_ne!(horizon, settled, "the missing facts can be determined");
                     break;
                 };
                 message = next;
@@ -214,7 +214,7 @@ fn converse<T: Portable + PartialEq + Debug>(
                 course.agrees = outcome.agrees;
                 let mut expected = states[to].clone();
                 expected.try_join(Cow::Borrowed(&compared[1 - to])).expect("room");
-                assert_eq!(outcome.theirs(), compared[1 - to].version());
+                assert_eq!(outcome.peer_version(), compared[1 - to].version());
                 assert_eq!(outcome.mine(), compared[to].version());
                 let horizon = outcome.settled().clone();
                 states[to].complete(outcome.into_rest()).expect("room");
@@ -239,7 +239,7 @@ fn joined(states: &[State; 2]) -> State {
 
 proptest! {
     #[test]
-    fn both_sides_of_a_comparison_end_with_the_joined_state(acts in acts(120), salt: u64, fact_bytes in prop_oneof![Just(0), Just(FACT_BYTES), Just(1000)]) {
+    fn both_sides_of_a_reconciliation_end_with_the_joined_state(acts in acts(120), salt: u64, fact_bytes in prop_oneof![Just(0), Just(FACT_BYTES), Just(1000)]) {
         let mut world = World::new();
         acts.iter().for_each(|act| world.act(act));
         let mut states = world.states();
@@ -251,13 +251,13 @@ proptest! {
     }
 
     #[test]
-    fn a_comparison_is_right_although_events_arrive_meanwhile(before in acts(60), after in acts(60), salt: u64, fact_bytes in 0..20_u64) {
+    fn a_reconciliation_is_right_although_events_arrive_meanwhile(before in acts(60), after in acts(60), salt: u64, fact_bytes in 0..20_u64) {
         let mut world = World::new();
         before.iter().for_each(|act| world.act(act));
         let mut states = world.states();
         let mut after = after.into_iter();
         converse(&mut states, salt, fact_bytes, |states| {
-            // Both sides go on writing, and receive events of others.
+            // Both sides keep writing, and receive events of others.
             after.by_ref().take(8).for_each(|act| world.act(&act));
             for (n, state) in states.iter_mut().enumerate() {
                 state.join_ref(world.writers[n].state());
@@ -270,7 +270,7 @@ proptest! {
 
     /// One side has settled some common events before, or both. Either one settles more in between.
     #[test]
-    fn a_comparison_is_right_although_events_are_settled_meanwhile(
+    fn a_reconciliation_is_right_although_events_are_settled_meanwhile(
         phases in [acts(30), acts(30), acts(60)],
         late in acts(30),
         has_settled in 1..4_u8,
@@ -361,8 +361,8 @@ fn the_more_events_one_side_lacks_the_larger_the_estimator() {
         writer.edit_at(1, |set| members.for_each(|member| _ = set.insert(member)));
         writer.into_state()
     });
-    for (mine, theirs) in [(&few, &many), (&many, &few)] {
-        let Step::Go(_, Message::Ask(ask)) = Reconciling::ask(scan_of(mine), mine, theirs.version(), 1)
+    for (mine, remote) in [(&few, &many), (&many, &few)] {
+        let Step::Go(_, Message::Ask(ask)) = Reconciling::ask(scan_of(mine), mine, remote.version(), 1)
         else {
             panic!("they can be compared");
         };
@@ -379,7 +379,7 @@ fn one_table_nearly_always_suffices() {
         tables += course.tables;
         bytes += course.bytes;
     }
-    assert!(tables <= 51, "{tables} tables for 50 comparisons");
+    assert!(tables <= 51, "{tables} tables for 50 reconciliations");
     assert!(bytes / 50 < 100 * 14, "{} bytes for 100 differences", bytes / 50);
 }
 

@@ -8,7 +8,7 @@ use crate::replica::PortableDelta;
 use crate::replica::log::{Entry, Log};
 use crate::sync::message::{put_event, put_events, put_next};
 
-/// The most bytes of the buffer that are kept for the next message.
+/// The maximum capacity of the buffer, in bytes, that is kept for the next message.
 const MAX_SPARE: usize = 1 << 14;
 
 /// The message for a peer that has everything before a position in the log. It is built once for
@@ -19,13 +19,13 @@ pub(crate) struct Batch {
     first: u64,
     pub(crate) end: u64,
     /// The requested length, which the last delta may exceed.
-    most: usize,
+    max_bytes: usize,
     pub(crate) bytes: Vec<u8>,
     pub(crate) events: Version,
     /// The number of events, and of the deltas that contain them.
     pub(crate) count: u64,
     pub(crate) deltas: u64,
-    /// The numbers of the roster that the bytes use.
+    /// The numbers of the name table that the bytes use.
     pub(crate) names: Numbers,
     /// The last event, if it was written on its own: the next one of its replica then needs no dot.
     pub(crate) last: Option<Dot>,
@@ -37,29 +37,34 @@ impl Batch {
         Batch { last, ..Batch::default() }
     }
 
-    /// Builds a message of about `most` bytes from an entry of the log on, unless it exists
+    /// Builds a message of about `max_bytes` bytes from an entry of the log on, unless it exists
     /// already.
     #[inline]
-    pub(crate) fn tell<D: PortableDelta>(&mut self, log: &mut Log<D>, first: u64, most: usize) -> &Batch {
+    pub(crate) fn get_or_build<D: PortableDelta>(
+        &mut self,
+        log: &mut Log<D>,
+        first: u64,
+        max_bytes: usize,
+    ) -> &Batch {
         // The last message still serves if nothing was appended since that fits into it.
-        let is_all = self.end >= log.end_to_tell()
-            || log.get(self.end).is_none_or(|next| !next.fits(self.bytes.len(), most));
-        if self.first != first || self.most != most || !is_all {
-            self.build(log, first, most);
+        let is_all = self.end >= log.sendable_end()
+            || log.get(self.end).is_none_or(|next| !next.fits(self.bytes.len(), max_bytes));
+        if self.first != first || self.max_bytes != max_bytes || !is_all {
+            self.build(log, first, max_bytes);
         }
         self
     }
 
-    fn build<D: PortableDelta>(&mut self, log: &mut Log<D>, first: u64, most: usize) {
+    fn build<D: PortableDelta>(&mut self, log: &mut Log<D>, first: u64, max_bytes: usize) {
         self.bytes.clear();
         // One long message must not keep its memory for as long as the replica lives.
         self.bytes.shrink_to(MAX_SPARE);
-        (self.first, self.end, self.most, self.count, self.deltas) = (first, first, most, 0, 0);
+        (self.first, self.end, self.max_bytes, self.count, self.deltas) = (first, first, max_bytes, 0, 0);
         self.last = None;
-        // Deltas that are not stored yet must not be sent: a crash could lose them here.
-        while self.end < log.end_to_tell()
+        // Deltas that are not durable yet must not be sent: a crash could lose them here.
+        while self.end < log.sendable_end()
             && let Some((entry, name_table)) = log.get_with_name_table(self.end)
-            && entry.fits(self.bytes.len(), most)
+            && entry.fits(self.bytes.len(), max_bytes)
         {
             self.add(entry, name_table);
             self.end += 1;
@@ -106,27 +111,27 @@ mod tests {
 
     #[test]
     fn a_message_is_built_anew_for_another_place_or_length_or_more_events() {
-        let (mut log, mut news) = (Log::default(), Batch::default());
+        let (mut log, mut batch) = (Log::default(), Batch::default());
         let [mut one, mut two] = [1, 2].map(|n| Counts::with_id(ReplicaId::from_u128(n)));
         (0..4).for_each(|_| add(&mut log, &mut one));
-        let mut tell = |log: &mut Log<_>, first, most| {
-            let news = news.tell(log, first, most);
-            assert_eq!(u128::from(news.count), news.events.dot_count());
-            (news.deltas, news.end, news.bytes.len())
+        let mut get = |log: &mut Log<_>, first, max_bytes| {
+            let batch = batch.get_or_build(log, first, max_bytes);
+            assert_eq!(u128::from(batch.count), batch.events.dot_count());
+            (batch.deltas, batch.end, batch.bytes.len())
         };
-        let (deltas, end, len) = tell(&mut log, 0, 1_000);
+        let (deltas, end, len) = get(&mut log, 0, 1_000);
         assert_eq!((deltas, end), (4, 4));
-        assert_eq!(tell(&mut log, 0, 1_000), (4, 4, len));
+        assert_eq!(get(&mut log, 0, 1_000), (4, 4, len));
         add(&mut log, &mut one);
-        let (deltas, end, len) = tell(&mut log, 0, 1_000);
+        let (deltas, end, len) = get(&mut log, 0, 1_000);
         assert_eq!((deltas, end), (5, 5));
-        let (deltas, end, one_event) = tell(&mut log, 0, 1);
+        let (deltas, end, one_event) = get(&mut log, 0, 1);
         assert_eq!((deltas, end), (1, 1));
         assert!(len < 5 * one_event, "the next events of a replica have no dots");
         add(&mut log, &mut one);
         add(&mut log, &mut two);
-        assert_eq!(tell(&mut log, 0, 1_000).0, 7);
-        assert_eq!(tell(&mut log, 5, 1_000).0, 2);
-        assert_eq!(tell(&mut log, 0, 1_000).1, 7);
+        assert_eq!(get(&mut log, 0, 1_000).0, 7);
+        assert_eq!(get(&mut log, 5, 1_000).0, 2);
+        assert_eq!(get(&mut log, 0, 1_000).1, 7);
     }
 }

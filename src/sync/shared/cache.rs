@@ -56,17 +56,18 @@ impl Held {
 }
 
 impl Cache {
-    /// Returns the facts of the present state, for a comparison with a peer that has this horizon.
-    pub(crate) fn scan<T: Portable>(&mut self, state: &T, theirs: &Version) -> Arc<Scan> {
+    /// Returns the facts of the present state, for a reconciliation with a peer that has this
+    /// horizon.
+    pub(crate) fn scan<T: Portable>(&mut self, state: &T, peer_horizon: &Version) -> Arc<Scan> {
         if let Some(scan) = self.scan.upgrade()
-            && scan.is_for(state, theirs)
+            && scan.is_for(state, peer_horizon)
         {
             return scan;
         }
-        let scan = Arc::new(Scan::new(state, theirs));
+        let scan = Arc::new(Scan::new(state, peer_horizon));
         self.largest = self.largest.max(scan.bytes());
         let before = core::mem::replace(&mut self.scan, Arc::downgrade(&scan));
-        // Comparisons of an earlier version may still hold the scan before.
+        // Reconciliations of an earlier version may still hold the scan before.
         self.note(Held::Scan(before));
         scan
     }
@@ -136,7 +137,7 @@ impl Cache {
 
     /// Returns true if one more scan or long message may be held for a peer. Over the limit, one
     /// more is admitted in each turn, so peers that read slowly cannot keep others waiting forever.
-    /// Peers that read nothing are [given up](Self::is_short).
+    /// Peers that read nothing are [disconnected](Self::is_short).
     pub(crate) fn has_room(&mut self, now: u64, config: &Config) -> bool {
         if self.check(now, config) {
             return true;

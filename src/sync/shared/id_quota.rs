@@ -1,5 +1,5 @@
-//! The replica ids that peers have used up here. The application vouches for these peers, and each
-//! of them can make this replica take a new id, or admit one, only a limited number of times.
+//! The replica ids that peers have used up here. Each authenticated peer can make this replica take
+//! a new id, or admit one, only a limited number of times.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -11,8 +11,8 @@ use crate::causality::ReplicaId;
 ///
 /// It is any number of 128 bits, such as a hash of the peer's public key or the number of an
 /// account. It is not a [`ReplicaId`](crate::ReplicaId): replicas come and go, and one person may
-/// have several. It does not determine the peer's replica ids either: a peer that is vouched for
-/// is trusted not to use the ids of others.
+/// have several. It does not determine the peer's replica ids either: an authenticated peer is
+/// trusted not to use the ids of others.
 ///
 /// ```
 /// use rejoin::sync::PeerName;
@@ -35,7 +35,7 @@ impl PeerName {
     }
 }
 
-/// The replica ids that each vouched-for peer has used up here, which stay in every version
+/// The replica ids that each authenticated peer has used up here, which stay in every version
 /// forever. The replica keeps this record, so a new connection does not reset it.
 #[derive(Debug, Default)]
 pub(crate) struct IdQuota {
@@ -56,12 +56,12 @@ impl IdQuota {
     pub(crate) const EACH_HOUR: u32 = 4;
     /// The ids that one peer may use up while the replica runs.
     pub(crate) const IN_ALL: usize = 64;
-    /// The most peers that are remembered. The application vouches for each name, so other
-    /// peers cannot use them up.
+    /// The maximum number of peers that are remembered. Each name is authenticated, so other peers
+    /// cannot use them up.
     const MAX_PEERS: usize = 4_096;
     const HOUR: u64 = 3_600_000;
 
-    /// Spends one id of the peer's allowance. Returns false if none is left.
+    /// Spends one id of the peer's quota. Returns false if none is left.
     pub(crate) fn spend(&mut self, peer: PeerName, id: ReplicaId, now: u64) -> bool {
         if self.by.len() >= Self::MAX_PEERS && !self.by.contains_key(&peer) {
             return false;
@@ -81,7 +81,7 @@ impl IdQuota {
         true
     }
 
-    /// Returns true if this peer's allowance was spent on the id.
+    /// Returns true if this peer's quota was spent on the id.
     pub(crate) fn has_spent(&self, peer: PeerName, id: ReplicaId) -> bool {
         self.by.get(&peer).is_some_and(|spent| spent.ids.contains(&id))
     }
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn an_allowance_ends_by_the_hour_and_in_all() {
+    fn a_quota_ends_by_the_hour_and_in_all() {
         let (mut id_quota, liar, id) = (IdQuota::default(), PeerName::from_u128(1), ReplicaId::from_u128(1));
         let spent = |id_quota: &mut IdQuota, now| {
             let mut times = 0;
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn names_beyond_the_bound_have_no_allowance() {
+    fn names_beyond_the_bound_have_no_quota() {
         let (mut id_quota, id) = (IdQuota::default(), ReplicaId::from_u128(1));
         let names = (0..2 * IdQuota::MAX_PEERS as u128).map(PeerName::from_u128);
         assert_eq!(names.filter(|name| id_quota.spend(*name, id, 0)).count(), IdQuota::MAX_PEERS);

@@ -20,16 +20,17 @@ use crate::replica::Replica;
 
 /// An announcement that is older, in milliseconds, is forgotten.
 const TIMEOUT: u64 = 30_000;
-/// The most bytes of an announcement.
+/// The maximum size of an announcement, in bytes.
 const MAX_BYTES: usize = 1_024;
-/// The most replicas that announcements are kept of.
-const MOST: usize = 1_000;
+/// The maximum number of replicas whose announcements are kept.
+const MAX_REPLICAS: usize = 1_000;
 
 /// The latest announcements of all replicas.
 #[derive(Debug, Default)]
 pub(crate) struct Presence {
     present: BTreeMap<ReplicaId, Announcement>,
-    /// The number of the latest change here, which tells links that there is something to send.
+    /// The number of the latest change here, from which links learn that there is something to
+    /// send.
     changes: u64,
 }
 
@@ -74,7 +75,7 @@ impl Presence {
 
     /// Returns the announcements since a change that the peer of a session does not have.
     pub(crate) fn since(&self, change: u64, session: u32, now: u64) -> Vec<Notice> {
-        let news = self.present.iter().filter(|(_, announcement)| {
+        let changed = self.present.iter().filter(|(_, announcement)| {
             let age = now.saturating_sub(announcement.made_at);
             // The peer that an announcement came from has it already.
             announcement.change > change && announcement.from != Some(session) && age < TIMEOUT
@@ -85,12 +86,18 @@ impl Presence {
             age: now.saturating_sub(announcement.made_at),
             value: announcement.value.clone(),
         };
-        news.map(notice).collect()
+        changed.map(notice).collect()
     }
 
-    /// Takes in the announcements of a peer. `me` is the replica here. Returns true if any of them
+    /// Handles the announcements of a peer. `me` is the replica here. Returns true if any of them
     /// is new.
-    pub(crate) fn hear(&mut self, notices: Vec<Notice>, me: ReplicaId, session: u32, now: u64) -> bool {
+    pub(crate) fn handle_notices(
+        &mut self,
+        notices: Vec<Notice>,
+        me: ReplicaId,
+        session: u32,
+        now: u64,
+    ) -> bool {
         let before = self.changes;
         for Notice { replica, number, age, value } in notices {
             let known = self.present.get(&replica);
@@ -102,10 +109,10 @@ impl Presence {
                 }
             } else if age < TIMEOUT && known.is_none_or(|known| known.number < number) {
                 // A peer can make up any number of replicas, so only the first ones are kept.
-                if known.is_none() && self.present.len() >= MOST {
+                if known.is_none() && self.present.len() >= MAX_REPLICAS {
                     self.forget_old(now);
                 }
-                if self.present.contains_key(&replica) || self.present.len() < MOST {
+                if self.present.contains_key(&replica) || self.present.len() < MAX_REPLICAS {
                     self.insert(replica, number, now.saturating_sub(age), value, Some(session));
                 }
             }
@@ -133,7 +140,10 @@ impl Notice {
         while !input.is_at_end() {
             let replica = ReplicaId::read(&mut input)?;
             let (number, age, len) = (input.number()?, input.number()?, input.count()?);
-            input.check(len <= MAX_BYTES && notices.len() < MOST, DecodeErrorKind::Limit("announcements"))?;
+            input.check(
+                len <= MAX_BYTES && notices.len() < MAX_REPLICAS,
+                DecodeErrorKind::Limit("announcements"),
+            )?;
             notices.push(Notice { replica, number, age, value: input.bytes(len)? });
         }
         Ok(notices)

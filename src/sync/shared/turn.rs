@@ -34,8 +34,8 @@ pub(crate) struct Permit(#[allow(dead_code, reason = "it is there to be dropped"
 
 impl Turn {
     /// Returns a permit to pull if no other link is pulling, or has done so for longer than its
-    /// share of a `turn`, and none has waited for longer. After its share a link may go on; it only
-    /// no longer keeps the others waiting.
+    /// share of a `turn`, and none has waited for longer. After its share a link may continue; it
+    /// only no longer keeps the others waiting.
     pub(crate) fn permit(&mut self, ticket: &Ticket, now: u64, turn: u64) -> Option<Permit> {
         let is_mine = |waiting: &Waiting| waiting.ticket.as_ptr() == Arc::as_ptr(&ticket.0);
         match self.waiting.iter_mut().find(|waiting| is_mine(waiting)) {

@@ -191,7 +191,7 @@ fn bytes_that_are_not_a_frame_close_no_open_link() {
 }
 
 #[test]
-fn links_know_which_peers_the_application_vouches_for() {
+fn links_know_which_peers_are_authenticated() {
     let (mut swarm, mut here) = (swarm(), replica(1));
     here.edit_at(0, |set| set.insert(1));
     swarm.authenticate_with(|peer| (*peer == 5).then(|| PeerName::from_u128(5)));
@@ -237,7 +237,7 @@ fn rounds_begin_at_multiples_of_their_length() {
     assert_eq!(swarm.next_round, 0);
 }
 
-/// Quiet links close after `rounds_open` rounds, unanswered ones after `Config::stall_timeout`, kept
+/// Idle links close after `rounds_open` rounds, unanswered ones after `Config::stall_timeout`, kept
 /// ones never.
 #[test]
 fn links_without_use_are_closed() {

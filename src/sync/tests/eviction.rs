@@ -22,10 +22,9 @@ fn a_report_of_a_write_that_was_never_made_costs_no_id() {
     assert_eq!(victim.replica.version().interval_count(), 1);
 }
 
-/// A peer that the application vouches for is believed, within bounds: 900 such messages once cost
-/// 900 ids.
+/// An authenticated peer is trusted, within bounds: 900 such messages once cost 900 ids.
 #[test]
-fn false_reports_of_a_vouched_for_peer_cost_a_few_ids() {
+fn false_reports_of_an_authenticated_peer_cost_a_few_ids() {
     let config = Config::default();
     let link = Link::new(7, config.clone()).authenticated_as(PeerName::from_u128(3));
     let mut victim = Victim::over(set(1, 0..3), link, &events(1, 1..=1_000), &config);

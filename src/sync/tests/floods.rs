@@ -26,11 +26,11 @@ impl<T: Replicated> Victim<T> {
     }
 }
 
-/// The question of an honest peer to one at version `theirs`.
-fn ask(asking: &mut Replica<Set>, theirs: &Version) -> Message<Set> {
+/// The question of an honest peer to one at version `remote`.
+fn ask(asking: &mut Replica<Set>, remote: &Version) -> Message<Set> {
     let scan = asking.scan(Version::EMPTY);
-    match Reconciling::ask(scan, asking.state(), theirs, 77) {
-        Step::Go(_, part) => Message::Compare(part),
+    match Reconciling::ask(scan, asking.state(), remote, 77) {
+        Step::Go(_, part) => Message::Reconcile(part),
         other => panic!("it asks: {other:?}"),
     }
 }
@@ -55,10 +55,10 @@ fn a_state_that_was_not_requested_is_refused() {
 
 /// 32 questions in 365 bytes once took 4.2 s.
 #[test]
-fn comparisons_in_a_row_are_refused() {
-    let mut theirs = set(9, 0..10);
-    let mut victim = Victim::new(set(1, 0..20_000), &theirs.version().clone(), &Config::default());
-    let question = ask(&mut theirs, &Version::new());
+fn reconciliations_in_a_row_are_refused() {
+    let mut remote = set(9, 0..10);
+    let mut victim = Victim::new(set(1, 0..20_000), &remote.version().clone(), &Config::default());
+    let question = ask(&mut remote, &Version::new());
     let one = victim.forger.bytes_of(&question);
     let mut bytes = one.clone();
     // Only the first question defines names.
@@ -76,19 +76,19 @@ fn comparisons_in_a_row_are_refused() {
     assert!(victim.link.stats().states <= 1);
 }
 
-/// In a new conversation, each comparison counts as the first.
+/// In a new conversation, each reconciliation counts as the first.
 #[test]
-fn comparisons_in_new_conversations_wait_until_the_last_is_paid_for() {
+fn reconciliations_in_new_conversations_wait_until_the_last_is_paid_for() {
     let config = Config::default();
-    let mut theirs = set(9, 0..10);
-    let version = theirs.version().clone();
+    let mut remote = set(9, 0..10);
+    let version = remote.version().clone();
     let mut victim = Victim::new(set(1, 0..20_000), &version, &config);
     let from = victim.now;
     for _ in 0..100 {
         victim.forger.begin_anew(&version);
         victim.exchange();
         victim.forger.say_have(&version);
-        let question = ask(&mut theirs, &Version::new());
+        let question = ask(&mut remote, &Version::new());
         victim.say(&question);
     }
     victim.assert_cheap(10 * 20_000, from, &config);
@@ -102,7 +102,7 @@ fn versions_reported_again_and_again_cost_their_bytes() {
     let from = victim.now;
     for n in 0..900 {
         let print = crate::sync::fingerprint::Fingerprint::of(&events(9, 1..=n + 2), 5).short();
-        let report = Report { news: events(9, n + 2..=n + 2), is_whole: false, print };
+        let report = Report { new_events: events(9, n + 2..=n + 2), is_whole: false, print };
         victim.say(&Message::Have(report));
         victim.wait(if n % 10 == 0 { 50 } else { 0 });
     }
@@ -242,40 +242,40 @@ fn whole_states_in_new_conversations_wait_until_the_last_is_paid_for() {
     assert!((states - 2) * bytes / 12 <= paid, "{states} states of {bytes} bytes");
 }
 
-/// The cells never lead to a solution. The comparison ends after as many tables as the protocol
+/// The cells never lead to a solution. The reconciliation ends after as many tables as the protocol
 /// allows.
 #[test]
-fn a_sketch_without_end_is_given_up() {
+fn an_iblt_without_end_is_given_up() {
     let mut config = Config::default();
     config.limits.bytes = 100_000;
     let mut here = set(1, 0..500);
     here.keep_log(NO_LOG);
-    let mut theirs = set(9, 0..500);
-    theirs.try_join(alloc::borrow::Cow::Borrowed(here.state())).unwrap();
-    theirs.edit_at(0, |set| (0..100).for_each(|n| _ = set.remove(&n)));
-    let mut victim = Victim::new(here, &theirs.version().clone(), &config);
+    let mut remote = set(9, 0..500);
+    remote.try_join(alloc::borrow::Cow::Borrowed(here.state())).unwrap();
+    remote.edit_at(0, |set| (0..100).for_each(|n| _ = set.remove(&n)));
+    let mut victim = Victim::new(here, &remote.version().clone(), &config);
     victim.say(&Message::Beyond);
     victim.wait(100);
-    let asked = victim.heard().into_iter().find_map(|message| match message {
-        Message::Compare(Part::Ask(ask)) => Some(ask),
+    let asked = victim.received().into_iter().find_map(|message| match message {
+        Message::Reconcile(Part::Ask(ask)) => Some(ask),
         _ => None,
     });
-    let scan = theirs.scan(Version::EMPTY);
+    let scan = remote.scan(Version::EMPTY);
     let step = Reconciling::serve(
         scan,
-        theirs.state(),
+        remote.state(),
         victim.replica.version(),
         asked.expect("it asks"),
         1_000_000,
     );
     let Step::Go(_, Part::Answer(answer)) = step else { panic!("it answers: {step:?}") };
-    let mut bytes = victim.forger.bytes_of(&Message::Compare(Part::Answer(answer)));
+    let mut bytes = victim.forger.bytes_of(&Message::Reconcile(Part::Answer(answer)));
     let len = bytes.len();
     bytes[len / 4..len / 3].iter_mut().for_each(|byte| *byte ^= 0x55);
     victim.say_bytes(&bytes);
     for n in 0..2_000_u64 {
         let cells = (0..512).map(|at| crate::sync::hash::mix(n * 512 + at) as u8).collect();
-        victim.say(&Message::Compare(Part::Cells(cells)));
+        victim.say(&Message::Reconcile(Part::Cells(cells)));
         victim.wait(50);
     }
     assert!(victim.link.stats().asked < 2_000, "{}", victim.link.stats().asked);
@@ -285,27 +285,28 @@ fn a_sketch_without_end_is_given_up() {
 /// The peer asks for one table after the other.
 #[test]
 fn tables_without_end_are_not_served() {
-    let mut theirs = set(9, 0..10);
+    let mut remote = set(9, 0..10);
     let mut here = set(1, 0..5_000);
-    theirs.try_join(alloc::borrow::Cow::Borrowed(here.state())).unwrap();
+    remote.try_join(alloc::borrow::Cow::Borrowed(here.state())).unwrap();
     here.edit_at(0, |set| (0..50).for_each(|n| _ = set.remove(&n)));
-    let mut victim = Victim::new(here, &theirs.version().clone(), &Config::default());
+    let mut victim = Victim::new(here, &remote.version().clone(), &Config::default());
     victim.wait(1_000);
-    let question = ask(&mut theirs, &victim.replica.version().clone());
+    let question = ask(&mut remote, &victim.replica.version().clone());
     victim.begin_counting();
     victim.say(&question);
     assert!(victim.refused.is_empty(), "{:?} {:?}", victim.refused, victim.link);
     let mut answers = 0;
     for _ in 0..50 {
-        answers += victim.heard().iter().filter(|message| matches!(message, Message::Compare(_))).count();
-        victim.say(&Message::Compare(Part::More));
+        answers +=
+            victim.received().iter().filter(|message| matches!(message, Message::Reconcile(_))).count();
+        victim.say(&Message::Reconcile(Part::More));
     }
     assert!((2..=7).contains(&answers), "{answers}");
     assert!(victim.bytes_out < 200_000, "{}", victim.bytes_out);
     assert!(victim.link.stats().states <= 1);
 }
 
-/// Parts of a comparison and other messages at the wrong time.
+/// Parts of a reconciliation and other messages at the wrong time.
 #[test]
 fn messages_at_the_wrong_time_are_refused() {
     let parts = [[7_u8, 2].as_slice(), &[7, 3, 0], &[7, 4, 0], &[7, 5, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]];
@@ -344,9 +345,9 @@ fn calls_under_new_numbers_cost_their_bytes() {
         let mut victim = Victim::new(crowd(1, 500), &events(9, 1..=1), &config);
         let from = victim.now;
         for number in 1_000..1_300_u32 {
-            let greeting = Handshake::of::<Set>(&events(9, 1..=1), number).write();
+            let handshake = Handshake::of::<Set>(&events(9, 1..=1), number).write();
             let numbers = [number, victim.link.sessions().0].map(u32::to_le_bytes);
-            let frame = [&[b'r', 5], numbers.as_flattened(), &[0], &greeting].concat();
+            let frame = [&[b'r', 5], numbers.as_flattened(), &[0], &handshake].concat();
             victim.take(&frame);
             drop(victim.link.poll_frame(&mut victim.replica, victim.now));
         }
@@ -367,7 +368,7 @@ fn reports_while_something_is_in_flight_cost_their_bytes() {
     victim.replica.edit_at(0, |set| set.insert(77));
     while victim.link.poll_frame(&mut victim.replica, victim.now).is_some() {}
     let print = crate::sync::fingerprint::Fingerprint::of(&events(9, 1..=1), 5).short();
-    let report = Message::Have(Report { news: Version::new(), is_whole: false, print });
+    let report = Message::Have(Report { new_events: Version::new(), is_whole: false, print });
     let bytes = victim.forger.bytes_of(&report).repeat(500);
     victim.begin_counting();
     let from = victim.now;
@@ -391,10 +392,10 @@ fn messages_of_a_member_with_a_long_version_cost_their_bytes() {
     victim.begin_counting();
     let from = victim.now;
     for counter in 1..=200 {
-        let news = events(10, counter..=counter);
-        version.union(&news);
+        let new_events = events(10, counter..=counter);
+        version.union(&new_events);
         let print = crate::sync::fingerprint::Fingerprint::of(&version, 5).short();
-        victim.say(&Message::Have(Report { news, is_whole: false, print }));
+        victim.say(&Message::Have(Report { new_events, is_whole: false, print }));
     }
     assert!(victim.refused.is_empty(), "{:?}", victim.refused);
     victim.assert_cheap(10 * 4_000, from, &config);
@@ -412,7 +413,7 @@ fn small_states_one_after_the_other_wait_until_the_last_is_paid_for() {
         liar.edit_at(0, |set| set.insert(n));
         victim.forger.say_have(liar.version());
         victim.say(&Message::Beyond);
-        if victim.heard().iter().any(|message| matches!(message, Message::Whole)) {
+        if victim.received().iter().any(|message| matches!(message, Message::Whole)) {
             asked += 1;
             victim.say(&Message::State(liar.state().clone()));
         }

@@ -14,7 +14,7 @@ fn versions_with_gaps_are_refused_beyond_the_bound() {
     let mut most = 0;
     for n in 0..100_u64 {
         let gaps = (0..1_000).map(|at| Dot::new(id(9), 3 + 2 * (1_000 * n + at)).unwrap());
-        victim.say(&Message::Have(Report { news: gaps.collect(), is_whole: false, print: 0 }));
+        victim.say(&Message::Have(Report { new_events: gaps.collect(), is_whole: false, print: 0 }));
         most = most.max(victim.link.buffered());
         if !victim.refused.is_empty() {
             break;
@@ -40,7 +40,7 @@ fn sound_versions_with_gaps_are_refused_beyond_the_bound() {
         let gaps: Version = (0..500).map(|at| Dot::new(id(9), 3 + 2 * (500 * n + at)).unwrap()).collect();
         all.union(&gaps);
         let print = crate::sync::fingerprint::Fingerprint::of(&all, 5).short();
-        victim.say(&Message::Have(Report { news: gaps, is_whole: false, print }));
+        victim.say(&Message::Have(Report { new_events: gaps, is_whole: false, print }));
         most = most.max(victim.link.buffered());
     }
     assert!(
@@ -67,7 +67,7 @@ fn reported_horizons_are_held_once() {
     }
 }
 
-/// In parts of comparisons and in horizons, they were once held up to the size of a message.
+/// In parts of reconciliations and in horizons, they were once held up to the size of a message.
 #[test]
 fn versions_with_gaps_are_refused_beyond_the_bound_wherever_they_are() {
     let config = Config { intervals: 10_000, ..Config::default() };
@@ -85,7 +85,7 @@ fn versions_with_gaps_are_refused_beyond_the_bound_wherever_they_are() {
     assert!(matches!(victim.refused[..], [LinkError::Malformed(_)]), "{:?}", victim.refused);
 }
 
-/// A peer may define no more short names than a roster gives.
+/// A peer may define no more short names than a name table gives.
 #[test]
 fn short_names_are_bounded() {
     let config = Config::default();
@@ -181,18 +181,18 @@ fn an_empty_replica_takes_any_number_of_ids_from_its_first_peer() {
     assert_eq!(victim.replica.len(), 100);
 }
 
-/// Several liars have brought names to one of two replicas, each within its bound. If the two vouch
-/// for each other, they become equal at once, and otherwise after the time that so many names take.
-/// They once stayed different.
+/// Several hostile peers have brought names to one of two replicas, each within its bound. If the
+/// two have authenticated each other, they become equal at once, and otherwise after the time that
+/// so many names take. They once stayed different.
 #[test]
 fn replicas_that_differ_by_too_many_names_become_equal_with_time() {
     let (config, hour) = (Config { max_new_ids: 100, ..Config::default() }, 3_600_000);
-    for (is_vouched, from, to) in [(true, 0, 1_000), (false, hour * 17 / 10, 4 * hour)] {
+    for (is_authenticated, from, to) in [(true, 0, 1_000), (false, hour * 17 / 10, 4 * hour)] {
         let (mut a, mut b) = (crowd(1, 270), set(2, 0..5));
         a.keep_log(NO_LOG);
         let link = |session| {
             let link = Link::new(session, config.clone());
-            if is_vouched { link.authenticated_as(PeerName::from_u128(7)) } else { link }
+            if is_authenticated { link.authenticated_as(PeerName::from_u128(7)) } else { link }
         };
         let (mut there, mut back, mut refused, mut bytes) = (link(5), link(6), Vec::new(), 0);
         let mut now = 0;
@@ -208,7 +208,7 @@ fn replicas_that_differ_by_too_many_names_become_equal_with_time() {
             }
         }
         assert!(now >= from, "{now}");
-        assert_eq!(refused.is_empty(), is_vouched);
+        assert_eq!(refused.is_empty(), is_authenticated);
         assert!(refused.iter().all(|refused| *refused == LinkError::TooManyNames), "{refused:?}");
         assert!(refused.len() < 20 && bytes < 400_000, "{} times, {bytes} bytes", refused.len());
     }
@@ -216,7 +216,7 @@ fn replicas_that_differ_by_too_many_names_become_equal_with_time() {
 
 /// An honest delta that arrives too early is refused, and is sent again until a state has arrived.
 #[test]
-fn names_that_were_not_taken_in_are_not_counted() {
+fn names_that_were_not_applied_are_not_counted() {
     let config = Config { max_new_ids: 4, ..Config::default() };
     let mut ahead = replica::<Counter>(9);
     let before = ahead.edit_at(0, |counter| counter.add(5)).delta;

@@ -1,4 +1,4 @@
-//! Comparisons, while other things happen.
+//! Reconciliations, while other things happen.
 
 use super::*;
 use crate::sync::reconcile::{Message as Part, Reconciling, Step};
@@ -21,16 +21,16 @@ fn events_that_a_peer_learns_after_its_question_are_not_lost() {
     else {
         panic!("it asks")
     };
-    let mut bytes = victim.forger.bytes_of(&Message::Compare(question));
+    let mut bytes = victim.forger.bytes_of(&Message::Reconcile(question));
     peer.try_join(alloc::borrow::Cow::Borrowed(third.state())).unwrap();
     let print = crate::sync::fingerprint::Fingerprint::of(peer.version(), 5).short();
-    let report = Report { news: third.version().clone(), is_whole: false, print };
+    let report = Report { new_events: third.version().clone(), is_whole: false, print };
     bytes.extend(victim.forger.bytes_of(&Message::Have(report)));
     victim.say_bytes(&bytes);
     victim.wait(1_000);
     assert!(victim.refused.is_empty(), "{:?}", victim.refused);
-    let answer = victim.heard().into_iter().find_map(|message| match message {
-        Message::Compare(part @ Part::Answer(_)) => Some(part),
+    let answer = victim.received().into_iter().find_map(|message| match message {
+        Message::Reconcile(part @ Part::Answer(_)) => Some(part),
         _ => None,
     });
     let step = comparing.handle(answer.expect("it is answered"), victim.replica.version()).unwrap();
@@ -61,11 +61,11 @@ pub(super) fn time_until_equal(
     panic!("they become equal: {there:?} {back:?}");
 }
 
-/// One side restarts while it still owes the other the work of the last comparison. The question
-/// was given up before it was answered, and the answer came while the asker waited to be paid for
-/// the question. This repeated itself forever.
+/// One side restarts while it still owes the other the work of the last reconciliation. The
+/// question was given up before it was answered, and the answer came while the asker waited to be
+/// paid for the question. This repeated itself forever.
 #[test]
-fn a_comparison_whose_cost_outlasts_the_patience_still_ends() {
+fn a_reconciliation_whose_cost_outlasts_the_stall_timeout_still_ends() {
     let config = Config { max_work_rate: 100, stall_timeout: 5_000, ..Config::default() };
     let (mut here, mut there) = (set(1, 0..1_000), replica::<Set>(2));
     there.try_join(alloc::borrow::Cow::Borrowed(here.state())).unwrap();
@@ -81,7 +81,7 @@ fn a_comparison_whose_cost_outlasts_the_patience_still_ends() {
 /// A forged state of 100 kB claims so many events that they cannot be numbered. After that, two
 /// honest replicas once sent each other states that neither had asked for, and refused them.
 #[test]
-fn versions_of_too_many_events_for_a_comparison_do_not_stop_two_links() {
+fn versions_of_too_many_events_for_a_reconciliation_do_not_stop_two_links() {
     let mut seen = Version::new();
     for n in 10_000..14_200 {
         seen.insert_run(id(n), 1, Dot::MAX_COUNTER);

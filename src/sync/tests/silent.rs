@@ -6,7 +6,7 @@ use allocation_counter::measure;
 use super::*;
 use crate::sim::forger::Part;
 
-/// The messages of a peer with an empty state, after its greeting.
+/// The messages of a peer with an empty state, after its handshake.
 type Says = fn(&mut Forger<Set>);
 
 fn ask_for_all(peer: &mut Forger<Set>) {
@@ -36,7 +36,7 @@ fn silent(replica: &mut Replica<Set>, session: u32, config: &Config, says: Says)
 
 /// Each such peer was once sent a whole window of short deltas.
 #[test]
-fn a_peer_that_takes_in_nothing_is_sent_two_frames() {
+fn a_peer_that_reads_nothing_is_sent_two_frames() {
     let config = Config { max_frame: 500, ..Config::default() };
     let mut here = set(1, 0..1);
     (0..2_000).for_each(|n| drop(here.edit_at(n, |set| set.insert(n)).delta));
@@ -85,7 +85,7 @@ fn held_for(peers: u32, has_log: bool, says: Says) -> i64 {
 }
 
 /// 20 peers that sent 53 bytes each made a replica hold a copy of its state for each of them, and a
-/// scan of each version for comparisons: until `Config::stall_timeout` was over, or forever.
+/// scan of each version for reconciliations: until `Config::stall_timeout` was over, or forever.
 #[test]
 fn held_memory_does_not_grow_with_the_number_of_peers_that_ask() {
     let says: [Says; 3] = [|_| (), ask_for_all, ask_to_compare];
@@ -132,7 +132,7 @@ fn silent_peers_keep_an_honest_one_waiting_for_a_turn_at_most() {
 /// Each peer has a turn. The memory stays within the bound, except for one more message in each
 /// turn.
 #[test]
-fn peers_that_take_in_nothing_are_given_up_if_others_wait() {
+fn peers_that_read_nothing_are_given_up_if_others_wait() {
     let config = Config { max_buffered: 100_000, max_frame: 2_000, ..Config::default() };
     let mut here = set(1, 0..5_000);
     here.keep_log(NO_LOG);

@@ -71,12 +71,12 @@ impl Crowd {
                     forger.say(&Message::Beyond);
                 }
             }
-            let is_asked = core::iter::from_fn(|| forger.next_heard()).any(|message| {
-                matches!(message, Message::Whole | Message::Compare(Part::Ask(_) | Part::More))
+            let is_asked = core::iter::from_fn(|| forger.next_received()).any(|message| {
+                matches!(message, Message::Whole | Message::Reconcile(Part::Ask(_) | Part::More))
             });
             match how {
                 How::Dripping if is_asked => forger.say_bytes(alloc::vec![6; 4 << 20]),
-                How::Cells if is_time => forger.say(&Message::Compare(Part::Cells(Vec::new()))),
+                How::Cells if is_time => forger.say(&Message::Reconcile(Part::Cells(Vec::new()))),
                 _ => {}
             }
         }

@@ -68,13 +68,13 @@ fn a_false_acknowledgement_holds_up_settling_until_the_next_true_one() {
     let mut claim = before.clone();
     claim.union(&events(9, 1..=5));
     let mut founder = acknowledge(&claim, founder);
-    let news = founder.edit_at(0, |shared| shared.data.add(5)).delta;
-    assert!(!founder.stable().covers(news.events()));
+    let delta = founder.edit_at(0, |shared| shared.data.add(5)).delta;
+    assert!(!founder.stable().covers(delta.events()));
     // The second time, the member begins with a report of what it has received.
     (0..2).for_each(|_| drop(talk([&mut founder, &mut member], 0)));
-    assert!(founder.stable().covers(news.events()));
+    assert!(founder.stable().covers(delta.events()));
     let mut founder = acknowledge(&before, founder);
-    assert!(founder.stable().covers(news.events()), "less than the member has acknowledged changes nothing");
+    assert!(founder.stable().covers(delta.events()), "less than the member has acknowledged changes nothing");
 }
 
 /// Runs a swarm with guests that each send a little once in a while. Returns the time after

@@ -133,16 +133,16 @@ fn a_forged_address_is_not_sent_more_over_time() {
     let (mut link, mut forger) =
         (Link::new(7, config.clone()), Forger::<Set>::new(5, &events(9, 1..=1), config));
     link.handle_frame(&mut replica, 0, &forger.poll_frame(0).unwrap()).unwrap();
-    let (mut now, mut told) = (0, 0);
+    let (mut now, mut sent_bytes) = (0, 0);
     while now < 3_600_000 {
         while let Some(frame) = link.poll_frame(&mut replica, now) {
-            told += if frame[0] == b'r' { 0 } else { frame.len() };
+            sent_bytes += if frame[0] == b'r' { 0 } else { frame.len() };
         }
         let next = link.poll_timeout().unwrap();
         assert!(next > now, "there is no use in polling at once");
         now = next;
     }
-    assert!(told <= 600, "{told} bytes in an hour");
+    assert!(sent_bytes <= 600, "{sent_bytes} bytes in an hour");
 }
 
 /// A repeated call is answered each time, but only by a call.

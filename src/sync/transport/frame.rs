@@ -1,7 +1,7 @@
 //! The encoding of frames.
 //!
 //! ```text
-//! call   'r' FORMAT | mine u32 | yours u32, 0 if unknown | 1 if the callee knows mine, else 0 | greeting, 16 bytes
+//! call   'r' FORMAT | mine u32 | yours u32, 0 if unknown | 1 if the callee knows mine, else 0 | handshake, 16 bytes
 //! data   0x80 + flags | check u32 if CHECKED | number if FRAGMENT and CHECKED | acknowledged if ACKNOWLEDGES
 //!                     | later, as bits, if LATER | the fragment, if FRAGMENT
 //! ```
@@ -32,10 +32,10 @@ const CHECKED: u8 = 1 << 4;
 const AGAIN: u8 = 1 << 5;
 const OF_FIRST: u8 = 1 << 6;
 
-/// The most bytes of a data frame beside its fragment.
+/// The maximum number of bytes of a data frame beside its fragment.
 pub(super) const HEAD: usize = 1 + 4 + 10 + 10 + 10;
 
-/// The first data that a side sends: see `link/greeting.rs`.
+/// The first data that a side sends: see `link/handshake.rs`.
 pub(crate) type Payload = [u8; 16];
 
 #[derive(Debug)]
@@ -53,7 +53,7 @@ pub(crate) struct Call {
     pub(super) yours: u32,
     /// True if the callee has shown that it knows `mine`, so the call needs no answer.
     pub(super) is_met: bool,
-    pub(super) greeting: Payload,
+    pub(super) handshake: Payload,
 }
 
 #[derive(Debug, Default)]
@@ -87,11 +87,11 @@ impl<'a> Frame<'a> {
         let format = input.byte()?;
         input.check(format == FORMAT, DecodeErrorKind::Format(format))?;
         let [mine, yours] = [input.array()?, input.array()?].map(u32::from_le_bytes);
-        let (is_met, greeting) = (input.byte()?, input.array()?);
+        let (is_met, handshake) = (input.byte()?, input.array()?);
         let is_at_end = input.is_at_end();
         // 0 stands for an unknown session number, so no side may have it.
         input.check(mine != 0 && is_met <= 1 && is_at_end, DecodeErrorKind::Value("a call"))?;
-        Ok(Frame::Call(Call { mine, yours, is_met: is_met == 1, greeting }))
+        Ok(Frame::Call(Call { mine, yours, is_met: is_met == 1, handshake }))
     }
 }
 
@@ -123,7 +123,7 @@ impl Call {
         frame.extend(self.mine.to_le_bytes());
         frame.extend(self.yours.to_le_bytes());
         frame.push(u8::from(self.is_met));
-        frame.extend(self.greeting);
+        frame.extend(self.handshake);
         frame
     }
 }

@@ -68,8 +68,8 @@ impl Incoming {
             // A fragment for which there is no room will be retransmitted. There is room for one
             // beyond the sender's window: if the expected one was acknowledged by mistake, it shows
             // that.
-            let most = config.window.saturating_add(config.max_frame);
-            if is_early && self.early_bytes <= most {
+            let max_bytes = config.window.saturating_add(config.max_frame);
+            if is_early && self.early_bytes <= max_bytes {
                 self.early.entry(number).or_insert_with(|| {
                     // The head counts too, so that empty fragments take room.
                     self.early_bytes += size;

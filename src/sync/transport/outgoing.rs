@@ -101,19 +101,19 @@ impl Outgoing {
     }
 
     /// Returns the length of the next fragment.
-    pub(super) fn next_len(&self, most: usize) -> Option<usize> {
-        self.next().map(|message| (message.len() - self.taken).min(most))
+    pub(super) fn next_len(&self, max_bytes: usize) -> Option<usize> {
+        self.next().map(|message| (message.len() - self.taken).min(max_bytes))
     }
 
     /// Passes on the next fragment's message, its range there, and whether it is the last; then
     /// moves behind it.
     pub(super) fn take<R>(
         &mut self,
-        most: usize,
+        max_bytes: usize,
         show: impl FnOnce(&Bytes, Range<usize>, bool) -> R,
     ) -> Option<R> {
         let message = self.next()?;
-        let end = message.len().min(self.taken + most);
+        let end = message.len().min(self.taken + max_bytes);
         let is_last = end == message.len();
         let shown = show(message, self.taken..end, is_last);
         self.taken = end;

@@ -39,14 +39,14 @@ impl Stream {
         {
             return Some(frame);
         }
-        let most = most_in(config);
-        let len = self.outgoing.next_len(most)?;
+        let max_bytes = max_fragment_bytes(config);
+        let len = self.outgoing.next_len(max_bytes)?;
         if !self.window.has_room(config) || !self.may_send(len) {
             return None;
         }
         let (data, sessions) = (self.begin(config), checked_by(config, self.mine, peer));
         let window = &mut self.window;
-        self.outgoing.take(most, |message, range, is_last| {
+        self.outgoing.take(max_bytes, |message, range, is_last| {
             let frame = Data { fragment: Some(&message[range.clone()]), is_last, ..data }.write(sessions);
             match config.transport {
                 Transport::Datagrams => window.push(message.part(range), is_last, now),
@@ -65,7 +65,7 @@ impl Stream {
         now: u64,
         config: &Config,
     ) -> Option<Vec<u8>> {
-        let fits = config.transport == Transport::Ordered && message.len() <= most_in(config);
+        let fits = config.transport == Transport::Ordered && message.len() <= max_fragment_bytes(config);
         let is_alone = self.outgoing.is_empty() && self.owed.fragments == 0;
         if !fits || !is_alone || !self.peer.is_some_and(|peer| peer.is_met) {
             return None;
@@ -91,8 +91,8 @@ impl Stream {
         Some(data.write(Some((self.mine, peer.session))))
     }
 
-    /// Returns the head of the next fragment's frame. On an ordered transport it acknowledges only if
-    /// that is due.
+    /// Returns the head of the next fragment's frame. On an ordered transport it acknowledges only
+    /// if that is due.
     fn begin(&mut self, config: &Config) -> Data<'static> {
         if config.transport == Transport::Ordered && self.owed.fragments == 0 {
             return Data::default();
@@ -109,39 +109,41 @@ impl Stream {
     }
 
     fn poll_call(&mut self, now: u64, config: &Config) -> Option<Call> {
-        let (mine, greeting) = (self.mine, self.greeting);
+        let (mine, handshake) = (self.mine, self.handshake);
         if let Some(yours) = self.hint.take() {
-            return Some(Call { mine, yours, is_met: false, greeting });
+            return Some(Call { mine, yours, is_met: false, handshake });
         }
         if !self.is_calling(now, config) {
             return None;
         }
-        let heard = *self.heard.get_or_insert(now);
+        let received_at = *self.received_at.get_or_insert(now);
         let is_met = self.peer.is_some_and(|peer| peer.is_met);
         self.must_call = false;
         // The longer the peer is silent, the longer the next call waits.
-        let silence = now.saturating_sub(heard) / 2;
+        let silence = now.saturating_sub(received_at) / 2;
         let wait = silence.clamp(config.retry, config.retry_at_most.max(config.retry));
         (self.called_at, self.call_at) = (now, now.saturating_add(wait));
         let yours = self.peer.as_mut().map_or(0, |peer| {
             peer.is_called = true;
             peer.session
         });
-        Some(Call { mine, yours, is_met, greeting })
+        Some(Call { mine, yours, is_met, handshake })
     }
 
     #[inline]
     fn is_calling(&self, now: u64, config: &Config) -> bool {
-        // A peer that was heard just now has not been silent for long enough.
+        // A peer that has just sent a frame has not been silent for long enough.
         let is_near = self.peer.is_some_and(|peer| peer.is_met)
-            && self.heard.is_some_and(|heard| now <= heard.saturating_add(config.retry.saturating_mul(4)));
+            && self
+                .received_at
+                .is_some_and(|received_at| now <= received_at.saturating_add(config.retry.saturating_mul(4)));
         self.must_call || self.hint.is_some() || !is_near && self.calls_at(config).is_some_and(|at| now >= at)
     }
 }
 
-/// Returns the most bytes of a fragment.
+/// Returns the maximum size of a fragment, in bytes.
 #[inline]
-fn most_in(config: &Config) -> usize {
+fn max_fragment_bytes(config: &Config) -> usize {
     config.max_frame.saturating_sub(HEAD).max(1)
 }
 

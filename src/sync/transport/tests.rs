@@ -8,7 +8,7 @@ use super::*;
 
 mod fragments;
 mod frames;
-mod lines;
+mod paths;
 mod timing;
 mod windows;
 
@@ -102,7 +102,7 @@ proptest! {
         let config = Config { transport: Transport::Ordered, ..Config::default() };
         let mut stream = Stream::new(7);
         if is_known {
-            let call = Call { mine: 9, yours: 7, is_met: true, greeting: [0; 16] };
+            let call = Call { mine: 9, yours: 7, is_met: true, handshake: [0; 16] };
             stream.handle(Frame::Call(call), 0, &config).unwrap();
         }
         for frame in frames {
@@ -143,7 +143,7 @@ fn on_an_ordered_transport_the_former_conversation_ends_with_the_call() {
 }
 
 #[test]
-fn a_side_that_restarts_begins_another_conversation() {
+fn a_side_thquiescentarts_begins_another_conversation() {
     for transport in [Transport::Datagrams, Transport::Ordered] {
         let config = Config { transport, ..Config::default() };
         let (mut a, mut b, mut got) = (Stream::new(1), Stream::new(2), Vec::new());
@@ -226,7 +226,7 @@ fn a_forged_acknowledgement_of_a_whole_window_does_not_stop_two_honest_sides() {
     }
 }
 
-/// No acknowledgement causes more retransmissions than the back-off allows.
+/// No acknowledgement causes more retransmissions than the backoff allows.
 #[test]
 fn acknowledgements_cannot_ask_for_more_than_the_back_off_allows() {
     let config = Config::default();
@@ -283,7 +283,7 @@ fn a_call_from_a_forged_address_is_not_amplified() {
     let config = Config::default();
     let mut a = Stream::new(1);
     a.send(Bytes::Own(alloc::vec![7; 100_000]), 0);
-    let call = Call { mine: 9, yours: 0, is_met: false, greeting: [0; 16] };
+    let call = Call { mine: 9, yours: 0, is_met: false, handshake: [0; 16] };
     a.handle(Frame::Call(call), 0, &config).unwrap();
     let mut bytes = 0;
     while let Some(frame) = a.poll(0, &config) {
@@ -334,7 +334,7 @@ fn a_lost_call_after_a_restart_is_repeated() {
 #[test]
 fn late_calls_under_former_numbers_do_not_part_two_sides() {
     let config = Config::default();
-    let late = |mine, yours, is_met| Call { mine, yours, is_met, greeting: [0; 16] }.write();
+    let late = |mine, yours, is_met| Call { mine, yours, is_met, handshake: [0; 16] }.write();
     for (who, are_both, is_met) in (1..4).flat_map(|who| {
         [(true, true), (true, false), (false, true), (false, false)].map(|(both, met)| (who, both, met))
     }) {
@@ -388,12 +388,12 @@ fn late_acknowledgements_of_a_silent_peer_are_not_round_trips() {
 }
 
 #[test]
-fn the_greeting_of_a_peer_that_was_met_stays() {
+fn the_handshake_of_a_peer_that_was_met_stays() {
     let (mut stream, config) = (Stream::new(1), Config::default());
-    let mut call = |yours, is_met, greeting| {
-        let call = Call { mine: 2, yours, is_met, greeting: [greeting; 16] };
+    let mut call = |yours, is_met, handshake| {
+        let call = Call { mine: 2, yours, is_met, handshake: [handshake; 16] };
         stream.handle(Frame::Call(call), 0, &config).unwrap();
-        (stream.greeting(), stream.peer.unwrap().has_met)
+        (stream.handshake(), stream.peer.unwrap().has_met)
     };
     assert_eq!(call(0, false, 1), (Some([1; 16]), false));
     assert_eq!(call(0, false, 2), (Some([2; 16]), false), "the first call may have been an echo");
@@ -407,7 +407,7 @@ fn an_ordered_transport_brings_nothing_before_the_peer_is_met() {
     let mut stream = Stream::new(1);
     let mut got = Vec::new();
     let data = whole(b"some");
-    let call = |yours| Call { mine: 2, yours, is_met: false, greeting: [0; 16] }.write();
+    let call = |yours| Call { mine: 2, yours, is_met: false, handshake: [0; 16] }.write();
     deliver(&mut stream, &call(0), 0, &config, &mut got);
     deliver(&mut stream, &data, 0, &config, &mut got);
     assert!(got.is_empty(), "it belongs to an earlier conversation");

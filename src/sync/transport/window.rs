@@ -10,7 +10,7 @@ use alloc::collections::VecDeque;
 use super::outgoing::Fragment;
 use crate::sync::Config;
 
-/// The most fragments in flight. It bounds every walk over them.
+/// The maximum number of fragments in flight. It bounds every walk over them.
 pub(super) const MAX_FLIGHTS: usize = 64;
 /// The number of later fragments that must arrive before an earlier one counts as lost.
 const LOST_AFTER: u32 = 3;
@@ -44,7 +44,7 @@ struct Flight {
     passed: u32,
 }
 
-/// The pace of retransmissions.
+/// The inputs of the retransmission backoff.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pace {
     /// The time that an acknowledgement may take.
@@ -59,7 +59,7 @@ impl Pace {
         if self.silent_since.is_some() { 1 } else { flights.len() }
     }
 
-    /// Returns the time for the next retransmission. For a peer that is heard the wait doubles each
+    /// Returns the time for the next retransmission. For a peer that responds the wait doubles each
     /// time, up to four times, since its network loses many frames. For a silent one it grows with
     /// the silence, and ends with it.
     fn again_at(self, flight: &Flight, config: &Config) -> u64 {
@@ -75,7 +75,7 @@ impl Pace {
 
 /// The result of an acknowledgement.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Told {
+pub(super) struct AckOutcome {
     /// The round trip, if these fragments arrived in their first transmission.
     pub(super) round_trip: Option<u64>,
     /// The first fragment has arrived.
@@ -130,20 +130,24 @@ impl Window {
 
     /// Handles an acknowledgement on an ordered transport: the fragments before `acknowledged` have
     /// arrived. Returns `None` if some of them were never sent. The lengths are not kept, so each
-    /// fragment counts as the mean. That suffices, since the transport holds the bytes in flight and
-    /// not this side.
-    pub(super) fn has_carried(&mut self, acknowledged: u64, now: u64) -> Option<Told> {
+    /// fragment counts as the mean. That suffices, since the transport holds the bytes in flight
+    /// and not this side.
+    pub(super) fn has_carried(&mut self, acknowledged: u64, now: u64) -> Option<AckOutcome> {
         let gone = usize::try_from(acknowledged.checked_sub(self.first)?).ok()?;
         let left = self.carried.checked_sub(gone)?;
         if gone == 0 {
-            return Some(Told::default());
+            return Some(AckOutcome::default());
         }
         // The lengths are not kept, so each fragment counts as the mean.
         let bytes = self.bytes / self.carried * left;
         self.arrived = self.arrived.saturating_add(self.bytes - bytes);
         (self.first, self.carried, self.bytes) = (acknowledged, left, bytes);
         let since = core::mem::replace(&mut self.since, now);
-        Some(Told { round_trip: Some(now.saturating_sub(since).max(1)), has_moved: true, ..Told::default() })
+        Some(AckOutcome {
+            round_trip: Some(now.saturating_sub(since).max(1)),
+            has_moved: true,
+            ..AckOutcome::default()
+        })
     }
 
     #[inline]
@@ -170,40 +174,40 @@ impl Window {
 
     /// Handles an acknowledgement: the peer expects `acknowledged` next, and has the later ones
     /// that have a bit in `later`. Returns `None` if such a fragment was never sent.
-    pub(super) fn acknowledge(&mut self, acknowledged: u64, later: u64, now: u64) -> Option<Told> {
+    pub(super) fn acknowledge(&mut self, acknowledged: u64, later: u64, now: u64) -> Option<AckOutcome> {
         if acknowledged > self.next() {
             return None;
         }
-        let mut told = Told::default();
+        let mut outcome = AckOutcome::default();
         let gone = usize::try_from(acknowledged.saturating_sub(self.first)).unwrap_or(usize::MAX);
         for flight in self.flights.iter_mut().take(gone) {
-            flight.arrive(now, &mut told);
+            flight.arrive(now, &mut outcome);
         }
         if later != 0 {
-            self.arrive_later(acknowledged, later, now, &mut told);
+            self.arrive_later(acknowledged, later, now, &mut outcome);
         }
         while self.flights.front().is_some_and(|flight| flight.has_arrived) {
             let len = self.flights.pop_front().map_or(0, |flight| flight.bytes.len());
             self.first += 1;
             self.bytes -= len;
             self.arrived = self.arrived.saturating_add(len);
-            (told.has_moved, self.since) = (true, now);
+            (outcome.has_moved, self.since) = (true, now);
         }
-        Some(told)
+        Some(outcome)
     }
 
     /// Records fragments that arrived after a missing one. They stay in the window, since they fill
     /// the peer's until the missing one arrives.
-    fn arrive_later(&mut self, acknowledged: u64, later: u64, now: u64, told: &mut Told) {
+    fn arrive_later(&mut self, acknowledged: u64, later: u64, now: u64, outcome: &mut AckOutcome) {
         let (first, mut arrived) = (self.first, 0);
         // The walk begins at the last fragment, so `arrived` counts those after the present one.
         let flights = self.flights.iter_mut().enumerate().rev();
         for (at, flight) in flights.filter(|(_, flight)| !flight.has_arrived) {
             let bit = (first + at as u64).checked_sub(acknowledged + 1);
             if bit.is_some_and(|bit| bit < 64 && later >> bit & 1 == 1) {
-                flight.arrive(now, told);
+                flight.arrive(now, outcome);
                 // A late frame acknowledges nothing that later ones have not acknowledged.
-                told.is_stuck |= acknowledged < first;
+                outcome.is_stuck |= acknowledged < first;
                 // A retransmitted fragment may have arrived in its first transmission, or not.
                 arrived += u32::from(flight.tries == 1);
             } else {
@@ -234,11 +238,11 @@ impl Window {
 impl Flight {
     /// Records its arrival, and the time since its first transmission.
     #[inline]
-    fn arrive(&mut self, now: u64, told: &mut Told) {
+    fn arrive(&mut self, now: u64, outcome: &mut AckOutcome) {
         if !core::mem::replace(&mut self.has_arrived, true) {
             let took = now.saturating_sub(self.first_sent).max(1);
             // The fragment that was sent last has waited least for the acknowledgement.
-            told.round_trip = Some(told.round_trip.map_or(took, |before| before.min(took)));
+            outcome.round_trip = Some(outcome.round_trip.map_or(took, |before| before.min(took)));
         }
     }
 

@@ -202,20 +202,20 @@ impl World {
                 let delta = self.write(dice);
                 // If facts are settled, events must arrive after those that they depend on.
                 let settles = self.settles;
-                let news = |all: &Delta<Board>, seen: &Version| {
+                let missing = |all: &Delta<Board>, seen: &Version| {
                     if settles { all.without(seen) } else { delta.clone() }
                 };
                 if dice.below(2) == 0 {
-                    let news = news(&self.all, self.board.version());
-                    if self.board.apply(news) {
+                    let missing = missing(&self.all, self.board.version());
+                    if self.board.apply(missing) {
                         self.between.push(self.board.state().clone());
                     }
                 }
                 if dice.below(2) == 0 {
                     // Only stored events are sent.
                     self.store();
-                    let news = news(&self.all, self.peer.version());
-                    self.peer.apply(news);
+                    let missing = missing(&self.all, self.peer.version());
+                    self.peer.apply(missing);
                 }
             }
         }
@@ -317,7 +317,7 @@ fn a_state_of_the_past_has_the_events_of_its_version_and_no_others() {
 }
 
 #[test]
-fn a_comparison_is_forgotten_with_what_it_was_based_on() {
+fn a_reconciliation_is_forgotten_with_what_it_was_based_on() {
     let mut world = World::new(1 << 20, false);
     world.peer.keep_log(LogBounds { entries: 3, bytes: 1 << 20 });
     world.board.edit(|board| board.cards.extend([(1, 1), (2, 2)]));

@@ -88,7 +88,8 @@ fn events_may_bring_the_admission_of_their_writer() {
 fn a_state_is_taken_from_members_that_have_reported_or_sent_their_admission() {
     let team = team();
     let state = team.state();
-    let check = |heard: Version, seen: Version| group(&team).check_state(id(2), &heard, state, &seen);
+    let check =
+        |peer_version: Version, seen: Version| group(&team).check_state(id(2), &peer_version, state, &seen);
     assert_eq!(check(events([(1, 2)]), events([(1, 1)])), Ok(()));
     assert_eq!(check(events([]), events([(1, 2)])), Ok(()));
     assert_eq!(check(events([(1, 1)]), events([(1, 1)])), Err(LinkError::Stranger(id(2))));

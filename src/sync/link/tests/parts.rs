@@ -22,18 +22,18 @@ fn with(known: &Known) -> With<'_> {
 }
 
 /// Charges the peer with three seconds of work.
-fn charge(here: &mut LinkState) {
-    here.rate_limit.charge(here.config.max_work_rate * 3, 1_000);
+fn charge(link_state: &mut LinkState) {
+    link_state.rate_limit.charge(link_state.config.max_work_rate * 3, 1_000);
 }
 
 #[test]
 fn the_pause_after_failed_conversations_grows_with_their_number() {
     let mut link = link();
-    let mut rest = || {
+    let mut pause = || {
         link.fail(10_000);
-        link.rest.until.saturating_sub(10_000)
+        link.backoff.until.saturating_sub(10_000)
     };
-    assert_eq!([(); 7].map(|()| rest()), [0, 400, 800, 1_600, 3_200, 5_000, 5_000]);
+    assert_eq!([(); 7].map(|()| pause()), [0, 400, 800, 1_600, 3_200, 5_000, 5_000]);
 }
 
 #[test]
@@ -63,11 +63,11 @@ fn the_name_of_a_number_is_sent_once() {
 #[test]
 fn an_exchange_is_idle_without_requests() {
     let is = |change: &Change| {
-        let (mut exchange, mut here) = (Exchange::<Set>::new(), link().here);
+        let (mut exchange, mut link_state) = (Exchange::<Set>::new(), link().link_state);
         change(&mut exchange);
-        let is_about_to = exchange.is_about_to(1_000, &mut here);
-        charge(&mut here);
-        (exchange.is_idle(), is_about_to, exchange.is_about_to(1_000, &mut here))
+        let is_about_to = exchange.is_about_to(1_000, &mut link_state);
+        charge(&mut link_state);
+        (exchange.is_idle(), is_about_to, exchange.is_about_to(1_000, &mut link_state))
     };
     assert_eq!(is(&|_| ()), (true, false, false));
     assert_eq!(is(&|exchange| exchange.wish()), (false, true, false), "if nothing is owed");
@@ -77,52 +77,56 @@ fn an_exchange_is_idle_without_requests() {
 
 #[test]
 fn an_exchange_that_waits_has_a_timeout() {
-    let mut here = link().here;
-    let timeouts = |here: &LinkState| {
+    let mut link_state = link().link_state;
+    let timeouts = |link_state: &LinkState| {
         let changes: [&Change; 3] = [&|_| (), &|exchange| exchange.wish(), &|exchange| exchange.ask_whole()];
         changes.map(|change| {
             let mut exchange = Exchange::<Set>::new();
             change(&mut exchange);
-            exchange.timeout(0, here)
+            exchange.timeout(0, link_state)
         })
     };
     // A link that wants to pull checks again for its turn. One that was asked is polled anyway.
-    assert_eq!(timeouts(&here), [None, Some(200), None]);
-    charge(&mut here);
-    assert_eq!(timeouts(&here), [None, Some(4_000), Some(4_000)], "three seconds are owed");
+    assert_eq!(timeouts(&link_state), [None, Some(200), None]);
+    charge(&mut link_state);
+    assert_eq!(timeouts(&link_state), [None, Some(4_000), Some(4_000)], "three seconds are owed");
 }
 
 #[test]
-fn a_state_is_asked_for_and_awaited_with_patience() {
-    let (mut exchange, mut here, known) = (Exchange::<Set>::new(), link().here, Known::nothing(2));
-    let (mut mine, mut theirs) = (replica::<Set>(1), replica::<Set>(2));
-    theirs.edit_at(0, |set| set.insert(1));
-    assert!(exchange.take_state(theirs.state()).is_err(), "nobody has asked for it");
-    let mut heard = known;
-    heard.has(theirs.version(), &here.config).unwrap();
+fn a_state_is_asked_for_and_awaited_until_the_stall_timeout() {
+    let (mut exchange, mut link_state, known) =
+        (Exchange::<Set>::new(), link().link_state, Known::nothing(2));
+    let (mut mine, mut peer_replica) = (replica::<Set>(1), replica::<Set>(2));
+    peer_replica.edit_at(0, |set| set.insert(1));
+    assert!(exchange.handle_state(peer_replica.state()).is_err(), "nobody has asked for it");
+    let mut updated = known;
+    updated.has(peer_replica.version(), &link_state.config).unwrap();
     exchange.wish_whole();
-    assert!(matches!(exchange.next_message(&mut mine, with(&heard), &mut here), Some(Message::Whole)));
+    assert!(matches!(
+        exchange.next_message(&mut mine, with(&updated), &mut link_state),
+        Some(Message::Whole)
+    ));
     assert!(exchange.is_busy() && !exchange.is_idle());
-    assert_eq!(exchange.timeout(0, &here), Some(61_000));
-    assert_eq!(exchange.timeout(5_000, &here), Some(65_000), "it goes on");
+    assert_eq!(exchange.timeout(0, &link_state), Some(61_000));
+    assert_eq!(exchange.timeout(5_000, &link_state), Some(65_000), "it goes on");
     assert!(!exchange.is_stalled(60_999, 0, 60_000) && exchange.is_stalled(61_000, 0, 60_000));
-    assert_eq!(exchange.take_state(theirs.state()).unwrap(), None);
+    assert_eq!(exchange.handle_state(peer_replica.state()).unwrap(), None);
     assert!(exchange.is_idle());
 }
 
 #[test]
 fn a_state_is_asked_for_if_facts_cannot_be_compared() {
     let asks = |change: &Change, is_stranger: bool, is_empty: bool, yours: u32| {
-        let (mut exchange, mut here) = (Exchange::<Set>::new(), link().here);
-        let (mut mine, mut theirs) = (replica::<Set>(1), replica::<Set>(2));
+        let (mut exchange, mut link_state) = (Exchange::<Set>::new(), link().link_state);
+        let (mut mine, mut peer_replica) = (replica::<Set>(1), replica::<Set>(2));
         if !is_empty {
             mine.edit_at(0, |set| set.insert(1));
         }
-        theirs.edit_at(0, |set| set.insert(2));
-        let known = Known::equal(theirs.version(), 2);
+        peer_replica.edit_at(0, |set| set.insert(2));
+        let known = Known::equal(peer_replica.version(), 2);
         change(&mut exchange);
         let with = With { is_stranger, sessions: (1, Some(yours)), ..with(&known) };
-        matches!(exchange.next_message(&mut mine, with, &mut here), Some(Message::Whole))
+        matches!(exchange.next_message(&mut mine, with, &mut link_state), Some(Message::Whole))
     };
     let (compare, whole): (&Change, &Change) =
         (&|exchange| exchange.wish(), &|exchange| exchange.wish_whole());
@@ -135,27 +139,30 @@ fn a_state_is_asked_for_if_facts_cannot_be_compared() {
 
 #[test]
 fn a_state_is_given_once_for_each_version_and_paid_for() {
-    let (mut exchange, mut here) = (Exchange::<Set>::new(), link().here);
+    let (mut exchange, mut link_state) = (Exchange::<Set>::new(), link().link_state);
     let mut mine = replica::<Set>(1);
     mine.edit_at(0, |set| set.extend(0..100));
     exchange.ask_whole();
-    assert!(exchange.next_state(&mut mine, 1_000, &mut here).is_none(), "the peer does not know the version");
-    here.told.tell(&mine, 1);
-    let state = exchange.next_state(&mut mine, 1_000, &mut here).expect("the state");
-    assert_eq!((state.first(), here.stats.states), (Some(&STATE), 1));
+    assert!(
+        exchange.next_state(&mut mine, 1_000, &mut link_state).is_none(),
+        "the peer does not know the version"
+    );
+    link_state.reported.report(&mine, 1);
+    let state = exchange.next_state(&mut mine, 1_000, &mut link_state).expect("the state");
+    assert_eq!((state.first(), link_state.stats.states), (Some(&STATE), 1));
     // 12 bytes stand for a fact, and time pays for 200,000 facts a second.
     let owed = state.len() as u64 / 12;
     assert_eq!(
-        here.rate_limit.opens_at(here.config.max_work_rate),
-        Some(1_000 + (owed * 1_000).div_ceil(here.config.max_work_rate))
+        link_state.rate_limit.opens_at(link_state.config.max_work_rate),
+        Some(1_000 + (owed * 1_000).div_ceil(link_state.config.max_work_rate))
     );
     exchange.ask_whole();
-    assert!(exchange.next_state(&mut mine, 1_000, &mut here).is_none(), "it is owed");
+    assert!(exchange.next_state(&mut mine, 1_000, &mut link_state).is_none(), "it is owed");
     assert!(
-        exchange.next_state(&mut mine, 2_000, &mut here).is_none() && exchange.is_idle(),
+        exchange.next_state(&mut mine, 2_000, &mut link_state).is_none() && exchange.is_idle(),
         "the peer has it"
     );
-    assert_eq!(here.stats.states, 1);
+    assert_eq!(link_state.stats.states, 1);
 }
 
 /// With a salt that is used twice, a peer could prepare facts with colliding hashes.
@@ -163,15 +170,16 @@ fn a_state_is_given_once_for_each_version_and_paid_for() {
 fn each_question_has_a_salt_of_its_own() {
     let mut salts = Vec::new();
     for (mine, yours, now) in [(1, 2, 1_000), (3, 2, 1_000), (1, 3, 1_000), (1, 2, 1_001)] {
-        let (mut exchange, mut here) = (Exchange::<Set>::new(), link().here);
+        let (mut exchange, mut link_state) = (Exchange::<Set>::new(), link().link_state);
         let (mut replica, mut other) = (replica::<Set>(1), replica::<Set>(2));
         replica.edit_at(0, |set| set.extend(0..3));
         other.edit_at(0, |set| set.insert(1));
         let mut known = Known::nothing(2);
-        known.has(other.version(), &here.config).unwrap();
+        known.has(other.version(), &link_state.config).unwrap();
         exchange.wish();
         let with = With { sessions: (mine, Some(yours)), now, ..with(&known) };
-        let Some(Message::Compare(compare)) = exchange.next_message(&mut replica, with, &mut here) else {
+        let Some(Message::Reconcile(compare)) = exchange.next_message(&mut replica, with, &mut link_state)
+        else {
             panic!("it asks")
         };
         let mut out = Output::default();
@@ -202,7 +210,7 @@ fn bytes(messages: &[Message<Set>]) -> Vec<u8> {
 fn next(pair: &mut Pair<Set>) -> Option<Message<Set>> {
     let Pair { replicas: [replica, _], links: [link, _], now } = pair;
     let Phase::Open(open) = &mut link.phase else { panic!("it is open") };
-    open.next_message(replica, *now, (1, Some(2)), &mut link.here)
+    open.next_message(replica, *now, (1, Some(2)), &mut link.link_state)
 }
 
 #[test]
@@ -210,11 +218,11 @@ fn nothing_is_read_after_a_message_that_is_refused() {
     let mut pair = open();
     let left = Message::Outside(crate::sync::peer::Outside { has_left: true });
     let (link, replica) = (&mut pair.links[0], &mut pair.replicas[0]);
-    assert_eq!(link.take_all(replica, 1_000, &bytes(&[Message::Repeat])), Ok(false));
-    assert_eq!(link.take_all(replica, 1_000, &bytes(&[left, Message::Repeat])), Err(LinkError::Left));
+    assert_eq!(link.handle_messages(replica, 1_000, &bytes(&[Message::Repeat])), Ok(false));
+    assert_eq!(link.handle_messages(replica, 1_000, &bytes(&[left, Message::Repeat])), Err(LinkError::Left));
 }
 
-/// The peer assumes that this side has taken in the solution, which it has ignored. So the
+/// The peer assumes that this side has applied the solution, which it has ignored. So the
 /// conversation starts anew.
 #[test]
 fn nothing_is_read_after_a_message_that_puts_the_sides_at_odds() {
@@ -222,16 +230,16 @@ fn nothing_is_read_after_a_message_that_puts_the_sides_at_odds() {
     let solved = super::exchange::solution();
     let left = Message::Outside(crate::sync::peer::Outside { has_left: true });
     let (link, replica) = (&mut pair.links[0], &mut pair.replicas[0]);
-    assert_eq!(link.take_all(replica, 1_000, &bytes(&[Message::Compare(solved), left])), Ok(false));
+    assert_eq!(link.handle_messages(replica, 1_000, &bytes(&[Message::Reconcile(solved), left])), Ok(false));
     assert!(matches!(&link.phase, Phase::Open(open) if open.is_at_odds()));
 }
 
 #[test]
 fn a_report_with_a_wrong_fingerprint_is_asked_for_again() {
     let mut pair = open();
-    let report = Message::Have(Report { news: Version::new(), is_whole: false, print: 7 });
+    let report = Message::Have(Report { new_events: Version::new(), is_whole: false, print: 7 });
     let (link, replica) = (&mut pair.links[0], &mut pair.replicas[0]);
-    assert_eq!(link.take_all(replica, 1_000, &bytes(&[report])), Ok(false));
+    assert_eq!(link.handle_messages(replica, 1_000, &bytes(&[report])), Ok(false));
     assert!(matches!(next(&mut pair), Some(Message::Repeat)));
 }
 
@@ -243,26 +251,26 @@ fn a_report_leaves_out_the_events_that_were_sent() {
     (0..300).for_each(|_| pair.step());
     pair.links[0].report_version();
     let Some(Message::Have(report)) = next(&mut pair) else { panic!("a report") };
-    assert!(report.news.is_empty() && !report.is_whole, "{report:?}");
+    assert!(report.new_events.is_empty() && !report.is_whole, "{report:?}");
 }
 
 #[test]
-fn a_report_that_waits_for_the_allowance_has_a_timeout() {
+fn a_report_that_waits_for_the_rate_limit_has_a_timeout() {
     let mut pair = open();
     let (link, now) = (&mut pair.links[0], pair.now);
     assert_eq!(link.poll_timeout(), Some(5_002), "the next probe");
     // As after a frame that has asked for it.
     link.idle_until = 0;
-    link.here.told.set_repeat();
-    link.here.rate_limit.charge(link.here.config.max_work_rate * 3, now);
+    link.link_state.reported.set_repeat();
+    link.link_state.rate_limit.charge(link.link_state.config.max_work_rate * 3, now);
     assert_eq!(link.poll_timeout().map(|at| at - now), Some(3_000));
 }
 
 #[test]
 fn as_many_intervals_are_held_as_the_limit_says() {
-    let LinkState { config, .. } = &link().here;
-    assert!(link().here.check_intervals(config.intervals).is_ok());
-    assert!(link().here.check_intervals(config.intervals + 1).is_err());
+    let LinkState { config, .. } = &link().link_state;
+    assert!(link().link_state.check_intervals(config.intervals).is_ok());
+    assert!(link().link_state.check_intervals(config.intervals + 1).is_err());
 }
 
 /// The log is visited again only if the peer lacks events that were sent to it. That costs eight
@@ -274,6 +282,6 @@ fn a_report_of_all_that_was_sent_costs_nothing() {
     (0..1_000).for_each(|_| pair.step());
     pair.links[1].report_version();
     (0..2).for_each(|_| pair.step());
-    let here = &pair.links[0].here;
-    assert_eq!(here.rate_limit.opens_at(here.config.max_work_rate), None);
+    let link_state = &pair.links[0].link_state;
+    assert_eq!(link_state.rate_limit.opens_at(link_state.config.max_work_rate), None);
 }

@@ -35,7 +35,8 @@ fn everything_that_a_link_holds_is_counted() {
     for _ in 0..100 {
         pair.step();
     }
-    // The versions of the greeting and of the last report, the peer's version, and the sent events.
+    // The versions of the handshake and of the last report, the peer's version, and the sent
+    // events.
     let link = &pair.links[0];
     assert_eq!([link.peer_version(), &link.expected_version()].map(Version::interval_count), [1, 2]);
     // One name was sent, which takes a word of bits, and one was received.
@@ -44,7 +45,7 @@ fn everything_that_a_link_holds_is_counted() {
 
 /// The side that asks counts cells and tables; both count the facts that they visit.
 #[test]
-fn a_comparison_is_counted_on_the_side_that_asks() {
+fn a_reconciliation_is_counted_on_the_side_that_asks() {
     let mut pair = beyond_the_log();
     let facts = [0, 1].map(|side: usize| pair.replicas[side].len() as u64);
     pair.run();
@@ -62,7 +63,7 @@ fn a_replica_and_a_link_can_be_printed() {
     let (replica, mut link) = (replica::<Set>(1), Link::<Set>::new(1, Config::default()));
     assert!(alloc::format!("{replica:?}").starts_with("Replica { id: "));
     assert!(alloc::format!("{link:?}").contains("phase: Calling"));
-    link.phase = Phase::Differing { has_told: false };
+    link.phase = Phase::Differing { has_reported: false };
     assert!(alloc::format!("{link:?}").contains("phase: Differing"));
 }
 
@@ -74,17 +75,17 @@ fn a_message_of_several_frames_is_sent_at_once() {
         pair.replicas[0].edit_at(0, |set| set.insert(1));
         (0..300).for_each(|_| pair.step());
         pair.replicas[0].edit_at(0, |set| set.extend(0..1_000));
-        let Pair { replicas: [here, there], links: [sender, receiver], now } = &mut pair;
-        // Two frames, and then as many as the peer takes in.
+        let Pair { replicas: [link_state, there], links: [sender, receiver], now } = &mut pair;
+        // Two frames, and then as many as the peer acknowledges.
         for _ in 0..20 {
-            while let Some(frame) = sender.poll_frame(here, *now) {
+            while let Some(frame) = sender.poll_frame(link_state, *now) {
                 receiver.handle_frame(there, *now, &frame).unwrap();
             }
             while let Some(frame) = receiver.poll_frame(there, *now) {
-                sender.handle_frame(here, *now, &frame).unwrap();
+                sender.handle_frame(link_state, *now, &frame).unwrap();
             }
         }
-        assert_eq!(here.version(), there.version());
+        assert_eq!(link_state.version(), there.version());
     }
 }
 
@@ -108,58 +109,58 @@ fn a_peer_beyond_the_log_gets_no_new_events_before_it_has_the_rest() {
 
 /// Otherwise each duplicate acknowledgement would cause a visit of the whole log.
 #[test]
-fn an_idle_link_is_calm_until_the_next_probe() {
+fn an_idle_link_has_nothing_due_until_the_next_probe() {
     let mut pair = Pair::new([replica::<Set>(1), replica(2)], &Config::default());
     pair.replicas[0].edit_at(0, |set| set.insert(1));
     (0..1_000).for_each(|_| pair.step());
-    let Pair { replicas: [here, there], links: [sender, receiver], .. } = &mut pair;
-    let calm = sender.idle_until(1_000);
-    assert_eq!((calm, sender.poll_timeout()), (Some(5_002), calm));
-    here.edit_at(0, |set| set.insert(2));
-    let event = sender.poll_frame(here, 2_000).expect("an event");
-    assert_eq!((sender.has_said_all(here, 2_000), sender.idle_until(2_000)), (true, Some(2_200)));
+    let Pair { replicas: [link_state, there], links: [sender, receiver], .. } = &mut pair;
+    let idle = sender.idle_until(1_000);
+    assert_eq!((idle, sender.poll_timeout()), (Some(5_002), idle));
+    link_state.edit_at(0, |set| set.insert(2));
+    let event = sender.poll_frame(link_state, 2_000).expect("an event");
+    assert_eq!((sender.has_nothing_due(link_state, 2_000), sender.idle_until(2_000)), (true, Some(2_200)));
     assert_eq!((sender.stats().deltas, sender.stats().events), (2, 2));
     assert!(receiver.handle_frame(there, 2_010, &event).unwrap());
     let acknowledgement = receiver.poll_frame(there, 2_060).expect("an acknowledgement");
-    sender.handle_frame(here, 2_070, &acknowledgement).unwrap();
-    assert!(sender.poll_frame(here, 3_000).is_none());
+    sender.handle_frame(link_state, 2_070, &acknowledgement).unwrap();
+    assert!(sender.poll_frame(link_state, 3_000).is_none());
     for now in [3_000, 4_000] {
-        assert_eq!(sender.idle_until(now), calm);
-        sender.handle_frame(here, now, &acknowledgement).unwrap();
+        assert_eq!(sender.idle_until(now), idle);
+        sender.handle_frame(link_state, now, &acknowledgement).unwrap();
     }
 }
 
 #[test]
-fn a_link_that_was_calm_does_not_send_unstored_events() {
+fn a_link_that_was_idle_does_not_send_unstored_events() {
     let mut pair = Pair::new([replica::<Set>(1), replica(2)], &Config::default());
     pair.replicas[0].edit_at(0, |set| set.insert(1));
     (0..1_000).for_each(|_| pair.step());
-    let (here, sender) = (&mut pair.replicas[0], &mut pair.links[0]);
-    here.stored(here.mark());
-    here.edit_at(0, |set| set.insert(2));
-    assert!(sender.poll_frame(here, 2_000).is_none());
-    here.stored(here.mark());
-    assert!(sender.poll_frame(here, 2_000).is_some());
+    let (link_state, sender) = (&mut pair.replicas[0], &mut pair.links[0]);
+    link_state.stored(link_state.mark());
+    link_state.edit_at(0, |set| set.insert(2));
+    assert!(sender.poll_frame(link_state, 2_000).is_none());
+    link_state.stored(link_state.mark());
+    assert!(sender.poll_frame(link_state, 2_000).is_some());
 }
 
 /// A delta may have events that the peer has received from elsewhere.
 #[test]
 fn only_the_missing_part_of_a_delta_is_sent() {
-    let [mut here, mut there, mut other] = [1, 2, 3].map(replica::<Set>);
+    let [mut link_state, mut there, mut other] = [1, 2, 3].map(replica::<Set>);
     other.edit_at(0, |set| set.insert(1));
     there.try_apply(other.since(&Version::new()).unwrap()).unwrap();
     other.edit_at(0, |set| set.insert(2));
-    here.try_apply(other.since(&Version::new()).unwrap()).unwrap();
-    let mut pair = Pair::new([here, there], &Config::default());
+    link_state.try_apply(other.since(&Version::new()).unwrap()).unwrap();
+    let mut pair = Pair::new([link_state, there], &Config::default());
     pair.run();
     assert_eq!(pair.replicas[0].state(), pair.replicas[1].state());
     assert_eq!((pair.links[0].stats().events, pair.links[0].stats().comparisons), (1, 0));
     assert!(pair.now < 1_000, "at {}", pair.now);
 }
 
-/// After a comparison, the log continues with the new events.
+/// After a reconciliation, the log continues with the new events.
 #[test]
-fn after_a_comparison_new_events_are_pushed_at_once() {
+fn after_a_reconciliation_new_events_are_pushed_at_once() {
     let mut pair = beyond_the_log();
     pair.run();
     (0..100).for_each(|_| pair.step());
@@ -216,20 +217,20 @@ fn a_peer_that_does_not_read_is_given_up_after_a_turn_if_others_wait() {
     while pair.links[0].stats().states == 0 {
         pair.step();
     }
-    let Pair { replicas: [here, _], links: [link, _], now } = &mut pair;
+    let Pair { replicas: [link_state, _], links: [link, _], now } = &mut pair;
     let now = *now - 1;
-    link.here.config.max_buffered = 0;
-    let all = alloc::vec![0; 4 * here.state_message().len()];
-    let _held = here.cache().hold(all, now, &link.here.config);
+    link.link_state.config.max_buffered = 0;
+    let all = alloc::vec![0; 4 * link_state.state_message().len()];
+    let _held = link_state.cache().hold(all, now, &link.link_state.config);
     for (after, failures) in [(0, 0), (9_999, 0), (10_000, 1)] {
-        while link.poll_frame(here, now + after).is_some() {}
-        assert_eq!(link.rest.failures, failures, "after {after} ms");
+        while link.poll_frame(link_state, now + after).is_some() {}
+        assert_eq!(link.backoff.failures, failures, "after {after} ms");
     }
 }
 
-/// A replica has lied: one event has two values.
+/// A replica has forged an event: one event has two values.
 #[test]
-fn a_comparison_that_does_not_agree_is_counted() {
+fn a_reconciliation_that_does_not_agree_is_counted() {
     type Map = crate::LwwMap<u8, u8>;
     let replicas = [(2, 3), (3, 4)].map(|(id, value)| {
         let mut liar = replica::<Map>(1);

@@ -1,4 +1,4 @@
-//! The effects that lying peers can and cannot have.
+//! The effects that hostile peers can and cannot have.
 
 use core::cell::Cell as Counter;
 
@@ -38,11 +38,11 @@ fn messages_out_of_turn_are_refused() {
     let solved = || Message::Solved(Solved { gone: Vec::new(), sum: 0, facts: nothing() });
     let whole = || Message::Whole { ahead: Version::new() };
     let (states, asking, ask) = asked();
-    let theirs = states[1].version().clone();
+    let peer_version = states[1].version().clone();
     let asked_again = || Message::Ask(asked().2);
-    assert!(asking.handle(Message::More, &theirs).is_err());
+    assert!(asking.handle(Message::More, &peer_version).is_err());
     for message in [asked_again(), solved(), Message::Cells(Vec::new())] {
-        assert!(asked().1.handle(message, &theirs).is_err());
+        assert!(asked().1.handle(message, &peer_version).is_err());
     }
     let (serving, answer) = answered(&states, ask);
     assert!(serving.handle(Message::Answer(answer), states[0].version()).is_err());
@@ -187,8 +187,8 @@ fn a_server_that_has_settled_more_wants_to_be_asked_again() {
 #[test]
 fn horizons_and_checks_beyond_the_common_events_are_refused() {
     let (states, asking, ask) = asked();
-    let theirs = states[1].version();
-    assert!(asking.handle(Message::Again(theirs.clone()), theirs).is_err());
+    let peer_version = states[1].version();
+    assert!(asking.handle(Message::Again(peer_version.clone()), peer_version).is_err());
     let (serving, _) = answered(&states, ask);
     assert!(serving.handle(Message::Check { items: Vec::from([400]), sum: 0 }, states[0].version()).is_err());
     for horizon in states.iter().map(|state| state.version().clone()) {
@@ -249,7 +249,7 @@ fn deltas_that_do_more_than_add_known_events_are_refused_as_facts() {
 /// A peer sends a fact of an event that is known here. It has no effect, whether the fact is live
 /// or removed.
 #[test]
-fn facts_of_known_events_are_not_taken_in() {
+fn facts_of_known_events_are_not_applied() {
     let (mut states, asking, ask) = asked();
     let (_, answer) = answered(&states, ask);
     let mut expected = states[0].clone();
@@ -342,7 +342,7 @@ fn a_state_is_scanned_once_for_all_requests() {
 }
 
 proptest! {
-    /// Any bytes, at any step of a comparison.
+    /// Any bytes, at any step of a reconciliation.
     #[test]
     fn changed_messages_leave_both_states_well_formed(turn in 0..4_usize, at: prop::sample::Index, flip: u8, cut in 0..30_usize) {
         let (mut states, asking, ask) = asked();
@@ -366,8 +366,8 @@ proptest! {
         states[0].complete(outcome.into_rest()).unwrap();
         let read = if turn == 2 { change(&solved) } else { Some(carried(&solved, &mut bytes)) };
         let Some(read) = read else { return Ok(()) };
-        let theirs = sets(400, [5, 3], [20, 10])[0].version().clone();
-        if let Ok(Step::Done(outcome, None)) = serving.handle(read, &theirs) {
+        let peer_version = sets(400, [5, 3], [20, 10])[0].version().clone();
+        if let Ok(Step::Done(outcome, None)) = serving.handle(read, &peer_version) {
             states[1].complete(outcome.into_rest()).unwrap();
             prop_assert_eq!(states[0].version(), states[1].version());
         }

@@ -6,7 +6,7 @@ use crate::sync::transport::incoming::{Incoming, Messages};
 use crate::sync::transport::outgoing::Outgoing;
 use crate::sync::transport::window::MAX_FLIGHTS;
 
-/// Takes in fragments of ten bytes, each a message. Returns how many messages come out.
+/// Receives fragments of ten bytes, each a message. Returns how many messages come out.
 fn take(incoming: &mut Incoming, numbers: &[u64], config: &Config) -> usize {
     let mut messages = Messages::new();
     for number in numbers {

@@ -12,7 +12,7 @@ fn data(fragment: Option<&[u8]>) -> Data<'_> {
 
 #[test]
 fn frames_have_these_bytes() {
-    let call = Call { mine: 0x0102_0304, yours: 0xF1F2_F3F4, is_met: true, greeting: *b"0123456789abcdef" };
+    let call = Call { mine: 0x0102_0304, yours: 0xF1F2_F3F4, is_met: true, handshake: *b"0123456789abcdef" };
     let expected = b"r\x05\x04\x03\x02\x01\xf4\xf3\xf2\xf1\x010123456789abcdef";
     assert_eq!(call.write(), expected);
     let ordered = data(Some(b"some")).write(None);
@@ -25,9 +25,9 @@ fn frames_have_these_bytes() {
 
 #[test]
 fn bytes_that_are_not_a_frame_are_refused() {
-    let greeting = [0; 16];
+    let handshake = [0; 16];
     let call = |change: &Change| {
-        let mut bytes = Call { mine: 1, yours: 2, is_met: true, greeting }.write();
+        let mut bytes = Call { mine: 1, yours: 2, is_met: true, handshake }.write();
         change(&mut bytes);
         Frame::read(&bytes).is_ok()
     };

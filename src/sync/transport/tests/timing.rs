@@ -24,7 +24,7 @@ fn is_call(frame: &[u8]) -> bool {
 }
 
 fn call(stream: &mut Stream, number: u32, yours: u32, is_met: bool, now: u64) -> bool {
-    let call = Call { mine: number, yours, is_met, greeting: [0; 16] };
+    let call = Call { mine: number, yours, is_met, handshake: [0; 16] };
     let arrival = stream.handle(Frame::Call(call), now, &Config::default()).unwrap();
     arrival.is_anew
 }
@@ -179,7 +179,7 @@ fn a_call_is_answered_if_the_last_one_from_here_was_missed() {
 }
 
 /// A call under the peer's former number is late, unless the present number has been silent for ten
-/// times the patience.
+/// times the retransmission timeout.
 #[test]
 fn a_former_session_returns_only_once_the_present_one_is_silent() {
     let config = Config::default();
@@ -206,10 +206,10 @@ fn sixteen_former_sessions_are_remembered() {
 
 /// The round trip is a property of the network, so it survives a restart of the peer.
 #[test]
-fn the_round_trip_and_the_greeting_outlive_a_peer_that_begins_anew() {
+fn the_round_trip_and_the_handshake_outlive_a_peer_that_begins_anew() {
     let config = Config::default();
     let (mut a, mut b) = met(&config);
-    a.greet([5; 16]);
+    a.set_handshake([5; 16]);
     send(&mut a, 10);
     let there = a.poll(1_000, &config).unwrap();
     deliver(&mut b, &there, 1_000, &config, &mut Vec::new());
@@ -217,7 +217,7 @@ fn the_round_trip_and_the_greeting_outlive_a_peer_that_begins_anew() {
     deliver(&mut a, &back, 1_400, &config, &mut Vec::new());
     assert!(call(&mut a, 3, 1, true, 1_500));
     let Ok(Frame::Call(answer)) = Frame::read(&a.poll(1_500, &config).unwrap()) else { panic!("a call") };
-    assert_eq!((answer.yours, answer.is_met, answer.greeting), (3, true, [5; 16]));
+    assert_eq!((answer.yours, answer.is_met, answer.handshake), (3, true, [5; 16]));
     send(&mut a, 10);
     assert!(a.poll(1_500, &config).is_some());
     assert_eq!(a.timeout(&config), Some(2_500), "two and a half times 400 ms");
@@ -239,17 +239,17 @@ fn an_address_that_has_not_answered_gets_512_bytes() {
 fn the_progress_of_a_partial_message_is_recorded() {
     let config = Config { max_frame: 135, window: 1_000, ..Config::default() };
     let (mut a, mut b) = met(&config);
-    assert_eq!(a.went_on(), 0);
+    assert_eq!(a.progress_at(), 0);
     send(&mut a, 200);
     let there = frames(&mut a, 1_000, &config);
     assert_eq!((there.len(), a.has_room(&config)), (2, true));
     deliver(&mut b, &there[0], 1_000, &config, &mut Vec::new());
-    assert_eq!(b.went_on(), 1_000, "it waits for the second");
+    assert_eq!(b.progress_at(), 1_000, "it waits for the second");
     deliver(&mut b, &there[1], 1_100, &config, &mut Vec::new());
-    assert_eq!(b.went_on(), 1_000, "it has all");
+    assert_eq!(b.progress_at(), 1_000, "it has all");
     let back = b.poll(2_000, &config).unwrap();
     deliver(&mut a, &back, 2_000, &config, &mut Vec::new());
-    assert_eq!(a.went_on(), 0, "all of it was on its way");
+    assert_eq!(a.progress_at(), 0, "all of it was on its way");
 
     send(&mut a, 2_000);
     let there = frames(&mut a, 3_000, &config);
@@ -257,9 +257,9 @@ fn the_progress_of_a_partial_message_is_recorded() {
     deliver(&mut b, &there[0], 3_000, &config, &mut Vec::new());
     let back = b.poll(3_050, &config).unwrap();
     deliver(&mut a, &back, 3_060, &config, &mut Vec::new());
-    assert_eq!(a.went_on(), 3_060);
+    assert_eq!(a.progress_at(), 3_060);
     deliver(&mut a, &back, 3_070, &config, &mut Vec::new());
-    assert_eq!(a.went_on(), 3_060, "the same acknowledgement again");
+    assert_eq!(a.progress_at(), 3_060, "the same acknowledgement again");
 }
 
 #[test]
@@ -312,7 +312,7 @@ fn on_an_ordered_transport_data_has_an_acknowledgement_only_if_one_is_due() {
     assert_eq!(len(&mut b, &mut a), 21, "and was paid");
 }
 
-/// Otherwise a link over such a line would send everything again and again, since a retransmitted
+/// Otherwise a link over such a path would send everything again and again, since a retransmitted
 /// fragment shows no round trip.
 #[test]
 fn a_round_trip_that_is_longer_than_the_wait_is_learnt() {
@@ -387,7 +387,7 @@ fn a_fragment_that_is_lost_after_an_idle_time_is_sent_again_soon() {
 #[test]
 fn a_peer_counts_as_silent_after_four_waits() {
     let (config, mut stream) = (Config::default(), Stream::new(1));
-    stream.heard = Some(1_000);
+    stream.received_at = Some(1_000);
     let silent = [1_800, 1_801].map(|now| stream.pace(now, &config).silent_since);
     assert_eq!(silent, [None, Some(1_000)]);
 }
@@ -427,14 +427,14 @@ fn a_message_goes_out_at_once_if_nothing_else_is_due() {
 fn a_stream_that_lacks_what_the_peer_expects_begins_anew() {
     let config = Config::default();
     let (mut a, _) = met(&config);
-    let hears = |a: &mut Stream, acknowledged, later| {
+    let handle_ack = |a: &mut Stream, acknowledged, later| {
         send(a, 10);
         frames(a, 0, &config);
         let frame = crate::sync::transport::forged_acknowledgement(acknowledged, later, Some((2, 1)));
         a.handle(Frame::read(&frame).unwrap(), 0, &config).unwrap().is_anew
     };
-    assert!(!hears(&mut a, 2, 0), "forged: the first has not arrived");
-    assert!(hears(&mut a, 1, 0b1), "it has the second, and still lacks the first");
+    assert!(!handle_ack(&mut a, 2, 0), "forged: the first has not arrived");
+    assert!(handle_ack(&mut a, 1, 0b1), "it has the second, and still lacks the first");
     assert_ne!(a.sessions().0, 1);
 }
 

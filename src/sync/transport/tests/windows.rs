@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::sync::transport::outgoing::Fragment;
-use crate::sync::transport::window::{MAX_FLIGHTS, Pace, Told, Window};
+use crate::sync::transport::window::{AckOutcome, MAX_FLIGHTS, Pace, Window};
 
 const PACE: Pace = Pace { stall_timeout: 100, silent_since: None };
 
@@ -13,8 +13,8 @@ fn window(fragments: u64) -> Window {
     window
 }
 
-fn told(round_trip: Option<u64>, has_moved: bool) -> Told {
-    Told { round_trip, has_moved, ..Told::default() }
+fn outcome(round_trip: Option<u64>, has_moved: bool) -> AckOutcome {
+    AckOutcome { round_trip, has_moved, ..AckOutcome::default() }
 }
 
 fn repeat(window: &mut Window, now: u64, pace: Pace) -> Vec<u64> {
@@ -30,21 +30,21 @@ fn acknowledged_fragments_leave_the_window() {
     assert_eq!((window.next(), window.bytes(), window.waits_since()), (6, 50, Some(0)));
     assert_eq!(window.acknowledge(7, 0, 10), None, "what was never sent");
     // 1, 2, 4 and 5 have arrived, and 3 has not.
-    assert_eq!(window.acknowledge(3, 0b11, 10), Some(told(Some(10), true)));
+    assert_eq!(window.acknowledge(3, 0b11, 10), Some(outcome(Some(10), true)));
     assert_eq!((window.next(), window.bytes(), window.waits_since()), (6, 30, Some(10)));
-    assert_eq!(window.acknowledge(3, 0b11, 20), Some(told(None, false)), "the same again");
-    assert_eq!(window.acknowledge(6, 0, 30), Some(told(Some(30), true)));
+    assert_eq!(window.acknowledge(3, 0b11, 20), Some(outcome(None, false)), "the same again");
+    assert_eq!(window.acknowledge(6, 0, 30), Some(outcome(Some(30), true)));
     assert_eq!((window.is_empty(), window.bytes(), window.waits_since()), (true, 0, None));
     window.push(Fragment::Own(alloc::vec![7; 10]), true, 40);
     assert_eq!((window.next(), window.waits_since()), (7, Some(40)));
-    assert_eq!(window.acknowledge(7, 0, 40), Some(told(Some(1), true)), "no round trip takes no time");
+    assert_eq!(window.acknowledge(7, 0, 40), Some(outcome(Some(1), true)), "no round trip takes no time");
 }
 
 #[test]
 fn the_last_of_64_bits_is_the_last_fragment() {
     let mut window = window(MAX_FLIGHTS as u64);
     assert!(!window.has_room(&Config::default()));
-    assert_eq!(window.acknowledge(1, 1 << 62, 10), Some(told(Some(10), false)));
+    assert_eq!(window.acknowledge(1, 1 << 62, 10), Some(outcome(Some(10), false)));
     let turns = (2..64).collect::<Vec<u64>>();
     assert_eq!(repeat(&mut window, 100, PACE), [&[1][..], &turns].concat(), "all but the last");
 }
@@ -70,11 +70,11 @@ fn only_the_size_of_fragments_on_an_ordered_transport_is_kept() {
         (None, None),
         "never sent, or said before"
     );
-    assert_eq!(window.has_carried(1, 9), Some(told(None, false)));
+    assert_eq!(window.has_carried(1, 9), Some(outcome(None, false)));
     // The first is 10 long, but counts as the mean.
-    assert_eq!(window.has_carried(2, 9), Some(told(Some(4), true)));
+    assert_eq!(window.has_carried(2, 9), Some(outcome(Some(4), true)));
     assert_eq!((window.bytes(), window.waits_since()), (75, Some(9)));
-    assert_eq!(window.has_carried(5, 9), Some(told(Some(1), true)));
+    assert_eq!(window.has_carried(5, 9), Some(outcome(Some(1), true)));
     assert_eq!((window.is_empty(), window.waits_since()), (true, None));
     (0..MAX_FLIGHTS).for_each(|_| window.carry(1, 10));
     assert!(!window.has_room(&Config::default()));
@@ -117,9 +117,9 @@ fn the_round_trip_begins_with_the_first_transmission() {
     let mut window = window(2);
     assert!(repeat(&mut window, 99, PACE).is_empty());
     assert_eq!(repeat(&mut window, 100, PACE), [1, 2]);
-    assert_eq!(window.acknowledge(2, 0, 110), Some(told(Some(110), true)));
+    assert_eq!(window.acknowledge(2, 0, 110), Some(outcome(Some(110), true)));
     window.push(Fragment::Own(alloc::vec![7; 10]), true, 120);
-    assert_eq!(window.acknowledge(4, 0, 150), Some(told(Some(30), true)));
+    assert_eq!(window.acknowledge(4, 0, 150), Some(outcome(Some(30), true)));
 }
 
 #[test]

@@ -1,11 +1,11 @@
-//! Long messages over lines with a limited rate and a queue.
+//! Long messages over network paths with a limited rate and a queue.
 
 use alloc::collections::VecDeque;
 
 use super::*;
 
-/// One direction of a line. A frame that finds no room in the queue is lost.
-struct Line {
+/// One direction of a network path. A frame that finds no room in the queue is lost.
+struct Path {
     /// Bytes per millisecond.
     rate: u64,
     queue: u64,
@@ -13,7 +13,7 @@ struct Line {
     frames: VecDeque<(u64, Vec<u8>)>,
 }
 
-impl Line {
+impl Path {
     fn put(&mut self, frame: Vec<u8>, now: u64) {
         let (start, len) = (self.free_at.max(now), frame.len() as u64);
         if (start - now) * self.rate + len <= self.queue {
@@ -28,22 +28,22 @@ impl Line {
 fn transfer(rate: u64, queue: u64) -> (u64, u64) {
     let config = Config::default();
     let mut sides = [Stream::new(1), Stream::new(2)];
-    let mut lines = [0, 1].map(|_| Line { rate, queue, free_at: 0, frames: VecDeque::new() });
+    let mut paths = [0, 1].map(|_| Path { rate, queue, free_at: 0, frames: VecDeque::new() });
     let (len, mut sent, mut now, mut got) = (100_000 * rate, 0, 0, Vec::new());
     sides[0].send(Bytes::Own(alloc::vec![7; usize::try_from(len).unwrap()]), 0);
     while got.is_empty() && now < 3_600_000 {
-        for (side, line) in sides.iter_mut().zip(&mut lines) {
+        for (side, path) in sides.iter_mut().zip(&mut paths) {
             while let Some(frame) = side.poll(now, &config) {
                 sent += frame.len() as u64;
-                line.put(frame, now);
+                path.put(frame, now);
             }
         }
         let timeouts = sides.iter().filter_map(|side| side.timeout(&config));
-        let arrivals = lines.iter().filter_map(|line| line.frames.front()).map(|(at, _)| *at);
+        let arrivals = paths.iter().filter_map(|path| path.frames.front()).map(|(at, _)| *at);
         now = timeouts.chain(arrivals).min().expect("something is to come").max(now + 1);
-        for (from, line) in lines.iter_mut().enumerate() {
-            while line.frames.front().is_some_and(|(at, _)| *at <= now)
-                && let Some((_, frame)) = line.frames.pop_front()
+        for (from, path) in paths.iter_mut().enumerate() {
+            while path.frames.front().is_some_and(|(at, _)| *at <= now)
+                && let Some((_, frame)) = path.frames.pop_front()
             {
                 deliver(&mut sides[1 - from], &frame, now, &config, &mut got);
             }
@@ -63,9 +63,9 @@ fn a_short_queue_does_not_stop_a_transfer() {
 }
 
 /// While a fragment waited in the queue, it was once sent again and again, and the queue grew
-/// faster than the line could empty it: a megabyte took hours, and gigabytes.
+/// faster than the path could empty it: a megabyte took hours, and gigabytes.
 #[test]
-fn a_slow_line_is_not_flooded() {
+fn a_slow_path_is_not_flooded() {
     for rate in [5, 10, 50] {
         let (seconds, sent) = transfer(rate, u64::MAX);
         assert!(seconds < 600 && sent < 10, "{rate} bytes a millisecond: {seconds} seconds, {sent} times");
