@@ -1,4 +1,4 @@
-"""Measures nodes with three servers of NATS, all on this machine. `benches/node.sh cluster` calls this."""
+"""Measures nodes with three servers of NATS, all on this machine. `cargo xtask bench cluster` calls this."""
 
 import contextlib
 import itertools

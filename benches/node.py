@@ -1,4 +1,6 @@
-"""Compares the node with redis-server, on the same cores in the same run. `benches/node.sh` builds the node and calls this.
+"""Compares the node with redis-server, on the same cores in the same run.
+
+`cargo xtask bench node` builds the node and calls this.
 
 Rates depend on the machine and its load, so the CPU time of each request is printed beside them.
 """

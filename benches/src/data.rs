@@ -52,7 +52,7 @@ pub fn pairs(n: usize) -> Vec<(String, i64)> {
     (0..n as u64).map(|n| (format!("key-{:08x}", mix(n) >> 32), (mix(n) >> 40).cast_signed())).collect()
 }
 
-/// Returns true for a short run, with at most 10,000 elements: see `run.sh`.
+/// Returns true for a short run, with at most 10,000 elements: see `cargo xtask bench all`.
 pub fn is_quick() -> bool {
     std::env::var_os("QUICK").is_some()
 }

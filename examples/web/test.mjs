@@ -8,7 +8,7 @@ import test from "node:test";
 import { fileURLToPath } from "node:url";
 import { gzipSync } from "node:zlib";
 
-import { call, openBrowser, start, until } from "../../.ci/browser.mjs";
+import { call, openBrowser, start, until } from "../../tests/browser.mjs";
 
 const here = (path) => fileURLToPath(new URL(path, import.meta.url));
 

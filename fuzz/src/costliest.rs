@@ -12,7 +12,7 @@ use std::cmp::Ordering;
 
 use rejoin::codec::{DecodeError, Element, Input, Output, Shape};
 use rejoin::replica::LogBounds;
-use rejoin::sync::{Transport, Config, Link};
+use rejoin::sync::{Config, Link, Transport};
 use rejoin::{OrSet, Replica, ReplicaId};
 
 use crate::MEMORY;

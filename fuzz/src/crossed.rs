@@ -6,7 +6,7 @@
 //! The others decide the fate of each frame.
 
 use rejoin::replica::LogBounds;
-use rejoin::sync::{Transport, Config, Group, Link};
+use rejoin::sync::{Config, Group, Link, Transport};
 use rejoin::{Counter, GCounter, Map, OrSet, Replica, RwSet};
 
 use crate::frames::Subject;

@@ -9,11 +9,16 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use rejoin::causality::Ticks;
+use rejoin::kernel::{DotMap, Dots};
 use rejoin::lattice::Lex;
 use rejoin::op::Mint;
-use rejoin::kernel::{Dots, DotMap};
 use rejoin::op::{OpSet, SetOp};
-use rejoin::{BoundedCounter, Causal, Codec, Counter, Delta, Dot, DwFlag, EwFlag, GCounter, GSet, Highest, Identity, Latest, Lattice, List, ListOf, Lowest, LwwMap, LwwRegister, Map, Max, Min, MovableTree, MvRegister, OpBased, OrSet, PnCounter, Replica, ReplicaId, RichText, RwSet, Stamp, Text, Total, TtlMap, TwoPhaseSet, VectorClock, Version};
+use rejoin::{
+    BoundedCounter, Causal, Codec, Counter, Delta, Dot, DwFlag, EwFlag, GCounter, GSet, Highest, Identity,
+    Latest, Lattice, List, ListOf, Lowest, LwwMap, LwwRegister, Map, Max, Min, MovableTree, MvRegister,
+    OpBased, OrSet, PnCounter, Replica, ReplicaId, RichText, RwSet, Stamp, Text, Total, TtlMap, TwoPhaseSet,
+    VectorClock, Version,
+};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value as Json;

@@ -117,15 +117,23 @@ fn text(state: &Causal<Document>, forger: u128, is_state: bool, source: &mut Sou
         if let Some(victim) = target.filter(|_| source.below(3) == 0) {
             let direction = if is_dead { source.one_of(&["Forwards", "Backwards"]) } else { "Together" };
             let len = if is_dead { long } else { source.one_of(&[1, 2, long]) };
-            let holds = [Json::Null, Json::Null, json!("End"), json!({ "Begin": { "day": source.one_of(&[0, u32::MAX]) } })];
+            let holds = [
+                Json::Null,
+                Json::Null,
+                json!("End"),
+                json!({ "Begin": { "day": source.one_of(&[0, u32::MAX]) } }),
+            ];
             let hold = &holds[if is_dead { 0 } else { source.below(4) }];
-            deletions.push(json!({ "dot": first, "victims": [[victim, len]], "direction": direction, "hold": hold }));
+            deletions.push(
+                json!({ "dot": first, "victims": [[victim, len]], "direction": direction, "hold": hold }),
+            );
             next += if is_dead { len } else { 1 };
         } else {
             let len = if is_dead { long } else { 1 + source.below(3) as u64 };
             let values = (!is_dead).then(|| &"XYZ"[..len as usize]);
             let mut run = json!({ "first": first, "len": len, "parent": target, "values": values });
-            (run["is_left"], run["is_adjacent"]) = (is_left.into(), (target.is_some() && source.flip()).into());
+            (run["is_left"], run["is_adjacent"]) =
+                (is_left.into(), (target.is_some() && source.flip()).into());
             runs.push(run);
             next += len;
         }

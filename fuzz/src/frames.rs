@@ -9,7 +9,7 @@
 
 use rejoin::kernel::Handle;
 use rejoin::replica::{LogBounds, Replicated};
-use rejoin::sync::{Transport, Config, Group, Link};
+use rejoin::sync::{Config, Group, Link, Transport};
 use rejoin::{Codec, Counter, GCounter, ListOf, LwwRegister, Map, OrSet, Replica, ReplicaId, RwSet, Text};
 
 use crate::source::Source;

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use rejoin::codec::Columns;
 use rejoin::kernel::Handle;
 use rejoin::{
-    Counter, DwFlag, EwFlag, Highest, Lowest, LwwMap, LwwRegister, Map, MvRegister, OrSet, RwSet, DotStore,
+    Counter, DotStore, DwFlag, EwFlag, Highest, Lowest, LwwMap, LwwRegister, Map, MvRegister, OrSet, RwSet,
     TtlMap, record,
 };
 use serde::Serialize;

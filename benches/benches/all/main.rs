@@ -1,6 +1,6 @@
 //! All timed benchmarks. `cargo bench --bench all -- 'set of u64'` runs those with this in their
-//! name; `run.sh` runs all of them, and writes the report. With `QUICK` set, no collection has more
-//! than 10,000 elements.
+//! name; `cargo xtask bench all` runs all of them, and writes the report. With `QUICK` set, no
+//! collection has more than 10,000 elements.
 //!
 //! There is one binary, so that the other libraries, which are large, are linked once.
 

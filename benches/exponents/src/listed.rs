@@ -14,7 +14,7 @@ struct Entry {
 
 impl Listed {
     pub fn read(path: &str) -> Self {
-        let file = std::fs::read_to_string(path).expect("run.sh starts this beside the list");
+        let file = std::fs::read_to_string(path).expect("xtask starts this beside the list");
         let lines = file.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
         let entry = |line: &str| {
             let (name, _) = line.split_once(" = ").expect("the beginning of a name = the reason");

@@ -1,7 +1,7 @@
 //! One write over a link, and the same write without a link, for comparison.
 
 use rejoin::replica::{LogBounds, Replicated};
-use rejoin::sync::{Transport, Config, Link, Swarm};
+use rejoin::sync::{Config, Link, Swarm, Transport};
 use rejoin::{Codec, Crdt, Delta, LwwMap, OrSet, Replica};
 
 use crate::{MANY, TIMES, id, measured, mix, set};

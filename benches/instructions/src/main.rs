@@ -1,4 +1,4 @@
-//! Runs a single operation, so that `run.sh` can count its instructions: one of those that
+//! Runs a single operation for `cargo xtask instructions`: one of those that
 //! docs/performance.md times, or one of links.
 //!
 //! Without an argument, the program prints the names of all operations; with a name, it runs that

@@ -4,7 +4,7 @@
 use std::hint::black_box;
 
 use rejoin::{
-    Causal, Codec, Counter, Delta, Lattice, LwwMap, Map, MvRegister, OrSet, Replica, DotStore, record,
+    Causal, Codec, Counter, Delta, DotStore, Lattice, LwwMap, Map, MvRegister, OrSet, Replica, record,
 };
 
 use crate::{MANY, TIMES, id, measured, mix, set};

@@ -1,5 +1,5 @@
 //! Measures what editors need beside the data, with each library: showing what has changed, undoing, and reading an earlier
-//! version. `apps.sh` runs it. Given a page, it also puts the table there.
+//! version. `cargo xtask bench apps` runs it. Given a page, it also puts the table there.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -134,7 +134,8 @@ impl Document for Ours {
 
     fn apply(&mut self, message: &[u8]) -> usize {
         self.page.apply(Delta::decode(message).unwrap());
-        let Some(Update::Change { diff, .. }) = self.watcher.as_mut().and_then(|watcher| watcher.poll(&self.page))
+        let Some(Update::Change { diff, .. }) =
+            self.watcher.as_mut().and_then(|watcher| watcher.poll(&self.page))
         else {
             return 0;
         };
@@ -256,7 +257,8 @@ impl Document for Yrs {
     }
 
     fn edit(edits: &[Edit], half: usize) -> (impl Fn(), impl Fn() -> String) {
-        let options = yrs::Options { skip_gc: true, ..yrs::Options::with_client_id(yrs::block::ClientID::new(1)) };
+        let options =
+            yrs::Options { skip_gc: true, ..yrs::Options::with_client_id(yrs::block::ClientID::new(1)) };
         let doc = yrs::Doc::with_options(options);
         let (text, mut version) = (doc.get_or_insert_text("text"), None);
         for (n, edit) in edits.iter().enumerate() {

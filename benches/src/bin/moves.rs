@@ -1,4 +1,4 @@
-//! Measures lists, boards and trees beside those of `loro`, for `moves.sh`.
+//! Measures lists, boards and trees beside those of `loro`, for `cargo xtask bench moves`.
 //!
 //!     moves SIZE [PAGE]
 //!

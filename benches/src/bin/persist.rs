@@ -10,8 +10,8 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use rejoin::persist::folder::Folder;
 use rejoin::persist::Recovery;
+use rejoin::persist::folder::Folder;
 use rejoin::{LwwMap, OrSet, Replica};
 
 type Table = LwwMap<String, u32>;

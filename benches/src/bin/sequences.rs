@@ -1,5 +1,5 @@
-//! Replays recorded edits of texts with each library, for `sequences.sh`. Given the path of a page,
-//! the program also updates the table there.
+//! Replays recorded edits of texts with each library, for `cargo xtask bench sequences`. Given the
+//! path of a page, the program also updates the table there.
 //!
 //! Each library is used in the fastest way that its own benchmarks show.
 

@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use rejoin::codec::Element as Encodes;
 use rejoin::{
-    Causal, Codec, Counter, Delta, Lattice, LwwMap, Map, MvRegister, OrSet, ReplicaId, DotStore, Version, record,
+    Causal, Codec, Counter, Delta, DotStore, Lattice, LwwMap, Map, MvRegister, OrSet, ReplicaId, Version,
+    record,
 };
 use serde::Serialize;
 

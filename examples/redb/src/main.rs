@@ -38,7 +38,9 @@ fn write<D: Replicated>(
     let mut table = writing.open_table(RECORDS)?;
     let all = (name, 0)..=(name, u64::MAX);
     let is_long = table.range(all.clone())?.count() > MAX_RECORDS;
-    let Some(record) = (if is_long { Some(replica.save()) } else { replica.unstored() }) else { return Ok(None) };
+    let Some(record) = (if is_long { Some(replica.save()) } else { replica.unstored() }) else {
+        return Ok(None);
+    };
     // The whole state replaces all earlier records.
     if record.is_whole {
         table.retain_in(all, |_, _| false)?;

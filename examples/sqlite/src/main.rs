@@ -107,7 +107,8 @@ mod tests {
             }
         }
         let notebook = Notebook::open(path).unwrap();
-        let count: i64 = notebook.database.query_row("SELECT count(*) FROM records", [], |row| row.get(0)).unwrap();
+        let count: i64 =
+            notebook.database.query_row("SELECT count(*) FROM records", [], |row| row.get(0)).unwrap();
         assert!(count <= MAX_RECORDS && notebook.notes.len() == 75);
         drop(notebook);
         ["", "-wal", "-shm"].iter().for_each(|end| drop(std::fs::remove_file(format!("{path}{end}"))));

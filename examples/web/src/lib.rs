@@ -4,7 +4,7 @@
 //! JavaScript.
 
 use rejoin::persist::{Record, Recovery};
-use rejoin::sync::{Transport, Config, Link};
+use rejoin::sync::{Config, Link, Transport};
 use rejoin::{Anchor, LwwRegister, Map, OrSet, Replica, ReplicaId, Text, record};
 use wasm_bindgen::prelude::*;
 
@@ -115,7 +115,8 @@ impl Tab {
     /// characters.
     #[wasm_bindgen(js_name = writeNotes)]
     pub fn write_notes(&mut self, text: &str, cursor: usize) {
-        let (old, new): (Vec<char>, Vec<char>) = (self.replica.notes.chars().collect(), text.chars().collect());
+        let (old, new): (Vec<char>, Vec<char>) =
+            (self.replica.notes.chars().collect(), text.chars().collect());
         // "aa" typed into "aaa" could be at any place. The text behind the cursor has not changed,
         // so the cursor decides. Browsers count in UTF-16, where a character may have two units.
         let behind = text.encode_utf16().skip(cursor).filter(|unit| !(0xDC00..0xE000).contains(unit)).count();
@@ -155,7 +156,8 @@ impl Tab {
         let present = self.replica.present::<(String, Option<Anchor>)>(now as u64);
         let person = |(_, (name, cursor)): (_, (_, Option<Anchor>))| {
             let at = cursor.and_then(|cursor| self.replica.position(|board| Some(&board.notes), &cursor));
-            let line = at.map(|at| 1 + self.replica.notes.chars().take(at).filter(|char| *char == '\n').count());
+            let line =
+                at.map(|at| 1 + self.replica.notes.chars().take(at).filter(|char| *char == '\n').count());
             Person { name, line }
         };
         present.map(person).collect()

@@ -42,10 +42,11 @@ fn main() -> Result<(), Failure> {
 
 /// Compiles the library to WebAssembly, and writes the module and its JavaScript to `page/module`.
 fn build() -> Result<(), Failure> {
-    let target = std::env::var_os("CARGO_TARGET_DIR").map_or(Path::new(HERE).join("target"), PathBuf::from);
+    let target =
+        std::env::var_os("CARGO_TARGET_DIR").map_or(Path::new(HERE).join("../../target"), PathBuf::from);
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let status = Command::new(cargo)
-        .args(["build", "--release", "--lib", "--target", "wasm32-unknown-unknown", "--target-dir"])
+        .args(["build", "--profile", "web", "--lib", "--target", "wasm32-unknown-unknown", "--target-dir"])
         .arg(&target)
         .current_dir(HERE)
         .status()?;
@@ -53,7 +54,7 @@ fn build() -> Result<(), Failure> {
         return Err("If Rust lacks the target: rustup target add wasm32-unknown-unknown".into());
     }
     Bindgen::new()
-        .input_path(target.join("wasm32-unknown-unknown/release/rejoin_web.wasm"))
+        .input_path(target.join("wasm32-unknown-unknown/web/rejoin_web.wasm"))
         .web(true)?
         .typescript(false)
         .omit_default_module_path(false)

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use rejoin::kernel::{ApplyError, Handle};
-use rejoin::{Causal, Delta, Dot, Identity, Lattice, Replica, ReplicaId, DotStore, Version};
+use rejoin::{Causal, Delta, Dot, DotStore, Identity, Lattice, Replica, ReplicaId, Version};
 use serde_json::json;
 
 use crate::forge::{self, Alive};
@@ -68,7 +68,8 @@ impl<R: Root, I: Fn() -> ReplicaId + Clone + Send + Sync + 'static> World<R, I> 
         match source.byte() % 24 {
             0..=3 => self.write(at, source),
             4..=6 => {
-                let delta: Delta<R::DotStore> = wire::decoded(&forge::delta(R::SHAPE, &self.alive(at), source));
+                let delta: Delta<R::DotStore> =
+                    wire::decoded(&forge::delta(R::SHAPE, &self.alive(at), source));
                 keep(&mut self.deltas, delta.clone());
                 self.apply(at, delta);
             }

@@ -3,12 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
+use rejoin::kernel::Versioned;
+use rejoin::kernel::{Editable, Plain, VersionedDelta};
 use rejoin::lattice::Lex;
 use rejoin::op::Mint;
-use rejoin::kernel::{Editable, Plain, VersionedDelta};
-use rejoin::kernel::Versioned;
 use rejoin::op::OpSet;
-use rejoin::{BoundedCounter, Crdt, Data, Dot, Edit, GCounter, GSet, Latest, Lattice, Max, Min, NotEnough, OpBased, PnCounter, Replica, ReplicaId, TwoPhaseSet, VectorClock, Version, laws};
+use rejoin::{
+    BoundedCounter, Crdt, Data, Dot, Edit, GCounter, GSet, Latest, Lattice, Max, Min, NotEnough, OpBased,
+    PnCounter, Replica, ReplicaId, TwoPhaseSet, VectorClock, Version, laws,
+};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value as Json, json};

@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn the_example_has_all_options() {
-        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/rejoin.toml");
+        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/rejoin.toml");
         let options = read(&file).unwrap();
         assert_eq!((options.port, options.peers.len(), options.redis), (5000, 2, Some(6379)));
         let text = fs::read_to_string(file).unwrap();

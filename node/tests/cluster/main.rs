@@ -1,5 +1,5 @@
-//! Nodes and NATS servers as real processes, with faults of every kind. `.ci/cluster.sh` runs these
-//! tests, and `docs/chaos.md` describes the method.
+//! Nodes and NATS servers as real processes, with faults of every kind. `cargo xtask cluster` runs
+//! these tests, and `docs/chaos.md` describes the method.
 //!
 //! ```text
 //! chaos, engine, regions   the tests

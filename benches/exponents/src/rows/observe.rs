@@ -1,7 +1,7 @@
 //! Changes as watchers see them, and announcements.
 
-use rejoin::observe::{Splice, Watcher};
 use rejoin::kernel::Newtype;
+use rejoin::observe::{Splice, Watcher};
 use rejoin::{Counter, ListOf, LwwMap, LwwRegister, Map, Observe, Replica, RichText, Text, record};
 
 use super::{Row, dot, each, id, times};

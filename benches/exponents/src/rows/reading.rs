@@ -2,12 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use rejoin::kernel::Versioned;
+use rejoin::kernel::{Handle, Root};
 use rejoin::lattice::Lex;
 use rejoin::op::Mint;
-use rejoin::kernel::{Handle, Root};
-use rejoin::kernel::Versioned;
 use rejoin::op::OpSet;
-use rejoin::{BoundedCounter, Causal, Counter, Crdt, Data, DwFlag, EwFlag, GCounter, GSet, Highest, Latest, Lattice, Lowest, LwwMap, LwwRegister, Map, Max, Min, MvRegister, OpBased, OrSet, PnCounter, Replica, RwSet, DotStore, TtlMap, TwoPhaseSet};
+use rejoin::{
+    BoundedCounter, Causal, Counter, Crdt, Data, DotStore, DwFlag, EwFlag, GCounter, GSet, Highest, Latest,
+    Lattice, Lowest, LwwMap, LwwRegister, Map, Max, Min, MvRegister, OpBased, OrSet, PnCounter, Replica,
+    RwSet, TtlMap, TwoPhaseSet,
+};
 
 use super::{Row, each, id, row, times, writer};
 use crate::cost::measured;

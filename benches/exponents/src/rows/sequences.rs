@@ -224,7 +224,11 @@ pub const ROWS: &[Row] = &[
                     let (at, middle) = (n as usize, list.len() / 2);
                     list.insert(at).add(1);
                     list.get_mut(at).expect("an item").add(1);
-                    assert!(list.try_insert(middle).is_some() && list.try_move_to(at, middle) && list.try_remove(at));
+                    assert!(
+                        list.try_insert(middle).is_some()
+                            && list.try_move_to(at, middle)
+                            && list.try_remove(at)
+                    );
                     list.remove(middle);
                     let place = list.place(at).expect("an item");
                     (list.index_of(place), list.get(at).map(Counter::get), list.is_empty())
@@ -270,13 +274,18 @@ pub const ROWS: &[Row] = &[
         "n times",
         |order| {
             let mut tree = writer::<MovableTree<Counter>>(0);
-            let nodes: Vec<Place> = order.iter().map(|_| tree.edit_at(0, |tree| tree.push(None)).value).collect();
+            let nodes: Vec<Place> =
+                order.iter().map(|_| tree.edit_at(0, |tree| tree.push(None)).value).collect();
             times(order, |n| {
                 tree.edit_at(0, |tree| {
                     let (at, node) = (n as usize, &nodes[n as usize]);
                     let new = tree.insert(None, at);
                     assert!(tree.try_insert(Some(&new), 0).is_some() && tree.move_to(&new, Some(node), 0));
-                    assert!(tree.try_move_to(node, None, at) && tree.parent(&new) == Some(node) && tree.remove(&new));
+                    assert!(
+                        tree.try_move_to(node, None, at)
+                            && tree.parent(&new) == Some(node)
+                            && tree.remove(&new)
+                    );
                     (tree.index_of(node), tree.children(None).nth(at).copied(), tree.len(), tree.is_empty())
                 })
             });

@@ -4,9 +4,12 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use rejoin::causality::Ticks;
-use rejoin::kernel::{Dots, DotMap};
 use rejoin::kernel::Boxed;
-use rejoin::{Causal, Counter, Crdt, Delta, GCounter, Lattice, LwwRegister, Map, MvRegister, OrSet, Replica, RwSet, Stamp, DotStore, Version};
+use rejoin::kernel::{DotMap, Dots};
+use rejoin::{
+    Causal, Counter, Crdt, Delta, DotStore, GCounter, Lattice, LwwRegister, Map, MvRegister, OrSet, Replica,
+    RwSet, Stamp, Version,
+};
 
 use super::{Row, dot, each, id, row, times, writer};
 use crate::cost::measured;

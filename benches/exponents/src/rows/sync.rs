@@ -2,9 +2,9 @@
 
 use std::borrow::Cow;
 
-use rejoin::replica::LogBounds;
-use rejoin::sync::{Transport, Config, Gossip, Group, Link, PeerName, Swarm};
 use rejoin::kernel::Versioned;
+use rejoin::replica::LogBounds;
+use rejoin::sync::{Config, Gossip, Group, Link, PeerName, Swarm, Transport};
 use rejoin::{Codec, Counter, Crdt, GSet, Lattice, OrSet, Replica, Version};
 
 use super::store::increments;
@@ -191,7 +191,11 @@ pub const LINKS: &[Row] = &[
             pair.talk(0);
             let [link, _] = &mut pair.links;
             times(order, |_| {
-                let read = (link.has_peer_version() && link.peer_version().is_empty(), link.buffered(), link.stats());
+                let read = (
+                    link.has_peer_version() && link.peer_version().is_empty(),
+                    link.buffered(),
+                    link.stats(),
+                );
                 link.report_version();
                 let other = Link::<Books>::new(7, Config::default()).authenticated_as(PeerName::from_u128(1));
                 (read, link.is_idle(&pair.replicas[0]), link.poll_timeout(), other)

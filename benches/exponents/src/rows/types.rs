@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use rejoin::kernel::Versioned;
-use rejoin::{BoundedCounter, Causal, Counter, DwFlag, EwFlag, GCounter, GSet, Highest, Latest, Lowest, LwwMap, LwwRegister, Map, Max, Min, MvRegister, OrSet, PnCounter, RwSet, TtlMap, TwoPhaseSet, record};
+use rejoin::{
+    BoundedCounter, Causal, Counter, DwFlag, EwFlag, GCounter, GSet, Highest, Latest, Lowest, LwwMap,
+    LwwRegister, Map, Max, Min, MvRegister, OrSet, PnCounter, RwSet, TtlMap, TwoPhaseSet, record,
+};
 
 use super::Row;
 use super::writes::writes;

@@ -1,7 +1,7 @@
 //! Undo logs.
 
 use rejoin::kernel::Handle;
-use rejoin::{Codec, Counter, LwwRegister, Map, OrSet, Replica, RichText, DotStore, Text, UndoLog, record};
+use rejoin::{Codec, Counter, DotStore, LwwRegister, Map, OrSet, Replica, RichText, Text, UndoLog, record};
 
 use super::{Row, each, row, times, writer};
 use crate::cost::measured;

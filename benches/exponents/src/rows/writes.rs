@@ -3,9 +3,9 @@
 use std::fmt::Debug;
 use std::ops::Deref;
 
-use rejoin::kernel::{Plain, Root};
 use rejoin::kernel::Versioned;
-use rejoin::{Causal, Codec, Crdt, Data, Delta, Lattice, Replica, DotStore};
+use rejoin::kernel::{Plain, Root};
+use rejoin::{Causal, Codec, Crdt, Data, Delta, DotStore, Lattice, Replica};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -1,4 +1,4 @@
-//! Writes the report on the measurements of `run.sh`: tables in the terminal and in
+//! Writes the report on the measurements of `cargo xtask bench all`: tables in the terminal and in
 //! `docs/performance.md`, and plots.
 //!
 //!     report CRITERION-DIRECTORY MEMORY-FILE CODEC-FILE PIECES-FILE DOCS-DIRECTORY

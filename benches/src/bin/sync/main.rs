@@ -5,7 +5,7 @@
 //! With `links`, the program measures open links only.
 //!
 //! The tables go to the terminal and into `sync.md`, and the plots into a directory beside it: see
-//! `sync.sh`.
+//! `cargo xtask bench sync`.
 
 mod clock;
 mod links;

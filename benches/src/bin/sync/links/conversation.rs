@@ -4,7 +4,7 @@ use std::ops::AddAssign;
 
 use rejoin::Replica;
 use rejoin::replica::Replicated;
-use rejoin::sync::{Transport, Config, Link};
+use rejoin::sync::{Config, Link, Transport};
 use rejoin_benches::data::mix;
 
 use super::work::{Edit, START};

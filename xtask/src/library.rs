@@ -1,0 +1,121 @@
+//! The checks of the library, and those of the whole workspace.
+//!
+//! Cargo resolves features for the packages that a command selects. A step that reuses the build of
+//! [`test`] therefore passes `--all-features`, and selects no package.
+
+use std::fs;
+
+use crate::Result;
+use crate::shell::{Run, command, entries, has_extension, is_update, program, python, require, root, target};
+
+const WASM: &str = "wasm32-unknown-unknown";
+
+pub(crate) fn format(_: &[&str]) -> Result {
+    command("cargo fmt --check --all").run()?;
+    ["benches", "benches/exponents", "benches/instructions", "fuzz"]
+        .iter()
+        .try_for_each(|package| command("cargo fmt --check").current_dir(root().join(package)).run())
+}
+
+pub(crate) fn test(_: &[&str]) -> Result {
+    command("cargo test --all-features --no-fail-fast").run()
+}
+
+pub(crate) fn unit(_: &[&str]) -> Result {
+    command("cargo test --quiet --package rejoin --lib").run()
+}
+
+pub(crate) fn worlds(_: &[&str]) -> Result {
+    command("cargo test --quiet --all-features --test worlds seeds").env("REJOIN_SEEDS", "200").run()
+}
+
+pub(crate) fn clippy(_: &[&str]) -> Result {
+    [
+        "--all-features --all-targets",
+        "--all-features --test cluster",
+        "--package rejoin --all-targets",
+        "--package rejoin --no-default-features",
+        "--package xtask",
+    ]
+    .iter()
+    .try_for_each(|selection| command(&format!("cargo clippy --quiet {selection} -- -D warnings")).run())
+}
+
+pub(crate) fn features(_: &[&str]) -> Result {
+    // `clippy` checks no features, the default ones, and all.
+    let alone = ["std", "sync", "persist", "op", "laws", "sim", "serde", "proptest", "quickcheck"];
+    let together = ["serde,std", "serde,op,persist", "serde,sim", "serde,proptest", "serde,quickcheck"];
+    // Unlike RUSTFLAGS, `cargo rustc` denies warnings without building the dependencies again.
+    let check = "cargo rustc --quiet --profile check --package rejoin --lib --no-default-features";
+    alone
+        .iter()
+        .chain(&together)
+        .try_for_each(|features| command(&format!("{check} --features {features} -- -D warnings")).run())
+}
+
+pub(crate) fn no_std(_: &[&str]) -> Result {
+    // In a shared directory, another step could replace `librejoin.rlib` with one that has std.
+    let directory = target("no-std");
+    command("cargo build --quiet --package rejoin --no-default-features --features op,persist")
+        .env("CARGO_TARGET_DIR", &directory)
+        .run()?;
+    command(
+        "rustc --edition 2024 --crate-type staticlib -C panic=abort -L deps --extern rejoin=librejoin.rlib",
+    )
+    .arg(root().join("tests/no_std/lib.rs"))
+    .current_dir(directory.join("debug"))
+    .run()
+}
+
+pub(crate) fn examples(_: &[&str]) -> Result {
+    command("cargo build --quiet --all-features --profile test --examples").run()?;
+    for source in entries("examples")?.iter().filter(|path| has_extension(path, "rs")) {
+        let name = source.file_stem().unwrap_or_default();
+        let output = program(target("debug/examples").join(name)).read()?;
+        println!("{}: {}", name.display(), output.lines().last().unwrap_or_default());
+    }
+    command("cargo test --quiet --package rejoin-sqlite --package rejoin-redb").run()
+}
+
+pub(crate) fn wasm(_: &[&str]) -> Result {
+    require(&["node"])?;
+    command("cargo build --quiet --package rejoin --lib --no-default-features --target").arg(WASM).run()?;
+    command(&format!("cargo clippy --quiet --package rejoin --lib --target {WASM} -- -D warnings")).run()?;
+    command("cargo build --quiet --package wasm-tests").run()?;
+    command("cargo test --quiet --package wasm-tests --test node --target")
+        .arg(WASM)
+        .env("CARGO_TARGET_WASM32_UNKNOWN_UNKNOWN_RUNNER", target("debug/wasm-tests"))
+        .run()
+}
+
+pub(crate) fn web(_: &[&str]) -> Result {
+    require(&["node", "chromedriver"])?;
+    command("node --test examples/web/test.mjs").run()
+}
+
+/// Compares the public items with docs/public.txt, so that each new one is a decision.
+pub(crate) fn public(args: &[&str]) -> Result {
+    let is_update = is_update(args)?;
+    // This output of rustdoc is unstable, and RUSTC_BOOTSTRAP would invalidate other builds.
+    command("cargo rustdoc --quiet --package rejoin --lib --all-features -- -Z unstable-options --output-format json")
+        .env("RUSTC_BOOTSTRAP", "1")
+        .env("CARGO_TARGET_DIR", target("public"))
+        .run()?;
+    let list = command("cargo run --quiet --package rejoin-public --")
+        .arg(target("public/doc/rejoin.json"))
+        .read()?;
+    if is_update {
+        return Ok(fs::write(root().join("docs/public.txt"), list)?);
+    }
+    let present = target("public/list.txt");
+    fs::write(&present, list)?;
+    command("diff --unified=0 --label listed --label present docs/public.txt")
+        .arg(present)
+        .run()
+        .map_err(|_| "the public items have changed. If that is intended: cargo xtask public update".into())
+}
+
+pub(crate) fn proofs(args: &[&str]) -> Result {
+    // -O turns off the checks of arguments in z3. -B writes no compiled files.
+    python("proofs", "tests/proofs/requirements.txt")?.args(["-OB", "tests/proofs"]).args(args).run()
+}
