@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use crate::persist::folder::disk::Disk;
 
 /// A disk in memory that loses unsynced bytes in a crash, and fails on request. With it, programs
-/// test how they use a [`Folder`](super::Folder). Clones are the same disk.
+/// test how they use a [`Folder`](crate::Folder). Clones are the same disk.
 ///
 /// ```
 /// use rejoin::sim::SimulatedDisk;

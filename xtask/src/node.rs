@@ -42,7 +42,11 @@ pub(crate) fn scenes(_: &[&str]) -> Result {
     let rejoin = build("quick")?;
     for scene in entries("node/scenes")?.iter().filter(|scene| !scene.ends_with("common.sh")) {
         let start = Instant::now();
-        command("timeout 20").arg(scene).env("REJOIN", &rejoin).read()?;
+        let mut script = command("timeout 20");
+        let (is_success, output) = logged(script.arg(scene).env("REJOIN", &rejoin), &target("scene.log"))?;
+        if !is_success {
+            return Err(format!("{} has failed:\n{output}", scene.display()).into());
+        }
         println!("{}: {} s", scene.strip_prefix(root())?.display(), start.elapsed().as_secs());
     }
     Ok(())
