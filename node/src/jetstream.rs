@@ -38,5 +38,5 @@ mod tasks;
 mod tests;
 
 pub(crate) use self::opening::{Opener, ShardPin};
-pub(crate) use self::shard_cache::{OPENING_BOUNDS, ShardCache};
+pub(crate) use self::shard_cache::ShardCache;
 pub(crate) use self::tasks::Thread;

@@ -17,6 +17,7 @@ mod error;
 #[cfg_attr(not(feature = "nats"), allow(dead_code, reason = "no other engine uses these parts"))]
 mod jetstream;
 mod keyspace;
+mod metrics;
 mod peers;
 mod server;
 mod storage;

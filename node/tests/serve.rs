@@ -150,6 +150,28 @@ fn options_come_from_a_file_and_those_of_the_command_line_replace_them() {
 }
 
 #[test]
+fn the_latency_of_each_request_is_recorded() {
+    let (data, [port, redis]) = (Data::new("latency"), free_ports());
+    let (node, mut client) = with_redis(&data, port, redis, &[]);
+    let count = |protocol: &str| -> u64 {
+        let name = format!("rejoin_{protocol}_request_duration_seconds_count ");
+        node.get("/metrics").lines().find_map(|line| line.strip_prefix(&name)).unwrap().parse().unwrap()
+    };
+    let before = count("redis");
+    client.0.get_mut().write_all("SET a 1\r\n".repeat(10).as_bytes()).unwrap();
+    (0..10).for_each(|_| assert_eq!(client.answer(), "+OK"));
+    // The wait of a blocking command is no latency.
+    client.ask("BLPOP list 0.1");
+    assert_eq!(count("redis") - before, 10);
+    let before = count("http");
+    node.get("/v1/keys/a");
+    // The first scrape is a request as well.
+    assert_eq!(count("http") - before, 2);
+    let (_, head, text) = node.ask("GET", "/metrics", "Accept: application/openmetrics-text\r\n", "");
+    assert!(head.contains("application/openmetrics-text") && text.trim_end().ends_with("# EOF"), "{head}");
+}
+
+#[test]
 fn the_command_line_describes_itself() {
     let run = |args: &[&str]| Command::new(env!("CARGO_BIN_EXE_rejoin")).args(args).output().unwrap();
     for (args, says) in [

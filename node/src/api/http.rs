@@ -7,12 +7,15 @@
 //! body            the content of a request, and of large answers
 //! session_token   the token with which a client finds its writes on other nodes
 //! keys            keys and their values
+//! key_info        a key with its value, in lists and events
+//! key_routes      the routes of the operations on keys
 //! request         operations on keys and their parts, alone and in batches
 //! watch           changes, as they happen
 //! nodes           all nodes as seen from this one, for the page
 //! members         retiring and admitting nodes
 //! status          the state of the node, and its metrics
 //! error           the form of errors
+//! openapi         the parts of /openapi.json that all routes share
 //! ```
 
 mod accept;
@@ -20,15 +23,18 @@ mod body;
 mod bounded;
 mod error;
 mod guard;
+mod key_info;
+mod key_routes;
 mod keys;
 mod members;
 mod nodes;
+mod openapi;
 #[cfg(test)]
 mod overload;
 mod request;
 mod request_parts;
 mod session_token;
-mod status;
+pub(crate) mod status;
 mod values;
 mod watch;
 
@@ -38,15 +44,16 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use axum::Router;
 use axum::extract::{Extension, Request, State};
-use axum::handler::Handler;
+use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, CONNECTION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, UPGRADE};
-use axum::http::{Method, StatusCode};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{MethodFilter, on};
+use axum::routing::get;
 use hyper_util::rt::TokioIo;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Duration, Instant, timeout, timeout_at};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
 
 use self::accept::Spare;
 pub(crate) use self::accept::{MAX_CONNECTIONS, NEEDS_TLS, serve};
@@ -63,6 +70,7 @@ use crate::db::Db;
 use crate::db::handle::{Class, Handle};
 use crate::jetstream::ShardPin;
 use crate::keyspace::sharding::Sharding;
+use crate::metrics::Histogram;
 use crate::peers::strangers::Visitor;
 use crate::peers::{PATH, PROTOCOL, Peers};
 
@@ -88,6 +96,7 @@ pub(crate) struct Inner {
     waiting: Semaphore,
     /// The number of answers for each first digit of the status.
     answers: [AtomicU64; 5],
+    latency: Histogram,
     demo: Option<Arc<dyn Demo>>,
     /// The addresses that have lately passed the handshake of nodes, and when.
     authentic: Mutex<Vec<(Address, Instant)>>,
@@ -124,6 +133,7 @@ impl Node {
             sharding,
             waiting: Semaphore::new(MAX_WAITING),
             answers: Default::default(),
+            latency: Histogram::default(),
             demo,
             authentic: Mutex::default(),
         }))
@@ -286,84 +296,39 @@ impl Node {
     }
 }
 
-/// The routes, and a list of them.
-struct Routes {
-    router: Router<Node>,
-    #[cfg_attr(not(test), allow(dead_code, reason = "a test compares them with openapi.json"))]
-    all: Vec<&'static str>,
-}
-
-impl Routes {
-    /// Adds a route: a method and a path.
-    fn on<H: Handler<T, Node>, T: 'static>(mut self, route: &'static str, handler: H) -> Self {
-        let (method, path) = route.split_once(' ').unwrap_or(("GET", route));
-        let method = Method::from_bytes(method.as_bytes()).unwrap_or_default();
-        let filter = MethodFilter::try_from(method).unwrap_or(MethodFilter::GET);
-        self.all.push(route);
-        Routes { router: self.router.route(path, on(filter, handler)), ..self }
-    }
-}
-
-fn addresses() -> Routes {
-    Routes { router: Router::new(), all: Vec::new() }
-        .on("GET /", page)
-        .on("GET /page.css", async || file("text/css", include_str!("http/page/page.css")))
-        .on("GET /page.js", async || file("text/javascript", include_str!("http/page/page.js")))
-        .on("GET /icon.svg", async || file("image/svg+xml", include_str!("http/page/icon.svg")))
-        .on("POST /write", keys::write)
-        .on("GET /replicate", keys::all)
-        .on("POST /replicate", keys::write)
-        .on("GET /v1/keys", keys::list)
-        // `{*key}` does not match the empty key.
-        .on("GET /v1/keys/", keys::read)
-        .on("PUT /v1/keys/", keys::change)
-        .on("DELETE /v1/keys/", keys::change)
-        .on("GET /v1/keys/{*key}", keys::read)
-        .on("PUT /v1/keys/{*key}", keys::change)
-        .on("DELETE /v1/keys/{*key}", keys::change)
-        .on("GET /v1/count/{*key}", keys::change)
-        .on("POST /v1/count/{*key}", keys::change)
-        .on("GET /v1/sets/{key}", keys::change)
-        .on("GET /v1/sets/{key}/{*member}", keys::change)
-        .on("PUT /v1/sets/{key}/{*member}", keys::change)
-        .on("DELETE /v1/sets/{key}/{*member}", keys::change)
-        .on("GET /v1/hashes/{key}", keys::change)
-        .on("GET /v1/hashes/{key}/{*field}", keys::change)
-        .on("PUT /v1/hashes/{key}/{*field}", keys::change)
-        .on("DELETE /v1/hashes/{key}/{*field}", keys::change)
-        .on("GET /v1/sorted/{key}", keys::change)
-        .on("GET /v1/sorted/{key}/{*member}", keys::change)
-        .on("PUT /v1/sorted/{key}/{*member}", keys::change)
-        .on("POST /v1/sorted/{key}/{*member}", keys::change)
-        .on("DELETE /v1/sorted/{key}/{*member}", keys::change)
-        .on("GET /v1/lists/{*key}", keys::change)
-        .on("POST /v1/lists/{*key}", keys::change)
-        .on("DELETE /v1/lists/{*key}", keys::change)
-        .on("GET /v1/bounded/{*key}", bounded::read)
-        .on("POST /v1/bounded/{*key}", bounded::add)
-        .on("GET /v1/siblings/{*key}", keys::siblings)
-        .on("POST /v1/batch", keys::batch)
-        .on("GET /v1/watch", watch::watch)
-        .on("GET /v1/status", status::status)
-        .on("POST /v1/members", members::change)
-        .on("GET /v1/nodes/here", nodes::here)
-        .on("GET /v1/nodes/watch", nodes::watch)
-        .on("GET /v1/nodes/{node}/{*path}", nodes::forward)
-        .on("PUT /v1/nodes/{node}/{*path}", nodes::forward)
-        .on("POST /v1/nodes/{node}/{*path}", nodes::forward)
-        .on("DELETE /v1/nodes/{node}/{*path}", nodes::forward)
-        .on("GET /v1/backup", async |State(node): State<Node>| crate::storage::backup::send(node.store()))
-        .on("GET /metrics", status::metrics)
-        .on("GET /health/live", status::live)
-        .on("GET /health/ready", status::ready)
-        .on("GET /openapi.json", || async {
-            json(StatusCode::OK, include_str!("http/openapi.json").trim_end().into())
-        })
+/// Returns the routes that `/openapi.json` lists.
+fn documented_routes() -> OpenApiRouter<Node> {
+    key_routes::all()
+        .routes(routes!(page))
+        .routes(routes!(keys::write))
+        .routes(routes!(keys::all, keys::replicate))
+        .routes(routes!(keys::list))
+        .routes(routes!(keys::read))
+        .routes(routes!(keys::siblings))
+        .routes(routes!(keys::batch))
+        .routes(routes!(bounded::read, bounded::add))
+        .routes(routes!(watch::watch))
+        .routes(routes!(members::change))
+        .routes(routes!(nodes::here))
+        .routes(routes!(nodes::watch))
+        .routes(routes!(nodes::forward))
+        .routes(routes!(backup))
+        .routes(routes!(status::status))
+        .routes(routes!(status::metrics))
+        .routes(routes!(status::live))
+        .routes(routes!(status::ready))
+        .routes(routes!(openapi::serve))
 }
 
 pub(crate) fn routes(node: Node) -> Router {
-    // This route is for nodes only, so `openapi.json` does not list it.
-    let mut router = addresses().router.route(PATH, on(MethodFilter::GET, link));
+    let mut router = Router::from(documented_routes())
+        // `{*key}` does not match the empty key.
+        .route("/v1/keys/", get(keys::read).put(keys::change).delete(keys::change))
+        .route("/page.css", get(async || file("text/css", include_str!("http/page/page.css"))))
+        .route("/page.js", get(async || file("text/javascript", include_str!("http/page/page.js"))))
+        .route("/icon.svg", get(async || file("image/svg+xml", include_str!("http/page/icon.svg"))))
+        // This route is for nodes only.
+        .route(PATH, get(link));
     if let Some(demo) = node.demo.clone() {
         // A node of a real store has no such route.
         router = router.merge(demo.routes());
@@ -389,8 +354,7 @@ async fn shed(State(node): State<Node>, request: Request, next: Next) -> Answer 
         _ => Some(Class::Clients),
     };
     if matches!(class, Some(Class::Clients)) && request.extensions().get::<Spare>().is_some() {
-        let (status, help) = (StatusCode::SERVICE_UNAVAILABLE, "close some, or ask another node");
-        return Err(ApiError::new(status, "busy", "too many connections", help));
+        return Err(ApiError::too_many_connections());
     }
     if class.is_some_and(|class| node.store().of(class).is_full()) {
         return Err(ApiError::busy("too many requests wait for this node"));
@@ -399,7 +363,9 @@ async fn shed(State(node): State<Node>, request: Request, next: Next) -> Answer 
 }
 
 async fn count(State(node): State<Node>, request: Request, next: Next) -> Response {
+    let begun = Instant::now();
     let answer = next.run(request).await;
+    node.latency.observe(begun.elapsed(), 1);
     // A status can be as high as 999, and only the first five digits are counted.
     if let Some(count) = node.answers.get(usize::from(answer.status().as_u16() / 100) - 1) {
         count.fetch_add(1, Ordering::Relaxed);
@@ -414,6 +380,18 @@ fn json(status: StatusCode, mut body: String) -> Response {
     (status, [(CONTENT_TYPE, "application/json")], length, body).into_response()
 }
 
+/// Read all data of the node, for `rejoin restore`
+#[utoipa::path(get, path = "/v1/backup", responses((
+    status = 200,
+    description = "The state of each shard, without the identity under which the node writes.",
+    content_type = "application/octet-stream",
+)))]
+async fn backup(State(node): State<Node>) -> Response {
+    crate::storage::backup::send(node.store())
+}
+
+/// The page that shows all nodes
+#[utoipa::path(get, path = "/", responses((status = 200, description = "HTML.")))]
 async fn page() -> Response {
     // Any client can write values. If one got into the page as HTML, this policy would still prevent
     // its scripts.
@@ -464,35 +442,6 @@ async fn link(
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
-    use super::*;
-
-    #[test]
-    fn openapi_json_has_exactly_the_routes() {
-        let document: serde_json::Value = serde_json::from_str(include_str!("http/openapi.json")).unwrap();
-        let mut documented = BTreeSet::new();
-        for (path, methods) in document["paths"].as_object().unwrap() {
-            for (method, operation) in
-                methods.as_object().unwrap().iter().filter(|(name, _)| *name != "parameters")
-            {
-                assert!(
-                    operation["summary"].is_string() && operation["responses"].is_object(),
-                    "{method} {path}"
-                );
-                documented.insert(format!("{} {path}", method.to_uppercase()));
-            }
-        }
-        // The empty key is a case of `{key}`, and the page has its own files.
-        let is_apart = |route: &&&str| {
-            route.ends_with("/v1/keys/") || route.contains("/page.") || route.contains("/icon.")
-        };
-        let all = addresses().all;
-        let routes: BTreeSet<String> =
-            all.iter().filter(|route| !is_apart(route)).map(|route| route.replace("{*", "{")).collect();
-        assert_eq!(documented, routes);
-    }
-
     /// A page that is shown without a network is small.
     #[test]
     fn the_page_has_less_than_40_kb() {

@@ -19,6 +19,7 @@ mod parser;
 mod reply;
 mod stream;
 
+use std::cell::LazyCell;
 use std::io::{self, ErrorKind, Write};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -231,9 +232,8 @@ impl Connections {
         }
         client.session.times[1] = db.keys.now;
         client.has_request = self.execute(&mut client, db);
-        // These waits may have no timeout, and end with the connection.
-        let is_blocked = client.session.waiting.is_some() || matches!(client.session.step, Some(Step::Wait));
-        let is_done = !client.has_input && !client.has_request || is_blocked;
+        // The wait of a blocked client may have no timeout, and ends with the connection.
+        let is_done = !client.has_input && !client.has_request || client.session.is_blocked();
         // A client that has closed its side still gets the answers to what it sent before.
         client.session.is_over |= client.has_left && is_done;
         // A client with a full reply or an open step continues when that ends. In `unfinished`, it
@@ -278,7 +278,7 @@ impl Connections {
     fn execute(&mut self, client: &mut Client, db: &mut Db) -> bool {
         let Client { reader, session, reply, .. } = client;
         let (mut has_more, begun) = (true, db.slow.begin());
-        let mut count = 0_u32;
+        let (mut count, mut requests) = (0_u32, 0);
         while !session.is_over && !session.must_wait() && reply.has_room(session.limit(MAX_OUTPUT_BYTES)) {
             // Reading the clock takes time as well, so it is read for every fourth request.
             count += 1;
@@ -304,12 +304,16 @@ impl Connections {
             if args.is_empty() {
                 continue;
             }
+            requests += 1;
             if must_postpone(db, session, reply, &args) {
                 continue;
             }
             let before = reply.bytes.len();
             commands::run(&mut Call { db, others: &mut self.clients, session, reply, args: &args });
             session.silence(reply, before);
+        }
+        if requests > 0 {
+            client.unanswered.get_or_insert((begun, 0)).1 += requests;
         }
         // This moves the rest of the input, so it is done once for all requests of the iteration.
         reader.forget();
@@ -339,6 +343,8 @@ impl Connections {
     /// Sends the answers of this iteration. If the disk has a problem, clients that have written
     /// get an error and are disconnected, because part of their requests may be stored later.
     pub(crate) fn answer(&mut self, problem: Option<&str>, registry: &Registry, db: &mut Db) {
+        // One reading of the clock serves all replies.
+        let now = LazyCell::new(Instant::now);
         while let Some(slot) = self.clients.replied.pop() {
             let Some(mut client) = self.clients.take(slot) else { continue };
             if std::mem::take(&mut client.session.has_written)
@@ -348,6 +354,13 @@ impl Connections {
                 client.reply.bytes.truncate(client.answered);
                 client.reply.error(&format!("MISCONF the write is not stored yet: {problem}"));
                 client.session.is_over = true;
+            }
+            if client.session.is_blocked() {
+                // The client has chosen the length of this wait.
+                client.unanswered = None;
+            } else if let Some((begun, count)) = client.unanswered.take_if(|_| client.session.step.is_none())
+            {
+                db.slow.latency.observe(*now - begun, count);
             }
             let is_stalled = !client.send();
             client.answered = client.reply.bytes.len();
@@ -379,6 +392,11 @@ impl Connections {
 }
 
 impl Session {
+    /// Returns true during a blocking command, such as `BLPOP` or `WAIT`.
+    fn is_blocked(&self) -> bool {
+        self.waiting.is_some() || matches!(self.step, Some(Step::Wait))
+    }
+
     /// Returns a limit in bytes, or a far lower one before the password.
     fn limit(&self, bytes: usize) -> usize {
         if self.is_known { bytes } else { MAX_STRANGER_BYTES }
@@ -399,6 +417,7 @@ impl Client {
             has_left: false,
             is_broken: false,
             stalled_at: None,
+            unanswered: None,
         }
     }
 

@@ -1,9 +1,10 @@
-//! The slow requests of Redis clients, for `SLOWLOG`.
+//! The durations of Redis requests: the slow ones for `SLOWLOG`, and all of them for `/metrics`.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use crate::keyspace::entry::clock;
+use crate::metrics::Histogram;
 
 /// The maximum number of arguments of a request that are recorded, and of bytes in each, as in
 /// Redis.
@@ -22,6 +23,8 @@ pub(crate) struct SlowLog {
     /// The end of the previous request, or the beginning of a series. Reading the clock once for
     /// each request is enough.
     last: Instant,
+    /// The times until replies are sent. Unlike the entries, they include fsync and quorum waits.
+    pub(crate) latency: Histogram,
 }
 
 #[derive(Clone, Debug)]
@@ -38,7 +41,7 @@ pub(crate) struct Entry {
 impl SlowLog {
     pub(crate) fn new() -> Self {
         let (limit, entries) = (Some(Duration::from_millis(10)), VecDeque::new());
-        SlowLog { limit, most: 128, entries, next_id: 0, last: Instant::now() }
+        SlowLog { limit, most: 128, entries, next_id: 0, last: Instant::now(), latency: Histogram::default() }
     }
 
     /// Begins a series of requests. Returns the present time.

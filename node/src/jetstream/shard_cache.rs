@@ -17,13 +17,12 @@ use crate::db::Db;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::{Blob, Keys, NEVER, StringValue, set};
 use crate::keyspace::sharding::CLUSTER;
+use crate::metrics::Histogram;
 
 /// A node with more than [`BUSY`] writes in this time publishes them together at its end. The
 /// engine's cost is per message, and a busy node would leave it no time for others.
 const WINDOW: Duration = Duration::from_millis(200);
 const BUSY: u64 = 600;
-/// The bounds of the histogram of the times that shards take to open, in seconds.
-pub(crate) const OPENING_BOUNDS: [f64; 8] = [0.005, 0.01, 0.02, 0.05, 0.1, 0.5, 2.0, f64::INFINITY];
 /// The name of the engine among the nodes that have answered a question.
 const ENGINE: &str = "the engine";
 /// The key in the cluster's replica that marks a store with an engine.
@@ -66,8 +65,8 @@ pub(crate) struct Orders {
 /// Figures for `/metrics`.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
-    /// The shards that were opened within each of [`OPENING_BOUNDS`], and the sum of the times.
-    pub(crate) opened: ([u64; OPENING_BOUNDS.len()], f64),
+    /// The times that shards have taken to open.
+    pub(crate) opened: Histogram,
     pub(crate) closed: u64,
     pub(crate) skipped: u64,
 }
@@ -340,12 +339,7 @@ impl ShardCache {
         {
             loaded.phase = Phase::Open;
             self.place(shard).was_open = true;
-            let (seconds, (counts, sum)) = (since.elapsed().as_secs_f64(), &mut self.counts.opened);
-            counts
-                .iter_mut()
-                .zip(OPENING_BOUNDS)
-                .for_each(|(count, bound)| *count += u64::from(seconds <= bound));
-            *sum += seconds;
+            self.counts.opened.observe(since.elapsed(), 1);
         }
     }
 }

@@ -18,6 +18,7 @@ use tokio::time::{Sleep, sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
+use super::ApiError;
 use crate::peers::strangers::{self, Strangers, Visitor};
 use crate::tls::Tls;
 
@@ -44,17 +45,15 @@ pub(crate) const NEEDS_TLS: &str = "400 HTTPS Only";
 pub(super) struct Spare;
 
 /// Returns an error, written by hand since no request was read. The connection ends after it.
-fn last(status: &str, problem: &str) -> String {
-    let body = format!("{{\"status\":\"error\",{problem}}}\n");
+fn last(status: &str, error: &ApiError) -> String {
+    let body = error.body() + "\n";
     let head = format!("HTTP/1.1 {status}\r\nConnection: close\r\nContent-Type: application/json");
     format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len())
 }
 
 /// Returns the answer to a connection beyond the limit.
 fn full() -> String {
-    const PROBLEM: &str =
-        r#""message":"too many connections","code":"busy","help":"close some, or ask another node""#;
-    last("503 Service Unavailable\r\nRetry-After: 1", PROBLEM)
+    last("503 Service Unavailable\r\nRetry-After: 1", &ApiError::too_many_connections())
 }
 
 /// Answers the requests of all connections. With a password, each begins as a stranger.
@@ -143,9 +142,8 @@ async fn begin(
 ) -> io::Result<TlsStream<Impatient>> {
     let mut first = [0];
     if stream.peek(&mut first).await? == 1 && first[0] != HANDSHAKE {
-        const PROBLEM: &str =
-            r#""message":"this port speaks HTTPS","code":"needs_tls","help":"write the address as https://""#;
-        stream.write_all(last(NEEDS_TLS, PROBLEM).as_bytes()).await?;
+        let error = ApiError::bad("needs_tls", "this port speaks HTTPS", "write the address as https://");
+        stream.write_all(last(NEEDS_TLS, &error).as_bytes()).await?;
         stream.shutdown().await?;
         // If a request were left unread, the system would reset the connection, and the client
         // might lose the answer.

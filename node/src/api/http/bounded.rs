@@ -4,20 +4,41 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
+use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::body::json as json_body;
+use super::openapi::Session;
 use super::request_parts::RequestParts;
+use super::values::to_json;
 use super::{Answer, ApiError, Node, json};
 use crate::cluster::escrow::Stock;
 use crate::cluster::quorum::Consistency;
 use crate::db::Db;
 use crate::error::Error;
 
+#[derive(Serialize, ToSchema)]
+struct Bounded {
+    count: i128,
+    /// The number of units that this node can take.
+    here: i128,
+}
+
+/// Read a counter that never falls below zero
+#[utoipa::path(get, path = "/v1/bounded/{*key}", params(Session), responses(
+    (status = 200, description = "The count, and how many units this node can take.", body = Bounded),
+))]
 pub(super) async fn read(State(node): State<Node>, asked: RequestParts) -> Answer {
     run(&node, &asked, |db, key| Ok(db.stock(key))).await
 }
 
-/// Adds a number. A negative one takes units.
+/// Add to a counter that never falls below zero, or take from it
+///
+/// A negative number takes units. The status is 409 if this node has too few rights. Then it asks
+/// the other nodes for a part of theirs.
+#[utoipa::path(post, path = "/v1/bounded/{*key}", params(Session),
+    request_body(content = i64, content_type = "application/json"),
+    responses((status = 200, description = "The counter afterwards.", body = Bounded)))]
 pub(super) async fn add(
     State(node): State<Node>,
     asked: RequestParts,
@@ -47,5 +68,5 @@ async fn run(
     let ((stock, token), mut seen) = node.run(asked, &[], work).await?;
     let Stock { count, here } = stock?;
     seen.add_of_cluster(&token);
-    Ok((seen, json(StatusCode::OK, format!("{{\"count\": {count}, \"here\": {here}}}"))).into_response())
+    Ok((seen, json(StatusCode::OK, to_json(&Bounded { count, here }))).into_response())
 }

@@ -5,9 +5,10 @@ use std::borrow::Cow;
 use axum::http::header::{ALLOW, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
+use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::json;
-use super::values::quoted;
 use crate::db::handle::Failure;
 use crate::error::Error;
 
@@ -23,6 +24,18 @@ pub(crate) struct ApiError {
     help: Cow<'static, str>,
     /// The methods of the route, for the header `Allow`.
     allow: Option<&'static str>,
+}
+
+/// The body of an error.
+#[derive(Serialize, ToSchema)]
+pub(super) struct ErrorBody<'a> {
+    /// Always `error`.
+    status: &'a str,
+    message: &'a str,
+    /// The kind of the problem, for programs.
+    code: &'a str,
+    /// What the client can do.
+    help: &'a str,
 }
 
 impl ApiError {
@@ -75,11 +88,21 @@ impl ApiError {
         ApiError::new(StatusCode::TOO_MANY_REQUESTS, "busy", message, "try again in a second")
     }
 
+    pub(super) fn too_many_connections() -> Self {
+        let help = "close some, or ask another node";
+        ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "busy", "too many connections", help)
+    }
+
     /// Returns the error for an answer that the [budget](crate::db::budget) has no room for.
     pub(super) fn too_long() -> Self {
         let message = "the answer needs more memory than is free for requests";
         let help = "try again, or ask for less: with `?limit=`, or with `Accept: application/octet-stream`";
         ApiError::new(StatusCode::TOO_MANY_REQUESTS, "busy", message, help)
+    }
+
+    pub(super) fn body(&self) -> String {
+        let body = ErrorBody { status: "error", message: &self.message, code: self.code, help: &self.help };
+        serde_json::to_string(&body).unwrap_or_default()
     }
 
     /// Adds the place of the error before its message, such as the number of a request in a batch.
@@ -143,14 +166,7 @@ impl From<Failure> for ApiError {
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
-        let text = |text: &str| quoted(text.as_bytes());
-        let body = format!(
-            "{{\"status\":\"error\",\"message\":{},\"code\":\"{}\",\"help\":{}}}",
-            text(&self.message),
-            self.code,
-            text(&self.help)
-        );
-        let mut response = json(self.status, body);
+        let mut response = json(self.status, self.body());
         let headers = response.headers_mut();
         match self.status {
             StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => {

@@ -1,23 +1,23 @@
 //! Requests for keys and their values.
 
-use std::fmt::Write as _;
-
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::header::{ACCEPT, CONTENT_TYPE, ETAG};
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::IntoResponse;
 use rejoin::Replica;
-use rejoin::causality::Ticks;
 use rejoin::kernel::Newtype;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use utoipa::ToSchema;
+use utoipa::openapi::ObjectBuilder;
 
 use super::body::{Content, answer, content, joined, json as json_body};
+use super::key_info::{KeyInfo, Sibling};
+use super::openapi::{Paging, Quorum, one_of};
 use super::request::{Request, execute};
 use super::request_parts::{Params, RequestParts, check, read_tag, tag};
-use super::values::{Value, json_of, json_of_text, text_of};
-use super::values::{quoted, quoted_len};
+use super::values::{Value, quoted, quoted_len, text_of, to_json};
 use super::{Answer, ApiError, Node, json};
 use crate::cluster::quorum::Consistency;
 use crate::db::Db;
@@ -25,7 +25,7 @@ use crate::db::budget::Lease;
 use crate::db::handle::Failure;
 use crate::db::lazy_free::Waiter;
 use crate::error::Error;
-use crate::keyspace::entry::{Blob, Entry, Keys, NEVER, StringValue, View};
+use crate::keyspace::entry::{Blob, Entry, Keys, NEVER, View};
 
 /// The maximum number of keys in one answer.
 const MAX_PAGE_KEYS: usize = 1_000;
@@ -44,13 +44,37 @@ const MAX_BATCH_REQUESTS: usize = 10_000;
 pub(super) const INERT: [(&str, &str); 2] =
     [("x-content-type-options", "nosniff"), ("content-security-policy", "default-src 'none'; sandbox")];
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ToSchema)]
 struct Write {
     key: String,
+    /// Any JSON value.
+    #[schema(value_type = serde_json::Value)]
     value: Box<RawValue>,
 }
 
-/// Writes a value by `POST /write`. This interface is a common example of eventual consistency.
+#[derive(Serialize, ToSchema)]
+struct Written {
+    /// Always `success`.
+    status: &'static str,
+    message: String,
+}
+
+/// Write a value
+#[utoipa::path(post, path = "/replicate", params(Quorum), request_body = Write,
+    responses((status = 200, description = "Done.", body = Written)))]
+pub(super) async fn replicate(
+    node: State<Node>,
+    asked: RequestParts,
+    headers: HeaderMap,
+    body: Body,
+) -> Answer {
+    write(node, asked, headers, body).await
+}
+
+// This interface is a common example of eventual consistency.
+/// Write a value
+#[utoipa::path(post, path = "/write", params(Quorum), request_body = Write,
+    responses((status = 200, description = "Done.", body = Written)))]
 pub(super) async fn write(
     State(node): State<Node>,
     asked: RequestParts,
@@ -59,7 +83,7 @@ pub(super) async fn write(
 ) -> Answer {
     let Write { key, value } = json_body(&headers, body).await?;
     check(key.as_bytes())?;
-    let (message, text) = (quoted(format!("Key {key} updated").as_bytes()), text_of(&value, NEVER));
+    let (message, text) = (format!("Key {key} updated"), text_of(&value, NEVER));
     // Writing an equal value creates no event. So programs can forward each write to all nodes
     // without an end.
     let shard = node.shard_of(key.as_bytes());
@@ -81,12 +105,16 @@ pub(super) async fn write(
     };
     let (written, seen) = node.run(&asked, &[shard], work).await?;
     written?;
-    Ok((seen, json(StatusCode::OK, format!("{{\"status\":\"success\",\"message\":{message}}}")))
-        .into_response())
+    let answer = serde_json::to_string(&Written { status: "success", message }).unwrap_or_default();
+    Ok((seen, json(StatusCode::OK, answer)).into_response())
 }
 
-/// Returns all keys with their values, as an object. It is read in pages, and other clients are
-/// served between two of them.
+/// Read all keys
+///
+/// They are read in pages, and other clients are served between two pages.
+#[utoipa::path(get, path = "/replicate", params(Quorum), responses(
+    (status = 200, description = "An object with all keys and their values.", body = Object),
+))]
 pub(super) async fn all(State(node): State<Node>, mut asked: RequestParts) -> Answer {
     let (mut pairs, mut size) = (Vec::new(), 0);
     let mut lease = Lease::default();
@@ -171,7 +199,17 @@ pub(super) fn page<'a>(
     std::iter::from_fn(next).take(most).collect()
 }
 
-/// Lists keys with their types and short values.
+#[derive(Serialize, ToSchema)]
+struct KeyPage {
+    keys: Vec<KeyInfo>,
+    /// If there are more keys, the value of `after` for the next request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next: Option<String>,
+}
+
+/// List keys in order
+#[utoipa::path(get, path = "/v1/keys", params(Paging, Quorum),
+    responses((status = 200, description = "Some keys.", body = KeyPage)))]
 pub(super) async fn list(State(node): State<Node>, mut asked: RequestParts) -> Answer {
     let most = asked.params.limit.unwrap_or(100).clamp(1, MAX_PAGE_KEYS);
     let mut found = Vec::<(Blob, String)>::new();
@@ -183,9 +221,9 @@ pub(super) async fn list(State(node): State<Node>, mut asked: RequestParts) -> A
             let one = |(key, entry): (&Blob, &Entry)| {
                 // Redis clients can write keys of any length.
                 lease.add(quoted_len(key)).map_err(|_| ApiError::too_long())?;
-                let text = described(key, Some(entry), db.keys.now, MAX_LISTED_BYTES);
+                let text = to_json(&KeyInfo::new(key, Some(entry), db.keys.now, MAX_LISTED_BYTES));
                 lease.add(text.len()).map_err(|_| ApiError::too_long())?;
-                Ok((key.clone(), format!("{{{text}}}")))
+                Ok((key.clone(), text))
             };
             // One more key shows whether there is another page.
             let page = page(db, &group, prefix.as_bytes(), after.as_ref(), most + 1);
@@ -197,35 +235,21 @@ pub(super) async fn list(State(node): State<Node>, mut asked: RequestParts) -> A
         found.sort();
         found.truncate(most + 1);
     }
-    let next = found.get(most).map(|_| format!(", \"next\": {}", quoted(&found[most - 1].0)));
-    let keys = found.into_iter().take(most).map(|(_, text)| text);
-    Ok((asked.seen, joined("{\"keys\": [", keys, &format!("]{}}}", next.unwrap_or_default())))
-        .into_response())
+    let next = found.get(most).map(|_| String::from_utf8_lossy(&found[most - 1].0).into());
+    // The keys are JSON already, and may be large. They are sent inside the empty array, uncopied.
+    let page = to_json(&KeyPage { keys: Vec::new(), next });
+    let (start, end) = page.split_at(page.find(']').unwrap_or_default());
+    Ok((asked.seen, joined(start, found.into_iter().take(most).map(|(_, text)| text), end)).into_response())
 }
 
-/// Returns a key as the members of a JSON object: its type, its value (or the size of a long one),
-/// and the seconds until it expires.
-pub(super) fn described(key: &[u8], entry: Option<&Entry>, now: u64, most: usize) -> String {
-    let mut text = format!("\"key\": {}", quoted(key));
-    let Some((view, kind)) = entry.and_then(|entry| Some((entry.view(), entry.view().kind()?))) else {
-        return text + ", \"type\": \"none\"";
-    };
-    _ = write!(text, ", \"type\": \"{}\"", kind.name());
-    let bytes = view.read().filter(|text| !is_shown(text, most));
-    if let Some(bytes) = bytes {
-        _ = write!(text, ", \"size\": {}", bytes.len());
-    } else if let Some(value) = json_of(view, most) {
-        text.push_str(", \"value\": ");
-        text.push_str(&value);
-    }
-    if view.until() != NEVER {
-        _ = write!(text, ", \"expires\": {}", view.until().saturating_sub(now).div_ceil(1_000));
-    }
-    text
-}
-
-/// Returns the value of a key, with a token of it as the `ETag`. A value that was stored as bytes
-/// is returned as bytes.
+/// Read a value
+#[utoipa::path(get, path = "/v1/keys/{*key}", params(Quorum), responses((
+    status = 200,
+    description = "The value. A value that was stored as bytes is returned as bytes, unless `Accept` asks for \
+        `application/octet-stream` or `application/json`.",
+    headers(("ETag", description = "A token of the value that was read: see `If-Match`."), ("Rejoin-Token")),
+    content((serde_json::Value = "application/json"), ("application/octet-stream")),
+)))]
 pub(super) async fn read(State(node): State<Node>, asked: RequestParts, headers: HeaderMap) -> Answer {
     const BYTES: &str = "application/octet-stream";
 
@@ -323,20 +347,34 @@ async fn delete(node: &Node, asked: &RequestParts, [key]: [Vec<u8>; 1]) -> Answe
     Ok((seen, [(ETAG, etag)], StatusCode::NO_CONTENT).into_response())
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
+#[schema(as = BatchRequest)]
 struct Item {
+    #[schema(schema_with = methods)]
     method: String,
+    #[schema(examples("/v1/keys/name", "/v1/count/visits"))]
     path: String,
+    /// Any JSON value.
     #[serde(default)]
+    #[schema(value_type = serde_json::Value)]
     body: Option<Box<RawValue>>,
-    #[serde(default)]
     expires: Option<f64>,
-    #[serde(default)]
     if_match: Option<String>,
 }
 
-/// Executes all requests of a batch, or none. Returns their answers.
+fn methods() -> ObjectBuilder {
+    one_of(&["GET", "PUT", "POST", "DELETE"])
+}
+
+/// Execute several requests as a whole
+///
+/// Either all requests are executed, or none. Other nodes may receive their effects one after the
+/// other. A batch has at most 10,000 requests. `GET /v1/keys/{key}` and `GET /v1/siblings/{key}`
+/// cannot be part of it.
+#[utoipa::path(post, path = "/v1/batch", params(Quorum), request_body = Vec<Item>, responses(
+    (status = 200, description = "The answer of each request, or null if it has none.", body = Vec<serde_json::Value>),
+))]
 pub(super) async fn batch(
     State(node): State<Node>,
     asked: RequestParts,
@@ -369,7 +407,9 @@ pub(super) async fn batch(
     Ok((seen, joined("[", outcomes, "]")).into_response())
 }
 
-/// Returns the concurrent values of a key, the latest first.
+/// Read all values that were written concurrently
+#[utoipa::path(get, path = "/v1/siblings/{*key}", params(Quorum),
+    responses((status = 200, description = "The values, the latest one first.", body = Vec<Sibling>)))]
 pub(super) async fn siblings(State(node): State<Node>, asked: RequestParts) -> Answer {
     let [key] = asked.names()?;
     let shard = node.shard_of(&key);
@@ -379,29 +419,9 @@ pub(super) async fn siblings(State(node): State<Node>, asked: RequestParts) -> A
         lease
             .add(texts.map(|(_, (_, text))| quoted_len(&text.bytes)).sum())
             .map_err(|_| ApiError::too_long())?;
-        Ok::<_, ApiError>((siblings_of(db, &key, usize::MAX), lease))
+        Ok::<_, ApiError>((Sibling::all(db, &key, usize::MAX), lease))
     };
     let (siblings, seen) = node.run(&asked, &[shard], work).await?;
     let (siblings, _lease) = siblings?;
-    Ok((seen, json(StatusCode::OK, siblings)).into_response())
-}
-
-/// Returns true if a text is short enough to be shown, and is UTF-8.
-fn is_shown(text: &[u8], most: usize) -> bool {
-    text.len() <= most && std::str::from_utf8(text).is_ok()
-}
-
-pub(super) fn siblings_of(db: &Db, key: &[u8], most: usize) -> String {
-    let shard = &db.keys.all[db.keys.of(key)];
-    let writes = shard.facts(|keys| Some(keys.get(key)?.get()?.text.inner()));
-    let mut writes: Vec<_> = writes.map(|(dot, (time, text))| (*time, dot.replica(), text)).collect();
-    // This is the order in which `LwwRegister` decides, so the first text is the one that clients
-    // read.
-    writes.sort_by_key(|(time, id, _)| std::cmp::Reverse((*time, *id)));
-    let one = |(time, id, text): &(Ticks, _, &StringValue)| {
-        let value = is_shown(&text.bytes, most).then(|| json_of_text(&text.bytes, text.is_json()));
-        let value = value.unwrap_or_else(|| "null".into());
-        format!("{{\"value\": {value}, \"at\": {}, \"by\": \"{id}\"}}", time.millis())
-    };
-    format!("[{}]", writes.iter().map(one).collect::<Vec<String>>().join(", "))
+    Ok((seen, json(StatusCode::OK, to_json(&siblings))).into_response())
 }

@@ -4,12 +4,18 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header::CONTENT_LENGTH};
 
-use super::nodes::{look_at, version};
+use super::nodes::look_at;
+use super::values::to_json;
 use super::{Answer, ApiError, Node, body, json};
-use crate::cluster::membership::change::{Applicant, Change};
+use crate::cluster::membership::change::{Applicant, Change, Plan};
 use crate::db::Db;
 use crate::storage::identity::NodeId;
 
+/// Retire a node, admit one, or both
+///
+/// A node is named by its address or its id. Without `yes`, the change is only explained.
+#[utoipa::path(post, path = "/v1/members", request_body = Change,
+    responses((status = 200, description = "The members after the change.", body = Plan)))]
 pub(super) async fn change(State(node): State<Node>, mut headers: HeaderMap, body: Body) -> Answer {
     let change: Change = body::json(&headers, body).await?;
     // The headers are passed on for the password, in a request without a body.
@@ -18,7 +24,7 @@ pub(super) async fn change(State(node): State<Node>, mut headers: HeaderMap, bod
     let plan = node.admin().run(move |db| db.change(&change, applicant.as_ref())).await?;
     let plan =
         plan.map_err(|why| ApiError::new(StatusCode::CONFLICT, "refused", why, "nothing was changed"))?;
-    Ok(json(StatusCode::OK, serde_json::json!(plan).to_string()))
+    Ok(json(StatusCode::OK, to_json(&plan)))
 }
 
 /// Asks the node that is to be admitted for its state. It may be a retired one at a new address.
@@ -33,12 +39,8 @@ async fn applicant(node: &Node, change: &Change, headers: &HeaderMap) -> Option<
     }
     let state = look_at(node, &address, headers, "?limit=1").await?;
     Some(Applicant {
-        id: NodeId::parse(state["id"].as_str()?)?,
-        is_retired: state["standing"] == "retired",
-        versions: state["shards"]
-            .as_array()?
-            .iter()
-            .map(|shard| version(&shard[1]))
-            .collect::<Option<_>>()?,
+        id: NodeId::parse(&state.id)?,
+        is_retired: state.standing == "retired",
+        versions: state.versions().collect::<Option<_>>()?,
     })
 }

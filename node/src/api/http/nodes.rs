@@ -21,16 +21,18 @@ use hyper::client::conn::http1::handshake;
 use hyper_util::rt::TokioIo;
 use percent_encoding::percent_decode_str;
 use rejoin::{Codec, Version};
-use serde::Serialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
+use utoipa::ToSchema;
 
-use super::keys::{INERT, described, page, siblings_of};
+use super::key_info::{KeyInfo, Sibling};
+use super::keys::{INERT, page};
+use super::openapi::Paging;
 use super::request_parts::{RequestParts, hex, unhex};
 use super::session_token::TOKEN;
-use super::values::{quoted, quoted_len};
+use super::values::{quoted_len, to_json};
 use super::watch::events;
-use super::{Answer, ApiError, Node, json as json_answer};
+use super::{Answer, ApiError, Node, json};
 use crate::config::Address;
 use crate::db::Db;
 use crate::db::budget::Lease;
@@ -60,12 +62,68 @@ pub(crate) struct Faults {
     pub(crate) stopped: Vec<String>,
 }
 
-/// Returns the state of this node as JSON: the versions of its shards, and some keys.
-pub(super) async fn here(State(node): State<Node>, asked: RequestParts) -> Answer {
-    Ok(json_answer(StatusCode::OK, look(&node, &asked).await?))
+/// The state of one node, with some of its keys.
+#[derive(Serialize, Deserialize, ToSchema)]
+pub(super) struct NodeView {
+    node: String,
+    pub(super) id: String,
+    pub(super) standing: String,
+    redis: Option<u16>,
+    /// The number of keys.
+    count: usize,
+    /// The nodes that are connected.
+    peers: Vec<String>,
+    /// For each shard, the id under which the node writes, and the version in hexadecimal digits.
+    shards: Vec<(String, String)>,
+    keys: Vec<KeyInfo>,
+    has_more: bool,
 }
 
-async fn look(node: &Node, asked: &RequestParts) -> Result<String, ApiError> {
+impl NodeView {
+    /// Returns the version of each shard; `None` for a malformed one.
+    pub(super) fn versions(&self) -> impl Iterator<Item = Option<Version>> {
+        self.shards.iter().map(|(_, hex)| Version::decode(&unhex(hex.as_bytes())?).ok())
+    }
+}
+
+/// An event for the page.
+#[derive(Serialize)]
+struct Overview {
+    nodes: Vec<Column>,
+    rows: Vec<Row>,
+    has_more: bool,
+    demo: Option<Faults>,
+}
+
+/// A node on the page. The last three fields are `None` while it does not answer.
+#[derive(Serialize)]
+struct Column {
+    name: String,
+    is_here: bool,
+    is_up: bool,
+    lacks: Option<u64>,
+    redis: Option<u16>,
+    count: Option<usize>,
+    peers: Option<Vec<String>>,
+}
+
+/// A key, with the value that each node reads.
+#[derive(Serialize)]
+struct Row {
+    key: String,
+    nodes: Vec<Option<KeyInfo>>,
+}
+
+/// Read what this node has, for the page of another node
+#[utoipa::path(get, path = "/v1/nodes/here", params(Paging), responses(
+    (status = 200, description = "The versions of its shards, and some keys.", body = NodeView),
+))]
+pub(super) async fn here(State(node): State<Node>, asked: RequestParts) -> Answer {
+    let (view, _lease) = look(&node, &asked).await?;
+    Ok(json(StatusCode::OK, to_json(&view)))
+}
+
+async fn look(node: &Node, asked: &RequestParts) -> Result<(NodeView, Lease), ApiError> {
     let (params, name) = (asked.params.clone(), node.short_name());
     let most = params.limit.unwrap_or(20).clamp(1, 100);
     let work = move |db: &mut Db| {
@@ -77,27 +135,23 @@ async fn look(node: &Node, asked: &RequestParts) -> Result<String, ApiError> {
         let mut lease = Lease::default();
         lease.add(page.iter().map(|(key, _)| quoted_len(key)).sum()).map_err(|_| ApiError::too_long())?;
         let key = |(key, entry): &(&Blob, &Entry)| {
-            let key_and_value = described(key, Some(entry), db.keys.now, MAX_VALUE_BYTES);
-            format!("{{{key_and_value}, \"siblings\": {}}}", siblings_of(db, key, MAX_VALUE_BYTES))
+            let mut info = KeyInfo::new(key, Some(entry), db.keys.now, MAX_VALUE_BYTES);
+            info.siblings = Some(Sibling::all(db, key, MAX_VALUE_BYTES));
+            info
         };
-        let keys: Vec<String> = page.iter().take(most).map(key).collect();
-        let shards = db.keys.all.iter();
-        let shards =
-            shards.map(|shard| format!("[\"{}\", \"{}\"]", shard.id(), hex(&shard.version().encode())));
-        let peers = db.peers.iter().map(|peer| quoted(short(&peer.name).as_bytes()));
-        Ok(format!(
-            "{{\"node\": {}, \"id\": \"{}\", \"standing\": \"{}\", \"redis\": {}, \"count\": {}, \
-             \"peers\": [{}], \"shards\": [{}], \"keys\": [{}], \"has_more\": {}}}",
-            quoted(name.as_bytes()),
-            db.id(),
-            db.member_state().name(),
-            db.node.redis.map_or_else(|| "null".into(), |port| port.to_string()),
-            db.keys.len(),
-            peers.collect::<Vec<_>>().join(", "),
-            shards.collect::<Vec<_>>().join(", "),
-            keys.join(", "),
-            page.len() > most
-        ))
+        let shards = db.keys.all.iter().map(|shard| (shard.id().to_string(), hex(&shard.version().encode())));
+        let view = NodeView {
+            node: name,
+            id: db.id().to_string(),
+            standing: db.member_state().name().into(),
+            redis: db.node.redis,
+            count: db.keys.len(),
+            peers: db.peers.iter().map(|peer| short(&peer.name).into()).collect(),
+            shards: shards.collect(),
+            keys: page.iter().take(most).map(key).collect(),
+            has_more: page.len() > most,
+        };
+        Ok((view, lease))
     };
     node.store().run(work).await?
 }
@@ -112,23 +166,32 @@ struct Viewer {
     /// The node that writes under each id.
     writers: HashMap<String, String>,
     /// The last state that was sent to the page.
-    sent: Value,
+    sent: String,
 }
 
-/// Sends the state of all nodes, whenever it changes.
+/// Watch all nodes and their values, for the page
+#[utoipa::path(get, path = "/v1/nodes/watch", params(Paging), responses(
+    (status = 200, description = "Server-sent events.", body = String, content_type = "text/event-stream"),
+))]
 pub(super) async fn watch(State(node): State<Node>, asked: RequestParts, headers: HeaderMap) -> Answer {
-    let viewer =
-        Viewer { node, asked, headers, versions: HashMap::new(), writers: HashMap::new(), sent: Value::Null };
+    let viewer = Viewer {
+        node,
+        asked,
+        headers,
+        versions: HashMap::new(),
+        writers: HashMap::new(),
+        sent: String::new(),
+    };
     Ok(events(stream::unfold(viewer, |viewer| viewer.next())))
 }
 
 impl Viewer {
     async fn next(mut self) -> Option<(Result<Event, Infallible>, Self)> {
         loop {
-            let seen = self.look().await;
+            let seen = serde_json::to_string(&self.look().await).unwrap_or_default();
             // Most rounds find no change, and the page needs nothing then.
             if seen != self.sent {
-                let event = Event::default().data(seen.to_string());
+                let event = Event::default().data(&seen);
                 self.sent = seen;
                 return Some((Ok(event), self));
             }
@@ -136,22 +199,16 @@ impl Viewer {
         }
     }
 
-    async fn look(&mut self) -> Value {
+    async fn look(&mut self) -> Overview {
         let known = self.node.known().await;
         // All nodes are asked together, so a node that does not answer delays the page only once.
         let answers = future::join_all(known.values().map(|address| self.ask(address))).await;
         let names: Vec<String> = known.into_keys().collect();
-        let answers: Vec<Option<Value>> = answers.into_iter().collect();
         for (name, answer) in names.iter().zip(&answers) {
-            let Some(shards) = answer.as_ref().and_then(|answer| answer["shards"].as_array()) else {
-                continue;
-            };
-            let versions = shards.iter().map(|shard| version(&shard[1]).unwrap_or_default());
-            self.versions.insert(name.clone(), versions.collect());
+            let Some(answer) = answer else { continue };
+            self.versions.insert(name.clone(), answer.versions().map(Option::unwrap_or_default).collect());
             // A node has an id of its own for each shard.
-            for id in shards.iter().filter_map(|shard| shard[0].as_str()) {
-                self.writers.insert(id.into(), name.clone());
-            }
+            self.writers.extend(answer.shards.iter().map(|(id, _)| (id.clone(), name.clone())));
         }
         // A node lacks the events that any other node has, even one that does not answer now.
         let lacks = |name: &String| -> Option<u64> {
@@ -166,22 +223,23 @@ impl Viewer {
             });
             u64::try_from(all.sum::<u128>()).ok()
         };
-        let nodes = names.iter().zip(&answers).map(|(name, answer)| {
-            let of = |field: &str| answer.as_ref().map_or(Value::Null, |answer| answer[field].clone());
-            json!({
-                "name": name, "is_here": *name == self.node.short_name(), "is_up": answer.is_some(), "lacks": lacks(name),
-                "redis": of("redis"), "count": of("count"), "peers": of("peers"),
-            })
-        });
-        let nodes: Vec<Value> = nodes.collect();
-        let (rows, has_more) = self.rows(&answers);
-        let demo = self.node.demo.as_ref().map(|demo| demo.faults());
-        json!({ "nodes": nodes, "rows": rows, "has_more": has_more, "demo": demo })
+        let column = |(name, answer): (&String, &Option<NodeView>)| Column {
+            name: name.clone(),
+            is_here: *name == self.node.short_name(),
+            is_up: answer.is_some(),
+            lacks: lacks(name),
+            redis: answer.as_ref().and_then(|answer| answer.redis),
+            count: answer.as_ref().map(|answer| answer.count),
+            peers: answer.as_ref().map(|answer| answer.peers.clone()),
+        };
+        let nodes = names.iter().zip(&answers).map(column).collect();
+        let (rows, has_more) = self.rows(answers);
+        Overview { nodes, rows, has_more, demo: self.node.demo.as_ref().map(|demo| demo.faults()) }
     }
 
-    async fn ask(&self, address: &Address) -> Option<Value> {
+    async fn ask(&self, address: &Address) -> Option<NodeView> {
         if *address == self.node.name {
-            return serde_json::from_str(&look(&self.node, &self.asked).await.ok()?).ok();
+            return look(&self.node, &self.asked).await.ok().map(|(view, _)| view);
         }
         if !self.node.may_ask(address).await {
             return None;
@@ -191,30 +249,24 @@ impl Viewer {
     }
 
     /// Returns the keys of all nodes, each with the value that every node reads.
-    fn rows(&self, answers: &[Option<Value>]) -> (Vec<Value>, bool) {
-        let (mut rows, mut end) = (BTreeMap::<&str, Vec<Value>>::new(), None::<&str>);
-        for (at, answer) in answers.iter().enumerate() {
-            let Some(answer) = answer else { continue };
-            let keys = answer["keys"].as_array().into_iter().flatten();
-            let keys = keys.filter_map(|key| Some((key["key"].as_str()?, key)));
-            let mut last = None;
-            for (name, key) in keys {
-                let mut key = key.clone();
-                for sibling in key["siblings"].as_array_mut().into_iter().flatten() {
-                    let writer = sibling["by"].as_str().and_then(|id| self.writers.get(id));
-                    sibling["by"] = writer.map_or(Value::Null, |name| name.as_str().into());
+    fn rows(&self, answers: Vec<Option<NodeView>>) -> (Vec<Row>, bool) {
+        // Each node lists its first keys. If a list was cut off, the keys after its end are unknown,
+        // so they are left out for all nodes.
+        let cut_off = answers.iter().flatten().filter(|answer| answer.has_more);
+        let end = cut_off.filter_map(|answer| Some(answer.keys.last()?.key.clone())).min();
+        let (mut rows, count) = (BTreeMap::<String, Vec<_>>::new(), answers.len());
+        for (at, answer) in answers.into_iter().enumerate() {
+            for mut info in answer.into_iter().flat_map(|answer| answer.keys) {
+                for sibling in info.siblings.iter_mut().flatten() {
+                    sibling.by = sibling.by.as_ref().and_then(|id| self.writers.get(id)).cloned();
                 }
-                rows.entry(name).or_insert_with(|| vec![Value::Null; answers.len()])[at] = key;
-                last = Some(name);
-            }
-            // Each node lists its first keys. If a list was cut off, the keys after its end are
-            // unknown, so they are left out for all nodes.
-            if answer["has_more"] == true {
-                end = end.into_iter().chain(last).min();
+                let row = rows.entry(info.key.clone()).or_default();
+                row.resize_with(count, || None);
+                row[at] = Some(info);
             }
         }
-        let rows = rows.into_iter().take_while(|(key, _)| end.is_none_or(|end| *key <= end));
-        (rows.map(|(key, nodes)| json!({ "key": key, "nodes": nodes })).collect(), end.is_some())
+        let rows = rows.into_iter().take_while(|(key, _)| end.as_ref().is_none_or(|end| key <= end));
+        (rows.map(|(key, nodes)| Row { key, nodes }).collect(), end.is_some())
     }
 }
 
@@ -224,19 +276,15 @@ pub(super) async fn look_at(
     address: &Address,
     headers: &HeaderMap,
     query: &str,
-) -> Option<Value> {
+) -> Option<NodeView> {
     let request = hyper::Request::get(format!("/v1/nodes/here{query}"));
     let answer = timeout(PATIENCE, async {
         let answer = ask(node, address, headers, request.body(Body::empty()).ok()?).await.ok()?;
         let bytes = axum::body::to_bytes(Body::new(answer.into_body()), 64 << 20).await.ok()?;
-        serde_json::from_slice::<Value>(&bytes).ok()
+        // A stopped node of a demo answers with an error.
+        serde_json::from_slice(&bytes).ok()
     });
-    // A stopped node of a demo answers with an error, which has no shards.
-    answer.await.ok().flatten().filter(|answer| answer["shards"].is_array())
-}
-
-pub(super) fn version(hex: &Value) -> Option<Version> {
-    Version::decode(&unhex(hex.as_str()?.as_bytes())?).ok()
+    answer.await.ok().flatten()
 }
 
 /// Returns the name of a node as it is written in paths: `localhost:5000`.
@@ -282,7 +330,11 @@ impl Node {
     }
 }
 
-/// Forwards a request to another node: `/v1/nodes/{node}/keys/a` is `/v1/keys/a` there.
+/// Forward a request of the page to a connected member
+#[utoipa::path(method(get, put, post, delete), path = "/v1/nodes/{node}/{*path}", responses(
+    (status = 200,
+     description = "The answer of that node. `/v1/nodes/localhost:5001/keys/a` is `/v1/keys/a` there."),
+))]
 pub(super) async fn forward(State(node): State<Node>, request: Request) -> Answer {
     let path = request.uri().path_and_query().map_or("", |path| path.as_str());
     let (name, rest) =

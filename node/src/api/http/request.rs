@@ -18,7 +18,7 @@ use rejoin::Version;
 use super::ApiError;
 use super::body::Content;
 use super::request_parts::{self, Order, Params, names};
-use super::values::{self, joined, json_of_collection, quoted, quoted_len, text_of};
+use super::values::{self, array, fitting, json_of_collection, quoted, quoted_len, raw, text_of};
 use crate::db::Db;
 use crate::db::budget::{Lease, size_of_all};
 use crate::error::Error;
@@ -397,7 +397,7 @@ impl Request {
     fn read(&self, keys: &mut Keyspace, lease: &mut Lease) -> Result<Option<String>, Error> {
         let (key, part) = (&*self.key, &*self.part);
         let mut fits = |bytes| lease.add(bytes).is_ok();
-        let mut quote = |text: &[u8]| fits(quoted_len(text)).then(|| quoted(text));
+        let quote = |text: &[u8]| fits(quoted_len(text)).then(|| quoted(text));
         let null = || Some(String::from("null"));
         Ok(match self.act {
             Act::All(kind) => match keys.get(key) {
@@ -410,17 +410,17 @@ impl Request {
             Act::Ranks(order, limit) => {
                 let Some(ranks) = keys.ranks(key) else { return Ok(Some("[]".into())) };
                 let pair = |(score, member): &Row| {
-                    Some(format!("[{}, {}]", quote(member)?, values::number(score.get())))
+                    Some((fitting(member, &mut fits)?.into_owned(), raw(values::number(score.get()))))
                 };
                 let (len, count) = (ranks.len(), limit.min(ranks.len()));
                 match order {
-                    Order::Descending => joined('[', ranks.rows(len - count..len).rev().map(pair), ']'),
-                    Order::Ascending => joined('[', ranks.rows(0..count).map(pair), ']'),
+                    Order::Descending => array(ranks.rows(len - count..len).rev().map(pair)),
+                    Order::Ascending => array(ranks.rows(0..count).map(pair)),
                 }
             }
             Act::Items(limit) => {
                 let items = keys.list(key)?.into_iter().flat_map(|items| items.iter()).take(limit);
-                joined('[', items.map(|(_, register)| quote(item(register))), ']')
+                array(items.map(|(_, register)| fitting(item(register), &mut fits)))
             }
             _ => {
                 keys.count_read(keys.has(key));

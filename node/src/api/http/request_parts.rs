@@ -10,7 +10,10 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use percent_encoding::percent_decode_str;
 use rejoin::{Codec, Version};
 use serde::Deserialize;
+use utoipa::openapi::ObjectBuilder;
+use utoipa::{IntoParams, ToSchema};
 
+use super::openapi::one_of;
 use super::request::Request;
 use super::session_token::SessionToken;
 use super::{ApiError, Node};
@@ -18,27 +21,39 @@ use crate::cluster::quorum::Consistency;
 use crate::server::MAX_KEY_BYTES;
 
 /// The parameters of all routes.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
 // A misspelt parameter is an error. If it were ignored, `?expire=60` would create a key that stays
 // forever.
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Params {
-    /// The beginning of the keys that are listed.
+    /// The beginning of the keys.
     pub(super) prefix: String,
-    /// The last key of the previous page.
+    /// Only keys after this one.
     pub(super) after: Option<String>,
+    /// The largest number of keys, members or items.
     pub(super) limit: Option<usize>,
-    /// The number of seconds after which a key expires.
+    /// The seconds after which the key expires.
     pub(super) expires: Option<f64>,
-    /// The end of a list at which an item is added or taken.
+    /// The end of the list; `end` by default.
+    #[param(inline)]
     pub(super) at: End,
-    /// The order of a sorted set.
+    /// The order of the scores.
+    #[param(inline)]
     pub(super) order: Order,
+    /// The timeout for `Rejoin-Token` and `consistency`.
+    #[param(default = 2_000)]
     pub(super) timeout_ms: Option<u64>,
+    #[param(schema_with = levels)]
     pub(super) consistency: Option<String>,
 }
 
-#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq)]
+fn levels() -> ObjectBuilder {
+    let about = "The nodes that take part in the request.";
+    one_of(&["one", "quorum", "all"]).default(Some("one".into())).description(Some(about))
+}
+
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum End {
     Start,
@@ -46,7 +61,7 @@ pub(super) enum End {
     End,
 }
 
-#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Order {
     #[default]

@@ -1,92 +1,131 @@
 //! The state of the node: for `rejoin status`, for health checks and for Prometheus.
 
-use std::fmt::Write as _;
 use std::sync::atomic::Ordering::Relaxed;
 
 use axum::extract::State;
-use axum::http::StatusCode;
-use axum::http::header::CONTENT_TYPE;
+use axum::http::header::{ACCEPT, CONTENT_TYPE};
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use rejoin::{Codec, Replica};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
-use super::values::quoted;
+use super::values::to_json;
 use super::{Answer, ApiError, Node, json};
 use crate::db::{Db, resident};
-use crate::jetstream::{OPENING_BOUNDS, ShardCache};
 use crate::keyspace::entry::Keys;
+use crate::metrics::Metrics;
 use crate::server::event_loop::TICK;
 use crate::storage::identity::NodeId;
 
 /// The maximum number of ticks for which `/health/ready` waits for the first attempts to connect.
 const MAX_START_TICKS: usize = 8;
 
+/// The state of a node.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub(crate) struct NodeStatus {
+    /// The address of the node.
+    pub(crate) node: String,
+    pub(crate) port: u16,
+    pub(crate) redis: Option<u16>,
+    pub(crate) version: String,
+    /// The seconds since the start.
+    pub(crate) uptime: u64,
+    /// The resident memory of the process, in bytes.
+    pub(crate) memory: u64,
+    pub(crate) keys: usize,
+    pub(crate) events: u128,
+    pub(crate) unsettled: u128,
+    /// A digest of the versions. Nodes with the same `state` have the same data.
+    pub(crate) state: String,
+    /// The error of the disk, while it fails.
+    pub(crate) problem: Option<String>,
+    pub(crate) engine: Option<EngineStatus>,
+    pub(crate) id: String,
+    /// One of `member`, `retired` and `returning`.
+    pub(crate) standing: String,
+    /// The addresses of the members whose data differs at equal versions.
+    pub(crate) differs: Vec<String>,
+    /// The retired nodes.
+    pub(crate) former: Vec<RetiredNode>,
+    /// The other members.
+    pub(crate) peers: Vec<PeerStatus>,
+}
+
+/// The state of the shards in NATS.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub(crate) struct EngineStatus {
+    pub(crate) problem: Option<String>,
+    pub(crate) shards: usize,
+    pub(crate) open: usize,
+    pub(crate) unpublished: u128,
+    pub(crate) holds_all: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct RetiredNode {
+    pub(crate) node: String,
+    pub(crate) id: String,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub(crate) struct PeerStatus {
+    pub(crate) node: String,
+    pub(crate) id: String,
+    /// True if it answers this node, directly or through others.
+    pub(crate) answers: bool,
+    /// One of `closed`, `open` and `half-open`.
+    pub(crate) breaker: String,
+    /// The number of events that it has not confirmed to this node; null without a connection.
+    pub(crate) lacks: Option<u128>,
+}
+
+/// Read the state of the node
+#[utoipa::path(get, path = "/v1/status", responses(
+    (status = 200, description = "The address, ports, version, memory, keys and events of the node.",
+     body = NodeStatus),
+))]
 pub(super) async fn status(State(node): State<Node>) -> Answer {
-    let work = |db: &mut Db| {
-        format!(
-            "{{\"node\": {}, \"port\": {}, \"redis\": {}, \"version\": \"{}\", \"uptime\": {}, \"memory\": {}, \"keys\": {}, \
-             \"events\": {}, \"unsettled\": {}, \"state\": \"{:032x}\", \"problem\": {}, \"engine\": {}, {}}}",
-            quoted(db.node.name.as_bytes()),
-            db.node.port,
-            db.node.redis.map_or_else(|| "null".into(), |port| port.to_string()),
-            env!("CARGO_PKG_VERSION"),
-            uptime(db),
-            resident(),
-            db.keys.len(),
-            events(db),
-            unsettled(db),
-            state(db),
-            db.problem.as_ref().map_or_else(|| "null".into(), |problem| quoted(problem.as_bytes())),
-            engine(db),
-            members(db)
-        )
-    };
-    Ok(json(StatusCode::OK, node.admin().run(work).await?))
+    Ok(json(StatusCode::OK, to_json(&node.admin().run(|db| status_of(db)).await?)))
 }
 
-/// Returns the fields of the status that describe the members.
-fn members(db: &Db) -> String {
-    let named =
-        |id: &NodeId, name: &String| format!("\"node\": {}, \"id\": \"{id}\"", quoted(name.as_bytes()));
-    let peers = db.cluster.members.iter().map(|(id, name)| {
+fn status_of(db: &Db) -> NodeStatus {
+    let member = |(id, name): (&NodeId, &String)| {
         let peer = db.peers.iter().find(|peer| peer.id == *id);
-        // Without a connection, the number is unknown.
-        let lacks = peer.map_or_else(|| "null".into(), |peer| peer.lacks.to_string());
-        let answers = peer.map_or_else(|| db.liveness.answers(*id), |peer| peer.answers);
-        let (named, breaker) = (named(id, name), db.breaker(name).name());
-        format!("{{{named}, \"answers\": {answers}, \"breaker\": \"{breaker}\", \"lacks\": {lacks}}}")
-    });
-    let retired = db.cluster.retired.iter().map(|(id, name)| format!("{{{}}}", named(id, name)));
-    format!(
-        "\"id\": \"{}\", \"standing\": \"{}\", \"differs\": [{}], \"former\": [{}], \"peers\": [{}]",
-        db.id(),
-        db.member_state().name(),
-        db.differing().map(|name| quoted(name.as_bytes())).collect::<Vec<_>>().join(", "),
-        retired.collect::<Vec<_>>().join(", "),
-        peers.collect::<Vec<_>>().join(", ")
-    )
-}
-
-/// Returns the state of the shards in an engine, as JSON.
-fn engine(db: &Db) -> String {
-    let Some(places) = &db.engine else { return "null".into() };
-    format!(
-        "{{\"problem\": {}, \"shards\": {}, \"open\": {}, \"unpublished\": {}, \"holds_all\": {}}}",
-        places.problem().map_or_else(|| "null".into(), |problem| quoted(problem.as_bytes())),
-        db.keys.sharding,
-        places.open_shards(),
-        places.unpublished(&db.keys),
-        places.holds_all
-    )
-}
-
-/// Appends the histogram of the times that shards have taken to open.
-fn opening_times(text: &mut String, places: &ShardCache) {
-    let (name, (counts, sum)) = ("rejoin_shard_open_seconds", places.counts.opened);
-    _ = writeln!(text, "# HELP {name} The time that a shard takes to open.\n# TYPE {name} histogram");
-    for (bound, count) in OPENING_BOUNDS.iter().zip(counts) {
-        _ = writeln!(text, "{name}_bucket{{le=\"{}\"}} {count}", bound.to_string().replace("inf", "+Inf"));
+        PeerStatus {
+            node: name.clone(),
+            id: id.to_string(),
+            answers: peer.map_or_else(|| db.liveness.answers(*id), |peer| peer.answers),
+            breaker: db.breaker(name).name().into(),
+            lacks: peer.map(|peer| peer.lacks),
+        }
+    };
+    let retired = |(id, name): (&NodeId, &String)| RetiredNode { node: name.clone(), id: id.to_string() };
+    NodeStatus {
+        node: db.node.name.clone(),
+        port: db.node.port,
+        redis: db.node.redis,
+        version: env!("CARGO_PKG_VERSION").into(),
+        uptime: uptime(db),
+        memory: resident(),
+        keys: db.keys.len(),
+        events: events(db),
+        unsettled: unsettled(db),
+        state: format!("{:032x}", state(db)),
+        problem: db.problem.clone(),
+        engine: db.engine.as_ref().map(|cache| EngineStatus {
+            problem: cache.problem().map(Into::into),
+            shards: db.keys.sharding.count(),
+            open: cache.open_shards(),
+            unpublished: cache.unpublished(&db.keys),
+            holds_all: cache.holds_all,
+        }),
+        id: db.id().to_string(),
+        standing: db.member_state().name().into(),
+        differs: db.differing().map(Into::into).collect(),
+        former: db.cluster.retired.iter().map(retired).collect(),
+        peers: db.cluster.members.iter().map(member).collect(),
     }
-    _ = writeln!(text, "{name}_sum {sum}\n{name}_count {}", counts[counts.len() - 1]);
 }
 
 /// Returns a digest of the versions of all shards. Nodes with equal digests have the same data.
@@ -111,12 +150,17 @@ fn unsettled(db: &Db) -> u128 {
     db.keys.all.iter().map(of).sum()
 }
 
+/// Check that the process answers
+#[utoipa::path(get, path = "/health/live", responses((status = 200, description = "It does.")))]
 pub(super) async fn live() -> &'static str {
     "ok\n"
 }
 
-/// Succeeds if the node has caught up, and can take writes. A node whose memory is full is ready: it
-/// can remove keys, and answers reads.
+/// Check that the node takes writes
+///
+/// It must have caught up with the others. A node whose memory is full is ready: it can remove keys,
+/// and answers reads.
+#[utoipa::path(get, path = "/health/ready", responses((status = 200, description = "It does.")))]
 pub(super) async fn ready(State(node): State<Node>) -> Result<&'static str, ApiError> {
     // Right after the start, it takes some ticks to find that no other node is running.
     for _ in 0..MAX_START_TICKS {
@@ -134,90 +178,71 @@ pub(super) async fn ready(State(node): State<Node>) -> Result<&'static str, ApiE
     Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "behind", message, "try again, or ask another node"))
 }
 
-/// Returns the metrics in the text format of Prometheus.
-pub(super) async fn metrics(State(node): State<Node>) -> Result<Response, ApiError> {
-    let work = |db: &mut Db| {
-        let mut text = String::new();
-        let stats = db.stats;
-        let mut add = |name: &str, kind: &str, help: &str, value: u128| {
-            _ = write!(
-                text,
-                "# HELP rejoin_{name} {help}\n# TYPE rejoin_{name} {kind}\nrejoin_{name} {value}\n"
-            );
-        };
-        add("up_seconds", "gauge", "The time since the start.", uptime(db).into());
-        add("keys", "gauge", "The stored entries, including expired ones.", db.keys.stored() as u128);
-        let help = "The distance of the system clock from the time in use.";
-        add("clock_offset_milliseconds", "gauge", help, db.expiry.clock_offset.into());
-        let help = "1 while the node may be an older copy, and resets no counters.";
-        add("catching_up", "gauge", help, db.own_writers().is_some().into());
-        let help = "The digests that differed from a peer's at equal versions.";
-        add("digest_mismatches_total", "counter", help, db.digests.mismatches.into());
-        add("events_total", "counter", "The writes that the node knows.", events(db));
-        let help = "The writes that some node may lack. Grows while one is away.";
-        add("unsettled_events", "gauge", help, unsettled(db));
-        add("commands_total", "counter", "The commands that were executed.", stats.commands.into());
-        add(
-            "redis_connections_total",
-            "counter",
-            "The connections of Redis clients.",
-            stats.connections.into(),
-        );
-        add(
-            "expired_keys_total",
-            "counter",
-            "The keys that this node has removed.",
-            db.keys.stats.expired.into(),
-        );
-        add("hits_total", "counter", "The reads that have found a key.", db.keys.stats.hits.into());
-        add("misses_total", "counter", "The reads that have found none.", db.keys.stats.misses.into());
-        add("memory_bytes", "gauge", "The resident memory of the process.", resident().into());
-        add("disk_failed", "gauge", "1 while nothing can be stored.", db.problem.is_some().into());
-        let members = db.cluster.members.len() + 1;
-        add("members", "gauge", "The nodes that count for a quorum.", members as u128);
-        let help = "The requests that wait for other nodes.";
-        add("waiting_requests", "gauge", help, db.quorum_waits.len() as u128);
-        add("peers", "gauge", "The nodes that are connected.", db.peers.len() as u128);
-        if let Some(places) = &db.engine {
-            add("engine_failed", "gauge", "1 while NATS cannot be used.", places.problem().is_some().into());
-            add("unpublished_events", "gauge", "The writes that NATS lacks.", places.unpublished(&db.keys));
-            add("skipped_messages_total", "counter", "Unreadable messages.", places.counts.skipped.into());
-            add("open_shards", "gauge", "The shards in memory.", places.open_shards() as u128);
-            add("shard_waits", "gauge", "The requests that wait for shards.", places.waiting() as u128);
-            add("shard_closes_total", "counter", "The shards that were closed.", places.counts.closed.into());
-            opening_times(&mut text, places);
-        }
-        let help = "The events that a connected node has not confirmed.";
-        _ = writeln!(text, "# HELP rejoin_peer_lacks_events {help}\n# TYPE rejoin_peer_lacks_events gauge");
-        // A metric with a label has one line for each of its values.
-        for peer in &db.peers {
-            _ = writeln!(
-                text,
-                "rejoin_peer_lacks_events{{node={}}} {}",
-                quoted(peer.name.as_bytes()),
-                peer.lacks
-            );
-        }
-        let help = "The breaker of a member: 0 closed, 1 half-open, 2 open.";
-        _ = writeln!(text, "# HELP rejoin_peer_breaker {help}\n# TYPE rejoin_peer_breaker gauge");
-        for name in db.nodes() {
-            let breaker = db.breaker(&name) as u8;
-            _ = writeln!(text, "rejoin_peer_breaker{{node={}}} {breaker}", quoted(name.as_bytes()));
-        }
-        text
-    };
-    let mut text = node.admin().run(work).await?;
-    // The tasks of the connections count this, outside the event loop.
-    let sent = node.peers().sent.load(Relaxed);
-    _ = write!(
-        text,
-        "# HELP rejoin_peer_sent_bytes_total The bytes that were sent to other nodes.\n\
-         # TYPE rejoin_peer_sent_bytes_total counter\nrejoin_peer_sent_bytes_total {sent}\n"
+/// Read metrics for Prometheus
+#[utoipa::path(get, path = "/metrics",
+    responses((status = 200, description = "Text, in the OpenMetrics format.")))]
+pub(super) async fn metrics(State(node): State<Node>, headers: HeaderMap) -> Result<Response, ApiError> {
+    let mut all = node.admin().run(|db| metrics_of(db)).await?;
+    // The tasks of the connections count these, outside the event loop.
+    all.counter(
+        "peer_sent_bytes",
+        "The bytes that were sent to other nodes",
+        node.peers().sent.load(Relaxed),
     );
-    text.push_str("# HELP rejoin_http_requests_total The answers, by the first digit of their status.\n");
-    text.push_str("# TYPE rejoin_http_requests_total counter\n");
-    for (at, count) in node.answers.iter().enumerate() {
-        _ = writeln!(text, "rejoin_http_requests_total{{status=\"{}xx\"}} {}", at + 1, count.load(Relaxed));
+    let answers = (1..).zip(&node.answers).map(|(digit, count)| (format!("{digit}xx"), count.load(Relaxed)));
+    all.counters("http_requests", "The answers, by the first digit of their status", "status", answers);
+    let help = "The time from the head of an HTTP request to the head of its answer";
+    all.histogram("http_request_duration_seconds", help, &node.latency);
+    // Prometheus asks for OpenMetrics. A browser would download that type instead of showing it.
+    let accepted = headers.get(ACCEPT).and_then(|accept| accept.to_str().ok()).unwrap_or_default();
+    let kind = if accepted.contains("application/openmetrics-text") {
+        "application/openmetrics-text; version=1.0.0; charset=utf-8"
+    } else {
+        "text/plain; version=0.0.4"
+    };
+    Ok(([(CONTENT_TYPE, kind)], all.encode()).into_response())
+}
+
+fn metrics_of(db: &Db) -> Metrics {
+    let mut all = Metrics::new();
+    all.gauge("up_seconds", "The time since the start", uptime(db));
+    all.gauge("keys", "The stored entries, including expired ones", db.keys.stored());
+    let help = "The distance of the system clock from the time in use";
+    all.gauge("clock_offset_milliseconds", help, db.expiry.clock_offset);
+    let help = "1 while the node may be an older copy, and resets no counters";
+    all.gauge("catching_up", help, db.own_writers().is_some());
+    let help = "The digests that differed from a peer's at equal versions";
+    all.counter("digest_mismatches", help, db.digests.mismatches);
+    all.counter("events", "The writes that the node knows", events(db));
+    all.gauge(
+        "unsettled_events",
+        "The writes that some node may lack. Grows while one is away",
+        unsettled(db),
+    );
+    all.counter("commands", "The commands that were executed", db.stats.commands);
+    all.counter("redis_connections", "The connections of Redis clients", db.stats.connections);
+    let help = "The time from reading a Redis request to sending its reply";
+    all.histogram("redis_request_duration_seconds", help, &db.slow.latency);
+    all.counter("expired_keys", "The keys that this node has removed", db.keys.stats.expired);
+    all.counter("hits", "The reads that have found a key", db.keys.stats.hits);
+    all.counter("misses", "The reads that have found none", db.keys.stats.misses);
+    all.gauge("memory_bytes", "The resident memory of the process", resident());
+    all.gauge("disk_failed", "1 while nothing can be stored", db.problem.is_some());
+    all.gauge("members", "The nodes that count for a quorum", db.cluster.members.len() + 1);
+    all.gauge("waiting_requests", "The requests that wait for other nodes", db.quorum_waits.len());
+    all.gauge("peers", "The nodes that are connected", db.peers.len());
+    if let Some(cache) = &db.engine {
+        all.gauge("engine_failed", "1 while NATS cannot be used", cache.problem().is_some());
+        all.gauge("unpublished_events", "The writes that NATS lacks", cache.unpublished(&db.keys));
+        all.counter("skipped_messages", "Unreadable messages", cache.counts.skipped);
+        all.gauge("open_shards", "The shards in memory", cache.open_shards());
+        all.gauge("shard_waits", "The requests that wait for shards", cache.waiting());
+        all.counter("shard_closes", "The shards that were closed", cache.counts.closed);
+        all.histogram("shard_open_seconds", "The time that a shard takes to open", &cache.counts.opened);
     }
-    Ok(([(CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response())
+    let lacks = db.peers.iter().map(|peer| (peer.name.clone(), peer.lacks));
+    all.gauges("peer_lacks_events", "The events that a connected node has not confirmed", "node", lacks);
+    let breakers = db.nodes().into_iter().map(|name| (name.clone(), db.breaker(&name) as u8));
+    all.gauges("peer_breaker", "The breaker of a member: 0 closed, 1 half-open, 2 open", "node", breakers);
+    all
 }

@@ -1,8 +1,13 @@
 //! The conversion of values to JSON, and from it.
 
+use std::borrow::Cow;
+use std::convert::identity;
+use std::io::{self, Write};
 use std::str::Utf8Chunk;
 
 use rejoin::LwwRegister;
+use serde::{Serialize, Serializer};
+use serde_json::ser::Formatter;
 use serde_json::value::RawValue;
 
 use super::ApiError;
@@ -82,45 +87,82 @@ pub(super) fn json_of(view: View<'_>, most: usize) -> Option<String> {
 /// Returns a collection as JSON. `fits` is asked for each text before that is converted, so a large
 /// collection that is refused costs no more than a small one.
 pub(super) fn json_of_collection(view: View<'_>, fits: &mut dyn FnMut(usize) -> bool) -> Option<String> {
-    // The escapes are counted only if the text itself fits.
-    let mut quote =
-        |text: &[u8]| (fits(text.len()) && fits(quoted_len(text) - text.len())).then(|| quoted(text));
     match view.kind()? {
         Kind::Text => None,
-        Kind::Set => joined('[', view.set()?.iter().map(|member| quote(member)), ']'),
+        Kind::Set => array(view.set()?.iter().map(|member| fitting(member, fits))),
         Kind::List => {
             let items = view.list()?.iter().filter_map(|(_, item)| LwwRegister::get(item));
-            joined('[', items.map(|item| quote(item)), ']')
+            array(items.map(|item| fitting(item, fits)))
         }
         Kind::Hash => {
-            let fields = view.hash()?.iter();
-            joined('{', fields.map(|(name, value)| Some(quote(name)? + ": " + &quote(&value.read())?)), '}')
+            object(view.hash()?.iter().map(|(name, value)| {
+                Some((fitting(name, fits)?, fitting(&value.read(), fits)?.into_owned()))
+            }))
         }
-        Kind::Sorted => {
-            let members = view.sorted()?.iter();
-            joined(
-                '{',
-                members.map(|(member, score)| Some(quote(member)? + ": " + &number(score.score()))),
-                '}',
-            )
-        }
+        Kind::Sorted => object(
+            view.sorted()?
+                .iter()
+                .map(|(member, score)| Some((fitting(member, fits)?, raw(number(score.score()))))),
+        ),
     }
 }
 
-pub(super) fn joined(open: char, items: impl Iterator<Item = Option<String>>, close: char) -> Option<String> {
-    let mut all = String::from(open);
-    for item in items {
-        // With room for the closing bracket, a long last item is not copied once more.
-        let item = item?;
-        all.reserve(item.len() + 3);
-        if all.len() > 1 {
-            all.push_str(", ");
-        }
-        all.push_str(&item);
+/// Returns a text if its JSON fits. Bytes that are not UTF-8 are replaced.
+pub(super) fn fitting<'a>(text: &'a [u8], fits: &mut dyn FnMut(usize) -> bool) -> Option<Cow<'a, str>> {
+    // The escapes are counted only if the text itself fits.
+    (fits(text.len()) && fits(quoted_len(text) - text.len())).then(|| String::from_utf8_lossy(text))
+}
+
+/// Returns a JSON array; `None` as soon as an item is `None`.
+pub(super) fn array(items: impl Iterator<Item = Option<impl Serialize>>) -> Option<String> {
+    let mut is_complete = true;
+    let items = items.inspect(|item| is_complete &= item.is_some()).map_while(identity);
+    Some(written(|json| json.collect_seq(items))).filter(|_| is_complete)
+}
+
+/// Does the same for the members of an object.
+fn object(members: impl Iterator<Item = Option<(impl Serialize, impl Serialize)>>) -> Option<String> {
+    let mut is_complete = true;
+    let members = members.inspect(|member| is_complete &= member.is_some()).map_while(identity);
+    Some(written(|json| json.collect_map(members))).filter(|_| is_complete)
+}
+
+/// Returns the JSON of an answer.
+pub(super) fn to_json(value: &impl Serialize) -> String {
+    written(|json| value.serialize(json))
+}
+
+fn written(
+    write: impl FnOnce(&mut serde_json::Serializer<Vec<u8>, Spaced>) -> serde_json::Result<()>,
+) -> String {
+    let mut json = serde_json::Serializer::with_formatter(Vec::new(), Spaced);
+    write(&mut json).expect("the keys of all maps are strings");
+    let mut json = String::from_utf8(json.into_inner()).expect("JSON is UTF-8");
+    // Leases cover the length, and not the capacity.
+    json.shrink_to_fit();
+    json
+}
+
+/// JSON on one line with a space after each comma and colon, for people who read it in a terminal.
+struct Spaced;
+
+impl Formatter for Spaced {
+    fn begin_array_value<W: Write + ?Sized>(&mut self, output: &mut W, is_first: bool) -> io::Result<()> {
+        output.write_all(if is_first { b"" } else { b", " })
     }
-    all.push(close);
-    all.shrink_to_fit();
-    Some(all)
+
+    fn begin_object_key<W: Write + ?Sized>(&mut self, output: &mut W, is_first: bool) -> io::Result<()> {
+        self.begin_array_value(output, is_first)
+    }
+
+    fn begin_object_value<W: Write + ?Sized>(&mut self, output: &mut W) -> io::Result<()> {
+        output.write_all(b": ")
+    }
+}
+
+/// Returns JSON as a value that is embedded unchanged. A float could not hold every number.
+pub(super) fn raw(json: String) -> Box<RawValue> {
+    RawValue::from_string(json).unwrap_or_default()
 }
 
 /// Returns a number as JSON. An infinite one becomes a string, since JSON has none.
@@ -151,6 +193,15 @@ pub(super) fn quoted_len(text: &[u8]) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_collection_is_complete_or_missing() {
+        assert_eq!(array([Some(1), Some(2)].into_iter()).unwrap(), "[1, 2]");
+        assert_eq!(array([Some(1), None, Some(2)].into_iter()), None);
+        let members = [Some(("a", raw("1e400".into()))), Some(("b", raw(number(f64::INFINITY))))];
+        assert_eq!(object(members.into_iter()).unwrap(), r#"{"a": 1e400, "b": "inf"}"#);
+        assert_eq!(object([Some(("a", 1)), None].into_iter()), None);
+    }
 
     #[test]
     fn the_length_of_a_json_string_is_known_in_advance() {

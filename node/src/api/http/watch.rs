@@ -10,9 +10,10 @@ use axum::response::{IntoResponse, Response};
 use futures_util::stream;
 use tokio::sync::watch::Receiver;
 
-use super::keys::described;
+use super::key_info::KeyInfo;
+use super::openapi::Watching;
 use super::request_parts::RequestParts;
-use super::values::quoted_len;
+use super::values::{quoted_len, to_json};
 use super::{Answer, Node};
 use crate::db::Db;
 use crate::db::budget::Lease;
@@ -39,7 +40,14 @@ struct Watcher {
     lease: Lease,
 }
 
-/// Sends the keys that change from now on, or since the event in `Last-Event-ID`.
+/// Watch changes
+///
+/// Each event has a key with its latest value. The first event is `ready`: read the keys after it.
+/// A client that reconnects sends the id of its last event, as browsers do. The event `reset` means
+/// that too much has changed in between: read all keys again.
+#[utoipa::path(get, path = "/v1/watch", params(Watching), responses(
+    (status = 200, description = "Server-sent events.", content_type = "text/event-stream", body = String),
+))]
 pub(super) async fn watch(State(node): State<Node>, asked: RequestParts, headers: HeaderMap) -> Answer {
     let last = headers.get("last-event-id").and_then(|id| id.to_str().ok());
     let known = last.map(|id| {
@@ -130,9 +138,9 @@ fn look(
             events.push_back(missed().id(at(last)));
             break;
         } else if key.starts_with(prefix) {
-            let text = described(key, db.keys.get(key), now, MAX_VALUE_BYTES);
+            let text = to_json(&KeyInfo::new(key, db.keys.get(key), now, MAX_VALUE_BYTES));
             size += text.len();
-            events.push_back(Event::default().id(at(last)).data(format!("{{{text}}}")));
+            events.push_back(Event::default().id(at(last)).data(text));
         }
     }
     let has_more = changes.len() == MAX_CHANGES || changes.last().is_some_and(|end| *end != last);

@@ -40,6 +40,8 @@ pub(super) struct Client {
     pub(super) is_broken: bool,
     /// The time since which the connection has accepted nothing of the reply.
     pub(super) stalled_at: Option<Instant>,
+    /// The time when the first of the requests without a reply was read, and their number.
+    pub(super) unanswered: Option<(Instant, u64)>,
 }
 
 /// The state of a conversation with a client.

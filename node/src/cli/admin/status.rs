@@ -6,12 +6,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde::Serialize;
 
 use super::client::{Client, Files};
+use crate::api::http::status::{EngineStatus, NodeStatus};
 use crate::cli::args::seconds;
-use crate::cli::output::{bytes, line};
+use crate::cli::output::{bytes, json_line, line};
 use crate::config::Address;
 
 /// Show the nodes, and how many writes each lacks
@@ -45,30 +45,22 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause before the nodes are asked again.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The answer of a node to `/v1/status`.
-#[derive(Debug, Default, Deserialize, Serialize)]
-struct Report {
-    node: String,
-    keys: u64,
-    memory: u64,
-    /// A digest of the versions. Nodes with equal digests have the same data.
-    state: String,
-    peers: Vec<Peer>,
-    /// The error of the disk.
-    problem: Option<String>,
-    // Older versions do not send the following fields.
-    id: Option<String>,
-    standing: Option<String>,
-    /// The members whose data differs at equal versions.
-    #[serde(default)]
-    differs: Vec<String>,
-    /// The retired nodes.
-    #[serde(default)]
-    former: Vec<Peer>,
-    engine: Option<Engine>,
+/// The output with `--json`.
+#[derive(Serialize)]
+struct Outcome<'a> {
+    ok: bool,
+    summary: &'a str,
+    nodes: Vec<Answer<'a>>,
 }
 
-impl Report {
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Answer<'a> {
+    Status(&'a NodeStatus),
+    Failure { node: &'a str, error: &'a str },
+}
+
+impl NodeStatus {
     fn holds_all(&self) -> bool {
         self.engine.as_ref().is_none_or(|engine| engine.holds_all)
     }
@@ -79,42 +71,24 @@ impl Report {
 
     /// Returns the reason why the node is not in order, whatever the other nodes have.
     fn trouble(&self) -> Option<String> {
-        Some(match (self.standing.as_deref(), &self.problem, &self.engine) {
-            (Some("retired"), ..) => "was retired, and refuses writes: see `rejoin admit --help`".into(),
-            (Some("returning"), ..) => "was admitted again, and is catching up".into(),
+        Some(match (&*self.standing, &self.problem, &self.engine) {
+            ("retired", ..) => "was retired, and refuses writes: see `rejoin admit --help`".into(),
+            ("returning", ..) => "was admitted again, and is catching up".into(),
             _ if !self.differs.is_empty() => format!(
                 "has other data than {} at equal versions: see \"Nodes that differ\" in docs/operations.md",
                 self.differs.join(" and ")
             ),
             (_, Some(problem), _) => format!("refuses writes: {problem}"),
-            (.., Some(Engine { problem: Some(problem), .. })) => format!("cannot use the engine: {problem}"),
-            (.., Some(Engine { unpublished: 1.., .. })) => "has writes that the engine lacks".into(),
+            (.., Some(EngineStatus { problem: Some(problem), .. })) => {
+                format!("cannot use the engine: {problem}")
+            }
+            (.., Some(EngineStatus { unpublished: 1.., .. })) => "has writes that the engine lacks".into(),
             _ => return None,
         })
     }
 }
 
-#[derive(Debug, Default, Deserialize, Serialize)]
-struct Engine {
-    problem: Option<String>,
-    shards: u64,
-    open: u64,
-    unpublished: u64,
-    holds_all: bool,
-}
-
-#[derive(Debug, Default, Deserialize, Serialize)]
-struct Peer {
-    node: String,
-    /// The number of events that the other node has not confirmed; `None` without a connection.
-    lacks: Option<u64>,
-    id: Option<String>,
-    /// True if the node answers the reporting one, directly or through others.
-    answers: Option<bool>,
-    breaker: Option<String>,
-}
-
-type Found = BTreeMap<String, Result<Report, String>>;
+type Found = BTreeMap<String, Result<NodeStatus, String>>;
 
 pub(super) fn run(status: &Status) -> Result<ExitCode, String> {
     let client = status.files.read()?;
@@ -125,13 +99,11 @@ pub(super) fn run(status: &Status) -> Result<ExitCode, String> {
         let (ok, Ok(summary) | Err(summary)) = (verdict.is_ok(), verdict);
         if ok || Instant::now() >= until {
             if status.json {
-                let nodes = found.iter().map(|(name, report)| match report {
-                    Ok(report) => json!(report),
-                    Err(error) => json!({ "node": name, "error": error }),
+                let nodes = found.iter().map(|(node, report)| match report {
+                    Ok(report) => Answer::Status(report),
+                    Err(error) => Answer::Failure { node, error },
                 });
-                line(
-                    &json!({ "ok": ok, "summary": summary, "nodes": nodes.collect::<Vec<_>>() }).to_string(),
-                );
+                json_line(&Outcome { ok, summary: &summary, nodes: nodes.collect() });
             } else {
                 table(&found).iter().chain(&notes(&found)).chain([&summary]).for_each(|row| line(row));
             }
@@ -155,7 +127,7 @@ fn ask(nodes: &[Address], client: &Client) -> Found {
         }
         let answer = client.get(&address, "/v1/status", TIMEOUT);
         let report = answer.and_then(|body| {
-            serde_json::from_reader::<_, Report>(body)
+            serde_json::from_reader::<_, NodeStatus>(body)
                 .map_err(|_| "the program that answers there is not a node".into())
         });
         // The address on the command line may differ from the one that the other nodes use.
@@ -219,23 +191,20 @@ fn apart(found: &Found) -> Option<(&str, &str)> {
 fn notes(found: &Found) -> BTreeSet<String> {
     let mut notes = BTreeSet::new();
     for (node, report) in found {
-        let Ok(Report { engine, peers, former, .. }) = report else { continue };
-        if let Some(Engine { shards, open, unpublished, .. }) = engine {
+        let Ok(NodeStatus { engine, peers, former, .. }) = report else { continue };
+        if let Some(EngineStatus { shards, open, unpublished, .. }) = engine {
             notes.insert(format!(
                 "{node} has an engine: {open} of {shards} shards open, {unpublished} unpublished."
             ));
         }
         for peer in peers {
-            if let Some(breaker) = peer.breaker.as_ref().filter(|breaker| *breaker != "closed") {
-                let others = if peer.answers == Some(true) { ", but other nodes do" } else { "" };
+            let breaker = &peer.breaker;
+            if breaker != "closed" {
+                let others = if peer.answers { ", but other nodes do" } else { "" };
                 notes.insert(format!("{node} does not reach {} (breaker {breaker}){others}.", peer.node));
             }
         }
-        notes.extend(
-            former
-                .iter()
-                .map(|peer| format!("{} at {} is retired.", peer.id.as_deref().unwrap_or("-"), peer.node)),
-        );
+        notes.extend(former.iter().map(|peer| format!("{} at {} is retired.", peer.id, peer.node)));
     }
     notes
 }
@@ -255,7 +224,7 @@ fn table(found: &Found) -> Vec<String> {
         rows.push(match report {
             Ok(report) => {
                 let lacks = lacks.map_or("-".into(), |lacks| lacks.to_string());
-                let id = report.id.as_deref().unwrap_or("-");
+                let id = &report.id;
                 format!(
                     "{name:width$}  {id:16}  {:>10}  {:>9}  {lacks:>9}",
                     report.keys,
@@ -271,21 +240,26 @@ fn table(found: &Found) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::api::http::status::PeerStatus;
 
     #[test]
     fn the_table_shows_how_many_writes_each_node_lacks() {
-        let report = |name: &str, state: &str, lacks: [u64; 2]| {
+        let report = |name: &str, state: &str, lacks: [u128; 2]| {
             let peers = ["http://b:1", "http://c:1"].into_iter().zip(lacks);
             let peers = peers
-                .map(|(node, lacks)| Peer { node: node.into(), lacks: Some(lacks), ..Peer::default() })
+                .map(|(node, lacks)| PeerStatus {
+                    node: node.into(),
+                    lacks: Some(lacks),
+                    ..PeerStatus::default()
+                })
                 .collect();
-            Ok(Report {
+            Ok(NodeStatus {
                 node: name.into(),
                 keys: 7,
                 memory: 5_000_000,
                 state: state.into(),
                 peers,
-                ..Report::default()
+                ..NodeStatus::default()
             })
         };
         let mut found = Found::new();
@@ -307,21 +281,27 @@ mod tests {
 
     #[test]
     fn nodes_with_an_engine_need_no_connection_and_are_compared_only_if_they_hold_all() {
-        let is_ok = |state: &str, engine: Engine| {
+        let is_ok = |state: &str, engine: EngineStatus| {
             let report = |node: &str, state: &str, engine, peers| {
-                let report =
-                    Report { node: node.into(), state: state.into(), engine, peers, ..Report::default() };
+                let report = NodeStatus {
+                    node: node.into(),
+                    state: state.into(),
+                    engine,
+                    peers,
+                    ..NodeStatus::default()
+                };
                 (node.to_owned(), Ok(report))
             };
-            let away = vec![Peer { node: "b".into(), ..Peer::default() }];
-            let first = report("a", "x", Some(Engine { holds_all: true, ..Engine::default() }), away);
+            let away = vec![PeerStatus { node: "b".into(), ..PeerStatus::default() }];
+            let first =
+                report("a", "x", Some(EngineStatus { holds_all: true, ..EngineStatus::default() }), away);
             verdict(&[first, report("b", state, Some(engine), Vec::new())].into()).is_ok()
         };
-        assert!(is_ok("x", Engine { holds_all: true, ..Engine::default() }));
-        assert!(!is_ok("y", Engine { holds_all: true, ..Engine::default() }));
-        assert!(!is_ok("x", Engine { holds_all: true, unpublished: 1, ..Engine::default() }));
-        assert!(is_ok("y", Engine::default()));
-        assert!(!is_ok("y", Engine { unpublished: 1, ..Engine::default() }));
-        assert!(!is_ok("y", Engine { problem: Some("down".into()), ..Engine::default() }));
+        assert!(is_ok("x", EngineStatus { holds_all: true, ..EngineStatus::default() }));
+        assert!(!is_ok("y", EngineStatus { holds_all: true, ..EngineStatus::default() }));
+        assert!(!is_ok("x", EngineStatus { holds_all: true, unpublished: 1, ..EngineStatus::default() }));
+        assert!(is_ok("y", EngineStatus::default()));
+        assert!(!is_ok("y", EngineStatus { unpublished: 1, ..EngineStatus::default() }));
+        assert!(!is_ok("y", EngineStatus { problem: Some("down".into()), ..EngineStatus::default() }));
     }
 }

@@ -12,7 +12,7 @@ use crate::db::Db;
 use crate::storage::identity::NodeId;
 
 /// A request to retire a node, to admit one, or both. Each is named by its address or its id.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, utoipa::ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Change {
     pub(crate) retire: Option<String>,
@@ -22,7 +22,7 @@ pub(crate) struct Change {
 }
 
 /// The answer to a [`Change`].
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, utoipa::ToSchema)]
 pub(crate) struct Plan {
     /// True if the list is now as requested.
     pub(crate) done: bool,

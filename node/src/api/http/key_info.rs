@@ -1,0 +1,110 @@
+//! A key with its value, as lists, events and the page show it.
+
+use rejoin::causality::Ticks;
+use rejoin::kernel::Newtype;
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::value::RawValue;
+use utoipa::ToSchema;
+use utoipa::openapi::ObjectBuilder;
+
+use super::openapi::one_of;
+use super::values::{json_of, json_of_text, raw};
+use crate::db::Db;
+use crate::keyspace::entry::{Entry, NEVER, StringValue};
+
+/// A key with its type and its value.
+#[derive(Serialize, Deserialize, ToSchema)]
+pub(super) struct KeyInfo {
+    pub(super) key: String,
+    #[schema(schema_with = kinds)]
+    #[serde(rename = "type")]
+    kind: String,
+    /// The size of a value that is not shown, in bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    size: Option<usize>,
+    /// The value as JSON. It is missing if it is long: read it by its key.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
+    #[schema(value_type = Value)]
+    value: Option<Box<RawValue>>,
+    /// The seconds until it expires.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires: Option<u64>,
+    /// The concurrent values. Only the answers for the page have them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) siblings: Option<Vec<Sibling>>,
+}
+
+impl KeyInfo {
+    /// Describes a key. A value of more than `max_bytes` is left out.
+    pub(super) fn new(key: &[u8], entry: Option<&Entry>, now: u64, max_bytes: usize) -> Self {
+        let view = entry.map(Entry::view).filter(|view| view.kind().is_some());
+        let size = view
+            .and_then(|view| view.read().filter(|text| !is_shown(text, max_bytes)).map(|text| text.len()));
+        let until = view.map(|view| view.until()).filter(|until| *until != NEVER);
+        KeyInfo {
+            key: String::from_utf8_lossy(key).into(),
+            kind: view.and_then(|view| view.kind()).map_or("none", |kind| kind.name()).into(),
+            size,
+            value: view.filter(|_| size.is_none()).and_then(|view| json_of(view, max_bytes)).map(raw),
+            expires: until.map(|until| until.saturating_sub(now).div_ceil(1_000)),
+            siblings: None,
+        }
+    }
+}
+
+fn kinds() -> ObjectBuilder {
+    one_of(&["string", "set", "hash", "list", "zset", "none"])
+}
+
+/// One of the values that were written concurrently.
+#[derive(Serialize, Deserialize, ToSchema)]
+pub(super) struct Sibling {
+    /// Any JSON value; `null` for bytes that are not UTF-8.
+    #[schema(value_type = Value)]
+    value: Box<RawValue>,
+    /// The time of the write, in milliseconds since the Unix epoch.
+    at: u64,
+    /// The id of the writer. The page gets the name of its node, if that is known.
+    pub(super) by: Option<String>,
+}
+
+impl Sibling {
+    /// Returns the concurrent values of a key, the latest first.
+    pub(super) fn all(db: &Db, key: &[u8], max_bytes: usize) -> Vec<Self> {
+        let shard = &db.keys.all[db.keys.of(key)];
+        let writes = shard.facts(|keys| Some(keys.get(key)?.get()?.text.inner()));
+        let mut writes: Vec<_> = writes.map(|(dot, (time, text))| (*time, dot.replica(), text)).collect();
+        // This is the order in which `LwwRegister` decides, so the first text is the one that clients
+        // read.
+        writes.sort_by_key(|(time, id, _)| std::cmp::Reverse((*time, *id)));
+        let one = |(time, id, text): (Ticks, rejoin::ReplicaId, &StringValue)| {
+            let value = is_shown(&text.bytes, max_bytes).then(|| json_of_text(&text.bytes, text.is_json()));
+            Sibling { value: value.map(raw).unwrap_or_default(), at: time.millis(), by: Some(id.to_string()) }
+        };
+        writes.into_iter().map(one).collect()
+    }
+}
+
+/// Returns true if a text is short enough to be shown, and is UTF-8.
+fn is_shown(text: &[u8], max_bytes: usize) -> bool {
+    text.len() <= max_bytes && std::str::from_utf8(text).is_ok()
+}
+
+/// Reads a value that may be `null`, which differs from a missing one.
+fn present<'de, D: Deserializer<'de>>(value: D) -> Result<Option<Box<RawValue>>, D::Error> {
+    Deserialize::deserialize(value).map(Some)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::http::values::to_json;
+
+    #[test]
+    fn a_value_of_another_node_is_passed_on_unchanged() {
+        for value in ["", r#", "value": null"#, r#", "value": 12345678901234567890123"#] {
+            let json = format!(r#"{{"key": "a", "type": "string"{value}}}"#);
+            assert_eq!(to_json(&serde_json::from_str::<KeyInfo>(&json).unwrap()), json);
+        }
+    }
+}
