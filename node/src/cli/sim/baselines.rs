@@ -87,12 +87,12 @@ pub(crate) fn blind_deltas(seed: u64) -> u64 {
         let mut bytes = 0;
         for (from, to) in ways {
             let group = &groups[*from];
-            // The algorithm sends nothing in a round without news.
+            // The algorithm sends nothing in a round without new deltas.
             if group.is_empty() {
                 continue;
             }
             bytes += group.encoded_len();
-            // Only news is forwarded. Otherwise each delta would go around forever.
+            // Only new deltas are forwarded. Otherwise each delta would go around forever.
             if nodes[*to].writer.apply(group.clone()) {
                 nodes[*to].buffer.join(group.clone());
             }

@@ -90,7 +90,7 @@ fn fanout() -> Chart {
 /// Returns a chart of the nodes that know a rumour after each round: the mean of many runs, and the
 /// theory.
 fn infection(manner: Manner) -> Chart {
-    let (way, runs) = (if manner == Manner::Push { "told" } else { "told and asked" }, 200);
+    let (way, runs) = (if manner == Manner::Push { "push" } else { "push-pull" }, 200);
     let mut series = Vec::new();
     for (colour, (nodes, name)) in
         [(100, "100 nodes"), (1_000, "1,000 nodes"), (10_000, "10,000 nodes")].into_iter().enumerate()
@@ -113,7 +113,7 @@ fn infection(manner: Manner) -> Chart {
         series.push(Series::theory(if colour == 2 { "theory" } else { "" }, colour, theory));
     }
     Chart {
-        title: format!("A rumour, round by round, if one random node is {way}"),
+        title: format!("A rumour, round by round: {way} gossip with one random peer"),
         x: "rounds".into(),
         y: format!("nodes that know, in percent: mean of {runs} runs, and the middle 80 %"),
         series,

@@ -6,16 +6,16 @@ use rejoin::sim::{Delay, Random};
 /// The time after which a client sends a request again, and the time after which it gives up, in
 /// milliseconds.
 const RETRY: u64 = 500;
-const PATIENCE: u64 = 2_000;
+const TIMEOUT: u64 = 2_000;
 
 /// The outcome of a request, as its client sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
     /// The answer has arrived after some milliseconds.
     After(u64),
-    /// There was no answer, and the request was not carried out.
+    /// There was no answer, and the request was not executed.
     Never,
-    /// There was no answer, but the request was carried out. The client cannot know that.
+    /// There was no answer, but the request was executed. The client cannot know that.
     Unknown,
 }
 
@@ -42,7 +42,7 @@ pub(crate) fn ask(way: &Way<'_>, at: u64, random: &mut Random) -> Answer {
     let mut is_done = false;
     let mut answered: Option<u64> = None;
     // The client repeats the request without knowing whether the request or the answer was lost.
-    for sent in (at..at + PATIENCE).step_by(RETRY as usize) {
+    for sent in (at..at + TIMEOUT).step_by(RETRY as usize) {
         // The client has its answer, and does not send the request again.
         if answered.is_some_and(|answered| answered <= sent) {
             break;
@@ -54,7 +54,7 @@ pub(crate) fn ask(way: &Way<'_>, at: u64, random: &mut Random) -> Answer {
             answered = Some(answered.map_or(back, |earlier| earlier.min(back)));
         }
     }
-    match answered.filter(|answered| *answered < at + PATIENCE) {
+    match answered.filter(|answered| *answered < at + TIMEOUT) {
         Some(answered) => Answer::After(answered - at),
         None if is_done => Answer::Unknown,
         None => Answer::Never,

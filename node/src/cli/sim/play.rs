@@ -223,7 +223,7 @@ impl<'a, W: Workload> Play<'a, W> {
     }
 
     /// Prints the time that it took until all nodes were equal.
-    pub(crate) fn tell_of_repair(&mut self, took: Option<u64>) {
+    pub(crate) fn report_repair(&mut self, took: Option<u64>) {
         match took {
             Some(took) => self.say(format!("All are equal again, after {}.", time(took))),
             None => self.say("They are NOT equal."),

@@ -195,7 +195,7 @@ pub(super) fn tell(stage: &mut Stage, setup: &Setup) -> Told {
     tale.all_lines(true);
     let took = tale.play.settle();
     tale.nights.push(took);
-    tale.play.tell_of_repair(Some(took));
+    tale.play.report_repair(Some(took));
     let buyers: usize = TITLES.iter().map(|title| tale.sales(0, title)).sum();
     let (sold, calls) = (tale.sold, tale.calls);
     // Each sale counts once, however often the branches have exchanged it.

@@ -28,7 +28,7 @@ const ZONES: usize = 3;
 const WRITING: u32 = 30;
 const SECOND: Duration = Duration::from_secs(1);
 /// The time after which shards that are still behind are a violation.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A node, with the shards that its clients use.
 struct Member {
@@ -314,7 +314,7 @@ impl Cluster<'_> {
                 !(is_read && self.servers.version(*shard).covers(events))
             });
             behind.push((begun.elapsed().as_secs_f64(), shards.len() as f64));
-            if shards.is_empty() || begun.elapsed() > PATIENCE {
+            if shards.is_empty() || begun.elapsed() > TIMEOUT {
                 break;
             }
             // Each look decodes deltas, so times are only exact to 2 %.
@@ -324,7 +324,7 @@ impl Cluster<'_> {
         }
         if !shards.is_empty() {
             self.summary.converged = false;
-            self.summary.violations.push(format!("{} shards are behind after {PATIENCE:?}", shards.len()));
+            self.summary.violations.push(format!("{} shards are behind after {TIMEOUT:?}", shards.len()));
         }
         Repair {
             millis: begun.elapsed().as_millis() as u64,

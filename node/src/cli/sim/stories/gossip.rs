@@ -47,10 +47,10 @@ fn links(world: &World<Rumours>) -> f64 {
     (0..world.nodes()).map(|node| world.links(node)).sum::<usize>() as f64 / world.nodes() as f64
 }
 
-/// Returns the theoretical model: in each hop, a node that knows the rumour tells as many others as
-/// it has links.
+/// Returns the theoretical model: in each hop, a node that knows the rumour pushes it to as many
+/// others as it has links.
 fn passing_on(world: &World<Rumours>) -> Rumour {
-    // Links carry news in both directions, so a node also tells the peers that have picked it.
+    // Links carry events in both directions, so a node also pushes to the peers that have picked it.
     let fanout = links(world).round() as usize;
     Rumour { nodes: world.nodes(), fanout, manner: Manner::Push, loss: NETWORK.loss }
 }
@@ -72,7 +72,7 @@ fn spread(play: &mut Play<'_, Rumours>) -> Vec<u64> {
     let token = play.world.replica(0).map(|replica| replica.version().clone()).unwrap_or_default();
     let mut waiting: Vec<usize> = (0..play.world.nodes()).collect();
     let mut knew = Vec::new();
-    // With a mistake in the protocol, some nodes might never hear the rumour.
+    // With a mistake in the protocol, some nodes might never receive the rumour.
     while !waiting.is_empty() && play.now() < since + 60_000 {
         let before = waiting.len();
         waiting.retain(|node| !play.has(*node, &token));
@@ -119,15 +119,15 @@ pub(super) fn tell(stage: &mut Stage, setup: &Setup) -> Told {
     let idle = (play.world.report().bytes - before) as f64 / nodes as f64;
     let (links, rumour) = (links(&play.world), passing_on(&play.world));
     play.say(format!(
-        "A node has {links:.1} links, to the peers that it picked and to those that picked it. Without \
-        news it sends {} in a round: a greeting to each new peer, with a digest of its version.",
+        "A node has {links:.1} links, to the peers that it picked and to those that picked it. While \
+        idle it sends {} in a round: a handshake with each new peer, with a digest of its version.",
         bytes(idle as u64)
     ));
     let (begun, theory) = (play.world.report().clone(), rumour.theory());
     play.say("Node 0 gets a rumour. Each node passes it on at once, over all of its links.");
     let mut knew = spread(&mut play);
-    let heard = knew.len();
-    play.check(heard == nodes, || format!("after a minute, only {heard} of {nodes} nodes know it"));
+    let informed = knew.len();
+    play.check(informed == nodes, || format!("after a minute, only {informed} of {nodes} nodes know it"));
     let report = play.world.report();
     let (sent, frames) = (report.bytes - begun.bytes, report.frames - begun.frames);
     play.show_rows(&rows(nodes, &knew, &theory));
@@ -135,7 +135,7 @@ pub(super) fn tell(stage: &mut Stage, setup: &Setup) -> Told {
     let (hops, deviation) = rumour.rounds(100, setup.seed);
     play.say(format!(
         "Half of the nodes knew it after {}, 99 % after {}, and all after {}. In theory, if each node \
-        that knows tells {} others in each hop of {HOP} ms, all know after {hops:.1} hops, {}.",
+        that has it pushes it to {} others per hop of {HOP} ms, all know after {hops:.1} hops, {}.",
         time(half),
         time(nearly),
         time(all),
@@ -145,7 +145,7 @@ pub(super) fn tell(stage: &mut Stage, setup: &Setup) -> Told {
     let contacts = Rumour { fanout, manner: Manner::PushPull, ..rumour };
     let (rounds, spread) = contacts.rounds(100, setup.seed);
     play.say(format!(
-        "Without lasting links, if a node tells and asks only the peers that it picks in a round, the \
+        "Without lasting links, if a node pushes to and pulls from only the peers that it picks in a round, the \
         theory predicts {rounds:.1} rounds (standard deviation {spread:.1}): {}. That is the limit even \
         if a frame took a whole round.",
         time((rounds * ROUND as f64) as u64)
@@ -194,7 +194,7 @@ fn chart(nodes: usize, knew: &[u64], links: usize, theory: &[f64]) -> Chart {
         y: "nodes that know, in percent".into(),
         series: vec![
             Series::line("measured", measured.collect()),
-            Series::theory(&format!("theory: {links} told in each hop of {HOP} ms"), 1, expected.collect()),
+            Series::theory(&format!("theory: fan-out {links}, hops of {HOP} ms"), 1, expected.collect()),
         ],
         ..Chart::default()
     }

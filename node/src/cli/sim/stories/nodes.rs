@@ -222,7 +222,7 @@ pub(super) fn tell(stage: &mut Stage, setup: &Setup) -> Told {
     tale.play.show();
     tale.play.say("The partition heals.");
     let took = tale.play.settle();
-    tale.play.tell_of_repair(Some(took));
+    tale.play.report_repair(Some(took));
     let readings = tale.readings();
     // All nodes read the same now, so two lines are enough.
     tale.play.show_rows(&readings[..readings.len().min(2)]);

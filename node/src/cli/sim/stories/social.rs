@@ -15,7 +15,7 @@ use crate::cli::sim::summary::Told;
 const READERS: u64 = 12;
 /// The time for which a reader waits at a node that lacks what the reader has seen, before going
 /// back, in milliseconds.
-const PATIENCE: u64 = 1_500;
+const TIMEOUT: u64 = 1_500;
 
 record! {
     #[derive(Debug, PartialEq, Codec)]
@@ -129,7 +129,7 @@ impl Tale<'_> {
             self.readers[who].going = None;
             self.count.waited.push(waited);
             self.visit(who, node);
-        } else if waited > PATIENCE {
+        } else if waited > TIMEOUT {
             self.readers[who].going = None;
             // The previous node has everything that the reader has seen, so a visit there never
             // waits.

@@ -104,7 +104,7 @@ impl Tale<'_> {
             let is_cut = |at: u64| region == ASIA && CUT.contains(&at);
             let way = Way {
                 delay: delay(region, MASTER),
-                // The clients in Europe reach the master without the lossy lines between regions.
+                // The clients in Europe reach the master without the lossy links between regions.
                 loss: if region == MASTER { 0 } else { LOSS },
                 is_cut: &is_cut,
             };
@@ -223,7 +223,7 @@ pub(super) fn tell(stage: &mut Stage, setup: &Setup) -> Told {
     tale.play.lines_around(&[ASIA], true);
     tale.play.say(format!("Asia is connected again. The replicas lack {lacking} events in total."));
     let took = tale.play.pass_until_equal(10_000);
-    tale.play.tell_of_repair(took);
+    tale.play.report_repair(took);
     tale.until(LENGTH);
     tale.play.settle();
     // The last writes have arrived during `settle`, which does not record their times.
@@ -238,8 +238,8 @@ pub(super) fn tell(stage: &mut Stage, setup: &Setup) -> Told {
     tale.play.check(failed == 0, || format!("{failed} requests to replicas had no answer"));
     tale.play.say(format!(
         "With a master, no read is stale, and writes have one order. But distant clients wait, and those \
-        that are cut off get no answer. {unknown} writes were carried out although their clients were not \
-        told. With replicas, reads can be stale, and the types merge concurrent writes. A write was on \
+        that are cut off get no answer. {unknown} writes were executed although their clients got no \
+        acknowledgement. With replicas, reads can be stale, and the types merge concurrent writes. A write was on \
         all replicas after {} (median) and {} (p99), and after {} at \
          most if it was made during the cut.",
         time(percentile(&mut well, 50)),

@@ -22,7 +22,7 @@ const DELIVERED: u64 = 120;
 /// beginning.
 const FIRST_RIGHTS: u64 = 10;
 /// The time for which a customer waits for a right from another region, in milliseconds.
-const PATIENCE: u64 = 600;
+const TIMEOUT: u64 = 600;
 
 /// The stock of each article: as a count that every region sees, and as rights.
 type Stock = BTreeMap<u8, (PnCounter, BoundedCounter)>;
@@ -110,7 +110,7 @@ impl Tale<'_> {
             if !self.waiting.iter().any(|it| (it.region, it.article) == (region, article)) {
                 self.ask(region, article);
             }
-            self.waiting.push(Customer { region, article, until: self.play.now() + PATIENCE });
+            self.waiting.push(Customer { region, article, until: self.play.now() + TIMEOUT });
         }
     }
 
@@ -248,7 +248,7 @@ pub(super) fn tell(stage: &mut Stage, setup: &Setup) -> Told {
     // These customers would otherwise buy after the end of the story.
     tale.waiting.clear();
     let took = tale.play.settle();
-    tale.play.tell_of_repair(Some(took));
+    tale.play.report_repair(Some(took));
     tell_the_end(&mut tale);
     tale.play.pass(300);
     tale.play.show();
