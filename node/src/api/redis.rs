@@ -19,7 +19,6 @@ mod parser;
 mod reply;
 mod stream;
 
-use std::cell::LazyCell;
 use std::io::{self, ErrorKind, Write};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -75,6 +74,8 @@ pub(crate) struct Connections {
     first: usize,
     next_id: u64,
     buffer: Vec<u8>,
+    /// The time when the first request of this iteration was read.
+    begun: Option<Instant>,
 }
 
 impl Connections {
@@ -99,6 +100,7 @@ impl Connections {
             first,
             next_id: 1,
             buffer: vec![0; 1 << 16],
+            begun: None,
         })
     }
 
@@ -313,7 +315,8 @@ impl Connections {
             session.silence(reply, before);
         }
         if requests > 0 {
-            client.unanswered.get_or_insert((begun, 0)).1 += requests;
+            // A request also waits for those before it in the iteration.
+            client.unanswered.get_or_insert((*self.begun.get_or_insert(begun), 0)).1 += requests;
         }
         // This moves the rest of the input, so it is done once for all requests of the iteration.
         reader.forget();
@@ -343,8 +346,8 @@ impl Connections {
     /// Sends the answers of this iteration. If the disk has a problem, clients that have written
     /// get an error and are disconnected, because part of their requests may be stored later.
     pub(crate) fn answer(&mut self, problem: Option<&str>, registry: &Registry, db: &mut Db) {
-        // One reading of the clock serves all replies.
-        let now = LazyCell::new(Instant::now);
+        // The requests of this iteration are recorded together, with one reading of the clock.
+        let (iteration, mut answered) = (self.begun.take(), 0);
         while let Some(slot) = self.clients.replied.pop() {
             let Some(mut client) = self.clients.take(slot) else { continue };
             if std::mem::take(&mut client.session.has_written)
@@ -360,7 +363,11 @@ impl Connections {
                 client.unanswered = None;
             } else if let Some((begun, count)) = client.unanswered.take_if(|_| client.session.step.is_none())
             {
-                db.slow.latency.observe(*now - begun, count);
+                if Some(begun) == iteration {
+                    answered += count;
+                } else {
+                    db.slow.latency.observe(begun.elapsed(), count);
+                }
             }
             let is_stalled = !client.send();
             client.answered = client.reply.bytes.len();
@@ -387,6 +394,9 @@ impl Connections {
                 self.unfinished.push(slot);
             }
             self.clients.put(client);
+        }
+        if let Some(begun) = iteration {
+            db.slow.latency.observe(begun.elapsed(), answered);
         }
     }
 }

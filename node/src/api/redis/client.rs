@@ -40,7 +40,8 @@ pub(super) struct Client {
     pub(super) is_broken: bool,
     /// The time since which the connection has accepted nothing of the reply.
     pub(super) stalled_at: Option<Instant>,
-    /// The time when the first of the requests without a reply was read, and their number.
+    /// The beginning of the iteration with the first request that has no reply, and the number of
+    /// such requests.
     pub(super) unanswered: Option<(Instant, u64)>,
 }
 
