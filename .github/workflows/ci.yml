@@ -37,6 +37,7 @@ jobs:
         with:
           tool: mdbook@0.5.2,cargo-deny@0.19.0,cargo-semver-checks
       - run: .ci/run
+      - run: .ci/run msrv node
 
   advisories:
     runs-on: ubuntu-latest

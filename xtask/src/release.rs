@@ -32,7 +32,13 @@ pub(crate) fn semver(_: &[&str]) -> Result {
     command("cargo semver-checks --package rejoin --all-features --baseline-rev").arg(latest).run()
 }
 
-pub(crate) fn msrv(_: &[&str]) -> Result {
+pub(crate) fn msrv(args: &[&str]) -> Result {
+    let package = match args {
+        [] => "rejoin",
+        // Its dependencies take three CPU minutes to check, so `ci` leaves it to the hosted workflow.
+        ["node"] => "rejoin-node",
+        _ => return Err("usage: cargo xtask msrv [node]".into()),
+    };
     let mut tools = target(&format!("tools/rust-{MSRV}/bin"));
     if !tools.exists() {
         let cargo = command("rustup which cargo --toolchain").arg(MSRV).read().map_err(|_| {
@@ -41,7 +47,7 @@ pub(crate) fn msrv(_: &[&str]) -> Result {
         tools = PathBuf::from(cargo.trim()).with_file_name("");
     }
     program(tools.join("cargo"))
-        .args(["check", "--quiet", "--locked", "--all-features"])
+        .args(["check", "--quiet", "--locked", "--all-features", "--package", package])
         .env("RUSTC", tools.join("rustc"))
         .env("PATH", search_path(Some(&tools)))
         .env("CARGO_TARGET_DIR", target("msrv"))

@@ -67,7 +67,7 @@ pub(crate) const STEPS: &[Step] = &[
     step(Background, "wasm", "2 min", library::wasm, "tests in WebAssembly, under Node.js"),
     step(Background, "unit", "2 min", library::unit, "the library's unit tests without serde"),
     step(Background, "features", "2 min", library::features, "combinations of the library's features"),
-    step(Background, "msrv", "1 min", release::msrv, "the library and the node with the minimum Rust version"),
+    step(Background, "msrv [node]", "40 s", release::msrv, "the library, or the node, with the minimum Rust version"),
     step(Background, "examples", "1 min", library::examples, "the examples check their own claims"),
     step(Background, "docs", "30 s", book::run, "rustdoc, the site of docs/, and their links"),
     step(Background, "public [update]", "40 s", library::public, "the public items are those of docs/public.txt"),
