@@ -58,7 +58,9 @@ use utoipa_axum::routes;
 use self::accept::Spare;
 pub(crate) use self::accept::{MAX_CONNECTIONS, NEEDS_TLS, serve};
 pub(crate) use self::error::ApiError;
-pub(crate) use self::nodes::{Demo, Faults};
+pub(crate) use self::nodes::Demo;
+#[cfg(feature = "demo")]
+pub(crate) use self::nodes::Faults;
 use self::request_parts::RequestParts;
 use self::session_token::SessionToken;
 use crate::error::Error;
