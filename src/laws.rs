@@ -116,7 +116,7 @@ pub enum Law {
     /// A join covers both sides: (a ⊔ b) ⊔ a = a ⊔ b.
     UpperBound,
     /// `join` and `apply` return true iff the state has changed.
-    TellsGrowth,
+    ReportsGrowth,
     /// A mutation only adds: the state after it covers the state before it.
     Inflates,
     /// A mutation equals its delta: m(x) = x ⊔ mδ(x).
@@ -149,7 +149,7 @@ impl fmt::Display for Law {
             Law::Idempotent => "events that have arrived already change nothing",
             Law::BottomIsUnit => "merging with an empty state changes nothing",
             Law::UpperBound => "a merge covers both sides",
-            Law::TellsGrowth => "a join returns whether anything has changed",
+            Law::ReportsGrowth => "a join returns whether anything has changed",
             Law::Inflates => "the state after a mutation covers the state before it",
             Law::DeltaIsMutation => "a delta has the same effect as its mutation",
             Law::SameEventsSameState => "replicas with the same events have the same state",

@@ -261,7 +261,7 @@ pub struct Report {
     /// The time when the schedule and all faults had ended.
     pub healed: u64,
     /// The last time when a node received something new.
-    pub last_news: u64,
+    pub last_change: u64,
     /// The time when the run ended.
     pub ended: u64,
     /// The number of accepted writes.
@@ -286,7 +286,7 @@ pub struct Report {
     /// The number of bytes in them.
     pub bytes: u64,
     /// The number of these frames that were sent to adversaries.
-    pub told_adversaries: u64,
+    pub frames_to_adversaries: u64,
     /// The number of frames from adversaries.
     pub lies: u64,
     /// The number of these that were refused.
@@ -306,7 +306,7 @@ impl Report {
             replicas: 0,
             converged: false,
             healed: 0,
-            last_news: 0,
+            last_change: 0,
             ended: 0,
             writes: 0,
             events: 0,
@@ -318,7 +318,7 @@ impl Report {
             excused: 0,
             frames: 0,
             bytes: 0,
-            told_adversaries: 0,
+            frames_to_adversaries: 0,
             lies: 0,
             lies_refused: 0,
             violations: Vec::new(),
@@ -330,7 +330,7 @@ impl Report {
     /// Returns the time from the end of the faults until no node received anything new any more, in
     /// milliseconds.
     pub fn repair_time(&self) -> u64 {
-        self.last_news.saturating_sub(self.healed)
+        self.last_change.saturating_sub(self.healed)
     }
 }
 

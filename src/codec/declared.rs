@@ -472,9 +472,9 @@ mod tests {
             (&[2, 7, 1, 0x04, 1, 7, 1, 0x04, 1], "a second description"),
             (&[1, 15, 0], "a description of no parts"),
         ] {
-            assert_eq!(read(body).unwrap_err().wrong, DecodeErrorKind::Type, "{what}");
+            assert_eq!(read(body).unwrap_err().kind, DecodeErrorKind::Type, "{what}");
         }
-        assert_eq!(read(&[1, 0x80, 4]).unwrap_err().wrong, DecodeErrorKind::Number, "variant 256");
+        assert_eq!(read(&[1, 0x80, 4]).unwrap_err().kind, DecodeErrorKind::Number, "variant 256");
     }
 
     #[test]
@@ -491,7 +491,7 @@ mod tests {
         let mut bytes = Shape::Nothing.encode();
         *bytes.last_mut().unwrap() = 8 << 1;
         let refused = Shape::decode(&bytes).unwrap_err();
-        assert_eq!(refused.wrong, DecodeErrorKind::Newer("a `Shape`".to_string()));
+        assert_eq!(refused.kind, DecodeErrorKind::Newer("a `Shape`".to_string()));
         assert!(refused.to_string().starts_with("a `Shape` is not known here: "));
     }
 
@@ -516,7 +516,7 @@ mod tests {
         let deepest = Limits::default().depth;
         survives(&nested(deepest));
         let refused = Shape::decode(&nested(deepest + 1).encode()).unwrap_err();
-        assert_eq!(refused.wrong, DecodeErrorKind::Limit("levels"));
+        assert_eq!(refused.kind, DecodeErrorKind::Limit("levels"));
     }
 
     #[test]

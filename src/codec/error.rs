@@ -11,7 +11,7 @@ pub struct DecodeError {
     /// The number of bytes before the error.
     pub at: u64,
     /// The error.
-    pub wrong: DecodeErrorKind,
+    pub kind: DecodeErrorKind,
 }
 
 impl DecodeError {
@@ -19,7 +19,7 @@ impl DecodeError {
     /// value that is unknown here, or of this crate. They are not damaged, and code of that version
     /// can read them.
     pub fn is_newer(&self) -> bool {
-        match self.wrong {
+        match self.kind {
             DecodeErrorKind::Newer(_) | DecodeErrorKind::Format(_) => true,
             // Kinds are only ever added, so a greater one is a newer one.
             DecodeErrorKind::Kind(kind) => kind > Kind::Event as u8,
@@ -75,7 +75,7 @@ pub enum DecodeErrorKind {
 
 impl fmt::Display for DecodeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} (at byte {})", self.wrong, self.at)
+        write!(f, "{} (at byte {})", self.kind, self.at)
     }
 }
 

@@ -88,23 +88,23 @@ impl<'a> Input<'a> {
 
     /// Returns an error at this position, for [`Element::read`](super::Element::read).
     #[cold]
-    pub fn error(&self, wrong: DecodeErrorKind) -> DecodeError {
-        DecodeError { at: self.at(), wrong }
+    pub fn error(&self, kind: DecodeErrorKind) -> DecodeError {
+        DecodeError { at: self.at(), kind }
     }
 
     /// Returns the value, or an error at this position.
     #[inline]
-    pub(crate) fn ok<T>(&self, value: Option<T>, wrong: DecodeErrorKind) -> Result<T, DecodeError> {
+    pub(crate) fn ok<T>(&self, value: Option<T>, kind: DecodeErrorKind) -> Result<T, DecodeError> {
         match value {
             Some(value) => Ok(value),
-            None => Err(self.error(wrong)),
+            None => Err(self.error(kind)),
         }
     }
 
     /// Returns an error at this position unless `is_sound`.
     #[inline]
-    pub(crate) fn check(&self, is_sound: bool, wrong: DecodeErrorKind) -> Result<(), DecodeError> {
-        if is_sound { Ok(()) } else { Err(self.error(wrong)) }
+    pub(crate) fn check(&self, is_sound: bool, kind: DecodeErrorKind) -> Result<(), DecodeError> {
+        if is_sound { Ok(()) } else { Err(self.error(kind)) }
     }
 
     pub(super) fn at(&self) -> u64 {
@@ -418,7 +418,7 @@ mod tests {
         input.bytes(10).unwrap();
         input.hold(3 * 2_240).unwrap();
         let refused = input.hold(1).unwrap_err();
-        assert_eq!((refused.at, refused.wrong), (10, DecodeErrorKind::Limit("memory")));
+        assert_eq!((refused.at, refused.kind), (10, DecodeErrorKind::Limit("memory")));
         assert_eq!(chunks, 3);
     }
 }

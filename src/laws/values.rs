@@ -65,7 +65,7 @@ pub(super) fn reports_growth<T: PartialEq + Debug>(before: &T, grew: bool, after
     if grew == (before != after) {
         Ok(())
     } else {
-        broken(Law::TellsGrowth, format!("it returned {grew}\nbefore: {before:?}\nafter:  {after:?}"))
+        broken(Law::ReportsGrowth, format!("it returned {grew}\nbefore: {before:?}\nafter:  {after:?}"))
     }
 }
 

@@ -360,7 +360,7 @@ impl<'s, S: Subject> World<'s, S> {
         }
         if parts.iter().any(|part| group.join((*part).clone())) {
             return broken(
-                Law::TellsGrowth,
+                Law::ReportsGrowth,
                 "joining a part of the group to it again has returned true".to_string(),
             );
         }

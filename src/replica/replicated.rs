@@ -239,8 +239,8 @@ mod tests {
         let delta = likes.edit_at(0, |likes| likes.increment(1).unwrap()).delta;
         assert!(Likes::decode(&likes.state().encode()).is_ok());
         let wrong = [
-            Versioned::<PnCounter>::decode(&likes.state().encode()).unwrap_err().wrong,
-            VersionedDelta::<PnCounter>::decode(&delta.encode()).unwrap_err().wrong,
+            Versioned::<PnCounter>::decode(&likes.state().encode()).unwrap_err().kind,
+            VersionedDelta::<PnCounter>::decode(&delta.encode()).unwrap_err().kind,
         ];
         assert_eq!(wrong, [DecodeErrorKind::Type, DecodeErrorKind::Type]);
     }

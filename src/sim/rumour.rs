@@ -48,7 +48,7 @@ pub struct Spread {
     /// The number of informed nodes at the start and after each round.
     pub informed: Vec<usize>,
     /// The number of times that it was passed on, also to informed nodes.
-    pub told: u64,
+    pub messages: u64,
 }
 
 impl Rumour {
@@ -57,7 +57,7 @@ impl Rumour {
         let mut random = Random::new(seed);
         let mut knows = vec![false; self.nodes];
         knows[..self.nodes.min(1)].fill(true);
-        let mut spread = Spread { informed: vec![self.nodes.min(1)], told: 0 };
+        let mut spread = Spread { informed: vec![self.nodes.min(1)], messages: 0 };
         // If all messages are lost, the rumour never reaches everybody, so there is a last round.
         while spread.informed.last().is_some_and(|informed| *informed < self.nodes)
             && spread.informed.len() < 10_000
@@ -82,10 +82,10 @@ impl Rumour {
                     }
                     if pushes {
                         next[peer] = true;
-                        spread.told += 1;
+                        spread.messages += 1;
                     } else if knows[peer] {
                         next[node] = true;
-                        spread.told += 1;
+                        spread.messages += 1;
                     }
                 }
             }

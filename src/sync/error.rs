@@ -13,7 +13,7 @@ use crate::kernel::{self, Full};
 ///
 /// | | variants | do |
 /// |---|---|---|
-/// | [`is_fault`](Self::is_fault) | `Malformed`, `Nonsense` | no honest replica of this version sends such a frame. A network may have damaged a frame once; close the link if it repeats |
+/// | [`is_fault`](Self::is_fault) | `Malformed`, `Protocol` | no honest replica of this version sends such a frame. A network may have damaged a frame once; close the link if it repeats |
 /// | [`is_fatal`](Self::is_fatal) | `OtherTransport`, `OtherType`, `Full`, `HasLeft`, `Left` | close: this link carries nothing more as long as both sides are what they are |
 /// | [`should_wait`](Self::should_wait) | `Stranger`, `Outside`, `Behind`, `TooManyNames`, `TooMuchWork` | keep the link: it resumes once a member has admitted the replica, a state has arrived, or time has passed |
 ///
@@ -54,14 +54,14 @@ pub enum LinkError {
     /// be admitted under that.
     Left,
     /// The message contradicts itself or the protocol.
-    Nonsense(&'static str),
+    Protocol(&'static str),
 }
 
 impl LinkError {
     /// Returns true if no honest replica of this version sends such a frame. Close the link if it
     /// happens again.
     pub fn is_fault(&self) -> bool {
-        matches!(self, LinkError::Malformed(_) | LinkError::Nonsense(_))
+        matches!(self, LinkError::Malformed(_) | LinkError::Protocol(_))
     }
 
     /// Returns true if the link cannot continue: close it, and connect again once one of the two
@@ -112,7 +112,7 @@ impl fmt::Display for LinkError {
             LinkError::HasLeft(id) => write!(f, "{id} has left the group: it must take a new id"),
             LinkError::Outside => f.write_str("this replica is not in the group: a member must admit it"),
             LinkError::Left => f.write_str("this replica has left the group: it must take a new id"),
-            LinkError::Nonsense(what) => write!(f, "a frame contradicts the protocol: {what}"),
+            LinkError::Protocol(what) => write!(f, "a frame contradicts the protocol: {what}"),
         }
     }
 }
@@ -151,8 +151,8 @@ mod tests {
     fn each_error_calls_for_one_reaction() {
         let id = ReplicaId::from_u128(1);
         let reasons = [
-            (LinkError::Malformed(DecodeError { at: 0, wrong: DecodeErrorKind::Type }), [true, false, false]),
-            (LinkError::Nonsense("a test"), [true, false, false]),
+            (LinkError::Malformed(DecodeError { at: 0, kind: DecodeErrorKind::Type }), [true, false, false]),
+            (LinkError::Protocol("a test"), [true, false, false]),
             (LinkError::OtherTransport, [false, true, false]),
             (LinkError::OtherType, [false, true, false]),
             (LinkError::Full, [false, true, false]),

@@ -354,7 +354,7 @@ impl<S: Columns + 'static> Replica<Group<S>> {
 
     /// Records that a member has acknowledged `version` by other means than a
     /// [`Link`](super::Link).
-    pub fn heard_from(&mut self, member: ReplicaId, version: &Version) {
+    pub fn handle_acknowledgement(&mut self, member: ReplicaId, version: &Version) {
         self.record_acknowledgement(member, version);
     }
 }

@@ -528,7 +528,7 @@ impl<T: Replicated> Link<T> {
                 }
                 return Ok(grew);
             }
-            _ => return Err(LinkError::Nonsense("a version comes first")),
+            _ => return Err(LinkError::Protocol("a version comes first")),
         }
         Ok(false)
     }

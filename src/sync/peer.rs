@@ -305,7 +305,7 @@ impl Peer {
         content: &Content<'_, T>,
     ) -> Result<Verdict, LinkError> {
         let Some(group) = replica.group() else { return Ok(Verdict::Yes) };
-        let Some(name) = self.name else { return Err(LinkError::Nonsense("in a group, a name comes first")) };
+        let Some(name) = self.name else { return Err(LinkError::Protocol("in a group, a name comes first")) };
         match (group.own_membership(), content) {
             // A replica that has left still sends its events, but accepts none.
             (Membership::Left, _) => return Ok(Verdict::Ignore),

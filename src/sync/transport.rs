@@ -349,7 +349,7 @@ impl Stream {
             Transport::Ordered => self.window.has_carried(acknowledged, now),
         };
         let outcome =
-            outcome.ok_or(DecodeError { at: 0, wrong: DecodeErrorKind::Value("an acknowledgement") })?;
+            outcome.ok_or(DecodeError { at: 0, kind: DecodeErrorKind::Value("an acknowledgement") })?;
         if let Some(took) = outcome.round_trip.filter(|_| data.is_of_first) {
             self.learn(took, config);
         }

@@ -118,7 +118,7 @@ fn the_least_and_the_greatest_numbers_are_encoded() {
     // The last byte has more bits than fit.
     let number = |last: &[u8]| u128::decode(&[&b"rj\x01\x00\x01\x07"[..], &[0xFF; 18], last].concat());
     assert_eq!(number(&[0x03]), Ok(u128::MAX));
-    let wrong = |last: &[u8]| number(last).map_err(|error| error.wrong);
+    let wrong = |last: &[u8]| number(last).map_err(|error| error.kind);
     assert_eq!(wrong(&[0x04]), Err(DecodeErrorKind::Number));
     assert_eq!(wrong(&[0x83, 0x01]), Err(DecodeErrorKind::Number));
 }
@@ -263,7 +263,7 @@ fn bytes_of_another_type_are_refused() {
     let delta = set.edit(|set| set.insert(7)).delta;
     let (state, delta) = (set.state().encode(), delta.encode());
     assert!(Causal::<OrSet<u32>>::decode(&state).is_ok());
-    let wrong = |error: codec::DecodeError| error.wrong;
+    let wrong = |error: codec::DecodeError| error.kind;
     assert_eq!(Causal::<OrSet<u64>>::decode(&state).map_err(wrong), Err(DecodeErrorKind::Type));
     assert_eq!(Causal::<RwSet<u32>>::decode(&state).map_err(wrong), Err(DecodeErrorKind::Type));
     assert_eq!(Causal::<EwFlag>::decode(&state).map_err(wrong), Err(DecodeErrorKind::Type));
@@ -311,7 +311,7 @@ fn limits_are_kept() {
     let within = |change: fn(&mut Limits)| {
         let mut limits = Limits::default();
         change(&mut limits);
-        Causal::<OrSet<u32>>::decode_within(&bytes, &limits).map(drop).map_err(|error| error.wrong)
+        Causal::<OrSet<u32>>::decode_within(&bytes, &limits).map(drop).map_err(|error| error.kind)
     };
     assert_eq!(within(|_| {}), Ok(()));
     assert_eq!(within(|limits| limits.replicas = 2), Err(DecodeErrorKind::Limit("replicas")));
@@ -326,7 +326,7 @@ fn the_limit_of_bytes_counts_every_byte() {
         let mut limits = Limits::default();
         for n in 0..=bytes.len() {
             limits.bytes = n as u64;
-            let read = T::decode_within(&bytes, &limits).map_err(|error| error.wrong);
+            let read = T::decode_within(&bytes, &limits).map_err(|error| error.kind);
             assert!(if n < bytes.len() {
                 read == Err(DecodeErrorKind::Limit("bytes"))
             } else {
@@ -357,7 +357,7 @@ fn siblings_are_not_deeper() {
     let read = |depth| {
         let mut limits = Limits::default();
         limits.depth = depth;
-        Causal::<Outer>::decode_within(&outer.encode(), &limits).map_err(|error| error.wrong)
+        Causal::<Outer>::decode_within(&outer.encode(), &limits).map_err(|error| error.kind)
     };
     assert_eq!(read(2).as_ref(), Ok(outer.state()));
     assert_eq!(read(1), Err(DecodeErrorKind::Limit("levels")));
@@ -377,7 +377,7 @@ fn streams_ask_for_no_more_than_they_need() {
     let (first, second) = bytes.split_at(3);
     assert_eq!(read(&[&bytes]), (Ok(700), 2)); // all, and whether there is more
     assert_eq!(read(&[first, second]), (Ok(700), 3));
-    assert_eq!(read(&[&bytes, &[0]]).0.map_err(|error| error.wrong), Err(DecodeErrorKind::Trailing));
+    assert_eq!(read(&[&bytes, &[0]]).0.map_err(|error| error.kind), Err(DecodeErrorKind::Trailing));
     assert_eq!(read(&[first]).0, u16::decode(first));
 }
 

@@ -267,7 +267,7 @@ fn a_replica_with_all_earlier_events_receives_the_last_one_alone() {
     let failure = laws::exhaust(&Boaster::<3>, scope).unwrap_err();
     let scene = "a replica that knows A's 10 and A's 20 and A's 30 receives A's 30";
     let told = ["A does 10", "A does 20", "A does 30", scene];
-    assert_eq!((failure.law, &failure.story[..]), (Law::TellsGrowth, &told.map(String::from)[..]));
+    assert_eq!((failure.law, &failure.story[..]), (Law::ReportsGrowth, &told.map(String::from)[..]));
 }
 
 #[test]

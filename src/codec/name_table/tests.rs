@@ -29,7 +29,7 @@ fn write<T: Codec>(value: &T, name_table: &mut NameTable) -> (Vec<u8>, Numbers) 
 
 fn read<T: Codec>(bytes: &[u8], directory: &mut Directory) -> Result<T, DecodeErrorKind> {
     let mut input = Input::within(bytes, &Limits::default(), directory);
-    let value = T::read_part(&mut input).map_err(|error| error.wrong)?;
+    let value = T::read_part(&mut input).map_err(|error| error.kind)?;
     if input.is_at_end() { Ok(value) } else { Err(DecodeErrorKind::Trailing) }
 }
 
@@ -130,7 +130,7 @@ fn the_last_times_can_be_written_relative_to_any_base() {
 
 fn refused_names(bytes: &[u8]) -> DecodeErrorKind {
     let mut directory = Directory::default();
-    Input::within(bytes, &Limits::default(), &mut directory).read_names().unwrap_err().wrong
+    Input::within(bytes, &Limits::default(), &mut directory).read_names().unwrap_err().kind
 }
 
 #[test]
@@ -162,7 +162,7 @@ fn names_are_defined_once_and_within_bounds() {
     assert_eq!(refused_names(&[1, 0xFF, 0xFF, 0xFF, 0xFF, 0x7F]), DecodeErrorKind::Number);
     // Without a conversation there are no names.
     let mut input = Input::of(&[1, 0, 5], &Limits::default());
-    assert_eq!(input.read_names().unwrap_err().wrong, DecodeErrorKind::Name);
+    assert_eq!(input.read_names().unwrap_err().kind, DecodeErrorKind::Name);
 }
 
 #[test]
@@ -170,12 +170,12 @@ fn numbers_of_another_sort_of_name_are_refused() {
     let mut directory = Directory::default();
     directory.insert(1, Name::Replica(id(1)));
     directory.insert(2, Name::Field(Box::new(("tea".into(), Shape::default()))));
-    let mut wrong = |bytes: &[u8]| read::<Dot>(bytes, &mut directory).map(|dot| dot.counter());
-    assert_eq!(wrong(&[0, 1, 7]), Ok(7));
-    assert_eq!(wrong(&[0, 2, 7]), Err(DecodeErrorKind::Name));
-    assert_eq!(wrong(&[0, 3, 7]), Err(DecodeErrorKind::Name));
-    assert_eq!(wrong(&[0, 0, 7]), Err(DecodeErrorKind::Truncated));
-    assert_eq!(wrong(&[0, 0x80, 0x80, 0x80, 0x80, 0x10, 7]), Err(DecodeErrorKind::Number));
+    let mut counter = |bytes: &[u8]| read::<Dot>(bytes, &mut directory).map(|dot| dot.counter());
+    assert_eq!(counter(&[0, 1, 7]), Ok(7));
+    assert_eq!(counter(&[0, 2, 7]), Err(DecodeErrorKind::Name));
+    assert_eq!(counter(&[0, 3, 7]), Err(DecodeErrorKind::Name));
+    assert_eq!(counter(&[0, 0, 7]), Err(DecodeErrorKind::Truncated));
+    assert_eq!(counter(&[0, 0x80, 0x80, 0x80, 0x80, 0x10, 7]), Err(DecodeErrorKind::Number));
     // A time without a base.
     assert_eq!(read::<Ticks>(&[0, 0], &mut directory), Err(DecodeErrorKind::Name));
     directory.base = Some(u64::MAX);

@@ -55,21 +55,27 @@ impl<V: Values> Seq<V> {
         let Lost { runs: lost, values, lefts, emptied } = change.take_lost();
         let inserted = change.runs.iter().map(|run| (run.first, run.len));
         let mut left = Version::from_runs(inverse.victims().chain(inserted));
-        if !left.is_empty() {
-            left.subtract(&Version::from_runs(lost.iter().map(|(tag, len)| (names.dot(*tag), *len))));
-        }
+        let victims = Version::from_runs(change.victims());
+        left.subtract(&victims);
         inverse.deletions = SeqChange::<V>::naming(&left).deletions;
         let Some(content) = emptied.as_ref().or(self.content.as_ref()).filter(|_| !lost.is_empty()) else {
             return;
         };
         let (mut runs, values) =
             (Vec::with_capacity(lost.len()), values.into_parts(lost.iter().map(|(_, len)| whole(*len))));
-        for (((tag, len), left), values) in lost.iter().zip(lefts).zip(values) {
+        let has_own = all.intersects(&victims);
+        for (((tag, len), left), values) in
+            lost.iter().zip(lefts.into_iter().chain(core::iter::repeat(None))).zip(values)
+        {
             let (first, parent) = (names.dot(*tag), left.map(|left| names.dot(left)));
             let run =
                 Run { first, len: *len, parent, is_left: false, is_adjacent: false, values: Some(values) };
             // Elements that the same step has inserted do not return.
-            run.split_by(all, |run, is_own| runs.extend((!is_own).then_some(run)));
+            if has_own {
+                run.split_by(all, |run, is_own| runs.extend((!is_own).then_some(run)));
+            } else {
+                runs.push(run);
+            }
         }
         runs.sort_unstable_by_key(|run| run.first);
         for at in 0..runs.len() {

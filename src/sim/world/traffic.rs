@@ -25,7 +25,7 @@ impl<W: Workload> World<W> {
         self.note_writes(to, &before);
         match result {
             Ok(true) => {
-                self.report.last_news = now;
+                self.report.last_change = now;
                 if self.options.random_saves && mix(self.digest).is_multiple_of(4) {
                     self.save(to);
                 }
@@ -165,7 +165,7 @@ impl<W: Workload> World<W> {
         }
         node.with_adversaries[way] += 1;
         let [frames_to, frames_from] = node.with_adversaries;
-        self.report.told_adversaries += u64::from(way == 0);
+        self.report.frames_to_adversaries += u64::from(way == 0);
         let limit = 4 * frames_from + 200 * self.adversaries.addresses() as u64;
         if self.options.check_bounds && frames_to > limit {
             self.violation(Violation::Unbounded { node: at, what: "the traffic to adversaries" });

@@ -153,7 +153,7 @@ impl<T: Replicated> Exchange<T> {
                 Ok(self.outbox.is_some().then_some(mine))
             }
             Task::Reconciling { .. } | Task::Idle => {
-                Err(LinkError::Nonsense("a state that was not requested"))
+                Err(LinkError::Protocol("a state that was not requested"))
             }
         }
     }
@@ -322,13 +322,13 @@ impl<T: Replicated> Exchange<T> {
             return Ok(None);
         }
         let Task::Reconciling { reconciling, permit } = core::mem::replace(&mut self.task, Task::Idle) else {
-            return Err(LinkError::Nonsense("a part of a reconciliation that was not requested"));
+            return Err(LinkError::Protocol("a part of a reconciliation that was not requested"));
         };
         link_state.stats.visited += reconciling.cost();
         link_state.rate_limit.charge(reconciling.cost(), with.now);
         let is_mine = permit.is_some();
         let step = reconciling.handle(part, with.known.peer_version());
-        let step = step.map_err(|reconcile::ProtocolError(what)| LinkError::Nonsense(what))?;
+        let step = step.map_err(|reconcile::ProtocolError(what)| LinkError::Protocol(what))?;
         let outcome = self.resume(step, permit, with.now, link_state);
         if let Some(outcome) = &outcome {
             link_state.stats.disagreed += u64::from(!outcome.agrees);
@@ -348,12 +348,12 @@ impl<T: Replicated> Exchange<T> {
             Task::Awaiting { .. } => return Ok(()),
             Task::Reconciling { permit: Some(_), .. } if Some(mine) > yours => return Ok(()),
             Task::Reconciling { permit: None, .. } => {
-                return Err(LinkError::Nonsense("a second reconciliation within the first"));
+                return Err(LinkError::Protocol("a second reconciliation within the first"));
             }
             Task::Reconciling { permit: Some(_), .. } | Task::Idle => {}
         }
         if self.asked.is_some() {
-            return Err(LinkError::Nonsense("questions without waiting for answers"));
+            return Err(LinkError::Protocol("questions without waiting for answers"));
         }
         if let Task::Reconciling { reconciling, .. } = core::mem::replace(&mut self.task, Task::Idle) {
             // The scan for this side's own question also serves for the answer.

@@ -135,7 +135,7 @@ impl Known {
             // A whole version does not depend on earlier reports, so a wrong fingerprint cannot be
             // a misunderstanding.
             if is_whole || self.misunderstandings > MAX_MISUNDERSTANDINGS {
-                return Err(LinkError::Nonsense("a version has another's fingerprint"));
+                return Err(LinkError::Protocol("a version has another's fingerprint"));
             }
             outcome.is_misunderstood = true;
         }
@@ -156,7 +156,7 @@ impl Known {
         self.peer_version.union(&new_events);
         // Each interval was paid for by its bytes, but the bytes are gone and the interval stays.
         if self.intervals() > config.intervals {
-            return Err(DecodeError { at: 0, wrong: DecodeErrorKind::Limit("intervals") }.into());
+            return Err(DecodeError { at: 0, kind: DecodeErrorKind::Limit("intervals") }.into());
         }
         Ok(())
     }

@@ -106,7 +106,7 @@ impl LinkState {
     /// Checks that this many version intervals may be held beside those of both sides.
     pub(super) fn check_intervals(&self, intervals: usize) -> Result<(), LinkError> {
         if intervals > self.config.intervals {
-            return Err(DecodeError { at: 0, wrong: DecodeErrorKind::Limit("intervals") }.into());
+            return Err(DecodeError { at: 0, kind: DecodeErrorKind::Limit("intervals") }.into());
         }
         Ok(())
     }

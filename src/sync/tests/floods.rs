@@ -44,7 +44,7 @@ fn a_state_that_was_not_requested_is_refused() {
         victim.say(&state);
     }
     assert!(
-        victim.refused.iter().all(|refused| matches!(refused, LinkError::Nonsense(_))),
+        victim.refused.iter().all(|refused| matches!(refused, LinkError::Protocol(_))),
         "{:?}",
         victim.refused
     );
@@ -68,7 +68,7 @@ fn reconciliations_in_a_row_are_refused() {
     let of_one = victim.work;
     victim.say_bytes(&bytes);
     assert!(
-        victim.refused.iter().any(|refused| matches!(refused, LinkError::Nonsense(_))),
+        victim.refused.iter().any(|refused| matches!(refused, LinkError::Protocol(_))),
         "{:?}",
         victim.refused
     );

@@ -21,7 +21,7 @@ fn versions_with_gaps_are_refused_beyond_the_bound() {
         }
     }
     assert!(
-        matches!(victim.refused[..], [LinkError::Malformed(_) | LinkError::Nonsense(_)]),
+        matches!(victim.refused[..], [LinkError::Malformed(_) | LinkError::Protocol(_)]),
         "{:?}",
         victim.refused
     );

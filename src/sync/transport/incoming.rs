@@ -96,7 +96,7 @@ impl Incoming {
         self.expected += 1;
         // A hostile peer could otherwise send a message that never ends.
         if (self.partial.len() + fragment.len()) as u64 > config.limits.bytes {
-            return Err(DecodeError { at: 0, wrong: DecodeErrorKind::Limit("bytes") });
+            return Err(DecodeError { at: 0, kind: DecodeErrorKind::Limit("bytes") });
         }
         if is_last && self.partial.is_empty() {
             messages.push(fragment);

@@ -10,7 +10,7 @@ use rejoin::*;
 use super::{delta_head, id};
 
 fn refused<T: Codec>(bytes: &[u8]) -> DecodeErrorKind {
-    T::decode(bytes).map(drop).expect_err("accepted").wrong
+    T::decode(bytes).map(drop).expect_err("accepted").kind
 }
 
 /// The head of the state of a flag.
@@ -155,7 +155,7 @@ fn each_invariant_of_an_event_has_its_error() {
     let mut limits = codec::Limits::default();
     limits.elements = 4;
     let within = Delta::<EwFlag>::decode_within(&bytes(&three), &limits);
-    assert_eq!(within.map_err(|error| error.wrong), Err(DecodeErrorKind::Limit("elements")));
+    assert_eq!(within.map_err(|error| error.kind), Err(DecodeErrorKind::Limit("elements")));
     limits.elements = 5;
     assert!(Delta::<EwFlag>::decode_within(&bytes(&three), &limits).is_ok());
     // A single event with an effect has only the short form, and one without an effect only the
@@ -300,7 +300,7 @@ fn depth_is_bounded() {
     limits.depth -= 1;
     let refused = Delta::<Old>::decode_within(&bytes, &limits).unwrap_err();
     assert_eq!(
-        refused.wrong,
+        refused.kind,
         DecodeErrorKind::Limit("levels"),
         "only malicious input nests deeper than the limit"
     );

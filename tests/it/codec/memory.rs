@@ -59,7 +59,7 @@ fn decode<T: Codec>(bytes: &[u8], memory: u64) -> Result<(), DecodeErrorKind> {
     let mut results = [Ok(()), Ok(())];
     let most = 256 * bytes.len() as u64 + BLOCKS + memory;
     let sliced =
-        measure(|| results[0] = T::decode_within(bytes, &limits).map(drop).map_err(|error| error.wrong));
+        measure(|| results[0] = T::decode_within(bytes, &limits).map(drop).map_err(|error| error.kind));
     assert!(sliced.bytes_max <= most, "{} of {most} for {} bytes", sliced.bytes_max, bytes.len());
     let mut rest = bytes;
     let mut more = |chunk: &mut Vec<u8>| {
@@ -68,7 +68,7 @@ fn decode<T: Codec>(bytes: &[u8], memory: u64) -> Result<(), DecodeErrorKind> {
         rest = others;
     };
     let streamed = measure(|| {
-        results[1] = T::decode_by(&mut more, &limits).map(drop).map_err(|error| error.wrong);
+        results[1] = T::decode_by(&mut more, &limits).map(drop).map_err(|error| error.kind);
     });
     assert!(streamed.bytes_max <= most, "{} of {most} for {} bytes", streamed.bytes_max, bytes.len());
     let [sliced, streamed] = results;

@@ -69,7 +69,7 @@ fn states_without_settled_facts_have_the_old_format() {
 }
 
 fn wrong<T: Codec + std::fmt::Debug>(bytes: &[u8]) -> DecodeErrorKind {
-    T::decode(bytes).unwrap_err().wrong
+    T::decode(bytes).unwrap_err().kind
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn each_invariant_has_its_error() {
         let ids = [1_u128.to_be_bytes(), 2_u128.to_be_bytes()].concat();
         [&delta_head(4, &[0x30, 0x0B])[..], &[2], &ids, &[0, 1, 0, 1, 2], sweeps, &[0]].concat()
     };
-    let read = |sweeps: &[u8]| Delta::<Counter>::decode(&two(sweeps)).map(drop).map_err(|error| error.wrong);
+    let read = |sweeps: &[u8]| Delta::<Counter>::decode(&two(sweeps)).map(drop).map_err(|error| error.kind);
     assert_eq!(read(&[0, 1, 0, 0, 1, 0, 0, 1, 1, 0, 2, 0]), Ok(()));
     assert_eq!(read(&[0, 1, 1, 0, 2, 0, 0, 1, 0, 0, 1, 0]), Err(DecodeErrorKind::Settled));
     assert_eq!(read(&[0, 1, 0, 0, 1, 0, 0, 1, 0, 1, 2, 0]), Err(DecodeErrorKind::Settled));

@@ -1,5 +1,4 @@
-//! A claim about a replica's own identity is accepted only from peers for which the application
-//! vouches.
+//! A claim about a replica's own identity is accepted only from authenticated peers.
 
 use rejoin::sync::{Config, Link, PeerName};
 use rejoin::{OrSet, Replica, ReplicaId, Version};
@@ -14,7 +13,7 @@ fn claim(id: ReplicaId, writes: u64) -> Version {
 
 /// The message has 103 bytes, and names a write that a member has never made.
 #[test]
-fn an_unvouched_claim_does_not_evict_a_member() {
+fn an_unauthenticated_claim_does_not_evict_a_member() {
     let mut world = World::new(1);
     let founder = world.begin(true);
     let member = world.fork(founder);
@@ -33,7 +32,7 @@ fn an_unvouched_claim_does_not_evict_a_member() {
 }
 
 #[test]
-fn an_unvouched_claim_costs_no_id_outside_groups() {
+fn an_unauthenticated_claim_costs_no_id_outside_groups() {
     let mut replica = Replica::<OrSet<u64>>::with_id(ReplicaId::from_u128(1));
     replica.edit_at(0, |set| set.insert(1));
     let mut link = Link::new(1, Config::default());
@@ -51,9 +50,9 @@ fn an_unvouched_claim_costs_no_id_outside_groups() {
     assert_eq!(rejoin::sync::claimed(&replica), None);
 }
 
-/// A vouched-for peer sends as many false claims as it can, over new connections.
+/// An authenticated peer sends as many false claims as it can, over new connections.
 #[test]
-fn false_claims_of_a_vouched_peer_cost_a_few_ids_an_hour() {
+fn false_claims_of_an_authenticated_peer_cost_a_few_ids_an_hour() {
     let mut replica = Replica::<OrSet<u64>>::with_id(ReplicaId::from_u128(1));
     let lie = |replica: &mut Replica<OrSet<u64>>, now: u64| {
         let mut link = Link::new(1, Config::default()).authenticated_as(PeerName::from_u128(7));
@@ -78,7 +77,7 @@ fn false_claims_of_a_vouched_peer_cost_a_few_ids_an_hour() {
     assert_eq!(ids.len(), 1 + 64);
 }
 
-/// A vouched-for peer makes a false claim about the writes of a member. The member continues under
+/// An authenticated peer makes a false claim about the writes of a member. The member continues under
 /// another id, which another member admits.
 #[test]
 fn a_renewed_member_keeps_its_standing_and_its_memory() {
@@ -99,11 +98,11 @@ fn a_renewed_member_keeps_its_standing_and_its_memory() {
     assert_ne!(new, old);
     assert!(world.replicas[member].is_member());
 
-    // A member that does not vouch for it receives nothing yet, and refuses nothing.
+    // A member that does not authenticate it receives nothing yet, and refuses nothing.
     assert!(world.meet(member, founder, Meeting::PLAIN).is_empty());
     assert_eq!(sold(&world.replicas[founder]), 0);
     for _ in 0..2 {
-        assert!(world.meet(member, founder, Meeting::VOUCHED).is_empty());
+        assert!(world.meet(member, founder, Meeting::AUTHENTICATED).is_empty());
     }
     assert_eq!(sold(&world.replicas[founder]), 12);
     let standings = [old, new].map(|id| world.replicas[founder].membership(id));
@@ -125,8 +124,8 @@ fn a_renewed_member_keeps_its_standing_and_its_memory() {
     }
 }
 
-/// A member restarts from an old copy of its identity and state. Another member, for which the
-/// application vouches, has its later writes.
+/// A member restarts from an old copy of its identity and state. Another member, which is
+/// authenticated, has its later writes.
 #[cfg(feature = "serde")]
 #[test]
 fn a_member_learns_of_its_forgotten_writes_before_it_writes() {
@@ -145,7 +144,7 @@ fn a_member_learns_of_its_forgotten_writes_before_it_writes() {
     let old = restored.id();
     let restored = world.restore(restored);
     for _ in 0..2 {
-        assert!(world.meet(founder, restored, Meeting::VOUCHED).is_empty());
+        assert!(world.meet(founder, restored, Meeting::AUTHENTICATED).is_empty());
     }
     assert_ne!(world.id(restored), old);
     world.sell(restored, 100);
@@ -155,16 +154,16 @@ fn a_member_learns_of_its_forgotten_writes_before_it_writes() {
 }
 
 #[test]
-fn a_vouched_newcomer_is_admitted() {
+fn an_authenticated_newcomer_is_admitted() {
     let mut world = World::new(4);
     let founder = world.begin(true);
     world.sell(founder, 5);
     world.settle(founder);
     let newcomer = world.begin(false);
-    world.meet(founder, newcomer, Meeting { vouched: [false, true], ..Meeting::PLAIN });
-    assert!(world.replicas[newcomer].version().is_empty(), "the founder does not vouch for it");
+    world.meet(founder, newcomer, Meeting { authenticated: [false, true], ..Meeting::PLAIN });
+    assert!(world.replicas[newcomer].version().is_empty(), "the founder does not authenticate it");
     for _ in 0..2 {
-        assert!(world.meet(founder, newcomer, Meeting::VOUCHED).is_empty());
+        assert!(world.meet(founder, newcomer, Meeting::AUTHENTICATED).is_empty());
     }
     assert!(world.replicas[newcomer].is_member());
     world.sell(newcomer, 1);
@@ -172,18 +171,24 @@ fn a_vouched_newcomer_is_admitted() {
     assert_eq!([founder, newcomer].map(|at| sold(&world.replicas[at])), [6, 6]);
 }
 
-/// A vouched-for peer brings an endless number of newcomers.
+/// An authenticated peer brings an endless number of newcomers.
 #[test]
 fn newcomers_on_one_name_have_an_allowance() {
     let mut founder = writer(1).found_group();
     for n in 0..20 {
         let mut newcomer = writer(2 + 1_000 * (n + 1)).enter_group();
-        super::groups::meet([&mut founder, &mut newcomer], [1, 2], Meeting::VOUCHED, n as u64, |_, _| {});
+        super::groups::meet(
+            [&mut founder, &mut newcomer],
+            [1, 2],
+            Meeting::AUTHENTICATED,
+            n as u64,
+            |_, _| {},
+        );
     }
     assert_eq!(founder.admitted.len(), 1 + 4);
 }
 
-/// A vouched-for peer takes the name of a member, and claims that this member has started
+/// An authenticated peer takes the name of a member, and claims that this member has started
 /// elsewhere.
 #[test]
 fn a_peer_cannot_retire_a_member_by_using_its_name() {
@@ -191,12 +196,18 @@ fn a_peer_cannot_retire_a_member_by_using_its_name() {
     let founder = world.begin(true);
     let member = world.begin(false);
     for _ in 0..2 {
-        world.meet(founder, member, Meeting::VOUCHED);
+        world.meet(founder, member, Meeting::AUTHENTICATED);
     }
     assert!(world.replicas[member].is_member());
     let mut liar = Team::with_id(world.id(member)).found_group();
     sell(&mut liar, 5);
-    super::groups::meet([&mut world.replicas[founder], &mut liar], [0, 9], Meeting::VOUCHED, 3, |_, _| {});
+    super::groups::meet(
+        [&mut world.replicas[founder], &mut liar],
+        [0, 9],
+        Meeting::AUTHENTICATED,
+        3,
+        |_, _| {},
+    );
     assert_eq!(world.replicas[founder].members().count(), 2);
     world.sell(member, 1);
     assert!(world.meet(founder, member, Meeting::PLAIN).is_empty());
@@ -211,17 +222,17 @@ fn a_newcomer_that_has_started_elsewhere_is_not_waited_for() {
     let cut_short = |rounds| {
         let mut world = World::new(7);
         let [a, b, newcomer] = [true, true, false].map(|founds| world.begin(founds));
-        world.meet(a, newcomer, Meeting { rounds, ..Meeting::VOUCHED });
+        world.meet(a, newcomer, Meeting { rounds, ..Meeting::AUTHENTICATED });
         let is_admitted = world.replicas[a].members().count() == 2;
         (is_admitted && world.replicas[newcomer].version().is_empty()).then_some((world, [a, b, newcomer]))
     };
     let (mut world, [a, b, newcomer]) = (0..10).find_map(cut_short).expect("there is such a moment");
     for _ in 0..2 {
-        world.meet(b, newcomer, Meeting::VOUCHED);
+        world.meet(b, newcomer, Meeting::AUTHENTICATED);
     }
     for _ in 0..4 {
         for (x, y) in [(a, newcomer), (b, newcomer), (a, b)] {
-            world.meet(x, y, Meeting::VOUCHED);
+            world.meet(x, y, Meeting::AUTHENTICATED);
         }
         for at in [a, b, newcomer] {
             world.settle(at);
@@ -242,7 +253,7 @@ fn invented_groups_have_an_allowance() {
         super::groups::meet(
             [&mut founder, &mut foreign],
             [1, 2],
-            Meeting { rounds: 4, ..Meeting::VOUCHED },
+            Meeting { rounds: 4, ..Meeting::AUTHENTICATED },
             n as u64,
             |_, _| {},
         );

@@ -92,7 +92,7 @@ fn an_event_that_all_have_seen_may_be_unstable() {
     let (name, has) = (pair.replicas[1].id(), pair.replicas[1].version().clone());
 
     let founder = &mut pair.replicas[0];
-    founder.heard_from(name, &has);
+    founder.handle_acknowledgement(name, &has);
     assert!(has.covers(founder.version()), "all members have seen the increments");
     assert!(founder.stable().dots().all(|dot| known.contains(dot)), "but they are not stable");
     founder.settle_stable();

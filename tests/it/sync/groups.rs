@@ -45,15 +45,15 @@ pub(crate) fn reading(state: &State) -> (i128, Vec<u8>, bool) {
 /// The conditions of a meeting, in which two replicas are connected by a link.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Meeting {
-    /// Whether each side vouches for the other, in this order.
-    pub(crate) vouched: [bool; 2],
+    /// Whether each side authenticates the other, in this order.
+    pub(crate) authenticated: [bool; 2],
     /// The number of rounds after which the link breaks.
     pub(crate) rounds: u64,
 }
 
 impl Meeting {
-    pub(crate) const PLAIN: Meeting = Meeting { vouched: [false; 2], rounds: 40 };
-    pub(crate) const VOUCHED: Meeting = Meeting { vouched: [true; 2], rounds: 40 };
+    pub(crate) const PLAIN: Meeting = Meeting { authenticated: [false; 2], rounds: 40 };
+    pub(crate) const AUTHENTICATED: Meeting = Meeting { authenticated: [true; 2], rounds: 40 };
 }
 
 /// Connects two replicas until neither has anything to send, or one of them has refused something
@@ -69,7 +69,11 @@ pub(crate) fn meet(
 ) -> Vec<LinkError> {
     let mut links = [0, 1].map(|side| {
         let link = Link::new(mix(seed + side as u64) as u32, Config::default());
-        if meeting.vouched[side] { link.authenticated_as(PeerName::from_u128(names[1 - side])) } else { link }
+        if meeting.authenticated[side] {
+            link.authenticated_as(PeerName::from_u128(names[1 - side]))
+        } else {
+            link
+        }
     });
     let mut refused = Vec::new();
     let mut idle = 0;

@@ -40,7 +40,7 @@ fn a_replica_that_learns_of_forgotten_writes_takes_a_new_id() {
     // receives the version of the branch before the events.
     let old = backup.id();
     pair.replace(0, backup);
-    pair.vouch();
+    pair.authenticate();
     while pair.replicas[0].renewed().is_none() {
         pair.step();
         assert!(pair.now < 100_000, "it is detected");

@@ -54,9 +54,9 @@ impl<T: Replicated> Pair<T> {
         self.links = [1, 2].map(|n| Link::new(mix(self.random + n) as u32, config.clone()));
     }
 
-    /// Starts a new conversation in which each side vouches for the other.
+    /// Starts a new conversation in which each side authenticates the other.
     #[cfg(feature = "serde")]
-    pub(crate) fn vouch(&mut self) {
+    pub(crate) fn authenticate(&mut self) {
         self.links = [1, 2].map(|n| {
             let session = mix(self.random ^ self.now ^ n) as u32;
             Link::new(session, Config::default()).authenticated_as(PeerName::from_u128(n.into()))

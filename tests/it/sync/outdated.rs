@@ -71,7 +71,7 @@ fn an_outdated_replica_accepts_earlier_events_and_keeps_sending() {
     assert!(old.items.iter().eq(&[1, 4]), "3 depends on an unknown event");
     assert!(new.items.iter().eq(&[1, 3, 4]));
     assert_eq!(
-        to_new.outdated().expect("it says so").wrong.to_string(),
+        to_new.outdated().expect("it says so").kind.to_string(),
         "the field `gifts` is not known here: newer code has written it"
     );
     assert!(to_old.outdated().is_none());

@@ -1,5 +1,5 @@
 //! Random histories of groups. Members write, connect, fork, admit, retire and settle, over links
-//! that break. Founders of separate groups vouch for each other. Each replica is compared with a
+//! that break. Founders of separate groups authenticate each other. Each replica is compared with a
 //! twin that has the same events and never settles.
 //!
 //! `REJOIN_CASES` sets the number of histories. The default is small.
@@ -17,8 +17,8 @@ struct Kind {
     founders: usize,
     most: usize,
     steps: u64,
-    /// The meetings out of 100 in which each side vouches for the other.
-    vouched: u64,
+    /// The meetings out of 100 in which each side authenticates the other.
+    authenticated: u64,
     /// The forks in 100 steps.
     forks: u64,
     retirements: u64,
@@ -63,7 +63,7 @@ impl History {
         if forks && has_room && is_member {
             let fork = self.world.fork(at);
             self.story.push(format!("{at} forks {fork}"));
-        } else if newcomers && has_room && kind.vouched > 70 {
+        } else if newcomers && has_room && kind.authenticated > 70 {
             // The newcomer is admitted by a link.
             let newcomer = self.world.begin(false);
             self.story.push(format!("{newcomer} comes"));
@@ -104,10 +104,10 @@ impl History {
         if other == at {
             return;
         }
-        let vouched = [(); 2].map(|()| self.draw(100) < self.kind.vouched);
+        let authenticated = [(); 2].map(|()| self.draw(100) < self.kind.authenticated);
         let rounds = if self.draw(4) == 0 { self.draw(6) } else { 40 };
-        let refused = self.world.meet(at, other, Meeting { vouched, rounds });
-        self.story.push(format!("{at} meets {other} for {rounds} rounds, {vouched:?}: {refused:?}"));
+        let refused = self.world.meet(at, other, Meeting { authenticated, rounds });
+        self.story.push(format!("{at} meets {other} for {rounds} rounds, {authenticated:?}: {refused:?}"));
     }
 }
 
@@ -144,7 +144,7 @@ const ONE: Kind = Kind {
     founders: 1,
     most: 7,
     steps: 60,
-    vouched: 0,
+    authenticated: 0,
     forks: 8,
     retirements: 4,
     newcomers: 5,
@@ -169,19 +169,20 @@ fn one_group_and_foreign_founders() {
 }
 
 #[test]
-fn one_group_of_peers_that_are_vouched_for() {
-    assert!(run_all(Kind { vouched: 60, claims: 4, ..ONE }) > 0);
+fn one_group_of_peers_that_are_authenticated() {
+    assert!(run_all(Kind { authenticated: 60, claims: 4, ..ONE }) > 0);
 }
 
 #[test]
 fn groups_that_unite() {
-    let kind = Kind { founders: 3, most: 8, steps: 90, vouched: 80, retirements: 0, newcomers: 3, ..ONE };
+    let kind =
+        Kind { founders: 3, most: 8, steps: 90, authenticated: 80, retirements: 0, newcomers: 3, ..ONE };
     assert!(run_all(kind) > 0);
 }
 
 #[test]
 fn groups_that_unite_and_retire() {
-    let kind = Kind { founders: 3, most: 9, steps: 90, vouched: 80, retirements: 3, claims: 2, ..ONE };
+    let kind = Kind { founders: 3, most: 9, steps: 90, authenticated: 80, retirements: 3, claims: 2, ..ONE };
     assert!(run_all(kind) > 0);
 }
 
@@ -192,7 +193,7 @@ fn groups_that_unite_are_equal_in_the_end() {
         founders: 3,
         most: 7,
         steps: 50,
-        vouched: 80,
+        authenticated: 80,
         retirements: 0,
         newcomers: 2,
         twice: false,
@@ -205,7 +206,7 @@ fn groups_that_unite_are_equal_in_the_end() {
         for _ in 0..12 {
             for a in 0..all {
                 for b in 0..a {
-                    world.meet(a, b, Meeting::VOUCHED);
+                    world.meet(a, b, Meeting::AUTHENTICATED);
                 }
                 world.settle(a);
             }

@@ -9,7 +9,7 @@ fn converge(world: &mut World) {
     for _ in 0..8 {
         for a in 0..world.replicas.len() {
             for b in 0..a {
-                world.meet(a, b, Meeting::VOUCHED);
+                world.meet(a, b, Meeting::AUTHENTICATED);
                 world.check().unwrap();
             }
             world.settle(a);
@@ -23,23 +23,23 @@ fn are_equal(world: &World) -> bool {
 }
 
 #[test]
-fn separate_founders_unite_if_both_vouch() {
+fn separate_founders_unite_if_both_authenticate() {
     let mut world = World::new(1);
     let [a, b] = [(); 2].map(|()| world.begin(true));
     world.sell(a, 1);
     world.sell(b, 10);
-    for vouched in [[false, false], [true, false]] {
-        world.meet(a, b, Meeting { vouched, ..Meeting::PLAIN });
+    for authenticated in [[false, false], [true, false]] {
+        world.meet(a, b, Meeting { authenticated, ..Meeting::PLAIN });
         for at in [a, b] {
             world.settle(at);
         }
-        world.meet(a, b, Meeting { vouched, ..Meeting::PLAIN });
-        assert_eq!([a, b].map(|at| sold(&world.replicas[at])), [1, 10], "{vouched:?}");
+        world.meet(a, b, Meeting { authenticated, ..Meeting::PLAIN });
+        assert_eq!([a, b].map(|at| sold(&world.replicas[at])), [1, 10], "{authenticated:?}");
         world.check().unwrap();
     }
     // The first founder has recorded that it unites. Now the second one does the same.
     for _ in 0..3 {
-        world.meet(a, b, Meeting::VOUCHED);
+        world.meet(a, b, Meeting::AUTHENTICATED);
         for at in [a, b] {
             world.settle(at);
         }
@@ -76,12 +76,12 @@ fn events_settled_before_a_union_are_settled_for_all() {
     assert!(world.settle(a));
     assert_ne!(world.replicas[c].horizon(), world.replicas[a].horizon());
     for _ in 0..3 {
-        world.meet(a, b, Meeting::VOUCHED);
+        world.meet(a, b, Meeting::AUTHENTICATED);
         world.settle(a);
         world.settle(b);
     }
     assert!(world.replicas[a].data.banned.contains(&1) && world.replicas[b].data.banned.contains(&1));
-    world.meet(b, c, Meeting::VOUCHED);
+    world.meet(b, c, Meeting::AUTHENTICATED);
     converge(&mut world);
     assert!(are_equal(&world));
     assert!(world.replicas[c].data.banned.contains(&1), "as in the replicas that have dropped the removal");
@@ -105,7 +105,7 @@ fn three_groups_unite_in_different_places() {
     }
     // The groups unite in a ring, each by another member.
     for n in 0..3 {
-        world.meet(founders[n], forks[(n + 1) % 3], Meeting::VOUCHED);
+        world.meet(founders[n], forks[(n + 1) % 3], Meeting::AUTHENTICATED);
         world.check().unwrap();
     }
     converge(&mut world);
@@ -124,7 +124,7 @@ fn a_group_unites_when_it_is_at_rest() {
     world.sell(b, 10);
     world.settle(b);
     for _ in 0..3 {
-        assert_eq!(world.meet(a, b, Meeting::VOUCHED), []);
+        assert_eq!(world.meet(a, b, Meeting::AUTHENTICATED), []);
         world.settle(a);
     }
     assert_eq!(reading(world.replicas[a].state()).0, 1, "one of its members has not acknowledged anything");
@@ -132,7 +132,7 @@ fn a_group_unites_when_it_is_at_rest() {
     world.retire(a, id);
     world.settle(a);
     for _ in 0..3 {
-        assert_eq!(world.meet(a, b, Meeting::VOUCHED), []);
+        assert_eq!(world.meet(a, b, Meeting::AUTHENTICATED), []);
         world.settle(b);
     }
     assert_eq!([a, b].map(|at| sold(&world.replicas[at])), [11, 11]);
@@ -149,7 +149,7 @@ fn a_union_can_be_cancelled() {
     world.meet(a, c, Meeting::PLAIN);
     world.settle(a);
     world.sell(b, 10); // not at rest
-    world.meet(a, b, Meeting::VOUCHED);
+    world.meet(a, b, Meeting::AUTHENTICATED);
     assert_eq!(world.replicas[a].united.len(), 1);
     world.sell(a, 1);
     for _ in 0..2 {
@@ -163,7 +163,7 @@ fn a_union_can_be_cancelled() {
     }
     assert!(world.settle(a));
     world.settle(b);
-    let refused = world.meet(a, b, Meeting::VOUCHED);
+    let refused = world.meet(a, b, Meeting::AUTHENTICATED);
     assert!(refused.iter().any(LinkError::is_fatal), "{refused:?}");
     assert_eq!(sold(&world.replicas[a]), 1);
     world.check().unwrap();

@@ -97,7 +97,7 @@ broken! {
 
 broken! {
     /// There is room for four replicas only.
-    room_for_four_replicas breaks SameEventsSameState | Associative | UpperBound | Commutative | TellsGrowth | Inflates:
+    room_for_four_replicas breaks SameEventsSameState | Associative | UpperBound | Commutative | ReportsGrowth | Inflates:
     BTreeMap<u128, u64>, does u64: [1]
     join |me, other| {
         let before = me.clone();

@@ -102,5 +102,5 @@ fn empty_delta_flushes() {
 
 #[test]
 fn always_grows() {
-    is_rejected(&This::<{ Mistake::AlwaysGrows as u8 }>, AS_USERS_DO, &[Law::TellsGrowth], 6);
+    is_rejected(&This::<{ Mistake::AlwaysGrows as u8 }>, AS_USERS_DO, &[Law::ReportsGrowth], 6);
 }

@@ -262,8 +262,8 @@ macro_rules! mistakes {
 mistakes! {
     kills_of_the_group: KillsOfTheGroup breaks Specification | SameEventsSameState;
     unknown_field_dropped: UnknownFieldDropped breaks DeltaIsMutation;
-    bool_of_the_store: BoolOfTheStore breaks TellsGrowth;
-    bool_of_the_store_on_apply: BoolOfTheStoreOnApply breaks TellsGrowth;
+    bool_of_the_store: BoolOfTheStore breaks ReportsGrowth;
+    bool_of_the_store_on_apply: BoolOfTheStoreOnApply breaks ReportsGrowth;
     ahead_forgotten: AheadForgotten breaks SameEventsSameState | Commutative | UpperBound | BottomIsUnit;
     ahead_ignored: AheadIgnored breaks SameEventsSameState | Commutative;
     kills_the_known: KillsTheKnown breaks SameEventsSameState | Commutative;

@@ -68,7 +68,7 @@ broken! {
 
 broken! {
     /// `join` returns whether the members have changed, and ignores removals.
-    silent_about_removals breaks TellsGrowth: (BTreeSet<u8>, BTreeSet<u8>), does (bool, u8): [(true, 1), (false, 1)]
+    silent_about_removals breaks ReportsGrowth: (BTreeSet<u8>, BTreeSet<u8>), does (bool, u8): [(true, 1), (false, 1)]
     join |me, other| {
         let seen = |set: &(BTreeSet<u8>, BTreeSet<u8>)| set.0.difference(&set.1).count();
         let before = seen(me);
@@ -86,7 +86,7 @@ broken! {
 
 broken! {
     /// A merge applies the removals of the other side, but does not store them.
-    drops_tombstones breaks UpperBound | SameEventsSameState | DeltaIsMutation | Commutative | TellsGrowth:
+    drops_tombstones breaks UpperBound | SameEventsSameState | DeltaIsMutation | Commutative | ReportsGrowth:
     (BTreeSet<u8>, BTreeSet<u8>), does (bool, u8): [(true, 1), (false, 1)]
     join |me, other| {
         let before = me.clone();

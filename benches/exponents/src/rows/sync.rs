@@ -125,12 +125,12 @@ pub const REPLICAS: &[Row] = &[
 ];
 
 pub const GROUPS: &[Row] = &[
-    row("Replica::found_group enter_group admit is_member heard_from", "n members", |order| {
+    row("Replica::found_group enter_group admit is_member handle_acknowledgement", "n members", |order| {
         let mut group = writer::<Team>(u64::MAX >> 1).found_group();
         let others = [writer::<Team>(0).found_group(), writer::<Team>(1).enter_group()];
         let version = group.version().clone();
         times(order, |n| {
-            group.heard_from(id(n), &version);
+            group.handle_acknowledgement(id(n), &version);
             (group.admit(id(n)).is_ok(), group.is_member(), others[0].is_member())
         });
     }),
@@ -316,7 +316,7 @@ fn members(order: &[u64]) -> Replica<Team> {
     let mut group = writer::<Team>(u64::MAX >> 1).found_group();
     order.iter().for_each(|n| drop(group.admit(id(*n)).expect("not a member yet")));
     let version = group.version().clone();
-    order.iter().for_each(|n| group.heard_from(id(*n), &version));
+    order.iter().for_each(|n| group.handle_acknowledgement(id(*n), &version));
     group
 }
 

@@ -80,7 +80,7 @@ fn a_side_that_has_answered_takes_no_state() {
     let [asker, mut server] = asked(3);
     assert!(matches!(server.next(), Some(Message::Reconcile(Part::Answer(_)))));
     let refused = server.exchange.handle_state(asker.replica.state());
-    assert!(matches!(refused, Err(LinkError::Nonsense(_))), "{refused:?}");
+    assert!(matches!(refused, Err(LinkError::Protocol(_))), "{refused:?}");
 }
 
 /// A server that has removed nearly everything sends its state. The asker's reply covers the
