@@ -3,9 +3,8 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 
 use super::{DecodeError, DecodeErrorKind, Element, Input, Output, Shape};
-use crate::causality::{ReplicaId, Stamp, Ticks, VectorClock};
+use crate::causality::{ReplicaId, Stamp, VectorClock};
 use crate::lattice::{Lex, Max, Min};
-use crate::replica::Identity;
 use crate::types::{BoundedCounter, GCounter, GSet, Latest, PnCounter, TwoPhaseSet};
 
 /// Implements `Element` and `Codec` for types, from the bounds of their content, their parts, the
@@ -56,7 +55,6 @@ plain! {
     TwoPhaseSet<T: Ord + Clone> { live: BTreeSet<T>, removed: BTreeSet<T> }
         if |set| set.live.is_disjoint(&set.removed), "a set in which nothing is both in and out";
     Latest<V: Clone> { latest: Option<(Stamp, V)> };
-    Identity { replica: ReplicaId, made: u64, clock: Ticks };
     Max<T: Clone> { 0: Option<T> };
     Min<T: Clone> { 0: Option<T> };
 }

@@ -231,16 +231,6 @@ impl Folder {
         Ok(folder)
     }
 
-    /// Opens a folder on a simulated disk (feature `sim`).
-    ///
-    /// # Errors
-    ///
-    /// [`FolderError`] if its files are damaged, or if the disk fails meanwhile.
-    #[cfg(feature = "sim")]
-    pub fn open_simulated(disk: &crate::sim::SimulatedDisk) -> Result<Self, FolderError> {
-        Folder::on(Box::new(disk.clone()), Durability::Always)
-    }
-
     /// Opens the first free folder in a directory: `0`, `1`, `2` and so on.
     ///
     /// Short-lived processes, such as workers, should not create a replica each time, because each

@@ -4,6 +4,7 @@ use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 
 use crate::causality::{Dot, HybridClock, ReplicaId, Ticks};
+use crate::codec::{DecodeError, Element, Input, Output, Shape};
 use crate::kernel::{Author, Commit, EditError, Handle, Root};
 
 /// The number of events after which a replica takes a new id. A million million more are left for
@@ -64,6 +65,22 @@ impl Identity {
     #[cfg(feature = "sim")]
     pub(crate) fn duplicate(&self) -> Self {
         Identity { ..*self }
+    }
+}
+
+impl Element for Identity {
+    fn shape(shape: &mut Shape) {
+        shape.name("Identity");
+    }
+
+    fn write(&self, out: &mut Output<'_>) {
+        self.replica.write(out);
+        self.made.write(out);
+        self.clock.write(out);
+    }
+
+    fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
+        Ok(Identity { replica: ReplicaId::read(input)?, made: u64::read(input)?, clock: Ticks::read(input)? })
     }
 }
 

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::persist::folder::disk::Disk;
+use crate::persist::folder::{Durability, Folder, FolderError};
 
 /// A disk in memory that loses unsynced bytes in a crash, and fails on request. With it, programs
 /// test how they use a [`Folder`](crate::Folder). Clones are the same disk.
@@ -87,6 +88,17 @@ impl SimulatedDisk {
         let left = files.fails_in;
         files.fails_in = left.and_then(|left| left.checked_sub(1));
         if left == Some(0) { Err(io::Error::other("the disk is full")) } else { Ok(files) }
+    }
+}
+
+impl Folder {
+    /// Opens a folder on a simulated disk (feature `sim`).
+    ///
+    /// # Errors
+    ///
+    /// [`FolderError`] if its files are damaged, or if the disk fails meanwhile.
+    pub fn open_simulated(disk: &SimulatedDisk) -> Result<Self, FolderError> {
+        Folder::on(Box::new(disk.clone()), Durability::Always)
     }
 }
 

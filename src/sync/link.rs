@@ -110,7 +110,7 @@ pub struct Link<T: Replicated> {
     stream: Stream,
     hello: Option<Hello>,
     names: Names,
-    link_state: LinkState,
+    state: LinkState,
     backoff: Backoff,
     /// Before this time only new events need to be sent, unless a frame comes in.
     idle_until: u64,
@@ -206,7 +206,7 @@ impl<T: Replicated> Link<T> {
             stream: Stream::new(session.max(1)),
             hello: None,
             names: Names::new(),
-            link_state: LinkState {
+            state: LinkState {
                 peer: Peer::new(None),
                 waits_for_room: None,
                 applying: RateLimit::default(),
@@ -244,7 +244,7 @@ impl<T: Replicated> Link<T> {
     /// 4 within an hour, and 64 while the replica runs.
     #[must_use]
     pub fn authenticated_as(mut self, name: PeerName) -> Self {
-        self.link_state.peer = Peer::new(Some(name));
+        self.state.peer = Peer::new(Some(name));
         self
     }
 
@@ -274,7 +274,7 @@ impl<T: Replicated> Link<T> {
     /// left to send but the reports that [`Config::probe`] asks for.
     pub fn is_idle(&self, replica: &Replica<T>) -> bool {
         let Phase::Open(open) = &self.phase else { return false };
-        self.stream.is_idle() && !self.link_state.reported.is_due() && open.is_idle(replica, &self.link_state)
+        self.stream.is_idle() && !self.state.reported.is_due() && open.is_idle(replica, &self.state)
     }
 
     /// Returns true if the peer has answered.
@@ -285,7 +285,7 @@ impl<T: Replicated> Link<T> {
     /// Returns the end of the part of the log that was ever sent to the peer. Events that are sent
     /// once more do not change it.
     pub(super) fn reached(&self) -> u64 {
-        self.link_state.reached
+        self.state.reached
     }
 
     /// Returns the session numbers of this side and of the peer.
@@ -296,13 +296,13 @@ impl<T: Replicated> Link<T> {
 
     /// Returns the link's traffic so far.
     pub fn stats(&self) -> Stats {
-        self.link_state.stats
+        self.state.stats
     }
 
     /// Returns the number of bytes that the link holds, without those that several links share.
     pub fn buffered(&self) -> usize {
-        let intervals = self.link_state.reported.intervals()
-            + self.link_state.peer.intervals()
+        let intervals = self.state.reported.intervals()
+            + self.state.peer.intervals()
             + self.known().map_or(0, Known::intervals)
             + self.hello.as_ref().map_or(0, |hello| hello.version.interval_count());
         self.stream.held() + intervals * 32 + self.names.held()
@@ -311,7 +311,7 @@ impl<T: Replicated> Link<T> {
     /// Reports this replica's version with the next frame, without waiting for [`Config::probe`].
     pub fn report_version(&mut self) {
         self.idle_until = 0;
-        self.link_state.reported.set_due();
+        self.state.reported.set_due();
     }
 
     /// Handles a frame from the peer. Returns true if the state has grown, or if a replica has
@@ -334,7 +334,7 @@ impl<T: Replicated> Link<T> {
         let frame = Frame::read(frame)?;
         // A damaged datagram may look like a frame of an ordered transport, so only that side can
         // detect a mismatch.
-        if self.link_state.config.transport == Transport::Ordered && frame.is_checked() {
+        if self.state.config.transport == Transport::Ordered && frame.is_checked() {
             return Err(LinkError::OtherTransport);
         }
         if frame.is_of_another(self.stream.sessions().1) && !self.may_call(now) {
@@ -348,7 +348,7 @@ impl<T: Replicated> Link<T> {
         let result = self.try_handle(replica, now, frame);
         if is_acknowledgement && !self.stream.is_idle() {
             // Other frames may now have to be retransmitted earlier.
-            self.idle_until = self.idle_until.min(now.saturating_add(self.link_state.config.retry));
+            self.idle_until = self.idle_until.min(now.saturating_add(self.state.config.retry));
         }
         if result.is_err() {
             self.fail(now);
@@ -360,10 +360,8 @@ impl<T: Replicated> Link<T> {
     /// that, so a peer that has exceeded its rate limit must wait: its call is ignored, and it
     /// calls again.
     fn may_call(&mut self, now: u64) -> bool {
-        let is_open = self.link_state.rate_limit.is_open(now, self.link_state.config.max_work_rate);
-        if !is_open
-            && self.link_state.config.transport == Transport::Ordered
-            && self.stream.sessions().1.is_some()
+        let is_open = self.state.rate_limit.is_open(now, self.state.config.max_work_rate);
+        if !is_open && self.state.config.transport == Transport::Ordered && self.stream.sessions().1.is_some()
         {
             // The frames after the call would otherwise pass for those of the present conversation.
             self.begin_anew();
@@ -382,9 +380,9 @@ impl<T: Replicated> Link<T> {
     fn forget(&mut self) {
         self.idle_until = 0;
         self.names = Names::new();
-        self.link_state.reported = Reported::default();
-        self.link_state.announced = 0;
-        self.link_state.peer = self.link_state.peer.anew();
+        self.state.reported = Reported::default();
+        self.state.announced = 0;
+        self.state.peer = self.state.peer.anew();
         self.begin_outdated();
         self.phase = Phase::Calling { has_reported: false };
     }
@@ -395,12 +393,11 @@ impl<T: Replicated> Link<T> {
         // A message that was refused twice will probably be refused again. Without backoff it would
         // be sent all the time.
         if self.backoff.failures > 0 {
-            let wait = self.link_state.config.retry.saturating_mul(1 << self.backoff.failures.min(16));
+            let wait = self.state.config.retry.saturating_mul(1 << self.backoff.failures.min(16));
             // A message that names too many replicas would otherwise be sent again and again,
             // however large it is.
-            let until_welcome = self.link_state.introductions.refused_until().saturating_sub(now);
-            self.backoff.until =
-                now.saturating_add(wait.min(self.link_state.config.probe.max(until_welcome)));
+            let until_welcome = self.state.introductions.refused_until().saturating_sub(now);
+            self.backoff.until = now.saturating_add(wait.min(self.state.config.probe.max(until_welcome)));
         }
         self.backoff.failures += 1;
     }
@@ -414,7 +411,7 @@ impl<T: Replicated> Link<T> {
         // The events that are written from here on can then be sent, and need no anti-entropy.
         replica.need_log();
         let (session, _) = self.stream.sessions();
-        let arrival = self.stream.handle(frame, now, &self.link_state.config)?;
+        let arrival = self.stream.handle(frame, now, &self.state.config)?;
         if arrival.is_anew {
             self.forget();
             // The handshake stays the same as long as this side's session number does.
@@ -446,7 +443,7 @@ impl<T: Replicated> Link<T> {
         now: u64,
         bytes: &[u8],
     ) -> Result<bool, LinkError> {
-        let limits = self.link_state.config.limits.clone();
+        let limits = self.state.config.limits.clone();
         // The reader borrows the names while messages are handled, which needs the rest of the
         // link.
         let mut directory = core::mem::take(&mut self.names.directory);
@@ -481,7 +478,7 @@ impl<T: Replicated> Link<T> {
             // If `known` lacks events of the peer, it must not decide which events are stable.
             && open.known.is_understood()
         {
-            self.link_state.peer.note(replica, open.known.peer_version(), now)?;
+            self.state.peer.note(replica, open.known.peer_version(), now)?;
         }
         Ok(grew)
     }
@@ -493,34 +490,34 @@ impl<T: Replicated> Link<T> {
         message: Message<T>,
     ) -> Result<bool, LinkError> {
         match (&mut self.phase, message) {
-            (_, Message::Name(name)) => self.link_state.peer.named(name),
+            (_, Message::Name(name)) => self.state.peer.named(name),
             (_, Message::Outside(outside)) => return Err(outside.refused()),
             (_, Message::Present(notices)) => {
                 let (me, session) = (replica.id(), self.stream.sessions().0);
                 return Ok(replica.shared.presence.handle_notices(notices, me, session, now));
             }
             (phase, Message::Outdated) => {
-                self.link_state.peer.is_outdated = true;
+                self.state.peer.is_outdated = true;
                 if let Phase::Open(open) = phase
                     && open.known.forget_sent()
                 {
                     // The peer has not applied these events, so it does not know that this side has
                     // them.
-                    self.link_state.reported.set_repeat();
+                    self.state.reported.set_repeat();
                 }
             }
             (Phase::Differing { has_reported }, Message::Have(report @ Report { is_whole: true, .. })) => {
                 if !*has_reported {
-                    self.link_state.reported.set_due();
+                    self.state.reported.set_due();
                 }
-                self.link_state.peer.handle_claim(replica, &report.new_events, now);
+                self.state.peer.handle_claim(replica, &report.new_events, now);
                 let known = Known::nothing(self.stream.sessions().1.unwrap_or(0));
-                let mut open = Open::new(known, now, &self.link_state.config);
-                open.handle_report(report, false, &mut self.link_state)?;
+                let mut open = Open::new(known, now, &self.state.config);
+                open.handle_report(report, false, &mut self.state)?;
                 self.phase = Phase::Open(open);
             }
             (Phase::Open(open), message) => {
-                let grew = open.handle_message(replica, now, message, &self.stream, &mut self.link_state)?;
+                let grew = open.handle_message(replica, now, message, &self.stream, &mut self.state)?;
                 if grew {
                     // A conversation that brings something is a success, so the next failure needs
                     // no backoff.
@@ -541,7 +538,7 @@ impl<T: Replicated> fmt::Debug for Link<T> {
             .field("peer_version", &self.peer_version())
             .field("phase", &self.phase)
             .field("outdated", &self.outdated())
-            .field("stats", &self.link_state.stats)
+            .field("stats", &self.state.stats)
             .finish_non_exhaustive()
     }
 }

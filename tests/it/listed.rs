@@ -17,7 +17,7 @@ const LISTS: &[(&str, Lines, Kind, &[&str])] = &[
     ("src/types.rs", Table("**Causal types**"), Causal, &[]),
     ("src/types.rs", Table("**Plain types**"), Plain, &[]),
     ("src/types.rs", Table("# Reading and writing"), All, &[]),
-    ("src/types.rs", Table("# What they cost"), All, &[]),
+    ("src/types.rs", Table("# Costs"), All, &[]),
     ("src/types/outside.rs", Code, Causal, &[]),
     ("src/observe.rs", Table(""), Causal, &[]),
     ("README.md", Table("## The types"), All, &[]),

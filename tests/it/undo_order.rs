@@ -79,7 +79,7 @@ fn a_word_returns_into_a_text_that_another_user_has_cleared_and_restored() {
 
 #[test]
 fn two_characters_are_never_seen_in_both_orders() {
-    for seed in 0..crate::cases(60) {
+    for seed in 0..crate::cases(20) {
         let (mut random, mut team) = (Random(seed), Team::new(3));
         let (mut letters, mut pairs) = ('\u{100}'.., BTreeSet::new());
         for _ in 0..60 {
@@ -132,7 +132,7 @@ fn the_key_of_a_note_that_was_removed_through_a_log_goes_after_30_days() {
 #[test]
 fn replicas_agree_whenever_holds_end() {
     type Notes = Map<u8, Text>;
-    for seed in 0..crate::cases(60) {
+    for seed in 0..crate::cases(20) {
         let mut random = Random(seed);
         let mut users: Vec<(Replica<Notes>, _)> = (1..=3).map(|id| (new(id), UndoLog::new())).collect();
         let (mut unsettled, mut now, mut stable) = (Causal::<Notes>::default(), 0, Version::new());

@@ -22,6 +22,7 @@ pub(crate) struct Saved {
 
 /// Elements of which each is the right child of the one before: a [`Span`] without a place.
 #[derive(Clone, Copy, Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct Chain {
     pub(crate) first: Tag,
     pub(crate) parent: Option<Tag>,

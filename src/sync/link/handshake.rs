@@ -81,18 +81,18 @@ impl<T: Replicated> Link<T> {
         };
         let hello = self.set_handshake(replica).clone();
         // Each time that a peer starts anew, this side hashes its version.
-        self.link_state.rate_limit.charge((hello.interval_count() as u64).saturating_sub(FREE), now);
+        self.state.rate_limit.charge((hello.interval_count() as u64).saturating_sub(FREE), now);
         let has_reported = matches!(self.phase, Phase::Calling { has_reported: true });
         self.phase = match Handshake::read(payload).meets::<T>(&hello, session)? {
             Meeting::Equal => {
-                self.link_state.peer.handle_handshake(hello.is_empty());
+                self.state.peer.handle_handshake(hello.is_empty());
                 self.backoff.failures = 0;
                 // Equal fingerprints stand for the reports of both versions.
-                self.link_state.reported = Reported::equal(hello.clone());
-                Phase::Open(Open::new(Known::equal(&hello, session), now, &self.link_state.config))
+                self.state.reported = Reported::equal(hello.clone());
+                Phase::Open(Open::new(Known::equal(&hello, session), now, &self.state.config))
             }
             Meeting::Different { is_new } => {
-                self.link_state.peer.handle_handshake(is_new);
+                self.state.peer.handle_handshake(is_new);
                 Phase::Differing { has_reported }
             }
         };

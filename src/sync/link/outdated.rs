@@ -51,15 +51,15 @@ impl<T: Replicated> Link<T> {
     ///
     /// Any peer can claim to be newer, and so withholds only its own events.
     pub fn outdated(&self) -> Option<&DecodeError> {
-        self.link_state.outdated.as_ref().map(Outdated::error)
+        self.state.outdated.as_ref().map(Outdated::error)
     }
 
     /// Handles newer data of the peer, of which nothing was applied.
     pub(super) fn meet_newer(&mut self, error: DecodeError, now: u64) {
         // A peer that does not know it yet may still send events.
-        if self.link_state.outdated.is_none() {
+        if self.state.outdated.is_none() {
             let until = now.saturating_add(TRIES_AFTER);
-            self.link_state.outdated =
+            self.state.outdated =
                 Some(Outdated { error, until, has_report: false, checks_from: now, is_notified: false });
             self.fail(now);
         }
@@ -67,7 +67,7 @@ impl<T: Replicated> Link<T> {
 
     /// Returns true if it is time to try again to accept the peer's events.
     pub(super) fn must_try_newer(&mut self, replica: &Replica<T>, now: u64) -> bool {
-        let (Some(outdated), Phase::Open(open)) = (&mut self.link_state.outdated, &self.phase) else {
+        let (Some(outdated), Phase::Open(open)) = (&mut self.state.outdated, &self.phase) else {
             return false;
         };
         let mut must_try = now >= outdated.until;
@@ -75,25 +75,25 @@ impl<T: Replicated> Link<T> {
             // Comparing versions costs as much as they are long, so a peer can cause it only now
             // and then.
             (outdated.has_report, outdated.checks_from) =
-                (false, now.saturating_add(self.link_state.config.probe));
+                (false, now.saturating_add(self.state.config.probe));
             // The unreadable events may have been removed, and the others have come from elsewhere.
             must_try |= replica.has(open.known.peer_version());
         }
         if must_try {
-            self.link_state.outdated = None;
+            self.state.outdated = None;
         }
         must_try
     }
 
     /// Returns true once in each conversation in which this side accepts no events.
     pub(super) fn must_notify_outdated(&mut self) -> bool {
-        let pending = self.link_state.outdated.as_mut().filter(|outdated| !outdated.is_notified);
+        let pending = self.state.outdated.as_mut().filter(|outdated| !outdated.is_notified);
         pending.map(|outdated| outdated.is_notified = true).is_some()
     }
 
     /// Records that another conversation begins.
     pub(super) fn begin_outdated(&mut self) {
-        if let Some(outdated) = &mut self.link_state.outdated {
+        if let Some(outdated) = &mut self.state.outdated {
             // The peer may have restarted, so it is notified again in each conversation.
             (outdated.is_notified, outdated.has_report) = (false, false);
         }
@@ -101,12 +101,12 @@ impl<T: Replicated> Link<T> {
 
     /// Removes what is known about newer data, for the next link to the same peer.
     pub(in crate::sync) fn take_outdated(&mut self) -> Option<Outdated> {
-        self.link_state.outdated.take()
+        self.state.outdated.take()
     }
 
     /// Begins with what an earlier link to the same peer has met.
     pub(in crate::sync) fn set_outdated(&mut self, outdated: Option<Outdated>) {
-        self.link_state.outdated = outdated;
+        self.state.outdated = outdated;
         self.begin_outdated();
     }
 }

@@ -48,7 +48,7 @@ impl<T: Replicated> Link<T> {
     #[inline]
     fn due(&self, replica: &Replica<T>, now: u64) -> Due {
         match &self.phase {
-            Phase::Open(open) if now < self.idle_until && !self.link_state.has_announcements(replica) => {
+            Phase::Open(open) if now < self.idle_until && !self.state.has_announcements(replica) => {
                 open.due(replica)
             }
             _ => Due::Anything,
@@ -60,27 +60,27 @@ impl<T: Replicated> Link<T> {
     #[inline(never)]
     fn poll_events(&mut self, replica: &mut Replica<T>, now: u64) -> Option<Vec<u8>> {
         let Phase::Open(open) = &mut self.phase else { return None };
-        if !replica.durable.may_send() || !self.stream.has_room(&self.link_state.config) {
+        if !replica.durable.may_send() || !self.stream.has_room(&self.state.config) {
             return None;
         }
-        let Some(batch) = open.next_batch(replica, &self.names, &self.link_state.config) else {
+        let Some(batch) = open.next_batch(replica, &self.names, &self.state.config) else {
             return self.poll_all(replica, now);
         };
-        self.link_state.stats.deltas += batch.deltas;
-        self.link_state.stats.events += batch.count;
-        self.link_state.reached = self.link_state.reached.max(batch.end);
+        self.state.stats.deltas += batch.deltas;
+        self.state.stats.events += batch.count;
+        self.state.reached = self.state.reached.max(batch.end);
         // The frame may have to be retransmitted.
-        self.idle_until = self.idle_until.min(now.saturating_add(self.link_state.config.retry));
-        let mut frame = self.stream.poll_whole(&batch.bytes, now, &self.link_state.config);
+        self.idle_until = self.idle_until.min(now.saturating_add(self.state.config.retry));
+        let mut frame = self.stream.poll_whole(&batch.bytes, now, &self.state.config);
         if frame.is_none() {
             let message = batch.bytes.clone();
             self.send(replica, message, 0, now);
-            frame = self.stream.poll_begun(now, &self.link_state.config);
+            frame = self.stream.poll_begun(now, &self.state.config);
             if !self.stream.has_begun_all() {
                 self.idle_until = 0;
             }
         }
-        self.link_state.stats.count(frame)
+        self.state.stats.count(frame)
     }
 
     /// Looks for every message that may be due, and determines the time before which only events
@@ -95,8 +95,8 @@ impl<T: Replicated> Link<T> {
         let limit = replica.durable.limit();
         self.stream.set_durable(limit);
         if let Phase::Open(open) = &mut self.phase {
-            let is_short = replica.cache().is_short(now, &self.link_state.config);
-            if open.poll_time(now, &self.stream, is_short, &mut self.link_state)
+            let is_short = replica.cache().is_short(now, &self.state.config);
+            if open.poll_time(now, &self.stream, is_short, &mut self.state)
                 || self.must_try_newer(replica, now)
             {
                 // The peer makes no progress with its task, or may have data that can be read
@@ -104,34 +104,31 @@ impl<T: Replicated> Link<T> {
                 self.fail(now);
                 return self.poll_all(replica, now);
             }
-        } else if !self.link_state.rate_limit.is_open(now, self.link_state.config.max_work_rate) {
+        } else if !self.state.rate_limit.is_open(now, self.state.config.max_work_rate) {
             return None;
         }
         self.set_handshake(replica);
         if self.hello.as_ref().is_some_and(|hello| hello.changes > limit) {
             return None;
         }
-        if let Some(begun) = self.stream.poll_begun(now, &self.link_state.config) {
-            return self.link_state.stats.count(Some(begun));
+        if let Some(begun) = self.stream.poll_begun(now, &self.state.config) {
+            return self.state.stats.count(Some(begun));
         }
         // The check after each incoming frame: most need no message.
         let may_have_message = match &self.phase {
-            Phase::Open(open) => {
-                open.has_message(replica, &self.link_state) || open.due(replica) != Due::Nothing
-            }
+            Phase::Open(open) => open.has_message(replica, &self.state) || open.due(replica) != Due::Nothing,
             Phase::Calling { .. } | Phase::Differing { .. } => true,
         };
-        let has_room = may_have_message && self.stream.has_room(&self.link_state.config);
+        let has_room = may_have_message && self.stream.has_room(&self.state.config);
         let frame = if has_room { self.poll_message(replica, now) } else { None };
-        let frame = frame.or_else(|| self.stream.poll_acknowledgement(now, &self.link_state.config));
-        let is_idle =
-            matches!(&self.phase, Phase::Open(open) if !open.has_message(replica, &self.link_state));
+        let frame = frame.or_else(|| self.stream.poll_acknowledgement(now, &self.state.config));
+        let is_idle = matches!(&self.phase, Phase::Open(open) if !open.has_message(replica, &self.state));
         // A peer that does not read a shared message is disconnected after some time, if others
         // wait for room.
         if is_idle && self.stream.has_begun_all() && self.stream.shared_stands_since().is_none() {
             self.idle_until = self.next_due().unwrap_or(u64::MAX);
         }
-        self.link_state.stats.count(frame)
+        self.state.stats.count(frame)
     }
 
     /// Returns the frame with the next message, or with its first part, if there is one.
@@ -143,18 +140,18 @@ impl<T: Replicated> Link<T> {
         if let Phase::Open(open) = &mut self.phase
             && may_push
         {
-            open.push(replica, now, (&mut bytes, &mut self.names), &mut self.link_state);
+            open.push(replica, now, (&mut bytes, &mut self.names), &mut self.state);
         }
         self.names.put_ahead(replica.name_table(), &mut bytes);
         if !bytes.is_empty() {
             self.send(replica, bytes, changes, now);
         }
-        self.stream.poll_begun(now, &self.link_state.config)
+        self.stream.poll_begun(now, &self.state.config)
     }
 
     /// Passes a message to the stream. All links that send the same long message share it.
     fn send(&mut self, replica: &mut Replica<T>, message: Vec<u8>, changes: u64, now: u64) {
-        let config = &self.link_state.config;
+        let config = &self.state.config;
         let is_long = message.len() > config.max_frame;
         let bytes = if is_long {
             Bytes::Shared(replica.cache().hold(message, now, config))
@@ -175,25 +172,25 @@ impl<T: Replicated> Link<T> {
         // A message that was due at the last poll and was not sent has to wait: for room in the
         // window, or for the peer's rate limit.
         let idle_at = self.idle_at.filter(|idle_at| at <= *idle_at);
-        Some(idle_at.map_or(at, |idle_at| idle_at.saturating_add(self.link_state.config.retry)))
+        Some(idle_at.map_or(at, |idle_at| idle_at.saturating_add(self.state.config.retry)))
     }
 
     /// Returns the time when something is due, which may have passed.
     fn next_due(&self) -> Option<u64> {
         let phase = match &self.phase {
-            Phase::Open(open) => open.timeout(self.stream.progress_at(), &self.link_state),
+            Phase::Open(open) => open.timeout(self.stream.progress_at(), &self.state),
             Phase::Calling { .. } | Phase::Differing { .. } => {
-                self.link_state.rate_limit.opens_at(self.link_state.config.max_work_rate)
+                self.state.rate_limit.opens_at(self.state.config.max_work_rate)
             }
         };
-        let first = first_of([self.stream.timeout(&self.link_state.config), phase])?;
+        let first = first_of([self.stream.timeout(&self.state.config), phase])?;
         Some(first.max(self.backoff.until))
     }
 
     /// Appends the messages that precede events, or sends a whole state. Returns true if events may
     /// follow.
     fn put_messages(&mut self, replica: &mut Replica<T>, now: u64, bytes: &mut Vec<u8>) -> bool {
-        while bytes.len() < self.link_state.config.max_frame
+        while bytes.len() < self.state.config.max_frame
             && let Some(message) = self.next_message(replica, now)
         {
             let mut out = Output::within(core::mem::take(bytes), replica.name_table());
@@ -202,13 +199,13 @@ impl<T: Replicated> Link<T> {
             *bytes = out.finish();
         }
         let Phase::Open(open) = &mut self.phase else { return false };
-        if self.link_state.peer.must_wait(replica, open.known.peer_version()) {
+        if self.state.peer.must_wait(replica, open.known.peer_version()) {
             return false;
         }
         // A state follows the report of its version. If that waits for an fsync, the next write
         // would come before the state, and require another report.
         let may_follow = bytes.is_empty() || !replica.is_stored();
-        let state = if may_follow { open.next_state(replica, now, &mut self.link_state) } else { None };
+        let state = if may_follow { open.next_state(replica, now, &mut self.state) } else { None };
         let Some(state) = state else { return true };
         if !bytes.is_empty() {
             self.names.put_ahead(replica.name_table(), bytes);
@@ -222,12 +219,12 @@ impl<T: Replicated> Link<T> {
         let (mine, yours) = self.stream.sessions();
         // The introduction comes first, once the peer can receive it.
         if yours.is_some()
-            && let Some(name) = self.link_state.peer.must_name(replica)
+            && let Some(name) = self.state.peer.must_name(replica)
         {
-            if !self.link_state.reported.version().is_empty() {
+            if !self.state.reported.version().is_empty() {
                 // After a change of its id, this replica must show that it has seen its admission
                 // before it sends events.
-                self.link_state.reported.set_due();
+                self.state.reported.set_due();
             }
             return Some(Message::Name(name));
         }
@@ -241,26 +238,26 @@ impl<T: Replicated> Link<T> {
                 let (payload, hello) = (self.stream.handshake()?, &self.hello.as_ref()?.version);
                 let meeting = Handshake::read(payload).meets::<T>(hello, yours?).ok()?;
                 *has_reported = meeting != Meeting::Equal;
-                has_reported.then(|| Message::Have(self.link_state.reported.report(replica, mine)))
+                has_reported.then(|| Message::Have(self.state.reported.report(replica, mine)))
             }
             Phase::Differing { has_reported, .. } if !*has_reported => {
                 *has_reported = true;
-                Some(Message::Have(self.link_state.reported.report(replica, mine)))
+                Some(Message::Have(self.state.reported.report(replica, mine)))
             }
             Phase::Calling { .. } | Phase::Differing { .. } => None,
             Phase::Open(open) => {
-                if let Some(outside) = self.link_state.peer.must_reject(replica, open.known.peer_version()) {
+                if let Some(outside) = self.state.peer.must_reject(replica, open.known.peer_version()) {
                     return Some(Message::Outside(outside));
                 }
-                if self.link_state.peer.must_wait(replica, open.known.peer_version()) {
+                if self.state.peer.must_wait(replica, open.known.peer_version()) {
                     return None;
                 }
-                let message = open.next_message(replica, now, (mine, yours), &mut self.link_state);
-                if message.is_some() || !self.link_state.has_announcements(replica) {
+                let message = open.next_message(replica, now, (mine, yours), &mut self.state);
+                if message.is_some() || !self.state.has_announcements(replica) {
                     return message;
                 }
-                let notices = replica.shared.presence.since(self.link_state.announced, mine, now);
-                self.link_state.announced = replica.shared.presence.changes();
+                let notices = replica.shared.presence.since(self.state.announced, mine, now);
+                self.state.announced = replica.shared.presence.changes();
                 (!notices.is_empty()).then_some(Message::Present(notices))
             }
         }

@@ -44,8 +44,8 @@ impl Side {
 
     /// Returns the whole state, if it is sent next. The other side knows the version.
     fn state(&mut self) -> Option<alloc::sync::Arc<Vec<u8>>> {
-        self.link_state.reported.report(&self.replica, 2);
-        self.exchange.next_state(&mut self.replica, 1_000, &mut self.link_state)
+        self.state.reported.report(&self.replica, 2);
+        self.exchange.next_state(&mut self.replica, 1_000, &mut self.state)
     }
 }
 
@@ -63,7 +63,7 @@ fn asked(removed: u64) -> [Side; 2] {
     let versions = [&a, &b].map(|replica| replica.version().clone());
     let mut sides = [(a, 1), (b, 0)].map(|(replica, other)| Side {
         exchange: Exchange::new(),
-        link_state: Link::<Set>::new(1, Config::default()).link_state,
+        link_state: Link::<Set>::new(1, Config::default()).state,
         replica,
         known: Known::equal(&versions[other], 9),
         sessions: (u32::from(other == 0) + 1, Some(u32::from(other == 1) + 1)),
@@ -90,7 +90,7 @@ fn a_state_in_place_of_an_answer_ends_the_reconciliation() {
     let [mut asker, mut server] = asked(990);
     assert!(server.next().is_none());
     assert!(
-        server.exchange.is_about_to(1_000, &mut server.link_state),
+        server.exchange.is_about_to(1_000, &mut server.state),
         "the reconciliation has paid for the state"
     );
     assert!(server.state().is_some());
@@ -101,7 +101,7 @@ fn a_state_in_place_of_an_answer_ends_the_reconciliation() {
     };
     assert!(asker.exchange.is_idle());
     assert!(server.handle(solved).unwrap());
-    assert_eq!([asker.link_state.stats.comparisons, server.link_state.stats.comparisons], [0, 0]);
+    assert_eq!([asker.state.stats.comparisons, server.state.stats.comparisons], [0, 0]);
 }
 
 /// A solution without a question before it.
@@ -150,8 +150,7 @@ fn an_unexpected_answer_is_refused_and_an_unexpected_solution_puts_the_sides_at_
     let Some(Message::Reconcile(answer)) = server.next() else { panic!("an answer") };
     assert!(asker.handle(answer).unwrap());
     let Some(Message::Reconcile(solved)) = asker.next() else { panic!("the solution") };
-    (server.exchange, server.link_state) =
-        (Exchange::new(), Link::<Set>::new(1, Config::default()).link_state);
+    (server.exchange, server.state) = (Exchange::new(), Link::<Set>::new(1, Config::default()).state);
     server.exchange.wish();
     assert!(matches!(server.next(), Some(Message::Reconcile(Part::Ask(_)))));
     assert!(!server.handle(solved).unwrap() && server.exchange.is_at_odds());
@@ -176,7 +175,7 @@ fn a_solution_that_is_ignored_puts_the_sides_at_odds() {
 /// less 64. If the peer reports that it lacks sent events, it costs another eight for each entry.
 #[test]
 fn visits_of_the_log_are_charged() {
-    let mut link_state = Link::<Set>::new(1, Config { max_work_rate: 1_000, ..Config::default() }).link_state;
+    let mut link_state = Link::<Set>::new(1, Config { max_work_rate: 1_000, ..Config::default() }).state;
     let mut replica = replica::<Set>(1);
     (0..900).for_each(|n| drop(replica.edit_at(0, |set| set.insert(n)).delta));
     let mut known = Version::new();
@@ -205,7 +204,7 @@ fn a_message_of_events_ends_with_the_delta_that_fills_a_frame() {
     let mut replica = replica::<Set>(1);
     (0..10).for_each(|n| drop(replica.edit_at(0, |set| set.insert(n)).delta));
     let mut deltas = |max_frame| {
-        let mut link_state = Link::<Set>::new(1, Config { max_frame, ..Config::default() }).link_state;
+        let mut link_state = Link::<Set>::new(1, Config { max_frame, ..Config::default() }).state;
         let mut out = Vec::new();
         Push::new().poll(
             &mut replica,
@@ -257,7 +256,7 @@ fn a_peer_that_keeps_settling_is_asked_for_its_state() {
         let Some(Message::Reconcile(again @ Part::Again(_))) = server.next() else { panic!("a horizon") };
         assert!(!asker.handle(again).unwrap());
         for side in [&mut asker, &mut server] {
-            side.link_state.rate_limit = RateLimit::default();
+            side.state.rate_limit = RateLimit::default();
         }
         match asker.next() {
             Some(Message::Reconcile(question)) if last < 4 => assert!(!server.handle(question).unwrap()),
@@ -284,7 +283,7 @@ fn a_stranger_that_asks_for_a_reconciliation_gets_the_state() {
         let [_, mut server] = asked(3);
         server.is_stranger = true;
         let state = server.replica.state_message();
-        let _held = (!has_room).then(|| fill(&mut server.replica, &mut server.link_state));
+        let _held = (!has_room).then(|| fill(&mut server.replica, &mut server.state));
         assert!(server.next().is_none());
         assert!(server.state().is_some_and(|sent| alloc::sync::Arc::ptr_eq(&sent, &state)));
     }
@@ -302,7 +301,7 @@ fn fill(replica: &mut Replica<Set>, link_state: &mut LinkState) -> alloc::sync::
 
 #[test]
 fn a_state_waits_for_room_unless_another_link_sends_it() {
-    let mut link_state = Link::<Set>::new(1, Config::default()).link_state;
+    let mut link_state = Link::<Set>::new(1, Config::default()).state;
     let mut replica = replica::<Set>(1);
     replica.edit_at(0, |set| set.extend(0..100));
     let _held = fill(&mut replica, &mut link_state);
@@ -329,7 +328,7 @@ fn a_peer_beyond_the_log_is_looked_at_anew_after_an_exchange() {
     let mut replica = replica::<Set>(1);
     replica.keep_log(NO_LOG);
     replica.edit_at(0, |set| set.insert(1));
-    let mut link_state = Link::<Set>::new(1, Config::default()).link_state;
+    let mut link_state = Link::<Set>::new(1, Config::default()).state;
     let (mut push, mut known) = (Push::new(), Known::nothing(2));
     push.poll(&mut replica, &mut known, true, 0, (&mut Vec::new(), &mut Names::new()), &mut link_state);
     assert!(push.is_beyond() && !push.is_streaming(&replica));

@@ -63,7 +63,7 @@ fn the_name_of_a_number_is_sent_once() {
 #[test]
 fn an_exchange_is_idle_without_requests() {
     let is = |change: &Change| {
-        let (mut exchange, mut link_state) = (Exchange::<Set>::new(), link().link_state);
+        let (mut exchange, mut link_state) = (Exchange::<Set>::new(), link().state);
         change(&mut exchange);
         let is_about_to = exchange.is_about_to(1_000, &mut link_state);
         charge(&mut link_state);
@@ -77,7 +77,7 @@ fn an_exchange_is_idle_without_requests() {
 
 #[test]
 fn an_exchange_that_waits_has_a_timeout() {
-    let mut link_state = link().link_state;
+    let mut link_state = link().state;
     let timeouts = |link_state: &LinkState| {
         let changes: [&Change; 3] = [&|_| (), &|exchange| exchange.wish(), &|exchange| exchange.ask_whole()];
         changes.map(|change| {
@@ -94,8 +94,7 @@ fn an_exchange_that_waits_has_a_timeout() {
 
 #[test]
 fn a_state_is_asked_for_and_awaited_until_the_stall_timeout() {
-    let (mut exchange, mut link_state, known) =
-        (Exchange::<Set>::new(), link().link_state, Known::nothing(2));
+    let (mut exchange, mut link_state, known) = (Exchange::<Set>::new(), link().state, Known::nothing(2));
     let (mut mine, mut peer_replica) = (replica::<Set>(1), replica::<Set>(2));
     peer_replica.edit_at(0, |set| set.insert(1));
     assert!(exchange.handle_state(peer_replica.state()).is_err(), "nobody has asked for it");
@@ -117,7 +116,7 @@ fn a_state_is_asked_for_and_awaited_until_the_stall_timeout() {
 #[test]
 fn a_state_is_asked_for_if_facts_cannot_be_compared() {
     let asks = |change: &Change, is_stranger: bool, is_empty: bool, yours: u32| {
-        let (mut exchange, mut link_state) = (Exchange::<Set>::new(), link().link_state);
+        let (mut exchange, mut link_state) = (Exchange::<Set>::new(), link().state);
         let (mut mine, mut peer_replica) = (replica::<Set>(1), replica::<Set>(2));
         if !is_empty {
             mine.edit_at(0, |set| set.insert(1));
@@ -139,7 +138,7 @@ fn a_state_is_asked_for_if_facts_cannot_be_compared() {
 
 #[test]
 fn a_state_is_given_once_for_each_version_and_paid_for() {
-    let (mut exchange, mut link_state) = (Exchange::<Set>::new(), link().link_state);
+    let (mut exchange, mut link_state) = (Exchange::<Set>::new(), link().state);
     let mut mine = replica::<Set>(1);
     mine.edit_at(0, |set| set.extend(0..100));
     exchange.ask_whole();
@@ -170,7 +169,7 @@ fn a_state_is_given_once_for_each_version_and_paid_for() {
 fn each_question_has_a_salt_of_its_own() {
     let mut salts = Vec::new();
     for (mine, yours, now) in [(1, 2, 1_000), (3, 2, 1_000), (1, 3, 1_000), (1, 2, 1_001)] {
-        let (mut exchange, mut link_state) = (Exchange::<Set>::new(), link().link_state);
+        let (mut exchange, mut link_state) = (Exchange::<Set>::new(), link().state);
         let (mut replica, mut other) = (replica::<Set>(1), replica::<Set>(2));
         replica.edit_at(0, |set| set.extend(0..3));
         other.edit_at(0, |set| set.insert(1));
@@ -210,7 +209,7 @@ fn bytes(messages: &[Message<Set>]) -> Vec<u8> {
 fn next(pair: &mut Pair<Set>) -> Option<Message<Set>> {
     let Pair { replicas: [replica, _], links: [link, _], now } = pair;
     let Phase::Open(open) = &mut link.phase else { panic!("it is open") };
-    open.next_message(replica, *now, (1, Some(2)), &mut link.link_state)
+    open.next_message(replica, *now, (1, Some(2)), &mut link.state)
 }
 
 #[test]
@@ -261,16 +260,16 @@ fn a_report_that_waits_for_the_rate_limit_has_a_timeout() {
     assert_eq!(link.poll_timeout(), Some(5_002), "the next probe");
     // As after a frame that has asked for it.
     link.idle_until = 0;
-    link.link_state.reported.set_repeat();
-    link.link_state.rate_limit.charge(link.link_state.config.max_work_rate * 3, now);
+    link.state.reported.set_repeat();
+    link.state.rate_limit.charge(link.state.config.max_work_rate * 3, now);
     assert_eq!(link.poll_timeout().map(|at| at - now), Some(3_000));
 }
 
 #[test]
 fn as_many_intervals_are_held_as_the_limit_says() {
-    let LinkState { config, .. } = &link().link_state;
-    assert!(link().link_state.check_intervals(config.intervals).is_ok());
-    assert!(link().link_state.check_intervals(config.intervals + 1).is_err());
+    let LinkState { config, .. } = &link().state;
+    assert!(link().state.check_intervals(config.intervals).is_ok());
+    assert!(link().state.check_intervals(config.intervals + 1).is_err());
 }
 
 /// The log is visited again only if the peer lacks events that were sent to it. That costs eight
@@ -282,6 +281,6 @@ fn a_report_of_all_that_was_sent_costs_nothing() {
     (0..1_000).for_each(|_| pair.step());
     pair.links[1].report_version();
     (0..2).for_each(|_| pair.step());
-    let link_state = &pair.links[0].link_state;
+    let link_state = &pair.links[0].state;
     assert_eq!(link_state.rate_limit.opens_at(link_state.config.max_work_rate), None);
 }
