@@ -16,6 +16,8 @@ use clap::error::ErrorKind;
 
 use self::args::Command;
 use self::output::line;
+use crate::server::ServeError;
+use crate::storage::StorageError;
 
 /// The exit status for a command that was not understood or executed. It is 1 for a bad result,
 /// such as nodes that differ.
@@ -74,4 +76,17 @@ fn execute(command: Command) -> Result<ExitCode, String> {
 fn without_passwords(message: &str) -> String {
     let words = message.split(' ').map(|word| word.rsplit_once('@').map_or(word, |(_, host)| host));
     words.collect::<Vec<_>>().join(" ")
+}
+
+// The commands print their errors, and handle none.
+impl From<StorageError> for String {
+    fn from(error: StorageError) -> Self {
+        error.to_string()
+    }
+}
+
+impl From<ServeError> for String {
+    fn from(error: ServeError) -> Self {
+        error.to_string()
+    }
 }

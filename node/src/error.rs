@@ -3,7 +3,7 @@
 /// The advice for a retired node.
 pub(crate) const WAY_BACK: &str = "start it with an empty data directory, or see `rejoin admit --help`";
 
-/// The reason why an operation was refused. Nothing was written.
+/// The reason why an operation has failed. Nothing was written, unless the variant says otherwise.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Error {
     #[error("the key holds another type of value")]
@@ -47,4 +47,25 @@ pub(crate) enum Error {
          another node"
     )]
     Behind,
+    #[error("this node has not received yet what the Rejoin-Token stands for")]
+    TokenAhead,
+    #[error("too many requests wait for other nodes")]
+    Busy,
+    #[error("the level `all` needs links between all nodes, and these nodes share an engine: use `quorum`")]
+    NoLevelAll,
+    /// A shard cannot be loaded.
+    #[error("{0}")]
+    NotLoaded(Box<str>),
+    /// Too few nodes have answered before the operation.
+    #[error("{0}")]
+    NoQuorum(Box<str>),
+    /// Too few nodes have confirmed a write. It is stored here, and will spread.
+    #[error("{0}")]
+    Unconfirmed(Box<str>),
+    /// The write is in memory, and is stored and sent once the disk works again.
+    #[error("not stored yet: {0}")]
+    NotStored(Box<str>),
+    /// The operation may have been executed.
+    #[error("the node is stopping")]
+    Stopped,
 }

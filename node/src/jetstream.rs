@@ -1,4 +1,4 @@
-//! Shards that live in an engine (NATS JetStream), for data that is larger than the memory of a
+//! Shards that live in NATS JetStream, for data that is larger than the memory of a
 //! node. A node opens a shard when a client asks for one of its keys, and closes it when memory runs
 //! short. Any number of nodes write to one shard, since their writes merge.
 //!
@@ -9,34 +9,31 @@
 //!             +------------------------------------------- stream <- other nodes
 //! ```
 //!
-//! The disk of a node keeps every shard that it has opened. So the node continues while the engine
-//! is away, and publishes again what the engine has lost. `docs/decisions/jetstream.md` lists the
+//! The disk of a node keeps every shard that it has opened. So the node continues while JetStream
+//! is away, and publishes again what JetStream has lost. `docs/decisions/jetstream.md` lists the
 //! rules, to which comments refer by number.
 //!
 //! ```text
-//! stream       the operations of an engine, and the pointer to a snapshot
+//! stream       the operations of JetStream, and the pointer to a snapshot
 //!   nats         these operations in JetStream
 //!   simulated    the same in memory, with faults
 //! breaker      finds a stream, and notices when it fails or was replaced
 //! shard_sync   a task that keeps one open shard in step with its stream
-//! tasks        runs the breakers and sync tasks of a node, on a thread of their own
 //! shard_cache  the state of each shard, in the event loop
 //! opening      opens and closes shards, within the limit for memory
 //! ```
 
-mod breaker;
+pub(crate) mod breaker;
 #[cfg(feature = "nats")]
-mod nats;
+pub(crate) mod nats;
 mod opening;
-mod shard_cache;
-mod shard_sync;
+pub(crate) mod shard_cache;
+pub(crate) mod shard_sync;
 #[cfg(any(test, feature = "demo"))]
 pub(crate) mod simulated;
-mod stream;
-mod tasks;
+pub(crate) mod stream;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::opening::{Opener, ShardPin};
+pub(crate) use self::opening::ShardPin;
 pub(crate) use self::shard_cache::ShardCache;
-pub(crate) use self::tasks::Thread;

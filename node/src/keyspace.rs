@@ -17,6 +17,7 @@ mod lazy_free;
 pub(crate) mod ranks;
 pub(crate) mod sharding;
 pub(crate) mod types;
+mod unstored;
 
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};
@@ -28,17 +29,17 @@ use rejoin::kernel::{Boxed, DotMap};
 use rejoin::replica::LogBudget;
 use rejoin::{EditError, LwwRegister, OrSet, Replica, Version};
 
-use crate::cluster::expiry::rounds::{Periods, Permit};
 use crate::error::Error;
 use crate::keyspace::changes::Changes;
 use crate::keyspace::entry::{
-    Added, Blob, Entry, Field, Keys, ListPosition, NEVER, View, begin, clear, clock, delete, expire, view,
+    Added, Blob, Entry, Field, Keys, ListPosition, NEVER, View, begin, clear, delete, expire, view,
 };
 use crate::keyspace::events::{Events, Stats};
-use crate::keyspace::expiry::{Index, Slot, TOMBSTONE, deadline_of};
+use crate::keyspace::expiry::{Index, Permit, Slot, TOMBSTONE, deadline_of};
 use crate::keyspace::lazy_free::Flush;
 use crate::keyspace::ranks::Ranks;
 use crate::keyspace::sharding::{CLUSTER, Roots, Sharding};
+use crate::system::clock;
 
 /// The size of the log of recent writes, in bytes. In memory they take about four times as much. A
 /// node that has missed more than the log holds is brought up to date by a comparison of all facts.
@@ -51,20 +52,22 @@ const MAX_PURGED: usize = 1_000;
 const MAX_CACHED_RANKS: usize = 4_096;
 
 pub(crate) struct Keyspace {
-    pub(crate) sharding: Sharding,
-    pub(crate) all: Vec<Replica<Keys>>,
+    sharding: Sharding,
+    all: Vec<Replica<Keys>>,
     /// The list of nodes and the bounded counters, in the same form.
-    pub(crate) cluster: Replica<Keys>,
+    cluster: Replica<Keys>,
     /// The replicas with writes that are not stored yet.
-    pub(crate) unstored: Roots,
+    unstored: Roots,
     /// True if something waits until the changes are on the disk.
-    pub(crate) is_awaited: bool,
+    is_awaited: bool,
+    /// The error of the disk, while it fails.
+    disk_error: Option<String>,
     /// The number of times that a replica was written to. A request has written if it has grown.
-    pub(crate) writes: u64,
-    /// The replicas that are in memory. With an engine, the others are empty here.
-    pub(crate) loaded: Roots,
+    writes: u64,
+    /// The replicas that are in memory. With JetStream, the others are empty here.
+    loaded: Roots,
     /// The time of this iteration, in milliseconds since the Unix epoch.
-    pub(crate) now: u64,
+    now: u64,
     ranks: HashMap<Blob, Ranks>,
     /// The budget that the logs of the shards share; `None` while there are no logs.
     logs: Option<LogBudget>,
@@ -75,9 +78,9 @@ pub(crate) struct Keyspace {
     /// The shards that have events of an earlier run, and whose version no other node has reported
     /// yet.
     unconfirmed: Roots,
-    pub(crate) events: Events,
-    pub(crate) stats: Stats,
-    pub(crate) changes: Changes,
+    events: Events,
+    stats: Stats,
+    changes: Changes,
     /// An index for each shard. Every change of an entry updates it.
     indexes: Vec<Index>,
 }
@@ -91,6 +94,7 @@ impl Keyspace {
             cluster: Replica::new(),
             unstored: Roots::default(),
             is_awaited: false,
+            disk_error: None,
             writes: 0,
             loaded: sharding.all().chain([CLUSTER]).collect(),
             now: clock(),
@@ -104,6 +108,54 @@ impl Keyspace {
             changes: Changes::default(),
             indexes: sharding.all().map(|_| Index::default()).collect(),
         }
+    }
+
+    /// Creates a keyspace whose shards are not in memory.
+    pub(crate) fn unloaded(sharding: Sharding) -> Self {
+        Keyspace { loaded: Roots::from_iter([CLUSTER]), ..Keyspace::new(sharding) }
+    }
+
+    pub(crate) fn sharding(&self) -> Sharding {
+        self.sharding
+    }
+
+    pub(crate) fn shards(&self) -> &[Replica<Keys>] {
+        &self.all
+    }
+
+    pub(crate) fn cluster(&self) -> &Replica<Keys> {
+        &self.cluster
+    }
+
+    /// Returns a shard, or the cluster's replica.
+    pub(crate) fn replica(&self, root: usize) -> &Replica<Keys> {
+        self.all.get(root).unwrap_or(&self.cluster)
+    }
+
+    /// Returns a replica for replication and storage. After a merge, call [`changed`](Self::changed) and
+    /// [`merged`](Self::merged).
+    pub(crate) fn replica_mut(&mut self, root: usize) -> &mut Replica<Keys> {
+        self.all.get_mut(root).unwrap_or(&mut self.cluster)
+    }
+
+    pub(crate) fn loaded(&self) -> &Roots {
+        &self.loaded
+    }
+
+    pub(crate) fn now(&self) -> u64 {
+        self.now
+    }
+
+    pub(crate) fn set_now(&mut self, now: u64) {
+        self.now = now;
+    }
+
+    pub(crate) fn changes(&self) -> &Changes {
+        &self.changes
+    }
+
+    pub(crate) fn changes_mut(&mut self) -> &mut Changes {
+        &mut self.changes
     }
 
     /// Marks the shards that have events of earlier runs, until another node reports its version of
@@ -121,17 +173,14 @@ impl Keyspace {
         self.unconfirmed.remove(shard);
     }
 
-    /// Returns a shard, or the replica with everything else.
-    pub(crate) fn replica(&mut self, root: usize) -> &mut Replica<Keys> {
-        self.all.get_mut(root).unwrap_or(&mut self.cluster)
-    }
-
-    /// Records that a replica has changes to store.
-    pub(crate) fn changed(&mut self, root: usize) {
-        debug_assert!(self.loaded.contains(root), "shard {root} is closed");
-        self.unstored.insert(root);
-        self.is_awaited = true;
-        self.writes += 1;
+    /// Writes to the cluster's replica.
+    pub(crate) fn edit_cluster<R>(
+        &mut self,
+        name: &[u8],
+        write: impl FnOnce(&mut Handle<'_, Entry>) -> R,
+    ) -> R {
+        self.changed(CLUSTER);
+        self.cluster.edit_at(self.now, |keys| keys.entry(name.into()).edit(write)).value
     }
 
     /// Returns a shard, to write to it.
@@ -156,12 +205,14 @@ impl Keyspace {
         }
     }
 
-    /// Puts a shard into memory.
-    pub(crate) fn load(&mut self, shard: usize, mut replica: Replica<Keys>) {
+    /// Puts a replica into memory.
+    pub(crate) fn load(&mut self, root: usize, mut replica: Replica<Keys>) {
         self.logs.iter().for_each(|budget| replica.share_log(budget));
-        self.all[shard] = replica;
-        self.reindex(shard);
-        self.loaded.insert(shard);
+        *self.replica_mut(root) = replica;
+        if root != CLUSTER {
+            self.reindex(root);
+        }
+        self.loaded.insert(root);
     }
 
     /// Takes a shard out of memory, once it is stored.
@@ -296,13 +347,13 @@ impl Keyspace {
     /// must expire as well.
     fn update<R>(&mut self, key: &[u8], write: impl FnOnce(&mut Handle<'_, Entry>) -> R) -> R {
         self.write(key, |entry| {
-            let until = view(entry).until();
+            let expires_at = view(entry).expires_at();
             let value = write(entry);
             // The write has removed the last member.
             if view(entry).kind().is_none() {
                 delete(entry);
-            } else if until != NEVER {
-                expire(entry, until);
+            } else if expires_at != NEVER {
+                expire(entry, expires_at);
             }
             value
         })
@@ -378,7 +429,7 @@ impl Keyspace {
     pub(crate) fn expiring(&self) -> usize {
         if let Some(flush) = &self.flush {
             let entries = flush.written.iter().filter_map(|key| self.get(key));
-            return entries.filter(|entry| entry.view().until() != NEVER).count();
+            return entries.filter(|entry| entry.view().expires_at() != NEVER).count();
         }
         self.indexes.iter().map(|index| index.len() - index.invisible(self.now)).sum()
     }
@@ -481,7 +532,7 @@ impl Keyspace {
     }
 
     /// Builds the index of a shard anew.
-    pub(crate) fn reindex(&mut self, shard: usize) {
+    fn reindex(&mut self, shard: usize) {
         self.indexes[shard] = Index::of(&self.all[shard]);
     }
 
@@ -496,12 +547,12 @@ impl Keyspace {
     }
 
     /// Returns the time at which a round may next permit a purge in a shard, if it waits for the periods.
-    pub(crate) fn next_purge(&self, shard: usize, periods: Periods) -> Option<u64> {
+    pub(crate) fn next_purge(&self, shard: usize, grace: u64, retention: u64) -> Option<u64> {
         let first = |from: u64| {
             self.indexes[shard].due(Bound::Included(&(from, Blob::EMPTY)), NEVER).next().map(|slot| slot.0)
         };
-        let value = first(TOMBSTONE + 1).map(|deadline| deadline.max(self.now + periods.grace));
-        let tombstone = (first(TOMBSTONE) == Some(TOMBSTONE)).then_some(self.now + periods.retention);
+        let value = first(TOMBSTONE + 1).map(|deadline| deadline.max(self.now + grace));
+        let tombstone = (first(TOMBSTONE) == Some(TOMBSTONE)).then_some(self.now + retention);
         value.into_iter().chain(tombstone).min()
     }
 
@@ -621,8 +672,8 @@ mod tests {
     #[test]
     fn keys_do_not_count_while_a_flush_removes_them() {
         let (mut shards, mut other) = (shards(), shards());
-        let put = |shards: &mut Keyspace, n: usize, until| {
-            shards.set_string(&n.to_be_bytes(), StringValue::new(&b"x"[..], until));
+        let put = |shards: &mut Keyspace, n: usize, expires_at| {
+            shards.set_string(&n.to_be_bytes(), StringValue::new(&b"x"[..], expires_at));
         };
         let later = shards.now + 100_000;
         (0..2 * lazy_free::MAX_REMOVED_MEMBERS).for_each(|n| put(&mut shards, n, later));

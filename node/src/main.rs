@@ -17,10 +17,14 @@ mod error;
 #[cfg_attr(not(feature = "nats"), allow(dead_code, reason = "no other engine uses these parts"))]
 mod jetstream;
 mod keyspace;
+#[cfg(test)]
+mod layers;
 mod metrics;
 mod peers;
 mod server;
 mod storage;
+mod system;
+mod ticket;
 mod tls;
 
 /// The allocator. It takes less memory and time than the system's: see `docs/decisions/server.md`.

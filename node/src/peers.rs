@@ -18,16 +18,16 @@
 //! only nodes on the same machine can connect. If the address of a node begins with `https://`, all
 //! of this happens inside TLS.
 
+pub(crate) mod jetstream;
 pub(crate) mod strangers;
 
 use std::collections::HashMap;
 use std::io::{self, ErrorKind};
-use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use rejoin::Codec;
+use rejoin::{Codec, Version};
 use snow::{Builder, StatelessTransportState};
 use spake2::{Ed25519Group, Identity, Password, Spake2};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
@@ -36,21 +36,23 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
-use super::tls::{Stream, Tls};
-use crate::api::http::NEEDS_TLS;
+use crate::cluster::TICK;
 use crate::cluster::membership::{MemberState, Term};
-use crate::cluster::quorum::Consistency;
-use crate::cluster::replication::{Connection, MAX_FRAMES, same_identity};
-use crate::config::Address;
+use crate::cluster::quorum::{Consistency, Wanted};
+use crate::cluster::replication::{Handshake, MAX_FRAMES, Refusal};
+use crate::config::{Address, InvalidValue, Sharding};
 use crate::db::Db;
 use crate::db::handle::{Class, Handle};
+use crate::db::waits::Wake;
 use crate::peers::strangers::Visitor;
-use crate::server::event_loop::TICK;
 use crate::storage::identity::NodeId;
+use crate::tls::{Stream, Tls};
 
 /// The path, and the name of the protocol.
 pub(crate) const PATH: &str = "/v1/link";
 pub(crate) const PROTOCOL: &str = "rejoin-link";
+/// The status line with which a port for TLS answers plain HTTP.
+pub(crate) const NEEDS_TLS: &str = "400 HTTPS Only";
 
 /// The version of the frames. It changes whenever older nodes could not read them any more.
 const VERSION: u8 = 3;
@@ -59,15 +61,12 @@ const NOISE: &str = "Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s";
 /// The first byte from a node with a secret. Any other node begins with its version.
 const HAS_SECRET: u8 = 0;
 
-const ENDED: &str = "the connection has ended during the handshake";
-const WRONG_SECRET: &str = "it does not know the secret: compare --secret of both, or else --password";
-
 /// The largest frame that Noise allows, in bytes. Frames of links have at most 16 KiB.
 const MAX_FRAME_BYTES: usize = 65_535;
 /// The largest frame before the other side has proved that it knows the secret.
 const MAX_HANDSHAKE_BYTES: usize = 512;
 /// The timeout for the handshake, and for writing a frame.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// The time after which a connection that brings nothing is given up. An idle node sends a frame for
 /// each shard every 5 seconds. Without this, a network that drops all packets, or a node that hangs,
 /// would pass for connected.
@@ -77,42 +76,65 @@ const QUIET: Duration = Duration::from_secs(600);
 /// The maximum number of errors that are printed during that time.
 const MAX_LOGGED_ERRORS: usize = 1_000;
 
+/// The reason why there is no connection with a node.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PeerError {
+    #[error("it does not answer")]
+    Timeout,
+    #[error("it speaks TLS: write its address as https://")]
+    NeedsTls,
+    #[error("it has --nats and no addresses of nodes, so it takes no links")]
+    Unlinked,
+    #[error("the program that answers there is not a node, or refuses connections from nodes")]
+    NoNode,
+    #[error("the connection has ended during the handshake")]
+    Ended,
+    #[error("the other side speaks another protocol")]
+    OtherProtocol,
+    #[error("it does not know the secret: compare --secret of both, or else --password")]
+    WrongSecret,
+    #[error("it has a --secret or --password, and this node has neither")]
+    HasSecret,
+    #[error("it has neither --secret nor --password, and this node has one")]
+    NoSecret,
+    #[error("it runs another version of rejoin: upgrade all nodes")]
+    OtherVersion,
+    #[error(
+        "it has {theirs} shards, and this node has {ours}: start the newer node with an empty directory, and with \
+         the --shards of the other"
+    )]
+    OtherSharding { theirs: u8, ours: Sharding },
+    #[error("its address is invalid")]
+    Address(#[from] InvalidValue),
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    #[error(transparent)]
+    Noise(#[from] snow::Error),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
 /// Connects to other nodes, and accepts their connections.
 #[derive(Clone)]
 pub(crate) struct Peers {
-    pub(crate) store: Handle,
+    pub(crate) handle: Handle,
     pub(crate) id: NodeId,
     /// The address of this node.
     pub(crate) name: Address,
     pub(crate) secret: Option<Arc<[u8]>>,
     pub(crate) tls: Arc<Tls>,
     /// The errors that were printed lately, with their times.
-    pub(crate) complaints: Arc<Mutex<HashMap<String, Instant>>>,
+    pub(crate) logged: Arc<Mutex<HashMap<String, Instant>>>,
     /// The number of bytes that were sent to other nodes.
     pub(crate) sent: Arc<AtomicU64>,
-}
-
-/// Reads the secret from a file.
-pub(crate) fn read_secret(path: &Path) -> Result<Arc<[u8]>, String> {
-    let text = std::fs::read(path).map_err(|error| format!("--secret {}: {error}", path.display()))?;
-    let secret = text.trim_ascii();
-    // Other machines can try a secret with each connection.
-    if secret.len() < 16 {
-        return Err(format!(
-            "--secret {}: a secret needs at least 16 bytes. Create one with `openssl rand -hex 32 > {}`",
-            path.display(),
-            path.display()
-        ));
-    }
-    Ok(secret.into())
 }
 
 impl Peers {
     /// Connects to the other nodes whenever their breakers allow it. Without `discovers`, these are
     /// only the nodes in the options.
     pub(crate) async fn keep_connected(self, discovers: bool) {
-        let (store, mut attempts) = (self.store.of(Class::Peers), JoinSet::new());
-        while let Ok(due) = store.run(move |db| db.poll_attempts(discovers)).await {
+        let (handle, mut attempts) = (self.handle.of(Class::Peers), JoinSet::new());
+        while let Ok(due) = handle.run(move |db| db.cluster.poll_attempts(discovers)).await {
             for address in due {
                 attempts.spawn(self.clone().attempt(address));
             }
@@ -124,51 +146,49 @@ impl Peers {
     /// Lets this node take writes after it was admitted again, once it has everything that a quorum
     /// has. An earlier deletion could name some of the increments that were combined in its absence.
     pub(crate) async fn catch_up(self) {
-        let store = self.store.of(Class::Peers);
-        let is_returning = |db: &mut Db| db.member_state() == MemberState::Returning;
-        while let Ok(is_behind) = store.run(is_returning).await {
+        let handle = self.handle.of(Class::Peers);
+        let is_returning = |db: &mut Db| db.cluster.member_state() == MemberState::Returning;
+        while let Ok(is_behind) = handle.run(is_returning).await {
+            let read_quorum = |db: &mut Db, ticket| {
+                let shards = db.keys.sharding().all().map(|shard| (shard, Version::new())).collect();
+                db.ask(ticket, shards, Wanted::Level(Consistency::Quorum), 60_000);
+            };
             if is_behind
-                && let Ok(outcome) =
-                    store.agree(store.sharding.all().collect(), Consistency::Quorum, false, 60_000).await
+                && let Ok(Wake::Quorum(outcome)) = handle.wait(read_quorum).await
                 && outcome.is_enough
             {
                 // The node may have been retired again in the meantime.
                 let finish = move |db: &mut Db| {
-                    is_returning(db).then(|| db.set_member_state(db.id(), MemberState::Member))
+                    is_returning(db).then(|| {
+                        db.cluster.set_member_state(&mut db.keys, db.cluster.id(), MemberState::Member)
+                    })
                 };
-                store.spawn(finish).await;
+                handle.spawn(finish).await;
             }
             sleep(TICK * 5).await;
         }
     }
 
-    /// Connects to a node, and tells its breaker when that has failed or ended.
+    /// Connects to a node, and notifies its breaker when that has failed or ended.
     async fn attempt(self, address: String) {
-        let result =
-            async { self.connect(&address.parse::<Address>().map_err(|error| error.to_string())?).await }
-                .await;
-        let end = move |db: &mut Db| {
-            db.breakers.get_mut(&address)?.handle_end();
-            // An engine also brings the members of other regions, which may be out of reach forever.
-            let is_expected = db.engine.is_some() && !db.node.peers.contains(&address);
-            result.err().filter(|_| !is_expected).map(|error| format!("node {address}: {error}"))
-        };
-        if let Ok(Some(text)) = self.store.of(Class::Peers).run(end).await {
-            self.complain(text);
+        let result = async { self.connect(&address.parse()?).await }.await;
+        let end = move |db: &mut Db| db.cluster.handle_attempt_end(&address).then_some(address);
+        if let (Ok(Some(address)), Err(error)) = (self.handle.of(Class::Peers).run(end).await, result) {
+            self.log_once(format!("node {address}: {error}"));
         }
     }
 
     /// Connects to a node, and transfers frames until the connection ends.
-    pub(crate) async fn connect(&self, peer: &Address) -> Result<(), String> {
-        match timeout(PATIENCE, self.call(peer)).await.map_err(|_| "no answer")? {
-            Ok(stream) => self.talk(stream, None, &mut peer.to_string()).await,
+    pub(crate) async fn connect(&self, peer: &Address) -> Result<(), PeerError> {
+        match timeout(TIMEOUT, self.call(peer)).await.map_err(|_| PeerError::Timeout)? {
+            Ok(stream) => self.serve(stream, None, &mut peer.to_string()).await,
             // The node does not run. That is usual while a cluster starts, so nothing is printed.
-            Err(error)
+            Err(PeerError::Io(error))
                 if matches!(error.kind(), ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset) =>
             {
                 Ok(())
             }
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(error),
         }
     }
 
@@ -176,16 +196,16 @@ impl Peers {
     pub(crate) async fn is_authentic(&self, peer: &Address) -> bool {
         let handshake = async {
             let (mut reader, mut writer) = tokio::io::split(self.call(peer).await.ok()?);
-            let keys = self.agree(&mut reader, &mut writer, false).await.ok()?;
+            let keys = self.authenticate(&mut reader, &mut writer, false).await.ok()?;
             // An empty greeting tells the other side that no link was wanted.
             Half::new(writer, keys.clone()).write(&[]).await.ok()?;
             Half::new(reader, keys).read().await.ok()
         };
-        matches!(timeout(PATIENCE, handshake).await, Ok(Some(_)))
+        matches!(timeout(TIMEOUT, handshake).await, Ok(Some(_)))
     }
 
     /// Opens a connection to a node, and asks for the upgrade.
-    async fn call(&self, peer: &Address) -> io::Result<BufReader<Box<dyn Stream>>> {
+    async fn call(&self, peer: &Address) -> Result<BufReader<Box<dyn Stream>>, PeerError> {
         let mut stream = BufReader::new(self.tls.connect(peer).await?);
         let request = format!(
             "GET {PATH} HTTP/1.1\r\nHost: {}:{}\r\nConnection: upgrade\r\nUpgrade: {PROTOCOL}\r\n\r\n",
@@ -202,39 +222,35 @@ impl Peers {
                 break;
             }
             if is_welcome.is_none() && line.contains(NEEDS_TLS) {
-                return Err(io::Error::other("it speaks TLS: write its address as https://"));
+                return Err(PeerError::NeedsTls);
             }
             if is_welcome.is_none() && line.contains(" 409 ") {
-                return Err(io::Error::other(
-                    "it has --nats and no addresses of nodes, so it takes no links",
-                ));
+                return Err(PeerError::Unlinked);
             }
             let is_first = *is_welcome.get_or_insert_with(|| line.contains(" 101 "));
             if line == "\r\n" && is_first {
                 return Ok(stream);
             }
         }
-        Err(io::Error::other(
-            "the program that answers there is not a node, or refuses connections from nodes",
-        ))
+        Err(PeerError::NoNode)
     }
 
     /// Serves a connection that another node has opened.
     pub(crate) async fn accept(&self, stream: impl AsyncRead + AsyncWrite, visitor: &Visitor) {
         let mut name = "of unknown address".to_owned();
-        if let Err(error) = self.talk(stream, Some(visitor), &mut name).await {
-            self.complain(format!("node {name}: {error}"));
+        if let Err(error) = self.serve(stream, Some(visitor), &mut name).await {
+            self.log_once(format!("node {name}: {error}"));
         }
     }
 
     /// Logs why there is no connection, unless the same line was printed lately.
-    fn complain(&self, text: String) {
-        let mut complaints = self.complaints.lock().unwrap_or_else(PoisonError::into_inner);
-        complaints.retain(|_, at| at.elapsed() < QUIET);
-        if complaints.len() >= MAX_LOGGED_ERRORS {
+    fn log_once(&self, text: String) {
+        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        logged.retain(|_, at| at.elapsed() < QUIET);
+        if logged.len() >= MAX_LOGGED_ERRORS {
             return;
         }
-        complaints.entry(text).or_insert_with_key(|text| {
+        logged.entry(text).or_insert_with_key(|text| {
             warn!("{text}");
             Instant::now()
         });
@@ -242,71 +258,70 @@ impl Peers {
 
     /// Performs the handshake, and transfers frames until the connection ends. Only an incoming
     /// connection has a visitor.
-    async fn talk(
+    async fn serve(
         &self,
         stream: impl AsyncRead + AsyncWrite,
         visitor: Option<&Visitor>,
         name: &mut String,
-    ) -> Result<(), String> {
+    ) -> Result<(), PeerError> {
         let is_incoming = visitor.is_some();
         let (mut reader, mut writer) = tokio::io::split(stream);
         let greet = async {
-            let channel = self.agree(&mut reader, &mut writer, is_incoming).await?;
+            let channel = self.authenticate(&mut reader, &mut writer, is_incoming).await?;
             visitor.into_iter().for_each(Visitor::authenticate);
             let (mut input, mut output) = (Half::new(reader, channel.clone()), Half::new(writer, channel));
             // Both sides send first and read afterwards, so neither waits for the other.
-            let hello = [&[VERSION, self.store.sharding.count() as u8], format!("{}/", self.name).as_bytes()]
-                .concat();
-            output.write(&hello).await.map_err(|_| ENDED)?;
-            let theirs = input.read().await.map_err(|_| ENDED)?;
-            Ok::<_, String>((input, output, theirs))
+            let hello =
+                [&[VERSION, self.handle.sharding.count() as u8], format!("{}/", self.name).as_bytes()]
+                    .concat();
+            output.write(&hello).await.map_err(|_| PeerError::Ended)?;
+            let theirs = input.read().await.map_err(|_| PeerError::Ended)?;
+            Ok::<_, PeerError>((input, output, theirs))
         };
         let (mut input, mut output, hello) =
-            timeout(PATIENCE, greet).await.map_err(|_| "it does not answer")??;
+            timeout(TIMEOUT, greet).await.map_err(|_| PeerError::Timeout)??;
         let [version, shards, theirs @ ..] = &hello[..] else {
             let is_check = is_incoming && hello.is_empty();
-            return if is_check { Ok(()) } else { Err("the other side speaks another protocol".into()) };
+            return if is_check { Ok(()) } else { Err(PeerError::OtherProtocol) };
         };
         if *version == HAS_SECRET {
-            return Err("it has a --secret or --password, and this node has neither".into());
+            return Err(PeerError::HasSecret);
         }
         if *version != VERSION {
-            return Err("it runs another version of rejoin: upgrade all nodes".into());
+            return Err(PeerError::OtherVersion);
         }
-        let ours = self.store.sharding;
+        let ours = self.handle.sharding;
         if usize::from(*shards) != ours.count() {
-            let advice = "start the newer node with an empty directory, and with the --shards of the other";
-            return Err(format!("it has {shards} shards, and this node has {ours}: {advice}"));
+            return Err(PeerError::OtherSharding { theirs: *shards, ours });
         }
-        let address: Address =
-            String::from_utf8_lossy(theirs).parse().map_err(|_| "its address is invalid")?;
+        let address: Address = String::from_utf8_lossy(theirs).parse()?;
         let called = std::mem::replace(name, address.to_string());
-        let (store, known) = (self.store.of(Class::Peers), name.clone());
-        let introduced = timeout(PATIENCE, self.introduce(known, &mut input, &mut output)).await;
+        let (handle, known) = (self.handle.of(Class::Peers), name.clone());
+        let introduced = timeout(TIMEOUT, self.introduce(known, &mut input, &mut output)).await;
         // The node has passed the handshake, so it is stopping or hangs.
         let Ok(Some((id, terms))) = introduced else { return Ok(()) };
         match (id == self.id, address == self.name) {
-            (true, false) => return Err(same_identity("this node")),
+            (true, false) => return Err(Refusal::SameIdentity("this node".into()).into()),
             (false, true) => {
-                return Err("it has the address of this node: give each its own --advertise".into());
+                return Err(PeerError::Refused(Refusal::SameAddress("this node")));
             }
             _ => {}
         }
         let (frames, mut waiting) = mpsc::channel::<Vec<u8>>(MAX_FRAMES);
-        let connection = Connection { id, terms, name: name.clone(), is_incoming, frames };
+        let peer = Handshake { id, terms, name: name.clone(), is_incoming };
         // The options may name this node itself, by another address.
-        let connected = if id == self.id { None } else { store.connected(connection).await? };
+        let connected = if id == self.id { None } else { handle.connected(peer, frames).await? };
         // This comes after the connection, so that the node counts at every moment.
         if !is_incoming && called != *name {
-            _ = store.run(move |db| db.found_alias(&called, id)).await;
+            _ = handle.run(move |db| db.cluster.found_alias(&mut db.keys, &called, id)).await;
         }
-        let Some((connection, store)) = connected else { return Ok(()) };
+        let Some((connection, handle)) = connected else { return Ok(()) };
         info!(peer = %name, %id, "peer connected");
         let read = async {
             loop {
                 match timeout(SILENCE, input.read()).await {
                     Ok(Ok(frame)) if frame.is_empty() => {}
-                    Ok(Ok(frame)) => store.frame(connection, frame).await,
+                    Ok(Ok(frame)) => handle.frame(connection, frame).await,
                     Ok(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => {
                         return "the other side has closed the connection".into();
                     }
@@ -315,20 +330,20 @@ impl Peers {
                 }
             }
         };
-        // The store closes a connection by dropping the sender, which ends this loop.
+        // The event loop closes a connection by dropping the sender, which ends this loop.
         let write = async {
             // Encoding a large shard blocks the event loop. Empty frames keep the connection meanwhile, or
             // each attempt would end before the shard is sent.
             while let Some(frame) = timeout(SILENCE / 2, waiting.recv()).await.unwrap_or(Some(Vec::new())) {
                 // A node that no longer reads must not occupy memory here.
-                match timeout(PATIENCE, output.write(&frame)).await {
+                match timeout(TIMEOUT, output.write(&frame)).await {
                     Ok(Ok(len)) => self.sent.fetch_add(len as u64, Relaxed),
                     Ok(Err(error)) => return error.to_string(),
-                    Err(_) => return format!("it has read nothing for {PATIENCE:?}"),
+                    Err(_) => return format!("it has read nothing for {TIMEOUT:?}"),
                 };
-                // One message for a batch of frames is enough to wake the store.
+                // One message for a batch of frames is enough to wake the event loop.
                 if waiting.is_empty() {
-                    store.written().await;
+                    handle.written().await;
                 }
             }
             "this node has closed the connection".into()
@@ -338,7 +353,7 @@ impl Peers {
             reason = write => reason,
         };
         warn!(peer = %name, %id, "peer disconnected: {reason}");
-        store.closed(connection).await;
+        handle.closed(connection).await;
         Ok(())
     }
 
@@ -349,60 +364,59 @@ impl Peers {
         input: &mut Half<impl AsyncRead + Unpin>,
         output: &mut Half<impl AsyncWrite + Unpin>,
     ) -> Option<(NodeId, [Term; 2])> {
-        let store = self.store.of(Class::Peers);
-        let original = store.run(|db| db.node.identity.original.map(|id| id.0)).await.ok()?;
+        let handle = self.handle.of(Class::Peers);
+        let original = handle.run(|db| db.cluster.identity().original.map(|id| id.0)).await.ok()?;
         output.write(&(self.id.0, original).encode()).await.ok()?;
         let (id, original) = <(u64, Option<u64>)>::decode(&input.read().await.ok()?).ok()?;
         let id = NodeId(id);
         let terms = move |db: &mut Db| {
-            original.into_iter().for_each(|original| db.check_copy(id, NodeId(original), &address));
-            (db.keys.term(db.id()).0, db.keys.term(id).0)
+            original
+                .into_iter()
+                .for_each(|original| db.cluster.check_copy(&mut db.keys, id, NodeId(original), &address));
+            (db.keys.term(db.cluster.id()).0, db.keys.term(id).0)
         };
-        output.write(&store.run(terms).await.ok()?.encode()).await.ok()?;
+        output.write(&handle.run(terms).await.ok()?.encode()).await.ok()?;
         let (theirs, ours) = <(u32, u32)>::decode(&input.read().await.ok()?).ok()?;
         Some((id, [Term(theirs), Term(ours)]))
     }
 
     /// Authenticates both sides, if there is a secret. Returns the keys of the connection.
-    async fn agree(
+    async fn authenticate(
         &self,
         reader: &mut (impl AsyncRead + Unpin),
         writer: &mut (impl AsyncWrite + Unpin),
         is_incoming: bool,
-    ) -> Result<Option<Arc<StatelessTransportState>>, String> {
+    ) -> Result<Option<Arc<StatelessTransportState>>, PeerError> {
         let Some(secret) = &self.secret else { return Ok(None) };
         let (password, protocol) = (Password::new(secret), Identity::new(PROTOCOL.as_bytes()));
         let start = if is_incoming { Spake2::<Ed25519Group>::start_b } else { Spake2::start_a };
         let (exchange, ours) = start(&password, &protocol, &protocol);
-        write_frame(writer, &[&[HAS_SECRET], &ours[..]].concat()).await.map_err(|_| ENDED)?;
-        let theirs = read_frame(reader, MAX_HANDSHAKE_BYTES).await.map_err(|_| ENDED)?;
+        write_frame(writer, &[&[HAS_SECRET], &ours[..]].concat()).await.map_err(|_| PeerError::Ended)?;
+        let theirs = read_frame(reader, MAX_HANDSHAKE_BYTES).await.map_err(|_| PeerError::Ended)?;
         let [HAS_SECRET, theirs @ ..] = &theirs[..] else {
-            return Err("it has neither --secret nor --password, and this node has one".into());
+            return Err(PeerError::NoSecret);
         };
         // Different secrets give different keys, which only Noise notices.
         let key = exchange.finish(theirs).ok().and_then(|key| <[u8; 32]>::try_from(key).ok());
-        let key = key.ok_or(WRONG_SECRET)?;
-        let failed = |error: snow::Error| error.to_string();
-        let builder =
-            NOISE.parse().map(Builder::new).and_then(|builder| builder.psk(0, &key)).map_err(failed)?;
-        let mut noise = if is_incoming { builder.build_responder() } else { builder.build_initiator() }
-            .map_err(failed)?;
+        let key = key.ok_or(PeerError::WrongSecret)?;
+        let builder = NOISE.parse().map(Builder::new).and_then(|builder| builder.psk(0, &key))?;
+        let mut noise = if is_incoming { builder.build_responder() } else { builder.build_initiator() }?;
         let mut buffer = [0; MAX_HANDSHAKE_BYTES];
         // The pattern `NN` has two messages, the first one from the node that has connected.
         for is_reading in [is_incoming, !is_incoming] {
             if is_reading {
-                let message = read_frame(reader, MAX_HANDSHAKE_BYTES).await.map_err(|_| ENDED)?;
+                let message = read_frame(reader, MAX_HANDSHAKE_BYTES).await.map_err(|_| PeerError::Ended)?;
                 if noise.read_message(&message, &mut buffer).is_err() {
                     // An empty frame lets the other side tell a refusal from a cut connection.
                     _ = write_frame(writer, &[]).await;
-                    return Err(WRONG_SECRET.into());
+                    return Err(PeerError::WrongSecret);
                 }
             } else {
-                let len = noise.write_message(&[], &mut buffer).map_err(failed)?;
-                write_frame(writer, &buffer[..len]).await.map_err(|_| ENDED)?;
+                let len = noise.write_message(&[], &mut buffer)?;
+                write_frame(writer, &buffer[..len]).await.map_err(|_| PeerError::Ended)?;
             }
         }
-        noise.into_stateless_transport_mode().map(|keys| Some(Arc::new(keys))).map_err(failed)
+        Ok(Some(Arc::new(noise.into_stateless_transport_mode()?)))
     }
 }
 

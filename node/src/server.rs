@@ -12,37 +12,87 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
+use rejoin::persist::folder::FolderError;
 use tokio::net::TcpListener;
-use tokio::task::JoinSet;
+use tokio::task::{JoinError, JoinSet};
 use tracing::info;
 
 use self::event_loop::Stopped;
 use crate::api::http;
+use crate::cluster::Settings;
 use crate::cluster::expiry::rounds::Periods;
 use crate::config::{Address, Durability, Serve};
-use crate::db::Node;
 use crate::db::handle::{Class, Handle};
+use crate::db::{Db, Node};
+use crate::error::WAY_BACK;
 use crate::jetstream::ShardCache;
-use crate::keyspace::entry;
 use crate::keyspace::sharding::Sharding;
 use crate::peers::Peers;
+use crate::peers::jetstream::{StartError, Thread};
 use crate::storage::disk::Disk;
 use crate::storage::identity::Identity;
-use crate::storage::private;
-use crate::tls::Tls;
-use crate::{jetstream, peers};
+use crate::storage::{StorageError, private};
+use crate::system::clock;
+use crate::tls::{Tls, TlsError};
 
-/// The largest size of a key, in bytes.
-pub(crate) const MAX_KEY_BYTES: usize = 1 << 10;
+/// The least size of a secret. Other machines can try one with each connection.
+const MIN_SECRET_BYTES: usize = 16;
 
-/// Runs a node until the process receives a signal to stop.
-pub(crate) fn serve(options: Serve) -> Result<(), String> {
-    log::start(options.log_format, options.log_level);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.map_err(|error| format!("no runtime: {error}"))?.block_on(run(options))
+/// The reason why a node does not start, or has stopped.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ServeError {
+    #[error("port {0} is in use: stop the program that uses it, or choose another port")]
+    PortInUse(u16),
+    #[error("port {0} cannot be used: {1}")]
+    Port(u16, io::Error),
+    #[error("--{option} {}: {error}", .path.display())]
+    File { option: &'static str, path: PathBuf, error: io::Error },
+    #[error("--password {}: the file is empty", .0.display())]
+    EmptyPassword(PathBuf),
+    #[error(
+        "--secret {path}: a secret needs at least {MIN_SECRET_BYTES} bytes. Create one with `openssl rand -hex 32 > \
+         {path}`",
+        path = .0.display()
+    )]
+    ShortSecret(PathBuf),
+    #[error("{} shards: more than {} need --nats, and no addresses of other nodes", .0, Sharding::MAX_LINKED)]
+    TooManyShards(Sharding),
+    #[error("this node was retired: {WAY_BACK}")]
+    Retired,
+    #[error("the event loop has failed")]
+    Panicked,
+    #[error(transparent)]
+    Task(#[from] JoinError),
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    #[error(transparent)]
+    JetStream(#[from] StartError),
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    #[error(transparent)]
+    Close(#[from] FolderError),
+    #[error("the system refuses a thread or a poll: {0}")]
+    System(#[from] io::Error),
 }
 
-async fn run(options: Serve) -> Result<(), String> {
+impl ServeError {
+    fn listen(port: u16, error: io::Error) -> Self {
+        if error.kind() == io::ErrorKind::AddrInUse {
+            ServeError::PortInUse(port)
+        } else {
+            ServeError::Port(port, error)
+        }
+    }
+}
+
+/// Runs a node until the process receives a signal to stop.
+pub(crate) fn serve(options: Serve) -> Result<(), ServeError> {
+    log::start(options.log_format, options.log_level);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime?.block_on(run(options))
+}
+
+async fn run(options: Serve) -> Result<(), ServeError> {
     info!(version = %env!("CARGO_PKG_VERSION"), pid = std::process::id(), "starting");
     let node = Running::start(&options).await?;
     // A closed stdout must not stop the node.
@@ -54,20 +104,20 @@ async fn run(options: Serve) -> Result<(), String> {
 pub(crate) struct Running {
     pub(crate) name: Address,
     pub(crate) data: PathBuf,
-    store: Handle,
+    handle: Handle,
     stopped: Stopped,
     /// The tasks that serve HTTP and connect to the other nodes.
     tasks: JoinSet<()>,
 }
 
 impl Running {
-    pub(crate) async fn start(options: &Serve) -> Result<Self, String> {
+    pub(crate) async fn start(options: &Serve) -> Result<Self, ServeError> {
         let listener = listen((options.bind, options.port).into()).await?;
         // Port 0 asks the system for a free port, so the real one is known only now.
         let port = listener.local_addr().map_or(options.port, |address| address.port());
         let password = options.password.as_deref().map(own_password).transpose()?;
         let Opened { peers, others, data, stopped } = open(options, port, password.clone())?;
-        let (store, name, tls) = (peers.store.clone(), peers.name.clone(), peers.tls.clone());
+        let (handle, name, tls) = (peers.handle.clone(), peers.name.clone(), peers.tls.clone());
         let mut tasks = JoinSet::new();
         tasks.spawn(tls.clone().follow());
         tasks.spawn(peers.clone().keep_connected(!options.no_discovery));
@@ -75,34 +125,34 @@ impl Running {
         let has_password = password.is_some();
         let routes = http::routes(http::Node::new(peers, others, password, None));
         tasks.spawn(http::serve(listener, routes, tls, http::MAX_CONNECTIONS, has_password));
-        Ok(Running { name, data, store, stopped, tasks })
+        Ok(Running { name, data, handle, stopped, tasks })
     }
 
     /// Serves until `signal` or `SHUTDOWN`, answers the requests that have arrived, and closes the
     /// data. Fails if the event loop or one of the tasks has failed.
-    async fn run_until(mut self, signal: impl Future<Output = ()>) -> Result<(), String> {
+    async fn run_until(mut self, signal: impl Future<Output = ()>) -> Result<(), ServeError> {
         let stop = async {
             signal.await;
             info!("stopping after a signal");
             // Nothing is flushed here: confirmed writes are on the disk already.
-            self.store.stop().await;
+            self.handle.stop().await;
             std::future::pending().await
         };
         let failure = async {
             while let Some(ended) = self.tasks.join_next().await {
-                ended.map_err(|error| error.to_string())?;
+                ended?;
             }
             std::future::pending().await
         };
         tokio::select! {
-            ended = self.stopped => ended.map_err(|_| "the event loop has failed")?,
+            ended = self.stopped => ended.map_err(|_| ServeError::Panicked)?,
             failure = failure => failure,
             never = stop => never,
         }
     }
 }
 
-/// A node whose data is open, and whose thread runs. It does not listen for HTTP yet.
+/// A node whose data is open, and whose event loop runs. It does not listen for HTTP yet.
 pub(crate) struct Opened {
     pub(crate) peers: Peers,
     /// The other nodes that the options name.
@@ -111,12 +161,12 @@ pub(crate) struct Opened {
     pub(crate) stopped: Stopped,
 }
 
-pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Result<Opened, String> {
+pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Result<Opened, ServeError> {
     let Serve { bind, durability, redis, memory, .. } = *options;
-    let tls = Arc::new(Tls::new(options).map_err(|error| error.to_string())?);
+    let tls = Arc::new(Tls::new(options)?);
     let local = Address { is_https: tls.is_on(), ..Address::local(port) };
     let name = options.advertise.clone().unwrap_or(local);
-    let secret = options.secret.as_deref().map(peers::read_secret).transpose()?;
+    let secret = options.secret.as_deref().map(read_secret).transpose()?;
     // A link reads and writes all data, so it must not be easier to get than a client's connection.
     let secret = secret.or_else(|| password.as_ref().map(|password| password.as_bytes().into()));
     let data = options.data.clone().unwrap_or_else(|| PathBuf::from("rejoin-data").join(port.to_string()));
@@ -125,17 +175,11 @@ pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Resu
     // Nodes that are linked send each other all shards.
     let is_lazy = options.nats.is_some() && options.peers.is_empty();
     let sharding = options.shards.or(Sharding::read(&data)?);
-    let thread = options
-        .nats
-        .as_ref()
-        .map(|servers| jetstream::Thread::connect(servers, options, sharding))
-        .transpose()?;
+    let thread =
+        options.nats.as_ref().map(|servers| Thread::connect(servers, options, sharding)).transpose()?;
     let sharding = thread.as_ref().map(|thread| thread.sharding).or(sharding);
     if let Some(sharding) = sharding.filter(|sharding| !is_lazy && sharding.count() > Sharding::MAX_LINKED) {
-        let most = Sharding::MAX_LINKED;
-        return Err(format!(
-            "{sharding} shards: more than {most} need --nats, and no addresses of other nodes"
-        ));
+        return Err(ServeError::TooManyShards(sharding));
     }
     private::new_files();
     if durability != Durability::None {
@@ -144,16 +188,16 @@ pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Resu
     }
     let begun = Instant::now();
     let (disk, mut keys) = Disk::open(&data, sharding, durability, options.keep_history, is_lazy)?;
-    let (shards, millis) = (keys.sharding.count(), begun.elapsed().as_millis() as u64);
+    let (shards, millis) = (keys.sharding().count(), begun.elapsed().as_millis() as u64);
     info!(data = %data.display(), shards, keys = keys.len(), millis, "recovered");
-    let (engine, start) =
-        thread.map(|thread| (ShardCache::new(thread.orders, &mut keys, disk.shards()), thread.start)).unzip();
-    if !others.is_empty() || engine.is_some() || keys.has_list() {
+    let (cache, start) =
+        thread.map(|thread| (ShardCache::new(thread.orders, &keys, disk.shards()), thread.start)).unzip();
+    if !others.is_empty() || cache.is_some() || keys.has_list() {
         // Other nodes may have events that this disk has lost. A node without others would only
         // take new ids at each start.
         keys.expect_nodes();
     }
-    let peers = others.iter().map(Address::to_string).collect();
+    let seeds = others.iter().map(Address::to_string).collect();
     let address = name.to_string();
     let identity = match durability {
         Durability::None => Identity::new(&address),
@@ -162,51 +206,62 @@ pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Resu
     let id = identity.id;
     // Without links, nothing would refuse this node, and it would publish its unchecked data.
     if is_lazy && keys.is_retired(id) {
-        return Err(format!("this node was retired: {}", crate::error::WAY_BACK));
+        return Err(ServeError::Retired);
     }
     let [grace, retention] =
         [options.expiry_grace.get(), options.expiry_retention].map(|seconds| u64::from(seconds) * 1_000);
-    let (periods, begun) = (Periods { grace, retention: retention.max(grace), delay: 0 }, entry::clock());
-    let node = Node { name: address, identity, port, redis, password, peers, memory, periods, begun };
-    let redis = redis.map(|port| (bind, port).into());
-    let (store, stopped) = event_loop::start(disk, keys, node, engine, redis, tls.clone())?;
+    let periods = Periods { grace, retention: retention.max(grace), delay: 0 };
+    let (begun, node) = (Instant::now(), Node { port, redis, password, begun: clock() });
+    keys.set_now(node.begun);
+    let mut db = Db::new(disk, keys, cache, Settings { name: address, identity, seeds, periods }, node);
+    db.limit_memory(memory);
+    let (handle, stopped) = event_loop::start(db, begun, redis.map(|port| (bind, port).into()), tls.clone())?;
     if let Some(start) = start {
-        _ = start.send(store.of(Class::Engine));
+        _ = start.send(handle.of(Class::JetStream));
     }
     info!(address = %name, %id, redis = options.redis, "listening");
-    let peers = Peers { store, id, name, secret, tls, complaints: Arc::default(), sent: Arc::default() };
+    let peers = Peers { handle, id, name, secret, tls, logged: Arc::default(), sent: Arc::default() };
     Ok(Opened { peers, others, data, stopped })
 }
 
 /// Reads the password from the file that `--password` names.
-pub(crate) fn read_password(path: &Path) -> Result<String, String> {
-    let text =
-        std::fs::read_to_string(path).map_err(|error| format!("--password {}: {error}", path.display()))?;
+pub(crate) fn read_password(path: &Path) -> Result<String, ServeError> {
+    let text = std::fs::read_to_string(path).map_err(|error| ServeError::File {
+        option: "password",
+        path: path.into(),
+        error,
+    })?;
     // Most programs end the file with a line break.
     Ok(text.trim().to_owned())
 }
 
 /// Reads the password that clients of this node must know.
-fn own_password(path: &Path) -> Result<String, String> {
+fn own_password(path: &Path) -> Result<String, ServeError> {
     let password = read_password(path)?;
     // Otherwise clients could log in with an empty password.
     if password.is_empty() {
-        return Err(format!("--password {}: the file is empty", path.display()));
+        return Err(ServeError::EmptyPassword(path.into()));
     }
     Ok(password)
 }
 
-pub(crate) async fn listen(address: SocketAddr) -> Result<TcpListener, String> {
-    TcpListener::bind(address).await.map_err(|error| in_use(address.port(), &error))
+/// Reads the secret that all nodes share.
+fn read_secret(path: &Path) -> Result<Arc<[u8]>, ServeError> {
+    let text = std::fs::read(path).map_err(|error| ServeError::File {
+        option: "secret",
+        path: path.into(),
+        error,
+    })?;
+    let secret = text.trim_ascii();
+    if secret.len() < MIN_SECRET_BYTES {
+        Err(ServeError::ShortSecret(path.into()))
+    } else {
+        Ok(secret.into())
+    }
 }
 
-fn in_use(port: u16, error: &io::Error) -> String {
-    match error.kind() {
-        io::ErrorKind::AddrInUse => {
-            format!("port {port} is in use: stop the program that uses it, or choose another port")
-        }
-        _ => format!("port {port} cannot be used: {error}"),
-    }
+async fn listen(address: SocketAddr) -> Result<TcpListener, ServeError> {
+    TcpListener::bind(address).await.map_err(|error| ServeError::listen(address.port(), error))
 }
 
 /// Waits until the process receives a signal to stop.

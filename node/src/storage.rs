@@ -15,3 +15,59 @@ pub(crate) mod disk;
 pub(crate) mod history;
 pub(crate) mod identity;
 pub(crate) mod private;
+
+use std::io;
+use std::path::PathBuf;
+
+use rejoin::codec::DecodeError;
+use rejoin::persist::folder::FolderError;
+
+use crate::config::Sharding;
+
+/// The reason why a data directory or a backup cannot be used, with what to do.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum StorageError {
+    #[error("{} is in use by another node: stop it, or choose another --data", .0.display())]
+    Locked(PathBuf),
+    #[error("a node runs with {}: stop it first", .0.display())]
+    Running(PathBuf),
+    #[error(
+        "{} is damaged or missing. `rejoin check {path}` lists all damage. Run `rejoin salvage {path}` to \
+         continue with what is readable, or restore a backup",
+        .file.display(),
+        path = .data.display()
+    )]
+    Damaged { data: PathBuf, file: PathBuf },
+    #[error("{} has the format of another version of rejoin: run that version, or pass another --data", .0.display())]
+    OtherFormat(PathBuf),
+    #[error("{} cannot be used: {}. Fix the error, or pass another --data", .0.display(), .1)]
+    Unusable(PathBuf, io::Error),
+    #[error("{}: {}", .0.display(), .1)]
+    At(PathBuf, FolderError),
+    #[error(
+        "--shards {wanted}: {} has {found} shards: leave the option out, or see `rejoin restore --help` to change \
+         the number",
+        .data.display()
+    )]
+    OtherSharding { data: PathBuf, wanted: Sharding, found: Sharding },
+    #[error("the number of shards is lost: name it with --shards")]
+    LostSharding,
+    #[error("the restore into {} did not finish: empty it, and repeat", .0.display())]
+    UnfinishedRestore(PathBuf),
+    #[error("this is not a backup of a node")]
+    NoBackup,
+    #[error("this backup has the format of another version of rejoin: restore it with that version")]
+    OtherBackupFormat,
+    #[error("the backup is incomplete: its end is missing")]
+    IncompleteBackup,
+    #[error("the backup is damaged: take another one")]
+    DamagedBackup,
+    #[error("the backup cannot be read: {0}")]
+    UnreadableBackup(#[from] DecodeError),
+    #[error("it has {0} shards, and --shards must be a multiple of that")]
+    NoMultiple(Sharding),
+    #[error(transparent)]
+    Folder(#[from] FolderError),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}

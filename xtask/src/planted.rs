@@ -11,9 +11,9 @@ const DIRECTORY: &str = "node/src/jetstream";
 const MISTAKES: &[(&str, &str, &str, &str)] = &[
     (
         "rule 1: a write is published before it is stored",
-        "tasks.rs",
-        "self.store.run_stored(",
-        "self.store.run(",
+        "../peers/jetstream.rs",
+        "self.handle.run_stored(",
+        "self.handle.run(",
     ),
     (
         "rule 1: unacknowledged events count as published",
@@ -21,7 +21,12 @@ const MISTAKES: &[(&str, &str, &str, &str)] = &[
         "self.session.stream.append(self.shard, Subject::Delta, payload).await?",
         "self.session.stream.append(self.shard, Subject::Delta, payload).await.unwrap_or(u64::MAX)",
     ),
-    ("rule 2: closed shards are not audited", "tasks.rs", "is_held(session, shard, &version).await?", "true"),
+    (
+        "rule 2: closed shards are not audited",
+        "../peers/jetstream.rs",
+        "is_held(session, shard, &version).await?",
+        "true",
+    ),
     (
         "rule 2: only writers publish lost events",
         "shard_sync.rs",
@@ -76,13 +81,13 @@ const MISTAKES: &[(&str, &str, &str, &str)] = &[
         "rule 11: a node stays with a deleted stream",
         "breaker.rs",
         "session.stream.info().await",
-        "session.stream.info().await.or_else(|_| Ok::<_, String>(before.clone()))",
+        "session.stream.info().await.or_else(|_| Ok::<_, super::stream::StreamError>(before.clone()))",
     ),
     (
         "rule 12: a shard takes a new id at each opening",
         "opening.rs",
         "self.keys.load(shard, replica)",
-        "{ self.keys.load(shard, replica); self.keys.all[shard].renew_at_next_write() }",
+        "{ self.keys.load(shard, replica); self.keys.replica_mut(shard).renew_at_next_write() }",
     ),
     (
         "rule 13: a shard is closed with unpublished writes",
@@ -94,7 +99,7 @@ const MISTAKES: &[(&str, &str, &str, &str)] = &[
         "the breaker never opens",
         "breaker.rs",
         "self.state.send_replace(Some(Err(problem)))",
-        "Some(Err::<Rc<Session<S>>, String>(problem))",
+        "Some(Err::<Rc<Session<S>>, _>(problem))",
     ),
     (
         "an audit holds up the deltas",
@@ -103,7 +108,7 @@ const MISTAKES: &[(&str, &str, &str, &str)] = &[
         "else { return Ok(false) }",
     ),
     ("garbage in a snapshot is not shown to others", "shard_sync.rs", "pointer.parts() > 0", "false"),
-    ("any number of requests wait for shards", "opening.rs", "cache.waits.len() >= MAX_WAITING", "false"),
+    ("any number of requests wait for shards", "opening.rs", "self.waits.len() >= MAX_WAITING", "false"),
     (
         "all shards are opened at once",
         "opening.rs",

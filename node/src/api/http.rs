@@ -6,6 +6,7 @@
 //! request_parts   the path, the parameters and the headers of a request
 //! body            the content of a request, and of large answers
 //! session_token   the token with which a client finds its writes on other nodes
+//! pipeline        the way of a request to the data
 //! keys            keys and their values
 //! key_info        a key with its value, in lists and events
 //! key_routes      the routes of the operations on keys
@@ -19,6 +20,7 @@
 //! ```
 
 mod accept;
+mod backup;
 mod body;
 mod bounded;
 mod error;
@@ -31,6 +33,7 @@ mod nodes;
 mod openapi;
 #[cfg(test)]
 mod overload;
+mod pipeline;
 mod request;
 mod request_parts;
 mod session_token;
@@ -50,34 +53,23 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use hyper_util::rt::TokioIo;
-use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio::time::{Duration, Instant, timeout, timeout_at};
+use tokio::time::Instant;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use self::accept::Spare;
-pub(crate) use self::accept::{MAX_CONNECTIONS, NEEDS_TLS, serve};
+pub(crate) use self::accept::{MAX_CONNECTIONS, serve};
 pub(crate) use self::error::ApiError;
 pub(crate) use self::nodes::Demo;
 #[cfg(feature = "demo")]
 pub(crate) use self::nodes::Faults;
-use self::request_parts::RequestParts;
-use self::session_token::SessionToken;
-use crate::error::Error;
 
-use crate::cluster::catch_up::HOLD_TIMEOUT;
-use crate::cluster::quorum::{BUSY, Consistency, MAX_WAITING};
 use crate::config::Address;
-use crate::db::Db;
 use crate::db::handle::{Class, Handle};
-use crate::jetstream::ShardPin;
 use crate::keyspace::sharding::Sharding;
 use crate::metrics::Histogram;
 use crate::peers::strangers::Visitor;
 use crate::peers::{PATH, PROTOCOL, Peers};
-
-/// The shortest wait for shards. Even open ones take an iteration of the event loop.
-const MIN_OPEN_TIMEOUT: Duration = Duration::from_secs(1);
 
 type Answer = Result<Response, ApiError>;
 
@@ -94,8 +86,6 @@ pub(crate) struct Inner {
     others: Vec<Address>,
     password: Option<String>,
     sharding: Sharding,
-    /// The places for requests that wait for other nodes.
-    waiting: Semaphore,
     /// The number of answers for each first digit of the status.
     answers: [AtomicU64; 5],
     latency: Histogram,
@@ -125,7 +115,7 @@ impl Node {
         password: Option<String>,
         demo: Option<Arc<dyn Demo>>,
     ) -> Self {
-        let sharding = peers.store.sharding;
+        let sharding = peers.handle.sharding;
         let (name, peers) = (peers.name.clone(), RwLock::new(peers));
         Node(Arc::new(Inner {
             peers,
@@ -133,7 +123,6 @@ impl Node {
             others,
             password,
             sharding,
-            waiting: Semaphore::new(MAX_WAITING),
             answers: Default::default(),
             latency: Histogram::default(),
             demo,
@@ -147,8 +136,8 @@ impl Node {
         self.peers.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    pub(crate) fn store(&self) -> Handle {
-        self.peers().store
+    pub(crate) fn handle(&self) -> Handle {
+        self.peers().handle
     }
 
     /// Returns the shard of a key.
@@ -157,144 +146,12 @@ impl Node {
     }
 
     fn admin(&self) -> Handle {
-        self.store().of(Class::Admin)
-    }
-
-    /// Takes a place for a request that waits for other nodes.
-    fn may_wait(&self) -> Result<SemaphorePermit<'_>, ApiError> {
-        self.waiting.try_acquire().map_err(|_| ApiError::busy(BUSY))
+        self.handle().of(Class::Admin)
     }
 
     /// Continues with other data, after the node was started again.
     pub(crate) fn restart(&self, peers: Peers) {
         *self.peers.write().unwrap_or_else(PoisonError::into_inner) = peers;
-    }
-
-    /// Runs `work` on the data. Before that, it waits until this node has everything that the
-    /// client has seen, and until as many nodes have answered as the client asks for. The returned
-    /// token includes what the client has seen now in the given shards.
-    async fn run<R: Send + 'static>(
-        &self,
-        asked: &RequestParts,
-        shards: &[usize],
-        work: impl FnOnce(&mut Db) -> R + Send + 'static,
-    ) -> Result<(R, SessionToken), ApiError> {
-        let _place = (asked.level != Consistency::One).then(|| self.may_wait()).transpose()?;
-        let _hold = self.open(asked, shards).await?;
-        self.agree(asked, shards, false).await?;
-        let done = self.run_here(asked, shards, work).await?;
-        // A write that has changed nothing may repeat one that only this node has.
-        if asked.is_write {
-            self.agree(asked, shards, true).await?;
-        }
-        Ok(done)
-    }
-
-    /// Opens shards. The wait has a limit of its own, unless the client names one.
-    async fn open(&self, asked: &RequestParts, shards: &[usize]) -> Result<ShardPin, ApiError> {
-        let max_wait =
-            asked.params.timeout_ms.map_or(Duration::MAX, |_| asked.max_wait.max(MIN_OPEN_TIMEOUT));
-        let hold = timeout(max_wait, self.store().open(shards)).await;
-        hold.unwrap_or_else(|_| Err("the shard is still being opened".into())).map_err(|problem| {
-            let message = format!("nothing was done: {problem}");
-            ApiError::new(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "closed",
-                message,
-                "try again, or ask another node",
-            )
-        })
-    }
-
-    /// Returns all shards, in groups that can be open at the same time.
-    fn groups(&self) -> Vec<Vec<usize>> {
-        let shards = self.sharding.all();
-        if self.store().is_lazy { shards.map(|shard| vec![shard]).collect() } else { vec![shards.collect()] }
-    }
-
-    /// Waits until enough nodes have reported their versions of some shards, or have confirmed that
-    /// the write is on their disks.
-    async fn agree(&self, asked: &RequestParts, shards: &[usize], is_written: bool) -> Result<(), ApiError> {
-        // The default asks no other node, so it also works on a node that is alone.
-        if asked.level == Consistency::One {
-            return Ok(());
-        }
-        let millis = u64::try_from(asked.max_wait.as_millis()).unwrap_or(u64::MAX);
-        let level = asked.level;
-        if let Err(problem) = self.store().run(move |db| db.offers(level)).await? {
-            return Err(ApiError::bad("wrong_parameter", problem, "ask with `?consistency=quorum`"));
-        }
-        let outcome = self.store().agree(shards.to_vec(), asked.level, is_written, millis).await?;
-        if outcome.is_enough {
-            return Ok(());
-        }
-        let (message, help) = if is_written {
-            (outcome.unconfirmed(), "it need not be sent again")
-        } else {
-            (
-                format!("nothing was done: {outcome}"),
-                "start the missing nodes, or ask with `?consistency=one`",
-            )
-        };
-        Err(ApiError::new(StatusCode::GATEWAY_TIMEOUT, "no_quorum", message, help))
-    }
-
-    /// Runs `work` on the data once this node has everything that the client has seen.
-    async fn run_here<R: Send + 'static>(
-        &self,
-        asked: &RequestParts,
-        shards: &[usize],
-        work: impl FnOnce(&mut Db) -> R + Send + 'static,
-    ) -> Result<(R, SessionToken), ApiError> {
-        let (begun, hold) = (Instant::now(), Duration::from_millis(HOLD_TIMEOUT));
-        let (mut work, mut seen) = (work, asked.seen.clone());
-        loop {
-            let (shards, requests) = (shards.to_vec(), asked.requests.clone());
-            let attempt = move |db: &mut Db| {
-                let delay = match () {
-                    // The node ends this wait by itself.
-                    () if db.catch_up.is_starting => Some((Some(2 * hold), "this node is starting".into())),
-                    () if requests.iter().any(|request| request.would_reset(db)) => {
-                        Some((Some(hold), Error::Behind.to_string()))
-                    }
-                    () if !seen.is_met(db, &shards) => {
-                        Some((None, "this node has not received yet what the Rejoin-Token stands for".into()))
-                    }
-                    () => None,
-                };
-                // The closure comes back with its receiver, and is tried again after the next
-                // write. The receiver is created in the same iteration as the check, so no write is
-                // missed.
-                if let Some(delay) = delay {
-                    return Err((work, seen, db.changed.subscribe(), delay));
-                }
-                let value = work(db);
-                // The token must include the events that `work` has just added.
-                seen.touch(db, &shards);
-                Ok((value, seen))
-            };
-            let (mut changed, (limit, reason)) = match self.store().run(attempt).await? {
-                Ok(done) => return Ok(done),
-                Err(later) => {
-                    (work, seen) = (later.0, later.1);
-                    (later.2, later.3)
-                }
-            };
-            // A request at another level has its place already.
-            let _place = (asked.level == Consistency::One).then(|| self.may_wait()).transpose()?;
-            // Any write wakes this task. The token is then checked again.
-            if timeout_at(begun + limit.unwrap_or(asked.max_wait), changed.changed()).await.is_err() {
-                return Err(ApiError::new(
-                    StatusCode::SERVICE_UNAVAILABLE,
-                    "behind",
-                    reason,
-                    limit.map_or(
-                        "try again, ask another node, or wait longer with `?timeout_ms=`",
-                        |_| "try again, or ask another node",
-                    ),
-                ));
-            }
-        }
     }
 }
 
@@ -314,7 +171,7 @@ fn documented_routes() -> OpenApiRouter<Node> {
         .routes(routes!(nodes::here))
         .routes(routes!(nodes::watch))
         .routes(routes!(nodes::forward))
-        .routes(routes!(backup))
+        .routes(routes!(backup::send))
         .routes(routes!(status::status))
         .routes(routes!(status::metrics))
         .routes(routes!(status::live))
@@ -358,7 +215,7 @@ async fn shed(State(node): State<Node>, request: Request, next: Next) -> Answer 
     if matches!(class, Some(Class::Clients)) && request.extensions().get::<Spare>().is_some() {
         return Err(ApiError::too_many_connections());
     }
-    if class.is_some_and(|class| node.store().of(class).is_full()) {
+    if class.is_some_and(|class| node.handle().of(class).is_full()) {
         return Err(ApiError::busy("too many requests wait for this node"));
     }
     Ok(next.run(request).await)
@@ -380,16 +237,6 @@ fn json(status: StatusCode, mut body: String) -> Response {
     body.push('\n');
     let (length, body) = body::answer(body.into_bytes());
     (status, [(CONTENT_TYPE, "application/json")], length, body).into_response()
-}
-
-/// Read all data of the node, for `rejoin restore`
-#[utoipa::path(get, path = "/v1/backup", responses((
-    status = 200,
-    description = "The state of each shard, without the identity under which the node writes.",
-    content_type = "application/octet-stream",
-)))]
-async fn backup(State(node): State<Node>) -> Response {
-    crate::storage::backup::send(node.store())
 }
 
 /// The page that shows all nodes
@@ -426,7 +273,7 @@ async fn link(
         let help = "GET /openapi.json lists the others";
         return ApiError::new(StatusCode::UPGRADE_REQUIRED, "only_nodes", message, help).into_response();
     }
-    if node.store().is_lazy {
+    if !node.handle().takes_links() {
         let message = "this node has only some shards in memory, so it cannot be linked";
         let help =
             "give the other node --nats instead of this address, or give this node the addresses of others";

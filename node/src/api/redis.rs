@@ -11,12 +11,11 @@
 mod blocking;
 mod client;
 mod commands;
-mod consistency;
 mod error;
-mod lazy_free;
 mod multi_shard;
 mod parser;
 mod reply;
+mod request;
 mod stream;
 
 use std::io::{self, ErrorKind, Write};
@@ -29,15 +28,16 @@ use mio::net::TcpListener;
 use mio::{Interest, Registry, Token};
 
 use self::client::{Client, Clients, Session, Step};
-use self::commands::Call;
 #[cfg(test)]
 pub(crate) use self::commands::would_reset;
-use self::consistency::must_postpone;
+use self::error::ErrorReply;
 use self::parser::Reader;
 use self::reply::Reply;
+use self::request::Execution;
 use self::stream::Stream;
 use crate::db::Db;
 use crate::db::budget;
+use crate::error::Error;
 use crate::peers::strangers::{self, Strangers};
 use crate::tls::Tls;
 
@@ -51,11 +51,11 @@ const MAX_STRANGER_BYTES: usize = 2 << 10;
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of bytes that a subscriber may leave unread before it is disconnected, and
 /// the number that a client may send while it waits for a key.
-const TOO_MUCH: usize = 64 << 20;
+const MAX_BACKLOG_BYTES: usize = 64 << 20;
 /// The longest time for which the requests of one client are executed in one iteration.
-const TURN: Duration = Duration::from_millis(20);
+const TIME_SLICE: Duration = Duration::from_millis(20);
 /// The default timeout for the answers of other nodes, in milliseconds.
-const PATIENCE: u64 = 2_000;
+const DEFAULT_TIMEOUT: u64 = 2_000;
 /// The maximum number of clients at the same time.
 const MAX_CLIENTS: usize = 10_000;
 
@@ -64,7 +64,7 @@ pub(crate) struct Connections {
     listener: TcpListener,
     tls: Arc<Tls>,
     clients: Clients,
-    /// The clients whose requests were not all executed in their turn.
+    /// The clients whose requests were not all executed in their time slice.
     unfinished: Vec<usize>,
     /// The clients that had not sent the password at first: slots, ids, and times of connection.
     strangers: Strangers<(usize, u64, Instant)>,
@@ -127,14 +127,14 @@ impl Connections {
                 self.clients.free(slot);
                 continue;
             };
-            let now = db.keys.now;
+            let now = db.keys.now();
             let session = Session {
                 id: self.next_id,
                 slot,
                 address: address.to_string(),
                 times: [now; 2],
                 is_known: db.node.password.is_none(),
-                max_wait: PATIENCE,
+                max_wait: DEFAULT_TIMEOUT,
                 ..Session::default()
             };
             let stranger = (!session.is_known).then(|| (slot, session.id, Instant::now()));
@@ -204,13 +204,13 @@ impl Connections {
             self.accept(registry, db);
         }
         let mut slots = std::mem::take(&mut self.unfinished);
-        // A client may be in the list several times, but has one turn.
+        // A client may be in the list several times, but has one time slice.
         slots.sort_unstable();
         slots.dedup();
         slots.into_iter().for_each(|slot| self.serve(slot, db));
     }
 
-    /// Returns true if some client has requests left, so the thread must not wait for events.
+    /// Returns true if some client has requests left, so the event loop must not wait for events.
     pub(crate) fn has_work(&self) -> bool {
         !self.unfinished.is_empty() || self.has_backlog
     }
@@ -222,7 +222,7 @@ impl Connections {
         client.has_input = true;
         // Reading continues while a client waits for a key. Otherwise the end of its connection
         // would not be noticed.
-        let is_waiting = client.session.waiting.is_some();
+        let is_waiting = client.session.blocked.is_some();
         // A single request may be larger than `MAX_INPUT_BYTES`, and is complete only if reading
         // continues.
         if client.reader.input.len() < client.session.limit(MAX_INPUT_BYTES)
@@ -230,16 +230,16 @@ impl Connections {
             || is_waiting
         {
             self.read(&mut client);
-            client.session.is_over |= is_waiting && client.reader.input.len() > TOO_MUCH;
+            client.session.is_over |= is_waiting && client.reader.input.len() > MAX_BACKLOG_BYTES;
         }
-        client.session.times[1] = db.keys.now;
+        client.session.times[1] = db.keys.now();
         client.has_request = self.execute(&mut client, db);
         // The wait of a blocked client may have no timeout, and ends with the connection.
         let is_done = !client.has_input && !client.has_request || client.session.is_blocked();
         // A client that has closed its side still gets the answers to what it sent before.
         client.session.is_over |= client.has_left && is_done;
         // A client with a full reply or an open step continues when that ends. In `unfinished`, it
-        // would keep the thread from sleeping.
+        // would keep the event loop from sleeping.
         let has_room =
             client.reply.has_room(client.session.limit(MAX_OUTPUT_BYTES)) && client.session.step.is_none();
         if client.has_input && has_room && !client.session.is_over {
@@ -249,7 +249,7 @@ impl Connections {
         self.clients.put(client);
         // The clients that wait are served before the next client, which could take the new members
         // otherwise.
-        db.serve_waiting(&mut self.clients);
+        self.clients.serve_blocked(db);
     }
 
     fn read(&mut self, client: &mut Client) {
@@ -279,13 +279,13 @@ impl Connections {
     /// Executes the requests that have arrived. Returns true if more of them may be in the input.
     fn execute(&mut self, client: &mut Client, db: &mut Db) -> bool {
         let Client { reader, session, reply, .. } = client;
-        let (mut has_more, begun) = (true, db.slow.begin());
+        let (mut has_more, begun) = (true, db.stats.slow.begin());
         let (mut count, mut requests) = (0_u32, 0);
         while !session.is_over && !session.must_wait() && reply.has_room(session.limit(MAX_OUTPUT_BYTES)) {
             // Reading the clock takes time as well, so it is read for every fourth request.
             count += 1;
-            if count.is_multiple_of(4) && db.slow.begin() - begun > TURN
-                || count > 1 && db.usage.is_congested()
+            if count.is_multiple_of(4) && db.stats.slow.begin() - begun > TIME_SLICE
+                || count > 1 && db.memory.is_congested()
             {
                 break;
             }
@@ -307,11 +307,8 @@ impl Connections {
                 continue;
             }
             requests += 1;
-            if must_postpone(db, session, reply, &args) {
-                continue;
-            }
             let before = reply.bytes.len();
-            commands::run(&mut Call { db, others: &mut self.clients, session, reply, args: &args });
+            Execution { clients: &mut self.clients, session, reply, args: &args }.begin(db);
             session.silence(reply, before);
         }
         if requests > 0 {
@@ -327,35 +324,33 @@ impl Connections {
         has_more
     }
 
-    /// Ends the waits whose timeout has passed. Returns the next timeout.
-    pub(crate) fn end_waits(&mut self, db: &mut Db) -> Option<u64> {
-        db.end_waits(&mut self.clients)
+    /// Continues with the clients that wait, and delivers the messages that no request of theirs has
+    /// caused.
+    pub(crate) fn resume_waiting(&mut self, db: &mut Db) {
+        self.resume_steps(db);
+        self.clients.time_out_blocked(db);
+        self.clients.serve_blocked(db);
+        commands::deliver(db, &mut self.clients, None);
     }
 
-    /// Serves the clients that wait for keys to which others have written.
-    pub(crate) fn serve_waiting(&mut self, db: &mut Db) {
-        db.serve_waiting(&mut self.clients);
-        // No request is being executed, so this session belongs to no client.
-        db.deliver(
-            &mut self.clients,
-            &Session { slot: usize::MAX, ..Session::default() },
-            &mut Reply::default(),
-        );
+    /// Returns true if a client has asked to stop the node.
+    pub(crate) fn wants_shutdown(&self) -> bool {
+        self.clients.wants_shutdown
     }
 
-    /// Sends the answers of this iteration. If the disk has a problem, clients that have written
+    /// Sends the answers of this iteration. If the disk fails, clients that have written
     /// get an error and are disconnected, because part of their requests may be stored later.
-    pub(crate) fn answer(&mut self, problem: Option<&str>, registry: &Registry, db: &mut Db) {
+    pub(crate) fn answer(&mut self, registry: &Registry, db: &mut Db) {
         // The requests of this iteration are recorded together, with one reading of the clock.
         let (iteration, mut answered) = (self.begun.take(), 0);
         while let Some(slot) = self.clients.replied.pop() {
             let Some(mut client) = self.clients.take(slot) else { continue };
             if std::mem::take(&mut client.session.has_written)
-                && let Some(problem) = problem
+                && let Some(cause) = db.keys.disk_error()
             {
                 // No answer of this iteration may confirm a write that is not stored.
                 client.reply.bytes.truncate(client.answered);
-                client.reply.error(&format!("MISCONF the write is not stored yet: {problem}"));
+                client.reply.error(&ErrorReply::from(Error::NotStored(cause.into())));
                 client.session.is_over = true;
             }
             if client.session.is_blocked() {
@@ -366,7 +361,7 @@ impl Connections {
                 if Some(begun) == iteration {
                     answered += count;
                 } else {
-                    db.slow.latency.observe(begun.elapsed(), count);
+                    db.stats.slow.latency.observe(begun.elapsed(), count);
                 }
             }
             let is_stalled = !client.send();
@@ -375,17 +370,17 @@ impl Connections {
             // Answers stop by themselves when they are not read, and messages do not.
             let gets_messages = || {
                 client.session.subscriptions() + client.session.shard_channels.len() > 0
-                    || db.channels.monitors.contains(&slot)
+                    || db.pubsub.monitors.contains(&slot)
             };
             // If a message did not fit, the reply is incomplete, and the client could not read on.
             let is_lost = client.is_broken
                 || client.reply.is_too_long
-                || client.reply.bytes.len() > TOO_MUCH && is_stalled && gets_messages();
+                || client.reply.bytes.len() > MAX_BACKLOG_BYTES && is_stalled && gets_messages();
             // An ending connection stays open until its last answer is sent.
             if client.session.is_over && !is_stalled || is_lost {
                 client.stream.close();
                 _ = registry.deregister(&mut client.stream.socket);
-                db.forget(&mut client.session);
+                client.session.forget(db);
                 self.clients.free(slot);
                 continue;
             }
@@ -396,7 +391,7 @@ impl Connections {
             self.clients.put(client);
         }
         if let Some(begun) = iteration {
-            db.slow.latency.observe(begun.elapsed(), answered);
+            db.stats.slow.latency.observe(begun.elapsed(), answered);
         }
     }
 }
@@ -404,7 +399,7 @@ impl Connections {
 impl Session {
     /// Returns true during a blocking command, such as `BLPOP` or `WAIT`.
     fn is_blocked(&self) -> bool {
-        self.waiting.is_some() || matches!(self.step, Some(Step::Wait))
+        self.blocked.is_some() || matches!(self.step, Some(Step::Wait))
     }
 
     /// Returns a limit in bytes, or a far lower one before the password.

@@ -173,7 +173,9 @@ impl Demo {
             data: Some(self.directory.join(port.to_string())),
             ..Serve::default()
         };
-        open(&options, port, None).inspect(|opened| drop(tokio::spawn(opened.peers.clone().catch_up())))
+        let opened = open(&options, port, None)?;
+        tokio::spawn(opened.peers.clone().catch_up());
+        Ok(opened)
     }
 
     /// Keeps two nodes connected while there is no fault between them.
@@ -207,7 +209,7 @@ impl Demo {
         if let Some(ended) = ended {
             // Only the data is closed. The HTTP port stays open, so that the page can start the
             // node again.
-            member.node.store().stop().await;
+            member.node.handle().stop().await;
             _ = ended.await;
         }
     }

@@ -8,7 +8,7 @@
 //!    +----------------------------------------------------------+         the node answers
 //! ```
 //!
-//! Time advances with the ticks of the store. A node that was suspended itself therefore does not
+//! Time advances with the ticks. A node that was suspended itself therefore does not
 //! blame the others.
 
 use std::collections::BTreeSet;
@@ -16,7 +16,8 @@ use std::time::Duration;
 
 use tracing::{info, warn};
 
-use crate::db::Db;
+use crate::cluster::Cluster;
+use crate::keyspace::Keyspace;
 use crate::storage::identity::NodeId;
 
 /// The time without an answer after which a breaker opens. Requests outlast a quick restart.
@@ -96,7 +97,7 @@ impl Breaker {
     }
 
     /// Records that an attempt has failed, or that its connection has ended.
-    pub(crate) fn handle_end(&mut self) {
+    fn handle_end(&mut self) {
         (self.is_trying, self.is_tried) = (false, true);
         self.pause = (self.pause * 2).clamp(PAUSES[0], PAUSES[1]);
         // The jitter keeps nodes that were started together from connecting at the same moments.
@@ -109,20 +110,20 @@ impl Breaker {
     }
 }
 
-impl Db {
+impl Cluster {
     pub(crate) fn breaker(&self, address: &str) -> State {
         self.breakers.get(address).map_or(State::Closed, Breaker::state)
     }
 
     /// Advances the breakers: one for each member, and for each address in the options.
-    pub(crate) fn pass_breakers(&mut self, time: Duration) {
-        let addresses: BTreeSet<&String> = self.cluster.members.values().chain(&self.node.peers).collect();
+    pub(super) fn pass_breakers(&mut self, time: Duration) {
+        let addresses: BTreeSet<&String> = self.members.values().chain(&self.seeds).collect();
         self.breakers.retain(|address, breaker| breaker.is_trying || addresses.contains(address));
         for address in addresses {
             let breaker = self.breakers.entry(address.clone()).or_default();
             let peer = self.peers.iter().find(|peer| peer.name == *address);
             // A former alias may have become the address of another member.
-            let is_alias = peer.is_none() && !self.cluster.members.values().any(|other| other == address);
+            let is_alias = peer.is_none() && !self.members.values().any(|other| other == address);
             let peer =
                 peer.or_else(|| self.peers.iter().find(|peer| is_alias && Some(peer.id) == breaker.reached));
             let was_closed = breaker.state() == State::Closed;
@@ -137,9 +138,17 @@ impl Db {
     }
 
     /// Records that a node was reached at another address than the one that it advertises.
-    pub(crate) fn found_alias(&mut self, address: &str, id: NodeId) {
+    pub(crate) fn found_alias(&mut self, keys: &mut Keyspace, address: &str, id: NodeId) {
         self.breakers.entry(address.into()).or_default().reached = Some(id);
-        self.release_address(address);
+        keys.release_address(address);
+    }
+
+    /// Records that an attempt to connect has failed, or that its connection has ended. Returns true if
+    /// a failure is worth logging.
+    pub(crate) fn handle_attempt_end(&mut self, address: &String) -> bool {
+        let breaker = self.breakers.get_mut(address).map(Breaker::handle_end);
+        // JetStream also brings the members of other regions, which may be out of reach forever.
+        breaker.is_some() && (!self.has_jetstream() || self.seeds.contains(address))
     }
 
     /// Returns the addresses to connect to now. Without `discovers`, they are among the options.
@@ -147,7 +156,7 @@ impl Db {
         let running = self.breakers.values().filter(|breaker| breaker.is_trying && !breaker.is_connected);
         let room = MAX_ATTEMPTS.saturating_sub(running.count());
         let all = self.breakers.iter_mut().filter_map(|(address, breaker)| {
-            let is_wanted = *address != self.node.name && (discovers || self.node.peers.contains(address));
+            let is_wanted = *address != self.name && (discovers || self.seeds.contains(address));
             breaker.is_tried |= !is_wanted;
             is_wanted.then_some((address, breaker))
         });

@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 use rejoin::Codec;
 use tracing::{error, info};
 
-use crate::db::Db;
+use crate::cluster::Cluster;
+use crate::keyspace::Keyspace;
 use crate::keyspace::after;
 use crate::keyspace::entry::{Blob, Keys, View};
 use crate::storage::identity::NodeId;
@@ -26,7 +27,7 @@ const MIN_PASS: u64 = 3_000;
 pub(crate) type Probe = (u16, u128, Option<Blob>, u128);
 
 #[derive(Debug, Default)]
-pub(crate) struct Digests {
+pub(super) struct Digests {
     /// The position of the next slice.
     next: (usize, Option<Blob>),
     /// The earliest time for the next pass.
@@ -34,7 +35,7 @@ pub(crate) struct Digests {
     /// The shards that differ from those of a peer, each with the start of the next slice if the
     /// present pass has matched so far.
     differences: BTreeMap<(NodeId, usize), Option<Blob>>,
-    pub(crate) mismatches: u64,
+    mismatches: u64,
 }
 
 /// The readings of some entries.
@@ -65,7 +66,7 @@ impl Slice {
     }
 
     fn add_value(&mut self, value: View<'_>) {
-        self.bytes.extend([value.until(), value.len() as u64].map(u64::to_le_bytes).as_flattened());
+        self.bytes.extend([value.expires_at(), value.len() as u64].map(u64::to_le_bytes).as_flattened());
         value.read().iter().for_each(|text| self.add(text));
         value
             .set()
@@ -92,13 +93,13 @@ impl Slice {
     }
 }
 
-impl Db {
+impl Digests {
     /// Returns the probes of this second.
-    pub(crate) fn poll_probes(&mut self) -> Vec<Probe> {
-        let (Digests { next, pass_at, .. }, mut probes, mut items) = (&mut self.digests, Vec::new(), 0);
-        while items < MAX_ITEMS && self.expiry.uptime >= *pass_at {
+    pub(super) fn poll_probes(&mut self, keys: &Keyspace, uptime: u64) -> Vec<Probe> {
+        let (Digests { next, pass_at, .. }, mut probes, mut items) = (self, Vec::new(), 0);
+        while items < MAX_ITEMS && uptime >= *pass_at {
             let (shard, before) = std::mem::take(next);
-            let replica = &self.keys.all[shard];
+            let replica = &keys.replica(shard);
             let slice = Slice::of(replica, before.as_ref());
             // The key must fit in a frame.
             if before.as_ref().is_none_or(|key| key.len() <= MAX_TEXT_BYTES) {
@@ -107,21 +108,26 @@ impl Db {
             items += slice.items;
             match slice.last {
                 Some(last) => *next = (shard, Some(last)),
-                None if shard + 1 < self.keys.all.len() => *next = (shard + 1, None),
-                None => *pass_at = self.expiry.uptime + MIN_PASS,
+                None if shard + 1 < keys.shards().len() => *next = (shard + 1, None),
+                None => *pass_at = uptime + MIN_PASS,
             }
         }
         probes
     }
 
-    pub(crate) fn handle_probe(&mut self, peer: NodeId, name: &str, (shard, version, before, digest): Probe) {
+    pub(super) fn handle_probe(
+        &mut self,
+        keys: &Keyspace,
+        peer: NodeId,
+        name: &str,
+        (shard, version, before, digest): Probe,
+    ) {
         let shard = usize::from(shard);
-        let Some(replica) = self.keys.all.get(shard).filter(|replica| replica.version().digest() == version)
+        let Some(replica) = keys.shards().get(shard).filter(|replica| replica.version().digest() == version)
         else {
             return;
         };
-        let (slice, Digests { differences, mismatches, .. }) =
-            (Slice::of(replica, before.as_ref()), &mut self.digests);
+        let (slice, Digests { differences, mismatches, .. }) = (Slice::of(replica, before.as_ref()), self);
         if slice.digest() != digest {
             *mismatches += 1;
             if differences.insert((peer, shard), None).is_none() {
@@ -137,11 +143,18 @@ impl Db {
             }
         }
     }
+}
+
+impl Cluster {
+    /// Returns the number of digests that have differed from a peer's at equal versions.
+    pub(crate) fn digest_mismatches(&self) -> u64 {
+        self.digests.mismatches
+    }
 
     /// Returns the addresses of the members whose data differs from that of this node.
     pub(crate) fn differing(&self) -> impl Iterator<Item = &String> {
         let differs =
             |id: NodeId| self.digests.differences.range((id, 0)..=(id, usize::MAX)).next().is_some();
-        self.cluster.members.iter().filter(move |(id, _)| differs(**id)).map(|(_, address)| address)
+        self.members.iter().filter(move |(id, _)| differs(**id)).map(|(_, address)| address)
     }
 }

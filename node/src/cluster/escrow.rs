@@ -26,8 +26,9 @@ use std::collections::BTreeMap;
 use rejoin::kernel::Boxed;
 use rejoin::{ReplicaId, Version};
 
-pub(crate) use self::heirs::Claim;
-use crate::db::Db;
+pub(super) use self::heirs::Claim;
+use super::wire::Frame;
+use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::decimal::integer;
@@ -62,7 +63,8 @@ fn place(key: &[u8]) -> Vec<u8> {
 impl Keyspace {
     /// Returns the accounts of a counter, with their totals.
     fn accounts(&self, key: &[u8]) -> BTreeMap<[ReplicaId; 2], i64> {
-        let hash = self.cluster.get(&*place(key)).and_then(Boxed::get).and_then(|entry| entry.view().hash());
+        let hash =
+            self.cluster().get(&*place(key)).and_then(Boxed::get).and_then(|entry| entry.view().hash());
         let fields = hash.into_iter().flat_map(rejoin::kernel::DotMap::iter).filter_map(|(name, total)| {
             let ([from, to, ..], _) = name.as_chunks() else { return None };
             Some((
@@ -79,7 +81,7 @@ impl Keyspace {
 
     /// Returns the events that a reader of a counter sees.
     pub(crate) fn token_of_counter(&self, key: &[u8]) -> Version {
-        self.cluster.token(|keys| keys.get(&*place(key)))
+        self.cluster().token(|keys| keys.get(&*place(key)))
     }
 
     fn set_total(&mut self, key: &[u8], field: &[u8], total: i64) {
@@ -90,7 +92,7 @@ impl Keyspace {
 
     /// Copies the counters from the cluster's replica of a backup, without its list of members.
     pub(crate) fn restore_counters(&mut self, backup: &Keyspace) {
-        for key in backup.cluster.iter().filter_map(|(name, _)| name.strip_prefix(b"=")) {
+        for key in backup.cluster().iter().filter_map(|(name, _)| name.strip_prefix(b"=")) {
             for (holders, total) in backup.accounts(key) {
                 // The usual field would replace a later total if this node joined the old store.
                 self.set_total(key, &[&account(holders), &total.to_be_bytes()[..]].concat(), total);
@@ -100,10 +102,10 @@ impl Keyspace {
     }
 }
 
-impl Db {
-    pub(crate) fn stock(&self, key: &[u8]) -> Stock {
-        let (own, mut count, mut here) = (self.own_holders(), 0, 0);
-        for ([from, to], total) in self.keys.accounts(key) {
+impl Cluster {
+    pub(crate) fn stock(&self, keys: &Keyspace, key: &[u8]) -> Stock {
+        let (own, mut count, mut here) = (self.own_holders(keys), 0, 0);
+        for ([from, to], total) in keys.accounts(key) {
             let total = i128::from(total);
             count += if from == to { total } else { 0 };
             count -= if to == NOBODY { total } else { 0 };
@@ -117,50 +119,56 @@ impl Db {
 
     /// Adds to an account of this node. Each account has one writer, so the latest total is always
     /// right.
-    fn book(&mut self, key: &[u8], to: ReplicaId, n: u64) -> Result<(), Error> {
-        let holders = [self.begin_booking(), to];
-        let before = self.keys.accounts(key).get(&holders).copied().unwrap_or(0);
+    fn book(&mut self, keys: &mut Keyspace, key: &[u8], to: ReplicaId, n: u64) -> Result<(), Error> {
+        let holders = [self.begin_booking(keys), to];
+        let before = keys.accounts(key).get(&holders).copied().unwrap_or(0);
         let total = i64::try_from(n).ok().and_then(|n| before.checked_add(n));
-        self.keys.set_total(key, &account(holders), total.ok_or(Error::Overflow)?);
+        keys.set_total(key, &account(holders), total.ok_or(Error::Overflow)?);
         Ok(())
     }
 
     /// Adds units to a counter.
-    pub(crate) fn put(&mut self, key: &[u8], n: u64) -> Result<Stock, Error> {
-        let holder = self.holder();
-        self.book(key, holder, n)?;
-        Ok(self.stock(key))
+    pub(crate) fn put(&mut self, keys: &mut Keyspace, key: &[u8], n: u64) -> Result<Stock, Error> {
+        let holder = self.holder(keys);
+        self.book(keys, key, holder, n)?;
+        Ok(self.stock(keys, key))
     }
 
     /// Takes units. With too few rights, nothing is taken, and the other nodes are asked for more.
-    pub(crate) fn take(&mut self, key: &[u8], n: u64) -> Result<Stock, Error> {
+    pub(crate) fn take(&mut self, keys: &mut Keyspace, key: &[u8], n: u64) -> Result<Stock, Error> {
         // The rights are those of the holder that will write.
-        let holder = self.holder();
-        let Stock { count, here } = self.stock(key);
+        let holder = self.holder(keys);
+        let Stock { count, here } = self.stock(keys, key);
         let missing = i128::from(n) - here;
         if missing <= 0 {
-            self.book(key, NOBODY, n)?;
-            return Ok(self.stock(key));
+            self.book(keys, key, NOBODY, n)?;
+            return Ok(self.stock(keys, key));
         }
         // Otherwise no node has more rights, and asking would be in vain.
         if count > here {
             let missing = u64::try_from(missing).unwrap_or(n);
-            self.rights_requests.push((key.into(), missing, holder, self.id().0, self.node.name.clone()));
+            self.broadcasts.push(Frame::Rights((
+                key.into(),
+                missing,
+                holder,
+                self.id().0,
+                self.name.clone(),
+            )));
         }
         let [count, here] = [count, here].map(|units| u64::try_from(units).unwrap_or(u64::MAX));
         Err(Error::NotEnough { count, here })
     }
 
     /// Transfers a part of this node's rights to another one.
-    pub(crate) fn grant(&mut self, (key, missing, to, node, address): RightsRequest) {
-        let holder = self.holder();
-        let here = u64::try_from(self.stock(&key).here).unwrap_or_default();
+    pub(super) fn grant(&mut self, keys: &mut Keyspace, (key, missing, to, node, address): RightsRequest) {
+        let holder = self.holder(keys);
+        let here = u64::try_from(self.stock(keys, &key).here).unwrap_or_default();
         // Half of the rights, so that a node with many customers does not ask for each unit.
         let n = missing.max(here / 2).min(here);
-        if n > 0 && to != holder && to != NOBODY && self.may_write().is_ok() {
-            self.record_owner(to, NodeId(node), &address);
+        if n > 0 && to != holder && to != NOBODY && self.may_write(keys).is_ok() {
+            Self::record_owner(keys, to, NodeId(node), &address);
             // This fails only if the total would exceed an `i64`. Then nothing is transferred.
-            _ = self.book(&key, to, n);
+            _ = self.book(keys, &key, to, n);
         }
     }
 }
@@ -168,133 +176,136 @@ impl Db {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::Settings;
     use crate::cluster::membership::MemberState;
-    use crate::db::Node;
-    use crate::keyspace::sharding::Sharding;
+    use crate::db::Db;
+    use crate::keyspace::sharding::{CLUSTER, Sharding};
 
     /// Returns one of `count` nodes that name each other in their options.
     fn db(number: usize, count: usize) -> Db {
-        let peers = (0..count).filter(|other| *other != number).map(|other| other.to_string()).collect();
-        let mut node = Node { name: number.to_string(), peers, ..Node::default() };
-        node.identity.id = NodeId(u64::MAX - number as u64);
-        let mut db = Db::new(Keyspace::new(Sharding::default()), node);
+        let seeds = (0..count).filter(|other| *other != number).map(|other| other.to_string()).collect();
+        let mut settings = Settings { name: number.to_string(), seeds, ..Settings::default() };
+        settings.identity.id = NodeId(u64::MAX - number as u64);
+        let mut db = Db::in_memory(Keyspace::new(Sharding::default()), settings);
         tick(&mut db);
         db
     }
 
     fn tick(db: &mut Db) {
-        db.read_list();
-        db.register();
-        db.pass_on_rights();
+        db.cluster.read_list(&db.keys);
+        db.cluster.register(&mut db.keys);
+        db.cluster.pass_on_rights(&mut db.keys, None);
     }
 
-    fn send(servers: &mut [Db], from: usize, to: usize) {
-        let state = servers[from].keys.cluster.state().clone();
-        servers[to].keys.cluster.join(state);
-        tick(&mut servers[to]);
+    /// Delivers the last request for rights of a node, if it has one.
+    fn request_rights(nodes: &mut [Db], from: usize, to: usize) {
+        let request = nodes[from].cluster.broadcasts.pop();
+        let Db { cluster, keys, .. } = &mut nodes[to];
+        request.into_iter().for_each(|request| cluster.handle_broadcast(keys, request));
+    }
+
+    fn send(nodes: &mut [Db], from: usize, to: usize) {
+        let state = nodes[from].keys.cluster().state().clone();
+        nodes[to].keys.replica_mut(CLUSTER).join(state);
+        tick(&mut nodes[to]);
     }
 
     fn retire(db: &mut Db, nodes: &[(NodeId, String)]) {
         for (id, address) in nodes {
-            db.release_address(address);
-            db.set_member_state(*id, MemberState::Retired);
+            db.keys.release_address(address);
+            db.cluster.set_member_state(&mut db.keys, *id, MemberState::Retired);
         }
     }
 
-    fn meet(servers: &mut [Db]) {
-        let count = servers.len();
-        (0..6 * count * count).for_each(|n| send(servers, n % count, n / count % count));
+    fn meet(nodes: &mut [Db]) {
+        let count = nodes.len();
+        (0..6 * count * count).for_each(|n| send(nodes, n % count, n / count % count));
     }
 
     #[test]
     fn copies_and_concurrent_retirements_neither_lose_nor_double_a_unit() {
         for seed in 0..30 {
             let mut rng = fastrand::Rng::with_seed(seed);
-            let mut servers: Vec<Db> = (0..4).map(|number| db(number, 4)).collect();
-            meet(&mut servers);
-            servers.iter_mut().for_each(|db| _ = db.put(b"tea", 25));
-            let mut copies: Vec<_> = servers.iter().map(|db| db.keys.cluster.state().clone()).collect();
+            let mut nodes: Vec<Db> = (0..4).map(|number| db(number, 4)).collect();
+            meet(&mut nodes);
+            nodes.iter_mut().for_each(|db| _ = db.put(b"tea", 25));
+            let mut copies: Vec<_> = nodes.iter().map(|db| db.keys.cluster().state().clone()).collect();
             let (mut left, mut lost) = (100, Vec::new());
             for _ in 0..150 {
-                let (at, other) = (rng.usize(..servers.len()), rng.usize(..servers.len()));
+                let (at, other) = (rng.usize(..nodes.len()), rng.usize(..nodes.len()));
                 match rng.u8(..30) {
-                    0 => copies[at] = servers[at].keys.cluster.state().clone(),
+                    0 => copies[at] = nodes[at].keys.cluster().state().clone(),
                     // Sales that no other node has would be lost with the disk.
                     1 if at != other => {
-                        send(&mut servers, at, other);
-                        servers[other].keys.cluster.state().clone_into(&mut copies[other]);
-                        servers[at] = db(at, 4);
-                        servers[at].keys.cluster.join_ref(&copies[at]);
-                        tick(&mut servers[at]);
+                        send(&mut nodes, at, other);
+                        nodes[other].keys.cluster().state().clone_into(&mut copies[other]);
+                        nodes[at] = db(at, 4);
+                        nodes[at].keys.replica_mut(CLUSTER).join_ref(&copies[at]);
+                        tick(&mut nodes[at]);
                     }
-                    2 if servers.len() > 2 => {
-                        let (gone, kept) = (servers.len() - 1, other % (servers.len() - 1));
-                        send(&mut servers, gone, kept);
-                        servers[kept].keys.cluster.state().clone_into(&mut copies[kept]);
-                        lost.extend(servers.pop().map(|db| (db.id(), db.node.name)));
+                    2 if nodes.len() > 2 => {
+                        let (gone, kept) = (nodes.len() - 1, other % (nodes.len() - 1));
+                        send(&mut nodes, gone, kept);
+                        nodes[kept].keys.cluster().state().clone_into(&mut copies[kept]);
+                        lost.extend(nodes.pop().map(|db| (db.cluster.id(), db.cluster.name)));
                     }
-                    3..6 => retire(&mut servers[at], &lost),
+                    3..6 => retire(&mut nodes[at], &lost),
                     6..10 => {
                         let n = rng.u64(1..9);
-                        left -= servers[at].take(b"tea", n).map_or(0, |_| i128::from(n));
-                        servers[at]
-                            .rights_requests
-                            .pop()
-                            .into_iter()
-                            .for_each(|rights_request| servers[other].grant(rights_request));
+                        left -= nodes[at].take(b"tea", n).map_or(0, |_| i128::from(n));
+                        request_rights(&mut nodes, at, other);
                     }
-                    _ => send(&mut servers, at, other),
+                    _ => send(&mut nodes, at, other),
                 }
-                let rights: i128 = servers.iter().map(|db| db.stock(b"tea").here).sum();
+                let rights: i128 = nodes.iter().map(|db| db.stock(b"tea").here).sum();
                 assert!(rights <= left, "seed {seed}: {rights} rights for {left} units");
             }
-            retire(&mut servers[0], &lost);
-            meet(&mut servers);
-            let rights: i128 = servers.iter().map(|db| db.stock(b"tea").here).sum();
-            assert_eq!((rights, servers[0].stock(b"tea").count), (left, left), "seed {seed}");
+            retire(&mut nodes[0], &lost);
+            meet(&mut nodes);
+            let rights: i128 = nodes.iter().map(|db| db.stock(b"tea").here).sum();
+            assert_eq!((rights, nodes[0].stock(b"tea").count), (left, left), "seed {seed}");
         }
     }
 
     #[test]
     fn a_restored_node_takes_nothing_from_the_store_that_it_joins() {
-        let mut servers = [db(0, 1), db(1, 1)];
-        let [old, restored] = &mut servers;
+        let mut nodes = [db(0, 1), db(1, 1)];
+        let [old, restored] = &mut nodes;
         old.put(b"tea", 10).and(old.take(b"tea", 1)).unwrap();
-        restored.node.peers.clear();
+        restored.cluster.seeds.clear();
         restored.keys = Keyspace::new(Sharding::default());
-        restored.keys.now += 1_000;
+        restored.keys.set_now(old.keys.now() + 1_000);
         restored.keys.restore_counters(&old.keys);
         tick(restored);
         assert_eq!(restored.stock(b"tea"), Stock { count: 9, here: 9 });
         old.take(b"tea", 3).unwrap();
-        restored.node.peers.push("0".into());
+        restored.cluster.seeds.push("0".into());
         tick(restored);
-        meet(&mut servers);
-        assert_eq!(servers.map(|db| db.stock(b"tea")), [6, 0].map(|here| Stock { count: 6, here }));
+        meet(&mut nodes);
+        assert_eq!(nodes.map(|db| db.stock(b"tea")), [6, 0].map(|here| Stock { count: 6, here }));
     }
 
     #[test]
     fn a_node_takes_what_it_has_rights_for_and_gets_more() {
-        let mut servers = [0, 1].map(|number| db(number, 2));
-        assert_eq!(servers[0].put(b"tea", 10), Ok(Stock { count: 10, here: 10 }));
-        meet(&mut servers);
-        let refused = servers[1].take(b"tea", 3).unwrap_err();
+        let mut nodes = [0, 1].map(|number| db(number, 2));
+        assert_eq!(nodes[0].put(b"tea", 10), Ok(Stock { count: 10, here: 10 }));
+        meet(&mut nodes);
+        let refused = nodes[1].take(b"tea", 3).unwrap_err();
         assert_eq!(refused, Error::NotEnough { count: 10, here: 0 });
-        let rights_request = servers[1].rights_requests.pop().unwrap();
-        servers[0].grant(rights_request);
-        meet(&mut servers);
-        assert_eq!(servers[1].take(b"tea", 3), Ok(Stock { count: 7, here: 2 }));
-        assert_eq!(servers[0].take(b"tea", 5), Ok(Stock { count: 5, here: 0 }));
-        meet(&mut servers);
-        assert_eq!(servers[0].stock(b"tea"), Stock { count: 2, here: 0 });
+        request_rights(&mut nodes, 1, 0);
+        meet(&mut nodes);
+        assert_eq!(nodes[1].take(b"tea", 3), Ok(Stock { count: 7, here: 2 }));
+        assert_eq!(nodes[0].take(b"tea", 5), Ok(Stock { count: 5, here: 0 }));
+        meet(&mut nodes);
+        assert_eq!(nodes[0].stock(b"tea"), Stock { count: 2, here: 0 });
     }
 
     #[test]
     fn nobody_is_asked_for_units_that_do_not_exist() {
         let mut db = db(0, 1);
-        assert!(db.take(b"tea", 1).is_err() && db.rights_requests.is_empty());
+        assert!(db.take(b"tea", 1).is_err() && db.cluster.broadcasts.is_empty());
         db.put(b"tea", 1).unwrap();
-        assert!(db.take(b"tea", 2).is_err() && db.rights_requests.is_empty());
+        assert!(db.take(b"tea", 2).is_err() && db.cluster.broadcasts.is_empty());
         assert!(db.put(b"tea", u64::MAX).is_err());
         assert_eq!(db.stock(b"tea"), Stock { count: 1, here: 1 });
     }

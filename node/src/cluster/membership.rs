@@ -2,7 +2,7 @@
 //! all of them, also after a restart.
 //!
 //! A node stays a member while it is away, until it is retired. A quorum is more than half of the
-//! members, and [`Links::settle`](super::replication::Links::settle) waits for all of them.
+//! members, and [settling](super::stability) waits for all of them.
 //!
 //! ```text
 //! members  "id address"   written by each node about itself
@@ -11,8 +11,8 @@
 //! aliases  "address"      former addresses of members, and other names for them
 //! backup   "shared"       if the data was restored from a store with several members
 //! calls    the roll calls of older copies, and `replies`: see `catch_up`
-//! =key     a bounded counter: see `bounded`, which has some sets of its own
-//! ~id      the checkpoints of tokens: see `http::seen`
+//! =key     a bounded counter: see `escrow`, which has some sets of its own
+//! ~id      the checkpoints of tokens: see `session_token`
 //! ```
 
 pub(crate) mod change;
@@ -22,10 +22,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use rejoin::OrSet;
 use rejoin::kernel::Boxed;
 
-use crate::db::Db;
-use crate::error::WAY_BACK;
+use super::replication::Refusal;
+use crate::cluster::Cluster;
 use crate::keyspace::Keyspace;
-use crate::keyspace::entry::Entry;
 use crate::keyspace::sharding::CLUSTER;
 use crate::storage::identity::NodeId;
 
@@ -74,19 +73,6 @@ impl Term {
     }
 }
 
-/// The list, as of the last call of [`Db::read_list`].
-#[derive(Debug, Default)]
-pub(crate) struct Cluster {
-    /// The other members, with their addresses.
-    pub(crate) members: BTreeMap<NodeId, String>,
-    /// The other nodes that are retired, with their last addresses.
-    pub(crate) retired: BTreeMap<NodeId, String>,
-    /// The term of this node.
-    term: Term,
-    /// The entries that this node has removed since its start.
-    removed: BTreeSet<(NodeId, String)>,
-}
-
 impl Keyspace {
     /// Returns true if this data has belonged to one of several nodes.
     pub(crate) fn has_list(&self) -> bool {
@@ -118,8 +104,14 @@ impl Keyspace {
         self.term(id).member_state() == MemberState::Retired
     }
 
+    /// Records that an address stands for no member of its own, although options may name it.
+    pub(crate) fn release_address(&mut self, address: &str) {
+        self.set_line(NODES, address, false);
+        self.set_line(ALIASES, address, true);
+    }
+
     pub(crate) fn lines(&self, set: &[u8]) -> impl Iterator<Item = &str> {
-        let set = self.cluster.get(set).and_then(Boxed::get).and_then(|entry| entry.view().set());
+        let set = self.cluster().get(set).and_then(Boxed::get).and_then(|entry| entry.view().set());
         set.into_iter().flat_map(OrSet::iter).filter_map(|line| str::from_utf8(line).ok())
     }
 
@@ -153,129 +145,115 @@ impl Keyspace {
             self.set_line(set, &line, false);
         }
     }
-
-    /// Writes to the replica that holds the list.
-    pub(crate) fn edit_cluster<R>(
-        &mut self,
-        name: &[u8],
-        write: impl FnOnce(&mut rejoin::kernel::Handle<'_, Entry>) -> R,
-    ) -> R {
-        self.changed(CLUSTER);
-        self.cluster.edit_at(self.now, |keys| keys.entry(name.into()).edit(write)).value
-    }
 }
 
-impl Db {
+impl Cluster {
     pub(crate) fn id(&self) -> NodeId {
-        self.node.identity.id
+        self.identity.id
     }
 
     pub(crate) fn member_state(&self) -> MemberState {
-        self.cluster.term.member_state()
+        self.term.member_state()
     }
 
     /// Returns the addresses of the other members.
     pub(crate) fn nodes(&self) -> BTreeSet<String> {
-        self.cluster.members.values().cloned().collect()
+        self.members.values().cloned().collect()
     }
 
     /// Returns the id of the other node that has an address. A member precedes a retired node.
     pub(crate) fn id_at(&self, address: &str) -> Option<NodeId> {
-        let all = self.cluster.members.iter().chain(&self.cluster.retired);
+        let all = self.members.iter().chain(&self.retired);
         // A node may have moved to the address of a lost member, which is then the one to retire.
-        let rank = |id: &NodeId| {
-            (self.cluster.retired.contains_key(id), self.peers.iter().any(|peer| peer.id == *id))
-        };
+        let rank =
+            |id: &NodeId| (self.retired.contains_key(id), self.peers.iter().any(|peer| peer.id == *id));
         all.filter(|(_, at)| *at == address).map(|(id, _)| *id).min_by_key(rank)
     }
 
     /// Derives the members from the replicated list, the connections and the options.
-    pub(crate) fn read_list(&mut self) {
-        self.cluster.term = self.keys.term(self.id());
-        // A node that holds only some shards is no member: it neither registers nor connects.
-        if self.is_lazy() {
+    pub(crate) fn read_list(&mut self, keys: &Keyspace) {
+        self.term = keys.term(self.id());
+        if self.is_unlinked() {
             return;
         }
-        let keys = &self.keys;
         let connected = self.peers.iter().map(|peer| (peer.id, &*peer.name));
         let mut all: BTreeMap<NodeId, &str> = keys.pairs(MEMBERS).chain(connected).collect();
         all.remove(&self.id());
         let taken = all.iter().filter(|(id, _)| !keys.is_retired(**id)).map(|(_, address)| *address);
-        let taken: BTreeSet<&str> = taken.chain(keys.lines(ALIASES)).chain([&*self.node.name]).collect();
+        let taken: BTreeSet<&str> = taken.chain(keys.lines(ALIASES)).chain([&*self.name]).collect();
         // A new node has not received the list yet, and must not take itself for the only one: its
         // quorum would be too small.
-        for address in keys.lines(NODES).chain(self.node.peers.iter().map(String::as_str)) {
+        for address in keys.lines(NODES).chain(self.seeds.iter().map(String::as_str)) {
             if !taken.contains(address) {
                 all.entry(NodeId::of(address)).or_insert(address);
             }
         }
         let all = all.into_iter().map(|(id, address)| (id, address.to_owned()));
-        (self.cluster.retired, self.cluster.members) = all.partition(|(id, _)| keys.is_retired(*id));
+        (self.retired, self.members) = all.partition(|(id, _)| keys.is_retired(*id));
     }
 
     /// Adds this node to the list, or updates its address, if there are other nodes.
-    pub(crate) fn register(&mut self) {
-        if self.cluster.members.is_empty() || self.keys.is_retired(self.id()) {
+    pub(crate) fn register(&mut self, keys: &mut Keyspace) {
+        if self.members.is_empty() || keys.is_retired(self.id()) {
             return;
         }
-        let (me, name) = (self.id(), self.node.name.clone());
-        let outdated = self.keys.pairs(MEMBERS).filter(|(id, address)| (*id == me) != (*address == name));
+        let (me, name) = (self.id(), self.name.clone());
+        let outdated = keys.pairs(MEMBERS).filter(|(id, address)| (*id == me) != (*address == name));
         for (id, address) in outdated.map(|(id, at)| (id, at.to_owned())).collect::<Vec<_>>() {
             // A node that has moved here replaces no other one, which may have moved as well.
-            let is_obsolete = id == me || !self.node.identity.has_moved && !self.keys.is_retired(id);
+            let is_obsolete = id == me || !self.identity.has_moved && !keys.is_retired(id);
             // An entry that returns belongs to a running node. The two would remove each other forever.
-            if !is_obsolete || !self.cluster.removed.insert((id, address.clone())) {
+            if !is_obsolete || !self.removed.insert((id, address.clone())) {
                 continue;
             }
-            if id != me && !id.is_diskless() && !self.store_has_engine() {
+            if id != me && !id.is_diskless() && !self.store_has_jetstream(keys) {
                 // Counters will be settled without the replaced node, so its disk must not return unchecked.
-                self.set_member_state(id, MemberState::Retired);
+                self.set_member_state(keys, id, MemberState::Retired);
             } else {
-                self.keys.set_line(MEMBERS, &format!("{id} {address}"), false);
+                keys.set_line(MEMBERS, &format!("{id} {address}"), false);
                 if id == me {
-                    self.release_address(&address);
+                    keys.release_address(&address);
                 }
             }
         }
-        self.keys.set_line(MEMBERS, &format!("{me} {name}"), true);
-        self.keys.set_line(NODES, &name, true);
-    }
-
-    /// Records that an address stands for no member of its own, although options may name it.
-    pub(crate) fn release_address(&mut self, address: &str) {
-        self.keys.set_line(NODES, address, false);
-        self.keys.set_line(ALIASES, address, true);
+        keys.set_line(MEMBERS, &format!("{me} {name}"), true);
+        keys.set_line(NODES, &name, true);
     }
 
     /// Records the term of a node, unless a later one is known.
-    pub(crate) fn learn_term(&mut self, id: NodeId, term: Term) {
-        let before = self.keys.term(id);
+    pub(crate) fn learn_term(&mut self, keys: &mut Keyspace, id: NodeId, term: Term) {
+        let before = keys.term(id);
         if term > before {
             if id == self.id() && term.member_state() == MemberState::Member {
                 // Since the retirement, another node may have inherited the rights of the present id.
-                self.keys.cluster.renew_at_next_write();
+                keys.replica_mut(CLUSTER).renew_at_next_write();
             }
-            self.keys.set_line(TERMS, &format!("{id} {}", before.0), false);
-            self.keys.set_line(TERMS, &format!("{id} {}", term.0), true);
-            self.read_list();
+            keys.set_line(TERMS, &format!("{id} {}", before.0), false);
+            keys.set_line(TERMS, &format!("{id} {}", term.0), true);
+            self.read_list(keys);
         }
     }
 
-    pub(crate) fn set_member_state(&mut self, id: NodeId, member_state: MemberState) {
-        self.learn_term(id, self.keys.term(id).next(member_state));
+    pub(crate) fn set_member_state(&mut self, keys: &mut Keyspace, id: NodeId, member_state: MemberState) {
+        self.learn_term(keys, id, keys.term(id).next(member_state));
     }
 
     /// Applies the terms that a peer has reported in the handshake: its own, and that of this node.
     /// Fails if one of the two is retired.
-    pub(crate) fn meet(&mut self, id: NodeId, [theirs, ours]: [Term; 2]) -> Result<(), String> {
-        self.learn_term(id, theirs);
+    pub(crate) fn meet(
+        &mut self,
+        keys: &mut Keyspace,
+        id: NodeId,
+        [theirs, ours]: [Term; 2],
+    ) -> Result<(), Refusal> {
+        self.learn_term(keys, id, theirs);
         // This comes first. Two nodes that have retired each other would otherwise both stop.
-        if self.keys.is_retired(id) {
-            return Err(format!("it was retired, and is refused: {WAY_BACK}"));
+        if keys.is_retired(id) {
+            return Err(Refusal::PeerRetired);
         }
-        self.learn_term(self.id(), ours);
-        if self.keys.is_retired(self.id()) {
-            return Err(format!("this node was retired, and refuses writes: {WAY_BACK}"));
+        self.learn_term(keys, self.id(), ours);
+        if keys.is_retired(self.id()) {
+            return Err(Refusal::Retired);
         }
         Ok(())
     }

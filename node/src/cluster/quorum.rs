@@ -13,16 +13,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rejoin::Version;
-use tokio::sync::oneshot;
 
 use super::breaker::State;
-use crate::db::Db;
+use super::wire::Question;
+use super::{Cluster, Event};
+use crate::error::Error;
+use crate::keyspace::Keyspace;
 use crate::storage::identity::NodeId;
+use crate::ticket::Ticket;
 
 /// The maximum number of requests that wait for other nodes. More of them are refused at once, so
 /// that a node that hangs does not tie up all connections of clients.
 pub(crate) const MAX_WAITING: usize = 1_024;
-pub(crate) const BUSY: &str = "too many requests wait for other nodes";
 
 /// The number of nodes that take part in a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -66,7 +68,7 @@ pub(crate) enum Wanted {
 
 /// A question to the other nodes, with their answers.
 #[derive(Debug)]
-pub(crate) struct QuorumWait {
+struct QuorumWait {
     /// The shards, each with the version that the others must have on the disk before they answer.
     /// It is empty if they are asked for their versions.
     shards: BTreeMap<usize, Version>,
@@ -74,15 +76,8 @@ pub(crate) struct QuorumWait {
     /// The name of each node that has answered, and its versions.
     answers: BTreeMap<NodeId, (String, BTreeMap<usize, Version>)>,
     /// The timeout, in milliseconds since the Unix epoch.
-    until: u64,
-    asker: Asker,
-}
-
-#[derive(Debug)]
-pub(crate) enum Asker {
-    /// A Redis client: its slot and its id.
-    Client(usize, u64),
-    Task(oneshot::Sender<Outcome>),
+    deadline: u64,
+    ticket: Ticket,
 }
 
 /// The outcome of a question.
@@ -124,59 +119,38 @@ impl std::fmt::Display for Outcome {
 
 /// The questions of this node to the others.
 #[derive(Debug, Default)]
-pub(crate) struct QuorumWaits {
+pub(super) struct QuorumWaits {
     open: BTreeMap<u64, QuorumWait>,
     /// The number of the next question.
-    pub(crate) next: u64,
+    next: u64,
     /// The questions that the next iteration examines. The others wait for an answer, or for a
     /// tick.
     due: BTreeSet<u64>,
-    /// The questions of this iteration, for the engine.
-    pub(crate) new: Vec<Question>,
-    /// The Redis clients whose questions have ended, with the outcomes.
-    pub(crate) ended: Vec<(usize, u64, Outcome)>,
-}
-
-/// A question as it is sent: its number, the shard, and the version that the other node must cover.
-#[derive(Clone, Debug)]
-pub(crate) struct Question {
-    pub(crate) number: u64,
-    pub(crate) shard: usize,
-    pub(crate) version: Version,
 }
 
 impl QuorumWaits {
-    fn end(&mut self, asker: Asker, outcome: Outcome) {
-        match asker {
-            Asker::Client(slot, id) => self.ended.push((slot, id, outcome)),
-            Asker::Task(answer) => drop(answer.send(outcome)),
-        }
-    }
-
     /// Returns the first request from a number on that waits for other nodes: its number, and its
     /// questions.
-    pub(crate) fn first_from(&self, number: u64) -> Option<(u64, impl Iterator<Item = Question>)> {
-        let (number, agreement) = self.open.range(number..).next()?;
-        Some((*number, agreement.questions(*number)))
+    pub(super) fn first_from(&self, number: u64) -> Option<(u64, impl Iterator<Item = Question>)> {
+        let (number, wait) = self.open.range(number..).next()?;
+        Some((*number, wait.questions(*number)))
     }
 
-    pub(crate) fn len(&self) -> usize {
-        self.open.len()
-    }
-
-    /// Returns true if new requests must be refused. A write that was made still gets confirmed.
-    pub(crate) fn is_full(&self) -> bool {
-        self.len() >= MAX_WAITING
-    }
-
-    /// Schedules all pending quorum requests for a check, and drops those whose client has left:
-    /// `WAIT` may have no timeout.
-    pub(crate) fn review(&mut self, mut has_client: impl FnMut(usize, u64) -> bool) {
-        self.open.retain(|_, agreement| match &agreement.asker {
-            Asker::Client(slot, id) => has_client(*slot, *id),
-            Asker::Task(answer) => !answer.is_closed(),
-        });
+    /// Schedules all waits for a check.
+    pub(super) fn review(&mut self) {
         self.due.extend(self.open.keys());
+    }
+
+    /// Records the answer of another node: its version of a shard.
+    pub(super) fn handle_answer(&mut self, id: NodeId, name: &str, answer: Question) {
+        // An answer may arrive after the timeout.
+        if let Some(wait) = self.open.get_mut(&answer.number) {
+            // A node that has connected again answers again, perhaps from another address, and
+            // counts once.
+            let (_, versions) = wait.answers.entry(id).or_insert_with(|| (name.into(), BTreeMap::new()));
+            versions.insert(answer.shard, answer.version);
+            self.due.insert(answer.number);
+        }
     }
 }
 
@@ -190,77 +164,71 @@ impl QuorumWait {
     }
 }
 
-impl Db {
+impl Cluster {
     /// Asks the other nodes for their versions of some shards, or, with a version that is not
-    /// empty, whether they have it on the disk.
-    pub(crate) fn ask(&mut self, shards: BTreeMap<usize, Version>, wanted: Wanted, until: u64, asker: Asker) {
+    /// empty, whether they have it on the disk. Returns the questions that JetStream must answer.
+    pub(crate) fn ask(
+        &mut self,
+        ticket: Ticket,
+        shards: BTreeMap<usize, Version>,
+        wanted: Wanted,
+        deadline: u64,
+    ) -> Vec<Question> {
         let number = self.quorum_waits.next;
         self.quorum_waits.next += 1;
-        let agreement = QuorumWait { shards, wanted, answers: BTreeMap::new(), until, asker };
-        if self.needed(wanted) > 0 {
-            self.quorum_waits.new.extend(agreement.questions(number));
-        }
-        self.quorum_waits.open.insert(number, agreement);
+        let wait = QuorumWait { shards, wanted, answers: BTreeMap::new(), deadline, ticket };
+        let asks_jetstream = self.has_jetstream() && self.needed(wanted) > 0;
+        let questions = if asks_jetstream { wait.questions(number).collect() } else { Vec::new() };
+        self.quorum_waits.open.insert(number, wait);
         self.quorum_waits.due.insert(number);
-        self.ask_engine();
+        questions
     }
 
+    /// Returns the number of requests that wait for other nodes.
+    pub(crate) fn waiting(&self) -> usize {
+        self.quorum_waits.open.len()
+    }
+
+    /// Returns the number of waits since the start.
+    #[cfg(test)]
+    pub(crate) fn waits_begun(&self) -> u64 {
+        self.quorum_waits.next
+    }
+
+    /// Drops the waits of clients that have left: `WAIT` may have no timeout.
+    pub(crate) fn cancel(&mut self, tickets: &BTreeSet<Ticket>) {
+        self.quorum_waits.open.retain(|_, wait| !tickets.contains(&wait.ticket));
+    }
+
+    /// Returns the number of other nodes that must answer.
     fn needed(&self, wanted: Wanted) -> usize {
         match wanted {
-            Wanted::Level(level) => self.others(level),
+            // JetStream answers for a majority of its servers.
+            Wanted::Level(Consistency::Quorum) if self.has_jetstream() => 1,
+            Wanted::Level(level) => level.others(self.members.len() + 1),
             Wanted::Nodes(nodes) => nodes,
         }
     }
 
-    /// Returns the number of other nodes that a level needs.
-    pub(crate) fn others(&self, level: Consistency) -> usize {
-        match level {
-            // The engine answers for a majority of its servers.
-            Consistency::Quorum if self.engine.is_some() => 1,
-            _ => level.others(self.cluster.members.len() + 1),
-        }
-    }
-
     /// Fails if this node cannot offer a level.
-    pub(crate) fn offers(&self, level: Consistency) -> Result<(), &'static str> {
-        if level == Consistency::All && self.engine.is_some() {
-            return Err(
-                "the level `all` needs links between all nodes, and these nodes share an engine: use `quorum`",
-            );
-        }
-        Ok(())
+    pub(crate) fn offers(&self, level: Consistency) -> Result<(), Error> {
+        if level == Consistency::All && self.has_jetstream() { Err(Error::NoLevelAll) } else { Ok(()) }
     }
 
-    /// Records an answer that does not come from a node.
-    pub(crate) fn answered(&mut self, name: &str, number: u64, shard: usize, version: Version) {
-        self.answered_by(NodeId::of(name), name, Question { number, shard, version });
-    }
-
-    /// Records the answer of another node: its version of a shard.
-    pub(crate) fn answered_by(
-        &mut self,
-        id: NodeId,
-        name: &str,
-        Question { number, shard, version }: Question,
-    ) {
-        // An answer may arrive after the timeout.
-        if let Some(agreement) = self.quorum_waits.open.get_mut(&number) {
-            // A node that has connected again answers again, perhaps from another address, and
-            // counts once.
-            let (_, versions) = agreement.answers.entry(id).or_insert_with(|| (name.into(), BTreeMap::new()));
-            versions.insert(shard, version);
-            self.quorum_waits.due.insert(number);
-        }
+    /// Records that JetStream has answered a question. This node has the events of that answer.
+    pub(crate) fn handle_stream_answer(&mut self, number: u64, shard: usize) {
+        let (name, answer) = ("JetStream", Question { number, shard, version: Version::new() });
+        self.quorum_waits.handle_answer(NodeId::of(name), name, answer);
     }
 
     /// Ends a question that cannot be answered.
     pub(crate) fn abandon(&mut self, number: u64, problem: String) {
-        if let Some(agreement) = self.quorum_waits.open.remove(&number) {
+        if let Some(wait) = self.quorum_waits.open.remove(&number) {
             let (answered, missing) = Default::default();
-            self.quorum_waits.end(
-                agreement.asker,
+            self.events.push_back(Event::QuorumEnded(
+                wait.ticket,
                 Outcome { is_enough: false, answered, missing, problem: Some(problem) },
-            );
+            ));
         }
     }
 
@@ -268,29 +236,26 @@ impl Db {
     fn is_hopeless(&self, wanted: Wanted, answered: &BTreeSet<String>) -> bool {
         let is_done = |name: &String| answered.contains(name) || self.breaker(name) != State::Closed;
         // `WAIT` waits as long as it was asked to, as in Redis.
-        matches!(wanted, Wanted::Level(_))
-            && self.engine.is_none()
-            && self.cluster.members.values().all(is_done)
+        matches!(wanted, Wanted::Level(_)) && !self.has_jetstream() && self.members.values().all(is_done)
     }
 
     /// Ends the questions that have enough answers, that will get no more, or whose time is over. An
     /// answer counts once this node covers the version in it.
-    pub(crate) fn end_quorum_waits(&mut self) {
+    pub(super) fn end_quorum_waits(&mut self, keys: &Keyspace) {
         for number in std::mem::take(&mut self.quorum_waits.due) {
-            let Some(agreement) = self.quorum_waits.open.get(&number) else { continue };
+            let Some(wait) = self.quorum_waits.open.get(&number) else { continue };
             let is_here =
-                |(shard, version): (&usize, &Version)| self.keys.all[*shard].version().covers(version);
+                |(shard, version): (&usize, &Version)| keys.replica(*shard).version().covers(version);
             // A node that has answered for some of the shards may lack the writes in the others.
-            let whole = agreement.answers.iter().filter(|(id, (_, versions))| {
-                versions.len() == agreement.shards.len() && !self.cluster.retired.contains_key(id)
+            let whole = wait.answers.iter().filter(|(id, (_, versions))| {
+                versions.len() == wait.shards.len() && !self.retired.contains_key(id)
             });
             let (here, ahead): (Vec<_>, Vec<_>) =
                 whole.partition(|(_, (_, versions))| versions.iter().all(is_here));
             // A node and its successor at the same address count once as well.
             let answered: BTreeSet<String> = here.into_iter().map(|(_, (name, _))| name.clone()).collect();
-            let is_enough = answered.len() >= self.needed(agreement.wanted);
-            let has_failed =
-                agreement.until <= self.keys.now || self.is_hopeless(agreement.wanted, &answered);
+            let is_enough = answered.len() >= self.needed(wait.wanted);
+            let has_failed = wait.deadline <= keys.now() || self.is_hopeless(wait.wanted, &answered);
             if !is_enough && !has_failed {
                 // Any iteration may bring the missing events.
                 if !ahead.is_empty() {
@@ -298,11 +263,14 @@ impl Db {
                 }
                 continue;
             }
-            let Some(agreement) = self.quorum_waits.open.remove(&number) else { continue };
+            let Some(wait) = self.quorum_waits.open.remove(&number) else { continue };
             let missing = self.nodes().difference(&answered).cloned().collect();
             let problem =
-                (self.engine.is_some() && !is_enough).then(|| "the engine has not answered in time".into());
-            self.quorum_waits.end(agreement.asker, Outcome { is_enough, answered, missing, problem });
+                (self.has_jetstream() && !is_enough).then(|| "the engine has not answered in time".into());
+            self.events.push_back(Event::QuorumEnded(
+                wait.ticket,
+                Outcome { is_enough, answered, missing, problem },
+            ));
         }
     }
 }

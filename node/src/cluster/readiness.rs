@@ -7,22 +7,23 @@
 use std::collections::BTreeMap;
 
 use rejoin::Version;
+use rejoin::sync::Link;
 use tracing::info;
 
-use crate::db::Db;
+use crate::cluster::{Cluster, Streams};
+use crate::keyspace::Keyspace;
 use crate::keyspace::sharding::CLUSTER;
 use crate::storage::identity::NodeId;
 
 #[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 #[derive(Debug, Default)]
-pub(crate) struct Readiness {
-    /// True once the first attempts to connect are over, and the peers have reported.
+pub(super) struct Readiness {
     has_started: bool,
     targets: BTreeMap<NodeId, Target>,
     /// True once this node has all events of one of the targets.
     has_reached_one: bool,
     /// True until this node has had the data of a peer. The identity remembers it.
-    pub(crate) is_joining: bool,
+    pub(super) is_joining: bool,
     /// True while a join continues that an earlier run has begun.
     is_resuming: bool,
 }
@@ -36,32 +37,31 @@ struct Target {
     is_join: bool,
 }
 
-impl Readiness {
+impl Cluster {
+    /// Returns true once the first attempts to connect are over, and the peers have reported.
     pub(crate) fn has_started(&self) -> bool {
-        self.has_started
+        self.readiness.has_started
     }
 
     pub(crate) fn is_ready(&self) -> bool {
-        self.has_started && self.targets.is_empty() && !self.is_resuming
+        self.has_started() && self.readiness.targets.is_empty() && !self.readiness.is_resuming
     }
-}
 
-impl Db {
     /// Continues a join that was interrupted.
-    pub(crate) fn resume_joining(&mut self) {
-        self.readiness.is_joining = self.node.identity.is_joining;
-        // A node with an engine finds the data there.
+    pub(super) fn resume_joining(&mut self, keys: &Keyspace) {
+        self.readiness.is_joining = self.identity.is_joining;
+        // A node with JetStream finds the data there.
         self.readiness.is_resuming =
-            self.readiness.is_joining && self.engine.is_none() && self.knows_members();
+            self.readiness.is_joining && !self.has_jetstream() && self.knows_members(keys);
     }
 
-    fn knows_members(&self) -> bool {
-        self.keys.listed().any(|id| id != self.id())
+    fn knows_members(&self, keys: &Keyspace) -> bool {
+        keys.listed().any(|id| id != self.id())
     }
 
     /// Handles the first versions that a peer has reported on a connection.
-    pub(crate) fn handle_first_report(&mut self, peer: NodeId, versions: Vec<Version>) {
-        let shards = || self.keys.all.iter().map(|shard| shard.version());
+    fn handle_first_report(&mut self, keys: &Keyspace, peer: NodeId, versions: Vec<Version>) {
+        let shards = || keys.shards().iter().map(|shard| shard.version());
         let lacks: u128 =
             versions.iter().zip(shards()).map(|(theirs, ours)| theirs.difference(ours).dot_count()).sum();
         let is_join =
@@ -69,7 +69,7 @@ impl Db {
         // A peer that has less does not end a join that is under way.
         self.readiness.is_joining =
             is_join || self.readiness.is_joining && !self.readiness.targets.is_empty();
-        if lacks > 0 && (is_join || !self.readiness.is_ready()) {
+        if lacks > 0 && (is_join || !self.is_ready()) {
             if self.readiness.targets.is_empty() {
                 info!(%peer, events = lacks, "catching up");
                 self.readiness.has_reached_one = false;
@@ -81,25 +81,37 @@ impl Db {
         }
     }
 
-    /// Drops the targets that are reached. `has_reports` is true if each connected peer has reported.
-    pub(crate) fn update_readiness(&mut self, has_reports: bool) {
+    /// Takes the first reports of peers, and drops the targets that are reached.
+    pub(super) fn update_readiness(&mut self, keys: &Keyspace, streams: Option<&dyn Streams>) {
+        let mut reports = Vec::new();
+        for open in self.links.all.values_mut().filter(|open| !open.has_reported) {
+            open.has_reported = open.links.iter().all(Link::has_peer_version);
+            if open.has_reported {
+                reports.push((
+                    open.peer.id,
+                    open.links.iter().map(|link| link.peer_version().clone()).collect(),
+                ));
+            }
+        }
+        reports.into_iter().for_each(|(peer, versions)| self.handle_first_report(keys, peer, versions));
         self.readiness.is_resuming =
-            self.readiness.is_resuming && self.readiness.is_joining && self.knows_members();
-        let Db { readiness, keys, peers, cluster, .. } = self;
+            self.readiness.is_resuming && self.readiness.is_joining && self.knows_members(keys);
+        let Cluster { readiness, peers, members, .. } = self;
         if !readiness.has_started {
-            let is_reading = self.engine.as_ref().is_some_and(|places| places.is_reading_all());
+            let has_reports = self.links.all.values().all(|open| open.has_reported);
+            let is_reading = streams.is_some_and(Streams::is_reading_all);
             let is_connecting = self.breakers.values().any(|breaker| breaker.is_untried());
             readiness.has_started = has_reports && !is_connecting && !is_reading;
         }
         let was_behind = !readiness.targets.is_empty();
         let Readiness { targets, has_reached_one, is_joining, .. } = readiness;
         targets.retain(|id, target| {
-            let mut roots = keys.sharding.all().chain([CLUSTER]).zip(&target.versions);
+            let mut roots = keys.sharding().all().chain([CLUSTER]).zip(&target.versions);
             let is_reached = roots.all(|(root, theirs)| keys.replica(root).has(theirs));
             *has_reached_one |= is_reached;
             *is_joining &= !is_reached;
             // A lost connection is a partition, unless the node would serve with most of the data missing.
-            let is_only_source = target.is_join && !*has_reached_one && cluster.members.contains_key(id);
+            let is_only_source = target.is_join && !*has_reached_one && members.contains_key(id);
             !is_reached && (is_only_source || peers.iter().any(|peer| peer.id == *id))
         });
         if was_behind && targets.is_empty() {

@@ -11,9 +11,11 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use super::{Db, resident};
+use super::Db;
 use crate::error::Error;
+use crate::jetstream::ShardCache;
 use crate::keyspace::entry::View;
+use crate::system::resident;
 
 /// The estimated memory for an element of a collection, apart from its bytes.
 pub(crate) const ELEMENT_BYTES: usize = 96;
@@ -119,7 +121,10 @@ pub(crate) fn size_of_value(view: View<'_>) -> usize {
 
 /// The memory of the process, in bytes. Measuring it takes too long for each write.
 #[derive(Debug, Default)]
-pub(crate) struct Usage {
+pub(crate) struct Memory {
+    limit: Option<u64>,
+    /// True while the process takes more than the limit.
+    is_full: bool,
     measured: u64,
     /// The claims since then. Their copies may not exist before the end of the iteration.
     claimed: u64,
@@ -127,7 +132,15 @@ pub(crate) struct Usage {
     ahead: usize,
 }
 
-impl Usage {
+impl Memory {
+    pub(crate) fn limit(&self) -> Option<u64> {
+        self.limit
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.is_full
+    }
+
     /// Returns true if the writes of this iteration should be stored before further ones are
     /// executed.
     pub(crate) fn is_congested(&self) -> bool {
@@ -139,9 +152,9 @@ impl Usage {
     }
 
     /// Releases the claims. It is called when the writes of an iteration are stored and sent.
-    pub(crate) fn end_iteration(&mut self) {
+    pub(super) fn end_iteration(&mut self) {
         if self.claimed > MAX_UNMEASURED_BYTES {
-            *self = Usage { measured: resident(), ..Usage::default() };
+            (self.measured, self.claimed, self.ahead) = (resident(), 0, 0);
         }
     }
 }
@@ -149,15 +162,16 @@ impl Usage {
 impl Db {
     /// Sets the limit for memory. Beyond it, writes that need more memory are refused.
     pub(crate) fn limit_memory(&mut self, limit: Option<u64>) {
-        self.node.memory = limit;
+        self.memory.limit = limit;
         let half = limit.and_then(|limit| usize::try_from(limit / 2).ok()).unwrap_or(usize::MAX);
         POOL.store(half.clamp(MIN_POOL_BYTES, MAX_POOL_BYTES), Relaxed);
         // The new limit applies at once, and not after the next measurement.
-        self.usage.measured = limit.map_or(0, |_| resident());
-        self.is_full = limit.is_some_and(|limit| self.usage.measured > limit.saturating_add(self.reserve()));
+        self.memory.measured = limit.map_or(0, |_| resident());
+        self.memory.is_full =
+            limit.is_some_and(|limit| self.memory.measured > limit.saturating_add(self.reserve()));
         // The allocator returns freed memory to the system only when it frees a further segment. A
         // node that refuses writes frees none, and would stay full. The block is never touched.
-        if self.is_full {
+        if self.memory.is_full {
             let mut block = Vec::<u8>::new();
             _ = block.try_reserve_exact(SEGMENT_BYTES);
             std::hint::black_box(block);
@@ -167,23 +181,28 @@ impl Db {
     /// Fails if a write would take the process far beyond its limit. `is_full` cannot prevent that,
     /// since it changes only at a tick. `bytes` is called only if there is a limit.
     pub(crate) fn claim(&mut self, bytes: impl FnOnce(&Self) -> usize) -> Result<(), Error> {
-        let Some(limit) = self.node.memory else { return Ok(()) };
+        let Some(limit) = self.memory.limit else { return Ok(()) };
         let bytes = bytes(self);
-        let ahead = bytes.min(self.usage.ahead);
+        let ahead = bytes.min(self.memory.ahead);
         let bytes = ((bytes - ahead) as u64).saturating_mul(COPIES);
         let ceiling = limit.saturating_add(limit / 2).saturating_add(self.reserve());
-        if bytes > ceiling.saturating_sub(self.usage.measured + self.usage.claimed) {
+        if bytes > ceiling.saturating_sub(self.memory.measured + self.memory.claimed) {
             return Err(Error::WriteTooLarge);
         }
-        (self.usage.claimed, self.usage.ahead) = (self.usage.claimed + bytes, self.usage.ahead - ahead);
+        (self.memory.claimed, self.memory.ahead) = (self.memory.claimed + bytes, self.memory.ahead - ahead);
         Ok(())
     }
 
+    /// Returns the memory beyond the limit from which on writes are refused.
+    fn reserve(&self) -> u64 {
+        self.cache.as_ref().map_or(0, ShardCache::reserve)
+    }
+
     /// Claims the memory for a transaction. Claims within that amount succeed until it
-    /// [ends](Usage::end_transaction).
+    /// [ends](Memory::end_transaction).
     pub(crate) fn claim_ahead(&mut self, bytes: usize) -> Result<(), Error> {
         self.claim(|_| bytes)?;
-        self.usage.ahead = bytes;
+        self.memory.ahead = bytes;
         Ok(())
     }
 }

@@ -1,55 +1,65 @@
 //! The handle through which other threads reach the event loop.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use mio::Waker;
-use rejoin::Version;
 use tokio::sync::{mpsc, oneshot};
 
 use super::Db;
-use crate::cluster::quorum::{Asker, Consistency, Outcome, Wanted};
-use crate::cluster::replication::Connection;
-use crate::jetstream::{Opener, ShardPin};
+use super::inbox::Inbox;
+use super::request::{Operation, Progress, Request};
+use super::waits::Wake;
+use crate::cluster::replication::{Handshake, Refusal};
+use crate::error::Error;
+use crate::jetstream::ShardPin;
 use crate::keyspace::sharding::Sharding;
+use crate::ticket::Ticket;
+
+/// The maximum number of messages that wait in the lanes of clients and of JetStream.
+const WIDE_LANE: usize = 1_024;
+/// The same for the lane of a peer, and for that of the administration.
+pub(crate) const NARROW_LANE: usize = 256;
 
 /// A class of work. Each has a lane in the inbox, as each connected node has.
 #[derive(Clone, Copy)]
 pub(crate) enum Class {
     Clients,
-    Engine,
+    JetStream,
     /// The handshakes with other nodes.
     Peers,
     /// The status, health checks, and changes of the members.
     Admin,
 }
 
-/// A handle to the thread. It sends messages, and wakes the thread.
+/// Sends messages to the event loop, and wakes it.
 #[derive(Clone)]
 pub(crate) struct Handle {
     /// The lane of this handle, and those of all classes.
-    pub(crate) messages: mpsc::Sender<Message>,
-    pub(crate) classes: Arc<[mpsc::Sender<Message>; 4]>,
-    pub(crate) waker: Arc<Waker>,
+    messages: mpsc::Sender<Message>,
+    classes: Arc<[mpsc::Sender<Message>; 4]>,
+    waker: Arc<Waker>,
     pub(crate) sharding: Sharding,
     /// True if shards must be [opened](Self::open) before they are used.
-    pub(crate) is_lazy: bool,
+    is_lazy: bool,
 }
 
 /// A closure that runs on the data. It returns the answer, which is sent once the writes of the
-/// iteration are stored.
+/// iteration are stored, and gets the error of the disk.
 pub(crate) type Work = Box<dyn FnOnce(&mut Db) -> Answer + Send>;
-pub(crate) type Answer = Box<dyn FnOnce(Result<(), String>) + Send>;
+pub(crate) type Answer = Box<dyn FnOnce(Option<&str>) + Send>;
 
 /// The number of a new connection and its lane, `None` if the node is connected already, or the
 /// reason why it is refused.
-pub(crate) type Connected<Lane> = Result<Option<(u64, Lane)>, String>;
+pub(crate) type Connected<Lane> = Result<Option<(u64, Lane)>, Refusal>;
 
 pub(crate) enum Message {
     Work(Work),
     /// Work whose answer waits until everything that it has seen is on the disk.
     StoredWork(Work),
     Connected {
-        connection: Connection,
+        peer: Handshake,
+        frames: mpsc::Sender<Vec<u8>>,
         answer: oneshot::Sender<Connected<mpsc::Sender<Message>>>,
     },
     Frame {
@@ -64,32 +74,33 @@ pub(crate) enum Message {
     Stop,
 }
 
-/// The reason why a request was not executed.
-#[derive(Clone, Debug)]
-pub(crate) enum Failure {
-    /// The disk has failed. The write is in memory, and is stored and sent once the disk works
-    /// again.
-    Disk(String),
-    Stopped,
-}
-
-impl std::fmt::Display for Failure {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Failure::Disk(error) => write!(f, "not stored yet: {error}"),
-            Failure::Stopped => f.write_str("the node is stopping"),
+impl Handle {
+    /// Adds the lanes of all classes to an inbox, and returns the handle of the clients. While the event
+    /// loop is busy, senders wait, so that their messages do not fill the memory.
+    pub(crate) fn new(db: &Db, inbox: &mut Inbox<Message>, waker: Waker) -> Self {
+        let classes = Arc::new([WIDE_LANE, WIDE_LANE, NARROW_LANE, NARROW_LANE].map(|room| inbox.lane(room)));
+        let messages = classes[Class::Clients as usize].clone();
+        Handle {
+            messages,
+            classes,
+            waker: Arc::new(waker),
+            sharding: db.keys.sharding(),
+            is_lazy: db.is_lazy(),
         }
     }
-}
 
-impl From<Failure> for String {
-    fn from(failure: Failure) -> Self {
-        failure.to_string()
+    /// Returns true if the node has all shards in memory, as links need it.
+    pub(crate) fn takes_links(&self) -> bool {
+        !self.is_lazy
     }
-}
 
-impl Handle {
-    /// Returns a handle for a class of work. The first handle is that of the clients.
+    /// Returns all shards, in groups that can be open at the same time.
+    pub(crate) fn groups(&self) -> Vec<Vec<usize>> {
+        let shards = self.sharding.all();
+        if self.is_lazy { shards.map(|shard| vec![shard]).collect() } else { vec![shards.collect()] }
+    }
+
+    /// Returns a handle for a class of work.
     pub(crate) fn of(&self, class: Class) -> Handle {
         Handle { messages: self.classes[class as usize].clone(), ..self.clone() }
     }
@@ -103,7 +114,7 @@ impl Handle {
     pub(crate) async fn run<R: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Db) -> R + Send + 'static,
-    ) -> Result<R, Failure> {
+    ) -> Result<R, Error> {
         self.run_as(Message::Work, work).await
     }
 
@@ -112,7 +123,7 @@ impl Handle {
     pub(crate) async fn run_stored<R: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Db) -> R + Send + 'static,
-    ) -> Result<R, Failure> {
+    ) -> Result<R, Error> {
         self.run_as(Message::StoredWork, work).await
     }
 
@@ -120,84 +131,107 @@ impl Handle {
         &self,
         message: impl FnOnce(Work) -> Message,
         work: impl FnOnce(&mut Db) -> R + Send + 'static,
-    ) -> Result<R, Failure> {
+    ) -> Result<R, Error> {
         let (answer, result) = oneshot::channel();
         let work: Work = Box::new(move |db| {
-            let before = db.keys.writes;
+            let before = db.keys.writes();
             let value = work(db);
-            let has_written = db.keys.writes != before;
-            Box::new(move |stored| {
+            let has_written = db.keys.writes() != before;
+            Box::new(move |disk_error| {
                 // A failing disk does not prevent reads.
-                let stored = stored.or_else(|error| if has_written { Err(error) } else { Ok(()) });
-                drop(answer.send(stored.map(|()| value).map_err(Failure::Disk)));
+                let error = disk_error.filter(|_| has_written).map(|cause| Error::NotStored(cause.into()));
+                drop(answer.send(error.map_or(Ok(value), Err)));
             })
         });
         self.send(message(work)).await;
-        result.await.unwrap_or(Err(Failure::Stopped))
+        result.await.unwrap_or(Err(Error::Stopped))
     }
 
     /// Runs `work` on the data, without waiting for it.
     pub(crate) async fn spawn<R>(&self, work: impl FnOnce(&mut Db) -> R + Send + 'static) {
         let work: Work = Box::new(|db| {
             work(db);
-            Box::new(drop)
+            Box::new(|_| {})
         });
         self.send(Message::Work(work)).await;
     }
 
+    /// Takes a request through the [pipeline](super::request). Returns the operation after it has run.
+    pub(crate) async fn submit<O: Operation + Send + 'static>(
+        &self,
+        mut request: Request,
+        mut operation: O,
+    ) -> Result<O, Error> {
+        let mut wake = Wake::Retry;
+        loop {
+            let advance = move |db: &mut Db| {
+                let ticket = db.task_ticket();
+                let progress = db.advance(ticket, &mut request, wake, &mut operation)?;
+                Ok::<_, Error>((
+                    request,
+                    operation,
+                    (progress == Progress::Waiting).then(|| db.subscribe(ticket)),
+                ))
+            };
+            let woken;
+            (request, operation, woken) = self.run(advance).await??;
+            let Some(woken) = woken else { return Ok(operation) };
+            wake = woken.await.map_err(|_| Error::Stopped)?;
+        }
+    }
+
+    /// Lets a closure begin a wait, and returns its end.
+    pub(crate) async fn wait(
+        &self,
+        begin: impl FnOnce(&mut Db, Ticket) + Send + 'static,
+    ) -> Result<Wake, Error> {
+        let woken = self.run(|db| {
+            let ticket = db.task_ticket();
+            begin(db, ticket);
+            db.subscribe(ticket)
+        });
+        woken.await?.await.map_err(|_| Error::Stopped)
+    }
+
     /// Opens shards for a client.
-    pub(crate) async fn open(&self, shards: &[usize]) -> Result<ShardPin, String> {
-        self.open_after(shards, Db::touch).await
+    pub(crate) async fn open(&self, shards: &[usize], timeout: Option<Duration>) -> Result<ShardPin, Error> {
+        self.load(shards.to_vec(), timeout, true).await
     }
 
     /// Opens a shard without counting that as a use, so that it does not displace those of clients.
-    pub(crate) async fn open_quietly(&self, shard: usize) -> Result<ShardPin, String> {
-        self.open_after(&[shard], |_, _| 0).await
+    pub(crate) async fn open_quietly(&self, shard: usize) -> Result<ShardPin, Error> {
+        self.load(vec![shard], None, false).await
     }
 
-    async fn open_after(
+    async fn load(
         &self,
-        shards: &[usize],
-        touch: fn(&mut Db, &[usize]) -> usize,
-    ) -> Result<ShardPin, String> {
+        shards: Vec<usize>,
+        timeout: Option<Duration>,
+        is_use: bool,
+    ) -> Result<ShardPin, Error> {
         if !self.is_lazy || shards.is_empty() {
             return Ok(ShardPin::default());
         }
-        let ((opener, hold), shards) = (oneshot::channel(), shards.to_vec());
-        self.spawn(move |db| {
-            touch(db, &shards);
-            db.open(shards, Opener::Task(opener));
-        })
-        .await;
-        hold.await.map_err(|_| Failure::Stopped)?
+        let load = move |db: &mut Db, ticket| {
+            if is_use {
+                db.touch(&shards);
+            }
+            db.load(ticket, &shards, timeout);
+        };
+        match self.wait(load).await? {
+            Wake::Loaded(pin) => pin,
+            wake => unreachable!("a wait for shards has ended with {wake:?}"),
+        }
     }
 
-    /// Asks the other nodes which events they have of some shards, or whether this node's events
-    /// are on their disks.
-    pub(crate) async fn agree(
+    /// Adds a connection, whose outgoing frames go to `frames`.
+    pub(crate) async fn connected(
         &self,
-        shards: Vec<usize>,
-        level: Consistency,
-        is_written: bool,
-        millis: u64,
-    ) -> Result<Outcome, Failure> {
-        let (answer, outcome) = oneshot::channel();
-        self.run(move |db| {
-            let version = |shard: usize| {
-                (shard, if is_written { db.keys.all[shard].version().clone() } else { Version::new() })
-            };
-            let shards = shards.into_iter().map(version).collect();
-            let (wanted, until) = (Wanted::Level(level), db.keys.now.saturating_add(millis));
-            db.ask(shards, wanted, until, Asker::Task(answer));
-        })
-        .await?;
-        outcome.await.map_err(|_| Failure::Stopped)
-    }
-
-    /// Adds a connection.
-    pub(crate) async fn connected(&self, connection: Connection) -> Connected<Handle> {
+        peer: Handshake,
+        frames: mpsc::Sender<Vec<u8>>,
+    ) -> Connected<Handle> {
         let (answer, result) = oneshot::channel();
-        self.send(Message::Connected { connection, answer }).await;
+        self.send(Message::Connected { peer, frames, answer }).await;
         let connected = result.await.unwrap_or(Ok(None))?;
         Ok(connected.map(|(number, messages)| (number, Handle { messages, ..self.clone() })))
     }
@@ -219,7 +253,7 @@ impl Handle {
         self.send(Message::Stop).await;
     }
 
-    /// Sends a message. If the thread has ended, the channel for the answer is dropped, and the
+    /// Sends a message. If the event loop has ended, the channel for the answer is dropped, and the
     /// caller sees that as an error.
     async fn send(&self, message: Message) {
         if self.messages.send(message).await.is_ok() {

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use crate::keyspace::entry::clock;
 use crate::metrics::Histogram;
+use crate::system::clock;
 
 /// The maximum number of arguments of a request that are recorded, and of bytes in each, as in
 /// Redis.
@@ -38,12 +38,14 @@ pub(crate) struct Entry {
     pub(crate) client: [String; 2],
 }
 
-impl SlowLog {
-    pub(crate) fn new() -> Self {
+impl Default for SlowLog {
+    fn default() -> Self {
         let (limit, entries) = (Some(Duration::from_millis(10)), VecDeque::new());
         SlowLog { limit, most: 128, entries, next_id: 0, last: Instant::now(), latency: Histogram::default() }
     }
+}
 
+impl SlowLog {
     /// Begins a series of requests. Returns the present time.
     pub(crate) fn begin(&mut self) -> Instant {
         self.last = Instant::now();
@@ -101,7 +103,7 @@ mod tests {
 
     #[test]
     fn entries_are_few_and_short() {
-        let (mut log, text) = (SlowLog::new(), [b'x'; 1_000]);
+        let (mut log, text) = (SlowLog::default(), [b'x'; 1_000]);
         for _ in 0..1_000 {
             log.add(Duration::from_secs(1), &[&text[..]; 100], Default::default());
         }

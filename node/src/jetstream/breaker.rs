@@ -19,11 +19,11 @@ use std::time::Duration;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::stream::{Engine, Info, Pace, Pointer, Result, SHARDS_IN_STREAM, Stream};
+use super::stream::{Info, JetStream, Pace, Pointer, Result, SHARDS_IN_STREAM, Stream};
 use crate::keyspace::sharding::Sharding;
 
 /// The first pause after a failure.
-pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(20);
+pub(crate) const FIRST_PAUSE: Duration = Duration::from_millis(20);
 /// The sequence numbers that one step of a gentle purge covers, and the maximum number of steps.
 /// The servers store nothing during a purge, which takes them a millisecond for 2,000 messages of
 /// any shard.
@@ -32,49 +32,49 @@ const MAX_STEPS: u64 = 16;
 /// The pause between two of these steps.
 const PURGE_PAUSE: Duration = Duration::from_millis(5);
 
-/// The intervals at which a node checks the engine.
+/// The intervals at which a node checks JetStream.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Times {
+pub(crate) struct Times {
     /// The time between two probes of a stream.
-    pub(super) probe: Duration,
+    pub(crate) probe: Duration,
     /// The time after which the next audit of a shard is due.
-    pub(super) audit: Duration,
+    pub(crate) audit: Duration,
     /// The time within which the servers write a message to their disks. They acknowledge it before.
-    pub(super) sync: Duration,
+    pub(crate) sync: Duration,
 }
 
 impl Times {
     /// Returns times with which a node sends about one probe a second, or four with many streams.
-    pub(super) fn new(sharding: Sharding, audit: Duration, sync: Duration) -> Self {
+    pub(crate) fn new(sharding: Sharding, audit: Duration, sync: Duration) -> Self {
         let streams = sharding.count().div_ceil(SHARDS_IN_STREAM) as u64;
         Times { probe: Duration::from_secs(streams.div_ceil(4)), audit, sync }
     }
 }
 
 /// Returns between half of a time and all of it, so that nodes and shards do not act in step.
-pub(super) fn jittered(time: Duration) -> Duration {
+pub(crate) fn jittered(time: Duration) -> Duration {
     time.mul_f64(0.5 + fastrand::f64() / 2.0)
 }
 
-pub(super) struct Breaker<S> {
-    pub(super) times: Times,
+pub(crate) struct Breaker<S> {
+    pub(crate) times: Times,
     /// The session, or the reason why the breaker is open; `None` before the first probe.
-    pub(super) state: watch::Sender<Option<Result<Rc<Session<S>>>>>,
+    pub(crate) state: watch::Sender<Option<Result<Rc<Session<S>>>>>,
     /// Asks for a probe now, because an operation has failed.
-    pub(super) doubt: Notify,
+    pub(crate) doubt: Notify,
 }
 
 impl<S: Stream> Breaker<S> {
-    pub(super) fn new(times: Times) -> Self {
+    pub(crate) fn new(times: Times) -> Self {
         Breaker { times, state: watch::Sender::new(None), doubt: Notify::new() }
     }
 
     /// Probes a stream for as long as the node runs.
-    pub(super) async fn probe(&self, engine: &impl Engine<Stream = S>, number: usize) {
+    pub(crate) async fn probe(&self, jetstream: &impl JetStream<Stream = S>, number: usize) {
         let mut pause = FIRST_PAUSE;
         loop {
             let found = async {
-                let stream = engine.stream(number).await?;
+                let stream = jetstream.stream(number).await?;
                 Ok((stream.info().await?, stream))
             };
             match found.await {
@@ -111,12 +111,12 @@ impl<S: Stream> Breaker<S> {
 }
 
 /// A stream, for as long as there is no sign that it has lost anything.
-pub(super) struct Session<S> {
-    pub(super) stream: S,
+pub(crate) struct Session<S> {
+    pub(crate) stream: S,
     /// Sync tasks take turns at gentle work, unless that makes them wait for long.
-    pub(super) turn: Mutex<()>,
+    pub(crate) turn: Mutex<()>,
     sync: Duration,
-    /// A time that the clock of the engine has shown, and a moment after that.
+    /// A time that the clock of JetStream has shown, and a moment after that.
     clock: Cell<(u64, Instant)>,
     /// For each shard, the sequence number up to which this node has purged it.
     purged: RefCell<BTreeMap<usize, u64>>,
@@ -132,7 +132,7 @@ impl<S: Stream> Session<S> {
         self.clock.set((time.max(self.now()), Instant::now()));
     }
 
-    /// Returns a time that the engine has reached. The clock of this node may be far ahead of it.
+    /// Returns a time that JetStream has reached. The clock of this node may be far ahead of it.
     fn now(&self) -> u64 {
         let (time, since) = self.clock.get();
         time.saturating_add(since.elapsed().as_millis() as u64)
@@ -140,7 +140,7 @@ impl<S: Stream> Session<S> {
 
     /// Removes the messages of a shard that are covered by a snapshot which the servers have on
     /// their disks (rule 8). The pointer then lists only younger snapshots.
-    pub(super) async fn purge(&self, shard: usize, pointer: &mut Pointer, pace: Pace) -> Result {
+    pub(crate) async fn purge(&self, shard: usize, pointer: &mut Pointer, pace: Pace) -> Result {
         let synced = self.now().saturating_sub(self.sync.as_millis() as u64);
         let old = pointer.earlier.extract_if(.., |(time, _)| *time <= synced);
         let last = old.map(|(_, covers)| covers).max().unwrap_or(0);

@@ -36,14 +36,16 @@ use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::stream::{Engine, Heard, Info, MAX_MESSAGE_BYTES, Message, Pace, Result, Stream, Subject};
+use super::stream::{
+    Delivery, Info, JetStream, MAX_MESSAGE_BYTES, Message, Pace, Result, Stream, StreamError, Subject,
+};
 use crate::config::Serve;
-use crate::keyspace::entry::clock;
 use crate::keyspace::sharding::{CLUSTER, Sharding};
+use crate::system::clock;
 
-const NEWS: &str = "rejoin.news";
+const ANNOUNCEMENTS: &str = "rejoin.news";
 /// The time after which a request has failed.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// The room for the headers of a message, in bytes.
 const HEADERS: usize = 1 << 10;
 /// The maximum number of messages that wait in a subscription. Later ones are dropped.
@@ -52,14 +54,23 @@ const MAX_WAITING: usize = 2_048;
 /// once, and a server drops requests when thousands are waiting.
 const MAX_READS: usize = 128;
 
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ConnectError {
+    /// The message leaves the address out, which may contain a password.
+    #[error("expected addresses such as nats://one:4222,nats://two:4222")]
+    Address,
+    #[error(transparent)]
+    Client(#[from] async_nats::ConnectError),
+}
+
 /// A connection with NATS.
-pub(super) struct Nats {
+pub(crate) struct Nats {
     client: Client,
     context: Context,
     events: Events,
     /// The end of the message for a failed connection. The client calls all failures of TLS "IO error".
     advice: &'static str,
-    pub(super) sharding: Sharding,
+    pub(crate) sharding: Sharding,
 }
 
 /// The number of times that the connection may have lost messages, and its last error.
@@ -74,12 +85,11 @@ impl Events {
 
 impl Nats {
     /// Connects to one of the servers. If none answers, the connection is made later.
-    pub(super) async fn connect(servers: &str, options: &Serve) -> Result<Self> {
-        // The error leaves the address out, which may contain a password.
+    pub(crate) async fn connect(servers: &str, options: &Serve) -> std::result::Result<Self, ConnectError> {
         let servers: Vec<ServerAddr> = (servers.split(',').map(|server| server.trim().parse().ok()))
             .map(|server| server.filter(|server: &ServerAddr| server.clone().into_inner().has_host()))
             .collect::<Option<_>>()
-            .ok_or("--nats: expected addresses such as nats://one:4222,nats://two:4222")?;
+            .ok_or(ConnectError::Address)?;
         let events = Events::default();
         let record = events.clone();
         let mut connect = ConnectOptions::new()
@@ -91,8 +101,8 @@ impl Nats {
             .retry_on_initial_connect()
             .reconnect_delay_callback(|attempts| Duration::from_millis(20 * attempts.min(10) as u64))
             // A server that hangs is left for another one after three of these.
-            .ping_interval(PATIENCE)
-            .connection_timeout(PATIENCE)
+            .ping_interval(TIMEOUT)
+            .connection_timeout(TIMEOUT)
             .subscription_capacity(MAX_WAITING)
             .event_callback(move |event| {
                 match event {
@@ -110,28 +120,28 @@ impl Nats {
         if let Some(authority) = &options.tls_ca {
             connect = connect.add_root_certificates(authority.clone());
         }
-        let client = connect.connect(&servers).await.map_err(|error| format!("--nats: {error}"))?;
+        let client = connect.connect(&servers).await?;
         let mut context = match &options.nats_domain {
             Some(domain) => jetstream::with_domain(client.clone(), domain),
             None => jetstream::new(client.clone()),
         };
-        context.set_timeout(PATIENCE);
+        context.set_timeout(TIMEOUT);
         let is_tls = servers[0].tls_required();
         let advice =
             if is_tls { ": if it is running, check --tls-ca and the name in its certificate" } else { "" };
         Ok(Nats { client, context, events, advice, sharding: Sharding::IN_ENGINE })
     }
 
-    /// Returns the number of shards of the store in the engine, if there is one.
-    pub(super) async fn stored_sharding(&self) -> Option<Sharding> {
+    /// Returns the number of shards of the store in JetStream, if there is one.
+    pub(crate) async fn stored_sharding(&self) -> Option<Sharding> {
         sharding_of(&self.find(0).await.ok()??)
     }
 
     async fn find(&self, number: usize) -> Result<Option<stream::Stream>> {
         match timely(self.context.stream_by_subject(format!("rejoin.shards.{number}.>"))).await? {
-            Ok(name) => Ok(Some(timely(self.context.get_stream(name)).await?.map_err(text)?)),
+            Ok(name) => Ok(Some(timely(self.context.get_stream(name)).await?.map_err(failed)?)),
             Err(error) if error.kind() == GetStreamByNameErrorKind::NotFound => Ok(None),
-            Err(error) => Err(text(error)),
+            Err(error) => Err(failed(error)),
         }
     }
 
@@ -158,7 +168,7 @@ impl Nats {
         if created.as_ref().is_err_and(|error| is_alone(error.kind())) {
             created = timely(self.context.create_stream(Config { num_replicas: 1, ..config })).await?;
         }
-        created.map(drop).map_err(text)
+        created.map(drop).map_err(failed)
     }
 
     async fn find_or_create(&self, number: usize) -> Result<stream::Stream> {
@@ -167,34 +177,31 @@ impl Nats {
         }
         // This fails if another node is faster.
         let created = self.create(number).await;
-        self.find(number).await?.ok_or_else(|| created.err().unwrap_or_else(|| "the stream is gone".into()))
+        self.find(number).await?.ok_or_else(|| created.err().unwrap_or(StreamError::Gone))
     }
 
     /// Returns a stream if it has the shards of this node. Keys would be in the wrong ones otherwise.
     async fn checked(&self, number: usize) -> Result<stream::Stream> {
         let stream =
             self.find_or_create(number).await.map_err(|problem| match self.client.connection_state() {
-                State::Connected => format!("JetStream does not answer: {problem}"),
-                _ => format!("no connection with NATS{}{}", self.events.lock().1, self.advice),
+                State::Connected => StreamError::Unanswered(problem.into()),
+                _ => StreamError::Disconnected { event: self.events.lock().1.clone(), advice: self.advice },
             })?;
         // Only the first snapshot of a large shard would fail, long after the start.
         if self.client.max_payload() < MAX_MESSAGE_BYTES + HEADERS {
-            return Err("the max_payload of NATS is too small: leave it at 1MB".into());
+            return Err(StreamError::SmallPayload);
         }
         let (name, ours) = (&stream.cached_info().config.name, self.sharding);
         match sharding_of(&stream) {
             Some(theirs) if theirs == ours => Ok(stream),
             // After a loss of all streams, a new node may have been first, and this one has the data.
-            Some(theirs) => Err(format!(
-                "the store has {theirs} shards, and this node has {ours}: start it with --shards {theirs} and \
-                 another directory, or delete the stream {name} if that was created by mistake"
-            )),
-            None => Err(format!("the stream {name} belongs to another program")),
+            Some(theirs) => Err(StreamError::OtherSharding { stream: name.clone(), theirs, ours }),
+            None => Err(StreamError::Foreign(name.clone())),
         }
     }
 }
 
-impl Engine for Nats {
+impl JetStream for Nats {
     type Stream = Log;
 
     async fn stream(&self, number: usize) -> Result<Log> {
@@ -216,17 +223,20 @@ impl Engine for Nats {
     async fn announce(&self, bytes: Vec<u8>) {
         // The client would keep them, and send them long after their time.
         if self.client.connection_state() == State::Connected {
-            _ = timely(self.client.publish(NEWS, bytes.into())).await;
+            _ = timely(self.client.publish(ANNOUNCEMENTS, bytes.into())).await;
         }
     }
 
     async fn announcements(&self) -> LocalBoxStream<'static, Vec<u8>> {
-        iter(self.client.subscribe(NEWS).await).flatten().map(|message| message.payload.into()).boxed_local()
+        iter(self.client.subscribe(ANNOUNCEMENTS).await)
+            .flatten()
+            .map(|message| message.payload.into())
+            .boxed_local()
     }
 }
 
 /// A stream of JetStream.
-pub(super) struct Log {
+pub(crate) struct Log {
     client: Client,
     context: Context,
     events: Events,
@@ -270,13 +280,13 @@ impl Log {
         }
 
         let subject = format!("STREAM.MSG.GET.{}", self.stream.cached_info().config.name);
-        match timely(self.context.request(subject, &request)).await?.map_err(text)? {
+        match timely(self.context.request(subject, &request)).await?.map_err(failed)? {
             Response::Ok(Found { message: RawMessage { sequence, time, payload, .. } }) => {
-                let payload = STANDARD.decode(payload).map_err(text)?;
+                let payload = STANDARD.decode(payload).map_err(failed)?;
                 Ok(Some(Message { sequence, time: millis(time.unix_timestamp_nanos()), payload }))
             }
             Response::Err { error } if error.error_code() == ErrorCode::NO_MESSAGE_FOUND => Ok(None),
-            Response::Err { error } => Err(text(error)),
+            Response::Err { error } => Err(failed(error)),
         }
     }
 
@@ -293,10 +303,9 @@ impl Log {
 
 impl Stream for Log {
     async fn info(&self) -> Result<Info> {
-        let info = timely(self.stream.get_info()).await?.map_err(text)?;
+        let info = timely(self.stream.get_info()).await?.map_err(failed)?;
         // Without a leader, another server may answer.
-        let leader =
-            info.cluster.map(|cluster| cluster.leader.ok_or("the stream has no leader")).transpose()?;
+        let leader = info.cluster.map(|cluster| cluster.leader.ok_or(StreamError::NoLeader)).transpose()?;
         let term = format!("{} {} {leader:?}", self.events.lock().0, info.created);
         Ok(Info {
             term,
@@ -305,19 +314,19 @@ impl Stream for Log {
         })
     }
 
-    async fn subscribe(&self, shard: usize) -> Result<LocalBoxStream<'static, Heard>> {
+    async fn subscribe(&self, shard: usize) -> Result<LocalBoxStream<'static, Delivery>> {
         let messages =
-            timely(self.client.subscribe(self.prefix("stored", shard) + ".*")).await?.map_err(text)?;
-        let heard = async |message: async_nats::Message| {
+            timely(self.client.subscribe(self.prefix("stored", shard) + ".*")).await?.map_err(failed)?;
+        let delivered = async |message: async_nats::Message| {
             let number = |name| message.headers.as_ref()?.get(name)?.as_str().parse().ok();
             let (previous, sequence) = (number(header::NATS_LAST_SEQUENCE)?, number(header::NATS_SEQUENCE)?);
             match message.subject.rsplit('.').next()? {
-                "delta" => Some(Heard::Delta { previous, sequence, payload: message.payload.into() }),
-                "pointer" => Some(Heard::Pointer { sequence }),
+                "delta" => Some(Delivery::Delta { previous, sequence, payload: message.payload.into() }),
+                "pointer" => Some(Delivery::Pointer { sequence }),
                 _ => None,
             }
         };
-        Ok(messages.filter_map(heard).boxed_local())
+        Ok(messages.filter_map(delivered).boxed_local())
     }
 
     async fn pointer(&self, shard: usize) -> Result<Option<Message>> {
@@ -336,7 +345,7 @@ impl Stream for Log {
 
     async fn append(&self, shard: usize, subject: Subject, payload: Vec<u8>) -> Result<u64> {
         let message = PublishMessage::build().payload(payload.into());
-        timely(self.publish(self.subject(shard, subject), message)).await?.map_err(text)
+        timely(self.publish(self.subject(shard, subject), message)).await?.map_err(failed)
     }
 
     async fn replace_pointer(&self, shard: usize, last: u64, payload: Vec<u8>) -> Result<bool> {
@@ -344,7 +353,7 @@ impl Stream for Log {
         match timely(self.publish(self.subject(shard, Subject::Pointer), message)).await? {
             Ok(_) => Ok(true),
             Err(error) if error.kind() == PublishErrorKind::WrongLastSequence => Ok(false),
-            Err(error) => Err(text(error)),
+            Err(error) => Err(failed(error)),
         }
     }
 
@@ -360,30 +369,30 @@ impl Stream for Log {
 
     async fn count_parts(&self, shard: usize, snapshot: u64) -> Result<usize> {
         let subjects =
-            timely(self.stream.info_with_subjects(self.parts(shard, snapshot))).await?.map_err(text)?;
+            timely(self.stream.info_with_subjects(self.parts(shard, snapshot))).await?.map_err(failed)?;
         timely(futures_util::TryStreamExt::try_fold(subjects, 0, async |count, _| Ok(count + 1)))
             .await?
-            .map_err(text)
+            .map_err(failed)
     }
 
     async fn remove_parts(&self, shard: usize, snapshot: u64) -> Result {
-        timely(self.stream.purge().filter(self.parts(shard, snapshot))).await?.map(drop).map_err(text)
+        timely(self.stream.purge().filter(self.parts(shard, snapshot))).await?.map(drop).map_err(failed)
     }
 
     async fn purge(&self, shard: usize, last: u64) -> Result {
         // JetStream takes the first message that stays.
         let purge = self.stream.purge().filter(self.prefix("shards", shard) + ".>").sequence(last + 1);
-        timely(purge).await?.map(drop).map_err(text)
+        timely(purge).await?.map(drop).map_err(failed)
     }
 }
 
 /// Waits for a request. The timeout of the client does not include the wait for room in its queue.
 async fn timely<F: IntoFuture>(request: F) -> Result<F::Output> {
-    timeout(PATIENCE, request).await.map_err(|_| format!("no answer within {} s", PATIENCE.as_secs()))
+    timeout(TIMEOUT, request).await.map_err(|_| StreamError::Timeout(TIMEOUT))
 }
 
-fn text(error: impl std::fmt::Display) -> String {
-    format!("{error}")
+fn failed(error: impl std::fmt::Display) -> StreamError {
+    StreamError::Client(format!("{error}"))
 }
 
 fn millis(nanos: i128) -> u64 {

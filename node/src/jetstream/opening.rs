@@ -6,28 +6,29 @@
 //!   +--the stream has all events-- Closing <--memory is short, and it was not used for longest
 //! ```
 //!
-//! Requests are served in order, and each [holds](ShardPin) its shards from its turn until it is done.
+//! Requests are served in order, and each [pins](ShardPin) its shards from its turn until it is done.
 //! So a request for several shards ends, however little memory there is.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tokio::sync::oneshot;
-
-use super::shard_cache::{DiskCopy, Loaded, Phase, ShardCache, unusable};
-use super::stream::Result;
+use super::shard_cache::{DiskCopy, Loaded, Phase, ShardCache};
+use super::stream::StreamError;
 use crate::cluster::expiry::rounds::Periods;
 use crate::cluster::quorum::MAX_WAITING;
-use crate::db::{Db, resident};
 use crate::keyspace::Keyspace;
 use crate::keyspace::sharding::CLUSTER;
 use crate::storage::disk::Disk;
+use crate::system::resident;
+use crate::ticket::Ticket;
+use rejoin::persist::folder::FolderError;
 
 /// The maximum number of shards that are being opened at a time: while memory is short, and
 /// otherwise. This bulkhead leaves time and memory to the clients of open shards.
 pub(super) const MAX_OPENING: [usize; 2] = [1, 4];
 /// The longest time for which a request waits for its turn.
-const PATIENCE: Duration = Duration::from_secs(30);
+const MAX_WAIT: Duration = Duration::from_secs(30);
 /// The memory beyond the limit that shards may take while none can be closed, in bytes.
 const RESERVE: u64 = 256 << 20;
 
@@ -35,135 +36,148 @@ const RESERVE: u64 = 256 << 20;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ShardPin(Vec<Arc<()>>);
 
-/// The receiver of a [`ShardPin`].
-#[derive(Debug)]
-pub(crate) enum Opener {
-    /// A Redis client: its slot and its id.
-    Client(usize, u64),
-    Task(oneshot::Sender<Result<ShardPin>>),
+/// The reason why a shard cannot be opened.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum OpenError {
+    #[error("too many requests wait for shards")]
+    Busy,
+    #[error("too many shards are being opened: give the node more --memory")]
+    Congested,
+    #[error("the shard is still being opened")]
+    Timeout,
+    #[error("the engine cannot be used ({0}), and this node has no copy of the shard")]
+    NoCopy(StreamError),
+    #[error("the memory is full of shards that are in use, or that the engine lacks writes of")]
+    MemoryFull,
+    #[error("shard {0} cannot be read: {1}")]
+    Read(usize, FolderError),
+    #[error("shard {0} cannot be closed: {1}")]
+    Close(usize, FolderError),
 }
+
+type Result<T = ()> = std::result::Result<T, OpenError>;
 
 /// A request that waits for shards.
 #[derive(Debug)]
 pub(super) struct Wait {
     shards: Vec<usize>,
     /// Empty until it is the turn of this request.
-    hold: ShardPin,
-    until: Instant,
-    opener: Opener,
+    pin: ShardPin,
+    since: Instant,
+    /// The timeout of the client, if it has named one.
+    timeout: Option<Duration>,
+    ticket: Ticket,
 }
 
-impl Db {
+impl ShardCache {
     /// Returns true if clients can use a shard now.
-    pub(crate) fn has_open(&self, shard: usize) -> bool {
-        self.engine.as_ref().is_none_or(|cache| cache.phase(shard) == Some(Phase::Open))
+    pub(crate) fn is_open(&self, shard: usize) -> bool {
+        self.phase(shard) == Some(Phase::Open)
     }
 
     /// Returns true if clients could use a shard at some time since the node has started.
     pub(crate) fn was_open(&self, shard: usize) -> bool {
-        self.engine.as_ref().is_none_or(|cache| cache.all[shard].was_open)
+        self.all[shard].was_open
     }
 
-    /// Records that a client asks for shards. Returns the number of those that are not open.
-    pub(crate) fn touch(&mut self, shards: &[usize]) -> usize {
-        let Some(cache) = &mut self.engine else { return 0 };
-        shards.iter().for_each(|shard| cache.all[*shard].used = self.keys.now);
-        shards.iter().filter(|shard| !self.has_open(**shard)).count()
+    /// Records that a client asks for shards. Returns true if all of them are open.
+    pub(crate) fn touch(&mut self, shards: &[usize], now: u64) -> bool {
+        shards.iter().for_each(|shard| self.all[*shard].used = now);
+        self.are_open(shards)
     }
 
     /// Keeps shards open that are open now.
-    pub(crate) fn hold(&self, shards: &[usize]) -> ShardPin {
-        self.engine.as_ref().map(|cache| cache.hold(shards)).unwrap_or_default()
+    pub(crate) fn pin(&self, shards: &[usize]) -> ShardPin {
+        ShardPin(shards.iter().map(|shard| self.all[*shard].holders.clone()).collect())
     }
 
-    /// Queues a request for shards of the engine, or refuses it if too many are waiting.
-    pub(crate) fn open(&mut self, shards: Vec<usize>, opener: Opener) {
-        let Some(cache) = &mut self.engine else { return };
-        if cache.are_open(&shards) {
-            cache.answer(opener, Ok(cache.hold(&shards)));
-        } else if cache.waits.len() >= MAX_WAITING {
+    /// Queues a request for shards, or refuses it if too many are waiting.
+    pub(crate) fn request(&mut self, ticket: Ticket, shards: &[usize], timeout: Option<Duration>) {
+        if self.are_open(shards) {
+            self.opened.push((ticket, Ok(self.pin(shards))));
+        } else if self.waits.len() >= MAX_WAITING {
             // Each iteration visits all waits, on the thread that also serves the open shards.
-            cache.answer(opener, Err("too many requests wait for shards".into()));
+            self.opened.push((ticket, Err(OpenError::Busy)));
         } else {
-            let until = Instant::now() + PATIENCE;
-            cache.waits.push_back(Wait { shards, hold: ShardPin::default(), until, opener });
+            let (shards, pin) = (shards.to_vec(), ShardPin::default());
+            self.waits.push_back(Wait { shards, pin, since: Instant::now(), timeout, ticket });
         }
     }
 
-    /// Returns the shard that has waited longest for a purge. If that fails, it is due again after the grace.
-    pub(super) fn poll_purge(&mut self) -> Option<usize> {
-        let (cache, now) = (self.engine.as_mut()?, self.keys.now);
-        let all = self.keys.sharding.all().filter_map(|shard| Some((cache.all[shard].purge_at?, shard)));
-        let (_, shard) = all.filter(|(at, shard)| *at <= now && cache.problem_of(*shard).is_none()).min()?;
-        cache.all[shard].purge_at = Some(now + self.node.periods.grace);
-        Some(shard)
+    /// Drops the requests of clients that have left.
+    pub(crate) fn cancel(&mut self, tickets: &BTreeSet<Ticket>) {
+        self.waits.retain(|wait| !tickets.contains(&wait.ticket));
     }
 
-    /// Returns the memory beyond the limit from which on writes are refused.
-    pub(crate) fn reserve(&self) -> u64 {
-        if self.is_lazy() { RESERVE } else { 0 }
+    /// Takes the requests whose wait has ended.
+    pub(crate) fn take_opened(&mut self) -> Vec<(Ticket, Result<ShardPin>)> {
+        std::mem::take(&mut self.opened)
     }
 
     /// Opens shards for the requests that wait, and ends the waits that are over. At a tick, it
     /// also closes a shard if the open ones have grown.
-    pub(crate) fn open_shards(&mut self, disk: &mut Disk, is_tick: bool) {
-        let Some(cache) = self.engine.as_mut().filter(|cache| is_tick || !cache.waits.is_empty()) else {
-            return;
-        };
-        let limit = self.node.memory.filter(|_| !cache.holds_all);
-        let mut memory = Memory {
-            cache,
-            keys: &mut self.keys,
-            disk,
-            problem: self.problem.as_ref(),
-            limit,
-            periods: self.node.periods,
-            is_blocked: false,
-        };
+    pub(crate) fn serve(
+        &mut self,
+        keys: &mut Keyspace,
+        disk: &mut Disk,
+        limit: Option<u64>,
+        periods: Periods,
+        is_tick: bool,
+    ) {
+        let limit = limit.filter(|_| !self.holds_all);
+        let mut memory = Memory { cache: self, keys, disk, limit, periods, is_blocked: false };
         for mut wait in std::mem::take(&mut memory.cache.waits) {
-            match (memory.serve(&mut wait).transpose(), wait.opener) {
-                (Some(hold), opener) => memory.cache.answer(opener, hold),
-                (None, Opener::Task(task)) if task.is_closed() => {}
-                (None, opener) => memory.cache.waits.push_back(Wait { opener, ..wait }),
+            match memory.serve(&mut wait).transpose() {
+                Some(pin) => memory.cache.opened.push((wait.ticket, pin)),
+                None => memory.cache.waits.push_back(wait),
             }
         }
         if is_tick {
             memory.tidy();
         }
-        self.drop_closed_rounds();
     }
-}
 
-impl ShardCache {
+    /// Returns the copy of a shard on the disk, unless the shard is in memory.
+    pub(crate) fn closed_copy(&self, shard: usize) -> Option<DiskCopy> {
+        self.all[shard].loaded.is_none().then(|| self.all[shard].copy.clone())
+    }
+
+    /// Returns the shard that has waited longest for a purge. If that fails, it is due again after the grace.
+    pub(crate) fn poll_purge(&mut self, now: u64, grace: u64) -> Option<usize> {
+        let all = self.all.iter().enumerate().filter_map(|(shard, cached)| Some((cached.purge_at?, shard)));
+        let (_, shard) = all.filter(|(at, shard)| *at <= now && self.problem_of(*shard).is_none()).min()?;
+        self.all[shard].purge_at = Some(now + grace);
+        Some(shard)
+    }
+
+    /// Records that a shard was purged. Closing it sets the next time.
+    pub(crate) fn end_purge(&mut self, shard: usize) {
+        self.all[shard].purge_at = None;
+    }
+
+    /// Returns the memory beyond the limit from which on writes are refused.
+    pub(crate) fn reserve(&self) -> u64 {
+        if self.holds_all { 0 } else { RESERVE }
+    }
+
     pub(super) fn phase(&self, shard: usize) -> Option<Phase> {
         self.all[shard].loaded.as_ref().map(|loaded| loaded.phase)
     }
 
     fn are_open(&self, shards: &[usize]) -> bool {
-        shards.iter().all(|shard| self.phase(*shard) == Some(Phase::Open))
+        shards.iter().all(|shard| self.is_open(*shard))
     }
 
-    fn answer(&mut self, opener: Opener, hold: Result<ShardPin>) {
-        match opener {
-            Opener::Client(slot, id) => self.opened.push((slot, id, hold)),
-            Opener::Task(task) => _ = task.send(hold),
-        }
-    }
-
-    fn hold(&self, shards: &[usize]) -> ShardPin {
-        ShardPin(shards.iter().map(|shard| self.all[*shard].holders.clone()).collect())
-    }
-
-    /// Returns the reason why a shard cannot be opened: the engine fails, and there is no copy.
-    fn refusal(&self, shard: usize) -> Option<String> {
-        let place = &self.all[shard];
-        let problem = match place.loaded.as_deref() {
+    /// Returns the reason why a shard cannot be opened: JetStream fails, and there is no copy.
+    fn refusal(&self, shard: usize) -> Option<OpenError> {
+        let cached = &self.all[shard];
+        let problem = match cached.loaded.as_deref() {
             // With a copy, the report of the problem has opened it.
             Some(Loaded { phase: Phase::Opening { .. }, problem, .. }) => problem.as_ref(),
-            None if place.copy == DiskCopy::Absent => self.problem_of(shard),
+            None if cached.copy == DiskCopy::Absent => self.problem_of(shard),
             _ => None,
         };
-        problem.map(|problem| format!("{}, and this node has no copy of the shard", unusable(problem)))
+        problem.cloned().map(OpenError::NoCopy)
     }
 }
 
@@ -172,8 +186,6 @@ struct Memory<'a> {
     cache: &'a mut ShardCache,
     keys: &'a mut Keyspace,
     disk: &'a mut Disk,
-    /// The error of the disk. No shard can be closed while it fails.
-    problem: Option<&'a String>,
     limit: Option<u64>,
     periods: Periods,
     /// True once no further shard may be loaded in this iteration.
@@ -181,22 +193,25 @@ struct Memory<'a> {
 }
 
 impl Memory<'_> {
-    /// Takes the next step for a request. Returns its hold once all of its shards are open.
+    /// Takes the next step for a request. Returns its pin once all of its shards are open.
     fn serve(&mut self, wait: &mut Wait) -> Result<Option<ShardPin>> {
         if self.cache.are_open(&wait.shards) {
-            return Ok(Some(self.cache.hold(&wait.shards)));
+            return Ok(Some(self.cache.pin(&wait.shards)));
         }
         if let Some(refusal) = wait.shards.iter().find_map(|shard| self.cache.refusal(*shard)) {
             return Err(refusal);
         }
-        if Instant::now() > wait.until {
-            return Err("too many shards are being opened: give the node more --memory".into());
+        if wait.timeout.is_some_and(|timeout| wait.since.elapsed() > timeout) {
+            return Err(OpenError::Timeout);
+        }
+        if wait.since.elapsed() > MAX_WAIT {
+            return Err(OpenError::Congested);
         }
         if self.is_blocked {
             return Ok(None);
         }
-        if wait.hold.0.is_empty() {
-            wait.hold = self.cache.hold(&wait.shards);
+        if wait.pin.0.is_empty() {
+            wait.pin = self.cache.pin(&wait.shards);
         }
         for &shard in &wait.shards {
             match self.cache.loaded(shard) {
@@ -236,9 +251,7 @@ impl Memory<'_> {
         if self.loaded().next().is_some()
             && self.limit.is_some_and(|limit| resident() > limit.saturating_add(RESERVE))
         {
-            return Err(
-                "the memory is full of shards that are in use, or that the engine lacks writes of".into()
-            );
+            return Err(OpenError::MemoryFull);
         }
         Ok(true)
     }
@@ -262,16 +275,19 @@ impl Memory<'_> {
     }
 
     fn loaded(&self) -> impl Iterator<Item = (usize, &Loaded)> {
-        let shards = self.keys.loaded.members().iter().filter(|root| **root != CLUSTER);
+        let shards = self.keys.loaded().members().iter().filter(|root| **root != CLUSTER);
         shards.filter_map(|shard| Some((*shard, self.cache.all[*shard].loaded.as_deref()?)))
     }
 
-    /// Returns the shard to close next.
+    /// Returns the shard to close next. There is none while the disk fails.
     fn victim(&self) -> Option<usize> {
         let may_close = |(shard, loaded): &(usize, &Loaded)| {
             let is_free = Arc::strong_count(&self.cache.all[*shard].holders) == 1 && !self.keys.is_removing();
             let is_stuck = loaded.problem.is_some() && !self.is_clean(*shard, loaded);
-            is_free && !is_stuck && self.problem.is_none() && !matches!(loaded.phase, Phase::Opening { .. })
+            is_free
+                && !is_stuck
+                && self.keys.disk_error().is_none()
+                && !matches!(loaded.phase, Phase::Opening { .. })
         };
         let rank = |(shard, loaded): &(usize, &Loaded)| {
             (loaded.phase != Phase::Closing, self.cache.all[*shard].used)
@@ -282,7 +298,7 @@ impl Memory<'_> {
     /// Returns true if the stream has all events of a shard (rule 13), or cannot be asked about a
     /// shard that clients have not written to.
     fn is_clean(&self, shard: usize, loaded: &Loaded) -> bool {
-        let version = self.keys.all[shard].version();
+        let version = self.keys.replica(shard).version();
         let is_unwritten = *version == loaded.at_first || matches!(loaded.phase, Phase::Opening { .. });
         loaded.owed.is_empty() && (loaded.is_held(version) || loaded.problem.is_some() && is_unwritten)
     }
@@ -290,8 +306,7 @@ impl Memory<'_> {
     /// Reads a shard from the disk. It continues under the id that it had (rule 12).
     fn load(&mut self, shard: usize) -> Result {
         let since = Instant::now();
-        let replica =
-            self.disk.recover(shard).map_err(|error| format!("shard {shard} cannot be read: {error}"))?;
+        let replica = self.disk.recover(shard).map_err(|error| OpenError::Read(shard, error))?;
         self.cache.keep(shard, &replica, Phase::Opening { since });
         self.keys.load(shard, replica);
         Ok(())
@@ -300,7 +315,7 @@ impl Memory<'_> {
     /// Closes a shard. Returns false if that must wait for the stream.
     fn close(&mut self, shard: usize) -> Result<bool> {
         let Some(loaded) = self.cache.all[shard].loaded.as_deref() else { return Ok(true) };
-        let version = self.keys.all[shard].version();
+        let version = self.keys.replica(shard).version();
         let copy = match () {
             () if !self.is_clean(shard, loaded) => {
                 self.cache.loaded(shard).into_iter().for_each(Loaded::begin_closing);
@@ -311,11 +326,14 @@ impl Memory<'_> {
             () => DiskCopy::Unchecked,
         };
         // If the disk fails here, the shard is still in memory.
-        let failed = |error| format!("shard {shard} cannot be closed: {error}");
-        self.disk.compact(shard, self.keys.replica(shard)).map_err(failed)?;
+        let failed = |error| OpenError::Close(shard, error);
+        self.disk.compact(shard, self.keys.replica_mut(shard)).map_err(failed)?;
         // A shard that clients open for moments must not postpone its purge each time.
         let purge_at = &mut self.cache.all[shard].purge_at;
-        *purge_at = self.keys.next_purge(shard, self.periods).map(|at| at.min(purge_at.unwrap_or(at)));
+        *purge_at = self
+            .keys
+            .next_purge(shard, self.periods.grace, self.periods.retention)
+            .map(|at| at.min(purge_at.unwrap_or(at)));
         let replica = self.keys.unload(shard);
         (self.cache.all[shard].loaded, self.cache.all[shard].copy) = (None, copy);
         self.cache.counts.closed += 1;

@@ -1,4 +1,4 @@
-//! The state of each shard in an engine, in the event loop. It wakes the sync tasks after writes,
+//! The state of each shard in JetStream, in the event loop. It wakes the sync tasks after writes,
 //! takes their reports, and answers the questions of clients with the level `quorum`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -8,44 +8,40 @@ use std::time::{Duration, Instant};
 use rejoin::{Codec, Replica, ReplicaId, Version};
 use tokio::sync::{mpsc, watch};
 
-use super::opening::{ShardPin, Wait};
+use super::opening::{OpenError, ShardPin, Wait};
 use super::shard_sync::Report;
-use super::stream::{Result, stream_of};
-use crate::cluster::quorum::Question;
-use crate::cluster::replication;
-use crate::db::Db;
+use super::stream::{Result, StreamError, stream_of};
+use crate::cluster::wire::{Frame, Question};
+use crate::cluster::{Cluster, Streams};
 use crate::keyspace::Keyspace;
-use crate::keyspace::entry::{Blob, Keys, NEVER, StringValue, set};
+use crate::keyspace::entry::{Blob, Keys};
 use crate::keyspace::sharding::CLUSTER;
 use crate::metrics::Histogram;
+use crate::ticket::Ticket;
 
 /// A node with more than [`BUSY`] writes in this time publishes them together at its end. The
 /// engine's cost is per message, and a busy node would leave it no time for others.
 const WINDOW: Duration = Duration::from_millis(200);
 const BUSY: u64 = 600;
-/// The name of the engine among the nodes that have answered a question.
-const ENGINE: &str = "the engine";
-/// The key in the cluster's replica that marks a store with an engine.
-const HAS_ENGINE: &[u8] = b"engine";
 
-/// The shards of a node that has an engine.
+/// The shards of a node that has JetStream.
 #[derive(Debug)]
 pub(crate) struct ShardCache {
     /// True if all shards stay in memory, as links need it.
     pub(crate) holds_all: bool,
-    /// True once the clock of the engine has been read.
+    /// True once the clock of JetStream has been read.
     pub(crate) has_time: bool,
     pub(crate) counts: Counts,
-    /// The Redis clients whose wait for shards has ended, by their slots and ids.
-    pub(crate) opened: Vec<(usize, u64, Result<ShardPin>)>,
-    /// One place for each shard, and one for the cluster.
+    /// The waits for shards that have ended.
+    pub(super) opened: Vec<(Ticket, std::result::Result<ShardPin, OpenError>)>,
+    /// One entry for each shard, and one for the cluster.
     pub(super) all: Vec<CachedShard>,
     /// The requests that wait for shards, in the order of their arrival.
     pub(super) waits: VecDeque<Wait>,
     /// The streams whose breaker is open, with the reasons.
-    problems: BTreeMap<usize, String>,
+    problems: BTreeMap<usize, StreamError>,
     /// The last problem that was printed.
-    complaint: String,
+    complaint: Option<StreamError>,
     orders: Orders,
     /// The shards whose sync tasks are woken at the end of the window.
     lingering: BTreeSet<usize>,
@@ -54,12 +50,12 @@ pub(crate) struct ShardCache {
     window_end: Instant,
 }
 
-/// The channels to the thread of the engine.
+/// The channels to the thread of JetStream.
 #[derive(Debug)]
 pub(crate) struct Orders {
     /// Starts a sync task. Only a few shards are being opened at a time, which bounds the channel.
-    pub(super) keep: mpsc::UnboundedSender<(usize, watch::Receiver<u64>)>,
-    pub(super) announce: mpsc::Sender<Vec<u8>>,
+    pub(crate) keep: mpsc::UnboundedSender<(usize, watch::Receiver<u64>)>,
+    pub(crate) announce: mpsc::Sender<Vec<u8>>,
 }
 
 /// Figures for `/metrics`.
@@ -87,7 +83,7 @@ pub(super) struct CachedShard {
 
 /// The copy of a closed shard on the disk.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) enum DiskCopy {
+pub(crate) enum DiskCopy {
     #[default]
     Absent,
     /// It may have events that the stream lacks.
@@ -105,7 +101,7 @@ pub(super) struct Loaded {
     /// The events that the stream has; `None` until the first audit is over.
     pub(super) held: Option<Version>,
     /// The reason why the sync task cannot use the stream.
-    pub(super) problem: Option<String>,
+    pub(super) problem: Option<StreamError>,
     pub(super) owed: Vec<(u64, Owed)>,
     /// The number of the last question that the sync task has answered.
     read: u64,
@@ -127,7 +123,7 @@ pub(super) enum Phase {
     Closing,
 }
 
-/// The condition under which the engine has answered a question.
+/// The condition under which JetStream has answered a question.
 #[derive(Debug)]
 pub(super) enum Owed {
     /// The sync task has reported this number as read.
@@ -152,25 +148,25 @@ impl Loaded {
 
 impl ShardCache {
     /// Creates the cache of a node, and starts sync tasks for the replicas that are in memory.
-    pub(crate) fn new(orders: Orders, keys: &mut Keyspace, on_disk: impl Iterator<Item = usize>) -> Self {
+    pub(crate) fn new(orders: Orders, keys: &Keyspace, on_disk: impl Iterator<Item = usize>) -> Self {
         let mut cache = ShardCache {
-            holds_all: keys.loaded.members().len() > keys.all.len(),
+            holds_all: keys.loaded().members().len() > keys.shards().len(),
             has_time: false,
             counts: Counts::default(),
             opened: Vec::new(),
-            all: (0..=keys.all.len()).map(|_| CachedShard::default()).collect(),
+            all: (0..=keys.shards().len()).map(|_| CachedShard::default()).collect(),
             waits: VecDeque::new(),
             problems: BTreeMap::new(),
-            complaint: String::new(),
+            complaint: None,
             orders,
             lingering: BTreeSet::new(),
             writes: [0; 2],
             window_end: Instant::now(),
         };
-        on_disk.for_each(|shard| cache.place(shard).copy = DiskCopy::Unchecked);
-        for root in keys.loaded.members().to_vec() {
+        on_disk.for_each(|shard| cache.cached(shard).copy = DiskCopy::Unchecked);
+        for &root in keys.loaded().members() {
             cache.keep(root, keys.replica(root), Phase::Open);
-            cache.place(root).was_open = true;
+            cache.cached(root).was_open = true;
         }
         cache
     }
@@ -178,66 +174,36 @@ impl ShardCache {
     /// Returns the number of shards in memory.
     pub(crate) fn open_shards(&self) -> usize {
         // The cluster is always there.
-        self.all.iter().filter(|place| place.loaded.is_some()).count() - 1
-    }
-
-    /// Returns true while a node that holds all shards reads their streams for the first time.
-    pub(crate) fn is_reading_all(&self) -> bool {
-        let mut loaded = self.all.iter().filter_map(|place| place.loaded.as_ref());
-        self.holds_all && self.problem().is_none() && loaded.any(|loaded| loaded.held.is_none())
-    }
-
-    /// Returns true once the time follows the engine, and all open shards have read their streams. A lazy
-    /// node reads each stream before it uses the shard.
-    pub(crate) fn has_read_all(&self) -> bool {
-        let mut loaded = self.all.iter().filter_map(|place| place.loaded.as_ref());
-        self.has_time && (!self.holds_all || loaded.all(|loaded| loaded.held.is_some()))
-    }
-
-    /// Returns true once the stream has a version of a replica, and was read to its end after that.
-    /// Call it with the same `question` until then.
-    pub(crate) fn has_read(&mut self, root: usize, version: &Version, question: &mut Option<u64>) -> bool {
-        let Some(loaded) = self.loaded(root).filter(|loaded| loaded.is_held(version)) else {
-            return false;
-        };
-        let question = question.get_or_insert_with(|| {
-            loaded.wake.send_modify(|question| *question += 1);
-            *loaded.wake.borrow()
-        });
-        loaded.read >= *question
-    }
-
-    pub(crate) fn is_closed_and_reachable(&self, shard: usize) -> bool {
-        self.phase(shard) != Some(Phase::Open) && self.problem_of(shard).is_none()
+        self.all.iter().filter(|cached| cached.loaded.is_some()).count() - 1
     }
 
     pub(crate) fn waiting(&self) -> usize {
         self.waits.len()
     }
 
-    /// Returns a reason why some shards cannot use the engine.
-    pub(crate) fn problem(&self) -> Option<&String> {
-        let mut loaded = self.all.iter().filter_map(|place| place.loaded.as_ref());
+    /// Returns a reason why some shards cannot use JetStream.
+    pub(crate) fn problem(&self) -> Option<&StreamError> {
+        let mut loaded = self.all.iter().filter_map(|cached| cached.loaded.as_ref());
         self.problems.values().next().or_else(|| loaded.find_map(|loaded| loaded.problem.as_ref()))
     }
 
-    /// Returns the number of events that the engine has not confirmed. A replica that is still to
-    /// be audited counts as at least one, so the number is never 0 before the engine has answered.
+    /// Returns the number of events that JetStream has not confirmed. A replica that is still to
+    /// be audited counts as at least one, so the number is never 0 before JetStream has answered.
     pub(crate) fn unpublished(&self, keys: &Keyspace) -> u128 {
-        let of = |(place, replica): (&CachedShard, &Replica<Keys>)| match place.loaded.as_deref() {
+        let of = |(cached, replica): (&CachedShard, &Replica<Keys>)| match cached.loaded.as_deref() {
             Some(Loaded { held: Some(held), .. }) => replica.version().difference(held).dot_count(),
-            Some(Loaded { at_first, .. }) if place.copy != DiskCopy::Unchecked => {
+            Some(Loaded { at_first, .. }) if cached.copy != DiskCopy::Unchecked => {
                 replica.version().difference(at_first).dot_count().max(1)
             }
             Some(_) => replica.version().dot_count().max(1),
-            None => (place.copy == DiskCopy::Unchecked).into(),
+            None => (cached.copy == DiskCopy::Unchecked).into(),
         };
-        self.all.iter().zip(keys.all.iter().chain([&keys.cluster])).map(of).sum()
+        self.all.iter().zip(keys.shards().iter().chain([keys.cluster()])).map(of).sum()
     }
 
     /// Wakes the sync tasks of the shards that this iteration has changed. It is called before they
     /// are stored.
-    pub(crate) fn wake(&mut self, keys: &mut Keyspace) {
+    pub(crate) fn wake(&mut self, keys: &Keyspace) {
         let now = Instant::now();
         if now >= self.window_end {
             while let Some(root) = self.lingering.pop_first() {
@@ -249,8 +215,8 @@ impl ShardCache {
             }
             (self.writes, self.window_end) = ([self.writes[1], 0], now + WINDOW);
         }
-        for at in 0..keys.unstored.members().len() {
-            let (root, is_busy) = (keys.unstored.members()[at], self.writes[0].max(self.writes[1]) > BUSY);
+        for &root in keys.unstored() {
+            let is_busy = self.writes[0].max(self.writes[1]) > BUSY;
             let Some(loaded) = self.loaded(root) else { continue };
             let written = last_written(keys.replica(root));
             let before = std::mem::replace(&mut loaded.written, written);
@@ -264,16 +230,16 @@ impl ShardCache {
         }
     }
 
-    /// Returns the latest time for the next iteration.
-    pub(crate) fn timeout(&self) -> Option<Instant> {
+    /// Returns the longest time until the next iteration.
+    pub(crate) fn timeout(&self) -> Option<Duration> {
         if !self.opened.is_empty() {
-            return Some(Instant::now());
+            return Some(Duration::ZERO);
         }
         if !self.waits.is_empty() {
-            // Another thread may drop a hold, and does not say so.
-            return Some(Instant::now() + Duration::from_millis(1));
+            // Another thread may drop a pin, and does not say so.
+            return Some(Duration::from_millis(1));
         }
-        (!self.lingering.is_empty()).then_some(self.window_end)
+        (!self.lingering.is_empty()).then(|| self.window_end.saturating_duration_since(Instant::now()))
     }
 
     /// Starts the sync task of a replica that is in memory now.
@@ -291,29 +257,29 @@ impl ShardCache {
             is_unstored: false,
             written,
         };
-        self.place(root).loaded = Some(Box::new(loaded));
+        self.cached(root).loaded = Some(Box::new(loaded));
         // This fails only while the node stops.
         _ = self.orders.keep.send((root, woken));
     }
 
-    pub(super) fn place(&mut self, root: usize) -> &mut CachedShard {
+    pub(super) fn cached(&mut self, root: usize) -> &mut CachedShard {
         let cluster = self.all.len() - 1;
         &mut self.all[root.min(cluster)]
     }
 
     pub(super) fn loaded(&mut self, root: usize) -> Option<&mut Loaded> {
-        self.place(root).loaded.as_deref_mut()
+        self.cached(root).loaded.as_deref_mut()
     }
 
-    /// Returns the reason why a shard cannot use the engine.
-    pub(super) fn problem_of(&self, shard: usize) -> Option<&String> {
+    /// Returns the reason why a shard cannot use JetStream.
+    pub(super) fn problem_of(&self, shard: usize) -> Option<&StreamError> {
         let own = self.all[shard].loaded.as_ref().and_then(|loaded| loaded.problem.as_ref());
         own.or(self.problems.get(&stream_of(shard)))
     }
 
     /// Records the state of a stream's breaker, and logs when the first one opens and the
     /// last one closes.
-    pub(super) fn set_problem(&mut self, stream: usize, problem: Option<String>) {
+    pub(crate) fn set_problem(&mut self, stream: usize, problem: Option<StreamError>) {
         if let Some(problem) = problem {
             if self.problems.is_empty() {
                 self.complain(&problem);
@@ -321,14 +287,14 @@ impl ShardCache {
             self.problems.insert(stream, problem);
         } else if self.problems.remove(&stream).is_some() && self.problems.is_empty() {
             tracing::info!("the engine works again");
-            self.complaint.clear();
+            self.complaint = None;
         }
     }
 
-    fn complain(&mut self, problem: &str) {
-        if self.complaint != problem {
+    fn complain(&mut self, problem: &StreamError) {
+        if self.complaint.as_ref() != Some(problem) {
             tracing::error!("the engine cannot be used: {problem}");
-            self.complaint = problem.into();
+            self.complaint = Some(problem.clone());
         }
     }
 
@@ -338,7 +304,7 @@ impl ShardCache {
             && let Phase::Opening { since } = loaded.phase
         {
             loaded.phase = Phase::Open;
-            self.place(shard).was_open = true;
+            self.cached(shard).was_open = true;
             self.counts.opened.observe(since.elapsed(), 1);
         }
     }
@@ -348,148 +314,162 @@ fn last_written(replica: &Replica<Keys>) -> (ReplicaId, u64) {
     (replica.id(), replica.version().last(replica.id()))
 }
 
-impl Db {
-    /// Returns true if this node has only the shards in memory that its clients use.
-    pub(crate) fn is_lazy(&self) -> bool {
-        self.engine.as_ref().is_some_and(|cache| !cache.holds_all)
-    }
-
-    /// Passes on the questions of clients.
-    pub(crate) fn ask_engine(&mut self) {
-        if self.engine.is_none() {
-            return;
-        }
-        for Question { number, shard, version } in std::mem::take(&mut self.quorum_waits.new) {
-            let Some(cache) = &mut self.engine else { return };
-            match (cache.problem_of(shard).cloned(), cache.loaded(shard)) {
-                (None, Some(loaded)) if version.is_empty() => {
-                    loaded.wake.send_modify(|question| *question += 1);
-                    loaded.owed.push((number, Owed::Read(*loaded.wake.borrow())));
-                }
-                (None, Some(loaded)) if !loaded.is_held(&version) => {
-                    loaded.wake.send_modify(|_| {});
-                    loaded.owed.push((number, Owed::Held(version)));
-                }
-                (None, _) => self.answered(ENGINE, number, shard, Version::new()),
-                (Some(problem), _) => self.abandon(number, unusable(&problem)),
+impl ShardCache {
+    /// Passes on the question of a quorum.
+    pub(crate) fn ask(&mut self, cluster: &mut Cluster, Question { number, shard, version }: Question) {
+        match (self.problem_of(shard).cloned(), self.loaded(shard)) {
+            (None, Some(loaded)) if version.is_empty() => {
+                loaded.wake.send_modify(|question| *question += 1);
+                loaded.owed.push((number, Owed::Read(*loaded.wake.borrow())));
             }
+            (None, Some(loaded)) if !loaded.is_held(&version) => {
+                loaded.wake.send_modify(|_| {});
+                loaded.owed.push((number, Owed::Held(version)));
+            }
+            (None, _) => cluster.handle_stream_answer(number, shard),
+            (Some(problem), _) => cluster.abandon(number, format!("the engine cannot be used ({problem})")),
         }
     }
 
-    /// Sends the published messages and the requests for rights through the engine, each with the
-    /// name of this node if its links carry them as well.
-    pub(crate) fn announce(&self) {
-        let Some(cache) = &self.engine else { return };
-        for frame in replication::announcements(self) {
-            let name = cache.holds_all.then(|| self.node.name.clone());
-            // Announcements have no guarantee, and must not pile up while the engine hangs.
-            _ = cache.orders.announce.try_send((name, Blob::from(frame)).encode());
+    /// Sends the broadcasts of this iteration, each with the name of this node if its links carry them
+    /// as well.
+    pub(crate) fn announce(&self, cluster: &Cluster) {
+        for frame in cluster.broadcasts() {
+            let name = self.holds_all.then(|| cluster.name().to_owned());
+            // Announcements have no guarantee, and must not pile up while JetStream hangs.
+            _ = self.orders.announce.try_send((name, Blob::from(frame.encode())).encode());
         }
     }
 
     /// Handles an announcement, unless it also arrives by a link.
-    pub(super) fn handle_announcement(&mut self, bytes: &[u8]) {
+    pub(crate) fn handle_announcement(keys: &mut Keyspace, cluster: &mut Cluster, bytes: &[u8]) {
         if let Ok((name, frame)) = <(Option<String>, Blob)>::decode(bytes)
-            && !self.peers.iter().any(|peer| Some(&peer.name) == name.as_ref())
+            && !cluster.peers().iter().any(|peer| Some(&peer.name) == name.as_ref())
+            && let Some(frame) = Frame::decode(&frame, keys.shards().len())
         {
-            self.handle_broadcast(&frame);
+            cluster.handle_broadcast(keys, frame);
         }
-    }
-
-    /// Records that the store has an engine. Nodes that only have links learn it in this way.
-    pub(crate) fn record_engine(&mut self) {
-        if self.engine.is_some() && !self.is_lazy() && self.keys.cluster.get(HAS_ENGINE).is_none() {
-            self.keys.edit_cluster(HAS_ENGINE, |entry| set(entry, StringValue::new(&b"nats"[..], NEVER)));
-        }
-    }
-
-    /// Returns true if any node of the store has, or has had, an engine.
-    pub(crate) fn store_has_engine(&self) -> bool {
-        self.engine.is_some() || self.keys.cluster.get(HAS_ENGINE).is_some()
     }
 
     /// Lets a sync task add events to a replica.
-    pub(super) fn merge<R>(&mut self, root: usize, merge: impl FnOnce(&mut Replica<Keys>) -> R) -> Result<R> {
-        if let Some(problem) = &self.problem {
-            return Err(format!("the disk of this node fails: {problem}"));
+    pub(crate) fn merge<R>(
+        &mut self,
+        keys: &mut Keyspace,
+        root: usize,
+        merge: impl FnOnce(&mut Replica<Keys>) -> R,
+    ) -> Result<R> {
+        if let Some(cause) = keys.disk_error() {
+            return Err(StreamError::DiskFailed(cause.into()));
         }
-        let before = self.keys.replica(root).version().clone();
-        let result = merge(self.keys.replica(root));
-        if *self.keys.replica(root).version() != before {
-            let is_lazy = self.is_lazy();
-            let Some(loaded) = self.engine.as_mut().and_then(|cache| cache.loaded(root)) else {
-                return Ok(result);
-            };
-            // The sync task reports it later. A shard that others keep writing would never look
-            // clean.
-            if let Some(held) = &mut loaded.held {
-                held.union(&self.keys.replica(root).version().difference(&before));
-            }
-            match loaded.phase {
-                // The shard is stored once, after the waiting clients have their answers.
-                Phase::Opening { .. } => loaded.is_unstored = true,
-                // The stream has these events, so readers need not wait for the fsync. Links must.
-                _ if is_lazy => self.keys.unstored.insert(root),
-                _ => self.keys.changed(root),
-            }
-            // At the first opening, the events are old ones, of which clients need no notification.
-            if root != CLUSTER && self.was_open(root) {
-                self.merged(root, &before);
-            } else if root != CLUSTER {
-                self.keys.touched(root, &before);
-            }
+        let (before, is_lazy) = (keys.replica(root).version().clone(), !self.holds_all);
+        let result = merge(keys.replica_mut(root));
+        let Some(loaded) = self.loaded(root).filter(|_| *keys.replica(root).version() != before) else {
+            return Ok(result);
+        };
+        // The sync task reports it later. A shard that others keep writing would never look clean.
+        if let Some(held) = &mut loaded.held {
+            held.union(&keys.replica(root).version().difference(&before));
+        }
+        match loaded.phase {
+            // The shard is stored once, after the waiting clients have their answers.
+            Phase::Opening { .. } => loaded.is_unstored = true,
+            // The stream has these events, so readers need not wait for the fsync. Links must.
+            _ if is_lazy => keys.store_later(root),
+            _ => keys.changed(root),
+        }
+        // At the first opening, the events are old ones, of which clients need no notification.
+        if root != CLUSTER && self.was_open(root) {
+            keys.merged(root, &before);
+        } else if root != CLUSTER {
+            keys.touched(root, &before);
         }
         Ok(result)
     }
 
-    pub(super) fn handle_report(&mut self, root: usize, report: Report) {
-        let Some(cache) = &mut self.engine else { return };
-        let (holds_all, was_open) = (cache.holds_all, cache.place(root).was_open);
+    pub(crate) fn handle_report(
+        &mut self,
+        keys: &mut Keyspace,
+        cluster: &mut Cluster,
+        root: usize,
+        report: Report,
+    ) {
+        let (holds_all, was_open) = (self.holds_all, self.cached(root).was_open);
         // The first shard that fails stands for all.
         if let Report::Failed(problem) = &report
-            && cache.problem().is_none()
+            && self.problem().is_none()
         {
-            cache.complain(problem);
+            self.complain(problem);
         }
-        let Some(loaded) = cache.loaded(root) else { return };
+        let Some(loaded) = self.loaded(root) else { return };
         let ended = loaded.owed.extract_if(.., |(_, owed)| match (owed, &report) {
-            (Owed::Read(asked), Report::Read(answered)) => *asked <= *answered,
+            (Owed::Read(question), Report::Read(answered)) => *question <= *answered,
             (Owed::Held(version), Report::Held(held)) => held.covers(version),
             (_, report) => matches!(report, Report::Failed(_)),
         });
         let ended: Vec<u64> = ended.map(|(number, _)| number).collect();
         if !matches!(report, Report::Read(_)) && std::mem::take(&mut loaded.is_unstored) {
-            self.keys.changed(root);
+            keys.changed(root);
         }
         match report {
             Report::Read(question) => {
                 loaded.read = question;
                 // The stream had the events that an older copy of the disk lacks.
-                self.keys.record_peer_version(root);
-                cache.open(root);
+                keys.record_peer_version(root);
+                self.open(root);
             }
             Report::Held(held) => {
                 // Only links would need these deltas again. An audit can use a snapshot.
                 if !holds_all {
-                    self.keys.replica(root).forget(&held);
+                    keys.replica_mut(root).forget(&held);
                 }
                 (loaded.held, loaded.problem) = (Some(held), None);
             }
-            Report::Skipped => cache.counts.skipped += 1,
+            Report::Skipped => self.counts.skipped += 1,
             Report::Failed(problem) => {
                 loaded.problem = Some(problem.clone());
                 // A copy may be stale, as on any node that is cut off.
                 if was_open || !loaded.at_first.is_empty() {
-                    cache.open(root);
+                    self.open(root);
                 }
-                return ended.into_iter().for_each(|number| self.abandon(number, unusable(&problem)));
+                return ended.into_iter().for_each(|number| {
+                    cluster.abandon(number, format!("the engine cannot be used ({problem})"))
+                });
             }
         }
-        // This node has what the engine had when it was asked, so there is no version to wait for.
-        ended.into_iter().for_each(|number| self.answered(ENGINE, number, root, Version::new()));
+        // This node has what JetStream had when it was asked, so there is no version to wait for.
+        ended.into_iter().for_each(|number| cluster.handle_stream_answer(number, root));
     }
 }
 
-pub(super) fn unusable(problem: &str) -> String {
-    format!("the engine cannot be used ({problem})")
+impl Streams for ShardCache {
+    fn has_time(&self) -> bool {
+        self.has_time
+    }
+
+    fn is_reading_all(&self) -> bool {
+        let mut loaded = self.all.iter().filter_map(|cached| cached.loaded.as_ref());
+        self.holds_all && self.problem().is_none() && loaded.any(|loaded| loaded.held.is_none())
+    }
+
+    fn has_read_all(&self) -> bool {
+        let mut loaded = self.all.iter().filter_map(|cached| cached.loaded.as_ref());
+        // A lazy node reads each stream before it uses the shard.
+        self.has_time && (!self.holds_all || loaded.all(|loaded| loaded.held.is_some()))
+    }
+
+    fn has_read(&self, root: usize, version: &Version, question: &mut Option<u64>) -> bool {
+        let shard = &self.all[root.min(self.all.len() - 1)];
+        let Some(loaded) = shard.loaded.as_ref().filter(|loaded| loaded.is_held(version)) else {
+            return false;
+        };
+        let question = question.get_or_insert_with(|| {
+            loaded.wake.send_modify(|question| *question += 1);
+            *loaded.wake.borrow()
+        });
+        loaded.read >= *question
+    }
+
+    fn is_closed_and_reachable(&self, shard: usize) -> bool {
+        self.phase(shard) != Some(Phase::Open) && self.problem_of(shard).is_none()
+    }
 }

@@ -27,11 +27,13 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
 use super::breaker::{Breaker, FIRST_PAUSE, Session, jittered};
-use super::stream::{Heard, MAX_INLINE_BYTES, MAX_MESSAGE_BYTES, Pace, Pointer, Result, Stream, Subject};
+use super::stream::{
+    Delivery, MAX_INLINE_BYTES, MAX_MESSAGE_BYTES, Pace, Pointer, Result, Stream, StreamError, Subject,
+};
 use crate::keyspace::entry::Keys;
 
 /// A snapshot is due once the tail costs more than the snapshot, and more than this, in bytes.
-pub(super) const MIN_TAIL_BYTES: u64 = 256 << 10;
+pub(crate) const MIN_TAIL_BYTES: u64 = 256 << 10;
 /// The cost of reading one more message, in bytes.
 const MESSAGE: u64 = 1 << 10;
 /// The maximum number of messages that are applied together.
@@ -40,12 +42,12 @@ const MAX_BATCH_MESSAGES: usize = 128;
 const MAX_PARTS: usize = 4;
 /// The time within which all servers know of a new subscription.
 const SUBSCRIBING: Duration = Duration::from_millis(500);
-/// The longest wait for a turn to read ahead. With a distant engine, one at a time would not keep up.
+/// The longest wait for a turn to read ahead. With distant servers, one at a time would not keep up.
 const QUEUEING: Duration = Duration::from_secs(5);
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
 
 /// The copy of a shard on a node.
-pub(super) trait Local {
+pub(crate) trait Local {
     /// Lets a closure add events of other nodes.
     async fn merge<R: Send + 'static>(
         &self,
@@ -64,7 +66,7 @@ pub(super) trait Local {
 
 /// A message from a sync task to its node.
 #[derive(Debug)]
-pub(super) enum Report {
+pub(crate) enum Report {
     /// The copy has everything that the stream had when the node asked the question with this number.
     Read(u64),
     /// The stream has these events.
@@ -72,12 +74,12 @@ pub(super) enum Report {
     /// A message could not be read or applied, and was skipped.
     Skipped,
     /// The stream cannot be used, until the next `Held`.
-    Failed(String),
+    Failed(StreamError),
 }
 
 /// Keeps a shard in step with its stream, until the sender of `wake` is dropped. The node sends the
 /// number of its latest question there, and the same number again after writes.
-pub(super) async fn keep<S: Stream>(
+pub(crate) async fn keep<S: Stream>(
     shard: usize,
     local: &impl Local,
     breaker: &Breaker<S>,
@@ -114,15 +116,15 @@ async fn keep_in<S: Stream>(
     let (mut pause, mut next) = (FIRST_PAUSE, None);
     loop {
         let round = async {
-            let mut keeper = match next.take() {
-                Some(keeper) => keeper,
+            let mut sync = match next.take() {
+                Some(sync) => sync,
                 None => ShardSync::begin(session, shard, local).await?,
             };
             // The subscription comes first, so that no message falls between the two.
-            let heard = session.stream.subscribe(shard).await?;
-            keeper.audit(wake).await?;
+            let delivered = session.stream.subscribe(shard).await?;
+            sync.audit(wake).await?;
             pause = FIRST_PAUSE;
-            next = Some(keeper.follow(heard, wake, breaker.times.audit).await?);
+            next = Some(sync.follow(delivered, wake, breaker.times.audit).await?);
             Ok(())
         };
         if let Err(problem) = round.await {
@@ -138,7 +140,7 @@ async fn keep_in<S: Stream>(
 }
 
 /// Audits a closed shard without reading its snapshot. Returns true if the stream has a version.
-pub(super) async fn is_held<S: Stream>(
+pub(crate) async fn is_held<S: Stream>(
     session: &Session<S>,
     shard: usize,
     version: &Version,
@@ -200,7 +202,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
     /// Reads the pointer and the snapshot. No sequence number outlives a round (rule 6), since the
     /// stream may count anew.
     async fn begin(session: &'a Session<S>, shard: usize, local: &'a L) -> Result<Self> {
-        let mut keeper = ShardSync {
+        let mut sync = ShardSync {
             session,
             shard,
             local,
@@ -215,17 +217,17 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
             own: BTreeSet::new(),
             answered: 0,
         };
-        keeper.read_pointer().await?;
-        Ok(keeper)
+        sync.read_pointer().await?;
+        Ok(sync)
     }
 
     /// Also reads the tail and purges, so that the audit has little left to do.
     async fn read_ahead(session: &'a Session<S>, shard: usize, local: &'a L) -> Result<Self> {
         let _turn = timeout(jittered(QUEUEING), session.turn.lock()).await;
-        let mut keeper = ShardSync::begin(session, shard, local).await?;
-        keeper.catch_up(Pace::Gentle).await?;
-        keeper.purge(Pace::Gentle).await?;
-        Ok(keeper)
+        let mut sync = ShardSync::begin(session, shard, local).await?;
+        sync.catch_up(Pace::Gentle).await?;
+        sync.purge(Pace::Gentle).await?;
+        Ok(sync)
     }
 
     /// Reads the rest of the stream, and publishes what it lacks (rule 10).
@@ -243,7 +245,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
     /// Exchanges deltas until another audit is needed. Returns the sync task for it.
     async fn follow(
         mut self,
-        heard: impl futures_util::Stream<Item = Heard>,
+        delivered: impl futures_util::Stream<Item = Delivery>,
         wake: &mut watch::Receiver<u64>,
         audit: Duration,
     ) -> Result<Self> {
@@ -252,7 +254,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         tokio::select! {
             biased;
             next = due.notified().then(|()| ShardSync::read_ahead(session, shard, local)) => next,
-            is_idle = self.exchange(heard, wake, audit, &due) => {
+            is_idle = self.exchange(delivered, wake, audit, &due) => {
                 Ok(ShardSync { is_idle: is_idle?, ..ShardSync::begin(session, shard, local).await? })
             }
         }
@@ -262,12 +264,12 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
     /// deltas until then, with true, or if it cannot continue without a snapshot.
     async fn exchange(
         &mut self,
-        heard: impl futures_util::Stream<Item = Heard>,
+        delivered: impl futures_util::Stream<Item = Delivery>,
         wake: &mut watch::Receiver<u64>,
         audit: Duration,
         due: &Notify,
     ) -> Result<bool> {
-        let mut heard = pin!(heard.ready_chunks(MAX_BATCH_MESSAGES));
+        let mut delivered = pin!(delivered.ready_chunks(MAX_BATCH_MESSAGES));
         let [mut audit, mut subscribed] =
             [jittered(audit), SUBSCRIBING].map(|time| Box::pin(sleep(time).fuse()));
         // All nodes see the same tail. With the same limit, all would write a snapshot at once.
@@ -287,7 +289,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
                 biased;
                 () = &mut audit => if self.cursor == cursor { return Ok(true) } else { due.notify_one() },
                 () = &mut subscribed => self.catch_up(Pace::Quick).await?,
-                heard = heard.next() => self.receive(heard.ok_or("the connection has ended")?).await?,
+                delivered = delivered.next() => self.receive(delivered.ok_or(StreamError::Unsubscribed)?).await?,
                 Ok(()) = wake.changed() => is_woken = true,
             }
             if is_woken || wake.has_changed().unwrap_or(false) {
@@ -347,19 +349,19 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
     }
 
     /// Applies messages from the subscription.
-    async fn receive(&mut self, heard: Vec<Heard>) -> Result {
+    async fn receive(&mut self, delivered: Vec<Delivery>) -> Result {
         let (mut deltas, mut cursor, mut is_behind) = (Vec::new(), self.cursor, false);
-        for heard in heard {
-            match heard {
-                Heard::Delta { sequence, .. } if sequence <= cursor => {}
+        for delivered in delivered {
+            match delivered {
+                Delivery::Delta { sequence, .. } if sequence <= cursor => {}
                 // Messages were dropped on their way, perhaps because this node was slow.
-                Heard::Delta { previous, .. } if previous > cursor => is_behind = true,
-                Heard::Delta { sequence, payload, .. } => {
+                Delivery::Delta { previous, .. } if previous > cursor => is_behind = true,
+                Delivery::Delta { sequence, payload, .. } => {
                     cursor = sequence;
                     deltas.push((sequence, payload));
                 }
                 // Rule 5: a snapshot may have events that no delta has.
-                Heard::Pointer { sequence } => is_behind |= sequence > self.latest,
+                Delivery::Pointer { sequence } => is_behind |= sequence > self.latest,
             }
             // Later deltas may depend on what is missing.
             if is_behind {
@@ -430,10 +432,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         }
         // A node with a copy replaces the snapshot. Any other would claim that the keys do not exist.
         if self.pointer.is_none() && self.local.merge(|replica| replica.version().is_empty()).await? {
-            return Err(format!(
-                "the snapshot of shard {} is damaged: start a node that has a copy",
-                self.shard
-            ));
+            return Err(StreamError::DamagedSnapshot(self.shard));
         }
         Ok(())
     }
@@ -479,7 +478,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         }
         let sequence = self.session.stream.append(self.shard, Subject::Delta, payload).await?;
         if sequence <= self.cursor {
-            return Err("the stream has gone back to an earlier state".into());
+            return Err(StreamError::Rewound);
         }
         self.own.insert(sequence);
         self.is_writer = true;
@@ -513,7 +512,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         self.read_pointer().await?;
         // Without an error and its pause, this node would write snapshots as fast as it can.
         if self.latest == before || self.pointer.is_none() {
-            return Err(format!("the stream does not keep the snapshot of shard {shard}"));
+            return Err(StreamError::LostSnapshot(shard));
         }
         tracing::info!(shard, bytes = size, "snapshot written to the engine");
         Ok(())

@@ -1,4 +1,4 @@
-//! An engine in memory, with faults: for tests, and for `rejoin sim cluster`.
+//! JetStream in memory, with faults: for tests, and for `rejoin sim cluster`.
 //!
 //! ```text
 //! Node -- Connection --+--> one queue ----------> streams
@@ -20,21 +20,22 @@ use tokio::task::LocalSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 pub(crate) use self::node::{Node, Shard};
-use super::stream::{Engine, Heard, Info, Message, Pace, Pointer, Result, Stream, Subject, stream_of};
+use super::stream::StreamError;
+use super::stream::{Delivery, Info, JetStream, Message, Pace, Pointer, Result, Stream, Subject, stream_of};
 use crate::keyspace::entry::Keys;
 
-/// The time of a message between a node and the engine.
+/// The time of a message between a node and JetStream.
 pub(crate) const DELAY: Duration = Duration::from_millis(1);
-/// The messages and the bytes that the engine can receive or send in a second.
+/// The messages and the bytes that JetStream can receive or send in a second.
 pub(crate) const RATE: u64 = 50_000;
 const BANDWIDTH: u64 = 125_000_000;
 /// The bytes of a message beside its payload.
 const HEADER: u64 = 100;
 /// The time after which a request has failed.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// The time after which a stalled operation checks whether it may continue.
 const STALL: Duration = Duration::from_millis(200);
-/// The time at which an engine starts, in milliseconds since the Unix epoch.
+/// The time at which JetStream starts, in milliseconds since the Unix epoch.
 const START: u64 = 1_700_000_000_000;
 
 /// Runs a simulation in virtual time, reproducibly from a seed.
@@ -44,11 +45,11 @@ pub(crate) fn run<R>(seed: u64, simulation: impl Future<Output = R>) -> R {
     LocalSet::new().block_on(&runtime.expect("a runtime without I/O needs no resources"), simulation)
 }
 
-/// The engine that all nodes share.
+/// The servers that all nodes share.
 #[derive(Clone)]
 pub(crate) struct Servers(Arc<Mutex<State>>);
 
-/// The messages that the engine has received and sent.
+/// The messages that JetStream has received and sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Traffic {
     pub(crate) messages: u64,
@@ -139,7 +140,7 @@ struct Head {
 }
 
 /// A connection, and the channel for its messages with the times of their arrival.
-type Subscriber = (Arc<Mutex<Line>>, mpsc::UnboundedSender<(Instant, Heard)>);
+type Subscriber = (Arc<Mutex<Line>>, mpsc::UnboundedSender<(Instant, Delivery)>);
 
 impl State {
     pub(super) fn messages(
@@ -161,10 +162,10 @@ impl State {
                 self.repeat(
                     shard,
                     payload.len(),
-                    &Heard::Delta { previous, sequence, payload: payload.clone() },
+                    &Delivery::Delta { previous, sequence, payload: payload.clone() },
                 );
             }
-            Subject::Pointer => self.repeat(shard, payload.len(), &Heard::Pointer { sequence }),
+            Subject::Pointer => self.repeat(shard, payload.len(), &Delivery::Pointer { sequence }),
             Subject::Part { .. } => {}
         }
         self.shards.entry(shard).or_default().push((subject, Message { sequence, time, payload }));
@@ -193,11 +194,11 @@ impl State {
     }
 
     /// Sends a message to the subscribers of a shard.
-    fn repeat(&mut self, shard: usize, size: usize, heard: &Heard) {
+    fn repeat(&mut self, shard: usize, size: usize, delivered: &Delivery) {
         for (line, sender) in self.subscribers.get(&shard).cloned().unwrap_or_default() {
             let line = lock(&line);
             if !sender.is_closed() && !line.is_deaf && !line.loses() {
-                _ = sender.send((Instant::now() + self.enqueue(size) + DELAY, heard.clone()));
+                _ = sender.send((Instant::now() + self.enqueue(size) + DELAY, delivered.clone()));
             }
         }
     }
@@ -267,24 +268,24 @@ impl Connection {
         self.line().requests += 1;
         sleep(DELAY).await;
         if !self.line().loses() {
-            // The engine also serves requests that will time out, so retries add to an overload.
+            // JetStream also serves requests that will time out, so retries add to an overload.
             let (answer, wait) = {
                 let mut state = self.servers.state();
                 state.enqueue(size);
                 let (answer, size) = serve(&mut state);
                 (answer, state.enqueue(size) + DELAY)
             };
-            if wait < PATIENCE && !self.line().loses() {
+            if wait < TIMEOUT && !self.line().loses() {
                 sleep(wait).await;
                 return Ok(answer);
             }
         }
-        sleep(PATIENCE).await;
-        Err("no answer".into())
+        sleep(TIMEOUT).await;
+        Err(StreamError::Timeout(TIMEOUT))
     }
 }
 
-impl Engine for Connection {
+impl JetStream for Connection {
     type Stream = Log;
 
     async fn stream(&self, number: usize) -> Result<Log> {
@@ -319,7 +320,7 @@ impl Log {
             let (answer, size) = (state.epoch == self.epoch).then(|| serve(state)).unzip();
             (answer, size.unwrap_or(0))
         });
-        answer.await?.ok_or_else(|| "no such stream".into())
+        answer.await?.ok_or(StreamError::Gone)
     }
 
     async fn last(&self, shard: usize, subject: Subject) -> Result<Option<Message>> {
@@ -342,19 +343,19 @@ impl Stream for Log {
         Ok(Info { term: format!("{} {leader}", self.connection.line().reconnects), last, time })
     }
 
-    async fn subscribe(&self, shard: usize) -> Result<LocalBoxStream<'static, Heard>> {
+    async fn subscribe(&self, shard: usize) -> Result<LocalBoxStream<'static, Delivery>> {
         let (sender, receiver) = mpsc::unbounded_channel();
         // As in NATS, a subscription has no answer.
         let mut state = self.connection.servers.state();
         let subscribers = state.subscribers.entry(shard).or_default();
         subscribers.retain(|(_, sender)| !sender.is_closed());
         subscribers.push((self.connection.line.clone(), sender));
-        let heard = unfold(receiver, |mut receiver| async move {
-            let (arrival, heard) = receiver.recv().await?;
+        let delivered = unfold(receiver, |mut receiver| async move {
+            let (arrival, delivered) = receiver.recv().await?;
             sleep_until(arrival).await;
-            Some((heard, receiver))
+            Some((delivered, receiver))
         });
-        Ok(heard.boxed_local())
+        Ok(delivered.boxed_local())
     }
 
     async fn pointer(&self, shard: usize) -> Result<Option<Message>> {

@@ -1,4 +1,4 @@
-//! The operations that shards need of an engine, and the pointer to a snapshot.
+//! The operations that shards need of JetStream, and the pointer to a snapshot.
 //!
 //! ```text
 //! subjects of a shard    delta      the events that a node has published together
@@ -14,31 +14,74 @@
 //! All subjects of a shard are in one stream, so that they go back together when servers lose their
 //! latest writes.
 
+use std::time::Duration;
+
 use futures_util::stream::LocalBoxStream;
 use rejoin::Version;
 use rejoin::codec::Codec;
 
+use crate::error::Error;
 use crate::keyspace::entry::Blob;
-use crate::keyspace::sharding::CLUSTER;
+use crate::keyspace::sharding::{CLUSTER, Sharding};
 
 /// The largest message, in bytes. JetStream accepts a megabyte by default, with headers.
-pub(super) const MAX_MESSAGE_BYTES: usize = 512 << 10;
+pub(crate) const MAX_MESSAGE_BYTES: usize = 512 << 10;
 /// The largest snapshot that a pointer contains. Each audit and each quorum reads the pointer.
-pub(super) const MAX_INLINE_BYTES: usize = 16 << 10;
+pub(crate) const MAX_INLINE_BYTES: usize = 16 << 10;
 /// The maximum number of shards in one stream. A stream has one leader, and must fit on the disk of
 /// one server.
-pub(super) const SHARDS_IN_STREAM: usize = 256;
+pub(crate) const SHARDS_IN_STREAM: usize = 256;
 
-/// The result of an operation. An error is a text for people: all are handled alike.
-pub(super) type Result<T = ()> = std::result::Result<T, String>;
+pub(crate) type Result<T = ()> = std::result::Result<T, StreamError>;
+
+/// The reason why a stream cannot be used. The sync tasks handle all of them alike: they audit again.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum StreamError {
+    /// The message of the NATS client.
+    #[error("{0}")]
+    Client(String),
+    #[error("no answer within {} s", .0.as_secs())]
+    Timeout(Duration),
+    #[error("JetStream does not answer: {0}")]
+    Unanswered(Box<StreamError>),
+    #[error("no connection with NATS{event}{advice}")]
+    Disconnected { event: String, advice: &'static str },
+    #[error("the connection has ended")]
+    Unsubscribed,
+    #[error("the max_payload of NATS is too small: leave it at 1MB")]
+    SmallPayload,
+    #[error(
+        "the store has {theirs} shards, and this node has {ours}: start it with --shards {theirs} and another \
+         directory, or delete the stream {stream} if that was created by mistake"
+    )]
+    OtherSharding { stream: String, theirs: Sharding, ours: Sharding },
+    #[error("the stream {0} belongs to another program")]
+    Foreign(String),
+    #[error("the stream is gone")]
+    Gone,
+    #[error("the stream has no leader")]
+    NoLeader,
+    #[error("the stream has gone back to an earlier state")]
+    Rewound,
+    #[error("the snapshot of shard {0} is damaged: start a node that has a copy")]
+    DamagedSnapshot(usize),
+    #[error("the stream does not keep the snapshot of shard {0}")]
+    LostSnapshot(usize),
+    #[error("the shard is closed")]
+    ShardClosed,
+    #[error("the disk of this node fails: {0}")]
+    DiskFailed(String),
+    #[error(transparent)]
+    Node(#[from] Error),
+}
 
 /// Returns the number of the stream that has a shard.
-pub(super) fn stream_of(shard: usize) -> usize {
+pub(crate) fn stream_of(shard: usize) -> usize {
     if shard == CLUSTER { 0 } else { shard / SHARDS_IN_STREAM }
 }
 
-/// A connection with an engine. No operation waits forever: it fails after a timeout.
-pub(super) trait Engine: 'static {
+/// A connection with JetStream. No operation waits forever: it fails after a timeout.
+pub(crate) trait JetStream: 'static {
     type Stream: Stream;
 
     /// Returns a stream by its number, and creates it if there is none.
@@ -52,11 +95,11 @@ pub(super) trait Engine: 'static {
 }
 
 /// A log with the messages of some shards. Once it is deleted, its operations fail.
-pub(super) trait Stream: 'static {
+pub(crate) trait Stream: 'static {
     async fn info(&self) -> Result<Info>;
 
     /// Returns the deltas and pointers of a shard as they are stored. Any of them may be lost.
-    async fn subscribe(&self, shard: usize) -> Result<LocalBoxStream<'static, Heard>>;
+    async fn subscribe(&self, shard: usize) -> Result<LocalBoxStream<'static, Delivery>>;
 
     /// Returns the latest pointer of a shard, as the leader has it (rule 4).
     async fn pointer(&self, shard: usize) -> Result<Option<Message>>;
@@ -84,7 +127,7 @@ pub(super) trait Stream: 'static {
 
 /// The pace of work that takes many requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Pace {
+pub(crate) enum Pace {
     /// Clients or writes wait for it.
     Quick,
     /// In small steps, so that the servers store new deltas between them.
@@ -93,33 +136,33 @@ pub(super) enum Pace {
 
 /// The state of a stream.
 #[derive(Clone, Debug)]
-pub(super) struct Info {
+pub(crate) struct Info {
     /// A text that changes whenever messages may have been lost: with the connection, the leader,
     /// and the time of the stream's creation.
-    pub(super) term: String,
+    pub(crate) term: String,
     /// The sequence number of the last message, and its time.
-    pub(super) last: u64,
-    pub(super) time: u64,
+    pub(crate) last: u64,
+    pub(crate) time: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Subject {
+pub(crate) enum Subject {
     Delta,
     Pointer,
     Part { snapshot: u64, number: u32 },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Message {
-    pub(super) sequence: u64,
-    /// The time by the clock of the engine, in milliseconds since the Unix epoch.
-    pub(super) time: u64,
-    pub(super) payload: Vec<u8>,
+pub(crate) struct Message {
+    pub(crate) sequence: u64,
+    /// The time by the clock of JetStream, in milliseconds since the Unix epoch.
+    pub(crate) time: u64,
+    pub(crate) payload: Vec<u8>,
 }
 
 /// A message that a subscriber receives.
 #[derive(Clone, Debug)]
-pub(super) enum Heard {
+pub(crate) enum Delivery {
     /// A delta, with the sequence number of the shard's delta before it.
     Delta {
         previous: u64,
@@ -133,33 +176,33 @@ pub(super) enum Heard {
 
 /// The description of a snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Pointer {
+pub(crate) struct Pointer {
     /// The sequence number up to which the snapshot replaces all messages of the shard.
-    pub(super) covers: u64,
-    pub(super) version: Version,
+    pub(crate) covers: u64,
+    pub(crate) version: Version,
     /// A random number that names the parts.
-    pub(super) snapshot: u64,
+    pub(crate) snapshot: u64,
     /// The size of the snapshot, in bytes.
-    pub(super) size: u64,
+    pub(crate) size: u64,
     /// The snapshot, if it has no parts.
-    pub(super) inline: Vec<u8>,
+    pub(crate) inline: Vec<u8>,
     /// The times of earlier pointers, each with the sequence number that it covers. Their messages
     /// are still to be purged.
-    pub(super) earlier: Vec<(u64, u64)>,
+    pub(crate) earlier: Vec<(u64, u64)>,
 }
 
 impl Pointer {
     /// Returns the number of parts.
-    pub(super) fn parts(&self) -> u32 {
+    pub(crate) fn parts(&self) -> u32 {
         if self.inline.is_empty() { self.size.div_ceil(MAX_MESSAGE_BYTES as u64) as u32 } else { 0 }
     }
 
-    pub(super) fn encode(self) -> Vec<u8> {
+    pub(crate) fn encode(self) -> Vec<u8> {
         (self.covers, self.version, self.snapshot, self.size, Blob::from(self.inline), self.earlier).encode()
     }
 
     /// Decodes a pointer, and adds it to its own list of earlier ones: only the message has its time.
-    pub(super) fn decode(message: &Message) -> Option<Self> {
+    pub(crate) fn decode(message: &Message) -> Option<Self> {
         let (covers, version, snapshot, size, inline, earlier): (_, _, _, _, Blob, _) =
             Codec::decode(&message.payload).ok()?;
         let mut pointer = Pointer { covers, version, snapshot, size, inline: inline.to_vec(), earlier };

@@ -1,4 +1,4 @@
-//! The rules for shards in an engine, in virtual time. `cargo xtask planted` breaks each rule, to
+//! The rules for shards in JetStream, in virtual time. `cargo xtask planted` breaks each rule, to
 //! show that its test then fails.
 
 mod store;

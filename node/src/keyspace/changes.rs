@@ -27,14 +27,14 @@ pub(crate) struct Changes {
     /// All changes after this number are recorded.
     known: u64,
     /// The time of the last request; `None` while nothing is recorded.
-    asked: Option<u64>,
+    requested_at: Option<u64>,
 }
 
 impl Changes {
     /// Records a change of a key.
     pub(crate) fn add(&mut self, key: &[u8]) {
         // Recording takes time with each write, and usually no client watches.
-        if self.asked.is_none() {
+        if self.requested_at.is_none() {
             return;
         }
         self.last += 1;
@@ -67,12 +67,12 @@ impl Changes {
 
     /// Returns true if changes are recorded.
     pub(crate) fn is_on(&self) -> bool {
-        self.asked.is_some()
+        self.requested_at.is_some()
     }
 
     /// Returns the number of the latest change, and starts recording.
     pub(crate) fn now(&mut self, time: u64) -> u64 {
-        if self.asked.replace(time).is_none() {
+        if self.requested_at.replace(time).is_none() {
             // Changes before this moment were not recorded.
             self.add_all();
         }
@@ -95,9 +95,9 @@ impl Changes {
     /// Stops recording if there was no request for a while, and no client waits.
     pub(crate) fn rest(&mut self, time: u64, is_awaited: bool) {
         if is_awaited {
-            self.asked = self.asked.map(|_| time);
-        } else if self.asked.is_some_and(|asked| asked + IDLE < time) {
-            self.asked = None;
+            self.requested_at = self.requested_at.map(|_| time);
+        } else if self.requested_at.is_some_and(|requested_at| requested_at + IDLE < time) {
+            self.requested_at = None;
             self.forget();
         }
     }

@@ -23,7 +23,6 @@ pub(crate) mod decimal;
 mod list_position;
 
 use std::borrow::Cow;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use rejoin::kernel::{Boxed, DotMap, Dots, Newtype};
 use rejoin::kernel::{DotsChange, EditContext, Handle, Settled, Settling};
@@ -51,6 +50,7 @@ record! {
     pub(crate) struct Collections {
         pub(crate) added: Added,
         /// The expiry, if it was set without a text. The latest of several concurrent ones applies.
+        /// The name of the field is a part of the stored format.
         pub(crate) until: MvRegister<Deadline>,
         pub(crate) set: OrSet<Blob>,
         pub(crate) hash: DotMap<Blob, Field>,
@@ -115,13 +115,13 @@ const CONTINUED: u64 = FILE | 1;
 
 impl StringValue {
     /// Creates a text that expires at a time before [`LATEST`], or [`NEVER`].
-    pub(crate) fn new(bytes: impl Into<LongBlob>, until: u64) -> Self {
-        StringValue { bytes: bytes.into(), terms: if until == NEVER { 0 } else { until << 1 } }
+    pub(crate) fn new(bytes: impl Into<LongBlob>, expires_at: u64) -> Self {
+        StringValue { bytes: bytes.into(), terms: if expires_at == NEVER { 0 } else { expires_at << 1 } }
     }
 
     /// Takes the expiry for a duration, and lets it begin at `now`.
     pub(crate) fn counted_from(self, now: u64) -> Self {
-        StringValue { terms: self.terms + if self.until() == NEVER { 0 } else { now << 1 }, ..self }
+        StringValue { terms: self.terms + if self.expires_at() == NEVER { 0 } else { now << 1 }, ..self }
     }
 
     /// Marks the text as a JSON value other than a string.
@@ -142,9 +142,9 @@ impl StringValue {
         self.terms & CONTINUED == FILE
     }
 
-    pub(crate) fn until(&self) -> u64 {
-        let until = (self.terms & !FILE) >> 1;
-        if until == 0 { NEVER } else { until }
+    pub(crate) fn expires_at(&self) -> u64 {
+        let expires_at = (self.terms & !FILE) >> 1;
+        if expires_at == 0 { NEVER } else { expires_at }
     }
 }
 
@@ -350,12 +350,13 @@ impl<'a> View<'a> {
     }
 
     /// Returns the expiry, or [`NEVER`].
-    pub(crate) fn until(self) -> u64 {
-        let text = self.text.get().map_or(NEVER, StringValue::until);
+    pub(crate) fn expires_at(self) -> u64 {
+        let text = self.text.get().map_or(NEVER, StringValue::expires_at);
         // Two nodes may have set an expiry concurrently. The longer one counts.
-        let deadline = self.deadlines().map(|until| until.at).filter(|at| *at != BIRTH).max().unwrap_or(text);
+        let deadline =
+            self.deadlines().map(|deadline| deadline.at).filter(|at| *at != BIRTH).max().unwrap_or(text);
         // A deadline that had passed when the value began was that of an earlier value.
-        if self.deadlines().any(|until| until.at == BIRTH && until.seen >= deadline) {
+        if self.deadlines().any(|birth| birth.at == BIRTH && birth.seen >= deadline) {
             NEVER
         } else {
             deadline
@@ -366,14 +367,14 @@ impl<'a> View<'a> {
     /// own, or none, so an EXPIRE before it no longer applies.
     fn deadlines(self) -> impl Iterator<Item = &'a Deadline> {
         let all = self.more.into_iter().flat_map(|more| more.until.values());
-        all.filter(move |until| self.text.is_empty() || until.seen >= self.began())
+        all.filter(move |deadline| self.text.is_empty() || deadline.seen >= self.began())
     }
 
     /// Returns the time at which the value began.
     pub(crate) fn began(self) -> u64 {
         match self.text.get() {
             Some(text) if text.terms != CONTINUED => self.text.written_at(),
-            _ => self.more.and_then(|more| more.until.values().map(|until| until.seen).max()),
+            _ => self.more.and_then(|more| more.until.values().map(|deadline| deadline.seen).max()),
         }
         .unwrap_or_default()
     }
@@ -394,12 +395,12 @@ impl<'a> View<'a> {
 
     /// Returns true if a reader sees something.
     pub(crate) fn is_live(self, now: u64) -> bool {
-        self.until() > now && self.kind().is_some()
+        self.expires_at() > now && self.kind().is_some()
     }
 
     /// Returns an expiry that applies to the present value.
     fn expiry(self, at: u64) -> Deadline {
-        let began = self.deadlines().map(|until| until.seen).fold(self.began(), u64::max);
+        let began = self.deadlines().map(|deadline| deadline.seen).fold(self.began(), u64::max);
         Deadline { at, seen: began }
     }
 }
@@ -416,7 +417,7 @@ pub(crate) fn clear(entry: &mut Handle<'_, Entry>) {
 /// Removes the value. A deadline that was set beside it stays as a tombstone, so that it applies to
 /// concurrent writes which have not seen it.
 pub(crate) fn delete(entry: &mut Handle<'_, Entry>) {
-    if !view(entry).deadlines().any(|until| until.at != BIRTH) || view(entry).until() == NEVER {
+    if !view(entry).deadlines().any(|deadline| deadline.at != BIRTH) || view(entry).expires_at() == NEVER {
         return clear(entry);
     }
     entry.text.clear();
@@ -430,11 +431,11 @@ pub(crate) fn rewrite(entry: &mut Handle<'_, Entry>, bytes: impl Into<LongBlob>)
     if old.kind().is_none() {
         return set(entry, StringValue::new(bytes, NEVER));
     }
-    let is_set = old.until() != NEVER || old.deadlines().any(|until| until.at == NEVER);
-    let until = old.expiry(if is_set { old.until() } else { BIRTH });
+    let is_set = old.expires_at() != NEVER || old.deadlines().any(|deadline| deadline.at == NEVER);
+    let deadline = old.expiry(if is_set { old.expires_at() } else { BIRTH });
     entry.text.set(StringValue { bytes: bytes.into(), terms: CONTINUED });
     clear_all_but_text_and_expiry(entry);
-    entry.more.edit(|more| more.until.set(until));
+    entry.more.edit(|more| more.until.set(deadline));
 }
 
 fn clear_all_but_text_and_expiry(entry: &mut Handle<'_, Entry>) {
@@ -451,7 +452,7 @@ fn clear_all_but_text_and_expiry(entry: &mut Handle<'_, Entry>) {
 /// Records when a new value began, so that no earlier deadline applies to it. A text has its own time.
 pub(crate) fn begin(entry: &mut Handle<'_, Entry>, now: u64) {
     if entry.text.is_empty() {
-        let at = Some(view(entry).until()).filter(|until| *until != NEVER).unwrap_or(BIRTH);
+        let at = Some(view(entry).expires_at()).filter(|expires_at| *expires_at != NEVER).unwrap_or(BIRTH);
         entry.more.edit(|more| more.until.set(Deadline { at, seen: now }));
     }
 }
@@ -470,7 +471,7 @@ pub(crate) fn copy(entry: &mut Handle<'_, Entry>, from: &Entry) {
     // The copy gets the present sum, and not the increments behind it.
     if let Some(text) = from.read() {
         // The copy is a new value: its increments are part of the text.
-        let text = StringValue::new(&*text, from.until());
+        let text = StringValue::new(&*text, from.expires_at());
         let text = if from.is_json() { text.json() } else { text };
         entry.text.set(if from.is_file() { text.file() } else { text });
     }
@@ -488,16 +489,16 @@ pub(crate) fn copy(entry: &mut Handle<'_, Entry>, from: &Entry) {
                 item.get().into_iter().for_each(|item| more.list.entry(place.clone()).set(item.clone()));
             }
         });
-        if from.until() != NEVER {
-            expire(entry, from.until());
+        if from.expires_at() != NEVER {
+            expire(entry, from.expires_at());
         }
     }
 }
 
 /// Sets the expiry, or removes it with [`NEVER`].
 pub(crate) fn expire(entry: &mut Handle<'_, Entry>, at: u64) {
-    let until = view(entry).expiry(at);
-    entry.more.edit(|more| more.until.set(until));
+    let deadline = view(entry).expiry(at);
+    entry.more.edit(|more| more.until.set(deadline));
 }
 
 /// Adds an integer or a decimal number. The other one is 0.
@@ -518,12 +519,6 @@ pub(crate) fn set_field(fields: &mut Edit<'_, DotMap<Blob, Field>>, key: &[u8], 
     if field.added.get().is_some() {
         field.added.clear();
     }
-}
-
-/// Returns the time in milliseconds since the Unix epoch.
-pub(crate) fn clock() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]
@@ -558,11 +553,14 @@ mod tests {
 
     #[test]
     fn a_text_keeps_its_expiry_and_its_form() {
-        for until in [1, LATEST, NEVER] {
-            let text = || StringValue::new(&b"a"[..], until);
+        for expires_at in [1, LATEST, NEVER] {
+            let text = || StringValue::new(&b"a"[..], expires_at);
             let forms = [text(), text().json(), text().file()]
-                .map(|text| (text.until(), text.is_json(), text.is_file()));
-            assert_eq!(forms, [(until, false, false), (until, true, false), (until, false, true)]);
+                .map(|text| (text.expires_at(), text.is_json(), text.is_file()));
+            assert_eq!(
+                forms,
+                [(expires_at, false, false), (expires_at, true, false), (expires_at, false, true)]
+            );
         }
     }
 
@@ -594,7 +592,7 @@ mod tests {
             keys[1].edit_at(3_000, |keys| write(keys, b"k", |entry| rewrite(entry, &b"ab"[..])));
             merge(&mut keys);
             let view = keys[0].get(&b"k"[..]).unwrap().get().unwrap().view();
-            assert_eq!((&*get(&keys[0], b"k"), view.until()), ("ab", concurrent));
+            assert_eq!((&*get(&keys[0], b"k"), view.expires_at()), ("ab", concurrent));
             assert!(!view.is_file() && !view.is_json());
         }
     }
@@ -605,18 +603,19 @@ mod tests {
         keys[0]
             .edit_at(1_000, |keys| write(keys, b"k", |entry| set(entry, StringValue::new(&b"a"[..], 9_000))));
         merge(&mut keys);
-        let until = |keys: &Replica<Keys>| keys.get(&b"k"[..]).unwrap().get().unwrap().view().until();
-        assert_eq!(until(&keys[1]), 9_000);
+        let expires_at =
+            |keys: &Replica<Keys>| keys.get(&b"k"[..]).unwrap().get().unwrap().view().expires_at();
+        assert_eq!(expires_at(&keys[1]), 9_000);
 
         keys[0].edit_at(2_000, |keys| write(keys, b"k", |entry| expire(entry, 3_000)));
         keys[1].edit_at(2_000, |keys| write(keys, b"k", |entry| expire(entry, 4_000)));
         merge(&mut keys);
-        assert_eq!(keys.each_ref().map(until), [4_000; 2], "the longer one");
+        assert_eq!(keys.each_ref().map(expires_at), [4_000; 2], "the longer one");
 
         keys[0]
             .edit_at(2_500, |keys| write(keys, b"k", |entry| set(entry, StringValue::new(&b"b"[..], NEVER))));
         keys[1].edit_at(2_600, |keys| write(keys, b"k", |entry| expire(entry, 2_700)));
         merge(&mut keys);
-        assert_eq!(keys.each_ref().map(until), [NEVER; 2], "the expiry was for the text before");
+        assert_eq!(keys.each_ref().map(expires_at), [NEVER; 2], "the expiry was for the text before");
     }
 }

@@ -1,24 +1,28 @@
 //! The effects of operations on other clients: keyspace notifications, keys that blocked clients may
 //! wait for, and statistics.
 
+use rejoin::Version;
+
 use super::Keyspace;
 use super::entry::{Blob, Kind};
 use super::expiry::TOMBSTONE;
 
 #[derive(Debug, Default)]
-pub(crate) struct Events {
+pub(super) struct Events {
     /// The letters of the enabled classes, as in `notify-keyspace-events`.
-    pub(crate) classes: Vec<u8>,
+    classes: Vec<u8>,
     /// The notifications that are not published yet: the name of each, and its key.
-    pub(crate) pending: Vec<(&'static str, Blob)>,
+    pending: Vec<(&'static str, Blob)>,
     /// True while clients block on keys.
-    pub(crate) has_waiters: bool,
+    has_waiters: bool,
     /// The keys that have gained members meanwhile.
-    pub(crate) ready: Vec<Blob>,
+    ready: Vec<Blob>,
+    /// True if any key may have.
+    are_all_ready: bool,
 }
 
 impl Events {
-    pub(crate) fn is_enabled(&self, class: u8) -> bool {
+    pub(super) fn is_enabled(&self, class: u8) -> bool {
         self.classes.contains(&class)
     }
 }
@@ -31,6 +35,44 @@ pub(crate) struct Stats {
 }
 
 impl Keyspace {
+    pub(crate) fn stats(&self) -> Stats {
+        self.stats
+    }
+
+    pub(crate) fn reset_stats(&mut self) {
+        self.stats = Stats::default();
+    }
+
+    /// Returns the letters of the enabled classes of notifications.
+    pub(crate) fn notified_classes(&self) -> &[u8] {
+        &self.events.classes
+    }
+
+    pub(crate) fn set_notified_classes(&mut self, classes: Vec<u8>) {
+        self.events.classes = classes;
+    }
+
+    /// Takes the notifications since the last call: the name of each, and its key.
+    pub(crate) fn take_notifications(&mut self) -> Vec<(&'static str, Blob)> {
+        std::mem::take(&mut self.events.pending)
+    }
+
+    /// Starts or stops recording the keys that gain members.
+    pub(crate) fn set_has_waiters(&mut self, has_waiters: bool) {
+        self.events.has_waiters = has_waiters;
+    }
+
+    /// Takes the keys that have gained members; `None` if any key may have.
+    pub(crate) fn take_ready(&mut self) -> Option<Vec<Blob>> {
+        let ready = std::mem::take(&mut self.events.ready);
+        (!std::mem::take(&mut self.events.are_all_ready)).then_some(ready)
+    }
+
+    /// Records that any key may have new members.
+    pub(crate) fn signal_all_ready(&mut self) {
+        self.events.are_all_ready = self.events.has_waiters;
+    }
+
     /// Counts a read of a value, as a hit or a miss.
     pub(crate) fn count_read(&mut self, is_found: bool) {
         *(if is_found { &mut self.stats.hits } else { &mut self.stats.misses }) += 1;
@@ -63,8 +105,10 @@ impl Keyspace {
         }
     }
 
-    /// Records the writes of another node, given the keys with their former deadlines.
-    pub(crate) fn notify_merged(&mut self, touched: Vec<(Blob, Option<u64>)>) {
+    /// Updates the indexes after other nodes have written since `before`, and records notifications.
+    pub(crate) fn merged(&mut self, shard: usize, before: &Version) {
+        // If the events came as a state, any key may have changed.
+        let Some(touched) = self.touched(shard, before) else { return self.signal_all_ready() };
         if !self.events.has_waiters && self.events.classes.is_empty() {
             return;
         }

@@ -8,6 +8,8 @@
 use std::collections::{BTreeSet, HashMap};
 use std::ops::Bound;
 
+use rejoin::Version;
+
 use crate::keyspace::entry::{Blob, Keys, NEVER, View};
 
 /// The deadline under which entries without a value are indexed. They are invisible at any time.
@@ -15,6 +17,15 @@ pub(crate) const TOMBSTONE: u64 = 0;
 
 /// A deadline and a key.
 pub(crate) type Slot = (u64, Blob);
+
+/// The permission to purge the entries that lie wholly within a version, and are invisible at a time.
+#[derive(Clone, Debug)]
+pub(crate) struct Permit {
+    pub(crate) version: Version,
+    pub(crate) time: u64,
+    /// True if only values may go. Their deadlines stay, for the writes that are still to arrive.
+    pub(crate) keeps_deadlines: bool,
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Index {
@@ -30,7 +41,7 @@ pub(crate) struct Index {
 /// Returns the deadline under which an entry belongs in the index; `None` if it does not.
 pub(crate) fn deadline_of(entry: View<'_>) -> Option<u64> {
     match entry.kind() {
-        Some(_) => Some(entry.until()).filter(|until| *until != NEVER),
+        Some(_) => Some(entry.expires_at()).filter(|expires_at| *expires_at != NEVER),
         None => entry.has_deadline().then_some(TOMBSTONE),
     }
 }

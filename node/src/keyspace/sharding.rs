@@ -1,21 +1,12 @@
 //! The number of shards of a store, and the shard of each key.
 
-use std::io;
 use std::ops::Range;
-use std::path::Path;
-
-use rejoin::Folder;
-use rejoin::persist::folder::FolderError;
 
 pub(crate) use crate::config::Sharding;
-use crate::storage::damage;
 
 /// The index of the replica with the list of nodes and the bounded counters. It follows the indices
 /// of all shards that a store can have.
 pub(crate) const CLUSTER: usize = Sharding::MAX as usize;
-
-/// The file in a data directory that has the number of shards.
-pub(crate) const FILE: &str = "shards";
 
 impl Sharding {
     /// The maximum number of shards of nodes that are linked. Each iteration visits the links of
@@ -39,23 +30,6 @@ impl Sharding {
         });
         (((hash ^ hash >> 32).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as u32 % self.count() as u32)
             as usize
-    }
-
-    /// Returns the number that a data directory has; `None` if the directory is new.
-    pub(crate) fn read(data: &Path) -> Result<Option<Self>, String> {
-        let is_used = ["lock", "manifest"].iter().any(|file| data.join(file).is_file());
-        let error = match damage::read(data, FILE).map(|line| line?.parse().ok()) {
-            Ok(found) if found.is_some() || !is_used => return Ok(found),
-            Err(error @ FolderError::Io(_)) => error,
-            // In another format, the file may be missing or have no digest.
-            _ => Folder::check(data).err().unwrap_or(FolderError::Damaged { file: FILE.into() }),
-        };
-        Err(damage::explain(data, error))
-    }
-
-    /// Records the number in a new data directory, before anything else is written there.
-    pub(crate) fn write(self, data: &Path) -> io::Result<()> {
-        damage::write(data, FILE, &self.to_string())
     }
 }
 

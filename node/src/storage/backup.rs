@@ -9,71 +9,24 @@
 //! If two nodes wrote under one identity, one dot would name two events, and the nodes would differ
 //! forever. So a restored directory begins with new ids.
 
-use std::io::{self, BufRead, BufReader, Read, Seek, Write};
+use std::io::{BufRead, BufReader, Read, Seek, Write};
 use std::path::Path;
 
-use axum::body::{Body, Bytes};
-use axum::http::header::CONTENT_TYPE;
-use axum::response::{IntoResponse, Response};
-use futures_util::{StreamExt, TryStreamExt, stream};
 use rejoin::{Causal, Codec};
-use tokio::time::sleep;
 
-use super::damage;
 use super::disk::Disk;
+use super::{StorageError, damage};
 use crate::config::Durability;
-use crate::db::Db;
-use crate::db::budget::{self, Lease};
-use crate::db::handle::Handle;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::{Blob, Keys};
 use crate::keyspace::sharding::{CLUSTER, Sharding};
-use crate::server::event_loop::TICK;
 
 const HEAD: &str = "rejoin backup 2";
 /// The file that marks a directory during a restore. Some of the shards would look like a whole store.
 const UNFINISHED: &str = "restoring";
-/// The maximum number of bytes that are passed to the connection at a time.
-const CHUNK_BYTES: usize = 1 << 16;
-
-/// Answers a request for a backup. Each shard is encoded in an iteration of its own, so other
-/// clients wait for one shard at most.
-pub(crate) fn send(store: Handle) -> Response {
-    let shards = stream::iter(0..=store.sharding.count());
-    let parts = shards.then(move |shard| encode(store.clone(), shard));
-    let chunks = parts.map_ok(|(head, state, lease)| {
-        // The stream owns the lease, and is dropped when the part is sent or the client has left.
-        let rest = stream::unfold((state, lease), async |(mut rest, lease)| {
-            let chunk = rest.split_to(rest.len().min(CHUNK_BYTES));
-            (!chunk.is_empty()).then_some((chunk, (rest, lease)))
-        });
-        stream::iter([Bytes::from(head)]).chain(rest).map(Ok::<_, String>)
-    });
-    // An error cuts the answer off, and `parts` notices that the end is missing.
-    ([(CONTENT_TYPE, "application/octet-stream")], Body::from_stream(chunks.try_flatten())).into_response()
-}
-
-/// Returns the head and the state of a part, with their lease. A shard may be larger than the whole
-/// [budget], so it only waits until that is not scarce.
-async fn encode(store: Handle, shard: usize) -> Result<(Vec<u8>, Bytes, Lease), String> {
-    // The replica of the cluster follows the shards, and is always open.
-    let _hold = if shard < store.sharding.count() { Some(store.open_quietly(shard).await?) } else { None };
-    loop {
-        let encode = move |db: &mut Db| {
-            let state = (!budget::is_scarce()).then(|| db.keys.replica(shard).state().encode())?;
-            let mut lease = Lease::default();
-            lease.set(state.len());
-            Some((Blob::from(state), lease))
-        };
-        if let Some((state, lease)) = store.run(encode).await? {
-            return Ok((head(store.sharding, shard, &state), Bytes::from_owner(state), lease));
-        }
-        sleep(TICK).await;
-    }
-}
 
 /// Returns the bytes before the state of a shard.
-fn head(sharding: Sharding, shard: usize, state: &Blob) -> Vec<u8> {
+pub(crate) fn head(sharding: Sharding, shard: usize, state: &Blob) -> Vec<u8> {
     let first = if shard == 0 { format!("{HEAD} of {sharding} shards\n") } else { String::new() };
     [first.as_bytes(), &(state.len() as u64).to_le_bytes(), &state.digest().to_le_bytes()].concat()
 }
@@ -84,15 +37,17 @@ fn part(sharding: Sharding, shard: usize, state: &[u8]) -> Vec<u8> {
 }
 
 /// Fails if a restore into a directory was interrupted.
-pub(crate) fn check_finished(data: &Path) -> Result<(), String> {
+pub(crate) fn check_finished(data: &Path) -> Result<(), StorageError> {
     if data.join(UNFINISHED).exists() {
-        return Err(format!("the restore into {} did not finish: empty it, and repeat", data.display()));
+        return Err(StorageError::UnfinishedRestore(data.into()));
     }
     Ok(())
 }
 
 /// Reads a backup. Returns the number of shards, and the encoded state of each and of the cluster.
-fn parts(input: impl Read) -> Result<(Sharding, impl Iterator<Item = Result<Vec<u8>, String>>), String> {
+fn parts(
+    input: impl Read,
+) -> Result<(Sharding, impl Iterator<Item = Result<Vec<u8>, StorageError>>), StorageError> {
     let (mut input, mut head) = (BufReader::new(input), String::new());
     // The file may be anything, and have no line break.
     _ = input.by_ref().take(64).read_line(&mut head);
@@ -100,13 +55,13 @@ fn parts(input: impl Read) -> Result<(Sharding, impl Iterator<Item = Result<Vec<
         head.strip_prefix(HEAD).and_then(|rest| rest.strip_prefix(" of ")?.strip_suffix(" shards\n"));
     let sharding: Sharding = sharding.and_then(|count| count.parse().ok()).ok_or(
         if head.starts_with("rejoin backup ") && !head.starts_with(HEAD) {
-            "this backup has the format of another version of rejoin: restore it with that version"
+            StorageError::OtherBackupFormat
         } else {
-            "this is not a backup of a node"
+            StorageError::NoBackup
         },
     )?;
     let states = (0..=sharding.count()).map(move |shard| {
-        let cut = |_| "the backup is incomplete: its end is missing".to_owned();
+        let cut = |_| StorageError::IncompleteBackup;
         let (mut len, mut expected, mut state) = ([0; 8], [0; 16], Vec::new());
         input.read_exact(&mut len).map_err(cut)?;
         input.read_exact(&mut expected).map_err(cut)?;
@@ -114,12 +69,12 @@ fn parts(input: impl Read) -> Result<(Sharding, impl Iterator<Item = Result<Vec<
         // The length may be damaged, so no memory is reserved for it.
         input.by_ref().take(len).read_to_end(&mut state).map_err(cut)?;
         if state.len() as u64 != len {
-            return Err("the backup is incomplete: its end is missing".into());
+            return Err(StorageError::IncompleteBackup);
         }
         // No digest covers the number of shards. If that is too small, parts are left over.
         let has_rest = shard == sharding.count() && !input.fill_buf().map_err(cut)?.is_empty();
         if has_rest || Blob::from(&state[..]).digest().to_le_bytes() != expected {
-            return Err("the backup is damaged: take another one".into());
+            return Err(StorageError::DamagedBackup);
         }
         Ok(state)
     });
@@ -127,27 +82,24 @@ fn parts(input: impl Read) -> Result<(Sharding, impl Iterator<Item = Result<Vec<
 }
 
 /// Copies a backup, and checks the length and the digest of each part.
-pub(crate) fn copy(input: impl Read, output: &mut impl Write) -> Result<(), String> {
-    let failed = |error: io::Error| error.to_string();
+pub(crate) fn copy(input: impl Read, output: &mut impl Write) -> Result<(), StorageError> {
     let (sharding, states) = parts(input)?;
     for (shard, state) in states.enumerate() {
-        output.write_all(&part(sharding, shard, &state?)).map_err(failed)?;
+        output.write_all(&part(sharding, shard, &state?))?;
     }
     Ok(())
 }
 
 /// Writes a backup from the data directory of a stopped node.
-pub(crate) fn write(data: &Path, output: &mut impl Write) -> Result<(), String> {
+pub(crate) fn write(data: &Path, output: &mut impl Write) -> Result<(), StorageError> {
     // Opening the directory locks it, so a node cannot write to it meanwhile.
     let (mut disk, keys) = Disk::open(data, None, Durability::Always, None, true)?;
-    for shard in keys.sharding.all() {
+    for shard in keys.sharding().all() {
         let state = disk.recover(shard).map_err(|error| damage::explain(data, error))?.state().encode();
-        output.write_all(&part(keys.sharding, shard, &state)).map_err(|error| error.to_string())?;
+        output.write_all(&part(keys.sharding(), shard, &state))?;
     }
-    output
-        .write_all(&part(keys.sharding, CLUSTER, &keys.cluster.state().encode()))
-        .map_err(|error| error.to_string())?;
-    disk.close().map_err(|error| error.to_string())
+    output.write_all(&part(keys.sharding(), CLUSTER, &keys.cluster().state().encode()))?;
+    Ok(disk.close()?)
 }
 
 /// Restores a backup into an empty directory, with one shard in memory at a time. Returns the number
@@ -157,64 +109,64 @@ pub(crate) fn restore(
     data: &Path,
     wanted: Option<Sharding>,
     is_alone: bool,
-) -> Result<(usize, bool), String> {
-    let decoded = |state: Result<Vec<u8>, String>| {
-        Causal::<Keys>::decode(&state?).map_err(|error| format!("the backup cannot be read: {error}"))
-    };
+) -> Result<(usize, bool), StorageError> {
+    let decoded =
+        |state: Result<Vec<u8>, StorageError>| Ok::<_, StorageError>(Causal::<Keys>::decode(&state?)?);
     // A damaged backup must leave the directory as it is, so all of it is read first.
     parts(&mut input)?.1.try_for_each(|state| decoded(state).map(drop))?;
-    input.rewind().map_err(|error| error.to_string())?;
+    input.rewind()?;
     let (found, states) = parts(input)?;
     let sharding = wanted.unwrap_or(found);
     // Each new shard then has keys of one old shard only.
     if !sharding.count().is_multiple_of(found.count()) {
-        return Err(format!("it has {found} shards, and --shards must be a multiple of that"));
+        return Err(StorageError::NoMultiple(found));
     }
-    damage::write(data, UNFINISHED, "").map_err(|error| format!("{}: {error}", data.display()))?;
+    damage::write(data, UNFINISHED, "").map_err(|error| StorageError::At(data.into(), error.into()))?;
     let ((mut disk, mut keys), mut count) =
         (Disk::open(data, Some(sharding), Durability::Always, None, true)?, 0);
     for (old, state) in states.enumerate() {
         let state = decoded(state)?;
         if old == found.count() {
             let mut backup = Keyspace::new(Sharding::default());
-            backup.cluster.join(state);
+            backup.replica_mut(CLUSTER).join(state);
             keys.restore_counters(&backup);
             if !is_alone {
                 keys.restore_origin(&backup);
             }
-            disk.store(&mut keys).map_err(|error| error.to_string())?;
+            disk.store(&mut keys, 0)?;
             break;
         }
         for shard in sharding.all().skip(old).step_by(found.count()) {
-            let mut replica = disk.recover(shard).map_err(|error| error.to_string())?;
+            let mut replica = disk.recover(shard)?;
             replica.join_ref(&state);
             let others = state.iter().filter(|(key, _)| sharding.of(key) != shard);
             replica.edit(|keys| others.for_each(|(key, _)| _ = keys.remove(key)));
             count += replica.len();
-            disk.release(shard, replica).map_err(|error| error.to_string())?;
+            disk.release(shard, replica)?;
         }
     }
-    disk.close().map_err(|error| error.to_string())?;
-    std::fs::remove_file(data.join(UNFINISHED)).map_err(|error| error.to_string())?;
+    disk.close()?;
+    std::fs::remove_file(data.join(UNFINISHED))?;
     Ok((count, keys.is_from_shared_store()))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io;
+
     use super::*;
     use crate::keyspace::entry::{NEVER, StringValue};
 
     fn backup() -> Vec<u8> {
-        let mut shards = Keyspace::new(Sharding::default());
+        let mut keys = Keyspace::new(Sharding::default());
         for n in 0..100_u32 {
-            shards.set_string(&n.to_le_bytes(), StringValue::new(&b"x"[..], NEVER));
+            keys.set_string(&n.to_le_bytes(), StringValue::new(&b"x"[..], NEVER));
         }
-        shards
-            .all
+        keys.shards()
             .iter()
-            .chain([&shards.cluster])
+            .chain([keys.cluster()])
             .enumerate()
-            .flat_map(|(shard, keys)| part(shards.sharding, shard, &keys.state().encode()))
+            .flat_map(|(shard, replica)| part(keys.sharding(), shard, &replica.state().encode()))
             .collect()
     }
 
@@ -222,13 +174,15 @@ mod tests {
     fn a_backup_is_restored_into_more_shards() {
         let data = std::env::temp_dir().join(format!("rejoin-more-shards-{}", std::process::id()));
         let restored = |shards: &str| restore(io::Cursor::new(backup()), &data, shards.parse().ok(), false);
-        assert!(restored("24").unwrap_err().contains("multiple") && !data.exists());
-        assert_eq!(restored("48"), Ok((100, false)));
+        assert!(restored("24").unwrap_err().to_string().contains("multiple") && !data.exists());
+        assert_eq!(restored("48").unwrap(), (100, false));
         let mut again = Vec::new();
         write(&data, &mut again).unwrap();
         assert_eq!(parts(&again[..]).unwrap().1.flatten().count(), 49);
         let open = |sharding| Disk::open(&data, sharding, Durability::Always, None, false);
-        assert!(open(Some(Sharding::default())).is_err_and(|error| error.contains("has 48 shards")));
+        assert!(
+            open(Some(Sharding::default())).is_err_and(|error| error.to_string().contains("has 48 shards"))
+        );
         let (_, keys) = open(None).unwrap();
         assert!(keys.len() == 100 && (0..100_u32).all(|n| keys.has(&n.to_le_bytes())));
         std::fs::remove_dir_all(data).unwrap();

@@ -8,27 +8,20 @@ use std::path::Path;
 use rejoin::persist::folder::FolderError;
 use rejoin::{Codec, Folder};
 
+use super::StorageError;
+use super::disk::SHARDS_FILE;
 use super::identity::{self, Identity};
-use crate::keyspace::entry::clock;
-use crate::keyspace::sharding::{self, Sharding};
+use crate::config::Sharding;
+use crate::system::clock;
 
-/// Returns the line for an error of the folder, with what to do.
-pub(crate) fn explain(data: &Path, error: FolderError) -> String {
-    let path = data.display();
+/// Returns the error of a data directory for one of its folder.
+pub(crate) fn explain(data: &Path, error: FolderError) -> StorageError {
     match error {
-        FolderError::Locked => format!("{path} is in use by another node: stop it, or choose another --data"),
-        FolderError::Damaged { file } => format!(
-            "{} is damaged or missing. `rejoin check {path}` lists all damage. Run `rejoin salvage {path}` to \
-             continue with what is readable, or restore a backup",
-            data.join(file).display()
-        ),
-        FolderError::OtherFormat => format!(
-            "{path} has the format of another version of rejoin: run that version, or pass another --data"
-        ),
-        FolderError::Io(error) => {
-            format!("{path} cannot be used: {error}. Fix the error, or pass another --data")
-        }
-        error => format!("{path}: {error}"),
+        FolderError::Locked => StorageError::Locked(data.into()),
+        FolderError::Damaged { file } => StorageError::Damaged { data: data.into(), file: data.join(file) },
+        FolderError::OtherFormat => StorageError::OtherFormat(data.into()),
+        FolderError::Io(error) => StorageError::Unusable(data.into(), error),
+        error => StorageError::At(data.into(), error),
     }
 }
 
@@ -63,13 +56,13 @@ pub(crate) fn write(data: &Path, file: &str, line: &str) -> io::Result<()> {
 pub(crate) fn check(data: &Path) -> Vec<&'static str> {
     // A directory without an identity is that of a new node.
     let has_identity = !matches!(read(data, identity::FILE), Err(FolderError::Damaged { .. }));
-    let has_shards = !matches!(read(data, sharding::FILE), Ok(None) | Err(FolderError::Damaged { .. }));
-    let files = [(identity::FILE, has_identity), (sharding::FILE, has_shards)];
+    let has_shards = !matches!(read(data, SHARDS_FILE), Ok(None) | Err(FolderError::Damaged { .. }));
+    let files = [(identity::FILE, has_identity), (SHARDS_FILE, has_shards)];
     files.into_iter().filter(|(_, is_intact)| !is_intact).map(|(file, _)| file).collect()
 }
 
 /// Makes a damaged directory an older copy with what is readable. Returns the damaged files.
-pub(crate) fn salvage(data: &Path, sharding: Option<Sharding>) -> Result<Vec<String>, String> {
+pub(crate) fn salvage(data: &Path, sharding: Option<Sharding>) -> Result<Vec<String>, StorageError> {
     let failed = |error| explain(data, error);
     let reports = Folder::check(data).map_err(failed)?.into_iter();
     let mut damaged: Vec<String> = reports.filter(|file| file.is_damaged).map(|file| file.name).collect();
@@ -78,8 +71,8 @@ pub(crate) fn salvage(data: &Path, sharding: Option<Sharding>) -> Result<Vec<Str
     if damaged.is_empty() {
         return Ok(damaged);
     }
-    let lost = "the number of shards is lost: name it with --shards";
-    let sharding = own.contains(&sharding::FILE).then(|| sharding.ok_or(lost)).transpose()?;
+    let sharding =
+        own.contains(&SHARDS_FILE).then(|| sharding.ok_or(StorageError::LostSharding)).transpose()?;
     let salvage = || {
         // The node must count as a copy before the damage stops keeping it from starting.
         if !own.contains(&identity::FILE) {

@@ -1,32 +1,34 @@
 //! The stored form of the keys: a [`Folder`] with one root for each shard.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use rejoin::persist::folder::{Folder, FolderError, Keep};
 use rejoin::replica::Mark;
 use rejoin::{Replica, ReplicaId};
 use tracing::info;
 
-use super::damage;
+use super::{StorageError, damage};
 use crate::config::Durability;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::Keys;
-use crate::keyspace::sharding::{CLUSTER, Roots, Sharding};
+use crate::keyspace::sharding::{CLUSTER, Sharding};
 
-/// The longest time until a change is on the disk if nothing waits for it.
-const SOON: Duration = Duration::from_millis(50);
-/// The pause between two attempts while the disk fails.
-const PAUSE: Duration = Duration::from_secs(1);
+/// The file in a data directory that has the number of shards.
+pub(super) const SHARDS_FILE: &str = "shards";
+/// The longest time until a change is on the disk if nothing waits for it, in milliseconds.
+const SOON: u64 = 50;
+/// The pause between two attempts while the disk fails, in milliseconds.
+const PAUSE: u64 = 1_000;
 
 pub(crate) struct Disk {
     folder: Option<Folder>,
     durability: Durability,
     /// For each shard, the last record that was appended and is not known to be on the disk.
     marks: BTreeMap<usize, Mark>,
-    /// The time of the next fsync, if anything was appended.
-    sync_at: Option<Instant>,
+    /// The monotonic time of the next fsync, if anything was appended.
+    sync_at: Option<u64>,
     /// For each shard, the replica id under which this node has last written.
     ids: BTreeMap<usize, ReplicaId>,
 }
@@ -40,9 +42,9 @@ impl Disk {
         durability: Durability,
         history: Option<u32>,
         is_lazy: bool,
-    ) -> Result<(Self, Keyspace), String> {
+    ) -> Result<(Self, Keyspace), StorageError> {
         if durability == Durability::None {
-            return Ok((Disk::new(None, durability), Keyspace::new(sharding.unwrap_or_default())));
+            return Ok((Disk::none(), Keyspace::new(sharding.unwrap_or_default())));
         }
         let clear = |error| damage::explain(data, error);
         let found = Sharding::read(data)?;
@@ -51,8 +53,7 @@ impl Disk {
             None => sharding.write(data).map_err(|error| clear(error.into()))?,
             Some(found) if found == sharding => {}
             Some(found) => {
-                let advice = "leave the option out, or see `rejoin restore --help` to change the number";
-                return Err(format!("--shards {sharding}: {} has {found} shards: {advice}", data.display()));
+                return Err(StorageError::OtherSharding { data: data.into(), wanted: sharding, found });
             }
         }
         let mut folder = Folder::open(data).map_err(clear)?;
@@ -64,29 +65,31 @@ impl Disk {
         if let Some(days) = history {
             folder.keep_history(if days == 0 { Keep::Nothing } else { Keep::Days(days) }).map_err(clear)?;
         }
-        Disk::over(folder, sharding, durability, is_lazy).map_err(clear)
+        Disk::over(folder, sharding, durability, is_lazy, ReplicaId::random).map_err(clear)
     }
 
-    /// Recovers the data in a folder.
+    /// Returns a disk that stores nothing.
+    pub(crate) fn none() -> Self {
+        Disk::new(None, Durability::None)
+    }
+
+    /// Recovers the data in a folder. The recovered replicas take new ids from `ids`.
     pub(crate) fn over(
         mut folder: Folder,
         sharding: Sharding,
         durability: Durability,
         is_lazy: bool,
+        ids: fn() -> ReplicaId,
     ) -> Result<(Self, Keyspace), FolderError> {
-        let mut keys = Keyspace::new(sharding);
-        if is_lazy {
-            keys.loaded = Roots::from_iter([CLUSTER]);
+        let mut keys = if is_lazy { Keyspace::unloaded(sharding) } else { Keyspace::new(sharding) };
+        for root in keys.loaded().members().to_vec() {
+            keys.load(root, folder.recover_with_ids(&name(root), ids)?);
         }
-        for root in keys.loaded.members().to_vec() {
-            *keys.replica(root) = folder.recover(&name(root))?;
-        }
-        sharding.all().for_each(|shard| keys.reindex(shard));
         // The folder appends the events since the last record, which it takes from the log of the
         // replica.
         keys.keep_logs();
         let mut disk = Disk::new(Some(folder), durability);
-        for root in keys.loaded.members().to_vec() {
+        for root in keys.loaded().members().to_vec() {
             disk.remember_id(root, keys.replica(root));
         }
         Ok((disk, keys))
@@ -130,50 +133,70 @@ impl Disk {
         Disk { folder, durability, marks: BTreeMap::new(), sync_at: None, ids: BTreeMap::new() }
     }
 
-    /// Stores the writes since the last call. After a failure, the next call tries again.
-    pub(crate) fn store(&mut self, keys: &mut Keyspace) -> Result<(), FolderError> {
-        while let Some(&root) = keys.unstored.members().last() {
+    /// Stores the writes since the last call, at a monotonic time. After a failure, the next call
+    /// tries again.
+    pub(crate) fn store(&mut self, keys: &mut Keyspace, now: u64) -> Result<(), FolderError> {
+        while let Some(&root) = keys.unstored().last() {
             if let Some(folder) = &mut self.folder {
-                let mark = folder.append(&name(root), keys.replica(root));
+                let mark = folder.append(&name(root), keys.replica_mut(root));
                 // A failure is over only when a sync has succeeded.
-                keys.is_awaited |= mark.is_err();
-                self.marks.insert(root, mark.inspect_err(|_| self.sync_at = Some(Instant::now() + PAUSE))?);
-                self.sync_at.get_or_insert_with(|| Instant::now() + SOON);
+                keys.set_awaited(keys.is_awaited() || mark.is_err());
+                self.marks.insert(root, mark.inspect_err(|_| self.sync_at = Some(now + PAUSE))?);
+                self.sync_at.get_or_insert(now + SOON);
                 let id = keys.replica(root).id();
                 if keys.replica(root).version().last(id) > 0 && self.ids.insert(root, id) != Some(id) {
                     info!(root = %name(root), %id, "writing under a new replica id");
                 }
             }
-            keys.unstored.remove(root);
+            keys.appended(root);
         }
-        let is_urgent = self.durability == Durability::Always && keys.is_awaited;
-        let is_due = self.sync_at.is_some_and(|at| is_urgent || at <= Instant::now());
+        let is_urgent = self.durability == Durability::Always && keys.is_awaited();
+        let is_due = self.sync_at.is_some_and(|at| is_urgent || at <= now);
         if is_due && let Some(folder) = &mut self.folder {
             if let Err(error) = folder.sync() {
                 // After a failed sync, the system may have dropped any of the written pages. So all
                 // shards are stored again.
-                keys.loaded.members().iter().for_each(|root| keys.unstored.insert(*root));
-                keys.is_awaited = true;
-                self.sync_at = Some(Instant::now() + PAUSE);
+                keys.loaded().members().to_vec().into_iter().for_each(|root| keys.store_later(root));
+                keys.set_awaited(true);
+                self.sync_at = Some(now + PAUSE);
                 return Err(error);
             }
             self.sync_at = None;
             while let Some((root, mark)) = self.marks.pop_first() {
                 // From now on, links may send these events.
-                keys.replica(root).stored(mark);
+                keys.replica_mut(root).stored(mark);
             }
         }
-        keys.is_awaited = false;
+        keys.set_awaited(false);
         Ok(())
     }
 
     /// Returns the latest time for the next call of [`store`](Self::store).
-    pub(crate) fn timeout(&self) -> Option<Instant> {
+    pub(crate) fn timeout(&self) -> Option<u64> {
         self.sync_at
     }
 
     pub(crate) fn close(self) -> Result<(), FolderError> {
         self.folder.map_or(Ok(()), Folder::close)
+    }
+}
+
+impl Sharding {
+    /// Returns the number that a data directory has; `None` if the directory is new.
+    pub(crate) fn read(data: &Path) -> Result<Option<Self>, StorageError> {
+        let is_used = ["lock", "manifest"].iter().any(|file| data.join(file).is_file());
+        let error = match damage::read(data, SHARDS_FILE).map(|line| line?.parse().ok()) {
+            Ok(found) if found.is_some() || !is_used => return Ok(found),
+            Err(error @ FolderError::Io(_)) => error,
+            // In another format, the file may be missing or have no digest.
+            _ => Folder::check(data).err().unwrap_or(FolderError::Damaged { file: SHARDS_FILE.into() }),
+        };
+        Err(damage::explain(data, error))
+    }
+
+    /// Records the number in a new data directory, before anything else is written there.
+    pub(crate) fn write(self, data: &Path) -> io::Result<()> {
+        damage::write(data, SHARDS_FILE, &self.to_string())
     }
 }
 
@@ -190,8 +213,14 @@ mod tests {
     use crate::keyspace::entry::{NEVER, StringValue};
 
     fn open(disk: &SimulatedDisk) -> (Disk, Keyspace) {
-        Disk::over(Folder::open_simulated(disk).unwrap(), Sharding::default(), Durability::Always, false)
-            .unwrap()
+        Disk::over(
+            Folder::open_simulated(disk).unwrap(),
+            Sharding::default(),
+            Durability::Always,
+            false,
+            ReplicaId::random,
+        )
+        .unwrap()
     }
 
     /// The numbers grow, so a reader can tell an older text from a newer one.
@@ -203,19 +232,18 @@ mod tests {
     #[test]
     fn only_changes_that_something_waits_for_are_synced_at_once() {
         let disk = SimulatedDisk::default();
-        let ((mut store, mut keys), mut other) = (open(&disk), Keyspace::new(Sharding::default()));
+        let ((mut log, mut keys), mut other) = (open(&disk), Keyspace::new(Sharding::default()));
         let write = |keys: &mut Keyspace| keys.set_string(b"a", StringValue::new(&b"1"[..], NEVER));
         let shard = keys.of(b"a");
         for _ in 0..2 {
             write(&mut keys);
-            store.store(&mut keys).unwrap();
-            assert_eq!((disk.unsynced(), store.timeout()), (0, None));
+            log.store(&mut keys, 0).unwrap();
+            assert_eq!((disk.unsynced(), log.timeout()), (0, None));
             write(&mut other);
-            keys.all[shard].join_ref(other.all[shard].state());
-            keys.unstored.insert(shard);
-            let begun = Instant::now();
-            store.store(&mut keys).unwrap();
-            assert!(store.timeout().is_some() || begun.elapsed() >= SOON);
+            keys.replica_mut(shard).join_ref(other.replica(shard).state());
+            keys.store_later(shard);
+            log.store(&mut keys, 0).unwrap();
+            assert_eq!(log.timeout(), Some(SOON));
         }
     }
 
@@ -226,9 +254,9 @@ mod tests {
         let crashes =
             std::env::var("REJOIN_CRASHES").map_or(200, |crashes| crashes.parse().expect("a number"));
         let mut disk = SimulatedDisk::default();
-        let (mut store, mut keys) = open(&disk);
+        let (mut log, mut keys) = open(&disk);
         // Another node, which receives only stored events.
-        let mut told: Vec<Replica<Keys>> = keys.sharding.all().map(|_| Replica::new()).collect();
+        let mut peer: Vec<Replica<Keys>> = keys.sharding().all().map(|_| Replica::new()).collect();
         let (mut confirmed, mut last, mut failures) = (BTreeMap::new(), 0, 0);
         for crash in 0..crashes {
             let mut written = confirmed.clone();
@@ -243,32 +271,32 @@ mod tests {
                 if fastrand::bool() {
                     continue;
                 }
-                if store.store(&mut keys).is_err() {
+                if log.store(&mut keys, 0).is_err() {
                     failures += 1;
                     continue;
                 }
                 confirmed.clone_from(&written);
-                told.iter_mut()
+                peer.iter_mut()
                     .enumerate()
-                    .for_each(|(root, told)| _ = told.join_ref(keys.replica(root).state()));
+                    .for_each(|(root, peer)| _ = peer.join_ref(keys.replica(root).state()));
             }
             disk = disk.crash(|unsynced| fastrand::usize(..=unsynced));
-            (store, keys) = open(&disk);
+            (log, keys) = open(&disk);
             for (key, least) in &mut confirmed {
                 let found = read(&keys, *key);
                 assert!((*least..=written[key]).contains(&found), "crash {crash}: {found} of {least}");
                 *least = found;
             }
             assert!(
-                keys.sharding.all().all(|root| keys.replica(root).has(told[root].version())),
+                keys.sharding().all().all(|root| keys.replica(root).has(peer[root].version())),
                 "crash {crash}"
             );
         }
         // If one event had two values, equal versions would have different data.
-        store.store(&mut keys).unwrap();
-        for (root, told) in told.iter_mut().enumerate() {
-            told.join_ref(keys.replica(root).state());
-            assert_eq!(told.state(), keys.replica(root).state());
+        log.store(&mut keys, 0).unwrap();
+        for (root, peer) in peer.iter_mut().enumerate() {
+            peer.join_ref(keys.replica(root).state());
+            assert_eq!(peer.state(), keys.replica(root).state());
         }
         assert!(failures > 0);
     }

@@ -9,6 +9,7 @@ use rejoin::persist::History;
 use rejoin::persist::folder::{Folder, FolderError};
 use rejoin::{Dot, DotStore, LwwRegister, ReplicaId};
 
+use super::StorageError;
 use super::disk::name;
 use crate::keyspace::entry::{Added, Collections, Entry, Field, Keys, NEVER};
 use crate::keyspace::sharding::Sharding;
@@ -32,7 +33,7 @@ impl Written {
 }
 
 /// Returns a line for each change of one key, or of all keys, in the order of their times.
-pub(crate) fn log(data: &Path, key: Option<&str>) -> Result<Vec<String>, String> {
+pub(crate) fn log(data: &Path, key: Option<&str>) -> Result<Vec<String>, StorageError> {
     let mut all = Vec::new();
     // A key is in one shard, so the other histories need not be read.
     let sharding = Sharding::read(data)?.unwrap_or_default();
@@ -65,7 +66,7 @@ pub(crate) fn log(data: &Path, key: Option<&str>) -> Result<Vec<String>, String>
 
 /// Returns a line for each part of a key's value: when it was written, and by which node. `None` if
 /// there is no such key.
-pub(crate) fn blame(data: &Path, key: &str) -> Result<Option<Vec<String>>, String> {
+pub(crate) fn blame(data: &Path, key: &str) -> Result<Option<Vec<String>>, StorageError> {
     let history = read(data, Sharding::read(data)?.unwrap_or_default().of(key.as_bytes()))?;
     let keys = history.state();
     let Some(value) = entry(keys, key) else { return Ok(None) };
@@ -120,11 +121,10 @@ fn dots(events: Vec<(Dot, Option<u64>)>) -> Vec<Dot> {
     events.into_iter().map(|(event, _)| event).collect()
 }
 
-fn read(data: &Path, shard: usize) -> Result<History<Keys>, String> {
-    let path = data.display();
+fn read(data: &Path, shard: usize) -> Result<History<Keys>, StorageError> {
     Folder::read_history(data, &name(shard)).map_err(|error| match error {
-        FolderError::Locked => format!("a node runs with {path}: stop it first"),
-        error => format!("{path}: {error}"),
+        FolderError::Locked => StorageError::Running(data.into()),
+        error => StorageError::At(data.into(), error),
     })
 }
 
@@ -165,11 +165,11 @@ fn describe(key: &[u8], diff: &observe::Entry<Diff<Entry>>, value: Option<&Entry
         add(item.map_or_else(|| "- an item".into(), |item| format!("+ {}", shown(item))));
     }
     // A new value records its time of creation in the same place.
-    if more.until.is_some() && (is_old || view.until() != NEVER) {
-        add(if view.until() == NEVER {
+    if more.until.is_some() && (is_old || view.expires_at() != NEVER) {
+        add(if view.expires_at() == NEVER {
             "does not expire".into()
         } else {
-            format!("expires {}", utc(view.until()))
+            format!("expires {}", utc(view.expires_at()))
         });
     }
     all

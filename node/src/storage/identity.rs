@@ -19,7 +19,8 @@ use rejoin::{Codec, Folder, ReplicaId};
 use serde::{Deserialize, Serialize};
 use tracing::info;
 
-use super::{backup, damage};
+use super::disk::SHARDS_FILE;
+use super::{StorageError, backup, damage};
 
 pub(crate) const FILE: &str = "identity";
 const LOCK: &str = "lock";
@@ -67,7 +68,7 @@ pub(crate) struct Identity {
     pub(crate) copy_writers: Option<BTreeSet<u128>>,
     /// True once the list has had another member. Damage may destroy that entry.
     pub(crate) has_had_members: bool,
-    /// True until the node has had the data of a peer: see [`readiness`](crate::cluster::readiness).
+    /// True until the node has had the data of a peer: see `cluster::readiness`.
     pub(crate) is_joining: bool,
     /// The data directory, if there is one.
     #[serde(skip)]
@@ -89,7 +90,7 @@ impl Identity {
 
     /// Prepares a data directory for opening. The folder recognises a copy by its place, and so misses
     /// one that has overwritten the files there.
-    pub(crate) fn prepare(data: &Path) -> Result<(), String> {
+    pub(crate) fn prepare(data: &Path) -> Result<(), StorageError> {
         backup::check_finished(data)?;
         let is_here = |stored: &Identity| places(data).is_ok_and(|place| place == stored.place);
         // Opening reports a damaged file.
@@ -114,9 +115,8 @@ impl Identity {
         data: &Path,
         address: &str,
         is_retired: impl Fn(NodeId) -> bool,
-    ) -> Result<Self, String> {
-        let path = data.join(FILE);
-        let failed = |error: io::Error| format!("{}: {error}", path.display());
+    ) -> Result<Self, StorageError> {
+        let failed = |error: io::Error| StorageError::At(data.join(FILE), error.into());
         let stored = Identity::read(data).map_err(|error| damage::explain(data, error))?;
         let place = places(data).map_err(failed)?;
         let is_unchanged = stored.as_ref().is_some_and(|stored| stored.is_unchanged(data));
@@ -200,7 +200,7 @@ fn changed_at(file: &Path) -> io::Result<i128> {
 
 /// Returns the places of the files that the node never replaces. A copy may be unpacked over them.
 fn places(data: &Path) -> io::Result<String> {
-    let places = [LOCK, crate::keyspace::sharding::FILE].map(|name| place(&data.join(name)));
+    let places = [LOCK, SHARDS_FILE].map(|name| place(&data.join(name)));
     Ok(places.into_iter().collect::<io::Result<Vec<_>>>()?.join(" "))
 }
 

@@ -95,3 +95,17 @@ fn other_clients_are_served_while_a_large_key_is_removed() {
         });
     }
 }
+
+#[test]
+fn monitors_see_the_requests_of_both_protocols() {
+    let (data, [port, redis]) = (Data::new("protocols-monitor"), free_ports());
+    let ((node, mut client), mut monitor) = (with_redis(&data, port, redis, &[]), Redis::connect(redis));
+    assert_eq!(monitor.ask("MONITOR"), "+OK");
+    node.ask("PUT", "/v1/sets/s/a", "", "");
+    node.all();
+    client.ask("SADD s b");
+    for end in [r#"[0 http] "PUT" "/v1/sets/s/a""#, r#"[0 http] "GET" "/replicate""#, r#"] "SADD" "s" "b""#] {
+        let line = monitor.line();
+        assert!(line.ends_with(end), "{line}");
+    }
+}

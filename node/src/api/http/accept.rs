@@ -19,6 +19,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::ApiError;
+use crate::peers::NEEDS_TLS;
 use crate::peers::strangers::{self, Strangers, Visitor};
 use crate::tls::Tls;
 
@@ -26,19 +27,16 @@ use crate::tls::Tls;
 pub(crate) const MAX_CONNECTIONS: usize = 10_000;
 /// The further connections for health checks, the status and other nodes, and their timeout.
 const MAX_SPARE_CONNECTIONS: usize = 64;
-const SPARE_PATIENCE: Duration = Duration::from_secs(2);
+const SPARE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for the head of a request, for an idle connection, and for a client that does not
 /// read its answer.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause after a connection could not be accepted, for instance because too many files are
 /// open.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// The first byte of every connection with TLS.
 const HANDSHAKE: u8 = 22;
-
-/// The status for a client that speaks plain HTTP to a port with TLS. Nodes recognise it.
-pub(crate) const NEEDS_TLS: &str = "400 HTTPS Only";
 
 /// Marks a request on a connection beyond the limit. The connection ends after it.
 #[derive(Clone, Copy)]
@@ -93,7 +91,7 @@ pub(crate) async fn serve(
         tokio::spawn(async move {
             let task = async {
                 let Some(tls) = tls else {
-                    let stream = Impatient::new(stream, PATIENCE, visitor.clone());
+                    let stream = Impatient::new(stream, TIMEOUT, visitor.clone());
                     return answer(stream, routes, is_spare, &visitor).await;
                 };
                 // The handshake has the same timeout. Otherwise a client that sends nothing would
@@ -109,7 +107,7 @@ pub(crate) async fn serve(
 }
 
 fn max_wait(is_spare: bool) -> Duration {
-    if is_spare { SPARE_PATIENCE } else { PATIENCE }
+    if is_spare { SPARE_TIMEOUT } else { TIMEOUT }
 }
 
 /// Answers the requests of a connection.
@@ -150,7 +148,7 @@ async fn begin(
         _ = timeout(PAUSE, copy(&mut stream, &mut sink())).await;
         return Err(io::ErrorKind::InvalidData.into());
     }
-    tls.accept(Impatient::new(stream, PATIENCE, visitor.clone())).await
+    tls.accept(Impatient::new(stream, TIMEOUT, visitor.clone())).await
 }
 
 /// A connection that fails if the other side does not read for too long. Its answer would otherwise

@@ -20,7 +20,7 @@ const MAX_JSON_BYTES: usize = 1 << 20;
 /// The largest value of another type, in bytes.
 const MAX_BODY_BYTES: usize = 64 << 20;
 /// The timeout for a whole body.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The time for which the rest of a refused body is read.
 const POLITE: Duration = Duration::from_secs(2);
 /// The deepest nesting of a JSON value. Many programs cannot read a deeper one.
@@ -149,8 +149,8 @@ async fn read(headers: &HeaderMap, body: Body, most: usize, lease: &mut Lease) -
         }
         Ok(Some(bytes))
     };
-    let read = timeout(PATIENCE, all).await.unwrap_or_else(|_| {
-        let message = format!("the body has not arrived within {} s", PATIENCE.as_secs());
+    let read = timeout(TIMEOUT, all).await.unwrap_or_else(|_| {
+        let message = format!("the body has not arrived within {} s", TIMEOUT.as_secs());
         Err(ApiError::new(StatusCode::REQUEST_TIMEOUT, "too_slow", message, "send smaller values"))
     });
     if let Some(bytes) = read? {

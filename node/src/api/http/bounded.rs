@@ -28,8 +28,8 @@ struct Bounded {
 #[utoipa::path(get, path = "/v1/bounded/{*key}", params(Session), responses(
     (status = 200, description = "The count, and how many units this node can take.", body = Bounded),
 ))]
-pub(super) async fn read(State(node): State<Node>, asked: RequestParts) -> Answer {
-    run(&node, &asked, |db, key| Ok(db.stock(key))).await
+pub(super) async fn read(State(node): State<Node>, parts: RequestParts) -> Answer {
+    run(&node, &parts, |db, key| Ok(db.stock(key))).await
 }
 
 /// Add to a counter that never falls below zero, or take from it
@@ -41,7 +41,7 @@ pub(super) async fn read(State(node): State<Node>, asked: RequestParts) -> Answe
     responses((status = 200, description = "The counter afterwards.", body = Bounded)))]
 pub(super) async fn add(
     State(node): State<Node>,
-    asked: RequestParts,
+    parts: RequestParts,
     headers: HeaderMap,
     body: Body,
 ) -> Answer {
@@ -51,21 +51,21 @@ pub(super) async fn add(
         let n = more.unsigned_abs();
         if more < 0 { db.take(key, n) } else { db.put(key, n) }
     };
-    run(&node, &asked, work).await
+    run(&node, &parts, work).await
 }
 
 async fn run(
     node: &Node,
-    asked: &RequestParts,
+    parts: &RequestParts,
     work: impl FnOnce(&mut Db, &[u8]) -> Result<Stock, Error> + Send + 'static,
 ) -> Answer {
-    let [key] = asked.names()?;
-    if asked.level != Consistency::One {
+    let [key] = parts.names()?;
+    if parts.level != Consistency::One {
         let message = "nothing was done: bounded counters have only the level `one`";
         return Err(ApiError::bad("wrong_parameter", message, "leave out `?consistency=`"));
     }
     let work = move |db: &mut Db| (work(db, &key), db.keys.token_of_counter(&key));
-    let ((stock, token), mut seen) = node.run(asked, &[], work).await?;
+    let ((stock, token), mut seen) = node.run(parts, &[], work).await?;
     let Stock { count, here } = stock?;
     seen.add_of_cluster(&token);
     Ok((seen, json(StatusCode::OK, to_json(&Bounded { count, here }))).into_response())

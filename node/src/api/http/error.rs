@@ -9,7 +9,6 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::json;
-use crate::db::handle::Failure;
 use crate::error::Error;
 
 /// The reason why a request was not executed. Nothing was written, unless the message says
@@ -147,20 +146,37 @@ impl From<Error> for ApiError {
                 (StatusCode::SERVICE_UNAVAILABLE, "retired", "nothing was written: ask another node")
             }
             Error::Behind => (StatusCode::SERVICE_UNAVAILABLE, "behind", "try again, or ask another node"),
+            Error::TokenAhead => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "behind",
+                "try again, ask another node, or wait longer with `?timeout_ms=`",
+            ),
+            Error::Busy => (StatusCode::TOO_MANY_REQUESTS, "busy", "try again in a second"),
+            Error::NoLevelAll => {
+                (StatusCode::BAD_REQUEST, "wrong_parameter", "ask with `?consistency=quorum`")
+            }
+            Error::NotLoaded(_) => {
+                (StatusCode::SERVICE_UNAVAILABLE, "closed", "try again, or ask another node")
+            }
+            Error::NoQuorum(_) => (
+                StatusCode::GATEWAY_TIMEOUT,
+                "no_quorum",
+                "start the missing nodes, or ask with `?consistency=one`",
+            ),
+            // If a client repeated an increment after these, it would count twice.
+            Error::Unconfirmed(_) => (StatusCode::GATEWAY_TIMEOUT, "no_quorum", "it need not be sent again"),
+            Error::NotStored(_) => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "not_stored",
+                "the write will be stored and sent once the disk works again",
+            ),
+            Error::Stopped => {
+                (StatusCode::SERVICE_UNAVAILABLE, "stopped", "start the node, or ask another one")
+            }
         };
-        ApiError::new(status, code, error.to_string(), help)
-    }
-}
-
-impl From<Failure> for ApiError {
-    fn from(failure: Failure) -> Self {
-        let (code, help) = match failure {
-            // The write is in memory already. If a client repeated an increment, it would count
-            // twice.
-            Failure::Disk(_) => ("not_stored", "the write will be stored and sent once the disk works again"),
-            Failure::Stopped => ("stopped", "start the node, or ask another one"),
-        };
-        ApiError::new(StatusCode::SERVICE_UNAVAILABLE, code, failure.to_string(), help)
+        let prefix =
+            if matches!(error, Error::NotLoaded(_) | Error::NoQuorum(_)) { "nothing was done: " } else { "" };
+        ApiError::new(status, code, format!("{prefix}{error}"), help)
     }
 }
 

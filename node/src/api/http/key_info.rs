@@ -40,13 +40,13 @@ impl KeyInfo {
         let view = entry.map(Entry::view).filter(|view| view.kind().is_some());
         let size = view
             .and_then(|view| view.read().filter(|text| !is_shown(text, max_bytes)).map(|text| text.len()));
-        let until = view.map(|view| view.until()).filter(|until| *until != NEVER);
+        let expires_at = view.map(|view| view.expires_at()).filter(|expires_at| *expires_at != NEVER);
         KeyInfo {
             key: String::from_utf8_lossy(key).into(),
             kind: view.and_then(|view| view.kind()).map_or("none", |kind| kind.name()).into(),
             size,
             value: view.filter(|_| size.is_none()).and_then(|view| json_of(view, max_bytes)).map(raw),
-            expires: until.map(|until| until.saturating_sub(now).div_ceil(1_000)),
+            expires: expires_at.map(|expires_at| expires_at.saturating_sub(now).div_ceil(1_000)),
             siblings: None,
         }
     }
@@ -71,7 +71,7 @@ pub(super) struct Sibling {
 impl Sibling {
     /// Returns the concurrent values of a key, the latest first.
     pub(super) fn all(db: &Db, key: &[u8], max_bytes: usize) -> Vec<Self> {
-        let shard = &db.keys.all[db.keys.of(key)];
+        let shard = &db.keys.replica(db.keys.of(key));
         let writes = shard.facts(|keys| Some(keys.get(key)?.get()?.text.inner()));
         let mut writes: Vec<_> = writes.map(|(dot, (time, text))| (*time, dot.replica(), text)).collect();
         // This is the order in which `LwwRegister` decides, so the first text is the one that clients

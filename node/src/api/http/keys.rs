@@ -22,8 +22,6 @@ use super::{Answer, ApiError, Node, json};
 use crate::cluster::quorum::Consistency;
 use crate::db::Db;
 use crate::db::budget::Lease;
-use crate::db::handle::Failure;
-use crate::db::lazy_free::Waiter;
 use crate::error::Error;
 use crate::keyspace::entry::{Blob, Entry, Keys, NEVER, View};
 
@@ -64,11 +62,11 @@ struct Written {
     responses((status = 200, description = "Done.", body = Written)))]
 pub(super) async fn replicate(
     node: State<Node>,
-    asked: RequestParts,
+    parts: RequestParts,
     headers: HeaderMap,
     body: Body,
 ) -> Answer {
-    write(node, asked, headers, body).await
+    write(node, parts, headers, body).await
 }
 
 // This interface is a common example of eventual consistency.
@@ -77,7 +75,7 @@ pub(super) async fn replicate(
     responses((status = 200, description = "Done.", body = Written)))]
 pub(super) async fn write(
     State(node): State<Node>,
-    asked: RequestParts,
+    parts: RequestParts,
     headers: HeaderMap,
     body: Body,
 ) -> Answer {
@@ -87,13 +85,13 @@ pub(super) async fn write(
     // Writing an equal value creates no event. So programs can forward each write to all nodes
     // without an end.
     let shard = node.shard_of(key.as_bytes());
-    let asked = asked.with([Request::like_set(key.as_bytes())]);
+    let parts = parts.with([Request::like_set(key.as_bytes())]);
     let work = move |db: &mut Db| {
         db.stats.commands += 1;
         db.admit_write(true)?;
         let old = db.keys.get(key.as_bytes()).map(Entry::view);
         let is_equal = |view: View<'_>| {
-            view.until() == NEVER
+            view.expires_at() == NEVER
                 && view.is_json() == text.is_json()
                 && view.read().as_deref() == Some(&*text.bytes)
         };
@@ -103,7 +101,7 @@ pub(super) async fn write(
         }
         Ok::<(), Error>(())
     };
-    let (written, seen) = node.run(&asked, &[shard], work).await?;
+    let (written, seen) = node.run(&parts, &[shard], work).await?;
     written?;
     let answer = serde_json::to_string(&Written { status: "success", message }).unwrap_or_default();
     Ok((seen, json(StatusCode::OK, answer)).into_response())
@@ -115,18 +113,18 @@ pub(super) async fn write(
 #[utoipa::path(get, path = "/replicate", params(Quorum), responses(
     (status = 200, description = "An object with all keys and their values.", body = Object),
 ))]
-pub(super) async fn all(State(node): State<Node>, mut asked: RequestParts) -> Answer {
+pub(super) async fn all(State(node): State<Node>, mut parts: RequestParts) -> Answer {
     let (mut pairs, mut size) = (Vec::new(), 0);
     let mut lease = Lease::default();
-    for shards in node.groups() {
-        let (_hold, mut after) = (node.open(&asked, &shards).await?, None);
+    for shards in node.handle().groups() {
+        let (_pin, mut after) = (node.open(&parts, &shards).await?, None);
         loop {
             let (group, page) = (shards.clone(), pairs.len());
             let work = move |db: &mut Db| (values(db, &group, after.as_ref(), &mut lease), lease);
-            let ((values, grown), seen) = node.run(&asked, &shards, work).await?;
+            let ((values, grown), seen) = node.run(&parts, &shards, work).await?;
             let values = values?;
             lease = grown;
-            asked.seen = seen;
+            parts.seen = seen;
             size += values.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
             // The store may be far larger than the memory.
             if size > MAX_DUMP_BYTES {
@@ -149,7 +147,7 @@ pub(super) async fn all(State(node): State<Node>, mut asked: RequestParts) -> An
         Ok([quoted(&key), value].join(": "))
     };
     let members: Vec<String> = pairs.into_iter().map(member).collect::<Result<_, ApiError>>()?;
-    Ok((asked.seen, joined("{", members, "}")).into_response())
+    Ok((parts.seen, joined("{", members, "}")).into_response())
 }
 
 /// Returns the next keys of some shards with their values, as many as one iteration may read.
@@ -191,7 +189,7 @@ pub(super) fn page<'a>(
         keys.filter(|(key, entry)| db.keys.shows(key, entry)).peekable()
     };
     // Each shard is sorted, so the next key is the least of their first ones.
-    let mut shards: Vec<_> = shards.iter().map(|shard| of_shard(&db.keys.all[*shard])).collect();
+    let mut shards: Vec<_> = shards.iter().map(|shard| of_shard(db.keys.replica(*shard))).collect();
     let next = || {
         let next = shards.iter_mut().filter_map(|shard| Some((shard.peek()?.0, shard)));
         next.min_by_key(|(key, _)| *key)?.1.next()
@@ -210,18 +208,18 @@ struct KeyPage {
 /// List keys in order
 #[utoipa::path(get, path = "/v1/keys", params(Paging, Quorum),
     responses((status = 200, description = "Some keys.", body = KeyPage)))]
-pub(super) async fn list(State(node): State<Node>, mut asked: RequestParts) -> Answer {
-    let most = asked.params.limit.unwrap_or(100).clamp(1, MAX_PAGE_KEYS);
+pub(super) async fn list(State(node): State<Node>, mut parts: RequestParts) -> Answer {
+    let most = parts.params.limit.unwrap_or(100).clamp(1, MAX_PAGE_KEYS);
     let mut found = Vec::<(Blob, String)>::new();
-    for shards in node.groups() {
-        let (Params { prefix, after, .. }, group) = (asked.params.clone(), shards.clone());
+    for shards in node.handle().groups() {
+        let (Params { prefix, after, .. }, group) = (parts.params.clone(), shards.clone());
         let work = move |db: &mut Db| {
             let after = after.map(|after| Blob::from(after.as_bytes()));
             let mut lease = Lease::default();
             let one = |(key, entry): (&Blob, &Entry)| {
                 // Redis clients can write keys of any length.
                 lease.add(quoted_len(key)).map_err(|_| ApiError::too_long())?;
-                let text = to_json(&KeyInfo::new(key, Some(entry), db.keys.now, MAX_LISTED_BYTES));
+                let text = to_json(&KeyInfo::new(key, Some(entry), db.keys.now(), MAX_LISTED_BYTES));
                 lease.add(text.len()).map_err(|_| ApiError::too_long())?;
                 Ok((key.clone(), text))
             };
@@ -229,8 +227,8 @@ pub(super) async fn list(State(node): State<Node>, mut asked: RequestParts) -> A
             let page = page(db, &group, prefix.as_bytes(), after.as_ref(), most + 1);
             (page.into_iter().map(one).collect::<Result<Vec<_>, ApiError>>(), lease)
         };
-        let ((more, _lease), seen) = node.run(&asked, &shards, work).await?;
-        asked.seen = seen;
+        let ((more, _lease), seen) = node.run(&parts, &shards, work).await?;
+        parts.seen = seen;
         found.extend(more?);
         found.sort();
         found.truncate(most + 1);
@@ -239,7 +237,7 @@ pub(super) async fn list(State(node): State<Node>, mut asked: RequestParts) -> A
     // The keys are JSON already, and may be large. They are sent inside the empty array, uncopied.
     let page = to_json(&KeyPage { keys: Vec::new(), next });
     let (start, end) = page.split_at(page.find(']').unwrap_or_default());
-    Ok((asked.seen, joined(start, found.into_iter().take(most).map(|(_, text)| text), end)).into_response())
+    Ok((parts.seen, joined(start, found.into_iter().take(most).map(|(_, text)| text), end)).into_response())
 }
 
 /// Read a value
@@ -250,10 +248,10 @@ pub(super) async fn list(State(node): State<Node>, mut asked: RequestParts) -> A
     headers(("ETag", description = "A token of the value that was read: see `If-Match`."), ("Rejoin-Token")),
     content((serde_json::Value = "application/json"), ("application/octet-stream")),
 )))]
-pub(super) async fn read(State(node): State<Node>, asked: RequestParts, headers: HeaderMap) -> Answer {
+pub(super) async fn read(State(node): State<Node>, parts: RequestParts, headers: HeaderMap) -> Answer {
     const BYTES: &str = "application/octet-stream";
 
-    let [key] = asked.names()?;
+    let [key] = parts.names()?;
     // A header with several types, as browsers send it, requests none of them in particular.
     let accepts = |kind: &str| headers.get(ACCEPT).is_some_and(|accept| accept.as_bytes() == kind.as_bytes());
     let (wants_bytes, wants_json) = (accepts(BYTES), accepts("application/json"));
@@ -265,7 +263,7 @@ pub(super) async fn read(State(node): State<Node>, asked: RequestParts, headers:
         let value = Value::of(entry.view(), &mut lease)?;
         Ok::<_, ApiError>(value.map(|value| (value, tag(&db.keys.token(&key)), lease)))
     };
-    let (found, seen) = node.run(&asked, &[shard], work).await?;
+    let (found, seen) = node.run(&parts, &[shard], work).await?;
     let Some((value, tag, mut lease)) = found? else {
         return Ok((seen, ApiError::no_such_key()).into_response());
     };
@@ -285,7 +283,7 @@ pub(super) async fn read(State(node): State<Node>, asked: RequestParts, headers:
 pub(super) async fn change(
     State(node): State<Node>,
     method: Method,
-    asked: RequestParts,
+    parts: RequestParts,
     headers: HeaderMap,
     body: Body,
 ) -> Answer {
@@ -293,21 +291,21 @@ pub(super) async fn change(
     let has_body = [Method::PUT, Method::POST].contains(&method);
     let mut lease = Lease::default();
     let content = if has_body { Some(content(&headers, body, &mut lease).await?) } else { None };
-    let request = Request::new(method.as_str(), asked.path(), &asked.params, asked.over.clone(), content)?;
-    let (shard, is_value) = (node.shard_of(request.key()), asked.path().starts_with("/v1/keys/"));
-    let name = asked.names::<1>()?;
+    let request = Request::new(method.as_str(), parts.path(), &parts.params, parts.over.clone(), content)?;
+    let (shard, is_value) = (node.shard_of(request.key()), parts.path().starts_with("/v1/keys/"));
+    let name = parts.names::<1>()?;
     // A quorum confirms only complete requests, so there a large key is removed at once.
-    let is_lazy = request.deletes_key() && asked.level == Consistency::One;
-    let asked = asked.with([request]);
+    let is_lazy = request.deletes_key() && parts.level == Consistency::One;
+    let parts = parts.with([request]);
     if is_lazy {
-        return delete(&node, &asked, name).await;
+        return delete(&node, &parts, name).await;
     }
-    let requests = asked.requests.clone();
+    let requests = parts.requests.clone();
     let work = move |db: &mut Db| {
         let mut outcomes = execute(db, &requests, &mut lease)?;
         Ok((outcomes.pop().flatten(), is_value.then(|| tag(&db.keys.token(&name[0]))), lease))
     };
-    let (outcome, seen): (Result<_, ApiError>, _) = node.run(&asked, &[shard], work).await?;
+    let (outcome, seen): (Result<_, ApiError>, _) = node.run(&parts, &[shard], work).await?;
     let (outcome, tag, _lease) = outcome?;
     let tag = tag.map(|tag| [(ETAG, tag)]);
     Ok(match outcome {
@@ -322,27 +320,28 @@ pub(super) async fn change(
 }
 
 /// Removes a key. Other clients are served while the members of a large one are removed.
-async fn delete(node: &Node, asked: &RequestParts, [key]: [Vec<u8>; 1]) -> Answer {
-    let (shards, (sender, removed)) = ([node.shard_of(&key)], tokio::sync::oneshot::channel());
-    let name = key.clone();
+async fn delete(node: &Node, parts: &RequestParts, [key]: [Vec<u8>; 1]) -> Answer {
+    let (shards, name) = ([node.shard_of(&key)], key.clone());
     let work = move |db: &mut Db| {
         db.stats.commands += 1;
         db.admit_write(false)?;
-        if db.delete_lazily(&name, Waiter::Task(sender)) {
-            return Ok(None);
+        let ticket = db.task_ticket();
+        if db.delete_lazily(&name, ticket) {
+            return Ok(Err(db.subscribe(ticket)));
         }
         db.keys.delete(&name);
-        Ok::<_, Error>(Some(tag(&db.keys.token(&name))))
+        Ok::<_, Error>(Ok(tag(&db.keys.token(&name))))
     };
-    let (outcome, seen) = node.run(asked, &shards, work).await?;
-    let (etag, seen) = if let Some(etag) = outcome? {
-        (etag, seen)
-    } else {
-        removed.await.map_err(|_| Failure::Stopped)?;
-        // This answer follows the commit of the last part, and its token covers that.
-        let work = move |db: &mut Db| db.may_write().map(|()| tag(&db.keys.token(&key)));
-        let (etag, seen) = node.run(asked, &shards, work).await?;
-        (etag.map_err(|error| Failure::Disk(error.to_string()))?, seen)
+    let (outcome, seen) = node.run(parts, &shards, work).await?;
+    let (etag, seen) = match outcome? {
+        Ok(etag) => (etag, seen),
+        Err(removed) => {
+            removed.await.map_err(|_| Error::Stopped)?;
+            // This answer follows the commit of the last part, and its token covers that.
+            let work = move |db: &mut Db| db.may_write().map(|()| tag(&db.keys.token(&key)));
+            let (etag, seen) = node.run(parts, &shards, work).await?;
+            (etag.map_err(|error| Error::NotStored(error.to_string().into()))?, seen)
+        }
     };
     Ok((seen, [(ETAG, etag)], StatusCode::NO_CONTENT).into_response())
 }
@@ -377,7 +376,7 @@ fn methods() -> ObjectBuilder {
 ))]
 pub(super) async fn batch(
     State(node): State<Node>,
-    asked: RequestParts,
+    parts: RequestParts,
     headers: HeaderMap,
     body: Body,
 ) -> Answer {
@@ -399,10 +398,10 @@ pub(super) async fn batch(
     shards.sort_unstable();
     shards.dedup();
     let mut lease = Lease::default();
-    let asked = asked.with(requests);
-    let requests = asked.requests.clone();
+    let parts = parts.with(requests);
+    let requests = parts.requests.clone();
     let work = move |db: &mut Db| (execute(db, &requests, &mut lease), lease);
-    let ((outcomes, _lease), seen) = node.run(&asked, &shards, work).await?;
+    let ((outcomes, _lease), seen) = node.run(&parts, &shards, work).await?;
     let outcomes = outcomes?.into_iter().map(|outcome| outcome.unwrap_or_else(|| "null".into()));
     Ok((seen, joined("[", outcomes, "]")).into_response())
 }
@@ -410,18 +409,18 @@ pub(super) async fn batch(
 /// Read all values that were written concurrently
 #[utoipa::path(get, path = "/v1/siblings/{*key}", params(Quorum),
     responses((status = 200, description = "The values, the latest one first.", body = Vec<Sibling>)))]
-pub(super) async fn siblings(State(node): State<Node>, asked: RequestParts) -> Answer {
-    let [key] = asked.names()?;
+pub(super) async fn siblings(State(node): State<Node>, parts: RequestParts) -> Answer {
+    let [key] = parts.names()?;
     let shard = node.shard_of(&key);
     let work = move |db: &mut Db| {
-        let texts = db.keys.all[shard].facts(|keys| Some(keys.get(&key[..])?.get()?.text.inner()));
+        let texts = db.keys.replica(shard).facts(|keys| Some(keys.get(&key[..])?.get()?.text.inner()));
         let mut lease = Lease::default();
         lease
             .add(texts.map(|(_, (_, text))| quoted_len(&text.bytes)).sum())
             .map_err(|_| ApiError::too_long())?;
         Ok::<_, ApiError>((Sibling::all(db, &key, usize::MAX), lease))
     };
-    let (siblings, seen) = node.run(&asked, &[shard], work).await?;
+    let (siblings, seen) = node.run(&parts, &[shard], work).await?;
     let (siblings, _lease) = siblings?;
     Ok((seen, json(StatusCode::OK, to_json(&siblings))).into_response())
 }

@@ -21,16 +21,18 @@ pub(super) async fn change(State(node): State<Node>, mut headers: HeaderMap, bod
     // The headers are passed on for the password, in a request without a body.
     headers.remove(CONTENT_LENGTH);
     let applicant = applicant(&node, &change, &headers).await;
-    let plan = node.admin().run(move |db| db.change(&change, applicant.as_ref())).await?;
     let plan =
-        plan.map_err(|why| ApiError::new(StatusCode::CONFLICT, "refused", why, "nothing was changed"))?;
+        node.admin().run(move |db| db.cluster.change(&mut db.keys, &change, applicant.as_ref())).await?;
+    let plan = plan.map_err(|why| {
+        ApiError::new(StatusCode::CONFLICT, "refused", why.to_string(), "nothing was changed")
+    })?;
     Ok(json(StatusCode::OK, to_json(&plan)))
 }
 
 /// Asks the node that is to be admitted for its state. It may be a retired one at a new address.
 async fn applicant(node: &Node, change: &Change, headers: &HeaderMap) -> Option<Applicant> {
     let name = change.admit.clone()?;
-    let find = move |db: &mut Db| db.find_node(&name).ok();
+    let find = move |db: &mut Db| db.cluster.find_node(&db.keys, &name).ok();
     let (_, address) = node.admin().run(find).await.ok()??;
     let address = address.parse().ok()?;
     // The request has the password of the client, and the address may be that of any program.

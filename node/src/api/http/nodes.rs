@@ -41,7 +41,7 @@ use crate::keyspace::entry::{Blob, Entry};
 /// The pause between two rounds of requests to all nodes.
 const PAUSE: Duration = Duration::from_millis(150);
 /// The timeout for the answer of a node.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// The time for which a handshake vouches for an address.
 const AUTHENTIC_FOR: Duration = Duration::from_secs(5);
 /// The largest value that is shown, in bytes.
@@ -118,48 +118,49 @@ struct Row {
 #[utoipa::path(get, path = "/v1/nodes/here", params(Paging), responses(
     (status = 200, description = "The versions of its shards, and some keys.", body = NodeView),
 ))]
-pub(super) async fn here(State(node): State<Node>, asked: RequestParts) -> Answer {
-    let (view, _lease) = look(&node, &asked).await?;
+pub(super) async fn here(State(node): State<Node>, parts: RequestParts) -> Answer {
+    let (view, _lease) = look(&node, &parts).await?;
     Ok(json(StatusCode::OK, to_json(&view)))
 }
 
-async fn look(node: &Node, asked: &RequestParts) -> Result<(NodeView, Lease), ApiError> {
-    let (params, name) = (asked.params.clone(), node.short_name());
+async fn look(node: &Node, parts: &RequestParts) -> Result<(NodeView, Lease), ApiError> {
+    let (params, name) = (parts.params.clone(), node.short_name());
     let most = params.limit.unwrap_or(20).clamp(1, 100);
     let work = move |db: &mut Db| {
         let after = params.after.map(|after| Blob::from(after.as_bytes()));
-        // With an engine, the page shows the shards that clients use, and opens no others.
-        let open: Vec<usize> = db.keys.sharding.all().filter(|shard| db.has_open(*shard)).collect();
+        // With JetStream, the page shows the shards that clients use, and opens no others.
+        let open: Vec<usize> = db.keys.sharding().all().filter(|shard| db.has_open(*shard)).collect();
         let page = page(db, &open, params.prefix.as_bytes(), after.as_ref(), most + 1);
         // Redis clients can write keys of any length.
         let mut lease = Lease::default();
         lease.add(page.iter().map(|(key, _)| quoted_len(key)).sum()).map_err(|_| ApiError::too_long())?;
         let key = |(key, entry): &(&Blob, &Entry)| {
-            let mut info = KeyInfo::new(key, Some(entry), db.keys.now, MAX_VALUE_BYTES);
+            let mut info = KeyInfo::new(key, Some(entry), db.keys.now(), MAX_VALUE_BYTES);
             info.siblings = Some(Sibling::all(db, key, MAX_VALUE_BYTES));
             info
         };
-        let shards = db.keys.all.iter().map(|shard| (shard.id().to_string(), hex(&shard.version().encode())));
+        let shards =
+            db.keys.shards().iter().map(|shard| (shard.id().to_string(), hex(&shard.version().encode())));
         let view = NodeView {
             node: name,
-            id: db.id().to_string(),
-            standing: db.member_state().name().into(),
+            id: db.cluster.id().to_string(),
+            standing: db.cluster.member_state().name().into(),
             redis: db.node.redis,
             count: db.keys.len(),
-            peers: db.peers.iter().map(|peer| short(&peer.name).into()).collect(),
+            peers: db.cluster.peers().iter().map(|peer| short(&peer.name).into()).collect(),
             shards: shards.collect(),
             keys: page.iter().take(most).map(key).collect(),
             has_more: page.len() > most,
         };
         Ok((view, lease))
     };
-    node.store().run(work).await?
+    node.handle().run(work).await?
 }
 
 /// An open page that shows all nodes.
 struct Viewer {
     node: Node,
-    asked: RequestParts,
+    parts: RequestParts,
     headers: HeaderMap,
     /// The versions of the shards of each node, as of its last answer.
     versions: HashMap<String, Vec<Version>>,
@@ -173,10 +174,10 @@ struct Viewer {
 #[utoipa::path(get, path = "/v1/nodes/watch", params(Paging), responses(
     (status = 200, description = "Server-sent events.", body = String, content_type = "text/event-stream"),
 ))]
-pub(super) async fn watch(State(node): State<Node>, asked: RequestParts, headers: HeaderMap) -> Answer {
+pub(super) async fn watch(State(node): State<Node>, parts: RequestParts, headers: HeaderMap) -> Answer {
     let viewer = Viewer {
         node,
-        asked,
+        parts,
         headers,
         versions: HashMap::new(),
         writers: HashMap::new(),
@@ -239,13 +240,13 @@ impl Viewer {
 
     async fn ask(&self, address: &Address) -> Option<NodeView> {
         if *address == self.node.name {
-            return look(&self.node, &self.asked).await.ok().map(|(view, _)| view);
+            return look(&self.node, &self.parts).await.ok().map(|(view, _)| view);
         }
         if !self.node.may_ask(address).await {
             return None;
         }
         // All nodes must list the same part of their keys.
-        look_at(&self.node, address, &self.headers, &self.asked.query()).await
+        look_at(&self.node, address, &self.headers, &self.parts.query()).await
     }
 
     /// Returns the keys of all nodes, each with the value that every node reads.
@@ -278,7 +279,7 @@ pub(super) async fn look_at(
     query: &str,
 ) -> Option<NodeView> {
     let request = hyper::Request::get(format!("/v1/nodes/here{query}"));
-    let answer = timeout(PATIENCE, async {
+    let answer = timeout(TIMEOUT, async {
         let answer = ask(node, address, headers, request.body(Body::empty()).ok()?).await.ok()?;
         let bytes = axum::body::to_bytes(Body::new(answer.into_body()), 64 << 20).await.ok()?;
         // A stopped node of a demo answers with an error.
@@ -299,7 +300,7 @@ impl Node {
 
     /// Returns this node, and all others that it knows, by their short names.
     async fn known(&self) -> BTreeMap<String, Address> {
-        let connected = self.store().run(|db| db.nodes()).await.unwrap_or_default();
+        let connected = self.handle().run(|db| db.cluster.nodes()).await.unwrap_or_default();
         let connected = connected.iter().filter_map(|name| name.parse().ok());
         // The options may name nodes that have never been connected.
         let all = connected.chain(self.others.iter().chain([&self.name]).cloned());
@@ -311,12 +312,12 @@ impl Node {
     /// must pass the handshake as well.
     async fn may_ask(&self, address: &Address) -> bool {
         let name = address.to_string();
-        let is_linked = move |db: &mut Db| db.peers.iter().any(|peer| peer.name == name);
+        let is_linked = move |db: &mut Db| db.cluster.peers().iter().any(|peer| peer.name == name);
         // The nodes of a demo are in this process, and the page writes to them while they are apart.
         if self.demo.is_some() {
             return true;
         }
-        if *address != self.name && !self.store().run(is_linked).await.unwrap_or(false) {
+        if *address != self.name && !self.handle().run(is_linked).await.unwrap_or(false) {
             return false;
         }
         let authentic = || self.authentic.lock().unwrap_or_else(PoisonError::into_inner);
@@ -324,7 +325,7 @@ impl Node {
         if authentic().iter().any(|(known, _)| known == address) {
             return true;
         }
-        let is_authentic = timeout(PATIENCE, self.peers().is_authentic(address)).await.unwrap_or(false);
+        let is_authentic = timeout(TIMEOUT, self.peers().is_authentic(address)).await.unwrap_or(false);
         authentic().extend(is_authentic.then(|| (address.clone(), Instant::now())));
         is_authentic
     }
@@ -402,7 +403,7 @@ async fn ask(
     let host = HeaderValue::try_from(short(&address.to_string())).map_err(|_| unreachable())?;
     request.headers_mut().insert(HOST, host);
     let tls = node.peers().tls;
-    let stream = timeout(PATIENCE, tls.connect(address)).await;
+    let stream = timeout(TIMEOUT, tls.connect(address)).await;
     let stream = stream.ok().and_then(Result::ok).ok_or_else(unreachable)?;
     let (mut sender, connection) = handshake(TokioIo::new(stream)).await.map_err(|_| unreachable())?;
     // The connection must be polled beside the request.

@@ -8,10 +8,13 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio::task::unconstrained;
+use tokio::time::{Duration, timeout};
 
 use super::*;
-use crate::cluster::quorum::{Asker, Wanted};
+use crate::cluster::quorum::{MAX_WAITING, Wanted};
 use crate::config::{Durability, Serve};
+use crate::db::Db;
+use crate::error::Error;
 use crate::keyspace::entry::{NEVER, StringValue};
 
 /// The maximum number of connections of clients.
@@ -32,7 +35,7 @@ async fn send(port: u16, request: &str, lines: usize) -> String {
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut answer = String::new();
     for _ in 0..lines {
-        let line = tokio::time::timeout(std::time::Duration::from_secs(60), stream.read_line(&mut answer));
+        let line = timeout(Duration::from_secs(60), stream.read_line(&mut answer));
         line.await.unwrap().unwrap();
     }
     answer
@@ -46,12 +49,12 @@ async fn get(node: &Node, path: &str) -> u16 {
 #[tokio::test]
 async fn too_many_clients_are_refused_at_once_and_health_checks_are_not() {
     let node = start(None).await;
-    let (store, (release, gate), (stall, stalled)) =
-        (node.store(), oneshot::channel::<()>(), oneshot::channel());
-    store.run(move |_| (stall.send(()), gate.blocking_recv())).now_or_never();
+    let (handle, (release, gate), (stall, stalled)) =
+        (node.handle(), oneshot::channel::<()>(), oneshot::channel());
+    handle.run(move |_| (stall.send(()), gate.blocking_recv())).now_or_never();
     stalled.await.unwrap();
-    while !store.is_full() {
-        unconstrained(store.run(|_| ())).now_or_never();
+    while !handle.is_full() {
+        unconstrained(handle.run(|_| ())).now_or_never();
     }
     let others = async {
         for _ in 0..3 {
@@ -60,7 +63,7 @@ async fn too_many_clients_are_refused_at_once_and_health_checks_are_not() {
         drop(release);
     };
     assert_eq!(tokio::join!(get(&node, "/health/ready"), others).0, 200);
-    store.stop().await;
+    handle.stop().await;
 }
 
 #[tokio::test]
@@ -74,15 +77,15 @@ async fn clients_that_take_all_connections_leave_some_for_health_checks_and_node
     let other = start(None).await;
     let (peers, name) = (other.peers(), node.name.clone());
     tokio::spawn(async move { peers.connect(&name).await });
-    other.store().run(|db| db.keys.set_string(b"a", StringValue::new(&b"x"[..], NEVER))).await.unwrap();
+    other.handle().run(|db| db.keys.set_string(b"a", StringValue::new(&b"x"[..], NEVER))).await.unwrap();
     let arrival = async {
-        while !node.store().run(|db| db.keys.has(b"a")).await.unwrap() {
+        while !node.handle().run(|db| db.keys.has(b"a")).await.unwrap() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
     timeout(Duration::from_secs(20), arrival).await.unwrap();
-    node.store().stop().await;
-    other.store().stop().await;
+    node.handle().stop().await;
+    other.handle().stop().await;
 }
 
 #[tokio::test]
@@ -91,9 +94,9 @@ async fn a_write_that_changes_nothing_waits_for_a_confirmation() {
     for (method, questions) in [("GET", 1), ("DELETE", 1 + 2)] {
         let request = format!("{method} /v1/keys/a?consistency=quorum HTTP/1.1\r\nHost: localhost\r\n\r\n");
         send(node.name.port, &request, 1).await;
-        assert_eq!(node.store().run(|db| db.quorum_waits.next).await.unwrap(), questions);
+        assert_eq!(node.handle().run(|db| db.cluster.waits_begun()).await.unwrap(), questions);
     }
-    node.store().stop().await;
+    node.handle().stop().await;
 }
 
 #[tokio::test]
@@ -107,15 +110,15 @@ async fn too_many_waiting_requests_are_refused_at_once_and_local_ones_are_not() 
     assert_eq!(statuses().await, [200, 200]);
 
     let wait = |db: &mut Db| {
-        let (answer, outcome) = oneshot::channel();
-        db.ask([(0, Version::new())].into(), Wanted::Nodes(1), u64::MAX, Asker::Task(answer));
-        outcome
+        let ticket = db.task_ticket();
+        db.ask(ticket, [(0, Version::new())].into(), Wanted::Nodes(1), u64::MAX);
+        db.subscribe(ticket)
     };
     let fill = move |db: &mut Db| (0..MAX_WAITING).map(|_| wait(db)).collect::<Vec<_>>();
-    let _waiting = node.store().run(fill).await.unwrap();
-    let _places: Vec<_> = (0..MAX_WAITING).map(|_| node.may_wait().unwrap()).collect();
-    let refused = format!("+OK\r\n-BUSY {BUSY}\r\n+quorum\r\n-BUSY nothing was done: {BUSY}\r\n+PONG\r\n");
+    let _waiting = node.handle().run(fill).await.unwrap();
+    let busy = Error::Busy;
+    let refused = format!("+OK\r\n-BUSY {busy}\r\n+quorum\r\n-BUSY nothing was done: {busy}\r\n+PONG\r\n");
     assert_eq!(send(redis, commands, 5).await, refused);
     assert_eq!(statuses().await, [200, 429]);
-    node.store().stop().await;
+    node.handle().stop().await;
 }

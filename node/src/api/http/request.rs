@@ -19,6 +19,7 @@ use super::ApiError;
 use super::body::Content;
 use super::request_parts::{self, Order, Params, names};
 use super::values::{self, array, fitting, json_of_collection, quoted, quoted_len, raw, text_of};
+use crate::cluster::catch_up::Effect;
 use crate::db::Db;
 use crate::db::budget::{Lease, size_of_all};
 use crate::error::Error;
@@ -140,10 +141,10 @@ impl Request {
 /// Returns the new value of a key, with the time until it expires.
 fn value(content: Option<Content>, params: &Params) -> Result<StringValue, ApiError> {
     // Only the event loop knows the time of the node.
-    let until = params.lifetime()?;
+    let expires_at = params.lifetime()?;
     Ok(match content {
-        Some(Content::Json(json)) => text_of(&json, until),
-        Some(Content::Bytes(bytes)) => StringValue::new(bytes, until).file(),
+        Some(Content::Json(json)) => text_of(&json, expires_at),
+        Some(Content::Bytes(bytes)) => StringValue::new(bytes, expires_at).file(),
         None => return Err(ApiError::bad("no_body", "there is no value", "send it as the body")),
     })
 }
@@ -328,17 +329,17 @@ impl Request {
 
     /// Returns true if the request would reset a counter before the node has caught up.
     pub(super) fn would_reset(&self, db: &Db) -> bool {
-        let Some(own) = db.own_writers().filter(|_| self.act.is_write()) else { return false };
-        let part = match (&self.act, db.keys.has(&self.key)) {
-            (Act::Delete(_) | Act::Remove(_) | Act::Pop(_), false)
-            | (Act::Increment(_) | Act::IncrementScore(_), true) => return false,
-            (Act::SetField(_) | Act::SetScore(_) | Act::Remove(Kind::Hash | Kind::Sorted), true) => {
-                Some(&*self.part)
-            }
-            // A write replaces what is left of an invisible key.
-            _ => None,
+        if db.may_reset_all() || !self.act.is_write() {
+            return false;
+        }
+        let effect = match &self.act {
+            Act::Increment(_) | Act::IncrementScore(_) => Effect::Add,
+            Act::SetField(_) | Act::SetScore(_) => Effect::SetMembers(vec![&self.part]),
+            Act::Remove(Kind::Hash | Kind::Sorted) => Effect::RemoveMembers(vec![&self.part]),
+            Act::Delete(_) | Act::Remove(_) | Act::Pop(_) => Effect::Delete,
+            _ => Effect::Replace,
         };
-        db.keys.has_foreign_increments(&self.key, part, own)
+        db.would_reset(&self.key, &effect)
     }
 
     /// Returns true if the request removes its key, whatever the value is.
@@ -355,9 +356,9 @@ impl Request {
         let (key, part) = (&*self.key, &*self.part);
         let null = || String::from("null");
         match &self.act {
-            Act::Put(text, None) => keys.set_string(key, text.clone().counted_from(keys.now)),
+            Act::Put(text, None) => keys.set_string(key, text.clone().counted_from(keys.now())),
             Act::Put(text, Some(token)) => {
-                keys.set_string_over(key, text.clone().counted_from(keys.now), token)?
+                keys.set_string_over(key, text.clone().counted_from(keys.now()), token)?
             }
             Act::Delete(None) => _ = keys.delete(key),
             Act::Delete(Some(token)) => keys.delete_over(key, token)?,

@@ -1,12 +1,12 @@
 //! The path, the parameters and the headers of a request.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::extract::{FromRequestParts, Query};
 use axum::http::header::IF_MATCH;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use percent_encoding::percent_decode_str;
 use rejoin::{Codec, Version};
 use serde::Deserialize;
@@ -18,7 +18,6 @@ use super::request::Request;
 use super::session_token::SessionToken;
 use super::{ApiError, Node};
 use crate::cluster::quorum::Consistency;
-use crate::server::MAX_KEY_BYTES;
 
 /// The parameters of all routes.
 #[derive(Clone, Debug, Default, Deserialize, IntoParams)]
@@ -69,6 +68,8 @@ pub(super) enum Order {
     Descending,
 }
 
+/// The largest size of a key, in bytes.
+pub(super) const MAX_KEY_BYTES: usize = 1 << 10;
 /// The longest timeout that a client can set for other nodes, and the default.
 const MAX_TIMEOUT: Duration = Duration::from_secs(60);
 const USUAL_WAIT: Duration = Duration::from_secs(2);
@@ -84,8 +85,9 @@ pub(super) struct RequestParts {
     pub(super) max_wait: Duration,
     /// The number of nodes that take part in the request.
     pub(super) level: Consistency,
-    /// True if the method is one that changes data.
-    pub(super) is_write: bool,
+    pub(super) method: Method,
+    /// Set once monitors have seen the request.
+    pub(super) observed: OnceLock<()>,
     /// The token in `If-Match`. The write replaces only what the token covers.
     pub(super) over: Option<Version>,
     /// The requests for keys, once the body is read.
@@ -108,8 +110,8 @@ impl FromRequestParts<Node> for RequestParts {
         let (seen, over) = (SessionToken::read(&parts.headers)?, token_of(&parts.headers)?);
         // A request may be forwarded to another node, which needs both as they were sent.
         let (path, query) = (parts.uri.path().into(), parts.uri.query().map(Into::into));
-        let (is_write, requests) = (!parts.method.is_safe(), Arc::default());
-        Ok(RequestParts { path, query, params, seen, max_wait, level, is_write, over, requests })
+        let (method, observed, requests) = (parts.method.clone(), OnceLock::new(), Arc::default());
+        Ok(RequestParts { path, query, params, seen, max_wait, level, method, observed, over, requests })
     }
 }
 

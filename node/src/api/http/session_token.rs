@@ -91,16 +91,16 @@ impl SessionToken {
         let keys = &db.keys;
         let covers_checkpoints = |id| {
             let covers =
-                |shard: &usize| checkpoint(db, id, *shard).is_none_or(|at| keys.all[*shard].has(&at));
+                |shard: &usize| checkpoint(db, id, *shard).is_none_or(|at| keys.replica(*shard).has(&at));
             shards.iter().all(covers)
         };
-        self.0.iter().all(|(root, writers)| match keys.all.get(*root) {
+        self.0.iter().all(|(root, writers)| match keys.shards().get(*root) {
             // The client may have used other shards before, which need not be open for this request.
             Some(_) if !db.has_open(*root) => true,
             Some(shard) => writers.iter().all(|writer| find(shard.version(), writer).is_some()),
             None if *root == CLUSTER => writers
                 .iter()
-                .all(|writer| find(keys.cluster.version(), writer).is_some_and(covers_checkpoints)),
+                .all(|writer| find(keys.cluster().version(), writer).is_some_and(covers_checkpoints)),
             // The token is that of a store with more shards.
             None => false,
         })
@@ -108,9 +108,9 @@ impl SessionToken {
 
     /// Adds the present versions of some shards. The token must be [met](Self::is_met).
     pub(super) fn touch(&mut self, db: &mut Db, shards: &[usize]) {
-        let (me, mut has_checkpoint, mut has_gap) = (db.keys.cluster.id(), false, false);
+        let (me, mut has_checkpoint, mut has_gap) = (db.keys.cluster().id(), false, false);
         for &shard in shards {
-            let (version, stored) = (db.keys.all[shard].version(), checkpoint(db, me, shard));
+            let (version, stored) = (db.keys.replica(shard).version(), checkpoint(db, me, shard));
             has_checkpoint |= stored.is_some();
             self.0.remove(&shard);
             for id in version.difference(&stored.unwrap_or_default()).replicas() {
@@ -138,10 +138,10 @@ impl SessionToken {
         let open: Vec<usize> =
             self.0.keys().copied().filter(|root| *root != CLUSTER && db.has_open(*root)).collect();
         // The writer must not change between its name in the key and the write.
-        db.keys.cluster.renew_identity();
-        let me = db.keys.cluster.id();
+        db.keys.replica_mut(CLUSTER).renew_identity();
+        let me = db.keys.cluster().id();
         for shard in open {
-            let version = db.keys.all[shard].version().clone();
+            let version = db.keys.replica(shard).version().clone();
             if checkpoint(db, me, shard).as_ref() != Some(&version) {
                 db.keys.edit_cluster(&place(me), |entry| {
                     entry.more.edit(|more| set_field(&mut more.hash, &field(shard), version.encode()));
@@ -153,7 +153,7 @@ impl SessionToken {
     }
 
     fn name_checkpoints(&mut self, db: &Db) {
-        let cluster = &db.keys.cluster;
+        let cluster = db.keys.cluster();
         self.add(CLUSTER, short(cluster.id()), cluster.version().last(cluster.id()));
     }
 }
@@ -165,7 +165,7 @@ fn find(version: &Version, (writer, last): (&u32, &u64)) -> Option<ReplicaId> {
 }
 
 fn checkpoint(db: &Db, writer: ReplicaId, shard: usize) -> Option<Version> {
-    let hash = db.keys.cluster.get(&*place(writer)).and_then(Boxed::get)?.view().hash()?;
+    let hash = db.keys.cluster().get(&*place(writer)).and_then(Boxed::get)?.view().hash()?;
     Version::decode(&hash.get(&field(shard)[..])?.read()).ok()
 }
 
@@ -221,13 +221,13 @@ impl IntoResponseParts for SessionToken {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::db::Node;
+    use crate::cluster::Settings;
     use crate::keyspace::Keyspace;
     use crate::keyspace::entry::{NEVER, StringValue};
     use crate::keyspace::sharding::Sharding;
 
     fn db() -> Db {
-        Db::new(Keyspace::new(Sharding::default()), Node::default())
+        Db::in_memory(Keyspace::new(Sharding::default()), Settings::default())
     }
 
     fn write(db: &mut Db, key: u8) {
@@ -237,14 +237,14 @@ mod tests {
     fn send(from: &mut Db, to: &mut Db, roots: impl IntoIterator<Item = usize>) {
         roots
             .into_iter()
-            .for_each(|root| _ = to.keys.replica(root).join_ref(from.keys.replica(root).state()));
+            .for_each(|root| _ = to.keys.replica_mut(root).join_ref(from.keys.replica(root).state()));
     }
 
     #[test]
     fn a_token_stays_short_and_forgets_nothing_among_any_number_of_writers() {
         let (mut here, mut there, all) = (db(), db(), Sharding::default().all());
         for _ in 0..30 {
-            here.keys.all.iter_mut().for_each(rejoin::Replica::renew_at_next_write);
+            all.clone().for_each(|shard| here.keys.replica_mut(shard).renew_at_next_write());
             (0..40).for_each(|key| write(&mut here, key));
         }
         send(&mut here, &mut there, all.clone());
@@ -263,24 +263,24 @@ mod tests {
             send(&mut here, &mut there, [own]);
             assert!(all.clone().all(|shard| seen.is_met(&there, &[shard])));
         }
-        let before = here.keys.writes;
+        let before = here.keys.writes();
         write(&mut here, 0);
         seen.touch(&mut here, &[own]);
-        assert_eq!(here.keys.writes, before + 1, "the checkpoints still serve");
+        assert_eq!(here.keys.writes(), before + 1, "the checkpoints still serve");
     }
 
     #[test]
     fn a_token_is_exact_about_gaps() {
         let (mut writer, shard) = (db(), Sharding::default().of(&[0]));
         let deltas = [0, 1, 2].map(|_| {
-            let before = writer.keys.all[shard].version().clone();
+            let before = writer.keys.replica(shard).version().clone();
             writer.keys.keep_logs();
             write(&mut writer, 0);
-            writer.keys.all[shard].since(&before).unwrap()
+            writer.keys.replica(shard).since(&before).unwrap()
         });
         let [mut one, mut other] = [[0, 2], [1, 2]].map(|have| {
             let mut db = db();
-            have.into_iter().for_each(|at| _ = db.keys.all[shard].apply(deltas[at].clone()));
+            have.into_iter().for_each(|at| _ = db.keys.replica_mut(shard).apply(deltas[at].clone()));
             db
         });
         let mut seen = SessionToken::default();

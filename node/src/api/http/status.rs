@@ -12,11 +12,12 @@ use utoipa::ToSchema;
 
 use super::values::to_json;
 use super::{Answer, ApiError, Node, json};
-use crate::db::{Db, resident};
+use crate::cluster::TICK;
+use crate::db::Db;
 use crate::keyspace::entry::Keys;
 use crate::metrics::Metrics;
-use crate::server::event_loop::TICK;
 use crate::storage::identity::NodeId;
+use crate::system::resident;
 
 /// The maximum number of ticks for which `/health/ready` waits for the first attempts to connect.
 const MAX_START_TICKS: usize = 8;
@@ -91,18 +92,18 @@ pub(super) async fn status(State(node): State<Node>) -> Answer {
 
 fn status_of(db: &Db) -> NodeStatus {
     let member = |(id, name): (&NodeId, &String)| {
-        let peer = db.peers.iter().find(|peer| peer.id == *id);
+        let peer = db.cluster.peers().iter().find(|peer| peer.id == *id);
         PeerStatus {
             node: name.clone(),
             id: id.to_string(),
-            answers: peer.map_or_else(|| db.liveness.answers(*id), |peer| peer.answers),
-            breaker: db.breaker(name).name().into(),
+            answers: db.cluster.answers(*id),
+            breaker: db.cluster.breaker(name).name().into(),
             lacks: peer.map(|peer| peer.lacks),
         }
     };
     let retired = |(id, name): (&NodeId, &String)| RetiredNode { node: name.clone(), id: id.to_string() };
     NodeStatus {
-        node: db.node.name.clone(),
+        node: db.cluster.name().to_owned(),
         port: db.node.port,
         redis: db.node.redis,
         version: env!("CARGO_PKG_VERSION").into(),
@@ -112,42 +113,42 @@ fn status_of(db: &Db) -> NodeStatus {
         events: events(db),
         unsettled: unsettled(db),
         state: format!("{:032x}", state(db)),
-        problem: db.problem.clone(),
-        engine: db.engine.as_ref().map(|cache| EngineStatus {
-            problem: cache.problem().map(Into::into),
-            shards: db.keys.sharding.count(),
+        problem: db.keys.disk_error().map(str::to_owned),
+        engine: db.cache.as_ref().map(|cache| EngineStatus {
+            problem: cache.problem().map(ToString::to_string),
+            shards: db.keys.sharding().count(),
             open: cache.open_shards(),
             unpublished: cache.unpublished(&db.keys),
             holds_all: cache.holds_all,
         }),
-        id: db.id().to_string(),
-        standing: db.member_state().name().into(),
-        differs: db.differing().map(Into::into).collect(),
-        former: db.cluster.retired.iter().map(retired).collect(),
-        peers: db.cluster.members.iter().map(member).collect(),
+        id: db.cluster.id().to_string(),
+        standing: db.cluster.member_state().name().into(),
+        differs: db.cluster.differing().map(Into::into).collect(),
+        former: db.cluster.retired().iter().map(retired).collect(),
+        peers: db.cluster.members().iter().map(member).collect(),
     }
 }
 
 /// Returns a digest of the versions of all shards. Nodes with equal digests have the same data.
 fn state(db: &Db) -> u128 {
-    let each = db.keys.all.iter().flat_map(|shard| shard.version().digest().to_le_bytes());
+    let each = db.keys.shards().iter().flat_map(|shard| shard.version().digest().to_le_bytes());
     each.collect::<Vec<u8>>().digest()
 }
 
 fn uptime(db: &Db) -> u64 {
-    db.expiry.uptime / 1_000
+    db.cluster.uptime() / 1_000
 }
 
 /// Returns the number of events that the node has, its own and those of others.
 pub(super) fn events(db: &Db) -> u128 {
-    db.keys.all.iter().map(|shard| shard.version().dot_count()).sum()
+    db.keys.shards().iter().map(|shard| shard.version().dot_count()).sum()
 }
 
 /// Returns the number of events that are not settled. Increments among them are kept one by one,
 /// and take memory.
 fn unsettled(db: &Db) -> u128 {
     let of = |shard: &Replica<Keys>| shard.version().difference(shard.state().horizon()).dot_count();
-    db.keys.all.iter().map(of).sum()
+    db.keys.shards().iter().map(of).sum()
 }
 
 /// Check that the process answers
@@ -164,13 +165,13 @@ pub(super) async fn live() -> &'static str {
 pub(super) async fn ready(State(node): State<Node>) -> Result<&'static str, ApiError> {
     // Right after the start, it takes some ticks to find that no other node is running.
     for _ in 0..MAX_START_TICKS {
-        if node.admin().run(|db| db.readiness.has_started()).await? {
+        if node.admin().run(|db| db.cluster.has_started()).await? {
             break;
         }
         tokio::time::sleep(TICK).await;
     }
     // This also fails if the event loop has ended.
-    let ready = node.admin().run(|db| db.may_write().map(|()| db.readiness.is_ready())).await?;
+    let ready = node.admin().run(|db| db.may_write().map(|()| db.cluster.is_ready())).await?;
     if ready? {
         return Ok("ok\n");
     }
@@ -208,11 +209,11 @@ fn metrics_of(db: &Db) -> Metrics {
     all.gauge("up_seconds", "The time since the start", uptime(db));
     all.gauge("keys", "The stored entries, including expired ones", db.keys.stored());
     let help = "The distance of the system clock from the time in use";
-    all.gauge("clock_offset_milliseconds", help, db.expiry.clock_offset);
+    all.gauge("clock_offset_milliseconds", help, db.cluster.clock_offset());
     let help = "1 while the node may be an older copy, and resets no counters";
-    all.gauge("catching_up", help, db.own_writers().is_some());
+    all.gauge("catching_up", help, !db.may_reset_all());
     let help = "The digests that differed from a peer's at equal versions";
-    all.counter("digest_mismatches", help, db.digests.mismatches);
+    all.counter("digest_mismatches", help, db.cluster.digest_mismatches());
     all.counter("events", "The writes that the node knows", events(db));
     all.gauge(
         "unsettled_events",
@@ -222,16 +223,16 @@ fn metrics_of(db: &Db) -> Metrics {
     all.counter("commands", "The commands that were executed", db.stats.commands);
     all.counter("redis_connections", "The connections of Redis clients", db.stats.connections);
     let help = "The time from reading a Redis request to sending its reply";
-    all.histogram("redis_request_duration_seconds", help, &db.slow.latency);
-    all.counter("expired_keys", "The keys that this node has removed", db.keys.stats.expired);
-    all.counter("hits", "The reads that have found a key", db.keys.stats.hits);
-    all.counter("misses", "The reads that have found none", db.keys.stats.misses);
+    all.histogram("redis_request_duration_seconds", help, &db.stats.slow.latency);
+    all.counter("expired_keys", "The keys that this node has removed", db.keys.stats().expired);
+    all.counter("hits", "The reads that have found a key", db.keys.stats().hits);
+    all.counter("misses", "The reads that have found none", db.keys.stats().misses);
     all.gauge("memory_bytes", "The resident memory of the process", resident());
-    all.gauge("disk_failed", "1 while nothing can be stored", db.problem.is_some());
-    all.gauge("members", "The nodes that count for a quorum", db.cluster.members.len() + 1);
-    all.gauge("waiting_requests", "The requests that wait for other nodes", db.quorum_waits.len());
-    all.gauge("peers", "The nodes that are connected", db.peers.len());
-    if let Some(cache) = &db.engine {
+    all.gauge("disk_failed", "1 while nothing can be stored", db.keys.disk_error().is_some());
+    all.gauge("members", "The nodes that count for a quorum", db.cluster.members().len() + 1);
+    all.gauge("waiting_requests", "The requests that wait for other nodes", db.cluster.waiting());
+    all.gauge("peers", "The nodes that are connected", db.cluster.peers().len());
+    if let Some(cache) = &db.cache {
         all.gauge("engine_failed", "1 while NATS cannot be used", cache.problem().is_some());
         all.gauge("unpublished_events", "The writes that NATS lacks", cache.unpublished(&db.keys));
         all.counter("skipped_messages", "Unreadable messages", cache.counts.skipped);
@@ -240,9 +241,9 @@ fn metrics_of(db: &Db) -> Metrics {
         all.counter("shard_closes", "The shards that were closed", cache.counts.closed);
         all.histogram("shard_open_seconds", "The time that a shard takes to open", &cache.counts.opened);
     }
-    let lacks = db.peers.iter().map(|peer| (peer.name.clone(), peer.lacks));
+    let lacks = db.cluster.peers().iter().map(|peer| (peer.name.clone(), peer.lacks));
     all.gauges("peer_lacks_events", "The events that a connected node has not confirmed", "node", lacks);
-    let breakers = db.nodes().into_iter().map(|name| (name.clone(), db.breaker(&name) as u8));
+    let breakers = db.cluster.nodes().into_iter().map(|name| (name.clone(), db.cluster.breaker(&name) as u8));
     all.gauges("peer_breaker", "The breaker of a member: 0 closed, 1 half-open, 2 open", "node", breakers);
     all
 }

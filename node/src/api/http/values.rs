@@ -17,12 +17,12 @@ use crate::keyspace::entry::{Kind, StringValue, View};
 
 /// Returns the stored text for a JSON value: the content of a string, or the JSON itself for any
 /// other value.
-pub(super) fn text_of(json: &RawValue, until: u64) -> StringValue {
+pub(super) fn text_of(json: &RawValue, expires_at: u64) -> StringValue {
     match serde_json::from_str::<String>(json.get()) {
         // A string is stored without its quotes, so Redis clients read the same text.
-        Ok(text) => StringValue::new(text.into_bytes(), until),
+        Ok(text) => StringValue::new(text.into_bytes(), expires_at),
         // The JSON stays as it was written. A float could not hold every number.
-        Err(_) => StringValue::new(json.get().as_bytes(), until).json(),
+        Err(_) => StringValue::new(json.get().as_bytes(), expires_at).json(),
     }
 }
 

@@ -12,12 +12,11 @@ use tokio::sync::watch::Receiver;
 
 use super::key_info::KeyInfo;
 use super::openapi::Watching;
-use super::request_parts::RequestParts;
+use super::request_parts::{MAX_KEY_BYTES, RequestParts};
 use super::values::{quoted_len, to_json};
 use super::{Answer, Node};
 use crate::db::Db;
 use crate::db::budget::Lease;
-use crate::server::MAX_KEY_BYTES;
 
 /// The maximum number of changes that are read in one iteration.
 const MAX_CHANGES: usize = 256;
@@ -48,7 +47,7 @@ struct Watcher {
 #[utoipa::path(get, path = "/v1/watch", params(Watching), responses(
     (status = 200, description = "Server-sent events.", content_type = "text/event-stream", body = String),
 ))]
-pub(super) async fn watch(State(node): State<Node>, asked: RequestParts, headers: HeaderMap) -> Answer {
+pub(super) async fn watch(State(node): State<Node>, parts: RequestParts, headers: HeaderMap) -> Answer {
     let last = headers.get("last-event-id").and_then(|id| id.to_str().ok());
     let known = last.map(|id| {
         let (run, number) = id.split_once('-').unwrap_or_default();
@@ -56,12 +55,10 @@ pub(super) async fn watch(State(node): State<Node>, asked: RequestParts, headers
         (run.parse().unwrap_or_default(), number.parse().unwrap_or_default())
     });
     // Changes on other nodes are found by comparison with the copy that this node has of a shard.
-    for shard in node.sharding.all().filter(|_| node.store().is_lazy) {
-        if !node.store().run(move |db| db.was_open(shard)).await? {
-            node.open(&asked, &[shard]).await?;
-        }
+    for shard in node.handle().run(|db| db.never_opened()).await? {
+        node.open(&parts, &[shard]).await?;
     }
-    let prefix = asked.params.prefix.clone().into_bytes();
+    let prefix = parts.params.prefix.clone().into_bytes();
     let watcher =
         Watcher { node, known, prefix, changed: None, events: VecDeque::new(), lease: Lease::default() };
     Ok(events(stream::unfold(watcher, |watcher| watcher.next())))
@@ -80,7 +77,7 @@ impl Watcher {
         let mut closed = None;
         while self.events.is_empty() {
             self.lease = Lease::default();
-            let _hold = self.node.store().open(closed.as_slice()).await.ok()?;
+            let _pin = self.node.handle().open(closed.as_slice(), None).await.ok()?;
             if let Some(changed) = self.changed.as_mut().filter(|_| closed.is_none()) {
                 // The sender is dropped when the node stops, and the stream ends.
                 changed.changed().await.ok()?;
@@ -90,12 +87,12 @@ impl Watcher {
             let look = move |db: &mut Db| {
                 // The receiver is created in the same iteration as the first look, so no change is
                 // missed between them.
-                let changed = is_new.then(|| db.changed.subscribe());
+                let changed = is_new.then(|| db.pubsub.changed.subscribe());
                 let mut lease = Lease::default();
                 let (events, known) = look(db, known, &prefix, &mut lease);
                 (events, lease, known, next_closed(db, known.1), changed)
             };
-            let (events, lease, known, shard, changed) = self.node.store().run(look).await.ok()?;
+            let (events, lease, known, shard, changed) = self.node.handle().run(look).await.ok()?;
             self.changed = changed.or(self.changed);
             (self.events, self.lease, self.known, closed) = (events, lease, Some(known), shard);
         }
@@ -112,8 +109,8 @@ fn look(
     lease: &mut Lease,
 ) -> (VecDeque<Event>, (u64, u64)) {
     // The numbers of changes begin anew with each start, so the id of an event also names the run.
-    let (run, now) = (db.node.begun, db.keys.now);
-    let last = db.keys.changes.now(now);
+    let (run, now) = (db.node.begun, db.keys.now());
+    let last = db.keys.changes_mut().now(now);
     let at = |number: u64| format!("{run}-{number}");
     let Some((_, number)) = known.filter(|(known, _)| *known == run) else {
         let event = match known {
@@ -122,13 +119,13 @@ fn look(
         };
         return ([event.id(at(last))].into(), (run, last));
     };
-    let Some(changes) = db.keys.changes.since(number, now) else {
+    let Some(changes) = db.keys.changes_mut().since(number, now) else {
         return ([missed().id(at(last))].into(), (run, last));
     };
     let changes: Vec<u64> = changes.take(MAX_CHANGES).map(|(number, _)| number).collect();
     let (mut events, mut size, mut last) = (VecDeque::new(), 0, number);
     for next in &changes {
-        let Some(key) = db.keys.changes.key(*next) else { break };
+        let Some(key) = db.keys.changes().key(*next) else { break };
         if size > MAX_ITERATION_BYTES || !db.has_open(db.keys.of(key)) {
             break;
         }
@@ -146,15 +143,16 @@ fn look(
     let has_more = changes.len() == MAX_CHANGES || changes.last().is_some_and(|end| *end != last);
     // There may be more changes. This notification makes the next look follow at once.
     if has_more {
-        db.changed.send_replace(());
+        db.pubsub.changed.send_replace(());
     }
     (events, (run, last))
 }
 
 /// Returns the shard of the next change, if it was closed before the client could read the value.
 fn next_closed(db: &mut Db, number: u64) -> Option<usize> {
-    let (_, key) = db.keys.changes.since(number, db.keys.now)?.next()?;
-    Some(db.keys.sharding.of(key)).filter(|shard| !db.has_open(*shard))
+    let (now, sharding) = (db.keys.now(), db.keys.sharding());
+    let (_, key) = db.keys.changes_mut().since(number, now)?.next()?;
+    Some(sharding.of(key)).filter(|shard| !db.has_open(*shard))
 }
 
 /// Returns the event for a client whose last change is no longer recorded, or belongs to another

@@ -5,17 +5,19 @@ use std::time::Instant;
 
 use rejoin::Codec;
 
-use super::commands::Command;
+use super::commands::{Command, Cursors, Flags, owned};
 use super::multi_shard::MultiShard;
 use super::parser::Reader;
 use super::reply::Reply;
 use super::stream::Stream;
 use crate::cluster::quorum::Consistency;
 use crate::db::budget::{ELEMENT_BYTES, Lease};
+use crate::db::request::{Request, ShardList};
 use crate::error::Error;
 use crate::jetstream::ShardPin;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::Blob;
+use crate::ticket::Ticket;
 
 /// A connection.
 #[allow(clippy::struct_excessive_bools, reason = "they are independent")]
@@ -60,7 +62,7 @@ pub(super) struct Session {
     /// The time of the connection, and the time of the last request.
     pub(super) times: [u64; 2],
     /// The last command.
-    pub(super) command: &'static str,
+    pub(super) command: Option<&'static Command>,
     /// The command that was looked up last. Most requests use the same command as the previous one,
     /// and skip the lookup.
     pub(super) found: Option<&'static Command>,
@@ -73,8 +75,8 @@ pub(super) struct Session {
     pub(super) channels: BTreeSet<Blob>,
     pub(super) patterns: BTreeSet<Blob>,
     pub(super) shard_channels: BTreeSet<Blob>,
-    pub(super) waiting: Option<Waiting>,
-    /// The number and the timeout of the wait whose request is being tried again.
+    pub(super) blocked: Option<Blocked>,
+    /// The rank and the timeout of the wait whose request is being tried again.
     pub(super) tried: Option<(u64, u64)>,
     /// The number of nodes that take part in each request, and the timeout for their answers, in
     /// milliseconds.
@@ -84,9 +86,7 @@ pub(super) struct Session {
     pub(super) step: Option<Step>,
     /// The monotonic time until which the last request was held.
     pub(super) held_until: Option<u64>,
-    /// The shards that the step needs.
-    pub(super) hold: ShardPin,
-    pub(super) walk: Option<Box<MultiShard>>,
+    pub(super) multi_shard: Option<Box<MultiShard>>,
     /// The answers that `CLIENT REPLY` suppresses.
     pub(super) silence: Silence,
     /// True if the client has written since the last time that all data was stored.
@@ -108,20 +108,25 @@ pub(super) enum Silence {
 /// removed.
 #[derive(Debug)]
 pub(super) enum Step {
-    /// Begin the request once the node has caught up, or at the timeout.
-    Hold(Vec<Vec<u8>>),
-    /// Continue with the request once its shards are open.
-    Open(Vec<Vec<u8>>),
-    /// Execute the request.
-    ReadQuorum(Vec<Vec<u8>>),
-    /// Send this answer.
-    Confirm(Vec<u8>),
+    Request(Box<Pending>),
     /// Send the number of nodes that have answered.
     Wait,
     /// Send the number of removed keys, once the large ones are gone too.
-    Remove { count: usize, large: usize },
+    Remove {
+        count: usize,
+        large: usize,
+    },
     /// Confirm that all keys are removed.
     Flush,
+}
+
+/// A request that waits in the pipeline.
+#[derive(Debug)]
+pub(super) struct Pending {
+    pub(super) request: Request,
+    pub(super) args: Vec<Vec<u8>>,
+    /// The answer, which is withheld until other nodes have confirmed the write.
+    pub(super) answer: Vec<u8>,
 }
 
 /// The maximum number of bytes of a transaction. A larger one fails.
@@ -146,11 +151,11 @@ pub(super) struct Watched {
 }
 
 impl Watched {
-    pub(super) fn insert(&mut self, shards: &Keyspace, key: &[u8]) -> Result<(), Error> {
+    pub(super) fn insert(&mut self, keys: &Keyspace, key: &[u8]) -> Result<(), Error> {
         // A key that is watched again keeps its first token, so a write in between is noticed.
         if !self.tokens.contains_key(key) {
             self.lease.add(key.len() + ELEMENT_BYTES)?;
-            self.tokens.insert(key.into(), token(shards, key));
+            self.tokens.insert(key.into(), token(keys, key));
         }
         Ok(())
     }
@@ -163,30 +168,44 @@ impl Watched {
         self.tokens.keys()
     }
 
-    pub(super) fn is_unchanged(&self, shards: &Keyspace) -> bool {
-        !self.lease.is_short() && self.tokens.iter().all(|(key, before)| token(shards, key) == *before)
+    pub(super) fn is_unchanged(&self, keys: &Keyspace) -> bool {
+        !self.lease.is_short() && self.tokens.iter().all(|(key, before)| token(keys, key) == *before)
     }
 }
 
 /// Returns the digest of a key's token, which also changes with the writes of other nodes.
-fn token(shards: &Keyspace, key: &[u8]) -> Option<u128> {
-    shards.has(key).then(|| shards.token(key).digest())
+fn token(keys: &Keyspace, key: &[u8]) -> Option<u128> {
+    keys.has(key).then(|| keys.token(key).digest())
 }
 
 /// A request that waits for members of a key.
-#[derive(Clone, Debug)]
-pub(super) struct Waiting {
-    pub(super) request: Vec<Vec<u8>>,
+#[derive(Debug)]
+pub(super) struct Blocked {
+    pub(super) command: &'static Command,
+    pub(super) args: Vec<Vec<u8>>,
     pub(super) keys: Vec<Blob>,
     /// The timeout, in milliseconds since the Unix epoch.
-    pub(super) until: u64,
-    /// The number of the wait. Clients with lower ones are served first.
-    pub(super) number: u64,
+    pub(super) deadline: u64,
+    pub(super) rank: u64,
     /// Only open shards receive the writes of other nodes.
-    pub(super) _hold: ShardPin,
+    pub(super) _pin: ShardPin,
 }
 
 impl Session {
+    pub(super) fn ticket(&self) -> Ticket {
+        Ticket::Client { slot: self.slot, id: self.id }
+    }
+
+    /// Returns a request for some shards, at the level of this connection.
+    pub(super) fn request(&self, shards: ShardList) -> Request {
+        Request::new(shards, self.level, self.max_wait)
+    }
+
+    /// Returns true if the last command has a flag.
+    pub(super) fn ran(&self, flag: Flags) -> bool {
+        self.command.is_some_and(|command| command.has(flag))
+    }
+
     /// Adds a request to the transaction. Returns false if the client has not begun one.
     pub(super) fn queue(&mut self, args: &[&[u8]]) -> bool {
         let Some(transaction) = self.transaction.as_mut().filter(|_| !self.is_in_transaction) else {
@@ -202,7 +221,7 @@ impl Session {
             // The rest of the requests is still answered with `QUEUED`, and `EXEC` fails.
             *transaction = Transaction { is_spoilt: true, ..Transaction::default() };
         } else {
-            transaction.requests.push(args.iter().map(|argument| argument.to_vec()).collect());
+            transaction.requests.push(owned(args));
         }
         true
     }
@@ -218,11 +237,13 @@ impl Session {
     pub(super) fn silence(&mut self, reply: &mut Reply, before: usize) {
         self.silence = match self.silence {
             Silence::Off => Silence::Off,
+            // The answer is still to come.
+            silence if self.step.is_some() => silence,
             // This request was `CLIENT REPLY SKIP` itself, which silences the next one.
             Silence::Next => Silence::This,
             silence => {
                 // Published messages and confirmations of subscriptions are sent nevertheless.
-                if !self.command.ends_with("subscribe") {
+                if !self.ran(Flags::SUBSCRIPTION) {
                     reply.bytes.truncate(before);
                 }
                 if silence == Silence::On { Silence::On } else { Silence::Off }
@@ -233,12 +254,12 @@ impl Session {
     /// Returns the shard to which the present request is limited, as a part of a multi-shard
     /// request.
     pub(super) fn only_shard(&self) -> Option<usize> {
-        self.walk.as_ref()?.shard()
+        self.multi_shard.as_ref()?.shard()
     }
 
     /// Returns true if the next request has to wait.
     pub(super) fn must_wait(&self) -> bool {
-        self.waiting.is_some() || self.step.is_some()
+        self.blocked.is_some() || self.step.is_some()
     }
 
     pub(super) fn subscriptions(&self) -> usize {
@@ -252,14 +273,19 @@ impl Session {
     }
 }
 
-/// All clients. Each one is taken out while its requests are executed, so that these can change the
-/// others.
+/// All clients, and the state that they share. Each one is taken out while its requests are executed,
+/// so that these can change the others.
 #[derive(Debug, Default)]
 pub(super) struct Clients {
     all: Vec<Option<Box<Client>>>,
     free: Vec<usize>,
     /// The clients with something to send.
     pub(super) replied: Vec<usize>,
+    /// The values of `CONFIG SET`.
+    pub(super) settings: BTreeMap<&'static str, String>,
+    pub(super) cursors: Cursors,
+    /// True if a client has asked to stop the node.
+    pub(super) wants_shutdown: bool,
 }
 
 impl Clients {
@@ -280,8 +306,14 @@ impl Clients {
         self.all.get_mut(slot)?.take()
     }
 
+    /// Takes out the client that has a ticket, unless it has left.
+    pub(super) fn take_waiting(&mut self, ticket: Ticket) -> Option<Box<Client>> {
+        let Ticket::Client { slot, id } = ticket else { return None };
+        self.all.get_mut(slot)?.take_if(|client| client.session.id == id)
+    }
+
     /// Returns a client, unless it has left and its slot has another one.
-    pub(super) fn get_mut(&mut self, slot: usize, id: u64) -> Option<&mut Client> {
+    fn get_mut(&mut self, slot: usize, id: u64) -> Option<&mut Client> {
         self.all.get_mut(slot)?.as_deref_mut().filter(|client| client.session.id == id)
     }
 

@@ -22,16 +22,24 @@ mod sets;
 mod sort;
 mod sorted;
 mod strings;
+mod table;
 mod transactions;
 
-pub(super) use self::scan::shard_of_cursor;
+pub(super) use self::pubsub::deliver;
+pub(super) use self::scan::Cursors;
+pub(super) use self::table::{Command, Flags, Split};
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::sync::LazyLock;
 
+use smallvec::SmallVec;
+
+use self::table::{
+    ADDS, ALL, COUNTED, COUNTED_AFTER_ONE, DELETES, Growth, Kind, NONE, ONE, REMOVES_MEMBERS, Resets, TWO,
+    control, other, read, write,
+};
 use super::client::{Clients, Session};
-use super::consistency::borrowed;
 use super::reply::Reply;
 use crate::api::redis::error::ErrorReply;
 use crate::db::Db;
@@ -54,7 +62,7 @@ type Args<'a> = &'a [&'a [u8]];
 pub(super) struct Call<'a> {
     pub(super) db: &'a mut Db,
     /// All clients except this one.
-    pub(super) others: &'a mut Clients,
+    pub(super) clients: &'a mut Clients,
     pub(super) session: &'a mut Session,
     pub(super) reply: &'a mut Reply,
     /// The arguments. The first one is the name of the command.
@@ -62,92 +70,6 @@ pub(super) struct Call<'a> {
 }
 
 const EXECUTED: &str = "ERR the transaction was executed, but its answer is too long";
-
-/// The writes that free memory. They are executed when the memory is full.
-const FREEING: &[&str] = &[
-    "blmpop",
-    "blpop",
-    "brpop",
-    "bzmpop",
-    "bzpopmax",
-    "bzpopmin",
-    "del",
-    "expire",
-    "expireat",
-    "flushall",
-    "flushdb",
-    "getdel",
-    "hdel",
-    "lmpop",
-    "lpop",
-    "lrem",
-    "ltrim",
-    "pexpire",
-    "pexpireat",
-    "rpop",
-    "spop",
-    "srem",
-    "unlink",
-    "zmpop",
-    "zpopmax",
-    "zpopmin",
-    "zrem",
-    "zremrangebylex",
-    "zremrangebyrank",
-    "zremrangebyscore",
-];
-
-/// A command of the protocol.
-#[derive(Debug)]
-pub(super) struct Command {
-    pub(super) name: &'static str,
-    /// The number of arguments, including the name. If it is negative, there may be more.
-    pub(super) arity: i32,
-    pub(super) kind: Kind,
-    /// The position of the first and of the last key among the arguments, and the distance between
-    /// keys. A negative last position counts from the end. If the first is 0, the last is the
-    /// position of the number of keys, and the keys follow it.
-    pub(super) keys: (i32, i32, i32),
-    pub(super) run: fn(&mut Call<'_>) -> Outcome,
-}
-
-impl Command {
-    fn adds_data(&self) -> bool {
-        self.kind == Kind::Write && !FREEING.contains(&self.name)
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
-    Read,
-    Write,
-    /// A command about the connection or the server.
-    Other,
-    /// A command that is executed at once even in a transaction, and for clients that only listen
-    /// to messages.
-    Control,
-}
-
-type Run = fn(&mut Call<'_>) -> Outcome;
-
-const fn read(name: &'static str, arity: i32, keys: (i32, i32, i32), run: Run) -> Command {
-    Command { name, arity, kind: Kind::Read, keys, run }
-}
-
-const fn write(name: &'static str, arity: i32, keys: (i32, i32, i32), run: Run) -> Command {
-    Command { name, arity, kind: Kind::Write, keys, run }
-}
-
-const fn other(name: &'static str, arity: i32, run: Run) -> Command {
-    Command { name, arity, kind: Kind::Other, keys: NONE, run }
-}
-
-const NONE: (i32, i32, i32) = (0, 0, 0);
-const COUNTED: (i32, i32, i32) = (0, 1, 0);
-const COUNTED_AFTER_TIMEOUT: (i32, i32, i32) = (0, 2, 0);
-const ONE: (i32, i32, i32) = (1, 1, 1);
-const TWO: (i32, i32, i32) = (1, 2, 1);
-const ALL: (i32, i32, i32) = (1, -1, 1);
 
 /// All commands by name.
 pub(super) static COMMANDS: LazyLock<HashMap<&'static [u8], &'static Command>> = LazyLock::new(|| {
@@ -191,7 +113,7 @@ pub(super) fn run(call: &mut Call<'_>) {
     if call.reply.is_too_long {
         call.reply.discard(before);
         outcome =
-            Err(if call.session.command == "exec" { EXECUTED.into() } else { Error::RequestTooLarge.into() });
+            Err(if call.session.ran(Flags::EXEC) { EXECUTED.into() } else { Error::RequestTooLarge.into() });
     }
     if let Err(message) = outcome {
         // The command may have begun its answer before it has failed.
@@ -199,18 +121,14 @@ pub(super) fn run(call: &mut Call<'_>) {
         call.reply.error(&message);
     }
     // Messages that the command has published follow its answer.
-    call.db.deliver(call.others, call.session, call.reply);
+    deliver(call.db, call.clients, Some((call.session.slot, call.reply)));
 }
 
 fn try_run(call: &mut Call<'_>) -> Outcome {
     let name = call.args[0];
     let is_same = |found: &&Command| found.name.as_bytes().eq_ignore_ascii_case(name);
     call.session.found = call.session.found.filter(is_same).or_else(|| find(name));
-    let found = call.session.found.filter(|command| {
-        let (len, arity) = (call.args.len(), command.arity.unsigned_abs() as usize);
-        len == arity || command.arity < 0 && len > arity
-    });
-    let Some(command) = found else {
+    let Some(command) = call.session.found.filter(|command| command.accepts(call.args)) else {
         // A web page can make a browser send requests to this port, but it cannot choose their
         // first word.
         if [&b"post"[..], b"host:"].contains(&&*call.args[0].to_ascii_lowercase()) {
@@ -218,36 +136,29 @@ fn try_run(call: &mut Call<'_>) -> Outcome {
         }
         call.session.spoil();
         // `EXEC` ends the transaction, even if its own arguments are wrong.
-        if call.args[0].eq_ignore_ascii_case(b"exec") {
+        if call.session.found.is_some_and(|command| command.has(Flags::EXEC)) {
             call.session.transaction = None;
             call.session.watched.clear();
         }
         return Err(unknown(call.args));
     };
-    call.session.command = command.name;
+    call.session.command = Some(command);
     call.db.stats.commands += 1;
-    // These are the commands that Redis allows before the password.
-    if !call.session.is_known && !["auth", "hello", "quit", "reset"].contains(&command.name) {
+    if !call.session.is_known && !command.has(Flags::NO_AUTH) {
         return Err("NOAUTH Authentication required.".into());
     }
-    if call.session.only_listens(call.reply.is_resp3)
-        && command.kind != Kind::Control
-        && command.name != "ping"
-    {
+    if call.session.only_listens(call.reply.is_resp3) && !command.has(Flags::LISTENER) {
         return Err(format!(
             "ERR Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context",
             command.name
         )
         .into());
     }
-    // Redis refuses these in a transaction, too.
-    if call.session.transaction.is_some() && ["save", "shutdown"].contains(&command.name) {
+    if call.session.transaction.is_some() && command.has(Flags::NO_MULTI) {
         call.session.spoil();
         return Err("ERR Command not allowed inside a transaction".into());
     }
-    // In a transaction, subscriptions are queued like other requests.
-    let is_control = command.kind == Kind::Control && !command.name.ends_with("subscribe");
-    if !is_control && call.session.queue(call.args) {
+    if !command.has(Flags::UNQUEUED) && call.session.queue(call.args) {
         if let Err(problem) = may_run(call.db, command) {
             call.session.spoil();
             return Err(problem.into());
@@ -261,10 +172,11 @@ fn try_run(call: &mut Call<'_>) -> Outcome {
 /// Runs a command that was looked up and checked.
 fn execute(call: &mut Call<'_>, command: &Command) -> Outcome {
     may_run(call.db, command)?;
-    if would_reset(call.db, call.args) {
+    // An earlier request of the same transaction may have changed what this one resets.
+    if call.session.is_in_transaction && would_reset(call.db, call.args) {
         return Err(Error::Behind.into());
     }
-    if call.db.node.memory.is_some() && command.adds_data() {
+    if call.db.memory.limit().is_some() && command.adds_data() {
         call.db.claim(|_| size_of_all(call.args))?;
     }
     call.session.has_written |= command.kind == Kind::Write;
@@ -274,36 +186,29 @@ fn execute(call: &mut Call<'_>, command: &Command) -> Outcome {
 }
 
 /// Fails for a write if the disk has failed, or if the memory is full.
-pub(super) fn may_run(db: &Db, command: &Command) -> Result<(), Error> {
+fn may_run(db: &Db, command: &Command) -> Result<(), Error> {
     if command.kind == Kind::Write { db.admit_write(command.adds_data()) } else { Ok(()) }
 }
 
 /// Returns true if a request would reset a counter before the node has caught up.
 pub(crate) fn would_reset(db: &Db, args: &[&[u8]]) -> bool {
-    db.own_writers().is_some()
-        && find(args[0]).is_some_and(|command| match (command.name, args) {
-            ("rejoin.bounded", _) => false,
-            // The script of a lock may remove its one key.
-            ("evalsha", [_, _, _, key, ..]) => db.would_reset("del", args, &[key]),
-            (name, _) => command.kind == Kind::Write && db.would_reset(name, args, &keys_of(args)),
-        })
+    !db.may_reset_all() && find(args[0]).is_some_and(|command| command.would_reset(db, args, false))
 }
 
-/// Returns true if one of the requests of a transaction would. They are checked before the first one
-/// runs, so a deadline that has passed counts as a removal: the next write would replace the key.
+/// Returns true if one of the requests of a transaction would.
 pub(super) fn would_any_reset(db: &Db, requests: &[Vec<Vec<u8>>]) -> bool {
-    db.own_writers().is_some()
-        && requests.iter().map(|request| borrowed(request)).any(|args| {
-            let name = find(args[0]).map_or("", |command| command.name);
-            would_reset(db, &args)
-                || expiry::ends_at_once(name, &args, db.keys.now) && would_reset(db, &[b"del", args[1]])
-        })
+    let resets = |request: &Vec<Vec<u8>>| {
+        find(&request[0]).is_some_and(|command| command.would_reset(db, &borrowed(request), true))
+    };
+    !db.may_reset_all() && requests.iter().any(resets)
 }
 
-/// Returns true if a request reads or writes keys.
-pub(super) fn uses_data(args: &[&[u8]]) -> bool {
-    find(args[0])
-        .is_some_and(|command| [Kind::Read, Kind::Write].contains(&command.kind) || command.keys != NONE)
+pub(super) fn borrowed(request: &[Vec<u8>]) -> SmallVec<[&[u8]; 8]> {
+    request.iter().map(Vec::as_slice).collect()
+}
+
+pub(super) fn owned(args: &[&[u8]]) -> Vec<Vec<u8>> {
+    args.iter().map(|argument| argument.to_vec()).collect()
 }
 
 fn unknown(args: &[&[u8]]) -> ErrorReply {
@@ -326,33 +231,6 @@ fn unknown(args: &[&[u8]]) -> ErrorReply {
 
 fn wrong_number(command: &str) -> ErrorReply {
     format!("ERR wrong number of arguments for '{command}' command").into()
-}
-
-/// Returns the keys in the arguments of a request.
-pub(super) fn keys_of<'a>(args: &[&'a [u8]]) -> Vec<&'a [u8]> {
-    let Some(command) = find(args[0]) else { return Vec::new() };
-    let len = i32::try_from(args.len()).unwrap_or(i32::MAX);
-    let (first, last, step) = command.keys;
-    let last = if last < 0 { len + last } else { last };
-    let mut keys: Vec<&[u8]> = Vec::new();
-    if first > 0 {
-        let places = (first..=last).step_by(usize::try_from(step).unwrap_or(1));
-        keys.extend(places.filter_map(|at| args.get(usize::try_from(at).ok()?)));
-    }
-    // These have a key for the result before the number of keys.
-    let is_stored = ["zunionstore", "zinterstore", "zdiffstore"].contains(&command.name);
-    if let Some(at) =
-        if is_stored { Some(2) } else { usize::try_from(last).ok().filter(|at| first == 0 && *at > 0) }
-    {
-        let count = args.get(at).and_then(|count| positive(count).ok()).unwrap_or_default();
-        keys.extend(args.iter().skip(at + 1).take(count));
-    }
-    // `SORT` stores its result under the last key that follows `STORE`.
-    if command.name == "sort" {
-        let mut stores = args.windows(2).rev().filter(|pair| pair[0].eq_ignore_ascii_case(b"store"));
-        keys.extend(stores.next().map(|pair| pair[1]));
-    }
-    keys
 }
 
 /// Returns the error for a subcommand that does not exist.

@@ -9,6 +9,15 @@ use crate::error::Error;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ErrorReply(Cow<'static, str>);
 
+impl ErrorReply {
+    /// Returns the error of a request of which earlier parts may have been executed.
+    pub(super) fn partial(error: Error) -> Self {
+        let cause = error.to_string();
+        let reply = ErrorReply::from(error);
+        format!("{} only a part may be done: {cause}", reply.split(' ').next().unwrap_or_default()).into()
+    }
+}
+
 /// Clients compare these codes, and the tests of Redis also the messages.
 impl From<Error> for ErrorReply {
     fn from(error: Error) -> Self {
@@ -21,7 +30,7 @@ impl From<Error> for ErrorReply {
             Error::Overflow => "ERR increment or decrement would overflow".into(),
             Error::NotFinite => "ERR increment would produce NaN or Infinity".into(),
             Error::ScoreNotNumber => "ERR resulting score is not a number (NaN)".into(),
-            Error::Stale => format!("ERR {error}").into(),
+            Error::Stale | Error::NoLevelAll | Error::Stopped => format!("ERR {error}").into(),
             Error::NotEnough { .. } => format!("NOTENOUGH {error}").into(),
             Error::MemoryFull => "OOM command not allowed when used memory > 'maxmemory'.".into(),
             Error::WriteTooLarge => {
@@ -30,7 +39,13 @@ impl From<Error> for ErrorReply {
             Error::RequestTooLarge => format!("OOM {error}").into(),
             Error::DiskFailed(_) => format!("MISCONF {error}").into(),
             Error::Retired | Error::Returning => format!("READONLY {error}").into(),
-            Error::Behind => format!("TRYAGAIN {error}").into(),
+            Error::Behind | Error::TokenAhead => format!("TRYAGAIN {error}").into(),
+            Error::Busy => format!("BUSY nothing was done: {error}").into(),
+            // Redis uses this code while it reads its data. Clients try again later.
+            Error::NotLoaded(_) => format!("LOADING nothing was done: {error}").into(),
+            Error::NoQuorum(_) => format!("NOQUORUM nothing was done: {error}").into(),
+            Error::Unconfirmed(_) => format!("NOQUORUM {error}").into(),
+            Error::NotStored(_) => format!("MISCONF the write is {error}").into(),
         }
     }
 }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use super::commands::{Split, find, owned};
 use super::reply::Reply;
 use crate::db::budget::Lease;
 use crate::keyspace::sharding::Sharding;
@@ -35,15 +36,15 @@ impl MultiShard {
     /// Divides a request. Returns `None` if its command needs all keys at once.
     pub(super) fn new(sharding: Sharding, args: &[&[u8]]) -> Option<Self> {
         // The width is the number of arguments for each key; 0 if the command concerns all keys.
-        let (width, answer) = match &*args[0].to_ascii_lowercase() {
-            b"flushall" | b"flushdb" => (0, Answer::Ok),
-            b"dbsize" => (0, Answer::Sum(0)),
-            b"keys" => (0, Answer::List(0, Vec::new())),
-            b"randomkey" => (0, Answer::Any(Vec::new())),
-            b"del" | b"unlink" | b"exists" | b"touch" => (1, Answer::Sum(0)),
-            b"mget" => (1, Answer::Values(vec![Vec::new(); args.len() - 1])),
-            b"mset" if args.len() % 2 == 1 => (2, Answer::Ok),
-            _ => return None,
+        let (width, answer) = match find(args[0])?.split? {
+            Split::Flush => (0, Answer::Ok),
+            Split::CountAll => (0, Answer::Sum(0)),
+            Split::ListAll => (0, Answer::List(0, Vec::new())),
+            Split::Any => (0, Answer::Any(Vec::new())),
+            Split::Count => (1, Answer::Sum(0)),
+            Split::Values => (1, Answer::Values(vec![Vec::new(); args.len() - 1])),
+            Split::Pairs if args.len() % 2 == 1 => (2, Answer::Ok),
+            Split::Pairs => return None,
         };
         let mut parts: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
         if width == 0 {
@@ -57,12 +58,7 @@ impl MultiShard {
         let mut parts = Vec::from_iter(parts);
         // In a fixed order, each such request would close the shards that the next one needs first.
         fastrand::shuffle(&mut parts);
-        Some(MultiShard {
-            request: args.iter().map(|argument| argument.to_vec()).collect(),
-            parts,
-            answer,
-            lease: Lease::default(),
-        })
+        Some(MultiShard { request: owned(args), parts, answer, lease: Lease::default() })
     }
 
     /// Returns the shard of the present part; `None` after the last one.
@@ -70,10 +66,10 @@ impl MultiShard {
         self.parts.last().map(|(shard, _)| *shard)
     }
 
-    /// Returns the present part.
-    pub(super) fn request(&self) -> Vec<Vec<u8>> {
-        let positions = self.parts.last().into_iter().flat_map(|(_, positions)| positions);
-        [&0].into_iter().chain(positions).map(|at| self.request[*at].clone()).collect()
+    /// Returns the shard and the arguments of the present part.
+    pub(super) fn part(&self) -> Option<(usize, Vec<Vec<u8>>)> {
+        let (shard, positions) = self.parts.last()?;
+        Some((*shard, [&0].into_iter().chain(positions).map(|at| self.request[*at].clone()).collect()))
     }
 
     /// Takes the answer to the present part, and proceeds to the next one. Returns the number of

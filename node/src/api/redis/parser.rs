@@ -40,12 +40,33 @@ pub(super) struct Reader {
     words: Vec<u8>,
 }
 
+/// Input that is no request. The messages are those of Redis.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ProtocolError {
+    #[error("too big inline request")]
+    LongLine,
+    #[error("too big bulk count string")]
+    LongCount,
+    #[error("invalid multibulk length")]
+    Count,
+    #[error("unauthenticated multibulk length")]
+    UnauthenticatedCount,
+    #[error("expected '$', got '{0}'")]
+    NoBulk(char),
+    #[error("invalid bulk length")]
+    Length,
+    #[error("unauthenticated bulk length")]
+    UnauthenticatedLength,
+    #[error("unbalanced quotes in request")]
+    Quotes,
+}
+
 /// The parts of a request.
 pub(super) type Parts<'a> = SmallVec<[&'a [u8]; 8]>;
 
 impl Reader {
     /// Returns the next request, or `None` if it is incomplete. An empty request has no answer.
-    pub(super) fn request(&mut self, is_unauthenticated: bool) -> Result<Option<Parts<'_>>, String> {
+    pub(super) fn request(&mut self, is_unauthenticated: bool) -> Result<Option<Parts<'_>>, ProtocolError> {
         let (largest, most_parts) = if is_unauthenticated {
             (strangers::MAX_BYTES, MAX_PARTS_UNAUTHENTICATED)
         } else {
@@ -54,16 +75,16 @@ impl Reader {
         if self.missing == 0 {
             self.parts.clear();
             self.size = 0;
-            let Some(line) = self.line("too big inline request")? else { return Ok(None) };
+            let Some(line) = self.line(ProtocolError::LongLine)? else { return Ok(None) };
             let Some(count) = self.input[line.clone()].strip_prefix(b"*") else {
                 return self.words(line).map(Some);
             };
-            let count = number(count).ok_or("invalid multibulk length")?;
+            let count = number(count).ok_or(ProtocolError::Count)?;
             if count > most_parts {
                 return Err(if is_unauthenticated {
-                    "unauthenticated multibulk length".into()
+                    ProtocolError::UnauthenticatedCount
                 } else {
-                    "invalid multibulk length".into()
+                    ProtocolError::Count
                 });
             }
             // As in Redis, a negative count is an empty request.
@@ -73,20 +94,20 @@ impl Reader {
             let len = if let Some(len) = self.len {
                 len
             } else {
-                let Some(line) = self.line("too big bulk count string")? else { return Ok(None) };
+                let Some(line) = self.line(ProtocolError::LongCount)? else { return Ok(None) };
                 let line = &self.input[line];
                 let Some(len) = line.strip_prefix(b"$") else {
                     let first = line.first().map_or(' ', |byte| char::from(*byte));
-                    return Err(format!("expected '$', got '{first}'"));
+                    return Err(ProtocolError::NoBulk(first));
                 };
                 let len = number(len).and_then(|len| usize::try_from(len).ok());
                 let len = len
                     // All parts together must stay within the limit for a request.
                     .filter(|len| is_unauthenticated || *len <= MAX_REQUEST_BYTES - self.size)
-                    .ok_or("invalid bulk length")?;
+                    .ok_or(ProtocolError::Length)?;
                 // With the password, the check above has bounded the length already.
                 if len > largest {
-                    return Err("unauthenticated bulk length".into());
+                    return Err(ProtocolError::UnauthenticatedLength);
                 }
                 self.size += len;
                 *self.len.insert(len)
@@ -124,13 +145,13 @@ impl Reader {
     }
 
     /// Returns the position of the next line without its end; `None` if it is incomplete.
-    fn line(&mut self, too_long: &str) -> Result<Option<Range<usize>>, String> {
+    fn line(&mut self, too_long: ProtocolError) -> Result<Option<Range<usize>>, ProtocolError> {
         let begin = self.at;
         // The search continues where it ended, so each byte is searched once.
         let Some(end) = self.input[begin + self.searched..].iter().position(|byte| *byte == b'\n') else {
             self.searched = self.input.len() - begin;
             // A line that never ends must not fill the memory.
-            return if self.searched < MAX_LINE_BYTES { Ok(None) } else { Err(too_long.into()) };
+            return if self.searched < MAX_LINE_BYTES { Ok(None) } else { Err(too_long) };
         };
         let end = begin + core::mem::take(&mut self.searched) + end;
         self.at = end + 1;
@@ -138,7 +159,7 @@ impl Reader {
     }
 
     /// Returns the words of a line. A word in quotes can contain spaces and escapes.
-    fn words(&mut self, line: Range<usize>) -> Result<Parts<'_>, String> {
+    fn words(&mut self, line: Range<usize>) -> Result<Parts<'_>, ProtocolError> {
         self.words.clear();
         let mut rest = self.input[line].iter().copied().peekable();
         let mut ends = Vec::new();
@@ -148,10 +169,10 @@ impl Reader {
             let begin = self.words.len();
             if first == b'"' || first == b'\'' {
                 loop {
-                    match rest.next().ok_or("unbalanced quotes in request")? {
+                    match rest.next().ok_or(ProtocolError::Quotes)? {
                         byte if byte == first => break,
                         b'\\' => {
-                            let escaped = rest.next().ok_or("unbalanced quotes in request")?;
+                            let escaped = rest.next().ok_or(ProtocolError::Quotes)?;
                             match escaped {
                                 // Between single quotes, only the quote itself can be escaped.
                                 _ if first == b'\'' && escaped != b'\'' => {
@@ -161,7 +182,7 @@ impl Reader {
                                     let digit =
                                         |byte: Option<u8>| char::from(byte.unwrap_or(b' ')).to_digit(16);
                                     let pair = digit(rest.next()).zip(digit(rest.next()));
-                                    let (high, low) = pair.ok_or("unbalanced quotes in request")?;
+                                    let (high, low) = pair.ok_or(ProtocolError::Quotes)?;
                                     self.words.push(u8::try_from(high * 16 + low).unwrap_or_default());
                                 }
                                 b'n' => self.words.push(b'\n'),
@@ -177,7 +198,7 @@ impl Reader {
                 }
                 // As in Redis, only a space or the end of the line may follow the closing quote.
                 if rest.peek().is_some_and(|byte| !byte.is_ascii_whitespace()) {
-                    return Err("unbalanced quotes in request".into());
+                    return Err(ProtocolError::Quotes);
                 }
             } else {
                 self.words.push(first);
@@ -211,7 +232,7 @@ mod tests {
                     found.push(parts.iter().map(|part| String::from_utf8(part.to_vec()).unwrap()).collect());
                 }
                 Ok(None) => return (found, None),
-                Err(error) => return (found, Some(error)),
+                Err(error) => return (found, Some(error.to_string())),
             }
         }
     }
@@ -272,8 +293,8 @@ mod tests {
             assert_eq!(read(input), (vec![], Some(error.to_owned())));
         }
         let mut reader = Reader { input: b"*100\r\n".to_vec(), ..Reader::default() };
-        assert_eq!(reader.request(true).unwrap_err(), "unauthenticated multibulk length");
+        assert_eq!(reader.request(true).unwrap_err().to_string(), "unauthenticated multibulk length");
         let mut reader = Reader { input: b"*1\r\n$20000\r\n".to_vec(), ..Reader::default() };
-        assert_eq!(reader.request(true).unwrap_err(), "unauthenticated bulk length");
+        assert_eq!(reader.request(true).unwrap_err().to_string(), "unauthenticated bulk length");
     }
 }

@@ -86,11 +86,11 @@ fn write(from: &Source, files: &Files, output: &mut impl Write) -> Result<(), St
         Source::Node(address) => {
             let named = |error| format!("{address}: {error}");
             let answer = files.read()?.get(address, "/v1/backup", TIMEOUT);
-            backup::copy(answer.map_err(named)?, output).map_err(named)
+            backup::copy(answer.map_err(named)?, output).map_err(|error| named(error.to_string()))
         }
         Source::Directory(data) => {
             check::read(data, "use its address, as in `rejoin backup http://localhost:5000 FILE`")?;
-            backup::write(data, output)
+            Ok(backup::write(data, output)?)
         }
     }
 }

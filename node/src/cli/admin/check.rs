@@ -64,7 +64,7 @@ pub(super) fn read(data: &Path, advice: &str) -> Result<Vec<FileReport>, String>
     }
     let files = Folder::check(data).map_err(|error| match error {
         FolderError::Locked => format!("a running node uses {path}: {advice}"),
-        error => damage::explain(data, error),
+        error => damage::explain(data, error).to_string(),
     })?;
     if files.is_empty() { Err(format!("{path} has no data")) } else { Ok(files) }
 }

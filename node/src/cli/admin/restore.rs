@@ -55,7 +55,8 @@ pub(super) fn run(Restore { file, data, shards, alone }: &Restore) -> Result<Exi
         return Err(format!("{} is not empty: use a new directory", data.display()));
     }
     crate::storage::private::directory(data);
-    let (keys, has_members) = backup::restore(input, data, *shards, *alone).map_err(named)?;
+    let (keys, has_members) =
+        backup::restore(input, data, *shards, *alone).map_err(|error| named(error.to_string()))?;
     let data = data.display();
     line(&format!("{data}: {keys} keys. Start the node with `rejoin serve --data {data}`"));
     if has_members {

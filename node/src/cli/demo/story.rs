@@ -95,8 +95,12 @@ impl Demo {
         at: usize,
         operation: impl FnOnce(&mut Keyspace) -> Result<(), Error> + Send + 'static,
     ) -> Result<(), String> {
-        let store = self.members()[at].node.store();
-        store.run(|db| operation(&mut db.keys)).await?.map_err(|error| error.to_string())
+        let handle = self.members()[at].node.handle();
+        handle
+            .run(|db| operation(&mut db.keys))
+            .await
+            .and_then(|done| done)
+            .map_err(|error| error.to_string())
     }
 
     /// Prints an event of the story, and what each node reads after it. Values that differ from
@@ -104,13 +108,13 @@ impl Demo {
     async fn read(&self, what: &str) -> Result<(), String> {
         let mut all: Vec<[String; 2]> = Vec::new();
         for member in self.members() {
-            let work = |server: &mut crate::db::Db| {
+            let work = |db: &mut crate::db::Db| {
                 KEYS.map(|key| {
-                    let text = server.keys.text(key.as_bytes()).ok().flatten();
+                    let text = db.keys.text(key.as_bytes()).ok().flatten();
                     text.map_or_else(|| "-".to_owned(), |text| String::from_utf8_lossy(&text).into_owned())
                 })
             };
-            all.push(member.node.store().run(work).await.map_err(|failure| failure.to_string())?);
+            all.push(member.node.handle().run(work).await.map_err(|failure| failure.to_string())?);
         }
         let mut row = format!("{what:<44}");
         for values in &all {
@@ -129,13 +133,13 @@ impl Demo {
         while begun.elapsed() < TIMEOUT {
             let mut all = Vec::new();
             for member in self.members() {
-                let look = |server: &mut crate::db::Db| {
-                    let shard = |at: usize| server.keys.all[at].state().clone();
+                let look = |db: &mut crate::db::Db| {
+                    let shard = |at: usize| db.keys.replica(at).state().clone();
                     // The states are compared, since equal versions alone would not show a wrong
                     // merge.
-                    server.keys.sharding.all().map(shard).collect::<Vec<_>>()
+                    db.keys.sharding().all().map(shard).collect::<Vec<_>>()
                 };
-                all.extend(member.node.store().run(look).await);
+                all.extend(member.node.handle().run(look).await);
             }
             if all.len() == self.ports.len() && all.windows(2).all(|pair| pair[0] == pair[1]) {
                 return true;

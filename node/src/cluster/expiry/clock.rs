@@ -2,7 +2,7 @@
 //!
 //! It runs on the monotonic clock, and moves only as far as a majority of the members' system clocks
 //! are all ahead of it, or all behind it. So one wrong clock moves no node's time, not even that of its
-//! own node. With an engine, the clock of the engine stands for the majority.
+//! own node. With JetStream, the clock of JetStream stands for the majority.
 
 use std::collections::BTreeMap;
 

@@ -18,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use rejoin::Version;
 
+use crate::keyspace::expiry::Permit;
 use crate::storage::identity::NodeId;
 
 /// The longest pause between two rounds that a majority answers, in milliseconds. After a longer one,
@@ -27,15 +28,6 @@ const MAX_GAP: u64 = 6_000;
 pub(crate) const MAX_OPEN: usize = 12;
 /// The number of rounds that are kept for each waiting period, which limits their memory.
 const STEPS: u64 = 64;
-
-/// The permission to purge the entries that lie wholly within a version, and are invisible at a time.
-#[derive(Clone, Debug)]
-pub(crate) struct Permit {
-    pub(crate) version: Version,
-    pub(crate) time: u64,
-    /// True if only values may go. Their deadlines stay, for the writes that are still to arrive.
-    pub(crate) keeps_deadlines: bool,
-}
 
 /// The waiting periods of permits, in milliseconds.
 #[derive(Clone, Copy, Debug, Default)]

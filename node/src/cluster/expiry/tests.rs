@@ -1,9 +1,10 @@
-//! Real servers without sockets and clocks. A step is half a second. Questions and answers take one
+//! Real nodes without sockets and clocks. A step is half a second. Questions and answers take one
 //! step, and states arrive at random, so that they can lag behind both.
 
 use super::*;
-use crate::db::Node;
-use crate::keyspace::Keyspace;
+use crate::cluster::catch_up::Effect;
+use crate::cluster::{Mode, Settings};
+use crate::db::Db;
 use crate::keyspace::entry::{NEVER, StringValue};
 use crate::storage::identity::Identity;
 
@@ -41,7 +42,7 @@ impl World {
         let mut world =
             World { members: Vec::new(), now: 1_000 * HOUR, periods, side: 0, deaf: 0, mute: 0, random };
         for _ in 0..count {
-            let db = Db::new(Keyspace::new("1".parse().unwrap()), Node::default());
+            let db = Db::in_memory(Keyspace::new("1".parse().unwrap()), Settings::default());
             world.members.push(Member { db, is_up: false, started: 0, skew: 0, owed: Vec::new() });
         }
         (0..count).for_each(|at| world.start(at));
@@ -51,11 +52,15 @@ impl World {
     /// Starts a member with the data that it had.
     fn start(&mut self, at: usize) {
         let (count, member) = (self.members.len(), &mut self.members[at]);
-        let mut keys = std::mem::replace(&mut member.db.keys, Keyspace::new("1".parse().unwrap()));
-        keys.now = self.now.saturating_add_signed(member.skew);
+        let keys = &mut member.db.keys;
+        keys.set_now(self.now.saturating_add_signed(member.skew));
         let mut identity = Identity::default();
         identity.id = id(at);
-        member.db = Db::new(keys, Node { identity, periods: self.periods, ..Node::default() });
+        member.db.cluster = Cluster::new(
+            keys,
+            Settings { identity, periods: self.periods, ..Settings::default() },
+            Mode::Links,
+        );
         let others = (0..count).filter(|other| *other != at);
         member.db.cluster.members = others.map(|other| (id(other), other.to_string())).collect();
         (member.is_up, member.started) = (true, self.now);
@@ -76,9 +81,9 @@ impl World {
 
     fn send_state(&mut self, from: usize, to: usize) {
         let (state, before) =
-            (self.keys(from).all[0].state().clone(), self.keys(to).all[0].version().clone());
-        if self.keys(to).all[0].join(state) {
-            self.members[to].db.merged(0, &before);
+            (self.keys(from).replica(0).state().clone(), self.keys(to).replica(0).version().clone());
+        if self.keys(to).replica_mut(0).join(state) {
+            self.members[to].db.keys.merged(0, &before);
         }
     }
 
@@ -97,41 +102,48 @@ impl World {
         let up: Vec<usize> = (0..self.members.len()).filter(|at| self.members[*at].is_up).collect();
         for &at in &up {
             let (now, uptime) = (self.now, self.now - self.members[at].started);
-            self.members[at].db.set_uptime(uptime);
+            let system_clock = now.saturating_add_signed(self.members[at].skew);
+            self.members[at].db.set_time(uptime, system_clock);
             for &other in &up {
                 let time = now.saturating_add_signed(self.members[other].skew);
                 if self.reaches(at, other) {
-                    self.members[at].db.handle_peer_clock(id(other), "", Reading::new(time, uptime, uptime));
+                    self.members[at].db.cluster.handle_peer_clock(
+                        id(other),
+                        "",
+                        Reading::new(time, uptime, uptime),
+                    );
                 }
                 if self.carries_data(other, at) && self.random.u8(..4) > 0 {
                     self.send_state(other, at);
                 }
             }
             let member = &mut self.members[at];
-            member.db.handle_system_clock(now.saturating_add_signed(member.skew), uptime, uptime);
-            member.db.set_uptime(uptime);
+            member.db.cluster.handle_system_clock(system_clock, uptime);
+            member.db.set_time(uptime, system_clock);
         }
         for &at in &up {
-            for (asker, question) in std::mem::take(&mut self.members[at].owed) {
-                let (version, time) = (self.keys(at).all[0].version().clone(), self.keys(at).now);
-                if !self.reaches(at, asker) || question.number + 20 < self.members[asker].db.expiry.number {
+            for (sender, question) in std::mem::take(&mut self.members[at].owed) {
+                let (version, time) = (self.keys(at).replica(0).version().clone(), self.keys(at).now());
+                if !self.reaches(at, sender)
+                    || question.number + 20 < self.members[sender].db.cluster.expiry.number
+                {
                     // A question ends with its connection.
                 } else if version.covers(&question.version) {
                     let answer = Question { version, ..question };
-                    self.members[asker].db.expiry.handle_answer(id(at), answer, time);
+                    self.members[sender].db.cluster.expiry.handle_answer(id(at), answer, time);
                 } else {
-                    self.members[at].owed.push((asker, question));
+                    self.members[at].owed.push((sender, question));
                 }
             }
         }
         for &at in &up {
             let db = &mut self.members[at].db;
-            db.run_rounds();
-            while db.expiry.is_purging() {
-                db.purge();
+            db.cluster.run_rounds(&mut db.keys, None);
+            while db.cluster.expiry.is_purging() {
+                db.cluster.purge(&mut db.keys);
             }
             db.keys.assert_invariants();
-            for question in std::mem::take(&mut db.expiry.questions) {
+            for question in std::mem::take(&mut db.cluster.expiry.questions) {
                 up.iter().for_each(|other| self.members[*other].owed.push((at, question.clone())));
             }
         }
@@ -168,12 +180,12 @@ fn set_in_hash(keys: &mut Keyspace, key: &[u8], field: &[u8]) {
 }
 
 fn expire_in(keys: &mut Keyspace, key: &[u8], millis: u64) {
-    let until = keys.now.saturating_add(millis);
-    keys.expire(key, until);
+    let expires_at = keys.now().saturating_add(millis);
+    keys.expire(key, expires_at);
 }
 
-fn until(keys: &Keyspace, key: &[u8]) -> Option<u64> {
-    keys.get(key).map(|entry| entry.view().until())
+fn expires_at(keys: &Keyspace, key: &[u8]) -> Option<u64> {
+    keys.get(key).map(|entry| entry.view().expires_at())
 }
 
 /// The facts that the clients of a random schedule know.
@@ -201,10 +213,12 @@ impl Clients {
             }
             0 => {
                 self.short += 1;
-                let text = StringValue::new(&b"x"[..], keys.now + life);
+                let text = StringValue::new(&b"x"[..], keys.now() + life);
                 keys.set_string(&self.short.to_le_bytes(), text);
             }
-            1 if until(keys, &self.short.to_le_bytes()).is_some_and(|until| until > now + MARGIN) => {
+            1 if expires_at(keys, &self.short.to_le_bytes())
+                .is_some_and(|expires_at| expires_at > now + MARGIN) =>
+            {
                 expire_in(keys, &self.short.to_le_bytes(), NEVER);
                 self.persisted.insert(self.short);
             }
@@ -213,7 +227,10 @@ impl Clients {
                 let is_new = !keys.has(b"reused");
                 set_in_hash(keys, b"reused", &now.to_le_bytes());
                 let value = keys.get(b"reused").unwrap().view();
-                assert!(!is_new || (value.len(), value.until()) == (1, NEVER), "a new value has old parts");
+                assert!(
+                    !is_new || (value.len(), value.expires_at()) == (1, NEVER),
+                    "a new value has old parts"
+                );
                 expire_in(keys, b"reused", life);
             }
             _ => {
@@ -249,7 +266,7 @@ fn run_schedule(seed: u64) {
         let rate = world.random.u8(..4);
         for _ in 0..[2, 10, 30, 70][world.random.usize(..4)] {
             let first = &world.members[0];
-            let is_wrong = first.db.keys.now.abs_diff(world.now) > MARGIN && first.is_up;
+            let is_wrong = first.db.keys.now().abs_diff(world.now) > MARGIN && first.is_up;
             is_unchecked = is_wrong && (is_unchecked || first.started == world.now);
             assert!(is_unchecked || !is_wrong, "a wrong clock has moved the time");
             let at = world.random.usize(..count);
@@ -287,7 +304,9 @@ fn a_majority_frees_values_after_the_grace_and_deadlines_after_the_retention() {
     world.pass(3);
     world.side = 1 << 2;
     let has_value = |world: &mut World, at| {
-        world.keys(at).all[0]
+        world
+            .keys(at)
+            .replica(0)
             .get(&b"rate"[..])
             .is_some_and(|entry| entry.get().unwrap().view().kind().is_some())
     };
@@ -410,9 +429,10 @@ fn a_restored_node_without_addresses_waits_for_members_before_it_purges_or_reset
     world.send_state(1, 0);
     world.members.truncate(1);
     world.start(0);
-    world.members[0].db.node.identity.copy_writers = Some(BTreeSet::new());
-    world.members[0].db.begin_catching_up();
-    let waits = |world: &World| world.members[0].db.would_reset("set", &[], &[b"rate"]);
+    world.members[0].db.cluster.identity.copy_writers = Some(BTreeSet::new());
+    let db = &mut world.members[0].db;
+    db.cluster.begin_catching_up(&mut db.keys);
+    let waits = |world: &World| world.members[0].db.would_reset(b"rate", &Effect::Replace);
     assert!(waits(&world));
     world.pass(19);
     assert!(!waits(&world) && world.stored() == [1]);
@@ -423,7 +443,7 @@ fn a_restored_node_without_addresses_waits_for_members_before_it_purges_or_reset
 #[test]
 fn a_node_that_has_lost_its_list_of_members_purges_nothing() {
     let mut world = World::new(1, 1_000, 1_000, 0);
-    world.members[0].db.node.identity.has_had_members = true;
+    world.members[0].db.cluster.identity.has_had_members = true;
     increment(world.keys(0), b"rate");
     expire_in(world.keys(0), b"rate", 1_000);
     world.pass(20);
@@ -440,16 +460,16 @@ fn a_write_that_replaces_an_expired_value_publishes_its_end_on_all_nodes() {
     }
     world.pass(3);
     world.side = 1;
-    world.members.iter_mut().for_each(|member| member.db.keys.events.classes = b"Ex$".into());
-    let before = world.keys(1).all[0].version().clone();
+    world.members.iter_mut().for_each(|member| member.db.keys.set_notified_classes(b"Ex$".into()));
+    let before = world.keys(1).replica(0).version().clone();
     expire_in(world.keys(0), b"extended", HOUR);
     world.pass(5);
     world.keys(0).increment(b"replaced", 1).unwrap();
-    let delta = world.keys(0).all[0].since(&before).unwrap();
-    world.keys(1).all[0].apply(delta);
-    world.members[1].db.merged(0, &before);
-    let events = |at: usize| -> Vec<String> {
-        let pending = world.members[at].db.keys.events.pending.iter();
+    let delta = world.keys(0).replica(0).since(&before).unwrap();
+    world.keys(1).replica_mut(0).apply(delta);
+    world.members[1].db.keys.merged(0, &before);
+    let mut events = |at: usize| -> Vec<String> {
+        let pending = world.keys(at).take_notifications().into_iter();
         pending.map(|(event, key)| format!("{event} {}", key.escape_ascii())).collect()
     };
     assert_eq!(events(0), ["expired replaced", "incrby replaced"]);

@@ -71,7 +71,7 @@ impl Node {
         shard
     }
 
-    /// Cuts the node off from the engine.
+    /// Cuts the node off from JetStream.
     pub(crate) fn cut(&self) {
         self.connection.line().loss = 1.0;
     }

@@ -7,59 +7,61 @@ use std::time::Duration;
 
 use rejoin::persist::folder::Folder;
 use rejoin::sim::SimulatedDisk;
-use rejoin::{Replica, Version};
-use tokio::sync::oneshot;
+use rejoin::{Replica, ReplicaId, Version};
 use tokio::time::{Instant, sleep};
 
+use crate::cluster::Settings;
 use crate::cluster::expiry::rounds::Periods;
 use crate::cluster::membership::MemberState;
 use crate::cluster::quorum::MAX_WAITING;
 use crate::config::{Durability, Serve};
 use crate::db::Db;
 use crate::db::handle::Handle;
+use crate::jetstream::ShardCache;
 use crate::jetstream::opening::MAX_OPENING;
 use crate::jetstream::shard_cache::Phase;
 use crate::jetstream::simulated::{Connection, DELAY, Operation, Servers};
-use crate::jetstream::{Opener, ShardCache, Thread};
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::{Keys, NEVER, StringValue, set};
 use crate::keyspace::sharding::{CLUSTER, Sharding};
-use crate::server::event_loop::{self};
+use crate::peers::jetstream::Thread;
+use crate::server::event_loop;
 use crate::storage::disk::Disk;
 use crate::storage::identity::Identity;
 use crate::tls::Tls;
 
-/// A node without sockets, with an engine of its own.
+/// A node without sockets, with servers of its own.
 struct Node {
     servers: Servers,
     connection: Connection,
     disk: SimulatedDisk,
-    store: Handle,
+    handle: Handle,
 }
 
 impl Node {
     fn start(is_lazy: bool, stalled: Option<Operation>) -> Self {
-        Node::start_at(Servers::new(), is_lazy, stalled, crate::db::Node::default())
+        Node::start_at(Servers::new(), is_lazy, stalled, Settings::default())
     }
 
-    fn start_at(servers: Servers, is_lazy: bool, stalled: Option<Operation>, node: crate::db::Node) -> Self {
+    fn start_at(servers: Servers, is_lazy: bool, stalled: Option<Operation>, settings: Settings) -> Self {
         let disk = SimulatedDisk::default();
         let (connection, options) =
             (servers.connect(), Serve { nats_audit: NonZeroU32::MIN, ..Serve::default() });
         connection.line().stalled = stalled;
-        let engine = connection.clone();
-        let thread = Thread::spawn(&options, async move || Ok((engine, Sharding::default()))).unwrap();
+        let jetstream = connection.clone();
+        let thread = Thread::spawn(&options, async move || Ok((jetstream, Sharding::default()))).unwrap();
         let (folder, mut keys) = recover(&disk, is_lazy);
-        let cache = ShardCache::new(thread.orders, &mut keys, folder.shards());
+        let cache = ShardCache::new(thread.orders, &keys, folder.shards());
         keys.expect_nodes();
         let tls = Arc::new(Tls::new(&options).unwrap());
-        let (store, _) = event_loop::start(folder, keys, node, Some(cache), None, tls).unwrap();
-        _ = thread.start.send(store.clone());
-        Node { servers, connection, disk, store }
+        let db = Db::new(folder, keys, Some(cache), settings, crate::db::Node::default());
+        let (handle, _) = event_loop::start(db, Instant::now().into_std(), None, tls).unwrap();
+        _ = thread.start.send(handle.clone());
+        Node { servers, connection, disk, handle }
     }
 
     async fn run<R: Send + 'static>(&self, work: impl FnOnce(&mut Db) -> R + Send + 'static) -> R {
-        self.store.run(work).await.unwrap()
+        self.handle.run(work).await.unwrap()
     }
 
     /// Writes to shard 0, and returns its version.
@@ -68,12 +70,12 @@ impl Node {
     }
 
     async fn write_for(&self, millis: u64) -> Version {
-        let _hold = self.store.open(&[0]).await.unwrap();
-        let key = (0..u32::MAX).map(u32::to_be_bytes).find(|key| self.store.sharding.of(key) == 0).unwrap();
+        let _pin = self.handle.open(&[0], None).await.unwrap();
+        let key = (0..u32::MAX).map(u32::to_be_bytes).find(|key| self.handle.sharding.of(key) == 0).unwrap();
         let written = self.run(move |db| {
-            let text = StringValue::new(&b"x"[..], db.keys.now.saturating_add(millis));
+            let text = StringValue::new(&b"x"[..], db.keys.now().saturating_add(millis));
             db.keys.set_string(&key, text);
-            db.keys.all[0].version().clone()
+            db.keys.replica(0).version().clone()
         });
         written.await
     }
@@ -83,22 +85,28 @@ impl Node {
     }
 
     async fn phase(&self) -> Option<Phase> {
-        self.run(|db| Some(db.engine.as_mut()?.loaded(0)?.phase)).await
+        self.run(|db| Some(db.cache.as_mut()?.loaded(0)?.phase)).await
     }
 
     /// Lets another shard displace shard 0.
     async fn close(&self) {
-        let _hold = self.store.open(&[1]).await.unwrap();
-        self.run(|db| db.node.memory = Some(1)).await;
+        let _pin = self.handle.open(&[1], None).await.unwrap();
+        self.run(|db| db.limit_memory(Some(1))).await;
         until(async || self.phase().await.is_none()).await;
-        self.run(|db| db.node.memory = None).await;
+        self.run(|db| db.limit_memory(None)).await;
     }
 }
 
 /// Opens a disk. With relaxed durability, there is a time in which a write is only in memory.
 fn recover(disk: &SimulatedDisk, is_lazy: bool) -> (Disk, Keyspace) {
-    Disk::over(Folder::open_simulated(disk).unwrap(), Sharding::default(), Durability::Relaxed, is_lazy)
-        .unwrap()
+    Disk::over(
+        Folder::open_simulated(disk).unwrap(),
+        Sharding::default(),
+        Durability::Relaxed,
+        is_lazy,
+        ReplicaId::random,
+    )
+    .unwrap()
 }
 
 async fn until(is_done: impl AsyncFn() -> bool) {
@@ -118,8 +126,8 @@ async fn rule_1_a_published_write_survives_a_crash() {
         node.published(&node.write().await).await;
         let version = node.write().await;
         node.published(&version).await;
-        assert!(recover(&node.disk.crash(|_| 0), false).1.all[0].has(&version));
-        node.store.stop().await;
+        assert!(recover(&node.disk.crash(|_| 0), false).1.replica(0).has(&version));
+        node.handle.stop().await;
     }
 }
 
@@ -131,7 +139,7 @@ async fn rule_2_a_closed_shard_is_published_again_from_the_disk() {
     node.close().await;
     node.servers.state().remove(0, |_, _| true);
     node.published(&version).await;
-    node.store.stop().await;
+    node.handle.stop().await;
 }
 
 #[tokio::test]
@@ -142,7 +150,7 @@ async fn rule_12_a_shard_keeps_its_id_while_it_is_closed() {
     node.close().await;
     let after = node.write().await;
     assert!(after != before && after.replicas().eq(before.replicas()), "{before:?}, {after:?}");
-    node.store.stop().await;
+    node.handle.stop().await;
 }
 
 #[tokio::test]
@@ -156,7 +164,7 @@ async fn rule_13_a_shard_is_closed_only_when_the_stream_has_its_writes() {
         node.connection.line().stalled = None;
     });
     assert!(node.servers.version(0).covers(&version));
-    node.store.stop().await;
+    node.handle.stop().await;
 }
 
 #[tokio::test]
@@ -171,12 +179,12 @@ async fn a_shard_stays_in_memory_if_the_disk_fails_when_it_is_closed() {
         node.connection.line().stalled = Some(Operation::Append);
         node.servers.state().remove(0, |_, _| true);
         node.disk.fail_in(operations);
-        node.run(|db| db.node.memory = Some(1)).await;
-        until(async || node.store.open(&[1]).await.is_ok() || node.phase().await.is_some()).await;
-        until(async || node.store.open(&[0]).await.is_ok()).await;
-        let _hold = node.store.open(&[0]).await.unwrap();
-        assert!(node.run(move |db| db.keys.all[0].has(&version)).await, "{operations}");
-        node.store.stop().await;
+        node.run(|db| db.limit_memory(Some(1))).await;
+        until(async || node.handle.open(&[1], None).await.is_ok() || node.phase().await.is_some()).await;
+        until(async || node.handle.open(&[0], None).await.is_ok()).await;
+        let _pin = node.handle.open(&[0], None).await.unwrap();
+        assert!(node.run(move |db| db.keys.replica(0).has(&version)).await, "{operations}");
+        node.handle.stop().await;
     }
 }
 
@@ -184,18 +192,18 @@ async fn a_shard_stays_in_memory_if_the_disk_fails_when_it_is_closed() {
 async fn events_from_the_stream_never_keep_a_shard_from_closing() {
     let node = Node::start(true, None);
     node.published(&node.write().await).await;
-    let is_clean = |db: &mut Db| db.engine.as_ref().unwrap().unpublished(&db.keys) == 0;
+    let is_clean = |db: &mut Db| db.cache.as_ref().unwrap().unpublished(&db.keys) == 0;
     until(async || node.run(is_clean).await).await;
     let merge = move |db: &mut Db| {
         let mut other = Replica::<Keys>::new();
         other.edit(|keys| {
             keys.entry(b"a"[..].into()).edit(|entry| set(entry, StringValue::new(&b"x"[..], NEVER)))
         });
-        db.merge(0, |replica| replica.join_ref(other.state())).unwrap();
+        db.cache.as_mut().unwrap().merge(&mut db.keys, 0, |replica| replica.join_ref(other.state())).unwrap();
         is_clean(db)
     };
     assert!(node.run(merge).await);
-    node.store.stop().await;
+    node.handle.stop().await;
 }
 
 #[tokio::test]
@@ -204,14 +212,14 @@ async fn too_many_waits_for_shards_are_refused_at_once_and_open_shards_are_serve
     node.write().await;
     node.connection.line().stalled = Some(Operation::Deltas);
     let wait = |db: &mut Db| {
-        let (opener, hold) = oneshot::channel();
-        db.open(vec![1], Opener::Task(opener));
-        hold
+        let ticket = db.task_ticket();
+        db.load(ticket, &[1], None);
+        db.subscribe(ticket)
     };
     let _waits = node.run(move |db| (0..MAX_WAITING).map(|_| wait(db)).collect::<Vec<_>>()).await;
-    assert!(node.store.open(&[2]).await.unwrap_err().contains("too many requests"));
+    assert!(node.handle.open(&[2], None).await.unwrap_err().to_string().contains("too many requests"));
     node.write().await;
-    node.store.stop().await;
+    node.handle.stop().await;
 }
 
 #[tokio::test]
@@ -223,9 +231,9 @@ async fn the_bulkhead_lets_few_shards_wait_for_a_slow_engine() {
         node.write().await;
         node.connection.line().stalled = Some(Operation::Deltas);
         let read = || node.servers.state().subscribers.range(..CLUSTER).count();
-        let (opened, ()) = tokio::join!(node.store.open(&all), async {
+        let (opened, ()) = tokio::join!(node.handle.open(&all, None), async {
             until(async || read() >= expected).await;
-            // The open shard does not wait for the others. Each of its turns could load one more.
+            // The open shard does not wait for the others. Each of its iterations could load one more.
             for _ in &all {
                 node.write().await;
                 sleep(DELAY).await;
@@ -234,7 +242,7 @@ async fn the_bulkhead_lets_few_shards_wait_for_a_slow_engine() {
             node.connection.line().stalled = None;
         });
         opened.unwrap();
-        node.store.stop().await;
+        node.handle.stop().await;
     }
 }
 
@@ -242,48 +250,48 @@ async fn the_bulkhead_lets_few_shards_wait_for_a_slow_engine() {
 #[cfg_attr(not(target_os = "linux"), ignore = "memory is only measured on Linux")]
 async fn a_shard_that_is_never_open_for_the_grace_is_purged() {
     let periods = Periods { grace: 7_000, retention: 7_000, delay: 0 };
-    let node = Node::start_at(Servers::new(), true, None, crate::db::Node { periods, ..Default::default() });
-    until(async || !node.run(|db| db.catch_up.is_starting).await).await;
+    let node = Node::start_at(Servers::new(), true, None, Settings { periods, ..Default::default() });
+    until(async || !node.run(|db| db.cluster.is_starting()).await).await;
     node.write_for(1).await;
-    let (begun, _other) = (Instant::now(), node.store.open(&[1]).await.unwrap());
+    let (begun, _other) = (Instant::now(), node.handle.open(&[1], None).await.unwrap());
     // From now on, shard 0 is closed whenever nothing holds it.
-    node.run(|db| db.node.memory = Some(1)).await;
+    node.run(|db| db.limit_memory(Some(1))).await;
     until(async || node.phase().await.is_none()).await;
-    until(async || node.run(|db| db.keys.stats.expired == 1).await).await;
+    until(async || node.run(|db| db.keys.stats().expired == 1).await).await;
     assert!(begun.elapsed() > Duration::from_secs(7));
-    node.store.stop().await;
+    node.handle.stop().await;
 }
 
 #[tokio::test]
-async fn a_lazy_node_holds_its_clients_until_it_has_the_time_of_the_engine() {
+async fn a_lazy_node_pins_its_clients_until_it_has_the_time_of_the_engine() {
     let node = Node::start(true, Some(Operation::Append));
-    let state = async || node.run(|db| (db.catch_up.is_starting, db.keys.now)).await;
+    let state = async || node.run(|db| (db.cluster.is_starting(), db.keys.now())).await;
     let (is_starting, system_time) = state().await;
     assert!(is_starting);
     node.connection.line().stalled = None;
     until(async || !state().await.0).await;
-    // The clock of the simulated engine is years behind.
+    // The clock of the simulated servers is years behind.
     assert!(state().await.1 < system_time - 3_600_000);
-    node.store.stop().await;
+    node.handle.stop().await;
 }
 
 #[tokio::test]
 async fn the_rights_of_a_retired_node_pass_through_the_engine_to_one_heir() {
     let servers = Servers::new();
     let [old, one, two] = ["old", "one", "two"].map(|name| {
-        let node = crate::db::Node { name: name.into(), identity: Identity::new(name), ..Default::default() };
-        Node::start_at(servers.clone(), true, None, node)
+        let settings = Settings { name: name.into(), identity: Identity::new(name), ..Default::default() };
+        Node::start_at(servers.clone(), true, None, settings)
     });
     let stock = async |node: &Node| node.run(|db| db.stock(b"tea")).await;
-    let id = old.run(|db| db.put(b"tea", 100).map(|_| db.id()).unwrap()).await;
+    let id = old.run(|db| db.put(b"tea", 100).map(|_| db.cluster.id()).unwrap()).await;
     until(async || stock(&one).await.count == 100 && stock(&two).await.count == 100).await;
     // The others do not receive the last sale before they read the stream.
     [&one, &two].iter().for_each(|node| node.connection.line().is_deaf = true);
-    let sold = old.run(|db| db.take(b"tea", 30).map(|_| db.keys.cluster.version().clone())).await;
+    let sold = old.run(|db| db.take(b"tea", 30).map(|_| db.keys.cluster().version().clone())).await;
     until(async || servers.version(CLUSTER).covers(sold.as_ref().unwrap())).await;
-    old.store.stop().await;
+    old.handle.stop().await;
     for node in [&one, &two] {
-        node.run(move |db| db.set_member_state(id, MemberState::Retired)).await;
+        node.run(move |db| db.cluster.set_member_state(&mut db.keys, id, MemberState::Retired)).await;
     }
     let rights = async || stock(&one).await.here + stock(&two).await.here;
     until(async || rights().await > 0).await;
@@ -291,6 +299,6 @@ async fn the_rights_of_a_retired_node_pass_through_the_engine_to_one_heir() {
     [&one, &two].iter().for_each(|node| node.connection.line().is_deaf = false);
     sleep(Duration::from_secs(1)).await;
     assert_eq!(rights().await, 70);
-    one.store.stop().await;
-    two.store.stop().await;
+    one.handle.stop().await;
+    two.handle.stop().await;
 }

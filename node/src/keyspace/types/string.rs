@@ -14,7 +14,7 @@ use crate::keyspace::entry::{NEVER, StringValue, rewrite, set};
 impl Keyspace {
     /// Replaces a value of any type by a string.
     pub(crate) fn set_string(&mut self, key: &[u8], value: StringValue) {
-        let expires_at = value.until();
+        let expires_at = value.expires_at();
         self.write(key, |entry| set(entry, value));
         self.notify_set(key, expires_at);
     }
@@ -31,7 +31,7 @@ impl Keyspace {
             self.set_string(key, value);
             return Ok(());
         }
-        let expires_at = value.until();
+        let expires_at = value.expires_at();
         self.write_within(key, token, |entry| set(entry, value))?;
         self.notify_set(key, expires_at);
         Ok(())

@@ -3,16 +3,16 @@
 
 use core::ops::Range;
 
-use super::{Call, Command, ONE, Outcome, SYNTAX, range, read, whole, write};
+use super::{Call, Command, Growth, ONE, Outcome, Resets, SYNTAX, positive, range, read, whole, write};
 use crate::error::Error;
 
 pub(super) const COMMANDS: &[Command] = &[
     read("getbit", 3, ONE, get),
-    write("setbit", 4, ONE, set),
+    write("setbit", 4, ONE, set).grows(Growth::Padding(|args| positive(args[2]).unwrap_or(0) / 8 + 1)),
     read("bitcount", -2, ONE, count),
     read("bitpos", -3, ONE, position),
-    write("bitop", -4, (2, -1, 1), combine),
-    write("bitfield", -2, ONE, |call| field(call, true)),
+    write("bitop", -4, (2, -1, 1), combine).resets(Resets::First).grows(Growth::Largest),
+    write("bitfield", -2, ONE, |call| field(call, true)).grows(Growth::Padding(written_len)),
     read("bitfield_ro", -2, ONE, |call| field(call, false)),
 ];
 

@@ -1,10 +1,13 @@
 //! Commands about all nodes. Redis does not have them.
 
-use super::{Call, Command, Kind, Outcome, no_subcommand, whole};
+use super::{Call, Command, Outcome, Resets, no_subcommand, whole, write};
+use crate::db::request::ShardList;
 use crate::error::Error;
 
-pub(super) const COMMANDS: &[Command] =
-    &[Command { name: "rejoin.bounded", arity: -3, kind: Kind::Write, keys: (2, 2, 1), run: bounded }];
+// Bounded counters are in no shard.
+pub(super) const COMMANDS: &[Command] = &[write("rejoin.bounded", -3, (2, 2, 1), bounded)
+    .shards(|_, _| ShardList::new())
+    .resets(Resets::Nothing)];
 
 /// Reads or changes a counter that never falls below zero.
 fn bounded(call: &mut Call<'_>) -> Outcome {

@@ -1,24 +1,25 @@
 //! Commands about the connection of the client.
 
 use std::fmt::Write as _;
+use std::ops::Range;
 
 use subtle::ConstantTimeEq;
 
-use super::{Call, Command, Kind, Outcome, SYNTAX, no_subcommand, other, whole};
-use crate::api::redis::PATIENCE;
+use super::{Args, Call, Command, Flags, Outcome, SYNTAX, control, no_subcommand, other, whole};
+use crate::api::redis::DEFAULT_TIMEOUT;
 use crate::api::redis::client::{Session, Silence};
 
 pub(super) const COMMANDS: &[Command] = &[
-    Command { name: "ping", arity: -1, kind: Kind::Other, keys: super::NONE, run: ping },
+    other("ping", -1, ping).with(Flags::LISTENER).with(Flags::QUICK),
     other("echo", 2, |call| {
         call.reply.bulk(call.args[1]);
         Ok(())
     }),
-    Command { name: "quit", arity: -1, kind: Kind::Control, keys: super::NONE, run: quit },
-    Command { name: "reset", arity: 1, kind: Kind::Control, keys: super::NONE, run: reset },
+    control("quit", -1, quit).with(Flags::NO_AUTH),
+    control("reset", 1, reset).with(Flags::NO_AUTH),
     other("select", 2, select),
-    other("hello", -1, hello),
-    other("auth", -2, auth),
+    other("hello", -1, hello).with(Flags::NO_AUTH).secrets(secrets_of_hello),
+    other("auth", -2, auth).with(Flags::NO_AUTH).secrets(|args| 1..args.len()),
     other("client", -2, client),
     other("readonly", 1, ok),
     other("readwrite", 1, ok),
@@ -59,12 +60,12 @@ fn quit(call: &mut Call<'_>) -> Outcome {
 
 fn reset(call: &mut Call<'_>) -> Outcome {
     // Subscriptions and waits refer to the slot of the client.
-    call.db.forget(call.session);
+    call.session.forget(call.db);
     // As in Redis, the client has to send the password again.
     let is_known = call.db.node.password.is_none();
     // Earlier answers of this iteration may confirm writes, and still need the fsync.
     let Session { id, slot, address, times, has_written, .. } = std::mem::take(call.session);
-    let max_wait = PATIENCE;
+    let max_wait = DEFAULT_TIMEOUT;
     *call.session =
         Session { id, slot, address, times, is_known, max_wait, has_written, ..Session::default() };
     call.reply.is_resp3 = false;
@@ -104,6 +105,12 @@ fn auth(call: &mut Call<'_>) -> Outcome {
         _ => return Err(SYNTAX.into()),
     }
     ok(call)
+}
+
+/// Finds the user name and the password, which follow the option `AUTH`.
+fn secrets_of_hello(args: Args<'_>) -> Range<usize> {
+    let word = args.iter().position(|argument| argument.eq_ignore_ascii_case(b"auth"));
+    word.map_or(0..0, |word| word + 1..args.len().min(word + 3))
 }
 
 fn hello(call: &mut Call<'_>) -> Outcome {
@@ -223,7 +230,7 @@ fn client(call: &mut Call<'_>) -> Outcome {
             }
         }
         ("info", []) => {
-            let line = describe(call.session, call.reply.is_resp3, call.db.keys.now);
+            let line = describe(call.session, call.reply.is_resp3, call.db.keys.now());
             call.reply.text(&line);
         }
         ("list", options) => list(call, options)?,
@@ -240,7 +247,7 @@ fn describe(session: &Session, is_resp3: bool, now: u64) -> String {
     let transaction =
         session.transaction.as_ref().map_or(-1, |some| some.requests.len().try_into().unwrap_or(i64::MAX));
     let flags = match () {
-        () if session.waiting.is_some() => "b",
+        () if session.blocked.is_some() => "b",
         () if session.transaction.is_some() => "x",
         () if session.subscriptions() > 0 => "P",
         () => "N",
@@ -257,7 +264,7 @@ fn describe(session: &Session, is_resp3: bool, now: u64) -> String {
         session.channels.len(),
         session.patterns.len(),
         session.shard_channels.len(),
-        session.command,
+        session.command.map_or("", |command| command.name),
         if is_resp3 { 3 } else { 2 },
         session.library[0],
         session.library[1],
@@ -274,10 +281,10 @@ fn list(call: &mut Call<'_>, options: &[&[u8]]) -> Outcome {
         }
         _ => return Err(SYNTAX.into()),
     };
-    let now = call.db.keys.now;
+    let now = call.db.keys.now();
     let mut lines = vec![(call.session.id, describe(call.session, call.reply.is_resp3, now))];
     lines.extend(
-        call.others
+        call.clients
             .iter()
             .map(|other| (other.session.id, describe(&other.session, other.reply.is_resp3, now))),
     );
@@ -319,13 +326,13 @@ fn kill(call: &mut Call<'_>, options: &[&[u8]]) -> Outcome {
             && address.as_ref().is_none_or(|address| session.address == *address)
     };
     let mut killed = Vec::new();
-    for other in call.others.iter_mut().filter(|other| is_meant(&other.session)) {
+    for other in call.clients.iter_mut().filter(|other| is_meant(&other.session)) {
         other.session.is_over = true;
         killed.push(other.session.slot);
     }
     let mut count = killed.len();
-    // Connections are closed after their last answer is sent, so an idle client needs a turn, too.
-    call.others.replied.extend(killed);
+    // Connections are closed after their last answer is sent, so an idle client must be visited, too.
+    call.clients.replied.extend(killed);
     if !spares_itself && is_meant(call.session) {
         call.session.is_over = true;
         count += 1;
@@ -347,11 +354,11 @@ fn unblock(call: &mut Call<'_>, id: i64, how: &[&[u8]]) -> Outcome {
         _ => return Err("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR".into()),
     };
     let found = call
-        .others
+        .clients
         .iter_mut()
-        .find(|other| other.session.id.cast_signed() == id && other.session.waiting.is_some());
+        .find(|other| other.session.id.cast_signed() == id && other.session.blocked.is_some());
     let slot = found.map(|other| {
-        call.db.give_up(&mut other.session);
+        other.session.unblock(call.db);
         if is_error {
             other.reply.error("UNBLOCKED client unblocked via CLIENT UNBLOCK");
         } else {
@@ -359,7 +366,7 @@ fn unblock(call: &mut Call<'_>, id: i64, how: &[&[u8]]) -> Outcome {
         }
         other.session.slot
     });
-    call.others.replied.extend(slot);
+    call.clients.replied.extend(slot);
     call.reply.flag(slot.is_some());
     Ok(())
 }

@@ -5,13 +5,14 @@
 //! ```
 
 use super::expiry::{Unit, deadline};
-use super::{Call, Command, ONE, Outcome, SYNTAX, read, write};
+use super::{Call, Command, Growth, ONE, Outcome, SYNTAX, read, write};
 use crate::db::budget::{ELEMENT_BYTES, Lease};
 use crate::error::Error;
 use crate::keyspace::entry::NEVER;
 use crate::keyspace::types::Value;
 
-pub(super) const COMMANDS: &[Command] = &[read("dump", 2, ONE, dump), write("restore", -4, ONE, restore)];
+pub(super) const COMMANDS: &[Command] =
+    &[read("dump", 2, ONE, dump), write("restore", -4, ONE, restore).grows(Growth::Restore)];
 
 const TEXT: u8 = 0;
 const LIST: u8 = 1;
@@ -335,7 +336,7 @@ fn restore(call: &mut Call<'_>) -> Outcome {
     if !replaces && call.db.keys.has(key) {
         return Err("BUSYKEY Target key name already exists.".into());
     }
-    let until = match super::whole(call.args[2])? {
+    let expires_at = match super::whole(call.args[2])? {
         // As in Redis, 0 means that the key does not expire.
         0 => NEVER,
         ..0 => return Err("ERR Invalid TTL value, must be >= 0".into()),
@@ -344,7 +345,7 @@ fn restore(call: &mut Call<'_>) -> Outcome {
     let mut lease = Lease::default();
     let value = parse(call.args[3], &mut lease)?;
     call.db.claim(|_| lease.added())?;
-    call.db.keys.restore(key, value, until);
+    call.db.keys.restore(key, value, expires_at);
     call.reply.ok();
     Ok(())
 }

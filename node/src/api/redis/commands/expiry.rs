@@ -1,14 +1,24 @@
 //! Commands about the expiry of keys.
 
-use super::{Call, Command, ONE, Outcome, SYNTAX, read, whole, write};
+use super::{Args, Call, Command, Flags, ONE, Outcome, Resets, SYNTAX, read, whole, write};
+use crate::cluster::catch_up::Effect;
 use crate::keyspace::entry::{LATEST, NEVER};
 
 pub(super) const COMMANDS: &[Command] = &[
-    write("expire", -3, ONE, |call| expire_in(call, Unit::Seconds)),
-    write("pexpire", -3, ONE, |call| expire_in(call, Unit::Millis)),
-    write("expireat", -3, ONE, |call| expire_in(call, Unit::SecondsAt)),
-    write("pexpireat", -3, ONE, |call| expire_in(call, Unit::MillisAt)),
-    write("persist", 2, ONE, persist),
+    write("expire", -3, ONE, |call| expire_in(call, Unit::Seconds))
+        .with(Flags::FREES)
+        .with(Flags::QUICK)
+        .resets(Resets::Deadline(|args| Some((Unit::Seconds, args[2])))),
+    write("pexpire", -3, ONE, |call| expire_in(call, Unit::Millis))
+        .with(Flags::FREES)
+        .resets(Resets::Deadline(|args| Some((Unit::Millis, args[2])))),
+    write("expireat", -3, ONE, |call| expire_in(call, Unit::SecondsAt))
+        .with(Flags::FREES)
+        .resets(Resets::Deadline(|args| Some((Unit::SecondsAt, args[2])))),
+    write("pexpireat", -3, ONE, |call| expire_in(call, Unit::MillisAt))
+        .with(Flags::FREES)
+        .resets(Resets::Deadline(|args| Some((Unit::MillisAt, args[2])))),
+    write("persist", 2, ONE, persist).resets(Resets::Nothing),
     read("ttl", 2, ONE, |call| time(call, Unit::Seconds)),
     read("pttl", 2, ONE, |call| time(call, Unit::Millis)),
     read("expiretime", 2, ONE, |call| time(call, Unit::SecondsAt)),
@@ -36,6 +46,13 @@ impl Unit {
         }
     }
 
+    /// Returns true if a time in this unit is not in the future.
+    pub(super) fn has_passed(self, time: &[u8], now: u64) -> bool {
+        whole(time).is_ok_and(|time| {
+            time.saturating_mul(self.millis()).saturating_add(self.since(now)) <= now.cast_signed()
+        })
+    }
+
     fn millis(self) -> i64 {
         if matches!(self, Unit::Seconds | Unit::SecondsAt) { 1_000 } else { 1 }
     }
@@ -50,7 +67,7 @@ impl Unit {
 pub(super) fn deadline(call: &Call<'_>, time: &[u8], unit: Unit, is_future: bool) -> Outcome<u64> {
     let time = whole(time)?;
     let millis =
-        time.checked_mul(unit.millis()).and_then(|time| time.checked_add(unit.since(call.db.keys.now)));
+        time.checked_mul(unit.millis()).and_then(|time| time.checked_add(unit.since(call.db.keys.now())));
     // `SET` refuses times that are not positive. `EXPIRE` accepts them, and removes the key.
     let millis = millis.filter(|_| !is_future || time > 0);
     let invalid = || format!("ERR invalid expire time in '{}' command", call.word(0)).into();
@@ -70,39 +87,28 @@ pub(super) fn options(call: &Call<'_>, at: usize) -> Outcome<Option<u64>> {
     }
 }
 
-/// Returns true if a request sets a deadline that has passed.
-pub(super) fn ends_at_once(name: &str, args: &[&[u8]], now: u64) -> bool {
-    let (unit, time) = match (name, args) {
-        ("expire", [_, _, time, ..]) => (Some(Unit::Seconds), time),
-        ("pexpire", [_, _, time, ..]) => (Some(Unit::Millis), time),
-        ("expireat", [_, _, time, ..]) => (Some(Unit::SecondsAt), time),
-        ("pexpireat", [_, _, time, ..]) => (Some(Unit::MillisAt), time),
-        ("getex", [_, _, option, time]) => {
-            (Unit::named(&String::from_utf8_lossy(option).to_lowercase()), time)
-        }
-        _ => return false,
-    };
-    unit.zip(whole(time).ok()).is_some_and(|(unit, time)| {
-        time.saturating_mul(unit.millis()).saturating_add(unit.since(now)) <= now.cast_signed()
-    })
+/// Finds the unit and the time among the arguments of `GETEX`.
+pub(super) fn deadline_of_getex(args: Args<'_>) -> Option<(Unit, &[u8])> {
+    let [_, _, option, time] = args else { return None };
+    Some((Unit::named(&String::from_utf8_lossy(option).to_lowercase())?, time))
 }
 
 impl Call<'_> {
     /// Sets the expiry of a key, or removes it with [`NEVER`]. If the time has passed, the key is
     /// removed at once.
-    pub(super) fn expire(&mut self, key: &[u8], until: u64) {
+    pub(super) fn expire(&mut self, key: &[u8], expires_at: u64) {
         // A node that cannot reset a counter yet hides it by the deadline.
-        if until <= self.db.keys.now && !self.db.would_reset("del", &[], &[key]) {
+        if expires_at <= self.db.keys.now() && !self.db.would_reset(key, &Effect::Delete) {
             self.db.keys.delete(key);
             return;
         }
-        self.db.keys.expire(key, until);
+        self.db.keys.expire(key, expires_at);
     }
 }
 
 fn expire_in(call: &mut Call<'_>, unit: Unit) -> Outcome {
     let key = call.args[1];
-    let until = deadline(call, call.args[2], unit, false)?;
+    let expires_at = deadline(call, call.args[2], unit, false)?;
     let (mut if_new, mut if_present, mut if_later, mut if_sooner) = (false, false, false, false);
     for at in 3..call.args.len() {
         match call.word(at).as_str() {
@@ -122,24 +128,24 @@ fn expire_in(call: &mut Call<'_>, unit: Unit) -> Outcome {
     if if_later && if_sooner {
         return Err("ERR GT and LT options at the same time are not compatible".into());
     }
-    let old = call.view(key).map(|view| view.until());
+    let old = call.view(key).map(|view| view.expires_at());
     let is_set = old.is_some_and(|old| {
         let is_volatile = old != NEVER;
         (!if_new || !is_volatile)
             && (!if_present || is_volatile)
             // A key without an expiry counts as one that never expires, so no time is later.
-            && (!if_later || is_volatile && until > old)
-            && (!if_sooner || until < old)
+            && (!if_later || is_volatile && expires_at > old)
+            && (!if_sooner || expires_at < old)
     });
     if is_set {
-        call.expire(key, until);
+        call.expire(key, expires_at);
     }
     call.reply.flag(is_set);
     Ok(())
 }
 
 fn persist(call: &mut Call<'_>) -> Outcome {
-    let is_volatile = call.view(call.args[1]).is_some_and(|view| view.until() != NEVER);
+    let is_volatile = call.view(call.args[1]).is_some_and(|view| view.expires_at() != NEVER);
     if is_volatile {
         call.expire(call.args[1], NEVER);
     }
@@ -148,12 +154,12 @@ fn persist(call: &mut Call<'_>) -> Outcome {
 }
 
 fn time(call: &mut Call<'_>, unit: Unit) -> Outcome {
-    let answer = match call.view(call.args[1]).map(|view| view.until()) {
+    let answer = match call.view(call.args[1]).map(|view| view.expires_at()) {
         // As in Redis, -2 stands for a missing key, and -1 for one that does not expire.
         None => -2,
         Some(NEVER) => -1,
-        Some(until) => {
-            let millis = until.cast_signed() - unit.since(call.db.keys.now);
+        Some(expires_at) => {
+            let millis = expires_at.cast_signed() - unit.since(call.db.keys.now());
             // Redis rounds to the nearest second, too.
             (millis + unit.millis() / 2) / unit.millis()
         }

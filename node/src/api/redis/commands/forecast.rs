@@ -7,8 +7,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::strings::MAX_STRING_BYTES;
-use super::{Args, Call, bits, dump, find, keys_of, positive, sort};
-use crate::api::redis::consistency::borrowed;
+use super::{Call, Growth, borrowed, dump, find, sort};
 use crate::db::budget::{ELEMENT_BYTES, size_of_all, size_of_value};
 use crate::keyspace::Keyspace;
 
@@ -38,41 +37,41 @@ impl<'a> Forecast<'a> {
     /// Adds the next request, and returns the bytes that it writes.
     fn add(&mut self, call: &mut Call<'_>, args: &[&'a [u8]]) -> usize {
         let Some(command) = find(args[0]).filter(|command| command.adds_data()) else { return 0 };
-        let (keys, own) = (keys_of(args), size_of_all(args));
+        let (keys, own) = (command.keys_of(args), size_of_all(args));
         let (Some(&first), Some(&last)) = (keys.first(), keys.last()) else { return own };
         let shards = &call.db.keys;
-        let (target, size) = match command.name {
-            "append" => (first, self.size(shards, first).saturating_add(args[2].len())),
-            "setrange" | "setbit" | "bitfield" => {
-                (first, self.size(shards, first).max(end_of(command.name, args)))
+        let (target, size) = match command.growth {
+            Growth::Append => (first, self.size(shards, first).saturating_add(args[2].len())),
+            Growth::Padding(end) => {
+                // A request for a longer string fails.
+                let end = Some(end(args))
+                    .filter(|end| *end <= MAX_STRING_BYTES)
+                    .map_or(0, |end| end + ELEMENT_BYTES);
+                (first, self.size(shards, first).max(end))
             }
-            "copy" | "rename" | "renamenx" => (last, self.size(shards, first)),
-            "zrangestore" | "sdiffstore" | "zdiffstore" => {
-                (first, self.sizes(shards, &keys).next().unwrap_or(0))
-            }
-            "sinterstore" | "zinterstore" => (first, self.sizes(shards, &keys).min().unwrap_or(0)),
-            "bitop" => (first, self.sizes(shards, &keys).max().unwrap_or(0)),
-            "sunionstore" | "zunionstore" => {
-                (first, self.sizes(shards, &keys).fold(0, usize::saturating_add))
-            }
-            "restore" => (first, dump::restored_size(args[3])),
-            "sort" if keys.len() > 1 => {
+            Growth::Copy => (last, self.size(shards, first)),
+            Growth::FirstSource => (first, self.sizes(shards, &keys).next().unwrap_or(0)),
+            Growth::Smallest => (first, self.sizes(shards, &keys).min().unwrap_or(0)),
+            Growth::Largest => (first, self.sizes(shards, &keys).max().unwrap_or(0)),
+            Growth::Sum => (first, self.sizes(shards, &keys).fold(0, usize::saturating_add)),
+            Growth::Restore => (first, dump::restored_size(args[3])),
+            Growth::Sort if keys.len() > 1 => {
                 let columns = args.iter().filter(|word| word.eq_ignore_ascii_case(b"get")).count();
                 let members = self.size(shards, first).saturating_mul(columns.max(1));
                 // The values that patterns name are taken as they are before the transaction.
                 (last, members.saturating_add(if columns > 0 { sort::stored_size(call, args) } else { 0 }))
             }
-            "lmove" | "blmove" | "rpoplpush" | "brpoplpush" => {
+            Growth::Move => {
                 self.search(shards, first);
                 self.grow(last, self.largest_item);
                 return own.saturating_add(self.largest_item);
             }
-            name => {
-                self.add_arguments(name, last, args);
+            Growth::Arguments | Growth::Items | Growth::Pairs | Growth::Sort => {
+                self.add_arguments(&command.growth, last, args);
                 return own;
             }
         };
-        if ["restore", "sort", "copy", "rename", "renamenx"].contains(&command.name) {
+        if matches!(command.growth, Growth::Restore | Growth::Sort | Growth::Copy) {
             self.copies.insert(target);
         }
         let grown = size.saturating_sub(self.stored(&call.db.keys, target));
@@ -81,11 +80,11 @@ impl<'a> Forecast<'a> {
     }
 
     /// Adds a request that writes nothing but its arguments.
-    fn add_arguments(&mut self, name: &str, key: &'a [u8], args: &[&'a [u8]]) {
-        if name.starts_with("mset") {
+    fn add_arguments(&mut self, growth: &Growth, key: &'a [u8], args: &[&'a [u8]]) {
+        if matches!(growth, Growth::Pairs) {
             return args[1..].chunks(2).for_each(|pair| self.grow(pair[0], size_of_all(pair)));
         }
-        if name.starts_with('l') || name.starts_with("rpush") {
+        if matches!(growth, Growth::Items) {
             self.largest_item = args.iter().map(|item| item.len()).fold(self.largest_item, usize::max);
         }
         self.grow(key, size_of_all(args));
@@ -122,15 +121,4 @@ impl<'a> Forecast<'a> {
             self.largest_item = items.map(|item| item.len()).fold(self.largest_item, usize::max);
         }
     }
-}
-
-/// Returns the length up to which a request pads a string; 0 if it fails.
-fn end_of(name: &str, args: Args<'_>) -> usize {
-    let offset = || positive(args[2]).unwrap_or(0);
-    let end = match name {
-        "setrange" => offset().saturating_add(args[3].len()),
-        "setbit" => offset() / 8 + 1,
-        _ => bits::written_len(args),
-    };
-    if end <= MAX_STRING_BYTES { end + ELEMENT_BYTES } else { 0 }
 }

@@ -2,15 +2,22 @@
 
 use rejoin::kernel::DotMap;
 
-use super::{Call, Command, ONE, Outcome, SYNTAX, read, real, whole, write, wrong_number};
+use super::{
+    ADDS, Call, Command, Flags, ONE, Outcome, REMOVES_MEMBERS, Resets, SYNTAX, read, real, whole, write,
+    wrong_number,
+};
+use crate::cluster::catch_up::Effect;
 use crate::keyspace::entry::{Blob, Field};
 use crate::keyspace::random;
 
+const SETS_FIELDS: Resets =
+    Resets::Keys(|args| Effect::SetMembers(args[2..].iter().step_by(2).copied().collect()));
+
 pub(super) const COMMANDS: &[Command] = &[
-    write("hset", -4, ONE, |call| set(call, true)),
-    write("hmset", -4, ONE, |call| set(call, false)),
-    write("hsetnx", 4, ONE, set_new),
-    read("hget", 3, ONE, get),
+    write("hset", -4, ONE, |call| set(call, true)).resets(SETS_FIELDS),
+    write("hmset", -4, ONE, |call| set(call, false)).resets(SETS_FIELDS),
+    write("hsetnx", 4, ONE, set_new).resets(ADDS),
+    read("hget", 3, ONE, get).with(Flags::QUICK),
     read("hmget", -3, ONE, get_many),
     read("hgetall", 2, ONE, |call| all(call, true, true)),
     read("hkeys", 2, ONE, |call| all(call, true, false)),
@@ -18,9 +25,9 @@ pub(super) const COMMANDS: &[Command] = &[
     read("hlen", 2, ONE, len),
     read("hexists", 3, ONE, exists),
     read("hstrlen", 3, ONE, value_len),
-    write("hdel", -3, ONE, delete),
-    write("hincrby", 4, ONE, add_whole),
-    write("hincrbyfloat", 4, ONE, add_real),
+    write("hdel", -3, ONE, delete).with(Flags::FREES).resets(REMOVES_MEMBERS),
+    write("hincrby", 4, ONE, add_whole).resets(ADDS),
+    write("hincrbyfloat", 4, ONE, add_real).resets(ADDS),
     read("hrandfield", -2, ONE, any),
 ];
 

@@ -2,16 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::ops::Range;
 use std::time::Duration;
 
 use rejoin::Version;
 
 use super::{
-    COMMANDS as ALL_COMMANDS, Call, Command, Kind, NONE, Outcome, SYNTAX, find, keys_of, matches,
-    no_subcommand, other, positive, read, whole,
+    Args, COMMANDS as ALL_COMMANDS, COUNTED_AFTER_ONE, Call, Command, DELETES, Flags, Kind, NONE, Outcome,
+    SYNTAX, find, matches, no_subcommand, other, positive, read, whole, write,
 };
 use crate::api::redis::client::Step;
-use crate::cluster::quorum::{Asker, BUSY, Consistency, Wanted};
+use crate::cluster::quorum::{Consistency, Wanted};
 use crate::config::bytes;
 use crate::db::Db;
 use crate::db::budget::size_of_value;
@@ -19,21 +20,22 @@ use crate::db::budget::size_of_value;
 pub(super) const COMMANDS: &[Command] = &[
     other("info", -1, info),
     other("command", -1, command),
-    other("config", -2, config),
+    other("config", -2, config).with(Flags::ADMIN).secrets(secrets_of_config),
     other("time", 1, time),
     other("role", 1, role),
     other("lastsave", 1, |call| {
         // Writes are stored all the time, so the latest save is now.
-        call.reply.number(call.db.keys.now / 1_000);
+        call.reply.number(call.db.keys.now() / 1_000);
         Ok(())
     }),
-    other("save", 1, saved),
-    other("bgsave", -1, saved),
-    other("bgrewriteaof", 1, saved),
-    other("shutdown", -1, shut_down),
-    other("debug", -2, debug),
-    other("latency", -2, latency),
-    other("acl", -2, acl),
+    other("save", 1, |call| saved(call, "OK")).with(Flags::ADMIN).with(Flags::NO_MULTI),
+    other("bgsave", -1, |call| saved(call, "Background saving started")).with(Flags::ADMIN),
+    other("bgrewriteaof", 1, |call| saved(call, "Background append only file rewriting started"))
+        .with(Flags::ADMIN),
+    other("shutdown", -1, shut_down).with(Flags::ADMIN).with(Flags::NO_MULTI),
+    other("debug", -2, debug).with(Flags::ADMIN),
+    other("latency", -2, latency).with(Flags::ADMIN),
+    other("acl", -2, acl).with(Flags::ADMIN),
     other("cluster", -2, |_| Err("ERR This instance has cluster support disabled".into())),
     other("wait", 3, wait),
     other("rejoin.consistency", -1, consistency),
@@ -43,7 +45,7 @@ pub(super) const COMMANDS: &[Command] = &[
         Ok(())
     }),
     other("eval", -3, |_| Err(NO_SCRIPTS.into())),
-    Command { name: "evalsha", arity: -3, kind: Kind::Write, keys: NONE, run: run_script },
+    write("evalsha", -3, COUNTED_AFTER_ONE, run_script).resets(DELETES),
     other("script", -2, script),
     other("function", -2, function),
 ];
@@ -72,12 +74,19 @@ const SETTINGS: &[(&str, &str, bool)] = &[
     ("zset-max-listpack-value", "64", true),
 ];
 
-fn setting(db: &Db, name: &str, default: &str) -> String {
+fn setting(call: &Call<'_>, name: &str, default: &str) -> String {
     match name {
         // `--memory` sets the limit as well, so the node has the present value.
-        "maxmemory" => db.node.memory.unwrap_or_default().to_string(),
-        _ => db.settings.get(name).map_or(default, String::as_str).to_owned(),
+        "maxmemory" => call.db.memory.limit().unwrap_or_default().to_string(),
+        _ => call.clients.settings.get(name).map_or(default, String::as_str).to_owned(),
     }
+}
+
+/// Finds the values of passwords. A node refuses these settings, but a tool for Redis may still send them.
+fn secrets_of_config(args: Args<'_>) -> Range<usize> {
+    let is_secret =
+        |name: &&[u8]| [&b"requirepass"[..], b"masterauth"].contains(&&*name.to_ascii_lowercase());
+    args.iter().position(is_secret).map_or(0..0, |name| name + 1..args.len())
 }
 
 fn config(call: &mut Call<'_>) -> Outcome {
@@ -92,7 +101,7 @@ fn config(call: &mut Call<'_>) -> Outcome {
                 {
                     if patterns.iter().any(|pattern| matches(&pattern.to_ascii_lowercase(), known.as_bytes()))
                     {
-                        found.push((known, setting(call.db, name, default)));
+                        found.push((known, setting(call, name, default)));
                     }
                 }
             }
@@ -106,18 +115,18 @@ fn config(call: &mut Call<'_>) -> Outcome {
             // All names are checked before anything changes.
             let mut changes = Vec::new();
             for pair in pairs.chunks(2) {
-                let asked = String::from_utf8_lossy(pair[0]).to_lowercase();
-                let name = asked.replace("ziplist", "listpack");
+                let given = String::from_utf8_lossy(pair[0]).to_lowercase();
+                let name = given.replace("ziplist", "listpack");
                 // Redis refuses unknown names, too.
                 let found = SETTINGS.iter().find(|(known, ..)| *known == name);
                 let Some((name, _, can_change)) = found else {
                     return Err(format!(
-                        "ERR Unknown option or number of arguments for CONFIG SET - '{asked}'"
+                        "ERR Unknown option or number of arguments for CONFIG SET - '{given}'"
                     )
                     .into());
                 };
                 if !can_change {
-                    return Err(format!("ERR CONFIG SET failed (possibly related to argument '{asked}') - can't set immutable config").into());
+                    return Err(format!("ERR CONFIG SET failed (possibly related to argument '{given}') - can't set immutable config").into());
                 }
                 changes.push((*name, String::from_utf8_lossy(pair[1]).into_owned()));
             }
@@ -134,12 +143,12 @@ fn config(call: &mut Call<'_>) -> Outcome {
                     }
                     "slowlog-log-slower-than" => {
                         let micros = whole(value.as_bytes())?;
-                        call.db.slow.limit = u64::try_from(micros).ok().map(Duration::from_micros);
+                        call.db.stats.slow.limit = u64::try_from(micros).ok().map(Duration::from_micros);
                         value = micros.to_string();
                     }
                     "slowlog-max-len" => {
                         let most = positive(value.as_bytes())?;
-                        call.db.slow.bound(most);
+                        call.db.stats.slow.bound(most);
                         value = most.to_string();
                     }
                     "maxmemory-policy" if value != "noeviction" => {
@@ -149,12 +158,13 @@ fn config(call: &mut Call<'_>) -> Outcome {
                     }
                     _ => {}
                 }
-                call.db.settings.insert(name, value);
+                call.clients.settings.insert(name, value);
             }
             call.reply.ok();
         }
         ("resetstat", []) => {
-            (call.db.stats, call.db.keys.stats) = Default::default();
+            (call.db.stats.commands, call.db.stats.connections) = (0, 0);
+            call.db.keys.reset_stats();
             call.reply.ok();
         }
         ("rewrite", []) => return Err("ERR The server is running without a config file".into()),
@@ -181,7 +191,7 @@ fn listen(db: &mut Db, classes: &str) -> Outcome<String> {
         .filter(|class| **class == b'A' || events.contains(class))
         .map(|class| char::from(*class))
         .collect();
-    db.keys.events.classes = events;
+    db.keys.set_notified_classes(events);
     Ok(text)
 }
 
@@ -204,20 +214,19 @@ fn info(call: &mut Call<'_>) -> Outcome {
         field(&mut text, "process_id", std::process::id());
         field(&mut text, "tcp_port", db.node.redis.unwrap_or_default());
         field(&mut text, "http_port", db.node.port);
-        field(&mut text, "uptime_in_seconds", db.expiry.uptime / 1_000);
+        field(&mut text, "uptime_in_seconds", db.cluster.uptime() / 1_000);
         text.push_str("\r\n");
     }
     if wants("clients") {
         text.push_str("# Clients\r\n");
-        field(&mut text, "connected_clients", call.others.len());
-        let waiting = call.others.iter().filter(|other| other.session.waiting.is_some()).count();
-        field(&mut text, "blocked_clients", waiting);
+        field(&mut text, "connected_clients", call.clients.len());
+        field(&mut text, "blocked_clients", db.blocked_clients());
         text.push_str("\r\n");
     }
     if wants("memory") {
         text.push_str("# Memory\r\n");
-        field(&mut text, "used_memory", crate::db::resident());
-        field(&mut text, "maxmemory", db.node.memory.unwrap_or_default());
+        field(&mut text, "used_memory", crate::system::resident());
+        field(&mut text, "maxmemory", db.memory.limit().unwrap_or_default());
         field(&mut text, "maxmemory_policy", "noeviction");
         field(&mut text, "mem_allocator", "libc");
         text.push_str("\r\n");
@@ -233,18 +242,18 @@ fn info(call: &mut Call<'_>) -> Outcome {
         field(&mut text, "aof_enabled", 1);
         field(&mut text, "aof_rewrite_in_progress", 0);
         // This is the field in which Redis reports a failing disk.
-        field(&mut text, "aof_last_write_status", if db.problem.is_some() { "err" } else { "ok" });
+        field(&mut text, "aof_last_write_status", if db.keys.disk_error().is_some() { "err" } else { "ok" });
         text.push_str("\r\n");
     }
     if wants("stats") {
         text.push_str("# Stats\r\n");
         field(&mut text, "total_connections_received", db.stats.connections);
         field(&mut text, "total_commands_processed", db.stats.commands);
-        field(&mut text, "expired_keys", db.keys.stats.expired);
-        field(&mut text, "keyspace_hits", db.keys.stats.hits);
-        field(&mut text, "keyspace_misses", db.keys.stats.misses);
-        field(&mut text, "pubsub_channels", db.channels.exact.len());
-        field(&mut text, "pubsub_patterns", db.channels.patterns.len());
+        field(&mut text, "expired_keys", db.keys.stats().expired);
+        field(&mut text, "keyspace_hits", db.keys.stats().hits);
+        field(&mut text, "keyspace_misses", db.keys.stats().misses);
+        field(&mut text, "pubsub_channels", db.pubsub.exact.len());
+        field(&mut text, "pubsub_patterns", db.pubsub.patterns.len());
         text.push_str("\r\n");
     }
     if wants("replication") {
@@ -252,8 +261,8 @@ fn info(call: &mut Call<'_>) -> Outcome {
         // Every node accepts writes, so clients must see each of them as a master.
         field(&mut text, "role", "master");
         field(&mut text, "connected_slaves", 0);
-        field(&mut text, "rejoin_nodes", db.peers.len());
-        for (at, peer) in db.peers.iter().enumerate() {
+        field(&mut text, "rejoin_nodes", db.cluster.peers().len());
+        for (at, peer) in db.cluster.peers().iter().enumerate() {
             _ = write!(text, "rejoin_node{at}:name={},lacks={}\r\n", peer.name, peer.lacks);
         }
         text.push_str("\r\n");
@@ -326,12 +335,11 @@ fn command(call: &mut Call<'_>) -> Outcome {
 
 fn get_keys(call: &mut Call<'_>, name: &[u8], rest: &[&[u8]]) -> Outcome {
     let command = find(name).ok_or("ERR Invalid command specified")?;
-    let len = i32::try_from(rest.len() + 1).unwrap_or(i32::MAX);
-    if command.arity > 0 && command.arity != len || -command.arity > len {
+    let args: Vec<&[u8]> = std::iter::once(&name).chain(rest).copied().collect();
+    if !command.accepts(&args) {
         return Err("ERR Invalid number of arguments specified for command".into());
     }
-    let args: Vec<&[u8]> = std::iter::once(&name).chain(rest).copied().collect();
-    let keys = keys_of(&args);
+    let keys = command.keys_of(&args);
     if keys.is_empty() {
         return Err("ERR The command has no key arguments".into());
     }
@@ -355,12 +363,8 @@ fn role(call: &mut Call<'_>) -> Outcome {
 }
 
 /// Reports success: every write is on the disk before it is answered.
-fn saved(call: &mut Call<'_>) -> Outcome {
-    match call.word(0).as_str() {
-        "save" => call.reply.ok(),
-        "bgsave" => call.reply.simple("Background saving started"),
-        _ => call.reply.simple("Background append only file rewriting started"),
-    }
+fn saved(call: &mut Call<'_>, answer: &str) -> Outcome {
+    call.reply.simple(answer);
     Ok(())
 }
 
@@ -371,7 +375,7 @@ fn shut_down(call: &mut Call<'_>) -> Outcome {
     }
     // As in Redis, the client gets no answer, and its connection ends.
     tracing::info!(client = %call.session.address, "stopping after SHUTDOWN");
-    call.db.is_over = true;
+    call.clients.wants_shutdown = true;
     call.session.is_over = true;
     Ok(())
 }
@@ -380,8 +384,8 @@ fn debug(call: &mut Call<'_>) -> Outcome {
     match (call.word(1).as_str(), &call.args[2..]) {
         // Only this client waits, and the others are served.
         ("sleep", [time]) => {
-            let until = call.timeout(time)?;
-            call.wait(&[], until);
+            let deadline = call.timeout(time)?;
+            call.wait(&[], deadline);
             Ok(())
         }
         ("jmap", []) => Err("ERR DEBUG is for developers of Redis".into()),
@@ -415,8 +419,8 @@ fn wait(call: &mut Call<'_>) -> Outcome {
     let (wanted, timeout) = (positive(call.args[1])?, whole(call.args[2])?);
     let timeout = u64::try_from(timeout).map_err(|_| "ERR timeout is negative")?;
     // As in Redis, 0 means to wait without a limit.
-    let until = if timeout == 0 { u64::MAX } else { call.db.keys.now.saturating_add(timeout) };
-    let versions = call.db.keys.all.iter().map(|shard| shard.version().clone()).enumerate();
+    let timeout = if timeout == 0 { u64::MAX } else { timeout };
+    let versions = call.db.keys.shards().iter().map(|shard| shard.version().clone()).enumerate();
     let shards: BTreeMap<usize, Version> = versions.filter(|(_, version)| !version.is_empty()).collect();
     // A transaction cannot wait. Redis answers at once as well.
     if call.session.is_in_transaction {
@@ -425,14 +429,12 @@ fn wait(call: &mut Call<'_>) -> Outcome {
     }
     // Without writes, every connected node has everything.
     if shards.is_empty() {
-        call.reply.number(if call.db.engine.is_some() { 1 } else { call.db.peers.len() });
+        call.reply.number(if call.db.cache.is_some() { 1 } else { call.db.cluster.peers().len() });
         return Ok(());
     }
-    if call.db.quorum_waits.is_full() {
-        return Err(format!("BUSY {BUSY}").into());
-    }
+    call.db.admit_wait().map_err(|error| format!("BUSY {error}"))?;
     call.session.step = Some(Step::Wait);
-    call.db.ask(shards, Wanted::Nodes(wanted), until, Asker::Client(call.session.slot, call.session.id));
+    call.db.ask(call.session.ticket(), shards, Wanted::Nodes(wanted), timeout);
     Ok(())
 }
 
@@ -440,7 +442,7 @@ fn wait(call: &mut Call<'_>) -> Outcome {
 fn consistency(call: &mut Call<'_>) -> Outcome {
     let named = |level: &[u8]| -> Outcome<Consistency> {
         let level = Consistency::named(&String::from_utf8_lossy(level)).ok_or(SYNTAX)?;
-        call.db.offers(level).map_err(|problem| format!("ERR {problem}"))?;
+        call.db.cluster.offers(level)?;
         Ok(level)
     };
     match call.args[1..] {
@@ -501,21 +503,21 @@ fn run_script(call: &mut Call<'_>) -> Outcome {
     } else {
         let mut time = whole(rest.first().ok_or(SYNTAX)?)?;
         if hash == EXTEND {
-            let until = call.view(key).map_or(crate::keyspace::entry::NEVER, |view| view.until());
+            let expires_at = call.view(key).map_or(crate::keyspace::entry::NEVER, |view| view.expires_at());
             // As in the script, a lock without an expiry cannot be extended.
-            if until == crate::keyspace::entry::NEVER {
+            if expires_at == crate::keyspace::entry::NEVER {
                 call.reply.number(0);
                 return Ok(());
             }
             // With 0, the time is added to the rest of the expiry. Otherwise it replaces that.
             if rest.get(1) == Some(&&b"0"[..]) {
-                time = time.saturating_add((until - call.db.keys.now).cast_signed());
+                time = time.saturating_add((expires_at - call.db.keys.now()).cast_signed());
             }
         }
         if let Ok(time) = u64::try_from(time)
             && time > 0
         {
-            call.expire(key, call.db.keys.now.saturating_add(time).min(crate::keyspace::entry::LATEST));
+            call.expire(key, call.db.keys.now().saturating_add(time).min(crate::keyspace::entry::LATEST));
         }
     }
     call.reply.number(1);

@@ -1,34 +1,35 @@
 //! Commands for keys with values of any type.
 
 use super::{
-    ALL, Call, Command, NO_KEY, NONE, ONE, Outcome, SYNTAX, TWO, matches, no_subcommand, read, whole, write,
+    ALL, Call, Command, DELETES, Flags, Growth, NO_KEY, NONE, ONE, Outcome, Resets, SYNTAX, Split, TWO,
+    matches, no_subcommand, read, whole, write,
 };
 use crate::api::redis::client::Step;
 use crate::db::budget::size_of_value;
 use crate::keyspace::entry::{Blob, Entry, Kind};
 
 pub(super) const COMMANDS: &[Command] = &[
-    write("del", -2, ALL, delete),
-    write("unlink", -2, ALL, delete),
-    read("exists", -2, ALL, count),
-    read("touch", -2, ALL, count),
+    write("del", -2, ALL, delete).with(Flags::FREES).splits(Split::Count).resets(DELETES),
+    write("unlink", -2, ALL, delete).with(Flags::FREES).splits(Split::Count).resets(DELETES),
+    read("exists", -2, ALL, count).with(Flags::QUICK).splits(Split::Count),
+    read("touch", -2, ALL, count).splits(Split::Count),
     read("type", 2, ONE, kind),
-    read("keys", 2, NONE, keys),
-    read("randomkey", 1, NONE, random),
-    read("dbsize", 1, NONE, len),
-    write("rename", 3, TWO, |call| rename(call, true)),
-    write("renamenx", 3, TWO, |call| rename(call, false)),
-    write("copy", -3, TWO, copy_),
+    read("keys", 2, NONE, keys).global(Split::ListAll),
+    read("randomkey", 1, NONE, random).global(Split::Any),
+    read("dbsize", 1, NONE, len).global(Split::CountAll),
+    write("rename", 3, TWO, |call| rename(call, true)).grows(Growth::Copy),
+    write("renamenx", 3, TWO, |call| rename(call, false)).grows(Growth::Copy),
+    write("copy", -3, TWO, copy_).resets(Resets::Others).grows(Growth::Copy),
     write("move", 3, ONE, |_| Err("ERR there is one database only".into())),
-    write("flushdb", -1, NONE, flush),
-    write("flushall", -1, NONE, flush),
+    write("flushdb", -1, NONE, flush).with(Flags::FREES).global(Split::Flush).resets(Resets::Everything),
+    write("flushall", -1, NONE, flush).with(Flags::FREES).global(Split::Flush).resets(Resets::Everything),
     read("object", -2, (2, 2, 1), object),
 ];
 
 impl Call<'_> {
     /// Returns the shards that a command for all keys concerns.
     fn shards(&self) -> std::ops::Range<usize> {
-        self.session.only_shard().map_or(self.db.keys.sharding.all(), |shard| shard..shard + 1)
+        self.session.only_shard().map_or(self.db.keys.sharding().all(), |shard| shard..shard + 1)
     }
 }
 
@@ -37,7 +38,7 @@ fn delete(call: &mut Call<'_>) -> Outcome {
     let (mut count, mut large) = (0, 0);
     for key in &args[1..] {
         // A key with many members is removed in later iterations, and the answer waits for that.
-        if call.waiter().is_some_and(|waiter| call.db.delete_lazily(key, waiter)) {
+        if call.ticket_for_removal().is_some_and(|ticket| call.db.delete_lazily(key, ticket)) {
             (count, large) = (count + 1, large + 1);
         } else {
             count += usize::from(call.db.keys.delete(key));
@@ -137,7 +138,7 @@ fn flush(call: &mut Call<'_>) -> Outcome {
     if call.args.len() > 2 || call.args.len() == 2 && !["sync", "async"].contains(&call.word(1).as_str()) {
         return Err(SYNTAX.into());
     }
-    if call.waiter().is_some_and(|waiter| call.db.flush_lazily(waiter)) {
+    if call.ticket_for_removal().is_some_and(|ticket| call.db.flush_lazily(ticket)) {
         call.session.step = Some(Step::Flush);
     } else {
         call.db.keys.clear(call.shards());
@@ -181,7 +182,7 @@ fn encoding(call: &Call<'_>, entry: &Entry) -> &'static str {
     let is_within = |kind: &str, len: usize, longest: usize| {
         let limit = |name: &str, default| {
             let name = format!("{kind}-max-listpack-{name}");
-            let value = call.db.settings.get(name.as_str()).and_then(|value| value.parse().ok());
+            let value = call.clients.settings.get(name.as_str()).and_then(|value| value.parse().ok());
             value.unwrap_or(default)
         };
         len <= limit("entries", 128_usize) && longest <= limit("value", 64)
@@ -196,7 +197,7 @@ fn encoding(call: &Call<'_>, entry: &Entry) -> &'static str {
         };
     }
     if let Some(set) = view.set() {
-        let most = call.db.settings.get("set-max-intset-entries").and_then(|most| most.parse().ok());
+        let most = call.clients.settings.get("set-max-intset-entries").and_then(|most| most.parse().ok());
         let are_whole = set.iter().all(|member| crate::keyspace::entry::decimal::integer(member).is_some());
         return if are_whole && set.len() <= most.unwrap_or(512) { "intset" } else { "hashtable" };
     }

@@ -5,42 +5,48 @@ use core::ops::Range;
 use rejoin::LwwRegister;
 use rejoin::kernel::DotMap;
 
-use super::{Call, Command, ONE, Outcome, SYNTAX, TWO, numbered_keys, positive, range, read, whole, write};
+use super::{
+    Call, Command, Flags, Growth, ONE, Outcome, SYNTAX, TWO, numbered_keys, positive, range, read, whole,
+    write,
+};
 use crate::keyspace::entry::{Blob, ListPosition};
 use crate::keyspace::types::list::{End, Items, item};
 
 pub(super) const COMMANDS: &[Command] = &[
-    write("lpush", -3, ONE, |call| push(call, End::Left, false)),
-    write("rpush", -3, ONE, |call| push(call, End::Right, false)),
-    write("lpushx", -3, ONE, |call| push(call, End::Left, true)),
-    write("rpushx", -3, ONE, |call| push(call, End::Right, true)),
-    write("lpop", -2, ONE, |call| pop(call, End::Left)),
-    write("rpop", -2, ONE, |call| pop(call, End::Right)),
+    write("lpush", -3, ONE, |call| push(call, End::Left, false)).grows(Growth::Items),
+    write("rpush", -3, ONE, |call| push(call, End::Right, false)).grows(Growth::Items),
+    write("lpushx", -3, ONE, |call| push(call, End::Left, true)).grows(Growth::Items),
+    write("rpushx", -3, ONE, |call| push(call, End::Right, true)).grows(Growth::Items),
+    write("lpop", -2, ONE, |call| pop(call, End::Left)).with(Flags::FREES),
+    write("rpop", -2, ONE, |call| pop(call, End::Right)).with(Flags::FREES),
     read("llen", 2, ONE, len),
     read("lrange", 4, ONE, get_range),
     read("lindex", 3, ONE, get),
-    write("lset", 4, ONE, set),
-    write("linsert", 5, ONE, insert),
-    write("lrem", 4, ONE, remove),
-    write("ltrim", 4, ONE, trim),
+    write("lset", 4, ONE, set).grows(Growth::Items),
+    write("linsert", 5, ONE, insert).grows(Growth::Items),
+    write("lrem", 4, ONE, remove).with(Flags::FREES),
+    write("ltrim", 4, ONE, trim).with(Flags::FREES),
     read("lpos", -3, ONE, position),
-    write("rpoplpush", 3, TWO, |call| move_(call, [End::Right, End::Left], None)),
+    write("rpoplpush", 3, TWO, |call| move_(call, [End::Right, End::Left], None)).grows(Growth::Move),
     write("lmove", 5, TWO, |call| {
         let ends = ends(call)?;
         move_(call, ends, None)
-    }),
+    })
+    .grows(Growth::Move),
     write("brpoplpush", 4, TWO, |call| {
-        let until = call.timeout(call.args[3])?;
-        move_(call, [End::Right, End::Left], Some(until))
-    }),
+        let deadline = call.timeout(call.args[3])?;
+        move_(call, [End::Right, End::Left], Some(deadline))
+    })
+    .grows(Growth::Move),
     write("blmove", 6, TWO, |call| {
-        let (ends, until) = (ends(call)?, call.timeout(call.args[5])?);
-        move_(call, ends, Some(until))
-    }),
-    write("blpop", -3, (1, -2, 1), |call| pop_or_wait(call, End::Left)),
-    write("brpop", -3, (1, -2, 1), |call| pop_or_wait(call, End::Right)),
-    write("lmpop", -4, super::COUNTED, |call| pop_from_any(call, 1)),
-    write("blmpop", -5, super::COUNTED_AFTER_TIMEOUT, |call| pop_from_any(call, 2)),
+        let (ends, deadline) = (ends(call)?, call.timeout(call.args[5])?);
+        move_(call, ends, Some(deadline))
+    })
+    .grows(Growth::Move),
+    write("blpop", -3, (1, -2, 1), |call| pop_or_wait(call, End::Left)).with(Flags::FREES),
+    write("brpop", -3, (1, -2, 1), |call| pop_or_wait(call, End::Right)).with(Flags::FREES),
+    write("lmpop", -4, super::COUNTED, |call| pop_from_any(call, 1)).with(Flags::FREES),
+    write("blmpop", -5, super::COUNTED_AFTER_ONE, |call| pop_from_any(call, 2)).with(Flags::FREES),
 ];
 
 fn end_named(name: &[u8]) -> Outcome<End> {
@@ -244,14 +250,14 @@ fn position(call: &mut Call<'_>) -> Outcome {
     Ok(())
 }
 
-fn move_(call: &mut Call<'_>, ends: [End; 2], until: Option<u64>) -> Outcome {
+fn move_(call: &mut Call<'_>, ends: [End; 2], deadline: Option<u64>) -> Outcome {
     let (from, to) = (call.args[1], call.args[2]);
     call.db.claim(|db| {
         let next = db.keys.list(from).ok().flatten().and_then(|items| ends[0].of(items));
         next.map_or(0, |(_, register)| item(register).len())
     })?;
-    match (call.db.keys.move_item([from, to], ends)?, until) {
-        (None, Some(until)) => call.wait(&[from], until),
+    match (call.db.keys.move_item([from, to], ends)?, deadline) {
+        (None, Some(deadline)) => call.wait(&[from], deadline),
         (moved, _) => call.reply.maybe(moved.as_deref()),
     }
     Ok(())
@@ -259,7 +265,7 @@ fn move_(call: &mut Call<'_>, ends: [End; 2], until: Option<u64>) -> Outcome {
 
 fn pop_or_wait(call: &mut Call<'_>, end: End) -> Outcome {
     let args = call.args;
-    let (until, keys) = (call.timeout(args[args.len() - 1])?, &args[1..args.len() - 1]);
+    let (deadline, keys) = (call.timeout(args[args.len() - 1])?, &args[1..args.len() - 1]);
     for key in keys {
         if let Some(item) = call.db.keys.pop(key, end, 1)?.unwrap_or_default().first() {
             call.reply.list(2);
@@ -268,14 +274,14 @@ fn pop_or_wait(call: &mut Call<'_>, end: End) -> Outcome {
             return Ok(());
         }
     }
-    call.wait(keys, until);
+    call.wait(keys, deadline);
     Ok(())
 }
 
 /// Runs `LMPOP`, or `BLMPOP`, whose first argument is a timeout.
 fn pop_from_any(call: &mut Call<'_>, at: usize) -> Outcome {
     // `BLMPOP` has a timeout before the number of keys.
-    let until = if at == 2 { Some(call.timeout(call.args[1])?) } else { None };
+    let deadline = if at == 2 { Some(call.timeout(call.args[1])?) } else { None };
     let (keys, rest) = numbered_keys(call, at)?;
     let end = end_named(rest.first().ok_or(SYNTAX)?)?;
     let count = match &rest[1..] {
@@ -294,8 +300,8 @@ fn pop_from_any(call: &mut Call<'_>, at: usize) -> Outcome {
             return Ok(());
         }
     }
-    match until {
-        Some(until) => call.wait(keys, until),
+    match deadline {
+        Some(deadline) => call.wait(keys, deadline),
         None => call.reply.no_list(),
     }
     Ok(())

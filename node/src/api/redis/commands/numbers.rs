@@ -1,19 +1,22 @@
 //! Commands that add to numbers.
 
-use super::{Call, Command, ONE, Outcome, real, whole, write};
+use super::{ADDS, Call, Command, Flags, ONE, Outcome, real, whole, write};
 
 pub(super) const COMMANDS: &[Command] = &[
-    write("incr", 2, ONE, |call| add_whole(call, 1)),
-    write("decr", 2, ONE, |call| add_whole(call, -1)),
+    write("incr", 2, ONE, |call| add_whole(call, 1)).with(Flags::QUICK).resets(ADDS),
+    write("decr", 2, ONE, |call| add_whole(call, -1)).resets(ADDS),
     write("incrby", 3, ONE, |call| {
         let more = whole(call.args[2])?;
         add_whole(call, more)
-    }),
+    })
+    .with(Flags::QUICK)
+    .resets(ADDS),
     write("decrby", 3, ONE, |call| {
         let less = whole(call.args[2])?;
         add_whole(call, less.checked_neg().ok_or("ERR decrement would overflow")?)
-    }),
-    write("incrbyfloat", 3, ONE, add_real),
+    })
+    .resets(ADDS),
+    write("incrbyfloat", 3, ONE, add_real).resets(ADDS),
 ];
 
 fn add_whole(call: &mut Call<'_>, by: i64) -> Outcome {

@@ -5,23 +5,11 @@ use std::borrow::Cow;
 use std::io::Write as _;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use super::{Call, Command, Outcome, no_subcommand, other, whole};
+use super::{Call, Command, Flags, Outcome, no_subcommand, other, whole};
+use crate::keyspace::entry::Blob;
 
-pub(super) const COMMANDS: &[Command] = &[other("monitor", 1, monitor), other("slowlog", -2, slowlog)];
-
-/// The commands that `MONITOR` does not show. As in Redis, these are about the server itself.
-const HIDDEN: &[&str] = &[
-    "acl",
-    "bgrewriteaof",
-    "bgsave",
-    "config",
-    "debug",
-    "latency",
-    "monitor",
-    "save",
-    "shutdown",
-    "slowlog",
-];
+pub(super) const COMMANDS: &[Command] =
+    &[other("monitor", 1, monitor).with(Flags::ADMIN), other("slowlog", -2, slowlog).with(Flags::ADMIN)];
 
 /// The size, in bytes, below which copying takes a negligible time.
 const SHORT: usize = 1 << 16;
@@ -32,13 +20,13 @@ fn monitor(call: &mut Call<'_>) -> Outcome {
     if call.session.is_in_transaction {
         return Err("ERR MONITOR isn't allowed in a transaction".into());
     }
-    call.db.channels.monitors.insert(call.session.slot);
+    call.db.pubsub.monitors.insert(call.session.slot);
     call.reply.ok();
     Ok(())
 }
 
 fn slowlog(call: &mut Call<'_>) -> Outcome {
-    let log = &mut call.db.slow;
+    let log = &mut call.db.stats.slow;
     match (&*call.args[1].to_ascii_lowercase(), &call.args[2..]) {
         (b"len", []) => call.reply.number(log.entries.len()),
         (b"reset", []) => {
@@ -73,67 +61,46 @@ impl Call<'_> {
     /// Records a request that was executed, for `SLOWLOG` and for the clients that monitor.
     pub(super) fn observe(&mut self, command: &Command) {
         // Reading the clock takes 4 % of the time of such a request.
-        let is_quick = self.db.slow.is_coarse() && self.is_quick(command);
+        let is_quick = self.db.stats.slow.is_coarse() && self.is_quick(command);
         // The clock is read for every request that is not quick.
-        if !is_quick && let Some(took) = self.db.slow.end() {
+        if !is_quick && let Some(took) = self.db.stats.slow.end() {
             let client = [self.session.address.clone(), self.session.name.clone()];
-            self.db.slow.add(took, &without_secrets(command, self.args), client);
+            self.db.stats.slow.add(took, &without_secrets(command, self.args), client);
         }
-        if !self.db.channels.monitors.is_empty() && !HIDDEN.contains(&command.name) {
-            self.show(command);
+        if !self.db.pubsub.monitors.is_empty() && !command.has(Flags::ADMIN) {
+            self.db.observe(&self.session.address, &without_secrets(command, self.args));
         }
     }
 
     /// Returns true for the most frequent commands with few bytes. They take a few microseconds at
     /// most.
     fn is_quick(&self, command: &Command) -> bool {
-        let is_frequent =
-            matches!(command.name, "exists" | "expire" | "get" | "hget" | "incr" | "incrby" | "ping" | "set");
         let is_short = |argument: &&[u8]| argument.len() < SHORT;
-        is_frequent && self.reply.bytes.len() < SHORT && self.args.len() < 8 && self.args.iter().all(is_short)
+        command.has(Flags::QUICK)
+            && self.reply.bytes.len() < SHORT
+            && self.args.len() < 8
+            && self.args.iter().all(is_short)
     }
+}
 
-    /// Sends the request to all clients that monitor.
-    fn show(&mut self, command: &Command) {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let (seconds, micros, address) = (now.as_secs(), now.subsec_micros(), &self.session.address);
-        let mut line = format!("+{seconds}.{micros:06} [0 {address}]").into_bytes();
-        for argument in &*without_secrets(command, self.args) {
-            line.push(b' ');
-            quote(argument, &mut line);
-        }
-        line.extend(b"\r\n");
-        for slot in &self.db.channels.monitors {
-            // The client of the request is taken out of the list, so its reply comes separately.
-            let is_own = *slot == self.session.slot;
-            let reply = if is_own { Some(&mut *self.reply) } else { self.others.reply(*slot) };
-            if let Some(reply) = reply {
-                reply.put(&line);
-            }
-        }
+/// Returns the line for a request, as monitors receive it.
+pub(super) fn monitor_line(client: &str, words: &[Blob]) -> Vec<u8> {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let mut line = format!("+{}.{:06} [0 {client}]", now.as_secs(), now.subsec_micros()).into_bytes();
+    for word in words {
+        line.push(b' ');
+        quote(word, &mut line);
     }
+    line.extend(b"\r\n");
+    line
 }
 
 /// Returns the arguments of a request, with user names and passwords replaced.
 fn without_secrets<'a>(command: &Command, args: &'a [&'a [u8]]) -> Cow<'a, [&'a [u8]]> {
-    let secret = match command.name {
-        "auth" => 1..args.len(),
-        "hello" => {
-            // Only the user name and the password, which follow the option `AUTH`, are secret.
-            let word = args.iter().position(|argument| argument.eq_ignore_ascii_case(b"auth"));
-            word.map_or(0..0, |word| word + 1..args.len().min(word + 3))
-        }
-        // A node refuses these settings, but a tool for Redis may still send them.
-        "config" => {
-            let is_secret =
-                |name: &&[u8]| [&b"requirepass"[..], b"masterauth"].contains(&&*name.to_ascii_lowercase());
-            args.iter().position(is_secret).map_or(0..0, |name| name + 1..args.len())
-        }
-        _ => return args.into(),
-    };
-    let mut args = args.to_vec();
-    args[secret].fill(b"(redacted)");
-    args.into()
+    let Some(secrets) = command.secrets else { return args.into() };
+    let mut shown = args.to_vec();
+    shown[secrets(args)].fill(b"(redacted)");
+    shown.into()
 }
 
 /// Appends a text in quotes, with the escapes of Redis.

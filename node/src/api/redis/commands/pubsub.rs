@@ -2,24 +2,26 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Call, Command, Kind, NONE, Outcome, matches, no_subcommand, other};
+use super::observing::monitor_line;
+use super::{Call, Command, Flags, Outcome, matches, no_subcommand, other};
 use crate::api::redis::client::{Clients, Session};
 use crate::api::redis::reply::Reply;
+use crate::db::Db;
 use crate::db::budget::{FREE_BYTES, size_of_all};
-use crate::db::{Channels, Db, Message};
+use crate::db::pubsub::{Message, PubSub};
 use crate::keyspace::entry::Blob;
 
-const fn control(name: &'static str, arity: i32, run: fn(&mut Call<'_>) -> Outcome) -> Command {
-    Command { name, arity, kind: Kind::Control, keys: NONE, run }
+const fn subscription(name: &'static str, arity: i32, run: fn(&mut Call<'_>) -> Outcome) -> Command {
+    other(name, arity, run).with(Flags::LISTENER).with(Flags::SUBSCRIPTION)
 }
 
 pub(super) const COMMANDS: &[Command] = &[
-    control("subscribe", -2, |call| subscribe(call, &EXACT)),
-    control("psubscribe", -2, |call| subscribe(call, &PATTERNS)),
-    control("ssubscribe", -2, |call| subscribe(call, &SHARDS)),
-    control("unsubscribe", -1, |call| unsubscribe(call, &EXACT)),
-    control("punsubscribe", -1, |call| unsubscribe(call, &PATTERNS)),
-    control("sunsubscribe", -1, |call| unsubscribe(call, &SHARDS)),
+    subscription("subscribe", -2, |call| subscribe(call, &EXACT)),
+    subscription("psubscribe", -2, |call| subscribe(call, &PATTERNS)),
+    subscription("ssubscribe", -2, |call| subscribe(call, &SHARDS)),
+    subscription("unsubscribe", -1, |call| unsubscribe(call, &EXACT)),
+    subscription("punsubscribe", -1, |call| unsubscribe(call, &PATTERNS)),
+    subscription("sunsubscribe", -1, |call| unsubscribe(call, &SHARDS)),
     other("publish", 3, |call| publish(call, false)),
     other("spublish", 3, |call| publish(call, true)),
     other("pubsub", -2, pubsub),
@@ -29,7 +31,7 @@ pub(super) const COMMANDS: &[Command] = &[
 struct Way {
     /// The first words of the messages that confirm a beginning and an end.
     words: [&'static [u8]; 2],
-    all: fn(&mut Channels) -> &mut BTreeMap<Blob, BTreeSet<usize>>,
+    all: fn(&mut PubSub) -> &mut BTreeMap<Blob, BTreeSet<usize>>,
     own: fn(&mut Session) -> &mut BTreeSet<Blob>,
     count: fn(&Session) -> usize,
 }
@@ -65,7 +67,7 @@ fn subscribe(call: &mut Call<'_>, way: &Way) -> Outcome {
     }
     for channel in &call.args[1..] {
         (way.own)(call.session).insert((*channel).into());
-        let subscribers = (way.all)(&mut call.db.channels).entry((*channel).into()).or_default();
+        let subscribers = (way.all)(&mut call.db.pubsub).entry((*channel).into()).or_default();
         subscribers.insert(call.session.slot);
         confirm(call, way.words[0], Some(channel), way);
     }
@@ -90,7 +92,7 @@ fn unsubscribe(call: &mut Call<'_>, way: &Way) -> Outcome {
     }
     for channel in &named {
         (way.own)(call.session).remove(channel);
-        leave((way.all)(&mut call.db.channels), channel, call.session.slot);
+        leave((way.all)(&mut call.db.pubsub), channel, call.session.slot);
         confirm(call, way.words[1], Some(channel), way);
     }
     Ok(())
@@ -109,15 +111,12 @@ fn leave(all: &mut BTreeMap<Blob, BTreeSet<usize>>, channel: &Blob, slot: usize)
 fn publish(call: &mut Call<'_>, is_shard: bool) -> Outcome {
     let message = Message { channel: call.args[1].into(), text: call.args[2].into(), is_shard };
     // The clients of other nodes cannot be counted without asking these.
-    call.reply.number(call.db.channels.receivers(&message).count());
-    call.db.broadcast(&message);
-    // In a transaction, the notifications of earlier commands come first.
-    call.db.publish_events();
-    call.db.channels.messages.push_back(message);
+    call.reply.number(call.db.pubsub.receivers(&message).count());
+    call.db.publish(message);
     Ok(())
 }
 
-impl Channels {
+impl PubSub {
     /// Returns the clients that receive a message. Those that subscribe to a pattern come with it.
     fn receivers<'a>(&'a self, message: &'a Message) -> impl Iterator<Item = (usize, Option<&'a Blob>)> {
         let exact = if message.is_shard { &self.shards } else { &self.exact };
@@ -132,52 +131,59 @@ impl Channels {
     }
 }
 
-impl Db {
-    /// Delivers published messages to the client whose request is being executed, and to the
-    /// others.
-    pub(in crate::api::redis) fn deliver(
-        &mut self,
-        others: &mut Clients,
-        session: &Session,
-        reply: &mut Reply,
-    ) {
-        self.publish_events();
-        while let Some(message) = self.channels.messages.pop_front() {
-            for (slot, pattern) in self.channels.receivers(&message) {
-                // The client of the present request is taken out of the list, so its reply comes
-                // separately.
-                let reply = if slot == session.slot { Some(&mut *reply) } else { others.reply(slot) };
-                let Some(reply) = reply else { continue };
+/// Delivers the requests that monitors see, and the published messages. The client whose request is being
+/// executed is taken out of the others, so its slot and its reply come separately.
+pub(in crate::api::redis) fn deliver(
+    db: &mut Db,
+    clients: &mut Clients,
+    mut own: Option<(usize, &mut Reply)>,
+) {
+    db.publish_notifications();
+    let mut send = |slot: usize, write: &dyn Fn(&mut Reply)| match &mut own {
+        Some((own, reply)) if *own == slot => write(reply),
+        _ => clients.reply(slot).into_iter().for_each(write),
+    };
+    while let Some((client, words)) = db.pubsub.observed.pop_front() {
+        let line = monitor_line(&client, &words);
+        db.pubsub.monitors.iter().for_each(|slot| send(*slot, &|reply| reply.put(&line)));
+    }
+    while let Some(message) = db.pubsub.messages.pop_front() {
+        for (slot, pattern) in db.pubsub.receivers(&message) {
+            send(slot, &|reply| {
                 reply.push(3 + usize::from(pattern.is_some()));
                 reply.bulk(match (message.is_shard, pattern) {
                     (true, _) => b"smessage",
                     (false, None) => b"message",
                     (false, Some(_)) => b"pmessage",
                 });
-                if let Some(pattern) = pattern {
-                    reply.bulk(pattern);
-                }
-                reply.bulk(&message.channel);
-                reply.bulk(&message.text);
-            }
+                pattern
+                    .into_iter()
+                    .chain([&message.channel, &message.text])
+                    .for_each(|bytes| reply.bulk(bytes));
+            });
         }
     }
+}
 
-    /// Ends the subscriptions and the wait of a client.
-    pub(in crate::api::redis) fn forget(&mut self, session: &mut Session) {
+impl Session {
+    /// Ends the subscriptions and the waits of the client.
+    pub(in crate::api::redis) fn forget(&mut self, db: &mut Db) {
         // A later client may get the same slot, and must not receive these messages.
         for way in [&EXACT, &PATTERNS, &SHARDS] {
-            for channel in std::mem::take((way.own)(session)) {
-                leave((way.all)(&mut self.channels), &channel, session.slot);
+            for channel in std::mem::take((way.own)(self)) {
+                leave((way.all)(&mut db.pubsub), &channel, self.slot);
             }
         }
-        self.channels.monitors.remove(&session.slot);
-        self.give_up(session);
+        db.pubsub.monitors.remove(&self.slot);
+        self.unblock(db);
+        if self.step.is_some() {
+            db.cancel(self.ticket());
+        }
     }
 }
 
 fn pubsub(call: &mut Call<'_>) -> Outcome {
-    let channels = &call.db.channels;
+    let channels = &call.db.pubsub;
     match (call.word(1).as_str(), &call.args[2..]) {
         (what @ ("channels" | "shardchannels"), patterns @ ([] | [_])) => {
             let all = if what == "channels" { &channels.exact } else { &channels.shards };

@@ -5,17 +5,21 @@
 //! cursor of SCAN = (number of the last key) * shards + shard      0 at the beginning and at the end
 //! ```
 
+use std::collections::VecDeque;
+
 use rejoin::kernel::{DotMap, Newtype};
 
 use super::{Call, Command, NONE, ONE, Outcome, SYNTAX, matches, positive, read};
 use crate::cluster::quorum::Consistency;
+use crate::db::request::ShardList;
 use crate::keyspace::entry::decimal::text_of;
 use crate::keyspace::entry::{Blob, Kind};
 use crate::keyspace::sharding::Sharding;
 use crate::keyspace::{Position, after};
 
 pub(super) const COMMANDS: &[Command] = &[
-    read("scan", -2, NONE, scan),
+    read("scan", -2, NONE, scan)
+        .shards(|sharding, args| ShardList::from_elem(shard_of_cursor(sharding, args[1]), 1)),
     read("sscan", -3, ONE, |call| {
         scan_members(call, |call, page| {
             let set = call.db.keys.set(call.args[1])?.map(Newtype::inner);
@@ -34,6 +38,42 @@ pub(super) const COMMANDS: &[Command] = &[
         })
     }),
 ];
+
+/// The keys after which scans continue. Only the latest are kept. A scan whose cursor is gone
+/// begins again.
+#[derive(Debug, Default)]
+pub(crate) struct Cursors {
+    keys: VecDeque<Blob>,
+    /// The number of keys that were dropped.
+    first: u64,
+    /// The size of the keys, in bytes.
+    size: usize,
+}
+
+const MAX_CURSORS: usize = 10_000;
+const MAX_CURSOR_BYTES: usize = 16 << 20;
+
+impl Cursors {
+    /// Keeps a key. Returns its number, which is never 0: that is the cursor of a finished scan.
+    fn keep(&mut self, last: Blob) -> u64 {
+        // Clients may abandon a scan, and nothing says so.
+        self.size += last.len();
+        while (self.keys.len() >= MAX_CURSORS || self.size > MAX_CURSOR_BYTES)
+            && let Some(oldest) = self.keys.pop_front()
+        {
+            self.size -= oldest.len();
+            self.first += 1;
+        }
+        self.keys.push_back(last);
+        self.first + self.keys.len() as u64
+    }
+
+    fn find(&self, number: u64) -> Option<&Blob> {
+        // The key may have been dropped, and clients can send any number.
+        let at = number.checked_sub(self.first + 1)?;
+        self.keys.get(usize::try_from(at).ok()?)
+    }
+}
 
 /// The options of a request for a page.
 struct Page<'a> {
@@ -101,15 +141,15 @@ fn cursor(call: &Call<'_>, at: usize) -> Outcome<u64> {
 }
 
 /// Returns the shard in which a scan continues.
-pub(in crate::api::redis) fn shard_of_cursor(sharding: Sharding, cursor: &[u8]) -> usize {
+fn shard_of_cursor(sharding: Sharding, cursor: &[u8]) -> usize {
     let cursor = str::from_utf8(cursor).ok().and_then(|cursor| cursor.parse::<u64>().ok());
     (cursor.unwrap_or_default() % sharding.count() as u64) as usize
 }
 
 fn scan(call: &mut Call<'_>) -> Outcome {
     let (cursor, page) = (cursor(call, 1)?, Page::read(call, 2)?);
-    let shards = call.db.keys.all.len() as u64;
-    let last = call.db.cursors.find(cursor / shards).cloned();
+    let shards = call.db.keys.shards().len() as u64;
+    let last = call.clients.cursors.find(cursor / shards).cloned();
     let mut next: Option<Position> = Some(((cursor % shards) as usize, last));
     let (mut found, mut seen) = (Vec::new(), 0);
     // Only the first shard was opened for this request, and only about it were other nodes asked.
@@ -129,8 +169,9 @@ fn scan(call: &mut Call<'_>) -> Outcome {
         found.retain(is_wanted);
     }
     // At the beginning of a shard there is no last key, and 0 stands for its number.
-    let cursor = next
-        .map_or(0, |(shard, last)| last.map_or(0, |last| call.db.cursors.keep(last)) * shards + shard as u64);
+    let cursor = next.map_or(0, |(shard, last)| {
+        last.map_or(0, |last| call.clients.cursors.keep(last)) * shards + shard as u64
+    });
     call.reply.list(2);
     call.reply.bulk(cursor.to_string().as_bytes());
     call.reply.list(found.len());
@@ -140,9 +181,9 @@ fn scan(call: &mut Call<'_>) -> Outcome {
 
 fn scan_members(call: &mut Call<'_>, find: fn(&Call<'_>, &Page<'_>) -> Outcome<Found>) -> Outcome {
     let (cursor, mut page) = (cursor(call, 2)?, Page::read(call, 3)?);
-    page.last = call.db.cursors.find(cursor).cloned();
+    page.last = call.clients.cursors.find(cursor).cloned();
     let (found, last) = find(call, &page)?;
-    let cursor = last.map_or(0, |last| call.db.cursors.keep(last));
+    let cursor = last.map_or(0, |last| call.clients.cursors.keep(last));
     call.reply.list(2);
     call.reply.bulk(cursor.to_string().as_bytes());
     call.reply.list(found.iter().map(|(_, value)| 1 + usize::from(value.is_some())).sum());

@@ -6,27 +6,35 @@ use rejoin::OrSet;
 use rejoin::kernel::Newtype;
 
 use super::hashes::some;
-use super::{ALL, Call, Command, ONE, Outcome, SYNTAX, TWO, positive, read, whole, write};
+use super::{
+    ALL, Call, Command, Flags, Growth, ONE, Outcome, Resets, SYNTAX, TWO, positive, read, whole, write,
+};
 use crate::db::budget::size_of_all;
 use crate::keyspace::entry::Blob;
 use crate::keyspace::random;
 
 pub(super) const COMMANDS: &[Command] = &[
     write("sadd", -3, ONE, add),
-    write("srem", -3, ONE, remove),
+    write("srem", -3, ONE, remove).with(Flags::FREES),
     read("scard", 2, ONE, len),
     read("sismember", 3, ONE, contains),
     read("smismember", -3, ONE, contains_each),
     read("smembers", 2, ONE, members),
     read("srandmember", -2, ONE, any),
-    write("spop", -2, ONE, pop),
+    write("spop", -2, ONE, pop).with(Flags::FREES),
     write("smove", 4, TWO, move_),
     read("sinter", -2, ALL, |call| combine(call, Combined::Intersection)),
     read("sunion", -2, ALL, |call| combine(call, Combined::Union)),
     read("sdiff", -2, ALL, |call| combine(call, Combined::Difference)),
-    write("sinterstore", -3, ALL, |call| store(call, Combined::Intersection, "sinterstore")),
-    write("sunionstore", -3, ALL, |call| store(call, Combined::Union, "sunionstore")),
-    write("sdiffstore", -3, ALL, |call| store(call, Combined::Difference, "sdiffstore")),
+    write("sinterstore", -3, ALL, |call| store(call, Combined::Intersection, "sinterstore"))
+        .resets(Resets::First)
+        .grows(Growth::Smallest),
+    write("sunionstore", -3, ALL, |call| store(call, Combined::Union, "sunionstore"))
+        .resets(Resets::First)
+        .grows(Growth::Sum),
+    write("sdiffstore", -3, ALL, |call| store(call, Combined::Difference, "sdiffstore"))
+        .resets(Resets::First)
+        .grows(Growth::FirstSource),
     read("sintercard", -3, super::COUNTED, count_common),
 ];
 

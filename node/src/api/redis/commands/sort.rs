@@ -6,14 +6,37 @@ use std::cmp::Ordering;
 use rejoin::OrSet;
 use rejoin::kernel::DotMap;
 
-use super::{Call, Command, ONE, Outcome, SYNTAX, read, whole, write};
+use super::{Args, Call, Command, Growth, ONE, Outcome, Resets, SYNTAX, read, whole, write};
 use crate::db::budget::{ELEMENT_BYTES, Lease};
+use crate::db::request::ShardList;
 use crate::error::Error;
 use crate::keyspace::entry::decimal::float;
 use crate::keyspace::entry::{Blob, Field};
+use crate::keyspace::sharding::Sharding;
 
-pub(super) const COMMANDS: &[Command] =
-    &[write("sort", -2, ONE, |call| sort(call, true)), read("sort_ro", -2, ONE, |call| sort(call, false))];
+pub(super) const COMMANDS: &[Command] = &[
+    write("sort", -2, ONE, |call| sort(call, true))
+        .more_keys(target)
+        .shards(shards)
+        .resets(Resets::Others)
+        .grows(Growth::Sort),
+    read("sort_ro", -2, ONE, |call| sort(call, false)).shards(shards),
+];
+
+/// Finds the key of the result: the last word that follows `STORE`.
+fn target<'a, 'b>(args: &'a [&'b [u8]]) -> &'a [&'b [u8]] {
+    args.windows(2).rfind(|pair| pair[0].eq_ignore_ascii_case(b"store")).map_or(&[], |pair| &pair[1..])
+}
+
+fn shards(sharding: Sharding, args: Args<'_>) -> ShardList {
+    // The patterns after `BY` and `GET` stand for other keys.
+    if args[2..].iter().any(|word| word.contains(&b'*')) {
+        return sharding.all().collect();
+    }
+    // A key or a pattern may be called `store` as well, so each word after one may be the target.
+    let stores = args[2..].windows(2).filter(|pair| pair[0].eq_ignore_ascii_case(b"store"));
+    stores.map(|pair| pair[1]).chain([args[1]]).map(|key| sharding.of(key)).collect()
+}
 
 #[derive(Default)]
 struct Options<'a> {

@@ -9,8 +9,13 @@ use rejoin::Total;
 use rejoin::kernel::DotMap;
 
 use super::hashes::some;
-use super::{Call, Command, ONE, Outcome, SYNTAX, positive, read, whole, write};
+use super::table::counted;
+use super::{
+    Args, Call, Command, Flags, Growth, ONE, Outcome, REMOVES_MEMBERS, Resets, SYNTAX, positive, read, whole,
+    write,
+};
 use crate::api::redis::reply::Reply;
+use crate::cluster::catch_up::Effect;
 use crate::error::Error;
 use crate::keyspace::entry::Field;
 use crate::keyspace::entry::decimal::float;
@@ -19,9 +24,9 @@ use crate::keyspace::ranks::Row;
 use crate::keyspace::types::zset::Condition;
 
 pub(super) const COMMANDS: &[Command] = &[
-    write("zadd", -4, ONE, add),
-    write("zincrby", 4, ONE, raise),
-    write("zrem", -3, ONE, remove),
+    write("zadd", -4, ONE, add).resets(Resets::Keys(effect_of_add)),
+    write("zincrby", 4, ONE, raise).resets(Resets::Keys(effect_of_raise)),
+    write("zrem", -3, ONE, remove).with(Flags::FREES).resets(REMOVES_MEMBERS),
     read("zcard", 2, ONE, len),
     read("zscore", 3, ONE, score),
     read("zmscore", -3, ONE, scores),
@@ -34,26 +39,58 @@ pub(super) const COMMANDS: &[Command] = &[
     read("zrevrangebyscore", -4, ONE, |call| ranges::range(call, ranges::Variant::ScoresBackwards)),
     read("zrangebylex", -4, ONE, |call| ranges::range(call, ranges::Variant::Names)),
     read("zrevrangebylex", -4, ONE, |call| ranges::range(call, ranges::Variant::NamesBackwards)),
-    write("zrangestore", -5, super::TWO, ranges::store),
+    write("zrangestore", -5, super::TWO, ranges::store).resets(Resets::First).grows(Growth::FirstSource),
     read("zcount", 4, ONE, |call| ranges::count(call, ranges::By::Score)),
     read("zlexcount", 4, ONE, |call| ranges::count(call, ranges::By::Name)),
-    write("zremrangebyrank", 4, ONE, |call| ranges::remove(call, ranges::By::Rank, "zremrangebyrank")),
-    write("zremrangebyscore", 4, ONE, |call| ranges::remove(call, ranges::By::Score, "zremrangebyscore")),
-    write("zremrangebylex", 4, ONE, |call| ranges::remove(call, ranges::By::Name, "zremrangebylex")),
-    write("zpopmin", -2, ONE, |call| ranges::pop(call, false)),
-    write("zpopmax", -2, ONE, |call| ranges::pop(call, true)),
-    write("bzpopmin", -3, (1, -2, 1), |call| ranges::pop_or_wait(call, false)),
-    write("bzpopmax", -3, (1, -2, 1), |call| ranges::pop_or_wait(call, true)),
-    write("zmpop", -4, super::COUNTED, |call| ranges::pop_from_any(call, 1)),
-    write("bzmpop", -5, super::COUNTED_AFTER_TIMEOUT, |call| ranges::pop_from_any(call, 2)),
+    write("zremrangebyrank", 4, ONE, |call| ranges::remove(call, ranges::By::Rank, "zremrangebyrank"))
+        .with(Flags::FREES),
+    write("zremrangebyscore", 4, ONE, |call| ranges::remove(call, ranges::By::Score, "zremrangebyscore"))
+        .with(Flags::FREES),
+    write("zremrangebylex", 4, ONE, |call| ranges::remove(call, ranges::By::Name, "zremrangebylex"))
+        .with(Flags::FREES),
+    write("zpopmin", -2, ONE, |call| ranges::pop(call, false)).with(Flags::FREES),
+    write("zpopmax", -2, ONE, |call| ranges::pop(call, true)).with(Flags::FREES),
+    write("bzpopmin", -3, (1, -2, 1), |call| ranges::pop_or_wait(call, false))
+        .with(Flags::FREES)
+        .with(Flags::AWAITS_SORTED),
+    write("bzpopmax", -3, (1, -2, 1), |call| ranges::pop_or_wait(call, true))
+        .with(Flags::FREES)
+        .with(Flags::AWAITS_SORTED),
+    write("zmpop", -4, super::COUNTED, |call| ranges::pop_from_any(call, 1)).with(Flags::FREES),
+    write("bzmpop", -5, super::COUNTED_AFTER_ONE, |call| ranges::pop_from_any(call, 2))
+        .with(Flags::FREES)
+        .with(Flags::AWAITS_SORTED),
     read("zunion", -3, super::COUNTED, |call| combined::read(call, combined::How::Union)),
     read("zinter", -3, super::COUNTED, |call| combined::read(call, combined::How::Intersection)),
     read("zdiff", -3, super::COUNTED, |call| combined::read(call, combined::How::Difference)),
     read("zintercard", -3, super::COUNTED, combined::count),
-    write("zunionstore", -4, ONE, |call| combined::store(call, combined::How::Union, "zunionstore")),
-    write("zinterstore", -4, ONE, |call| combined::store(call, combined::How::Intersection, "zinterstore")),
-    write("zdiffstore", -4, ONE, |call| combined::store(call, combined::How::Difference, "zdiffstore")),
+    write("zunionstore", -4, ONE, |call| combined::store(call, combined::How::Union, "zunionstore"))
+        .more_keys(|args| counted(args, 2))
+        .resets(Resets::First)
+        .grows(Growth::Sum),
+    write("zinterstore", -4, ONE, |call| combined::store(call, combined::How::Intersection, "zinterstore"))
+        .more_keys(|args| counted(args, 2))
+        .resets(Resets::First)
+        .grows(Growth::Smallest),
+    write("zdiffstore", -4, ONE, |call| combined::store(call, combined::How::Difference, "zdiffstore"))
+        .more_keys(|args| counted(args, 2))
+        .resets(Resets::First)
+        .grows(Growth::FirstSource),
 ];
+
+fn effect_of_add(args: Args<'_>) -> Effect<'_> {
+    let is = |word: &[u8], option: &[u8]| word.eq_ignore_ascii_case(option);
+    let is_option =
+        |word: &&&[u8]| [b"nx", b"xx", b"gt", b"lt", b"ch"].iter().any(|option| is(word, *option));
+    let only_adds = args[2..].iter().take_while(is_option).any(|word| is(word, b"nx"));
+    if only_adds { Effect::Add } else { Effect::SetMembers(args[3..].to_vec()) }
+}
+
+fn effect_of_raise(args: Args<'_>) -> Effect<'_> {
+    // An infinite score is set, and not added.
+    let is_infinite = args[2].last().is_some_and(u8::is_ascii_alphabetic);
+    if is_infinite { Effect::SetMembers(args[3..].to_vec()) } else { Effect::Add }
+}
 
 fn add(call: &mut Call<'_>) -> Outcome {
     let (key, mut options, mut at) = (call.args[1], Condition::default(), 2);

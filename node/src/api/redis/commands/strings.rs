@@ -2,32 +2,39 @@
 
 use super::expiry::{Unit, deadline, options};
 use super::{
-    ALL, Call, Command, ONE, Outcome, SYNTAX, TWO, positive, range, read, whole, write, wrong_number,
+    ADDS, ALL, Args, Call, Command, DELETES, Flags, Growth, ONE, Outcome, Resets, SYNTAX, Split, TWO,
+    positive, range, read, whole, write, wrong_number,
 };
+use crate::cluster::catch_up::Effect;
 use crate::db::budget::Lease;
 use crate::error::Error;
 use crate::keyspace::entry::{NEVER, StringValue};
 
 pub(super) const COMMANDS: &[Command] = &[
-    read("get", 2, ONE, get),
-    write("set", -3, ONE, set_),
-    write("setnx", 3, ONE, set_new),
+    read("get", 2, ONE, get).with(Flags::QUICK),
+    write("set", -3, ONE, set_).with(Flags::QUICK).resets(Resets::Keys(effect_of_set)),
+    write("setnx", 3, ONE, set_new).resets(ADDS),
     write("setex", 4, ONE, |call| set_for(call, Unit::Seconds)),
     write("psetex", 4, ONE, |call| set_for(call, Unit::Millis)),
     write("getset", 3, ONE, get_set),
-    write("getdel", 2, ONE, get_delete),
-    write("getex", -2, ONE, get_and_expire),
+    write("getdel", 2, ONE, get_delete).with(Flags::FREES).resets(DELETES),
+    write("getex", -2, ONE, get_and_expire).resets(Resets::Deadline(super::expiry::deadline_of_getex)),
     write("delifeq", 3, ONE, delete_if_equal),
-    read("mget", -2, ALL, get_many),
-    write("mset", -3, (1, -1, 2), set_many),
-    write("msetnx", -3, (1, -1, 2), set_many_new),
-    write("append", 3, ONE, append),
+    read("mget", -2, ALL, get_many).splits(Split::Values),
+    write("mset", -3, (1, -1, 2), set_many).splits(Split::Pairs).grows(Growth::Pairs),
+    write("msetnx", -3, (1, -1, 2), set_many_new).resets(ADDS).grows(Growth::Pairs),
+    write("append", 3, ONE, append).grows(Growth::Append),
     read("strlen", 2, ONE, len),
     read("getrange", 4, ONE, get_range),
     read("substr", 4, ONE, get_range),
-    write("setrange", 4, ONE, set_range),
+    write("setrange", 4, ONE, set_range)
+        .grows(Growth::Padding(|args| positive(args[2]).unwrap_or(0).saturating_add(args[3].len()))),
     read("lcs", -3, TWO, common),
 ];
+
+fn effect_of_set(args: Args<'_>) -> Effect<'_> {
+    if args[3..].iter().any(|word| word.eq_ignore_ascii_case(b"nx")) { Effect::Add } else { Effect::Replace }
+}
 
 /// The maximum number of bytes of a string.
 pub(super) const MAX_STRING_BYTES: usize = 64 << 20;
@@ -35,8 +42,8 @@ const TOO_LONG: &str = "ERR string exceeds maximum allowed size (proto-max-bulk-
 
 impl Call<'_> {
     /// Sets a string with its expiry, or [`NEVER`].
-    pub(super) fn put(&mut self, key: &[u8], text: &[u8], until: u64) {
-        self.db.keys.set_string(key, StringValue::new(text, until));
+    pub(super) fn put(&mut self, key: &[u8], text: &[u8], expires_at: u64) {
+        self.db.keys.set_string(key, StringValue::new(text, expires_at));
     }
 
     /// Returns a copy of a string that is to be changed, with zeros appended up to `len` bytes.
@@ -70,7 +77,7 @@ fn set_(call: &mut Call<'_>) -> Outcome {
     }
     let mut returns_old = false;
     let (mut if_present, mut if_equal) = (None, None);
-    let (mut until, mut keeps) = (None, false);
+    let (mut expires_at, mut keeps) = (None, false);
     let mut at = 3;
     while at < call.args.len() {
         match call.word(at).as_str() {
@@ -81,13 +88,13 @@ fn set_(call: &mut Call<'_>) -> Outcome {
                 if_equal = Some(call.args[at]);
             }
             "get" => returns_old = true,
-            "keepttl" if until.is_none() => keeps = true,
+            "keepttl" if expires_at.is_none() => keeps = true,
             word => {
                 let unit =
-                    Unit::named(word).filter(|_| until.is_none() && !keeps && at + 1 < call.args.len());
+                    Unit::named(word).filter(|_| expires_at.is_none() && !keeps && at + 1 < call.args.len());
                 let unit = unit.ok_or(SYNTAX)?;
                 at += 1;
-                until = Some(deadline(call, call.args[at], unit, true)?);
+                expires_at = Some(deadline(call, call.args[at], unit, true)?);
             }
         }
         at += 1;
@@ -105,7 +112,7 @@ fn set_(call: &mut Call<'_>) -> Outcome {
     if is_set && keeps {
         call.db.keys.rewrite_string(key, text.into(), "set");
     } else if is_set {
-        call.put(key, text, until.unwrap_or(NEVER));
+        call.put(key, text, expires_at.unwrap_or(NEVER));
     }
     match (returns_old, is_set) {
         // With `GET`, the answer is the old value even if nothing was set.
@@ -126,8 +133,8 @@ fn set_new(call: &mut Call<'_>) -> Outcome {
 }
 
 fn set_for(call: &mut Call<'_>, unit: Unit) -> Outcome {
-    let until = deadline(call, call.args[2], unit, true)?;
-    call.put(call.args[1], call.args[3], until);
+    let expires_at = deadline(call, call.args[2], unit, true)?;
+    call.put(call.args[1], call.args[3], expires_at);
     call.reply.ok();
     Ok(())
 }
@@ -150,12 +157,12 @@ fn get_delete(call: &mut Call<'_>) -> Outcome {
 
 fn get_and_expire(call: &mut Call<'_>) -> Outcome {
     let key = call.args[1];
-    let until = options(call, 2)?;
+    let expires_at = options(call, 2)?;
     let old = call.db.keys.text(key)?.map(std::borrow::Cow::into_owned);
     if old.is_some()
-        && let Some(until) = until
+        && let Some(expires_at) = expires_at
     {
-        call.expire(key, until);
+        call.expire(key, expires_at);
     }
     call.reply.maybe(old.as_deref());
     Ok(())

@@ -1,18 +1,18 @@
 //! Transactions: requests between `MULTI` and `EXEC`, which are executed together.
 
-use smallvec::SmallVec;
-
-use super::{Call, Command, Kind, NONE, Outcome, execute, find, forecast, may_run, would_any_reset};
+use super::{
+    ALL, Call, Command, Flags, Kind, Outcome, borrowed, control, execute, find, forecast, may_run, other,
+};
 use crate::api::redis::client::Transaction;
 use crate::api::redis::error::ErrorReply;
 use crate::error::Error;
 
 pub(super) const COMMANDS: &[Command] = &[
-    Command { name: "multi", arity: 1, kind: Kind::Control, keys: NONE, run: multi },
-    Command { name: "exec", arity: 1, kind: Kind::Control, keys: NONE, run: exec },
-    Command { name: "discard", arity: 1, kind: Kind::Control, keys: NONE, run: discard },
-    Command { name: "watch", arity: -2, kind: Kind::Control, keys: super::ALL, run: watch },
-    Command { name: "unwatch", arity: 1, kind: Kind::Other, keys: NONE, run: unwatch },
+    control("multi", 1, multi),
+    control("exec", 1, exec).with(Flags::EXEC),
+    control("discard", 1, discard),
+    control("watch", -2, watch).keys(ALL),
+    other("unwatch", 1, unwatch),
 ];
 
 fn multi(call: &mut Call<'_>) -> Outcome {
@@ -61,26 +61,23 @@ fn exec(call: &mut Call<'_>) -> Outcome {
     for command in transaction.requests.iter().filter_map(|request| find(&request[0])) {
         may_run(call.db, command).map_err(abort)?;
     }
-    if would_any_reset(call.db, &transaction.requests) {
-        return Err(Error::Behind.into());
-    }
     // An empty answer tells the client that a watched key has changed.
     if !watched.is_unchanged(&call.db.keys) {
         call.reply.no_list();
         return Ok(());
     }
-    if call.db.node.memory.is_some() {
+    if call.db.memory.limit().is_some() {
         let bytes = forecast::written_bytes(call, &transaction.requests);
         call.db.claim_ahead(bytes).map_err(abort)?;
     }
     call.reply.list(transaction.requests.len());
     call.session.is_in_transaction = true;
     for request in &transaction.requests {
-        let args: SmallVec<[&[u8]; 8]> = request.iter().map(Vec::as_slice).collect();
+        let args = borrowed(request);
         let before = call.reply.bytes.len();
         let mut inner = Call {
             db: &mut *call.db,
-            others: &mut *call.others,
+            clients: &mut *call.clients,
             session: &mut *call.session,
             reply: &mut *call.reply,
             args: &args,
@@ -96,6 +93,6 @@ fn exec(call: &mut Call<'_>) -> Outcome {
         }
     }
     call.session.is_in_transaction = false;
-    call.db.usage.end_transaction();
+    call.db.memory.end_transaction();
     Ok(())
 }

@@ -354,16 +354,16 @@ impl Call<'_> {
         #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is in bounds")]
         let millis = millis.ceil() as u64;
         // As in Redis, 0 means to wait without a limit.
-        Ok(if millis == 0 { u64::MAX } else { self.db.keys.now + millis })
+        Ok(if millis == 0 { u64::MAX } else { self.db.keys.now() + millis })
     }
 
     /// Lets the client wait until one of the keys has members. In a transaction, it gets an empty
     /// answer at once.
-    pub(in super::super) fn wait(&mut self, keys: &[&[u8]], until: u64) {
+    pub(in super::super) fn wait(&mut self, keys: &[&[u8]], deadline: u64) {
         if self.session.is_in_transaction {
             self.reply.no_list();
             return;
         }
-        self.db.wait(self.session, self.args, keys, until);
+        self.session.block(self.db, self.args, keys, deadline);
     }
 }

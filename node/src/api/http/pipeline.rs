@@ -1,0 +1,82 @@
+//! Submits the work of a handler to the [pipeline](crate::db::request).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+
+use super::request::Request;
+use super::request_parts::RequestParts;
+use super::session_token::SessionToken;
+use super::{ApiError, Node};
+use crate::db::Db;
+use crate::db::request::{self, Operation};
+use crate::error::Error;
+use crate::jetstream::ShardPin;
+
+/// The shortest wait for shards. Even open ones take an iteration of the event loop.
+const MIN_LOAD_TIMEOUT: Duration = Duration::from_secs(1);
+
+type Run = Box<dyn FnOnce(&mut Db) + Send>;
+
+struct Work {
+    run: Option<Run>,
+    token: SessionToken,
+    requests: Arc<[Request]>,
+    is_write: bool,
+    /// The method and the path for monitors, unless an earlier part of the request has shown them.
+    line: Option<[String; 2]>,
+}
+
+impl Operation for Work {
+    fn would_reset(&self, db: &Db) -> bool {
+        self.requests.iter().any(|request| request.would_reset(db))
+    }
+
+    fn has_context(&self, db: &Db, shards: &[usize]) -> bool {
+        self.token.is_met(db, shards)
+    }
+
+    fn run(&mut self, db: &mut Db, shards: &[usize]) -> bool {
+        self.run.take().into_iter().for_each(|run| run(db));
+        self.line.iter().for_each(|line| db.observe("http", &line.each_ref().map(String::as_bytes)));
+        // The token must include the events that were just added.
+        self.token.touch(db, shards);
+        // A write that has changed nothing may repeat one that only this node has.
+        self.is_write
+    }
+}
+
+impl Node {
+    /// Runs `work` on the data, at the level that the client asks for. The returned token includes what
+    /// the client has seen now in the given shards.
+    pub(super) async fn run<R: Send + 'static>(
+        &self,
+        parts: &RequestParts,
+        shards: &[usize],
+        work: impl FnOnce(&mut Db) -> R + Send + 'static,
+    ) -> Result<(R, SessionToken), ApiError> {
+        let (sender, value) = oneshot::channel();
+        let work = Work {
+            run: Some(Box::new(move |db| _ = sender.send(work(db)))),
+            token: parts.seen.clone(),
+            requests: parts.requests.clone(),
+            is_write: !parts.method.is_safe(),
+            line: parts.observed.set(()).ok().map(|()| [parts.method.to_string(), parts.path().into()]),
+        };
+        let mut request =
+            request::Request::new(shards.into(), parts.level, parts.max_wait.as_millis() as u64);
+        request.load_timeout = load_timeout(parts);
+        let work = self.handle().submit(request, work).await?;
+        Ok((value.await.map_err(|_| Error::Stopped)?, work.token))
+    }
+
+    /// Opens shards for several calls of [`run`](Self::run).
+    pub(super) async fn open(&self, parts: &RequestParts, shards: &[usize]) -> Result<ShardPin, ApiError> {
+        Ok(self.handle().open(shards, load_timeout(parts)).await?)
+    }
+}
+
+fn load_timeout(parts: &RequestParts) -> Option<Duration> {
+    parts.params.timeout_ms.map(|_| parts.max_wait.max(MIN_LOAD_TIMEOUT))
+}

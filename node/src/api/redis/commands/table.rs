@@ -1,0 +1,286 @@
+//! A row of the command table. It declares all that other code needs to know about a command.
+
+use std::ops::Range;
+
+use smallvec::SmallVec;
+
+use super::expiry::Unit;
+use super::{Args, Call, Outcome, positive};
+use crate::cluster::catch_up::Effect;
+use crate::db::Db;
+use crate::db::request::ShardList;
+use crate::keyspace::sharding::Sharding;
+
+#[derive(Debug)]
+pub(crate) struct Command {
+    pub(super) name: &'static str,
+    /// The number of arguments, including the name. If it is negative, there may be more.
+    pub(super) arity: i32,
+    pub(super) kind: Kind,
+    pub(super) keys: Positions,
+    pub(super) run: Run,
+    flags: Flags,
+    /// Finds further keys, which have no fixed positions.
+    more_keys: Option<FindKeys>,
+    /// Finds the shards, if they are not those of the keys.
+    shards: Option<fn(Sharding, Args<'_>) -> ShardList>,
+    resets: Resets,
+    pub(super) growth: Growth,
+    pub(crate) split: Option<Split>,
+    /// Finds the arguments that `MONITOR` and `SLOWLOG` must not show.
+    pub(super) secrets: Option<fn(Args<'_>) -> Range<usize>>,
+}
+
+type Run = fn(&mut Call<'_>) -> Outcome;
+type FindKeys = for<'a, 'b> fn(&'a [&'b [u8]]) -> &'a [&'b [u8]];
+type FindDeadline = for<'a> fn(Args<'a>) -> Option<(Unit, &'a [u8])>;
+
+/// The position of the first and of the last key among the arguments, and the distance between keys. A
+/// negative last position counts from the end. If the first is 0, the last is the position of the number
+/// of keys, and the keys follow it.
+type Positions = (i32, i32, i32);
+
+pub(super) const NONE: Positions = (0, 0, 0);
+pub(super) const COUNTED: Positions = (0, 1, 0);
+pub(super) const COUNTED_AFTER_ONE: Positions = (0, 2, 0);
+pub(super) const ONE: Positions = (1, 1, 1);
+pub(super) const TWO: Positions = (1, 2, 1);
+pub(super) const ALL: Positions = (1, -1, 1);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Read,
+    Write,
+    /// A command about the connection or the server.
+    Other,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Flags(u16);
+
+impl Flags {
+    /// A write that frees memory. It is executed when the memory is full.
+    pub(super) const FREES: Flags = Flags(1);
+    /// Allowed before the password.
+    pub(super) const NO_AUTH: Flags = Flags(1 << 1);
+    /// Allowed for clients that only listen to messages.
+    pub(super) const LISTENER: Flags = Flags(1 << 2);
+    /// Executed at once in a transaction.
+    pub(super) const UNQUEUED: Flags = Flags(1 << 3);
+    /// Refused in a transaction.
+    pub(super) const NO_MULTI: Flags = Flags(1 << 4);
+    /// Executes the transaction.
+    pub(crate) const EXEC: Flags = Flags(1 << 5);
+    /// Answered with messages, which `CLIENT REPLY` does not suppress.
+    pub(crate) const SUBSCRIPTION: Flags = Flags(1 << 6);
+    /// About the server itself, so `MONITOR` does not show it.
+    pub(super) const ADMIN: Flags = Flags(1 << 7);
+    /// Frequent, and takes a few microseconds with short arguments.
+    pub(super) const QUICK: Flags = Flags(1 << 8);
+    /// Blocks for a sorted set, and not for a list.
+    pub(crate) const AWAITS_SORTED: Flags = Flags(1 << 9);
+}
+
+/// The counters that a write may reset: see [`catch_up`](crate::cluster::catch_up).
+#[derive(Debug)]
+pub(super) enum Resets {
+    Nothing,
+    /// Those in all of its keys, unless the effect says otherwise.
+    Keys(for<'a> fn(Args<'a>) -> Effect<'a>),
+    /// Those in its first key. It only reads the others.
+    First,
+    /// Those in the other keys. It only reads the first.
+    Others,
+    Everything,
+    /// None, since it adds nothing but a deadline to a visible key. The function finds the unit and the
+    /// time.
+    Deadline(FindDeadline),
+}
+
+pub(super) const ADDS: Resets = Resets::Keys(|_| Effect::Add);
+pub(super) const DELETES: Resets = Resets::Keys(|_| Effect::Delete);
+pub(super) const REMOVES_MEMBERS: Resets = Resets::Keys(|args| Effect::RemoveMembers(args[2..].to_vec()));
+
+/// The data that a write adds: see [`forecast`](super::forecast).
+#[derive(Debug)]
+pub(super) enum Growth {
+    /// Its arguments, to its last key.
+    Arguments,
+    /// The same, as items of a list.
+    Items,
+    /// The argument after each key.
+    Pairs,
+    Append,
+    /// A string up to the length that the function finds.
+    Padding(fn(Args<'_>) -> usize),
+    /// A copy of its first key in its last one.
+    Copy,
+    /// To its first key, as much as the first of the others has, the smallest, the largest, or all.
+    FirstSource,
+    Smallest,
+    Largest,
+    Sum,
+    Restore,
+    Sort,
+    /// An item, from its first key to its last one.
+    Move,
+}
+
+/// The way in which a request is [divided by shards](crate::api::redis::multi_shard).
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Split {
+    /// These concern all keys. They answer with `OK`, a sum, a list, or the first value.
+    Flush,
+    CountAll,
+    ListAll,
+    Any,
+    /// The arguments of these are keys. They answer with a sum, or a value for each.
+    Count,
+    Values,
+    /// The arguments are keys with their values.
+    Pairs,
+}
+
+pub(super) const fn read(name: &'static str, arity: i32, keys: Positions, run: Run) -> Command {
+    let (kind, flags, resets, growth) = (Kind::Read, Flags(0), Resets::Nothing, Growth::Arguments);
+    Command {
+        name,
+        arity,
+        kind,
+        keys,
+        run,
+        flags,
+        more_keys: None,
+        shards: None,
+        resets,
+        growth,
+        split: None,
+        secrets: None,
+    }
+}
+
+pub(super) const fn write(name: &'static str, arity: i32, keys: Positions, run: Run) -> Command {
+    Command { kind: Kind::Write, resets: Resets::Keys(|_| Effect::Replace), ..read(name, arity, keys, run) }
+}
+
+pub(super) const fn other(name: &'static str, arity: i32, run: Run) -> Command {
+    Command { kind: Kind::Other, ..read(name, arity, NONE, run) }
+}
+
+/// Returns a command that is executed at once even in a transaction, and for clients that only listen.
+pub(super) const fn control(name: &'static str, arity: i32, run: Run) -> Command {
+    other(name, arity, run).with(Flags::UNQUEUED).with(Flags::LISTENER)
+}
+
+impl Command {
+    pub(super) const fn with(self, flag: Flags) -> Self {
+        Command { flags: Flags(self.flags.0 | flag.0), ..self }
+    }
+
+    pub(super) const fn keys(self, keys: Positions) -> Self {
+        Command { keys, ..self }
+    }
+
+    pub(super) const fn more_keys(self, find: FindKeys) -> Self {
+        Command { more_keys: Some(find), ..self }
+    }
+
+    pub(super) const fn shards(self, find: fn(Sharding, Args<'_>) -> ShardList) -> Self {
+        Command { shards: Some(find), ..self }
+    }
+
+    pub(super) const fn resets(self, resets: Resets) -> Self {
+        Command { resets, ..self }
+    }
+
+    pub(super) const fn grows(self, growth: Growth) -> Self {
+        Command { growth, ..self }
+    }
+
+    pub(super) const fn splits(self, split: Split) -> Self {
+        Command { split: Some(split), ..self }
+    }
+
+    /// Declares a command that concerns all keys.
+    pub(super) const fn global(self, split: Split) -> Self {
+        self.shards(|sharding, _| sharding.all().collect()).splits(split)
+    }
+
+    pub(super) const fn secrets(self, find: fn(Args<'_>) -> Range<usize>) -> Self {
+        Command { secrets: Some(find), ..self }
+    }
+
+    pub(crate) fn has(&self, flag: Flags) -> bool {
+        self.flags.0 & flag.0 != 0
+    }
+
+    /// Returns true if a request has the right number of arguments. The other methods rely on that.
+    pub(crate) fn accepts(&self, args: Args<'_>) -> bool {
+        let arity = self.arity.unsigned_abs() as usize;
+        args.len() == arity || self.arity < 0 && args.len() > arity
+    }
+
+    pub(crate) fn uses_data(&self) -> bool {
+        self.kind != Kind::Other || self.keys != NONE
+    }
+
+    pub(super) fn adds_data(&self) -> bool {
+        self.kind == Kind::Write && !self.has(Flags::FREES)
+    }
+
+    pub(super) fn keys_of<'a>(&self, args: &[&'a [u8]]) -> SmallVec<[&'a [u8]; 8]> {
+        let position = |at: i32| {
+            if at < 0 { args.len().saturating_sub(at.unsigned_abs() as usize) } else { at as usize }
+        };
+        let mut keys: SmallVec<_> = match self.keys {
+            NONE => SmallVec::new(),
+            (0, at, _) => counted(args, position(at)).into(),
+            (first, last, step) => args
+                .iter()
+                .take(position(last) + 1)
+                .skip(position(first))
+                .step_by(position(step))
+                .copied()
+                .collect(),
+        };
+        keys.extend_from_slice(self.more_keys.map_or(&[], |find| find(args)));
+        keys
+    }
+
+    pub(crate) fn shards_of(&self, sharding: Sharding, args: Args<'_>) -> ShardList {
+        match self.shards {
+            Some(find) => find(sharding, args),
+            None => self.keys_of(args).iter().map(|key| sharding.of(key)).collect(),
+        }
+    }
+
+    /// Returns true if a request would reset a counter before the node has caught up. The requests of a
+    /// transaction are checked before the first one runs, so there a deadline that has passed counts as a
+    /// removal: the next write would replace the key.
+    pub(super) fn would_reset(&self, db: &Db, args: Args<'_>, is_queued: bool) -> bool {
+        let keys = self.keys_of(args);
+        let (targets, effect) = match self.resets {
+            Resets::Keys(effect) => (&keys[..], effect(args)),
+            Resets::First => (&keys[..1], Effect::Replace),
+            Resets::Others => (&keys[1..], Effect::Replace),
+            Resets::Everything => {
+                let mut all = db.keys.shards().iter().flat_map(|shard| shard.iter());
+                return all.any(|(key, _)| db.would_reset(key, &Effect::Replace));
+            }
+            Resets::Deadline(find)
+                if is_queued
+                    && find(args).is_some_and(|(unit, time)| unit.has_passed(time, db.keys.now())) =>
+            {
+                (&keys[..], Effect::Delete)
+            }
+            Resets::Deadline(_) | Resets::Nothing => return false,
+        };
+        targets.iter().any(|key| db.would_reset(key, &effect))
+    }
+}
+
+/// Returns the keys that follow their number.
+pub(super) fn counted<'a, 'b>(args: &'a [&'b [u8]], at: usize) -> &'a [&'b [u8]] {
+    let [count, keys @ ..] = args.get(at..).unwrap_or_default() else { return &[] };
+    &keys[..positive(count).unwrap_or_default().min(keys.len())]
+}

@@ -1,0 +1,198 @@
+//! Takes the requests of a connection through the [pipeline](crate::db::request), and keeps those that
+//! wait.
+
+use smallvec::smallvec;
+
+use super::Connections;
+use super::client::{Clients, Pending, Session, Step};
+use super::commands::{self, Call, Flags, borrowed, find};
+use super::error::ErrorReply;
+use super::multi_shard::MultiShard;
+use super::reply::Reply;
+use crate::cluster::quorum::Consistency;
+use crate::db::Db;
+use crate::db::request::{Operation, Progress, Request, ShardList};
+use crate::db::waits::Wake;
+use crate::error::Error;
+use crate::keyspace::sharding::Sharding;
+use crate::ticket::Ticket;
+
+/// A request of a client that is taken out of the others.
+pub(super) struct Execution<'a> {
+    pub(super) clients: &'a mut Clients,
+    pub(super) session: &'a mut Session,
+    pub(super) reply: &'a mut Reply,
+    pub(super) args: &'a [&'a [u8]],
+}
+
+impl Operation for Execution<'_> {
+    fn would_reset(&self, db: &Db) -> bool {
+        match &self.session.transaction {
+            Some(transaction) => commands::would_any_reset(db, &transaction.requests),
+            None => commands::would_reset(db, self.args),
+        }
+    }
+
+    fn run(&mut self, db: &mut Db, _: &[usize]) -> bool {
+        // Only the writes of this request need a confirmation.
+        let (before, earlier) = (self.reply.bytes.len(), std::mem::take(&mut self.session.has_written));
+        self.execute(db);
+        let has_written = self.session.has_written;
+        // Earlier writes of this iteration still need the disk.
+        self.session.has_written |= earlier;
+        // An error confirms nothing, so it need not wait for the other nodes. A request that blocks is
+        // confirmed when it has its answer.
+        has_written && self.reply.bytes.get(before) != Some(&b'-') && self.session.blocked.is_none()
+    }
+}
+
+impl Execution<'_> {
+    /// Executes a request, or leaves it in the session as a step.
+    pub(super) fn begin(&mut self, db: &mut Db) {
+        if db.runs_inline(self.session.level) {
+            return self.execute(db);
+        }
+        let Some(shards) = self.shards(db.keys.sharding()) else { return self.execute(db) };
+        if db.should_split(&shards) {
+            self.session.multi_shard = MultiShard::new(db.keys.sharding(), self.args).map(Box::new);
+        }
+        if !self.queue_next_part(db) {
+            let mut request = self.session.request(shards);
+            request.held_until = self.session.held_until;
+            self.advance(db, request, Wake::Retry, &[]);
+        }
+    }
+
+    fn execute(&mut self, db: &mut Db) {
+        let Execution { clients, session, reply, args } = self;
+        commands::run(&mut Call { db, clients, session, reply, args });
+    }
+
+    /// Returns the shards of the request; `None` if it uses no data now.
+    fn shards(&self, sharding: Sharding) -> Option<ShardList> {
+        // A client without the password gets an error, and must not make the node open anything.
+        let command =
+            find(self.args[0]).filter(|command| self.session.is_known && command.accepts(self.args))?;
+        let Some(transaction) = &self.session.transaction else {
+            return command.uses_data().then(|| command.shards_of(sharding, self.args));
+        };
+        // The requests of a transaction are only queued, and `EXEC` waits for all of them.
+        if !command.has(Flags::EXEC) {
+            return None;
+        }
+        let mut shards: ShardList = self.session.watched.keys().map(|key| sharding.of(key)).collect();
+        for args in transaction.requests.iter().map(|request| borrowed(request)) {
+            shards.extend(find(args[0])?.shards_of(sharding, &args));
+            if shards.len() > 2 * sharding.count() {
+                shards.sort_unstable();
+                shards.dedup();
+            }
+        }
+        Some(shards)
+    }
+
+    /// Continues a request. `withheld` is its answer, if it was executed before.
+    fn advance(&mut self, db: &mut Db, mut request: Request, wake: Wake, withheld: &[u8]) {
+        let before = self.reply.bytes.len();
+        let progress = db.advance(self.session.ticket(), &mut request, wake, self);
+        self.session.held_until = request.held_until;
+        match progress {
+            Ok(Progress::Waiting) => {
+                let answer = self.reply.bytes.split_off(before);
+                // After its execution, a request needs only its answer.
+                let args = if answer.is_empty() { commands::owned(self.args) } else { Vec::new() };
+                self.session.step = Some(Step::Request(Box::new(Pending { request, args, answer })));
+            }
+            Ok(Progress::Done) => {
+                self.reply.bytes.extend(withheld);
+                if let Some(multi_shard) = self.session.multi_shard.take() {
+                    self.end_part(db, multi_shard, before);
+                }
+            }
+            Err(error) => self.refuse(error),
+        }
+    }
+
+    /// Lets the next part of a multi-shard request follow after other clients. Returns false if there
+    /// is none.
+    fn queue_next_part(&mut self, db: &mut Db) -> bool {
+        let Some((shard, args)) = self.session.multi_shard.as_ref().and_then(|all| all.part()) else {
+            return false;
+        };
+        let request = self.session.request(smallvec![shard]);
+        self.session.step = Some(Step::Request(Box::new(Pending { request, args, answer: Vec::new() })));
+        db.retry(self.session.ticket());
+        true
+    }
+
+    /// Takes the answer of a part, which begins at `before` in the reply.
+    fn end_part(&mut self, db: &mut Db, mut multi_shard: Box<MultiShard>, before: usize) {
+        // The error of a part is that of the whole request.
+        if self.reply.bytes.get(before) == Some(&b'-') {
+            return;
+        }
+        let taken = multi_shard.take(&self.reply.bytes[before..]);
+        self.reply.bytes.drain(before..before + taken);
+        if multi_shard.lease.is_short() {
+            self.reply.error(&ErrorReply::from(Error::RequestTooLarge));
+        } else if multi_shard.shard().is_none() {
+            multi_shard.answer(self.reply);
+        } else {
+            self.session.multi_shard = Some(multi_shard);
+            self.queue_next_part(db);
+        }
+    }
+
+    fn refuse(&mut self, error: Error) {
+        // Clients take any answer to `EXEC` for the end of the transaction.
+        if self.session.transaction.take().is_some() {
+            self.session.watched.clear();
+        }
+        let is_partial = self.session.multi_shard.take().is_some();
+        self.reply.error(&if is_partial { ErrorReply::partial(error) } else { error.into() });
+    }
+}
+
+impl Connections {
+    /// Continues with the clients whose waits have ended, whether well or not.
+    pub(super) fn resume_steps(&mut self, db: &mut Db) {
+        for (ticket, wake) in db.take_woken() {
+            let Some(mut client) = self.clients.take_waiting(ticket) else { continue };
+            let (session, reply) = (&mut client.session, &mut client.reply);
+            let before = reply.bytes.len();
+            // The answer to a removal must wait until the last part is on the disk.
+            session.has_written |= matches!(wake, Wake::Removed);
+            match (session.step.take(), wake) {
+                (Some(Step::Request(pending)), wake) => {
+                    let Pending { request, args, answer } = *pending;
+                    // The wait does not count for `SLOWLOG`.
+                    db.stats.slow.begin();
+                    let mut execution =
+                        Execution { clients: &mut self.clients, session, reply, args: &borrowed(&args) };
+                    execution.advance(db, request, wake, &answer);
+                }
+                (Some(Step::Wait), Wake::Quorum(outcome)) => reply.number(outcome.answered.len()),
+                (Some(Step::Remove { count, large: large @ 2.. }), Wake::Removed) => {
+                    session.step = Some(Step::Remove { count, large: large - 1 });
+                }
+                (Some(Step::Remove { count, .. }), Wake::Removed) => reply.number(count),
+                (Some(Step::Flush), Wake::Removed) => reply.ok(),
+                (step, _) => session.step = step,
+            }
+            session.silence(reply, before);
+            self.clients.replied.push(session.slot);
+            self.unfinished.push(session.slot);
+            self.clients.put(client);
+        }
+    }
+}
+
+impl Call<'_> {
+    /// Returns the ticket of this client, if it can wait for a large removal.
+    pub(super) fn ticket_for_removal(&self) -> Option<Ticket> {
+        // Transactions and requests in parts cannot wait, and a quorum confirms only complete ones.
+        let session = &self.session;
+        let is_whole = !session.is_in_transaction && session.multi_shard.is_none();
+        (is_whole && session.level == Consistency::One).then(|| session.ticket())
+    }
+}

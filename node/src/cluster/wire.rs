@@ -1,0 +1,122 @@
+//! The frames between nodes. The first byte of a frame is its tag, or the number of a link.
+
+use rejoin::{Codec, Version};
+
+use super::digests::Probe;
+use super::escrow::RightsRequest;
+use crate::keyspace::entry::Blob;
+
+const PROBE: u8 = 0xf5;
+const FIRST_REPORT: u8 = 0xf6;
+const PONG: u8 = 0xf7;
+const PING: u8 = 0xf8;
+const ROUND_ANSWER: u8 = 0xf9;
+const ROUND: u8 = 0xfa;
+const SWIM: u8 = 0xfb;
+const RIGHTS: u8 = 0xfc;
+const ANSWER: u8 = 0xfd;
+const QUESTION: u8 = 0xfe;
+const PUBLISHED: u8 = 0xff;
+
+/// The largest published message that is passed on, in bytes. Noise limits the size of a frame.
+const MAX_MESSAGE_BYTES: usize = 60_000;
+
+#[derive(Debug)]
+pub(crate) enum Frame<'a> {
+    /// A frame of a shard's link. The link of the cluster's replica follows those of the shards.
+    Link(u8, &'a [u8]),
+    /// A digest of some keys: see [`digests`](super::digests).
+    Probe(Probe),
+    /// The version from which on the sender's reports count for [settling](super::stability).
+    FirstReport(Question),
+    /// A request for the system clock, with the sender's monotonic time.
+    Ping(u64),
+    /// That time, and the system clock.
+    Pong(u64, u64),
+    /// The question of a [round](super::expiry::rounds), and its answer with the sender's time.
+    Round(Question),
+    RoundAnswer(u64, Question),
+    Swim(&'a [u8]),
+    Rights(RightsRequest),
+    /// The question of a [quorum](super::quorum), and its answer.
+    Question(Question),
+    Answer(Question),
+    Published(Message),
+}
+
+/// A version of a shard that the receiver must cover before it answers. The answer has the same
+/// number, and the receiver's version.
+#[derive(Clone, Debug)]
+pub(crate) struct Question {
+    pub(crate) number: u64,
+    pub(crate) shard: usize,
+    pub(crate) version: Version,
+}
+
+/// A message for the subscribers of a channel.
+#[derive(Clone, Debug)]
+pub(crate) struct Message {
+    pub(crate) channel: Blob,
+    pub(crate) text: Blob,
+    /// True if the message is for the subscribers of shard channels.
+    pub(crate) is_shard: bool,
+}
+
+impl Message {
+    pub(super) fn fits_in_frame(&self) -> bool {
+        self.channel.len() + self.text.len() <= MAX_MESSAGE_BYTES
+    }
+}
+
+impl<'a> Frame<'a> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let tagged = |tag: u8, content: &[u8]| [&[tag], content].concat();
+        let fields = |question: &Question| (question.number, question.shard as u16, question.version.clone());
+        match self {
+            Frame::Link(link, bytes) => tagged(*link, bytes),
+            Frame::Probe(probe) => tagged(PROBE, &probe.encode()),
+            Frame::FirstReport(report) => tagged(FIRST_REPORT, &fields(report).encode()),
+            Frame::Ping(sent) => tagged(PING, &sent.encode()),
+            Frame::Pong(sent, time) => tagged(PONG, &(*sent, *time).encode()),
+            Frame::Round(question) => tagged(ROUND, &fields(question).encode()),
+            Frame::RoundAnswer(time, answer) => tagged(ROUND_ANSWER, &(*time, fields(answer)).encode()),
+            Frame::Swim(packet) => tagged(SWIM, packet),
+            Frame::Rights(request) => tagged(RIGHTS, &request.encode()),
+            Frame::Question(question) => tagged(QUESTION, &fields(question).encode()),
+            Frame::Answer(answer) => tagged(ANSWER, &fields(answer).encode()),
+            Frame::Published(Message { channel, text, is_shard }) => {
+                tagged(PUBLISHED, &(*is_shard, channel.clone(), text.clone()).encode())
+            }
+        }
+    }
+
+    /// Decodes a frame for a node with some shards. Returns `None` if it is malformed.
+    pub(crate) fn decode(bytes: &'a [u8], shards: usize) -> Option<Self> {
+        let (&tag, content) = bytes.split_first()?;
+        // The shard comes from another program, and is used as an index.
+        let checked = |(number, shard, version): (u64, u16, Version)| {
+            Some(Question { number, shard: shard.into(), version }).filter(|question| question.shard < shards)
+        };
+        let question = || checked(Codec::decode(content).ok()?);
+        Some(match tag {
+            ..PROBE => Frame::Link(tag, content),
+            PROBE => Frame::Probe(Codec::decode(content).ok()?),
+            FIRST_REPORT => Frame::FirstReport(question()?),
+            PING => Frame::Ping(Codec::decode(content).ok()?),
+            PONG => Codec::decode(content).map(|(sent, time)| Frame::Pong(sent, time)).ok()?,
+            ROUND => Frame::Round(question()?),
+            ROUND_ANSWER => {
+                let (time, answer) = Codec::decode(content).ok()?;
+                Frame::RoundAnswer(time, checked(answer)?)
+            }
+            SWIM => Frame::Swim(content),
+            RIGHTS => Frame::Rights(Codec::decode(content).ok()?),
+            QUESTION => Frame::Question(question()?),
+            ANSWER => Frame::Answer(question()?),
+            PUBLISHED => {
+                let (is_shard, channel, text) = Codec::decode(content).ok()?;
+                Frame::Published(Message { channel, text, is_shard })
+            }
+        })
+    }
+}

@@ -1,0 +1,58 @@
+//! Messages for clients: published ones, keyspace notifications, and the requests that monitors see.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use tokio::sync::watch;
+
+use super::Db;
+pub(crate) use crate::cluster::wire::Message;
+use crate::keyspace::entry::Blob;
+
+/// The subscribers, by the slots of their connections, and the messages that are not delivered yet.
+#[derive(Debug, Default)]
+pub(crate) struct PubSub {
+    pub(crate) exact: BTreeMap<Blob, BTreeSet<usize>>,
+    pub(crate) patterns: BTreeMap<Blob, BTreeSet<usize>>,
+    pub(crate) shards: BTreeMap<Blob, BTreeSet<usize>>,
+    pub(crate) messages: VecDeque<Message>,
+    /// The clients that receive all requests.
+    pub(crate) monitors: BTreeSet<usize>,
+    /// The requests for them: the client of each, and its words.
+    pub(crate) observed: VecDeque<(String, Vec<Blob>)>,
+    /// Notifies tasks that something was written, here or on another node.
+    pub(crate) changed: watch::Sender<()>,
+}
+
+impl Db {
+    /// Queues a message for its subscribers, here and on the other nodes.
+    pub(crate) fn publish(&mut self, message: Message) {
+        self.cluster.broadcast(&message);
+        // In a transaction, the notifications of earlier commands come first.
+        self.publish_notifications();
+        self.pubsub.messages.push_back(message);
+    }
+
+    /// Queues the pending keyspace notifications for their subscribers.
+    pub(crate) fn publish_notifications(&mut self) {
+        for (event, key) in self.keys.take_notifications() {
+            // The letters K and E in the setting enable these two kinds of channels.
+            let kinds =
+                [(b'K', "keyspace", &*key, event.as_bytes()), (b'E', "keyevent", event.as_bytes(), &*key)];
+            for (class, name, about, text) in kinds {
+                if self.keys.notified_classes().contains(&class) {
+                    let channel = [format!("__{name}@0__:").as_bytes(), about].concat().into();
+                    self.pubsub.messages.push_back(Message { channel, text: text.into(), is_shard: false });
+                }
+            }
+        }
+    }
+
+    /// Queues a request that was executed for the monitors, if there are any.
+    pub(crate) fn observe(&mut self, client: &str, words: &[&[u8]]) {
+        if !self.pubsub.monitors.is_empty() {
+            self.pubsub
+                .observed
+                .push_back((client.into(), words.iter().map(|word| (*word).into()).collect()));
+        }
+    }
+}

@@ -1,0 +1,239 @@
+//! The pipeline that the requests of all protocols pass. A request waits only where it must.
+//!
+//! ```text
+//! admit          the node has caught up, and not too many requests wait
+//! load           the shards of the request are in memory
+//! read quorum    enough nodes have reported their versions of them, and this node has those events
+//! run            the protocol executes the operation, once this node has what the client has seen
+//! fsync          the event loop commits all writes of the iteration before it sends any answer
+//! write quorum   enough nodes have the write on their disks
+//! ```
+//!
+//! A request at the level `one` on loaded shards passes in one call, and allocates nothing. Otherwise
+//! the protocol keeps the [`Request`], and calls [`Db::advance`] again when its ticket is woken.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use rejoin::Version;
+use smallvec::SmallVec;
+
+use super::Db;
+use super::waits::Wake;
+use crate::cluster::catch_up::{Effect, HOLD_TIMEOUT};
+use crate::cluster::quorum::{Consistency, MAX_WAITING, Wanted};
+use crate::error::Error;
+use crate::jetstream::ShardPin;
+use crate::ticket::Ticket;
+
+pub(crate) type ShardList = SmallVec<[usize; 4]>;
+
+/// The part of a request that its protocol supplies.
+pub(crate) trait Operation {
+    /// Returns true if the operation [would reset](Db::would_reset) a counter.
+    fn would_reset(&self, db: &Db) -> bool;
+
+    /// Returns true if this node has the events that the client has seen on other nodes.
+    fn has_context(&self, _db: &Db, _shards: &[usize]) -> bool {
+        true
+    }
+
+    /// Executes the operation. It is called at most once. Returns true if its answer confirms a write.
+    fn run(&mut self, db: &mut Db, shards: &[usize]) -> bool;
+}
+
+/// The position of a request in the pipeline.
+#[derive(Debug, Default)]
+pub(crate) struct Request {
+    shards: ShardList,
+    level: Consistency,
+    /// The timeout of each wait for other nodes, in milliseconds.
+    timeout: u64,
+    /// The timeout for loading shards, if the client has named one.
+    pub(crate) load_timeout: Option<Duration>,
+    /// The monotonic time until which the request is held. A connection passes it on to its next request:
+    /// pipelined requests share one timeout, or the last one would wait for hours.
+    pub(crate) held_until: Option<u64>,
+    /// The monotonic time until which it waits for the events that the client has seen.
+    behind_until: Option<u64>,
+    next: Stage,
+    /// Keeps the shards in memory while the request waits.
+    pin: ShardPin,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Stage {
+    #[default]
+    Admit,
+    ReadQuorum,
+    Run,
+    Answer,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Progress {
+    /// The answer may be sent after the commit of this iteration.
+    Done,
+    Waiting,
+}
+
+impl Request {
+    pub(crate) fn new(mut shards: ShardList, level: Consistency, timeout: u64) -> Self {
+        shards.sort_unstable();
+        shards.dedup();
+        Request { shards, level, timeout, ..Request::default() }
+    }
+
+    fn needs_quorum(&self) -> bool {
+        self.level != Consistency::One && !self.shards.is_empty()
+    }
+}
+
+impl Db {
+    /// Returns true if any request at a level passes the pipeline without a wait. The protocol may then
+    /// run it without finding its shards.
+    pub(crate) fn runs_inline(&self, level: Consistency) -> bool {
+        level == Consistency::One && !self.is_lazy() && !self.cluster.is_starting() && self.may_reset_all()
+    }
+
+    /// Takes a request as far as it can go now. The first call has [`Wake::Retry`].
+    pub(crate) fn advance(
+        &mut self,
+        ticket: Ticket,
+        request: &mut Request,
+        wake: Wake,
+        operation: &mut impl Operation,
+    ) -> Result<Progress, Error> {
+        match wake {
+            Wake::Loaded(pin) => request.pin = pin?,
+            Wake::Quorum(outcome) if !outcome.is_enough && request.next == Stage::Answer => {
+                return Err(Error::Unconfirmed(outcome.unconfirmed().into()));
+            }
+            Wake::Quorum(outcome) if !outcome.is_enough => {
+                return Err(Error::NoQuorum(outcome.to_string().into()));
+            }
+            Wake::Quorum(_) | Wake::Retry | Wake::Removed => {}
+        }
+        if request.next == Stage::Admit {
+            self.cluster.offers(request.level)?;
+            if self.must_hold(request, operation) {
+                self.waits.check_room(ticket)?;
+                self.waits.held.push(ticket);
+                return Ok(Progress::Waiting);
+            }
+            if request.needs_quorum() {
+                self.admit_wait()?;
+            }
+            request.next = Stage::ReadQuorum;
+            if !self.touch(&request.shards) {
+                self.load(ticket, &request.shards, request.load_timeout);
+                return Ok(Progress::Waiting);
+            }
+        }
+        if request.next == Stage::ReadQuorum {
+            request.next = Stage::Run;
+            if request.needs_quorum() {
+                return Ok(self.await_quorum(ticket, request, |_, _| Version::new()));
+            }
+        }
+        if request.next == Stage::Run {
+            if !operation.has_context(self, &request.shards) {
+                return self.await_context(ticket, request);
+            }
+            // The hold may have timed out, and the read quorum may have brought further increments.
+            if operation.would_reset(self) {
+                return Err(Error::Behind);
+            }
+            if operation.run(self, &request.shards) {
+                return Ok(self.confirm(ticket, request));
+            }
+        }
+        Ok(Progress::Done)
+    }
+
+    /// Begins the write quorum of a request that was executed.
+    pub(crate) fn confirm(&mut self, ticket: Ticket, request: &mut Request) -> Progress {
+        request.next = Stage::Answer;
+        if !request.needs_quorum() {
+            return Progress::Done;
+        }
+        self.await_quorum(ticket, request, |db, shard| db.keys.replica(shard).version().clone())
+    }
+
+    /// Asks the other nodes for their versions of some shards, or, with a version that is not empty,
+    /// whether they have it on the disk. [`Wake::Quorum`] ends the wait.
+    pub(crate) fn ask(
+        &mut self,
+        ticket: Ticket,
+        shards: BTreeMap<usize, Version>,
+        wanted: Wanted,
+        timeout: u64,
+    ) {
+        let questions = self.cluster.ask(ticket, shards, wanted, self.keys.now().saturating_add(timeout));
+        if let Some(cache) = &mut self.cache {
+            questions.into_iter().for_each(|question| cache.ask(&mut self.cluster, question));
+        }
+    }
+
+    /// Fails if too many requests wait for other nodes. A write that was made still gets confirmed.
+    pub(crate) fn admit_wait(&self) -> Result<(), Error> {
+        if self.cluster.waiting() >= MAX_WAITING { Err(Error::Busy) } else { Ok(()) }
+    }
+
+    /// Fails if a write cannot be accepted now, whatever its arguments are.
+    pub(crate) fn admit_write(&self, adds_data: bool) -> Result<(), Error> {
+        self.may_write()?;
+        // Removals must work, or a full node could never become less full.
+        if self.memory.is_full() && adds_data { Err(Error::MemoryFull) } else { Ok(()) }
+    }
+
+    /// Fails while the disk fails, and from a retirement until this node has caught up again.
+    pub(crate) fn may_write(&self) -> Result<(), Error> {
+        self.cluster.may_write(&self.keys)
+    }
+
+    /// Returns true if no write [would reset](Self::would_reset) a counter.
+    pub(crate) fn may_reset_all(&self) -> bool {
+        self.cluster.own_writers(&self.keys).is_none()
+    }
+
+    /// Returns true if a write would reset a counter before the node has
+    /// [caught up](crate::cluster::catch_up).
+    pub(crate) fn would_reset(&self, key: &[u8], effect: &Effect<'_>) -> bool {
+        self.cluster.would_reset(&self.keys, key, effect)
+    }
+
+    fn must_hold(&self, request: &mut Request, operation: &impl Operation) -> bool {
+        if !operation.would_reset(self) {
+            // The node ends this wait by itself.
+            return self.cluster.is_starting();
+        }
+        let now = self.cluster.uptime();
+        let until = request.held_until.filter(|until| now < until + 1_000).unwrap_or(now + HOLD_TIMEOUT);
+        request.held_until = Some(until.max(now));
+        now < until
+    }
+
+    fn await_quorum(
+        &mut self,
+        ticket: Ticket,
+        request: &mut Request,
+        version: fn(&Db, usize) -> Version,
+    ) -> Progress {
+        request.pin = self.pin(&request.shards);
+        let versions = request.shards.iter().map(|shard| (*shard, version(self, *shard))).collect();
+        self.ask(ticket, versions, Wanted::Level(request.level), request.timeout);
+        Progress::Waiting
+    }
+
+    fn await_context(&mut self, ticket: Ticket, request: &mut Request) -> Result<Progress, Error> {
+        let now = self.cluster.uptime();
+        if now >= *request.behind_until.get_or_insert(now + request.timeout) {
+            return Err(Error::TokenAhead);
+        }
+        self.waits.check_room(ticket)?;
+        request.pin = self.pin(&request.shards);
+        self.waits.behind.push(ticket);
+        Ok(Progress::Waiting)
+    }
+}

@@ -1,0 +1,111 @@
+//! The clients that wait, by their tickets, and the events that wake them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tokio::sync::oneshot;
+
+use super::Db;
+use super::lazy_free::LazyFree;
+use crate::cluster::quorum::{MAX_WAITING, Outcome};
+use crate::error::Error;
+use crate::jetstream::ShardPin;
+use crate::ticket::Ticket;
+
+/// The end of a wait.
+#[derive(Debug)]
+pub(crate) enum Wake {
+    /// The request may be able to continue.
+    Retry,
+    Loaded(Result<ShardPin, Error>),
+    Quorum(Outcome),
+    /// A large removal is complete.
+    Removed,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Waits {
+    /// The tasks on other threads, which are woken through a channel, and the number of the last one.
+    tasks: BTreeMap<Ticket, oneshot::Sender<Wake>>,
+    last_task: u64,
+    /// The connections of the event loop that were woken.
+    woken: Vec<(Ticket, Wake)>,
+    /// The requests that wait until the node has caught up. They retry at each tick.
+    pub(super) held: Vec<Ticket>,
+    /// The requests that wait for events of other nodes. They also retry after each write.
+    pub(super) behind: Vec<Ticket>,
+    pub(super) lazy_free: LazyFree,
+    /// The clients that have left since the last tick.
+    abandoned: BTreeSet<Ticket>,
+}
+
+impl Waits {
+    pub(super) fn wake(&mut self, ticket: Ticket, wake: Wake) {
+        match ticket {
+            Ticket::Client { .. } => self.woken.push((ticket, wake)),
+            Ticket::Task(_) => _ = self.tasks.remove(&ticket).map(|task| task.send(wake)),
+        }
+    }
+
+    pub(super) fn wake_held(&mut self) {
+        std::mem::take(&mut self.held).into_iter().for_each(|ticket| self.wake(ticket, Wake::Retry));
+    }
+
+    pub(super) fn wake_behind(&mut self) {
+        std::mem::take(&mut self.behind).into_iter().for_each(|ticket| self.wake(ticket, Wake::Retry));
+    }
+
+    /// Fails if too many tasks wait. A connection of the event loop has one request at a time.
+    pub(super) fn check_room(&self, ticket: Ticket) -> Result<(), Error> {
+        if matches!(ticket, Ticket::Task(_)) && self.tasks.len() >= MAX_WAITING {
+            Err(Error::Busy)
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(super) fn has_work(&self) -> bool {
+        !self.woken.is_empty() || self.lazy_free.has_work()
+    }
+}
+
+impl Db {
+    /// Returns a ticket for one wait of a task on another thread.
+    pub(crate) fn task_ticket(&mut self) -> Ticket {
+        self.waits.last_task += 1;
+        Ticket::Task(self.waits.last_task)
+    }
+
+    /// Returns the channel that wakes a task. Call it in the iteration in which the wait begins. Dropping
+    /// the receiver cancels the wait.
+    pub(crate) fn subscribe(&mut self, ticket: Ticket) -> oneshot::Receiver<Wake> {
+        let (sender, receiver) = oneshot::channel();
+        self.waits.tasks.insert(ticket, sender);
+        receiver
+    }
+
+    /// Takes the connections whose waits have ended. Some of them may have left.
+    pub(crate) fn take_woken(&mut self) -> Vec<(Ticket, Wake)> {
+        std::mem::take(&mut self.waits.woken)
+    }
+
+    /// Wakes a connection again, after other clients have been served.
+    pub(crate) fn retry(&mut self, ticket: Ticket) {
+        self.waits.wake(ticket, Wake::Retry);
+    }
+
+    /// Ends the wait of a connection that has left, at the next tick.
+    pub(crate) fn cancel(&mut self, ticket: Ticket) {
+        self.waits.abandoned.insert(ticket);
+    }
+
+    pub(super) fn cancel_abandoned(&mut self) {
+        let mut abandoned = std::mem::take(&mut self.waits.abandoned);
+        self.waits.tasks.retain(|ticket, task| {
+            let is_closed = task.is_closed();
+            abandoned.extend(is_closed.then_some(*ticket));
+            !is_closed
+        });
+        self.cluster.cancel(&abandoned);
+        self.cache.iter_mut().for_each(|cache| cache.cancel(&abandoned));
+    }
+}

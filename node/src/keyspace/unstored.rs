@@ -1,0 +1,51 @@
+//! The writes that are not on the disk yet.
+
+use super::Keyspace;
+
+impl Keyspace {
+    /// Records that a replica has changes to store, and that something waits for their fsync.
+    pub(crate) fn changed(&mut self, root: usize) {
+        debug_assert!(self.loaded.contains(root), "shard {root} is closed");
+        self.unstored.insert(root);
+        self.is_awaited = true;
+        self.writes += 1;
+    }
+
+    /// Records that a replica has changes to store, which nothing waits for.
+    pub(crate) fn store_later(&mut self, root: usize) {
+        self.unstored.insert(root);
+    }
+
+    /// Records that the changes of a replica are in the write-ahead log.
+    pub(crate) fn appended(&mut self, root: usize) {
+        self.unstored.remove(root);
+    }
+
+    /// Returns the replicas with changes that are not in the write-ahead log.
+    pub(crate) fn unstored(&self) -> &[usize] {
+        self.unstored.members()
+    }
+
+    /// Returns a number that grows with each write.
+    pub(crate) fn writes(&self) -> u64 {
+        self.writes
+    }
+
+    /// Returns true if something waits for the next fsync.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.is_awaited
+    }
+
+    pub(crate) fn set_awaited(&mut self, is_awaited: bool) {
+        self.is_awaited = is_awaited;
+    }
+
+    /// Returns the error of the disk, while it fails.
+    pub(crate) fn disk_error(&self) -> Option<&str> {
+        self.disk_error.as_deref()
+    }
+
+    pub(crate) fn set_disk_error(&mut self, error: Option<String>) {
+        self.disk_error = error;
+    }
+}
