@@ -53,7 +53,8 @@ use self::wire::{Frame, Message};
 use crate::error::Error;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::{NEVER, StringValue, set};
-use crate::storage::identity::{Identity, NodeId};
+use crate::keyspace::members::NodeId;
+use crate::storage::identity::Identity;
 use crate::ticket::Ticket;
 
 /// The time between two calls of [`Cluster::tick`].

@@ -14,6 +14,7 @@ pub(crate) mod entry;
 pub(crate) mod events;
 pub(crate) mod expiry;
 mod lazy_free;
+pub(crate) mod members;
 pub(crate) mod ranks;
 pub(crate) mod sharding;
 pub(crate) mod types;

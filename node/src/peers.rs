@@ -44,8 +44,8 @@ use crate::config::{Address, InvalidValue, Sharding};
 use crate::db::Db;
 use crate::db::handle::{Class, Handle};
 use crate::db::waits::Wake;
+use crate::keyspace::members::NodeId;
 use crate::peers::strangers::Visitor;
-use crate::storage::identity::NodeId;
 use crate::tls::{Stream, Tls};
 
 /// The path, and the name of the protocol.
@@ -55,7 +55,7 @@ pub(crate) const PROTOCOL: &str = "rejoin-link";
 pub(crate) const NEEDS_TLS: &str = "400 HTTPS Only";
 
 /// The version of the frames. It changes whenever older nodes could not read them any more.
-const VERSION: u8 = 3;
+const VERSION: u8 = 4;
 const NOISE: &str = "Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s";
 
 /// The first byte from a node with a secret. Any other node begins with its version.

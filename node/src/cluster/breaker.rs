@@ -18,7 +18,7 @@ use tracing::{info, warn};
 
 use crate::cluster::Cluster;
 use crate::keyspace::Keyspace;
-use crate::storage::identity::NodeId;
+use crate::keyspace::members::NodeId;
 
 /// The time without an answer after which a breaker opens. Requests outlast a quick restart.
 pub(crate) const GRACE: Duration = Duration::from_secs(3);

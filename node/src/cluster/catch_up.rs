@@ -9,7 +9,7 @@
 //! a part of such a sum is read differently on each node, forever. So the node resets no such counter,
 //! and its reports do not count for settling, until all members have answered its [`roll_call`].
 
-mod roll_call;
+pub(super) mod roll_call;
 
 use std::collections::BTreeSet;
 

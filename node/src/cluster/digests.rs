@@ -13,7 +13,7 @@ use crate::cluster::Cluster;
 use crate::keyspace::Keyspace;
 use crate::keyspace::after;
 use crate::keyspace::entry::{Blob, Keys, View};
-use crate::storage::identity::NodeId;
+use crate::keyspace::members::NodeId;
 
 /// The maximum number of keys and members that are digested each second.
 const MAX_ITEMS: usize = 2_000;

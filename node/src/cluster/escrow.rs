@@ -33,7 +33,7 @@ use crate::error::Error;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::decimal::integer;
 use crate::keyspace::entry::{Blob, set_field};
-use crate::storage::identity::NodeId;
+use crate::keyspace::members::NodeId;
 
 /// A request for rights, as it is sent to the other nodes: the counter, the number of missing
 /// rights, the holder that needs them, and the id and the address of its node.

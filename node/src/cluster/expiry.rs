@@ -26,7 +26,7 @@ use super::wire::Question;
 use super::{Cluster, Streams};
 use crate::keyspace::Keyspace;
 use crate::keyspace::expiry::{Permit, Slot};
-use crate::storage::identity::NodeId;
+use crate::keyspace::members::NodeId;
 
 /// The time between two rounds, in milliseconds.
 const INTERVAL: u64 = 1_000;

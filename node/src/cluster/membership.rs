@@ -1,39 +1,20 @@
-//! The list of members. It is replicated as the keys are, so a node that has met one member knows
-//! all of them, also after a restart.
+//! The [list of members](crate::keyspace::members). It is replicated as the keys are, so a node that has
+//! met one member knows all of them, also after a restart.
 //!
 //! A node stays a member while it is away, until it is retired. A quorum is more than half of the
 //! members, and [settling](super::stability) waits for all of them.
-//!
-//! ```text
-//! members  "id address"   written by each node about itself
-//! terms    "id number"    the highest number counts: see `Term`
-//! nodes    "address"      of all members, also of those whose id is unknown
-//! aliases  "address"      former addresses of members, and other names for them
-//! backup   "shared"       if the data was restored from a store with several members
-//! calls    the roll calls of older copies, and `replies`: see `catch_up`
-//! =key     a bounded counter: see `escrow`, which has some sets of its own
-//! ~id      the checkpoints of tokens: see `session_token`
-//! ```
 
 pub(crate) mod change;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rejoin::OrSet;
-use rejoin::kernel::Boxed;
+use rejoin::Highest;
 
 use super::replication::Refusal;
 use crate::cluster::Cluster;
 use crate::keyspace::Keyspace;
+use crate::keyspace::members::NodeId;
 use crate::keyspace::sharding::CLUSTER;
-use crate::storage::identity::NodeId;
-
-const MEMBERS: &[u8] = b"members";
-const TERMS: &[u8] = b"terms";
-const NODES: &[u8] = b"nodes";
-const ALIASES: &[u8] = b"aliases";
-const BACKUP: &[u8] = b"backup";
-const SHARED: &str = "shared";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MemberState {
@@ -76,28 +57,28 @@ impl Term {
 impl Keyspace {
     /// Returns true if this data has belonged to one of several nodes.
     pub(crate) fn has_list(&self) -> bool {
-        self.lines(NODES).next().is_some()
+        !self.members().nodes.is_empty()
     }
 
     /// Returns true if this data was restored from a store with several members.
     pub(crate) fn is_from_shared_store(&self) -> bool {
-        self.has_line(BACKUP, SHARED)
+        self.members().is_from_shared_store.is_enabled()
     }
 
     /// Records whether the store of a backup has had several members. They may still be running.
     pub(crate) fn restore_origin(&mut self, backup: &Keyspace) {
-        let is_shared = backup.is_from_shared_store() || backup.listed().count() > 1;
-        self.set_line(BACKUP, SHARED, is_shared);
+        if backup.is_from_shared_store() || backup.listed().count() > 1 {
+            self.edit_members(&|members| members.is_from_shared_store.enable());
+        }
     }
 
     /// Returns the members that have added themselves to the list.
     pub(crate) fn listed(&self) -> impl Iterator<Item = NodeId> {
-        self.pairs(MEMBERS).map(|(id, _)| id).filter(|id| !self.is_retired(*id))
+        self.members().addresses.iter().map(|(id, _)| *id).filter(|id| !self.is_retired(*id))
     }
 
     pub(crate) fn term(&self, id: NodeId) -> Term {
-        let terms = self.pairs(TERMS).filter(|(other, _)| *other == id);
-        Term(terms.filter_map(|(_, term)| term.parse().ok()).max().unwrap_or_default())
+        Term(self.members().terms.get(&id).and_then(Highest::get).copied().unwrap_or_default())
     }
 
     pub(crate) fn is_retired(&self, id: NodeId) -> bool {
@@ -106,43 +87,11 @@ impl Keyspace {
 
     /// Records that an address stands for no member of its own, although options may name it.
     pub(crate) fn release_address(&mut self, address: &str) {
-        self.set_line(NODES, address, false);
-        self.set_line(ALIASES, address, true);
-    }
-
-    pub(crate) fn lines(&self, set: &[u8]) -> impl Iterator<Item = &str> {
-        let set = self.cluster().get(set).and_then(Boxed::get).and_then(|entry| entry.view().set());
-        set.into_iter().flat_map(OrSet::iter).filter_map(|line| str::from_utf8(line).ok())
-    }
-
-    fn has_line(&self, set: &[u8], line: &str) -> bool {
-        self.lines(set).any(|other| other == line)
-    }
-
-    pub(crate) fn pairs(&self, set: &[u8]) -> impl Iterator<Item = (NodeId, &str)> {
-        let pairs = self.lines(set).filter_map(|line| line.split_once(' '));
-        pairs.filter_map(|(id, value)| Some((NodeId::parse(id)?, value)))
-    }
-
-    /// Inserts a line into a set of the list, or removes it.
-    pub(crate) fn set_line(&mut self, set: &[u8], line: &str, is_in: bool) {
-        // This runs at each tick. Another insertion of the same line would be another event.
-        if self.has_line(set, line) == is_in {
-            return;
-        }
-        let line = line.as_bytes();
-        self.edit_cluster(set, |entry| {
-            entry.more.edit(
-                |more| if is_in { _ = more.set.insert(line.into()) } else { _ = more.set.remove(line) },
-            );
-        });
-    }
-
-    /// Removes the lines of a set that `is_gone` selects by their node and their rest.
-    pub(crate) fn remove_lines(&mut self, set: &[u8], is_gone: impl Fn(NodeId, &str) -> bool) {
-        let gone = self.pairs(set).filter(|(id, rest)| is_gone(*id, rest));
-        for line in gone.map(|(id, rest)| format!("{id} {rest}")).collect::<Vec<_>>() {
-            self.set_line(set, &line, false);
+        if self.members().nodes.contains(address) || !self.members().aliases.contains(address) {
+            self.edit_members(&|members| {
+                members.nodes.remove(address);
+                members.aliases.insert(address.into());
+            });
         }
     }
 }
@@ -176,14 +125,17 @@ impl Cluster {
         if self.is_unlinked() {
             return;
         }
+        let list = keys.members();
         let connected = self.peers.iter().map(|peer| (peer.id, &*peer.name));
-        let mut all: BTreeMap<NodeId, &str> = keys.pairs(MEMBERS).chain(connected).collect();
+        let mut all: BTreeMap<NodeId, &str> =
+            list.addresses.iter().map(|(id, at)| (*id, &**at)).chain(connected).collect();
         all.remove(&self.id());
         let taken = all.iter().filter(|(id, _)| !keys.is_retired(**id)).map(|(_, address)| *address);
-        let taken: BTreeSet<&str> = taken.chain(keys.lines(ALIASES)).chain([&*self.name]).collect();
+        let taken: BTreeSet<&str> =
+            taken.chain(list.aliases.iter().map(String::as_str)).chain([&*self.name]).collect();
         // A new node has not received the list yet, and must not take itself for the only one: its
         // quorum would be too small.
-        for address in keys.lines(NODES).chain(self.seeds.iter().map(String::as_str)) {
+        for address in list.nodes.iter().chain(&self.seeds).map(String::as_str) {
             if !taken.contains(address) {
                 all.entry(NodeId::of(address)).or_insert(address);
             }
@@ -198,8 +150,9 @@ impl Cluster {
             return;
         }
         let (me, name) = (self.id(), self.name.clone());
-        let outdated = keys.pairs(MEMBERS).filter(|(id, address)| (*id == me) != (*address == name));
-        for (id, address) in outdated.map(|(id, at)| (id, at.to_owned())).collect::<Vec<_>>() {
+        let outdated =
+            keys.members().addresses.iter().filter(|(id, address)| (*id == me) != (*address == name));
+        for (id, address) in outdated.cloned().collect::<Vec<_>>() {
             // A node that has moved here replaces no other one, which may have moved as well.
             let is_obsolete = id == me || !self.identity.has_moved && !keys.is_retired(id);
             // An entry that returns belongs to a running node. The two would remove each other forever.
@@ -210,26 +163,29 @@ impl Cluster {
                 // Counters will be settled without the replaced node, so its disk must not return unchecked.
                 self.set_member_state(keys, id, MemberState::Retired);
             } else {
-                keys.set_line(MEMBERS, &format!("{id} {address}"), false);
+                keys.edit_members(&|members| _ = members.addresses.remove(&(id, address.clone())));
                 if id == me {
                     keys.release_address(&address);
                 }
             }
         }
-        keys.set_line(MEMBERS, &format!("{me} {name}"), true);
-        keys.set_line(NODES, &name, true);
+        // This runs at each tick. Another insertion of the same entry would be another event.
+        if !keys.members().addresses.contains(&(me, name.clone())) {
+            keys.edit_members(&|members| _ = members.addresses.insert((me, name.clone())));
+        }
+        if !keys.members().nodes.contains(&name) {
+            keys.edit_members(&|members| _ = members.nodes.insert(name.clone()));
+        }
     }
 
     /// Records the term of a node, unless a later one is known.
     pub(crate) fn learn_term(&mut self, keys: &mut Keyspace, id: NodeId, term: Term) {
-        let before = keys.term(id);
-        if term > before {
+        if term > keys.term(id) {
             if id == self.id() && term.member_state() == MemberState::Member {
                 // Since the retirement, another node may have inherited the rights of the present id.
                 keys.replica_mut(CLUSTER).renew_at_next_write();
             }
-            keys.set_line(TERMS, &format!("{id} {}", before.0), false);
-            keys.set_line(TERMS, &format!("{id} {}", term.0), true);
+            keys.edit_members(&|members| members.terms.entry(id).offer(term.0));
             self.read_list(keys);
         }
     }

@@ -19,7 +19,7 @@ use super::wire::Question;
 use super::{Cluster, Event};
 use crate::error::Error;
 use crate::keyspace::Keyspace;
-use crate::storage::identity::NodeId;
+use crate::keyspace::members::NodeId;
 use crate::ticket::Ticket;
 
 /// The maximum number of requests that wait for other nodes. More of them are refused at once, so

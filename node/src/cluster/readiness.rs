@@ -12,8 +12,8 @@ use tracing::info;
 
 use crate::cluster::{Cluster, Streams};
 use crate::keyspace::Keyspace;
+use crate::keyspace::members::NodeId;
 use crate::keyspace::sharding::CLUSTER;
-use crate::storage::identity::NodeId;
 
 #[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 #[derive(Debug, Default)]

@@ -19,8 +19,8 @@ use super::{Cluster, Event, TICK};
 use crate::error::WAY_BACK;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::Keys;
+use crate::keyspace::members::NodeId;
 use crate::keyspace::sharding::CLUSTER;
-use crate::storage::identity::NodeId;
 
 /// The maximum number of frames that wait to be written to a connection. Links produce the next
 /// ones only when there is room.

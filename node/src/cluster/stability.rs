@@ -7,7 +7,7 @@ use rejoin::Version;
 use super::Cluster;
 use super::replication::Open;
 use crate::keyspace::Keyspace;
-use crate::storage::identity::NodeId;
+use crate::keyspace::members::NodeId;
 
 /// The least number of new events for which a shard is settled.
 pub(super) const MIN_EVENTS: usize = 32;

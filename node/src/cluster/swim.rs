@@ -12,7 +12,7 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use serde::{Deserialize, Serialize};
 
-use crate::storage::identity::NodeId;
+use crate::keyspace::members::NodeId;
 
 /// The maximum number of nodes, timers and waiting packets. A peer can invent any number of nodes.
 const MAX_ENTRIES: usize = 4_096;

@@ -20,8 +20,9 @@ use crate::cluster::{Settings, TICK};
 use crate::config::{Durability, Sharding};
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::decimal::integer;
+use crate::keyspace::members::NodeId;
 use crate::storage::disk::Disk;
-use crate::storage::identity::{Identity, NodeId};
+use crate::storage::identity::Identity;
 
 /// The length of a step, in milliseconds.
 const STEP: u64 = 25;

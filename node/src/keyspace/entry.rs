@@ -32,6 +32,7 @@ use rejoin::{Counter, DotStore, Edit, LwwRegister, MvRegister, OrSet, Total, ele
 pub(crate) use self::blob::{Blob, LongBlob};
 use self::decimal::{Decimal, float, integer, text_of};
 pub(crate) use self::list_position::ListPosition;
+use super::members::Members;
 
 /// All keys of a shard. Entries are behind pointers, since the tree nodes of a map that grows in
 /// the order of its keys are half empty. An entry takes 80 bytes.
@@ -57,6 +58,8 @@ record! {
         pub(crate) list: DotMap<ListPosition, LwwRegister<Blob>>,
         /// The members of a sorted set, with their scores.
         pub(crate) sorted: DotMap<Blob, Field>,
+        /// The nodes of the store, in one entry of the cluster's replica.
+        pub(crate) members: Boxed<Members>,
     }
 
     /// The numbers that were added to a text, or to nothing.

@@ -14,47 +14,17 @@ use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 use std::{fs, io};
 
+use rejoin::Folder;
 use rejoin::persist::folder::FolderError;
-use rejoin::{Codec, Folder, ReplicaId};
 use serde::{Deserialize, Serialize};
 use tracing::info;
 
 use super::disk::SHARDS_FILE;
 use super::{StorageError, backup, damage};
+use crate::keyspace::members::NodeId;
 
 pub(crate) const FILE: &str = "identity";
 const LOCK: &str = "lock";
-
-/// The id of a node. It is written as 16 hexadecimal digits.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct NodeId(pub(crate) u64);
-
-impl NodeId {
-    fn random() -> Self {
-        // `ReplicaId` has the randomness of the system, which differs between cloned machines.
-        NodeId(ReplicaId::random().digest() as u64 | 1 << 48)
-    }
-
-    /// Returns true if the node has no disk, so that it cannot return with old data.
-    pub(crate) fn is_diskless(self) -> bool {
-        self.0 >> 48 == 0
-    }
-
-    /// Returns the id that stands for a node of which only the address is known.
-    pub(crate) fn of(address: &str) -> Self {
-        NodeId(address.to_owned().digest() as u64)
-    }
-
-    pub(crate) fn parse(text: &str) -> Option<Self> {
-        u64::from_str_radix(text, 16).ok().filter(|_| text.len() == 16).map(NodeId)
-    }
-}
-
-impl std::fmt::Display for NodeId {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{:016x}", self.0)
-    }
-}
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Identity {

@@ -9,7 +9,7 @@ use super::values::to_json;
 use super::{Answer, ApiError, Node, body, json};
 use crate::cluster::membership::change::{Applicant, Change, Plan};
 use crate::db::Db;
-use crate::storage::identity::NodeId;
+use crate::keyspace::members::NodeId;
 
 /// Retire a node, admit one, or both
 ///

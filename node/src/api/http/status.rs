@@ -15,8 +15,8 @@ use super::{Answer, ApiError, Node, json};
 use crate::cluster::TICK;
 use crate::db::Db;
 use crate::keyspace::entry::Keys;
+use crate::keyspace::members::NodeId;
 use crate::metrics::Metrics;
-use crate::storage::identity::NodeId;
 use crate::system::resident;
 
 /// The maximum number of ticks for which `/health/ready` waits for the first attempts to connect.

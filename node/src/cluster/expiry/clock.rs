@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::storage::identity::NodeId;
+use crate::keyspace::members::NodeId;
 
 /// The time for which the reading of a peer's clock counts, in milliseconds.
 const MAX_READING_AGE: u64 = 3_000;

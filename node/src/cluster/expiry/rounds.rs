@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use rejoin::Version;
 
 use crate::keyspace::expiry::Permit;
-use crate::storage::identity::NodeId;
+use crate::keyspace::members::NodeId;
 
 /// The longest pause between two rounds that a majority answers, in milliseconds. After a longer one,
 /// the grace begins again: this node may just have returned with a stale copy.

@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 use rejoin::Version;
 use serde::{Deserialize, Serialize};
 
-use super::{ALIASES, MEMBERS, MemberState, NODES};
+use super::MemberState;
 use crate::cluster::Cluster;
 use crate::config::Address;
 use crate::error::Error;
 use crate::keyspace::Keyspace;
-use crate::storage::identity::NodeId;
+use crate::keyspace::members::NodeId;
 
 /// A request to retire a node, to admit one, or both. Each is named by its address or its id.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, utoipa::ToSchema)]
@@ -95,7 +95,7 @@ impl Cluster {
     /// Returns the other nodes that may have rights to bounded counters. Those without links are on
     /// no other list.
     fn owners<'a>(&self, keys: &'a Keyspace) -> impl Iterator<Item = (NodeId, &'a str)> {
-        let owners = keys.holders().map(|(_, id, address)| (id, address));
+        let owners = keys.members().holders.iter().map(|(_, id, address)| (*id, &**address));
         owners.filter(|(id, address)| *id != self.id() && !address.is_empty() && !keys.is_retired(*id))
     }
 
@@ -220,7 +220,7 @@ impl Cluster {
 
     /// Retires a new node that has a copy of a retired node's data, so that `admit` checks it.
     pub(crate) fn check_copy(&mut self, keys: &mut Keyspace, id: NodeId, original: NodeId, address: &str) {
-        if keys.is_retired(original) && !keys.pairs(MEMBERS).any(|(other, _)| other == id) {
+        if keys.is_retired(original) && !keys.members().addresses.iter().any(|(other, _)| *other == id) {
             self.retire(keys, id, address);
         }
     }
@@ -229,15 +229,19 @@ impl Cluster {
         // A node without links is no member, and may have the address of one.
         if self.members.contains_key(&id) || !self.owners(keys).any(|(owner, _)| owner == id) {
             // The node may never have added itself.
-            keys.set_line(MEMBERS, &format!("{id} {address}"), true);
+            if !keys.members().addresses.contains(&(id, address.into())) {
+                keys.edit_members(&|members| _ = members.addresses.insert((id, address.into())));
+            }
             keys.release_address(address);
         }
         self.set_member_state(keys, id, MemberState::Retired);
     }
 
     fn admit(&mut self, keys: &mut Keyspace, id: NodeId, address: &str) {
-        keys.set_line(NODES, address, true);
-        keys.set_line(ALIASES, address, false);
+        keys.edit_members(&|members| {
+            members.nodes.insert(address.into());
+            members.aliases.remove(address);
+        });
         if keys.is_retired(id) {
             self.set_member_state(keys, id, MemberState::Returning);
         }

@@ -3,12 +3,14 @@
 use super::*;
 use crate::cluster::Settings;
 use crate::cluster::breaker::State;
+use crate::cluster::catch_up::roll_call::Reply;
 use crate::cluster::membership::MemberState;
 use crate::cluster::quorum::{Consistency, Outcome, Wanted};
 use crate::cluster::stability::MIN_EVENTS;
 use crate::db::Db;
 use crate::db::waits::Wake;
 use crate::keyspace::entry::{NEVER, StringValue};
+use crate::keyspace::members::Topic;
 use crate::keyspace::sharding::Sharding;
 use crate::storage::identity::Identity;
 
@@ -94,6 +96,10 @@ impl Side {
         let id = self.db.cluster.id_at(address).unwrap();
         self.db.cluster.set_member_state(&mut self.db.keys, id, MemberState::Retired);
         self.db.keys.release_address(address);
+    }
+
+    fn has_replies(&self) -> bool {
+        self.db.keys.notices::<Reply>(Topic::Reply).next().is_some()
     }
 
     fn is_older_copy(&self) -> bool {
@@ -379,7 +385,7 @@ fn an_older_copy_catches_up_with_a_member_that_it_is_not_connected_to() {
     sides[2].db.cluster.disconnect(old);
     relay(&mut sides, &edges);
     assert!(!sides[0].is_older_copy());
-    assert!(sides.iter().all(|side| side.db.keys.lines(b"replies").next().is_none()));
+    assert!(sides.iter().all(|side| !side.has_replies()));
 }
 
 #[test]
@@ -391,7 +397,7 @@ fn an_older_copy_waits_for_the_events_in_the_second_replies() {
     for from in (0..2).cycle().take(100) {
         sides[from].iterate();
         // An event of the predecessor may reach a member after its first reply.
-        if sides[0].db.keys.lines(b"replies").next().is_some() && !sides[0].db.keys.has(b"n") {
+        if sides[0].has_replies() && !sides[0].db.keys.has(b"n") {
             increment(&mut sides[0], b"n");
         }
         for frame in sides[from].take_frames(ends[from]) {
