@@ -82,7 +82,8 @@ pub(crate) fn wasm(_: &[&str]) -> Result {
     command("cargo build --quiet --package rejoin --lib --no-default-features --target").arg(WASM).run()?;
     command(&format!("cargo clippy --quiet --package rejoin --lib --target {WASM} -- -D warnings")).run()?;
     command("cargo build --quiet --package wasm-tests").run()?;
-    command("cargo test --quiet --package wasm-tests --test node --target")
+    // This runner refuses `--quiet`.
+    command("cargo test --package wasm-tests --test node --target")
         .arg(WASM)
         .env("CARGO_TARGET_WASM32_UNKNOWN_UNKNOWN_RUNNER", target("debug/wasm-tests"))
         .run()
