@@ -285,7 +285,7 @@ fn assert_cheap(listener: &Listener, honest: &Honest) {
     // A unit of `Config::max_work_rate` is a fact that is examined: hashed, put into a table, compared with
     // another.
     const EACH_UNIT: u64 = 4;
-    let paid = EACH_UNIT * listener.now * config().work / 1_000;
+    let paid = EACH_UNIT * listener.now * config().max_work_rate / 1_000;
     // The first requests are answered at once, so each attacker may cause the work of one honest
     // conversation.
     let bytes = listener.bytes + honest.bytes;

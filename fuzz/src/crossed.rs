@@ -65,7 +65,7 @@ impl<T: Subject> World<T> {
         let _ = self.links[link].handle_frame(replica, self.now, frame);
         assert!(replica.has(&seen), "no event is forgotten");
         let most = 4 * (self.config.window + self.config.max_frame);
-        assert!(self.links[link].held() <= most, "memory is bounded");
+        assert!(self.links[link].buffered() <= most, "memory is bounded");
     }
 
     /// Takes one frame of a link, and delivers, changes or drops it as the script decides.

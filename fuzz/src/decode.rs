@@ -69,10 +69,10 @@ pub const FORGED: usize = 96;
 fn forged<R: Root>(format: Option<Format>, source: &mut Source<'_>) {
     if source.flip() {
         let json = forge::state(R::SHAPE, &Alive::new(), source);
-        tampered::<Causal<R::DotStore>>(format, json, source);
+        tampered::<Causal<R::Store>>(format, json, source);
     } else {
         let json = forge::delta(R::SHAPE, &Alive::new(), source);
-        tampered::<Delta<R::DotStore>>(format, json, source);
+        tampered::<Delta<R::Store>>(format, json, source);
     }
 }
 

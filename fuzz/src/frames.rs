@@ -194,7 +194,7 @@ fn talk<T: Subject>(chosen: u8, how: u8, source: &mut Source<'_>) {
                     Err(_) => assert!(to.has(&seen), "no event is forgotten"),
                 }
                 assert!(
-                    links[1 - from].held() <= 4 * (config.window + config.max_frame),
+                    links[1 - from].buffered() <= 4 * (config.window + config.max_frame),
                     "memory is bounded"
                 );
             }

@@ -2,11 +2,11 @@
 
 mod causality;
 mod delivery;
+mod kernel;
 mod observe;
 mod reading;
 mod records;
 mod sequences;
-mod store;
 mod sync;
 mod types;
 mod undo;

@@ -19,9 +19,9 @@ const MAX_KEPT: usize = 12;
 /// Some writers with a common source of ids, and the deltas and states that may arrive.
 struct World<R: Root, I> {
     ids: I,
-    writers: Vec<Replica<R::DotStore>>,
-    deltas: Vec<Delta<R::DotStore>>,
-    states: Vec<Causal<R::DotStore>>,
+    writers: Vec<Replica<R::Store>>,
+    deltas: Vec<Delta<R::Store>>,
+    states: Vec<Causal<R::Store>>,
     /// The dots of all honest writes.
     minted: BTreeSet<Dot>,
     now: u64,
@@ -29,7 +29,7 @@ struct World<R: Root, I> {
 
 pub(super) fn run<R: Root>(source: &mut Source<'_>) {
     let ids = super::ids();
-    let first = Replica::with_ids(Causal::<R::DotStore>::default(), ids.clone());
+    let first = Replica::with_ids(Causal::<R::Store>::default(), ids.clone());
     let second = first.fork();
     let mut world = World::<R, _> {
         ids,
@@ -68,8 +68,7 @@ impl<R: Root, I: Fn() -> ReplicaId + Clone + Send + Sync + 'static> World<R, I> 
         match source.byte() % 24 {
             0..=3 => self.write(at, source),
             4..=6 => {
-                let delta: Delta<R::DotStore> =
-                    wire::decoded(&forge::delta(R::SHAPE, &self.alive(at), source));
+                let delta: Delta<R::Store> = wire::decoded(&forge::delta(R::SHAPE, &self.alive(at), source));
                 keep(&mut self.deltas, delta.clone());
                 self.apply(at, delta);
             }
@@ -123,7 +122,7 @@ impl<R: Root, I: Fn() -> ReplicaId + Clone + Send + Sync + 'static> World<R, I> 
 
     /// Runs a transaction, and checks that its events are new to all replicas, and that its delta
     /// has the same effect as the writes.
-    fn edit(&mut self, at: usize, write: impl FnOnce(&mut Handle<'_, R::DotStore>)) {
+    fn edit(&mut self, at: usize, write: impl FnOnce(&mut Handle<'_, R::Store>)) {
         let writer = &mut self.writers[at];
         let before = writer.state().clone();
         let delta = writer.edit_at(self.now, write).delta;
@@ -167,7 +166,7 @@ impl<R: Root, I: Fn() -> ReplicaId + Clone + Send + Sync + 'static> World<R, I> 
         }
     }
 
-    fn apply(&mut self, at: usize, delta: Delta<R::DotStore>) {
+    fn apply(&mut self, at: usize, delta: Delta<R::Store>) {
         let writer = &mut self.writers[at];
         if writer.version().covers(delta.events()) {
             assert_eq!(writer.try_apply(delta), Ok(false));
@@ -190,7 +189,7 @@ impl<R: Root, I: Fn() -> ReplicaId + Clone + Send + Sync + 'static> World<R, I> 
         survives_in_own(&once);
     }
 
-    fn join(&mut self, at: usize, state: &Causal<R::DotStore>, owned: bool) {
+    fn join(&mut self, at: usize, state: &Causal<R::Store>, owned: bool) {
         let writer = &mut self.writers[at];
         let known = writer.version().covers(state.version()) && writer.horizon().covers(state.horizon());
         let mut both = writer.version().clone();
@@ -265,7 +264,7 @@ impl<R: Root, I: Fn() -> ReplicaId + Clone + Send + Sync + 'static> World<R, I> 
         survives(&identity);
         let identity: Identity =
             Format::Json.decode(&Format::Json.encode(&identity)).expect("an encoded value");
-        let state: Causal<R::DotStore> =
+        let state: Causal<R::Store> =
             Format::Json.decode(&Format::Json.encode(&state)).expect("an encoded value");
         let mut writer = Replica::resume_with_ids(identity, state, self.ids.clone());
         assert!(writer.renew_identity().is_none(), "nothing was forgotten");
@@ -288,7 +287,7 @@ impl<R: Root, I: Fn() -> ReplicaId + Clone + Send + Sync + 'static> World<R, I> 
             self.edit(at, |edit| R::mark(edit));
             assert!(R::is_marked(self.writers[at].state()), "a writer reads its own write");
             let delta = self.deltas.last().expect("`edit` keeps the delta").clone();
-            let mut newcomer = Causal::<R::DotStore>::default();
+            let mut newcomer = Causal::<R::Store>::default();
             // After a tampered state, events may count as settled that a new state does not have.
             if delta.sweeps().len() == 0 {
                 assert_eq!(newcomer.try_apply(delta.clone()), Ok(true));
