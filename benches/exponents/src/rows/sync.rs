@@ -7,7 +7,7 @@ use rejoin::replica::LogBounds;
 use rejoin::sync::{Config, Gossip, Group, Link, PeerName, Swarm, Transport};
 use rejoin::{Codec, Counter, Crdt, GSet, Lattice, OrSet, Replica, Version};
 
-use super::store::increments;
+use super::kernel::increments;
 use super::{Row, dot, id, logged, mix, row, times, writer};
 use crate::cost::measured;
 
