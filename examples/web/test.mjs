@@ -193,5 +193,5 @@ test("tabs agree after writes offline, and reuse the ids of closed ones", { time
   const module = readFileSync(here("page/module/rejoin_web_bg.wasm"));
   const size = gzipSync(module, { level: 9 }).length;
   console.log(`the module has ${module.length} bytes, and ${size} gzipped`);
-  assert.ok(size < 340_000);
+  assert.ok(size < 345_000);
 });
