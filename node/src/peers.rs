@@ -18,6 +18,7 @@
 //! only nodes on the same machine can connect. If the address of a node begins with `https://`, all
 //! of this happens inside TLS.
 
+#[cfg_attr(not(feature = "nats"), allow(dead_code, reason = "no other engine uses these parts"))]
 pub(crate) mod jetstream;
 pub(crate) mod strangers;
 

@@ -35,6 +35,7 @@ pub(crate) fn clippy(_: &[&str]) -> Result {
         "--all-features --test cluster",
         "--package rejoin --all-targets",
         "--package rejoin --no-default-features",
+        "--package rejoin-node",
         "--package xtask",
     ]
     .iter()
