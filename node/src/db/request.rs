@@ -56,6 +56,8 @@ pub(crate) struct Request {
     pub(crate) held_until: Option<u64>,
     /// The monotonic time until which it waits for the events that the client has seen.
     behind_until: Option<u64>,
+    /// True for the later parts of a request for many shards, which must not be refused halfway.
+    pub(crate) is_admitted: bool,
     next: Stage,
     /// Keeps the shards in memory while the request waits.
     pin: ShardPin,
@@ -117,11 +119,9 @@ impl Db {
         if request.next == Stage::Admit {
             self.cluster.offers(request.level)?;
             if self.must_hold(request, operation) {
-                self.waits.check_room(ticket)?;
-                self.waits.held.push(ticket);
-                return Ok(Progress::Waiting);
+                return self.hold(ticket);
             }
-            if request.needs_quorum() {
+            if request.needs_quorum() && !request.is_admitted {
                 self.admit_wait()?;
             }
             request.next = Stage::ReadQuorum;
@@ -142,7 +142,12 @@ impl Db {
             }
             // The hold may have timed out, and the read quorum may have brought further increments.
             if operation.would_reset(self) {
-                return Err(Error::Behind);
+                request.pin = self.pin(&request.shards);
+                return if self.must_hold(request, operation) {
+                    self.hold(ticket)
+                } else {
+                    Err(Error::Behind)
+                };
             }
             if operation.run(self, &request.shards) {
                 return Ok(self.confirm(ticket, request));
@@ -212,6 +217,12 @@ impl Db {
         let until = request.held_until.filter(|until| now < until + 1_000).unwrap_or(now + HOLD_TIMEOUT);
         request.held_until = Some(until.max(now));
         now < until
+    }
+
+    fn hold(&mut self, ticket: Ticket) -> Result<Progress, Error> {
+        self.waits.check_room(ticket)?;
+        self.waits.held.push(ticket);
+        Ok(Progress::Waiting)
     }
 
     fn await_quorum(

@@ -56,7 +56,7 @@ impl Execution<'_> {
         if db.should_split(&shards) {
             self.session.multi_shard = MultiShard::new(db.keys.sharding(), self.args).map(Box::new);
         }
-        if !self.queue_next_part(db) {
+        if !self.queue_next_part(db, false) {
             let mut request = self.session.request(shards);
             request.held_until = self.session.held_until;
             self.advance(db, request, Wake::Retry, &[]);
@@ -115,11 +115,12 @@ impl Execution<'_> {
 
     /// Lets the next part of a multi-shard request follow after other clients. Returns false if there
     /// is none.
-    fn queue_next_part(&mut self, db: &mut Db) -> bool {
+    fn queue_next_part(&mut self, db: &mut Db, is_admitted: bool) -> bool {
         let Some((shard, args)) = self.session.multi_shard.as_ref().and_then(|all| all.part()) else {
             return false;
         };
-        let request = self.session.request(smallvec![shard]);
+        let mut request = self.session.request(smallvec![shard]);
+        request.is_admitted = is_admitted;
         self.session.step = Some(Step::Request(Box::new(Pending { request, args, answer: Vec::new() })));
         db.retry(self.session.ticket());
         true
@@ -139,7 +140,7 @@ impl Execution<'_> {
             multi_shard.answer(self.reply);
         } else {
             self.session.multi_shard = Some(multi_shard);
-            self.queue_next_part(db);
+            self.queue_next_part(db, true);
         }
     }
 
