@@ -44,8 +44,8 @@ impl Side {
 
     /// Returns the whole state, if it is sent next. The other side knows the version.
     fn state(&mut self) -> Option<alloc::sync::Arc<Vec<u8>>> {
-        self.state.reported.report(&self.replica, 2);
-        self.exchange.next_state(&mut self.replica, 1_000, &mut self.state)
+        self.link_state.reported.report(&self.replica, 2);
+        self.exchange.next_state(&mut self.replica, 1_000, &mut self.link_state)
     }
 }
 
@@ -90,7 +90,7 @@ fn a_state_in_place_of_an_answer_ends_the_reconciliation() {
     let [mut asker, mut server] = asked(990);
     assert!(server.next().is_none());
     assert!(
-        server.exchange.is_about_to(1_000, &mut server.state),
+        server.exchange.is_about_to(1_000, &mut server.link_state),
         "the reconciliation has paid for the state"
     );
     assert!(server.state().is_some());
@@ -101,7 +101,7 @@ fn a_state_in_place_of_an_answer_ends_the_reconciliation() {
     };
     assert!(asker.exchange.is_idle());
     assert!(server.handle(solved).unwrap());
-    assert_eq!([asker.state.stats.comparisons, server.state.stats.comparisons], [0, 0]);
+    assert_eq!([asker.link_state.stats.comparisons, server.link_state.stats.comparisons], [0, 0]);
 }
 
 /// A solution without a question before it.
@@ -150,7 +150,7 @@ fn an_unexpected_answer_is_refused_and_an_unexpected_solution_puts_the_sides_at_
     let Some(Message::Reconcile(answer)) = server.next() else { panic!("an answer") };
     assert!(asker.handle(answer).unwrap());
     let Some(Message::Reconcile(solved)) = asker.next() else { panic!("the solution") };
-    (server.exchange, server.state) = (Exchange::new(), Link::<Set>::new(1, Config::default()).state);
+    (server.exchange, server.link_state) = (Exchange::new(), Link::<Set>::new(1, Config::default()).state);
     server.exchange.wish();
     assert!(matches!(server.next(), Some(Message::Reconcile(Part::Ask(_)))));
     assert!(!server.handle(solved).unwrap() && server.exchange.is_at_odds());
@@ -256,7 +256,7 @@ fn a_peer_that_keeps_settling_is_asked_for_its_state() {
         let Some(Message::Reconcile(again @ Part::Again(_))) = server.next() else { panic!("a horizon") };
         assert!(!asker.handle(again).unwrap());
         for side in [&mut asker, &mut server] {
-            side.state.rate_limit = RateLimit::default();
+            side.link_state.rate_limit = RateLimit::default();
         }
         match asker.next() {
             Some(Message::Reconcile(question)) if last < 4 => assert!(!server.handle(question).unwrap()),
@@ -283,7 +283,7 @@ fn a_stranger_that_asks_for_a_reconciliation_gets_the_state() {
         let [_, mut server] = asked(3);
         server.is_stranger = true;
         let state = server.replica.state_message();
-        let _held = (!has_room).then(|| fill(&mut server.replica, &mut server.state));
+        let _held = (!has_room).then(|| fill(&mut server.replica, &mut server.link_state));
         assert!(server.next().is_none());
         assert!(server.state().is_some_and(|sent| alloc::sync::Arc::ptr_eq(&sent, &state)));
     }
