@@ -260,7 +260,7 @@ impl<V: Stretch> Columns for Seq<V> {
 
     fn write_changes(changes: &[&SeqChange<V>], writer: &mut FactWriter<'_, '_>) {
         for change in changes {
-            write_all(&change.runs, writer);
+            write_all(&change.cut_runs(), writer);
             all_values(&change.runs).write(writer.out);
             writer.out.count(change.deletions.len());
             for block in change.deletions.chunks(BLOCK) {

@@ -280,7 +280,7 @@ impl<V: Values + Eq> Edit<'_, Seq<V>> {
             let count = content.span(spot.position).consecutive(spot.offset).min(small(left));
             let victim = (content.tag(spot), u64::from(count));
             if self.cx.is_undoable() {
-                self.change.lost().lefts.push(content.visible_left(spot));
+                self.change.lost().lefts.push((victim.0, content.visible_left(spot)));
             }
             content.bury(spot, count, &mut self.change.lost().values);
             self.change.lost().runs.push(victim);
@@ -321,12 +321,17 @@ impl<V: Values> Seq<V> {
             elements = tags.filter(|tag| cx.replaces(*tag)).map(|tag| (tag, 1)).collect();
         }
         let Some(content) = &mut self.content else { return false };
-        let (mut victims, mut lefts, mut values) =
-            (Vec::with_capacity(elements.len()), Vec::new(), V::default());
+        let (mut victims, mut values) = (Vec::new(), V::default());
         for (tag, len) in elements {
             content.delete_with(tag, len, &mut values, |content, spot, len| {
-                victims.push((content.tag(spot), len));
-                lefts.extend(cx.is_undoable().then(|| content.visible_left(spot)));
+                let tag = content.tag(spot);
+                match victims.last_mut() {
+                    Some((first, before)) if later(*first, *before) == tag => *before += len,
+                    _ => victims.push((tag, len)),
+                }
+                if cx.is_undoable() {
+                    change.lost().lefts.push((tag, content.visible_left(spot)));
+                }
             });
         }
         if victims.is_empty() {
@@ -335,7 +340,6 @@ impl<V: Values> Seq<V> {
         let lost = change.lost();
         lost.runs.extend_from_slice(&victims);
         lost.values.append(values);
-        lost.lefts.append(&mut lefts);
         self.write_deletion(cx.dot(cx.mint()), &mut victims, None, change, cx);
         true
     }

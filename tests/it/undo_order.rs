@@ -203,10 +203,16 @@ fn corrected_text_returns_as_it_was_after_its_hold_has_ended() {
         if seed % 2 == 0 {
             log.edit_at(&mut text, DAY, |text| text.clear());
         }
-        UndoLog::new().edit_at(&mut text, 40 * DAY, |text| text.push("!"));
-        settle(&mut text);
-        log.undo(&mut text);
-        assert_eq!(text.to_string().replace('!', ""), before, "seed {seed}");
+        let after = text.to_string();
+        for (day, expected) in [(40, &before), (80, &after), (120, &before)] {
+            if seed % 3 == 0 {
+                log = UndoLog::decode(&log.encode()).unwrap();
+            }
+            UndoLog::new().edit_at(&mut text, day * DAY, |text| text.push("!"));
+            settle(&mut text);
+            _ = if day == 80 { log.redo(&mut text) } else { log.undo(&mut text) };
+            assert_eq!(&text.to_string().replace('!', ""), expected, "seed {seed}, day {day}");
+        }
     }
 }
 

@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
 use super::change::{Lost, Run, whole};
-use super::content::{Content, Spot, small};
+use super::content::{Content, Spot, later, small};
 use super::{Anchor, Deletion, Seq, SeqChange, Values, Victims};
 use crate::causality::{Dot, Names, Version};
 use crate::kernel::Capturing;
@@ -52,10 +52,11 @@ impl<V: Values> Seq<V> {
         inverse: &mut SeqChange<V>,
         Capturing { names, all, .. }: Capturing<'_>,
     ) {
-        let Lost { runs: lost, values, lefts, emptied } = change.take_lost();
+        let Lost { runs: lost, values, lefts, emptied, .. } = change.take_lost();
         let inserted = change.runs.iter().map(|run| (run.first, run.len));
         let mut left = Version::from_runs(inverse.victims().chain(inserted));
         let victims = Version::from_runs(change.victims());
+        let has_inserted = !left.is_empty();
         left.subtract(&victims);
         inverse.deletions = SeqChange::<V>::naming(&left).deletions;
         let Some(content) = emptied.as_ref().or(self.content.as_ref()).filter(|_| !lost.is_empty()) else {
@@ -63,27 +64,48 @@ impl<V: Values> Seq<V> {
         };
         let (mut runs, values) =
             (Vec::with_capacity(lost.len()), values.into_parts(lost.iter().map(|(_, len)| whole(*len))));
-        let has_own = all.intersects(&victims);
-        for (((tag, len), left), values) in
-            lost.iter().zip(lefts.into_iter().chain(core::iter::repeat(None))).zip(values)
-        {
-            let (first, parent) = (names.dot(*tag), left.map(|left| names.dot(left)));
+        let (mut lefts, mut cuts) =
+            (&lefts[..], Vec::with_capacity(lefts.len() - lost.len().min(lefts.len())));
+        for ((tag, len), values) in lost.iter().zip(values) {
+            let count =
+                lefts.iter().take_while(|(first, _)| (*tag..later(*tag, *len)).contains(first)).count();
+            let mut within = lefts
+                .split_off(..count)
+                .unwrap_or_default()
+                .iter()
+                .map(|(first, left)| (names.dot(*first), left.map(|left| names.dot(left))));
+            let (first, parent) = (names.dot(*tag), within.next().and_then(|(_, left)| left));
+            cuts.extend(within);
             let run =
                 Run { first, len: *len, parent, is_left: false, is_adjacent: false, values: Some(values) };
             // Elements that the same step has inserted do not return.
-            if has_own {
-                run.split_by(all, |run, is_own| runs.extend((!is_own).then_some(run)));
-            } else {
-                runs.push(run);
-            }
+            run.split_by(all, |run, is_own| runs.extend((!is_own).then_some(run)));
         }
         runs.sort_unstable_by_key(|run| run.first);
+        let is_own = |dot| has_inserted && all.contains(dot);
+        let neighbour = |runs: &[Run<V>], first: Dot| {
+            let former = Former { content, names, own: all, deleted: [&inverse.runs, runs] };
+            former.nearest(content.before(content.find(names.tag(first)?)?), false)
+        };
         for at in 0..runs.len() {
-            if runs[at].parent.is_none_or(|left| all.contains(left)) {
-                let former = Former { content, names, own: all, deleted: [&inverse.runs, &runs] };
-                let spot = names.tag(runs[at].first).and_then(|tag| content.find(tag));
-                runs[at].parent = former.nearest(spot.and_then(|spot| content.before(spot)), false);
+            if runs[at].parent.is_none_or(is_own) {
+                runs[at].parent = neighbour(&runs, runs[at].first);
             }
+        }
+        if has_inserted {
+            cuts.retain(|(first, _)| !all.contains(*first));
+        }
+        for (first, left) in cuts.iter_mut().filter(|(_, left)| left.is_none_or(is_own)) {
+            *left = neighbour(&runs, *first);
+        }
+        if !cuts.is_empty() {
+            let all = &mut inverse.lost().cuts;
+            if all.is_empty() {
+                *all = cuts
+            } else {
+                all.append(&mut cuts)
+            }
+            all.sort_by_key(|(first, _)| *first);
         }
         inverse.merge_runs(runs);
     }

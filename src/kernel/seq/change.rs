@@ -1,6 +1,7 @@
 //! The changes of a sequence: runs of elements, and deletions. "hey" typed in a row is one run,
 //! whatever its length.
 
+use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::fmt;
@@ -148,8 +149,12 @@ pub(super) struct Lost<V> {
     /// The first elements and the lengths of runs.
     pub(super) runs: SmallVec<[(Tag, u64); 1]>,
     pub(super) values: V,
-    /// For an undo log: the element right before each run, if it was visible and easy to find.
-    pub(super) lefts: Vec<Option<Tag>>,
+    /// For an undo log: the first element of each stretch, and the one before it if that was visible
+    /// and easy to find.
+    pub(super) lefts: SmallVec<[(Tag, Option<Tag>); 1]>,
+    /// Only in an inverse: the elements within its runs that may have another left neighbour than the
+    /// event before them, in order. Words that were typed all over a text are one run.
+    pub(super) cuts: Vec<(Dot, Option<Dot>)>,
     /// The tree with the places of all earlier elements, if the transaction has packed these.
     pub(super) emptied: Option<Box<Content<V>>>,
 }
@@ -199,6 +204,31 @@ impl<V: Values> SeqChange<V> {
     /// Removes and returns the elements that the transaction has deleted.
     pub(super) fn take_lost(&mut self) -> Lost<V> {
         self.lost.take().map(|lost| *lost).unwrap_or_default()
+    }
+
+    fn cuts(&self) -> &[(Dot, Option<Dot>)] {
+        self.lost.as_ref().map_or(&[], |lost| &lost.cuts)
+    }
+
+    /// Returns the runs, in an inverse cut so that each has one left neighbour.
+    pub(crate) fn cut_runs(&self) -> Cow<'_, [Run<V>]> {
+        if self.cuts().is_empty() {
+            return Cow::Borrowed(&self.runs);
+        }
+        let (mut cuts, mut runs) = (self.cuts().iter().peekable(), Vec::new());
+        for run in &self.runs {
+            let (start, mut rest) = (runs.len(), Run { values: None, ..*run });
+            while let Some(&(first, parent)) = cuts.next_if(|(first, _)| *first <= run.last()) {
+                if first > rest.first && parent.and_then(Dot::next) != Some(first) {
+                    let next = Run { parent, ..rest.split_off(first.counter() - rest.first.counter()) };
+                    runs.push(core::mem::replace(&mut rest, next));
+                }
+            }
+            runs.push(rest);
+            runs[start..].iter_mut().for_each(|part| part.values = Some(V::default()));
+            give_values(&mut runs[start..], run.values.clone().unwrap_or_default());
+        }
+        Cow::Owned(runs)
     }
 
     /// Returns the tree as it was when the transaction packed it, if it did.
@@ -351,6 +381,16 @@ impl<V: Values> Change for SeqChange<V> {
                 kills: &[],
                 names: run.parent.as_slice(),
                 is_of_state: run.values.is_none(),
+            });
+        }
+        for (dot, left) in self.cuts() {
+            visit(Step {
+                dot: *dot,
+                len: 1,
+                adds: true,
+                kills: &[],
+                names: left.as_slice(),
+                is_of_state: false,
             });
         }
         for deletion @ Deletion { dot, victims, direction, .. } in &self.deletions {

@@ -552,6 +552,9 @@ impl<V: Values> Content<V> {
             at += count;
         }
         // Words that were typed all over a text are many in each leaf, which is counted once.
+        if leaves.len() > self.leaves.len() {
+            return (0..small(self.leaves.len())).for_each(|leaf| self.count(leaf));
+        }
         leaves.sort_unstable();
         leaves.dedup();
         leaves.into_iter().for_each(|leaf| self.count(leaf));

@@ -70,7 +70,7 @@ impl<V: Values> Edit<'_, Seq<V>> {
         }
         let has_restored = !inverse.runs.is_empty();
         if has_restored {
-            self.restore(inverse.runs, pins, reverting);
+            self.restore(inverse, pins, reverting);
         }
         // Others may have deleted all elements that the transactions had inserted.
         if !self.state.delete(elements, self.change, self.cx) && !has_restored {
@@ -79,7 +79,7 @@ impl<V: Values> Edit<'_, Seq<V>> {
     }
 
     /// Puts back deleted elements.
-    fn restore(&mut self, runs: Vec<Run<V>>, pins: &Pins, reverting: &mut Reverting<'_>) {
+    fn restore(&mut self, inverse: SeqChange<V>, pins: &Pins, reverting: &mut Reverting<'_>) {
         let names = self.cx.names();
         self.state.unpack(names);
         let mut cuts = pins.elements.clone();
@@ -90,6 +90,7 @@ impl<V: Values> Edit<'_, Seq<V>> {
                 .is_none_or(|held| held.has_run(first.replica(), first.counter(), first.counter() + len - 1))
         };
         let before = reverting.put_back.len();
+        let runs = if held.is_some() { inverse.cut_runs().into_owned() } else { inverse.runs };
         for run in runs {
             for part in self.state.content().cut(names, run, &cuts) {
                 // After its tombstone, the element would be within the mark that begins there.
