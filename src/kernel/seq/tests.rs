@@ -16,11 +16,14 @@ use crate::{Causal, Codec, Crdt, Delta, Replica, ReplicaId, Text};
 
 type Event = Delta<Text>;
 
+/// Whether an element is a left child, and whether it is adjacent.
+type Side = (bool, bool);
+
 /// The order by its definition: a tree, and a walk through it.
 #[derive(Default)]
 struct Oracle {
-    /// Each element with its parent, its side, whether it is adjacent, and its value.
-    elements: BTreeMap<Dot, (Option<Dot>, (bool, bool), char)>,
+    /// Each element with its parent, its side, and its value.
+    elements: BTreeMap<Dot, (Option<Dot>, Side, char)>,
     deleted: BTreeSet<Dot>,
 }
 
@@ -236,7 +239,7 @@ fn strange(dot: Dot, len: u64, place: Option<(Dot, bool)>, victims: &[(Dot, u64)
             len,
             parent,
             is_left,
-            is_adjacent: dot.counter() % 3 == 0 && parent.is_some(),
+            is_adjacent: dot.counter().is_multiple_of(3) && parent.is_some(),
             values,
         });
     } else {

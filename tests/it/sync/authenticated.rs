@@ -23,7 +23,7 @@ fn an_unauthenticated_claim_does_not_evict_a_member() {
     for writes in 10..60 {
         drop(stranger.say(&mut link, replica, &have(&claim(id, writes))));
     }
-    assert_eq!(rejoin::sync::claimed(&replica), Some(59), "the application can ask for the claim");
+    assert_eq!(rejoin::sync::claimed(replica), Some(59), "the application can ask for the claim");
     assert!(replica.is_member());
     sell(replica, 5);
     assert_eq!((replica.id(), replica.renewed()), (id, None));
