@@ -127,5 +127,5 @@ fn name(part: &str) -> String {
         return name.to_owned();
     }
     let target = parameters.split([',', '<', '>', ' ']).filter(|part| !part.is_empty()).nth(1);
-    format!("Edit<{}>", target.filter(|target| target.len() > 1).unwrap_or("_"))
+    format!("Edit<{}>", target.map(last).filter(|target| target.len() > 1).unwrap_or("_"))
 }
