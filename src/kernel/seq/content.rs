@@ -15,7 +15,7 @@ use super::span::Span;
 use super::values::Values;
 use super::waiting::Waiting;
 use crate::blocks::Few;
-use crate::causality::{Dot, Names, Tag, Version};
+use crate::causality::{Dot, Names, ReplicaId, Tag, Version};
 
 /// The maximum number of spans in a leaf.
 pub(super) const MAX_SPANS: usize = 32;
@@ -42,6 +42,8 @@ pub(super) struct Content<V> {
     /// The last two neighbours with many tombstones between them, and whether the second is below
     /// the first.
     pub(super) neighbours: Option<([Tag; 2], bool)>,
+    /// The elements that have adjacent children, by [`key`]. The first such child needs no search.
+    pub(super) with_adjacent: Version,
     /// True if the tombstones of this sequence were packed once, and needed again.
     pub(super) was_unpacked: bool,
 }
@@ -86,6 +88,11 @@ pub(super) fn small(n: impl TryInto<u32>) -> u32 {
 
 pub(super) fn later(tag: Tag, by: u64) -> Tag {
     Tag::new(tag.slot(), tag.counter() + by)
+}
+
+/// Returns a dot that stands for a tag, with its slot as the replica.
+pub(super) fn key(tag: Tag) -> Dot {
+    Dot::trusted(ReplicaId::from_u128(tag.slot().into()), tag.counter())
 }
 
 /// Returns true if `next` is the event after `tag`.
@@ -139,7 +146,9 @@ impl<V: Values> Content<V> {
     /// Creates the content of some leaves in reading order, of which there must be one.
     pub(super) fn of(leaves: Vec<Leaf<V>>) -> Self {
         let counts: Vec<usize> = leaves.iter().map(|leaf| leaf.values.len()).collect();
+        let adjacent = leaves.iter().flat_map(|leaf| &leaf.spans).filter(|span| span.is_adjacent);
         Content {
+            with_adjacent: Version::from_runs(adjacent.filter_map(|span| Some((key(span.parent?), 1)))),
             order: Order::of(&counts),
             index: Index::of(&leaves),
             len: counts.iter().sum(),

@@ -1,6 +1,6 @@
 //! The place of a new element in the tree, and so in the reading order.
 
-use super::content::{Content, Position, Spot};
+use super::content::{Content, Position, Spot, key};
 use super::span::Span;
 use super::values::Values;
 use crate::causality::{Names, Tag};
@@ -33,16 +33,25 @@ impl<V: Values> Content<V> {
         let span = self.span(spot.position);
         let (rights, lefts) = (span.rights + u64::from(spot.offset), span.lefts);
         let parent = span.at(spot.offset);
+        let is_closest = new.0 && !self.with_adjacent.contains(key(parent));
+        if is_closest {
+            self.with_adjacent.insert_run(key(parent).replica(), parent.counter(), parent.counter());
+        }
         if is_left {
             // An element within a run has no left children yet, or the run would end before it.
             let before = self.split(spot);
-            let position =
-                if spot.offset > 0 { before } else { self.before_parent(names, new, parent, before, lefts) };
+            let position = if spot.offset > 0 || is_closest {
+                before
+            } else {
+                self.before_parent(names, new, parent, before, lefts)
+            };
             return (position, rights, lefts + 1);
         }
         let next = spot.offset + 1;
         let after = Position { at: spot.position.at + 1, ..spot.position };
-        let position = if next == span.len {
+        let position = if next == span.len && is_closest {
+            after
+        } else if next == span.len {
             self.after_parent(names, new, Some(parent), after, rights, false)
         } else if is_greater(names, new, (false, span.at(next))) {
             self.split(Spot { offset: next, ..spot })
