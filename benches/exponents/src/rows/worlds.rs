@@ -60,7 +60,8 @@ pub const WORLDS: &[Row] = &[
         let schedule = writes(4, order.len() as u64);
         measured(|| sim::run(Shop, &schedule, &Options::default()).repair_time());
     })
-    .at(256),
+    // It is listed, so it runs with a quarter of these.
+    .at(2_048),
     row("sim::shrink", "n steps, none of which matters", |order| {
         let schedule = writes(4, order.len() as u64);
         measured(|| sim::shrink(&schedule, |_| true));
