@@ -31,7 +31,7 @@ pub(crate) enum Frame<'a> {
     FirstReport(Question),
     /// A request for the system clock, with the sender's monotonic time.
     Ping(u64),
-    /// That time, and the system clock.
+    /// The reply to a `Ping`: its time, and the system clock.
     Pong(u64, u64),
     /// The question of a [round](super::expiry::rounds), and its answer with the sender's time.
     Round(Question),

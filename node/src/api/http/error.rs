@@ -33,7 +33,7 @@ pub(super) struct ErrorBody<'a> {
     message: &'a str,
     /// The kind of the problem, for programs.
     code: &'a str,
-    /// What the client can do.
+    /// The remedy that the client can try.
     help: &'a str,
 }
 

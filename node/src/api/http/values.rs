@@ -143,7 +143,7 @@ fn written(
     json
 }
 
-/// JSON on one line with a space after each comma and colon, for people who read it in a terminal.
+/// A JSON formatter for terminals: one line, with a space after each comma and colon.
 struct Spaced;
 
 impl Formatter for Spaced {

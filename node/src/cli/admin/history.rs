@@ -29,9 +29,9 @@ pub(crate) struct Log {
     key: Option<String>,
 }
 
-/// Show who has written the value of a key
+/// Show the writer of the value of a key
 ///
-/// Shows who has written the present value of a key, and when. The node must be stopped. Nothing is
+/// Shows the writer and the time of the present value of a key. The node must be stopped. Nothing is
 /// changed.
 ///
 /// A set, a hash, a list and a sorted set have a line for each member.
