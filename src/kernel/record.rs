@@ -248,22 +248,31 @@ macro_rules! __record {
         $crate::__record_store! { $head $fields }
     };
 
-    // The other traits, each by its macro and in a scope of its own.
-    (@faces [] $record:tt) => {};
-    (@faces [[$face:ident $on:meta] $($faces:tt)*] { $($record:tt)* }) => {
-        $crate::$face! { [$on] $($record)* }
-        $crate::__record! { @faces [$($faces)*] { $($record)* } }
+    // The other traits, each by its macro and in a scope of its own. A macro gets the input for `@fit`,
+    // the fields with their serde attributes, and the head of the struct.
+    (@faces [] $($record:tt)*) => {};
+    (@faces [[$face:ident $on:meta] $($faces:tt)*] $($record:tt)*) => {
+        // A derive within `cfg_attr` applies only under its condition.
+        #[cfg($on)]
+        const _: () = { $crate::$face! { $($record)* } };
+        $crate::__record! { @faces [$($faces)*] $($record)* }
     };
     // Declares `__Fit`, a trait of records whose fields meet another bound, and implements it for
     // this one. A field that does not meet the bound causes one error, which points to the field.
-    (@fit $life:lifetime [$bound:path]
-        [$($record:tt)*] [$($bounded:tt)*] [$($must:tt)*] [$({ $field:ident [$store:ty] })*]
+    // The bounds are those of the fields, of the parameters for keys and values, and of those for
+    // stores.
+    (@fit $life:lifetime
+        { [$($record:tt)*] { [$($value:ident)*] [$($part:ident)*] } [$($bounded:tt)*] [$($must:tt)*]
+            [$({ $field:ident [$store:ty] })*] }
+        [$bound:path] [$of_values:path] [$of_parts:path]
     ) => {
         trait __Types<$life> {
             $(type $field: $bound;)*
         }
 
-        impl<$life, $($bounded)*> __Types<$life> for $($record)* where $($must)* {
+        impl<$life, $($bounded)*> __Types<$life> for $($record)*
+        where $($value: $of_values,)* $($part: $of_parts,)* $($must)*
+        {
             $(type $field = $store;)*
         }
 
@@ -272,7 +281,8 @@ macro_rules! __record {
         {
         }
 
-        impl<$life, $($bounded)*> __Fit<$life> for $($record)* where $($must)* {}
+        impl<$life, $($bounded)*> __Fit<$life> for $($record)*
+        where $($value: $of_values,)* $($part: $of_parts,)* $($must)* {}
     };
     // The name of a field when it is stored: its own, or that of `#[serde(rename)]`.
     (@name $field:ident []) => { $crate::codec::record::name(::core::stringify!($field)) };

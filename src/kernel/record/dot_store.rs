@@ -26,7 +26,9 @@ macro_rules! __record_store {
             private_bounds,
             private_interfaces,
             unreachable_pub,
+            unused_mut,
             unused_qualifications,
+            unused_variables,
             clippy::all,
             clippy::pedantic,
             reason = "written by a macro"
@@ -194,9 +196,9 @@ macro_rules! __record_store {
             }
 
             $crate::__record! {
-                @faces [$($faces)*] {
-                    [$name] [$($param),*] $sorts [$($bounded)*] [$($must)*] [$({ $field [$($c)*] [$store] })*]
-                }
+                @faces [$($faces)*]
+                { [$name<$($param),*>] $sorts [$($bounded)*] [$($must)*] [$({ $field [$store] })*] }
+                [$({ $field [$($c)*] })*] $name [$($param),*] [$($bounded)*] [$($must)*]
             }
 
             impl<$($bounded)*> $crate::kernel::Editable for $name<$($param),*>
@@ -293,13 +295,11 @@ macro_rules! __record_store {
                     $($crate::kernel::DotStore::prune(fields.$field, gone);)*
                 }
 
-                #[allow(unused_variables, reason = "a record may have no fields")]
                 fn settle(&mut self, settling: &$crate::kernel::Settling) {
                     let fields = self.__fields_mut();
                     $($crate::kernel::DotStore::settle(fields.$field, settling);)*
                 }
 
-                #[allow(unused_variables, reason = "a record may have no fields")]
                 fn keeps_rule(
                     change: &Self::Change,
                     cx: &$crate::kernel::EditContext<'_>,
@@ -317,7 +317,6 @@ macro_rules! __record_store {
                     $($crate::kernel::DotStore::undo(fields.$field, &mut change.$field, cx);)*
                 }
 
-                #[allow(unused_variables, reason = "a record may have no fields")]
                 fn before(&self, change: &Self::Change, earlier: &$crate::kernel::Earlier<'_>) -> Self {
                     let fields = self.__fields();
                     Self::__of_fields(__Parts {
@@ -325,7 +324,6 @@ macro_rules! __record_store {
                     })
                 }
 
-                #[allow(unused_variables, reason = "a record may have no fields")]
                 fn note_presence(&self, change: &mut Self::Change) {
                     let fields = self.__fields();
                     $($crate::kernel::DotStore::note_presence(fields.$field, &mut change.$field);)*
@@ -336,7 +334,6 @@ macro_rules! __record_store {
                     $($crate::kernel::DotStore::tidy(fields.$field, &mut change.$field, cx);)*
                 }
 
-                #[allow(unused_variables, reason = "a record may have no fields")]
                 fn capture(
                     &self,
                     change: &mut Self::Change,
@@ -373,7 +370,6 @@ macro_rules! __record_store {
                     ::core::option::Option::None
                 }
 
-                #[allow(unused_variables, reason = "a record may have no fields")]
                 fn expired(&self, names: &$crate::causality::Names, before: u32) -> Self::Change {
                     let fields = self.__fields();
                     __RecordChange {
@@ -382,7 +378,6 @@ macro_rules! __record_store {
                     }
                 }
 
-                #[allow(unused_variables, reason = "a record may have no fields")]
                 fn revert(
                     edit: &mut Self::Edit<'_>,
                     inverse: Self::Change,

@@ -4,39 +4,30 @@
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __record_serialize {
-    ([$on:meta]
-        [$name:ident] [$($param:ident),*] { [$($value:ident)*] [$($part:ident)*] }
-        [$($bounded:tt)*] [$($must:tt)*] [$({ $field:ident [$($c:tt)*] $store:tt })*]
-    ) => {
-        #[cfg($on)]
-        const _: () = {
-            $crate::__record! {
-                @fit 'fit [$crate::kernel::DotStore<Change: $crate::__private::serde::Serialize>]
-                [$name<$($param),*>] [$($bounded)*]
-                [$($value: $crate::__private::serde::Serialize,)*
-                 $($part: $crate::kernel::DotStore<Change: $crate::__private::serde::Serialize>,)* $($must)*]
-                [$({ $field $store })*]
-            }
+    ($fit:tt [$({ $field:ident $c:tt })*] $($head:tt)*) => {
+        $crate::__record! {
+            @fit 'fit $fit [$crate::kernel::DotStore<Change: $crate::__private::serde::Serialize>]
+            [$crate::__private::serde::Serialize]
+            [$crate::kernel::DotStore<Change: $crate::__private::serde::Serialize>]
+        }
 
-            impl<R: __Fit<'static>> $crate::__private::serde::Serialize for __RecordChange<R> {
-                fn serialize<Z: $crate::__private::serde::Serializer>(
-                    &self,
-                    serializer: Z,
-                ) -> ::core::result::Result<Z::Ok, Z::Error> {
-                    use $crate::__private::serde::ser::SerializeMap;
-                    // Some formats write the length first.
-                    let changed = 0 $(+ ::core::primitive::usize::from(!$crate::kernel::Change::is_empty(&self.$field)))*;
-                    #[allow(unused_mut, reason = "a record may have no fields")]
-                    let mut map = serializer.serialize_map(::core::option::Option::Some(changed))?;
-                    $(
-                        if !$crate::kernel::Change::is_empty(&self.$field) {
-                            map.serialize_entry($crate::__record! { @name $field [$($c)*] }, &self.$field)?;
-                        }
-                    )*
-                    map.end()
-                }
+        impl<R: __Fit<'static>> $crate::__private::serde::Serialize for __RecordChange<R> {
+            fn serialize<Z: $crate::__private::serde::Serializer>(
+                &self,
+                serializer: Z,
+            ) -> ::core::result::Result<Z::Ok, Z::Error> {
+                use $crate::__private::serde::ser::SerializeMap;
+                // Some formats write the length first.
+                let changed = 0 $(+ ::core::primitive::usize::from(!$crate::kernel::Change::is_empty(&self.$field)))*;
+                let mut map = serializer.serialize_map(::core::option::Option::Some(changed))?;
+                $(
+                    if !$crate::kernel::Change::is_empty(&self.$field) {
+                        map.serialize_entry($crate::__record! { @name $field $c }, &self.$field)?;
+                    }
+                )*
+                map.end()
             }
-        };
+        }
     };
 }
 
@@ -44,48 +35,39 @@ macro_rules! __record_serialize {
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __record_deserialize {
-    ([$on:meta]
-        [$name:ident] [$($param:ident),*] { [$($value:ident)*] [$($part:ident)*] }
-        [$($bounded:tt)*] [$($must:tt)*] [$({ $field:ident [$($c:tt)*] $store:tt })*]
-    ) => {
-        #[cfg($on)]
-        const _: () = {
-            $crate::__record! {
-                @fit 'de [$crate::kernel::Editable<Change: $crate::__private::ReadChange<'de>>]
-                [$name<$($param),*>] [$($bounded)*]
-                [$($value: $crate::__private::serde::Deserialize<'de>,)*
-                 $($part: $crate::kernel::DotStore<Change: $crate::__private::ReadChange<'de>>,)* $($must)*]
-                [$({ $field $store })*]
-            }
+    ($fit:tt [$({ $field:ident $c:tt })*] $($head:tt)*) => {
+        $crate::__record! {
+            @fit 'de $fit [$crate::kernel::Editable<Change: $crate::__private::ReadChange<'de>>]
+            [$crate::__private::serde::Deserialize<'de>]
+            [$crate::kernel::DotStore<Change: $crate::__private::ReadChange<'de>>]
+        }
 
-            impl<'de, R: __Fit<'de>> $crate::__private::ReadFields<'de> for __RecordChange<R> {
-                const NAMES: &'static [&'static ::core::primitive::str] =
-                    &[$($crate::__record! { @name $field [$($c)*] }),*];
+        impl<'de, R: __Fit<'de>> $crate::__private::ReadFields<'de> for __RecordChange<R> {
+            const NAMES: &'static [&'static ::core::primitive::str] =
+                &[$($crate::__record! { @name $field $c }),*];
 
-                #[allow(unused_variables, reason = "a record may have no fields")]
-                fn read<A: $crate::__private::serde::de::MapAccess<'de>>(
-                    &mut self,
-                    name: &::core::primitive::str,
-                    map: &mut A,
-                    records: ::core::primitive::u32,
-                ) -> ::core::result::Result<(), A::Error> {
-                    $(
-                        // The caller has checked that the name is one of these.
-                        if name == $crate::__record! { @name $field [$($c)*] } {
-                            self.$field = map.next_value_seed($crate::__private::Within::new(records))?;
-                        }
-                    )*
-                    ::core::result::Result::Ok(())
-                }
+            fn read<A: $crate::__private::serde::de::MapAccess<'de>>(
+                &mut self,
+                name: &::core::primitive::str,
+                map: &mut A,
+                records: ::core::primitive::u32,
+            ) -> ::core::result::Result<(), A::Error> {
+                $(
+                    // The caller has checked that the name is one of these.
+                    if name == $crate::__record! { @name $field $c } {
+                        self.$field = map.next_value_seed($crate::__private::Within::new(records))?;
+                    }
+                )*
+                ::core::result::Result::Ok(())
             }
+        }
 
-            impl<'de, R: __Fit<'de>> $crate::__private::serde::Deserialize<'de> for __RecordChange<R> {
-                fn deserialize<D: $crate::__private::serde::Deserializer<'de>>(
-                    deserializer: D,
-                ) -> ::core::result::Result<Self, D::Error> {
-                    $crate::__private::read_whole(deserializer)
-                }
+        impl<'de, R: __Fit<'de>> $crate::__private::serde::Deserialize<'de> for __RecordChange<R> {
+            fn deserialize<D: $crate::__private::serde::Deserializer<'de>>(
+                deserializer: D,
+            ) -> ::core::result::Result<Self, D::Error> {
+                $crate::__private::read_whole(deserializer)
             }
-        };
+        }
     };
 }

@@ -4,29 +4,19 @@
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __record_debug {
-    ([$on:meta]
-        [$name:ident] [$($param:ident),*] { [$($value:ident)*] [$($part:ident)*] }
-        [$($bounded:tt)*] [$($must:tt)*] [$({ $field:ident $c:tt $store:tt })*]
-    ) => {
-        // A derive within `cfg_attr` applies only under its condition.
-        #[cfg($on)]
-        const _: () = {
-            $crate::__record! {
-                @fit 'fit [$crate::kernel::Editable<Change: ::core::fmt::Debug>]
-                [$name<$($param),*>] [$($bounded)*]
-                [$($value: ::core::fmt::Debug,)*
-                 $($part: $crate::kernel::DotStore<Change: ::core::fmt::Debug>,)* $($must)*]
-                [$({ $field $store })*]
-            }
+    ($fit:tt [$({ $field:ident $c:tt })*] $($head:tt)*) => {
+        $crate::__record! {
+            @fit 'fit $fit [$crate::kernel::Editable<Change: ::core::fmt::Debug>]
+            [::core::fmt::Debug] [$crate::kernel::DotStore<Change: ::core::fmt::Debug>]
+        }
 
-            impl<R: __Fit<'static>> ::core::fmt::Debug for __RecordChange<R> {
-                fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
-                    f.debug_struct("__RecordChange")
-                        $(.field(::core::stringify!($field), &self.$field))*
-                        .finish()
-                }
+        impl<R: __Fit<'static>> ::core::fmt::Debug for __RecordChange<R> {
+            fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+                f.debug_struct("__RecordChange")
+                    $(.field(::core::stringify!($field), &self.$field))*
+                    .finish()
             }
-        };
+        }
     };
 }
 
@@ -34,26 +24,17 @@ macro_rules! __record_debug {
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __record_partial_eq {
-    ([$on:meta]
-        [$name:ident] [$($param:ident),*] { [$($value:ident)*] [$($part:ident)*] }
-        [$($bounded:tt)*] [$($must:tt)*] [$({ $field:ident $c:tt $store:tt })*]
-    ) => {
-        #[cfg($on)]
-        const _: () = {
-            $crate::__record! {
-                @fit 'fit [$crate::kernel::Editable<Change: ::core::cmp::PartialEq>]
-                [$name<$($param),*>] [$($bounded)*]
-                [$($value: ::core::cmp::PartialEq,)*
-                 $($part: $crate::kernel::DotStore<Change: ::core::cmp::PartialEq>,)* $($must)*]
-                [$({ $field $store })*]
-            }
+    ($fit:tt [$({ $field:ident $c:tt })*] $($head:tt)*) => {
+        $crate::__record! {
+            @fit 'fit $fit [$crate::kernel::Editable<Change: ::core::cmp::PartialEq>]
+            [::core::cmp::PartialEq] [$crate::kernel::DotStore<Change: ::core::cmp::PartialEq>]
+        }
 
-            impl<R: __Fit<'static>> ::core::cmp::PartialEq for __RecordChange<R> {
-                fn eq(&self, other: &Self) -> bool {
-                    true $(&& self.$field == other.$field)*
-                }
+        impl<R: __Fit<'static>> ::core::cmp::PartialEq for __RecordChange<R> {
+            fn eq(&self, other: &Self) -> bool {
+                true $(&& self.$field == other.$field)*
             }
-        };
+        }
     };
 }
 
@@ -61,22 +42,13 @@ macro_rules! __record_partial_eq {
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __record_eq {
-    ([$on:meta]
-        [$name:ident] [$($param:ident),*] { [$($value:ident)*] [$($part:ident)*] }
-        [$($bounded:tt)*] [$($must:tt)*] [$({ $field:ident $c:tt $store:tt })*]
-    ) => {
-        #[cfg($on)]
-        const _: () = {
-            $crate::__record! {
-                @fit 'fit [$crate::kernel::Editable<Change: ::core::cmp::Eq>]
-                [$name<$($param),*>] [$($bounded)*]
-                [$($value: ::core::cmp::Eq,)*
-                 $($part: $crate::kernel::DotStore<Change: ::core::cmp::Eq>,)* $($must)*]
-                [$({ $field $store })*]
-            }
+    ($fit:tt [$({ $field:ident $c:tt })*] $($head:tt)*) => {
+        $crate::__record! {
+            @fit 'fit $fit [$crate::kernel::Editable<Change: ::core::cmp::Eq>]
+            [::core::cmp::Eq] [$crate::kernel::DotStore<Change: ::core::cmp::Eq>]
+        }
 
-            // `PartialEq` has bounds from another scope, which cannot be named here.
-            impl<R: __Fit<'static>> ::core::cmp::Eq for __RecordChange<R> where Self: ::core::cmp::PartialEq {}
-        };
+        // `PartialEq` has bounds from another scope, which cannot be named here.
+        impl<R: __Fit<'static>> ::core::cmp::Eq for __RecordChange<R> where Self: ::core::cmp::PartialEq {}
     };
 }
