@@ -49,7 +49,6 @@ mod fact_list;
 mod facts;
 mod head;
 mod input;
-#[allow(dead_code, reason = "links do not use all of it yet")]
 pub(crate) mod name_table;
 mod number;
 mod output;

@@ -107,7 +107,7 @@ pub use observe::Comparison;
 pub use plain::{Draft, Kept, Plain};
 pub use root::{DeltaOf, Root};
 pub use settling::{Settled, Settling};
-pub(crate) use {settling::Sweeps, unwinding::bury};
+pub(crate) use {settling::Sweeps, unwinding::bury, unwinding::guarded};
 
 use crate::causality::{Names, Version};
 

@@ -429,8 +429,8 @@ impl<D: Data> Replica<D> {
         let Replica { writer, log, observer, .. } = &mut *growing.replica;
         // Watchers compare the readings before and after, which takes the replaced facts.
         let keeps_lost = undoable_on.is_some();
-        writer.keep_lost(keeps_lost || observer.is_some());
-        writer.set_undoable(undoable_on);
+        writer.author.keeps_lost = keeps_lost || observer.is_some();
+        writer.author.undoable_on = undoable_on;
         if !log.is_on() {
             let mut commit = writer.transact(now, write, |_| true)?;
             // Links cannot send this write from a log, so they reconcile states instead.
@@ -671,7 +671,7 @@ struct Growing<'a, D: Data> {
 impl<D: Data> Drop for Growing<'_, D> {
     #[inline]
     fn drop(&mut self) {
-        if self.is_unlogged || self.replica.writer.is_unreported() {
+        if self.is_unlogged || self.replica.writer.author.is_unreported {
             self.replica.jumps += 1;
             self.replica.changed();
         }

@@ -67,6 +67,7 @@ pub use shrink::shrink;
 pub use world::World;
 
 use crate::causality::ReplicaId;
+use crate::codec::digest::mix;
 use crate::kernel::{Data, Handle};
 use crate::replica::{LogBounds, Replica, Replicated};
 use crate::sync::{Config, Membership};
@@ -362,8 +363,4 @@ pub fn run<W: Workload>(workload: W, schedule: &Schedule, options: &Options) -> 
     }
     world.settle();
     world.finish()
-}
-
-fn mix(n: u64) -> u64 {
-    Random::new(n).number()
 }

@@ -77,15 +77,16 @@ pub fn read_field(
 #[allow(clippy::missing_panics_doc, reason = "never called but by what `record!` writes")]
 pub fn write<T>(records: &[&T], fields: &[Field<T>], writer: &mut FactWriter<'_, '_>) {
     // An empty field is left out, so a new field does not change the bytes of earlier records.
-    let is_used = |field: &&Field<T>| !records.iter().all(|record| (field.is_empty)(record));
+    let is_used = |(_, field): &(usize, &Field<T>)| !records.iter().all(|record| (field.is_empty)(record));
     writer.out.enter();
-    let mut used: Vec<&Field<T>> = fields.iter().filter(is_used).collect();
+    let mut used: Vec<_> =
+        fields.iter().enumerate().filter(is_used).map(|(at, field)| (field.name, at)).collect();
     // The order of names does not change when fields are declared in another order.
-    used.sort_unstable_by_key(|field| field.name);
+    used.sort_unstable();
     writer.out.count(used.len());
-    for field in used {
-        write_field(field.name, field.shape, writer.out);
-        (field.write)(records, writer);
+    for (name, at) in used {
+        write_field(name, fields[at].shape, writer.out);
+        (fields[at].write)(records, writer);
     }
     writer.out.leave();
 }

@@ -393,8 +393,10 @@ impl<R: Rules, S: DotStore> DotStore for Arranged<R, S> {
         };
         let new_facts = other.facts().filter(|(dot, _)| !merging.here.seen.contains(*dot));
         let new_facts = new_facts.map(|(dot, fact)| (dot, fact.clone()));
-        let dropped = other.dropped_by(self, &merging.here.seen);
-        let dropped: BTreeMap<_, _> = dropped.chain(self.dropped_by(&other, &merging.there.seen)).collect();
+        let mut dropped = BTreeMap::new();
+        dropped.extend(
+            other.dropped_by(self, &merging.here.seen).chain(self.dropped_by(&other, &merging.there.seen)),
+        );
         let is_kept = |mine: (Dot, &Fact)| joined(mine).is_some_and(|(_, fact)| fact == *mine.1);
         if dropped.is_empty() && self.facts().all(is_kept) {
             new_facts.for_each(|(dot, fact)| self.layout_mut().add(dot, fact));

@@ -455,14 +455,14 @@ impl<K: Ord + Clone, S: DotStore> DotStore for DotMap<K, S> {
     }
 
     fn before(&self, change: &Self::Change, earlier: &Earlier<'_>) -> Self {
-        let children = change.keys.iter().map(|(key, change)| {
-            let child = match self.children.get(key) {
-                Some(child) => child.before(change, earlier),
-                None => S::default().before(change, earlier),
-            };
-            (key.clone(), child)
-        });
-        DotMap { children: children.filter(|(_, child)| !child.is_empty()).collect() }
+        let (nothing, mut children) = (S::default(), BTreeMap::new());
+        for (key, change) in change.keys.iter() {
+            let child = self.children.get(key).unwrap_or(&nothing).before(change, earlier);
+            if !child.is_empty() {
+                children.insert(key.clone(), child);
+            }
+        }
+        DotMap { children }
     }
 
     fn note_presence(&self, change: &mut Self::Change) {

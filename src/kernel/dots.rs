@@ -210,6 +210,13 @@ impl<V: PartialEq> PartialEq for Dots<V> {
 
 impl<V: Eq> Eq for Dots<V> {}
 
+/// Removes repeated references. The events of one writer have few horizons, and nearly always one.
+fn distinct(mut horizons: Vec<&Version>) -> Vec<&Version> {
+    horizons.sort_unstable_by_key(|horizon| core::ptr::from_ref(*horizon));
+    horizons.dedup_by_key(|horizon| core::ptr::from_ref(*horizon));
+    horizons
+}
+
 impl<V> Default for Dots<V> {
     fn default() -> Self {
         Dots { facts: Blocks::default() }
@@ -429,10 +436,7 @@ impl<V: Clone + Eq> DotStore for Dots<V> {
         }
         if !sweeping.is_empty() && !self.is_empty() {
             let events = change.events.iter().filter_map(|event| Sweeping::find(sweeping, event.dot));
-            let mut horizons: Vec<_> = events.map(|sweeping| sweeping.horizon).collect();
-            // The events of one writer have few horizons, and nearly always one.
-            horizons.sort_unstable_by_key(|horizon| core::ptr::from_ref(*horizon));
-            horizons.dedup_by_key(|horizon| core::ptr::from_ref(*horizon));
+            let horizons = distinct(events.map(|sweeping| sweeping.horizon).collect());
             horizons.into_iter().for_each(|horizon| dead.extend(self.sweep(horizon, names)));
         }
         // Dropping a value may panic. By then everything is done here.

@@ -120,11 +120,11 @@ pub struct Author {
     /// The time of the next transaction; `None` to read the system's clock when it is needed.
     now: Option<u64>,
     /// True if the last transaction has taken effect and then panicked, so no delta has its events.
-    is_unreported: bool,
+    pub(crate) is_unreported: bool,
     /// True if deltas keep the facts that their transactions have killed.
-    keeps_lost: bool,
+    pub(crate) keeps_lost: bool,
     /// The day, if an undo log follows the transactions.
-    undoable_on: Option<u32>,
+    pub(crate) undoable_on: Option<u32>,
 }
 
 impl Author {
@@ -151,31 +151,6 @@ impl Author {
     pub(crate) fn begin(&mut self, now: Option<u64>) {
         self.now = now;
         self.is_unreported = false;
-    }
-
-    /// Sets whether deltas keep the facts that their transactions have killed.
-    pub(crate) fn keep_lost(&mut self, keeps_lost: bool) {
-        self.keeps_lost = keeps_lost;
-    }
-
-    /// Sets the day, if an undo log follows the transactions.
-    pub(crate) fn set_undoable(&mut self, day: Option<u32>) {
-        self.undoable_on = day;
-    }
-
-    pub(super) fn keeps_lost(&self) -> bool {
-        self.keeps_lost
-    }
-
-    /// Records whether the transaction has taken effect and has no delta yet.
-    pub(crate) fn set_unreported(&mut self, is_unreported: bool) {
-        self.is_unreported = is_unreported;
-    }
-
-    /// Returns true if the last transaction has taken effect and then panicked, so no delta has its
-    /// events.
-    pub(crate) fn is_unreported(&self) -> bool {
-        self.is_unreported
     }
 }
 

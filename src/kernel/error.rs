@@ -57,21 +57,14 @@ impl EditError<Infallible> {
 
 impl<E: fmt::Display> fmt::Display for EditError<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            EditError::Failed(error) => error.fmt(f),
-            EditError::TooDeep => {
-                f.write_str("the transaction nests more than 64 levels deep; nothing was written")
-            }
-            EditError::Full => {
-                f.write_str("the state names too many replicas to name the writer; nothing was written")
-            }
-            EditError::Stale => {
-                f.write_str("the token lacks some of the facts to be replaced; nothing was written")
-            }
-            EditError::NotMillis => {
-                f.write_str("the time is not in milliseconds since the Unix epoch; nothing was written")
-            }
-        }
+        let reason = match self {
+            EditError::Failed(error) => return error.fmt(f),
+            EditError::TooDeep => "the transaction nests more than 64 levels deep",
+            EditError::Full => "the state names too many replicas to name the writer",
+            EditError::Stale => "the token lacks some of the facts to be replaced",
+            EditError::NotMillis => "the time is not in milliseconds since the Unix epoch",
+        };
+        write!(f, "{reason}; nothing was written")
     }
 }
 

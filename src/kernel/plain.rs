@@ -88,7 +88,7 @@ pub trait Partial: Crdt<Delta = Self> {
 }
 
 /// The draft of a value of which one part is kept.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct KeptPart<T: Partial> {
     delta: T,
     before: T::Part,
@@ -103,12 +103,6 @@ impl<T: Partial> KeptPart<T> {
     /// Joins `incoming`, which the value has already, into the delta.
     pub(crate) fn join(&mut self, incoming: T) {
         self.delta.join(incoming);
-    }
-}
-
-impl<T: Partial> Default for KeptPart<T> {
-    fn default() -> Self {
-        KeptPart { delta: T::default(), before: T::Part::default() }
     }
 }
 

@@ -248,8 +248,8 @@ macro_rules! __record {
         $crate::__record_store! { $head $fields }
     };
 
-    // The other traits, each by its macro and in a scope of its own. A macro gets the input for `@fit`,
-    // the fields with their serde attributes, and the head of the struct.
+    // The other traits, each by its macro and in a scope of its own. A macro gets the input for
+    // `@fit`, the fields with their serde attributes, and the head of the struct.
     (@faces [] $($record:tt)*) => {};
     (@faces [[$face:ident $on:meta] $($faces:tt)*] $($record:tt)*) => {
         // A derive within `cfg_attr` applies only under its condition.

@@ -50,16 +50,11 @@ impl Rule {
 }
 
 /// The facts that it takes to undo some transactions of one user.
+#[derive(Default)]
 pub(crate) struct Inverse<S: DotStore> {
     /// The events of the transactions.
     pub(crate) events: Version,
     pub(crate) change: S::Change,
-}
-
-impl<S: DotStore> Default for Inverse<S> {
-    fn default() -> Self {
-        Inverse { events: Version::new(), change: S::Change::default() }
-    }
 }
 
 /// A transaction that has taken effect, while its inverse is being made.

@@ -8,6 +8,7 @@
 
 use alloc::collections::btree_map::{BTreeMap, IntoIter as TreeIntoIter, Iter as TreeIter};
 use alloc::vec::{IntoIter as VecIntoIter, Vec};
+use core::cmp::Ordering;
 use core::slice::Iter as SliceIter;
 
 use smallvec::SmallVec;
@@ -185,7 +186,7 @@ impl<K: Ord + Clone, V: Change> SmallMap<K, V> {
                 *self = SmallMap::Sorted(core::mem::take(pairs));
                 return;
             }
-            sort_by_key(pairs);
+            sort_by(pairs, |(a, _), (b, _)| a.cmp(b));
             pairs.dedup_by(|(again, more), (key, value)| {
                 let is_same = again == key;
                 if is_same {
@@ -215,20 +216,26 @@ impl<K: Ord + Clone, V: Change> SmallMap<K, V> {
     }
 }
 
-/// Sorts pairs by sorting their indices, since pairs are large. If a key panics when it is
-/// compared, no pair has moved.
-fn sort_by_key<K: Ord, V>(pairs: &mut [(K, V)]) {
-    let mut order: SmallVec<[usize; FEW]> = (0..pairs.len()).collect();
-    order.sort_unstable_by(|a, b| pairs[*a].0.cmp(&pairs[*b].0));
-    // Moves the pairs into this order in place, one cycle of the permutation after the other.
-    for first in 0..pairs.len() {
+/// Sorts stably by sorting indices, since items are large. If a key panics when it is compared, no
+/// item has moved.
+pub(super) fn sort_by<T>(items: &mut [T], compare: impl Fn(&T, &T) -> Ordering) {
+    let mut order: SmallVec<[usize; FEW]> = (0..items.len()).collect();
+    let by_item = |a: &usize, b: &usize| compare(&items[*a], &items[*b]).then(a.cmp(b));
+    if cfg!(debug_assertions) {
+        // Each closure gets its own copy of the sort, which only pays in optimised builds.
+        order.sort_unstable_by(&by_item as &dyn Fn(&usize, &usize) -> Ordering);
+    } else {
+        order.sort_unstable_by(by_item);
+    }
+    // Moves the items into this order in place, one cycle of the permutation after the other.
+    for first in 0..items.len() {
         let mut at = first;
         loop {
             let from = core::mem::replace(&mut order[at], at);
             if from == first {
                 break;
             }
-            pairs.swap(at, from);
+            items.swap(at, from);
             at = from;
         }
     }

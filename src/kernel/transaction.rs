@@ -159,11 +159,11 @@ impl<S: DotStore + 'static> Root for Causal<S> {
         if let Some((first, last)) = minted {
             seen.insert_run(author.replica(), first, last);
         }
-        if has_killed && !author.keeps_lost() {
+        if has_killed && !author.keeps_lost {
             // Dropping a value may panic. Then this stays true, because no delta has the events.
-            author.set_unreported(true);
+            author.is_unreported = true;
             delta.change.forget();
-            author.set_unreported(false);
+            author.is_unreported = false;
         }
         Ok(Commit { value, delta })
     }

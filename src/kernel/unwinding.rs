@@ -9,7 +9,7 @@
 //! ```
 
 /// Calls `work` with a value. If that panics, calls `repair` with it while the panic unwinds.
-pub(super) fn guarded<T, R>(value: &mut T, work: impl FnOnce(&mut T) -> R, repair: impl FnOnce(&mut T)) -> R {
+pub(crate) fn guarded<T, R>(value: &mut T, work: impl FnOnce(&mut T) -> R, repair: impl FnOnce(&mut T)) -> R {
     struct Guard<'a, T, F: FnOnce(&mut T)>(&'a mut T, Option<F>);
 
     impl<T, F: FnOnce(&mut T)> Drop for Guard<'_, T, F> {

@@ -190,9 +190,9 @@ impl<T: Plain> Transaction<'_, T> {
         }
         self.cx.put_down(self.author);
         // Dropping a value may panic. Then this stays true, because no delta has the events.
-        self.author.set_unreported(true);
+        self.author.is_unreported = true;
         self.draft = T::Change::default();
-        self.author.set_unreported(false);
+        self.author.is_unreported = false;
     }
 }
 

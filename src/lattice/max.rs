@@ -92,12 +92,8 @@ impl<T> Default for Max<T> {
 
 impl<T: Ord> Lattice for Max<T> {
     fn join(&mut self, other: Self) -> bool {
-        let wins = match (&self.0, &other.0) {
-            (_, None) => false,
-            (None, Some(_)) => true,
-            // An equal value is not growth. Otherwise a gossip protocol would pass it on forever.
-            (Some(mine), Some(theirs)) => theirs > mine,
-        };
+        // An equal value is not growth. Otherwise a gossip protocol would pass it on forever.
+        let wins = other > *self;
         if wins {
             *self = other;
         }

@@ -89,12 +89,8 @@ impl<T> Default for Min<T> {
 
 impl<T: Ord> Lattice for Min<T> {
     fn join(&mut self, other: Self) -> bool {
-        let wins = match (&self.0, &other.0) {
-            (_, None) => false,
-            (None, Some(_)) => true,
-            // An equal value is not growth: see `Max`.
-            (Some(mine), Some(theirs)) => theirs < mine,
-        };
+        // The order is that of the lattice. An equal value is not growth: see `Max`.
+        let wins = other > *self;
         if wins {
             *self = other;
         }

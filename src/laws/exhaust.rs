@@ -15,7 +15,7 @@ use alloc::vec::Vec;
 
 use super::event_set::EventSet;
 use super::story::{name, title};
-use super::values::{Verdict, alike, broken, reads, reports_growth, require};
+use super::values::{Verdict, alike, meets_specification, reads, reports_growth, require};
 use super::world::Delta;
 use super::{Event, Failure, Hand, Known, Law, Subject};
 use crate::causality::ReplicaId;
@@ -310,15 +310,7 @@ impl<'a, S: Subject> Search<'a, S> {
     fn specified(&self, part: Part, state: &S::State) -> Verdict {
         let known: EventSet = members(part).collect();
         let known = Known { all: &self.events, known: &known };
-        if self.is_closed(part)
-            && let Some(expected) = self.subject.specify(&known)
-        {
-            let reading = self.subject.read(state);
-            if reading != expected {
-                return broken(Law::Specification, format!("it reads  {reading:?}\nspecified {expected:?}"));
-            }
-        }
-        Ok(())
+        if self.is_closed(part) { meets_specification(self.subject, state, &known) } else { Ok(()) }
     }
 
     /// As [`World::is_closed`](super::world::World::is_closed).

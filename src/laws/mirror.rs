@@ -7,6 +7,7 @@ use core::fmt::Debug;
 
 use super::history::{History, search};
 use super::ids::Ids;
+use super::story::name;
 use super::{Failure, Law};
 use crate::causality::Version;
 use crate::codec::Columns;
@@ -126,10 +127,6 @@ pub fn run_mirror<M: Mirror>(mirror: &M, history: &History) -> Result<(), Failur
         }
     }
     Ok(())
-}
-
-fn name(replica: usize) -> char {
-    ['A', 'B', 'C', 'D'][replica]
 }
 
 /// A replica, and the copy that its watcher feeds.

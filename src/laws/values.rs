@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt::Debug;
 
-use super::{Failure, Law, Subject};
+use super::{Failure, Known, Law, Subject};
 use crate::lattice::{Crdt, Lattice};
 
 /// A broken law, before its history is added.
@@ -52,6 +52,20 @@ pub(super) fn reads<S: Subject>(subject: &S, law: Law, state: &S::State, expecte
     }
     let seen = format!("one way it reads       {reading:?}\nthe other way it reads {expected:?}");
     broken(law, seen + "\nalthough `==` finds both states equal")
+}
+
+/// Requires that a state reads as the specification of its events demands, if there is one.
+pub(super) fn meets_specification<S: Subject>(
+    subject: &S,
+    state: &S::State,
+    events: &Known<'_, S::Mutation>,
+) -> Verdict {
+    let Some(expected) = subject.specify(events) else { return Ok(()) };
+    let reading = subject.read(state);
+    if reading == expected {
+        return Ok(());
+    }
+    broken(Law::Specification, format!("it reads  {reading:?}\nspecified {expected:?}"))
 }
 
 /// Applies a delta, and checks the returned bool.

@@ -9,7 +9,9 @@ use alloc::vec::Vec;
 use super::event_set::EventSet;
 use super::ids::Ids;
 use super::story::{Line, name};
-use super::values::{Verdict, algebra, alike, apply, broken, joined, reports_growth, require};
+use super::values::{
+    Verdict, algebra, alike, apply, broken, joined, meets_specification, reports_growth, require,
+};
 use super::{Event, Failure, Hand, Known, Law, Subject};
 use crate::lattice::{Crdt, Lattice, OpBased};
 
@@ -20,16 +22,10 @@ pub(super) type Delta<S> = <<S as Subject>::State as Crdt>::Delta;
 const SPECIFIED_AT_EVERY_STEP: usize = 64;
 
 /// A state, and the events in it.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Informed<T> {
     pub(super) state: T,
     pub(super) knows: EventSet,
-}
-
-impl<T: Default> Default for Informed<T> {
-    fn default() -> Self {
-        Informed { state: T::default(), knows: EventSet::default() }
-    }
 }
 
 pub(super) struct World<'s, S: Subject> {
@@ -265,15 +261,8 @@ impl<'s, S: Subject> World<'s, S> {
     }
 
     fn specified(&self, state: &S::State, knows: &EventSet) -> Verdict {
-        let closed = self.is_closed(knows);
         let events = Known { all: &self.events, known: knows };
-        if closed && let Some(expected) = self.subject.specify(&events) {
-            let reading = self.subject.read(state);
-            if reading != expected {
-                return broken(Law::Specification, format!("it reads  {reading:?}\nspecified {expected:?}"));
-            }
-        }
-        Ok(())
+        if self.is_closed(knows) { meets_specification(self.subject, state, &events) } else { Ok(()) }
     }
 
     /// Delivers everything in every way, and checks the algebra on states and deltas of this

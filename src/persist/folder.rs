@@ -292,6 +292,24 @@ impl Folder {
         replica: &mut Replica<D>,
     ) -> Result<Mark, FolderError> {
         let before = self.mark_of(name, replica)?;
+        self.rotate(name)?;
+        let must_save = self.roots.get(name).is_some_and(|root| root.must_save);
+        let mut mark = before;
+        // The history has each change as a record, also those right before a snapshot.
+        if (!must_save || self.past.is_some())
+            && let Some(record) = replica.record_since(before)
+        {
+            mark = self.write(name, &record)?;
+            // If the replica no longer has the single changes, this record is a snapshot already.
+            if record.is_whole {
+                return Ok(mark);
+            }
+        }
+        if must_save { self.write(name, &replica.whole_record(mark.series.records)) } else { Ok(mark) }
+    }
+
+    /// Begins another log if the present one is full or has failed. `name` is about to be written.
+    fn rotate(&mut self, name: &str) -> Result<(), FolderError> {
         // Snapshots are due when the log has grown as large as they are: then everything is written
         // about twice, however long the folder is in use.
         let is_full = self.grown > (self.snapshots + self.carried).max(self.least);
@@ -308,19 +326,7 @@ impl Folder {
                 }
             }
         }
-        let must_save = self.roots.get(name).is_some_and(|root| root.must_save);
-        let mut mark = before;
-        // The history has each change as a record, also those right before a snapshot.
-        if (!must_save || self.past.is_some())
-            && let Some(record) = replica.record_since(before)
-        {
-            mark = self.write(name, &record)?;
-            // If the replica no longer has the single changes, this record is a snapshot already.
-            if record.is_whole {
-                return Ok(mark);
-            }
-        }
-        if must_save { self.write(name, &replica.record_after(mark)) } else { Ok(mark) }
+        Ok(())
     }
 
     /// Writes a record, and returns its mark.
@@ -396,7 +402,7 @@ impl Folder {
         // The next `recover` reads the snapshot, and not the records that were written since the
         // start.
         if self.logs.values().any(|log| log.roots.contains(name)) {
-            mark = self.write(name, &replica.record_after(mark))?;
+            mark = self.write(name, &replica.whole_record(mark.series.records))?;
         }
         // Forks wait until the state that they began with is stored.
         replica.stored(mark);

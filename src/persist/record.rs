@@ -162,20 +162,8 @@ impl<D: Replicated> Replica<D> {
         self.whole_record(self.durable.mark().map_or(0, |mark| mark.series.records))
     }
 
-    /// Returns the whole replica as the record after those up to a mark.
-    #[cfg(feature = "std")]
-    pub(crate) fn record_after(&mut self, mark: Mark) -> Record {
-        self.whole_record(mark.series.records)
-    }
-
-    /// Returns the mark up to which it is stored.
-    #[cfg(feature = "std")]
-    pub(crate) fn stored_mark(&self) -> Option<Mark> {
-        self.durable.mark()
-    }
-
     /// Returns the whole replica as the record after `records` others.
-    fn whole_record(&mut self, records: u64) -> Record {
+    pub(crate) fn whole_record(&mut self, records: u64) -> Record {
         let mut series = Series::anew(records.max(self.durable.issued), None);
         let mut bytes = self.begin_record(&mut series);
         bytes.push(WHOLE);
@@ -235,7 +223,7 @@ impl<D: Replicated> Replica<D> {
         // The log has these deltas in encoded form, so their bytes are only copied.
         let mut batch = Batch::after(series.last);
         for number in numbers {
-            if let Some((entry, name_table)) = self.log_mut().get_with_name_table(number) {
+            if let Some((entry, name_table)) = self.log.get_with_name_table(number) {
                 batch.add(entry, name_table);
             }
         }

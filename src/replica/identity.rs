@@ -16,7 +16,7 @@ pub(crate) type Ids = Arc<dyn Fn() -> ReplicaId + Send + Sync>;
 
 /// A state, and the exclusive right to write to it under one replica id.
 pub(crate) struct Writer<T: Root> {
-    author: Author,
+    pub(super) author: Author,
     identity: Identity,
     state: T,
     /// The changes of id that were not returned yet.
@@ -142,30 +142,11 @@ impl<T: Root> Writer<T> {
         (self.identity, self.state)
     }
 
-    /// Returns true if the last transaction has panicked after it took effect, so that no delta
-    /// contains its events.
-    pub(crate) fn is_unreported(&self) -> bool {
-        self.author.is_unreported()
-    }
-
     /// Sets the number of milliseconds by which a stamp may be ahead of the wall clock for this
     /// writer's clock to follow it.
     pub(crate) fn set_max_drift(&mut self, millis: u64) {
         let clock = self.author.clock();
         *clock = HybridClock::resume(clock.replica(), clock.last()).with_max_drift(millis);
-    }
-
-    /// Sets whether deltas keep the facts that their transactions have killed. Watchers need them
-    /// to compare the readings before and after.
-    #[inline]
-    pub(crate) fn keep_lost(&mut self, keeps_lost: bool) {
-        self.author.keep_lost(keeps_lost);
-    }
-
-    /// Sets the day, if an undo log follows the transactions.
-    #[inline]
-    pub(crate) fn set_undoable(&mut self, day: Option<u32>) {
-        self.author.set_undoable(day);
     }
 
     /// Runs a transaction. `admit` may refuse its delta as too deep.

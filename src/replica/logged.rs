@@ -3,7 +3,6 @@
 #[cfg(feature = "sim")]
 use alloc::vec::Vec;
 
-use super::log::Log;
 use super::{LogBounds, LogBudget, Replica, Replicated};
 use crate::causality::Version;
 use crate::codec::name_table::NameTable;
@@ -95,14 +94,6 @@ impl<D: Replicated> Replica<D> {
             .collect();
         deltas.reverse();
         deltas
-    }
-
-    pub(crate) fn log(&self) -> &Log<DeltaOf<D>> {
-        &self.log
-    }
-
-    pub(crate) fn log_mut(&mut self) -> &mut Log<DeltaOf<D>> {
-        &mut self.log
     }
 
     pub(crate) fn name_table(&mut self) -> &mut NameTable {

@@ -55,15 +55,15 @@ fn a_write_returns_its_events_and_they_are_new() {
 fn joins_and_settlings_are_changes_outside_the_log() {
     let [mut replica, mut other] = [1, 2].map(|n| Replica::<Counter>::with_id(ReplicaId::from_u128(n)));
     other.edit_at(0, |count| count.add(1));
-    assert_eq!((replica.jumps(), replica.changes()), (0, 0));
+    assert_eq!((replica.jumps, replica.changes()), (0, 0));
     assert_eq!(replica.try_join(Cow::Borrowed(other.state())), Ok(true));
-    assert_eq!((replica.jumps(), replica.changes()), (1, 1));
+    assert_eq!((replica.jumps, replica.changes()), (1, 1));
     let all = replica.version().clone();
     assert!(replica.settle(&all) && !replica.settle(&all));
-    assert_eq!((replica.jumps(), replica.changes()), (1, 2));
+    assert_eq!((replica.jumps, replica.changes()), (1, 2));
     replica.edit_at(0, |count| count.add(1));
-    assert_eq!((replica.jumps(), replica.changes()), (2, 3), "there is no log yet");
+    assert_eq!((replica.jumps, replica.changes()), (2, 3), "there is no log yet");
     replica.keep_log(LogBounds::default());
     replica.edit_at(0, |count| count.add(1));
-    assert_eq!((replica.jumps(), replica.changes()), (2, 4));
+    assert_eq!((replica.jumps, replica.changes()), (2, 4));
 }

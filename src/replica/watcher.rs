@@ -18,7 +18,7 @@ use core::sync::atomic::{AtomicUsize, Ordering};
 use super::Replica;
 use crate::causality::Version;
 use crate::kernel::observe::{Diff, Observe};
-use crate::kernel::{ApplyError, Causal, Change, Delta, Full, Rest, Root};
+use crate::kernel::{ApplyError, Causal, Change, Delta, Full, Rest, Root, guarded};
 
 /// The maximum number of updates that are kept for watchers.
 const MAX_UPDATES: usize = 10_000;
@@ -105,7 +105,7 @@ impl<D: Observe> Watcher<D> {
     ///
     /// If the watcher belongs to another replica.
     pub fn poll(&mut self, replica: &Replica<D>) -> Option<Update<Diff<D>>> {
-        let updates = replica.observer.as_ref()?.as_any().downcast_ref::<Updates<D>>()?;
+        let updates = (replica.observer.as_deref()? as &dyn Any).downcast_ref::<Updates<D>>()?;
         let is_mine = updates.watchers.iter().any(|watcher| watcher.as_ptr() == Arc::as_ptr(&self.next));
         assert!(is_mine, "this watcher belongs to another replica");
         let next = self.next.load(Ordering::Relaxed);
@@ -133,11 +133,7 @@ struct Updates<D: Observe> {
 
 /// Records the changes of a state for watchers. It is a trait so that replicas can hold data that
 /// cannot be watched.
-pub(crate) trait Observer<T: Root>: Send + Sync {
-    fn as_any(&self) -> &dyn Any;
-
-    fn as_any_mut(&mut self) -> &mut dyn Any;
-
+pub(crate) trait Observer<T: Root>: Any + Send + Sync {
     fn has_watchers(&self) -> bool;
 
     /// Records a transaction. Its delta still has the facts that it has killed, and loses them here
@@ -194,27 +190,8 @@ impl<D: Observe> Updates<D> {
     }
 }
 
-/// A change in progress, of which the difference is not known yet. If something panics, watchers
-/// must read the state.
-struct Unrecorded<'a, D: Observe>(Option<&'a mut Updates<D>>);
-
-impl<D: Observe> Drop for Unrecorded<'_, D> {
-    fn drop(&mut self) {
-        if let Some(updates) = self.0.take() {
-            updates.skip();
-        }
-    }
-}
-
+/// If something panics before the difference is known, watchers must read the state.
 impl<D: Observe> Observer<Causal<D>> for Updates<D> {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
-    fn as_any_mut(&mut self) -> &mut dyn Any {
-        self
-    }
-
     fn has_watchers(&self) -> bool {
         self.watchers.iter().any(|watcher| watcher.strong_count() > 0)
     }
@@ -223,11 +200,8 @@ impl<D: Observe> Observer<Causal<D>> for Updates<D> {
         if delta.events().is_empty() {
             return;
         }
-        let mut unrecorded = Unrecorded(Some(self));
-        let diff = state.written(delta);
-        if let Some(updates) = unrecorded.0.take() {
-            updates.push(true, delta.events().clone(), diff, size);
-        }
+        let diff = guarded(self, |_| state.written(delta), Self::skip);
+        self.push(true, delta.events().clone(), diff, size);
         if !keeps_lost {
             // The replaced facts were kept for the difference only.
             delta.change.forget();
@@ -237,33 +211,23 @@ impl<D: Observe> Observer<Causal<D>> for Updates<D> {
     fn apply(&mut self, state: &mut Causal<D>, delta: Delta<D>, size: usize) -> Result<bool, ApplyError> {
         // Events that are here already must not be reported a second time.
         let events = delta.events().difference(state.version());
-        let mut unrecorded = Unrecorded(Some(self));
-        let applied = state.try_apply_observed(delta);
-        let updates = unrecorded.0.take();
+        let applied = guarded(self, |_| state.try_apply_observed(delta), Self::skip);
         let Some(diff) = applied? else { return Ok(false) };
-        if let Some(updates) = updates {
-            updates.push(false, events, diff, size);
-        }
+        self.push(false, events, diff, size);
         Ok(true)
     }
 
     fn complete(&mut self, state: &mut Causal<D>, rest: Rest<Delta<D>>) -> Result<(), Full> {
         let events = rest.seen.difference(state.version());
-        let mut unrecorded = Unrecorded(Some(self));
-        let completed = state.complete_observed(rest);
-        if let Some(updates) = unrecorded.0.take() {
-            updates.push(false, events, completed?, STATE_BYTES);
-        }
+        let diff = guarded(self, |_| state.complete_observed(rest), Self::skip)?;
+        self.push(false, events, diff, STATE_BYTES);
         Ok(())
     }
 
     fn observe(&mut self, state: &mut Causal<D>, work: &mut dyn FnMut(&mut Causal<D>)) {
         let before = state.version().clone();
-        let mut unrecorded = Unrecorded(Some(self));
-        let diff = state.observe(work);
-        if let Some(updates) = unrecorded.0.take() {
-            updates.push(false, state.version().difference(&before), diff, STATE_BYTES);
-        }
+        let diff = guarded(self, |_| state.observe(work), Self::skip);
+        self.push(false, state.version().difference(&before), diff, STATE_BYTES);
     }
 }
 
@@ -275,7 +239,7 @@ impl<D: Observe> Replica<D> {
             Box::new(Updates::<D> { kept, first: 0, bytes: 0, watchers })
         });
         let next = Arc::new(AtomicUsize::new(0));
-        if let Some(updates) = observer.as_any_mut().downcast_mut::<Updates<D>>() {
+        if let Some(updates) = (&mut **observer as &mut dyn Any).downcast_mut::<Updates<D>>() {
             // A watcher begins with the next change, and not with those that are kept for others.
             next.store(updates.end(), Ordering::Relaxed);
             updates.watchers.push(Arc::downgrade(&next));

@@ -11,7 +11,7 @@ use crate::replica::Replicated;
 use crate::sync::fingerprint::Fingerprint;
 use crate::sync::link::{Handshake, Report};
 use crate::sync::message::{EVENTS, Message, NAMES, RECONCILE, STATE};
-use crate::sync::peer::{Name, Outside};
+
 use crate::sync::transport::{Bytes, Frame, Stream, forged_acknowledgement};
 use crate::sync::{Config, Transport, reconcile};
 
@@ -136,7 +136,7 @@ impl<T: Replicated> Forger<T> {
     /// Sends an introduction.
     #[cfg(test)]
     pub(crate) fn say_name(&mut self, id: ReplicaId) {
-        self.say(&Message::Name(Name { id, founder: None, successor: None }));
+        self.say(&Message::Name(crate::sync::peer::Name { id, founder: None, successor: None }));
     }
 
     /// Returns the session numbers of this side, and of the link once it is known.
@@ -200,62 +200,9 @@ impl<T: Replicated> Forger<T> {
         self.say(&Message::Have(Report { new_events: version.clone(), is_whole: true, print }));
     }
 
-    /// Reports more events, with any fingerprint.
-    pub(crate) fn say_have_more(&mut self, new_events: Version, print: u64) {
-        self.say(&Message::Have(Report { new_events, is_whole: false, print }));
-    }
-
-    /// Sends an introduction with a founder and a next id.
-    pub(crate) fn say_name_in(
-        &mut self,
-        id: ReplicaId,
-        founder: Option<ReplicaId>,
-        successor: Option<ReplicaId>,
-    ) {
-        self.say(&Message::Name(Name { id, founder, successor }));
-    }
-
-    pub(crate) fn say_events(&mut self, delta: DeltaOf<T>) {
-        self.say(&Message::Events(delta));
-    }
-
-    /// Claims that the link lacks more than the forger's log has.
-    pub(crate) fn say_beyond(&mut self) {
-        self.say(&Message::Beyond);
-    }
-
-    /// Asks for the link's version from the beginning.
-    pub(crate) fn say_repeat(&mut self) {
-        self.say(&Message::Repeat);
-    }
-
     /// Claims to run newer code, by sending events of an unknown kind.
     pub(crate) fn say_newer(&mut self) {
         self.say_bytes(alloc::vec![EVENTS, u8::MAX]);
-    }
-
-    /// Claims to run older code.
-    pub(crate) fn say_outdated(&mut self) {
-        self.say(&Message::Outdated);
-    }
-
-    /// Notifies the link that it has left the group.
-    pub(crate) fn say_left(&mut self) {
-        self.say(&Message::Outside(Outside { has_left: true }));
-    }
-
-    /// Reports a horizon.
-    pub(crate) fn say_settled(&mut self, horizon: Version) {
-        self.say(&Message::Settled(horizon));
-    }
-
-    /// Asks for the whole state.
-    pub(crate) fn say_whole(&mut self) {
-        self.say(&Message::Whole);
-    }
-
-    pub(crate) fn say_state(&mut self, state: T::State) {
-        self.say(&Message::State(state));
     }
 
     pub(crate) fn say_part(&mut self, part: &Part<'_, DeltaOf<T>>) {

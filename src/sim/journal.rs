@@ -125,6 +125,7 @@ impl fmt::Display for Violation {
 }
 
 /// All writes, and the events that their writers knew.
+#[derive(Default)]
 pub(super) struct Journal<T: Replicated> {
     writes: Vec<Written<DeltaOf<T>>>,
     /// The index in `writes`, by replica and first counter.
@@ -141,15 +142,6 @@ struct Written<D> {
 }
 
 impl<T: Replicated> Journal<T> {
-    pub(super) fn new() -> Self {
-        Journal {
-            writes: Vec::new(),
-            places: BTreeMap::new(),
-            events: Version::new(),
-            excused: Version::new(),
-        }
-    }
-
     pub(super) fn events(&self) -> &Version {
         &self.events
     }

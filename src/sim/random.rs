@@ -1,5 +1,7 @@
 //! Random numbers that are the same on every machine.
 
+use crate::codec::digest::mix;
+
 /// A reproducible source of random numbers.
 ///
 /// `SplitMix64`, by Steele, Lea and Flood: small, good enough here, and the same on every machine.
@@ -14,11 +16,9 @@ impl Random {
 
     /// Returns a number of 64 bits.
     pub fn number(&mut self) -> u64 {
+        let number = mix(self.0);
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut n = self.0;
-        n = (n ^ (n >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        n = (n ^ (n >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        n ^ (n >> 31)
+        number
     }
 
     /// Returns a number below `n`; 0 if there is none.

@@ -183,7 +183,7 @@ impl<W: Workload> World<W> {
             count: 0,
             wires: Wires::new(schedule.network, schedule.seed),
             nodes: Vec::new(),
-            journal: Journal::new(),
+            journal: Journal::default(),
             sessions: vec![Version::new(); 8],
             ids: Arc::new(AtomicU64::new(0)),
             swarms: 0,

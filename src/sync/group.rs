@@ -5,15 +5,14 @@ mod acknowledged;
 pub(super) mod identity;
 pub(super) mod membership;
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::fmt;
 
 use super::group::identity::GroupData;
-use super::group::membership::{Admission, MemberList, Membership, Rules};
+use super::group::membership::{Admission, Brought, MemberList, Membership, Roster, Rules};
 use crate::causality::{Dot, ReplicaId, Version};
 use crate::codec::Columns;
-use crate::kernel::{Causal, Delta, DotStore, Newtype};
+use crate::kernel::{Causal, Delta, DotStore};
 use crate::record;
 use crate::replica::Replica;
 use crate::types::{Map, OrSet};
@@ -130,42 +129,13 @@ impl<S: Columns> Group<S> {
     }
 }
 
-/// The maximum number of admissions of one replica that are examined. Each of its messages walks
-/// through them, so a hostile member must not be able to add many.
-const MAX_ADMISSIONS: usize = 1_024;
-
-/// Returns the events that put `id` into a set, except for those that were replaced.
-fn dots_in<S: Columns>(
-    state: &Causal<Group<S>>,
-    set: impl for<'s> FnOnce(&'s Group<S>) -> &'s OrSet<ReplicaId>,
-    id: ReplicaId,
-) -> Vec<Dot> {
-    state.facts(|shared| set(shared).inner().get(&id)).map(|(dot, ())| dot).take(MAX_ADMISSIONS).collect()
+fn roster<S: Columns>(state: &Causal<Group<S>>) -> Roster<'_> {
+    let Group { admitted, left, united, begun, .. } = &**state;
+    let (names, version, horizon) = (state.names(), state.version(), state.horizon());
+    Roster { admitted, left, united, begun, names, version, horizon }
 }
 
-fn admissions<S: Columns>(state: &Causal<Group<S>>, id: ReplicaId) -> Vec<Admission> {
-    // A union admits the founder of another group, and through it that whole group.
-    let plain = dots_in(state, |shared| &shared.admitted, id);
-    let unions = dots_in(state, |shared| &shared.united, id);
-    let plain = plain.into_iter().map(|by| Admission { by, is_union: false });
-    plain.chain(unions.into_iter().map(|by| Admission { by, is_union: true })).collect()
-}
-
-fn begun<S: Columns>(state: &Causal<Group<S>>, id: ReplicaId) -> Vec<Dot> {
-    state.begun.get(&id).into_iter().flat_map(OrSet::iter).copied().take(MAX_ADMISSIONS).collect()
-}
-
-fn member_list<S: Columns>(state: &Causal<Group<S>>) -> MemberList {
-    let mut member_list = MemberList::default();
-    let ids: BTreeSet<ReplicaId> = state.admitted.iter().chain(state.united.iter()).copied().collect();
-    for id in ids {
-        admissions(state, id).into_iter().for_each(|admission| member_list.admit(id, admission));
-        begun(state, id).into_iter().for_each(|with| member_list.begin(id, with));
-    }
-    member_list
-}
-
-fn member_list_of<S: Columns>(delta: &Delta<Group<S>>) -> MemberList {
+fn brought<S: Columns>(delta: &Delta<Group<S>>) -> Brought<'_> {
     let (mut member_list, change) = (MemberList::default(), delta.change());
     for (set, is_union) in [(&change.admitted, false), (&change.united, true)] {
         for (id, change) in set.iter() {
@@ -177,25 +147,13 @@ fn member_list_of<S: Columns>(delta: &Delta<Group<S>>) -> MemberList {
     for (id, change) in change.begun.iter() {
         change.iter().for_each(|(with, _)| member_list.begin(*id, *with));
     }
-    member_list
+    (delta.events(), member_list)
 }
 
 fn rules<S: Columns + 'static>() -> Rules<Group<S>> {
     Rules {
-        admits: |replica, new_events| replica.group().is_some_and(|group| group.admits(new_events)),
-        admissions,
-        begun,
-        departures: |state, id| dots_in(state, |shared| &shared.left, id),
-        unions: |state| {
-            let founders = state.united.iter().copied();
-            let each = |founder| {
-                let events = dots_in(state, |shared| &shared.united, founder);
-                events.into_iter().map(move |by| (founder, by))
-            };
-            founders.flat_map(each).collect()
-        },
-        member_list,
-        member_list_of,
+        roster,
+        brought,
         // Sets have no times, so these edits need no clock.
         admit: |replica, id| drop(replica.edit_at(0, |shared| shared.admitted.insert(id)).delta),
         withdraw: |replica, id| drop(replica.edit_at(0, |shared| shared.admitted.remove(&id)).delta),
@@ -325,8 +283,7 @@ impl<S: Columns + 'static> Replica<Group<S>> {
             return Version::new();
         }
         let seen = self.version().clone();
-        let left = state.left.iter();
-        let leaves = left.flat_map(|id| dots_in(state, |shared| &shared.left, *id)).collect();
+        let leaves = state.left.iter().flat_map(|id| roster(state).departures(*id)).collect();
         let acknowledgements =
             self.shared.group_data.as_mut().map(|group_data| &mut group_data.acknowledgements);
         acknowledgements.map_or_else(Version::new, |acknowledgements| {

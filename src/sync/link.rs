@@ -127,6 +127,7 @@ struct Hello {
 }
 
 /// The data that all phases use.
+#[derive(Default)]
 struct LinkState {
     config: Config,
     peer: Peer,
@@ -201,24 +202,11 @@ impl<T: Replicated> Link<T> {
     /// each: [`random`](Self::random) does so. This function is for programs without `std`, and for
     /// tests that must be reproducible.
     pub fn new(session: u32, config: Config) -> Self {
-        let config = config.sound();
         Link {
             stream: Stream::new(session.max(1)),
             hello: None,
-            names: Names::new(),
-            state: LinkState {
-                peer: Peer::new(None),
-                waits_for_room: None,
-                applying: RateLimit::default(),
-                introductions: Introductions::default(),
-                outdated: None,
-                reached: 0,
-                announced: 0,
-                config,
-                reported: Reported::default(),
-                rate_limit: RateLimit::default(),
-                stats: Stats::default(),
-            },
+            names: Names::default(),
+            state: LinkState { config: config.sound(), ..LinkState::default() },
             backoff: Backoff::default(),
             idle_until: 0,
             idle_at: None,
@@ -379,7 +367,7 @@ impl<T: Replicated> Link<T> {
     /// Forgets everything about the peer, except for its rate limits.
     fn forget(&mut self) {
         self.idle_until = 0;
-        self.names = Names::new();
+        self.names = Names::default();
         self.state.reported = Reported::default();
         self.state.announced = 0;
         self.state.peer = self.state.peer.anew();

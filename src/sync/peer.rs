@@ -47,7 +47,7 @@ impl Name {
 ///
 /// Outside groups, events are accepted from every peer. Only an authenticated peer can make this
 /// replica give up an id, or have its [horizon](Self::note) accepted.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 #[allow(clippy::struct_excessive_bools, reason = "each is known or done at a time of its own")]
 pub(super) struct Peer {
     /// The name that the application has authenticated the peer by, if it has.
@@ -125,18 +125,7 @@ impl Peer {
     /// Creates a peer that has not sent anything yet. `authenticated` is its name if the transport
     /// has authenticated it.
     pub(super) fn new(authenticated: Option<PeerName>) -> Self {
-        Peer {
-            authenticated,
-            is_new: false,
-            name: None,
-            sent_name: None,
-            was_refused: false,
-            is_notified: false,
-            is_outdated: false,
-            settled: None,
-            settles_from: 0,
-            notes_from: 0,
-        }
+        Peer { authenticated, ..Peer::default() }
     }
 
     /// Returns true if the peer is authenticated.
@@ -259,11 +248,7 @@ impl Peer {
 
     /// Returns the founder of the peer's group if it was founded separately and the peer is
     /// authenticated.
-    fn founder_apart<T: Replicated>(
-        &self,
-        group: &Members<'_, T>,
-        peer_version: &Version,
-    ) -> Option<ReplicaId> {
+    fn founder_apart(&self, group: &Members<'_>, peer_version: &Version) -> Option<ReplicaId> {
         let name = self.name.filter(|_| self.authenticated.is_some())?;
         let founder = name.founder?;
         let is_apart =
@@ -273,7 +258,7 @@ impl Peer {
 
     /// Returns true if the peer is not in this replica's group, so no facts are compared with it.
     pub(super) fn is_stranger<T: Replicated>(&self, replica: &Replica<T>, peer_version: &Version) -> bool {
-        let is_stranger = |(group, name): (Members<'_, T>, Name)| {
+        let is_stranger = |(group, name): (Members<'_>, Name)| {
             group.membership(name.id) != Membership::Left
                 && !group.counts(name.id, |dot| peer_version.contains(dot))
         };
@@ -304,20 +289,23 @@ impl Peer {
         peer_version: &Version,
         content: &Content<'_, T>,
     ) -> Result<Verdict, LinkError> {
-        let Some(group) = replica.group() else { return Ok(Verdict::Yes) };
+        let Some((group, rules)) = replica.group().zip(replica.rules()) else { return Ok(Verdict::Yes) };
+        let roster = rules.roster;
         let Some(name) = self.name else { return Err(LinkError::Protocol("in a group, a name comes first")) };
         match (group.own_membership(), content) {
             // A replica that has left still sends its events, but accepts none.
             (Membership::Left, _) => return Ok(Verdict::Ignore),
-            (Membership::Stranger, Content::State(state, _)) if group.may_begin_with(state, name.id) => {
+            (Membership::Stranger, Content::State(state, _))
+                if group.may_begin_with(roster(state), name.id) =>
+            {
                 return Ok(Verdict::Yes);
             }
             (Membership::Stranger, _) => return Err(LinkError::Outside),
             (Membership::Member, _) => {}
         }
         match content {
-            Content::Events(delta) => group.check_events(name.id, peer_version, delta)?,
-            Content::State(state, seen) => group.check_state(name.id, peer_version, state, seen)?,
+            Content::Events(delta) => group.check_events(name.id, peer_version, (rules.brought)(delta))?,
+            Content::State(state, seen) => group.check_state(name.id, peer_version, roster(state), seen)?,
             Content::Facts if group.membership(name.id) == Membership::Left => {
                 return Err(LinkError::HasLeft(name.id));
             }
@@ -338,7 +326,7 @@ impl Peer {
         now: u64,
     ) {
         let (id, made) = (replica.id(), new_events.last(replica.id()));
-        if !replica.is_behind(made) || replica.successor().is_some() {
+        if !replica.writer.is_behind(made) || replica.successor().is_some() {
             return;
         }
         let is_believed = self.authenticated.is_some_and(|peer| replica.shared.id_quota.spend(peer, id, now));

@@ -61,7 +61,7 @@ mod tests;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use self::asking::{Asking, Solving, Taking};
+use self::asking::{Asking, Solving};
 pub(super) use self::common::Common;
 pub(super) use self::message::Ask;
 pub(crate) use self::message::Message;
@@ -143,7 +143,7 @@ pub(super) enum Reconciling<D> {
     /// This side has sent its state or a confirmation, and waits for the solution.
     Giving(Shown),
     /// This side waits for the peer's state.
-    Taking(Taking<D>),
+    Taking(Asking<D>),
 }
 
 /// The maximum number of tables that are read together. Each has as many cells as those before it
@@ -151,34 +151,6 @@ pub(super) enum Reconciling<D> {
 const MAX_TABLES: u64 = 6;
 
 impl<D: PortableDelta> Reconciling<D> {
-    /// Asks a peer at version `peer_version`.
-    ///
-    /// `scan` is of `state`, and the peer must know the version of that. The writers of the facts
-    /// must not be able to predict `salt`. The peer may, since it can make up its own facts anyway.
-    pub(super) fn ask<T: Portable<Delta = D>>(
-        scan: Arc<Scan>,
-        state: &T,
-        peer_version: &Version,
-        salt: u64,
-    ) -> Step<D> {
-        asking::ask(scan, state, peer_version, salt)
-    }
-
-    /// Answers a peer at version `peer_version`.
-    ///
-    /// `scan` is of `state`, and the peer must receive the version of that before the answer. Cells
-    /// are sent as long as they take fewer bytes than the smaller of the two states, in which a
-    /// fact takes `fact_bytes`.
-    pub(super) fn serve<T: Portable<Delta = D>>(
-        scan: Arc<Scan>,
-        state: &T,
-        peer_version: &Version,
-        ask: Ask,
-        fact_bytes: u64,
-    ) -> Step<D> {
-        serving::serve(scan, state, peer_version, ask, fact_bytes)
-    }
-
     /// Handles any other message of the peer, which is at version `peer_version`.
     pub(super) fn handle(
         self,
@@ -207,11 +179,10 @@ impl<D: PortableDelta> Reconciling<D> {
     /// if the two states can be compared. The caller joins with `state`.
     pub(super) fn handle_state<T: Portable<Delta = D>>(self, state: &T) -> Option<Message<D>> {
         match self {
-            Reconciling::Taking(taking) => taking.take(state),
+            Reconciling::Asking(asking) | Reconciling::Taking(asking) => asking.take(state),
             Reconciling::Solving(solving) | Reconciling::Checking(solving, ..) => {
                 solving.taking().take(state)
             }
-            Reconciling::Asking(asking) => asking.taking().take(state),
             // These have not asked for a state, so they do not compare it.
             Reconciling::Serving(_) | Reconciling::Giving(_) => None,
         }
@@ -253,7 +224,7 @@ impl<D: PortableDelta> Reconciling<D> {
             | Reconciling::Checking(Solving { scan, .. }, ..)
             | Reconciling::Serving(Serving { shown: Shown { scan, .. }, .. })
             | Reconciling::Giving(Shown { scan, .. })
-            | Reconciling::Taking(Taking { scan, .. }) => scan,
+            | Reconciling::Taking(Asking { scan, .. }) => scan,
         }
     }
 }

@@ -14,14 +14,15 @@ use self::batch::Batch;
 use self::cache::Cache;
 use self::id_quota::IdQuota;
 use self::presence::Presence;
-use self::turn::{Permit, Ticket, Turn};
+use self::turn::Turn;
 use super::group::identity::GroupData;
 use super::reconcile::Scan;
 use crate::causality::{ReplicaId, Version};
-use crate::kernel::{Data, DeltaOf, Events};
+use crate::kernel::{Data, Events};
 use crate::replica::log::Entry;
 use crate::replica::{Replica, Replicated};
 
+#[derive(Default)]
 pub(crate) struct Shared<D: Data> {
     /// The data about its group, if the replica is in one.
     pub(super) group_data: Option<GroupData<D>>,
@@ -30,30 +31,16 @@ pub(crate) struct Shared<D: Data> {
     /// The greatest untrusted report of the replica's own writes: the id, and the number of writes.
     pub(super) claimed: Option<(ReplicaId, u64)>,
     pub(super) presence: Presence,
-    cache: Cache,
+    pub(super) cache: Cache,
     batch: Batch,
     /// The turns of the links that pull a state.
-    turn: Turn,
+    pub(super) turn: Turn,
 }
 
 impl<D: Data> Shared<D> {
     /// Puts a fork with a new id into the group of its parent, if there is one.
     pub(crate) fn follow(&mut self, parent: &Self, id: ReplicaId) {
         self.group_data = parent.group_data.as_ref().map(|group_data| GroupData::new(group_data.rules, id));
-    }
-}
-
-impl<D: Data> Default for Shared<D> {
-    fn default() -> Self {
-        Shared {
-            group_data: None,
-            id_quota: IdQuota::default(),
-            claimed: None,
-            presence: Presence::default(),
-            cache: Cache::default(),
-            batch: Batch::default(),
-            turn: Turn::default(),
-        }
     }
 }
 
@@ -67,13 +54,6 @@ pub(super) struct Revision {
     id: ReplicaId,
     next_id: Option<ReplicaId>,
     announcements: u64,
-}
-
-impl<D: Data> Replica<D> {
-    /// Returns false if the replica is in a group, and a stranger has written some of the delta.
-    pub(crate) fn admits(&self, delta: &DeltaOf<D>) -> bool {
-        self.shared.group_data.as_ref().is_none_or(|group_data| (group_data.rules.admits)(self, delta))
-    }
 }
 
 impl<D: Replicated> Replica<D> {
@@ -99,10 +79,6 @@ impl<D: Replicated> Replica<D> {
         }
     }
 
-    pub(crate) fn jumps(&self) -> u64 {
-        self.jumps
-    }
-
     /// Returns the facts of the present state, shared by all links that compare them with peers at
     /// the horizon `peer_horizon`.
     pub(super) fn scan(&mut self, peer_horizon: &Version) -> Arc<Scan> {
@@ -117,14 +93,5 @@ impl<D: Replicated> Replica<D> {
     /// Returns the present state as a message, if another link is sending it.
     pub(super) fn shared_state(&self) -> Option<Arc<Vec<u8>>> {
         self.shared.cache.shared_state(self.state())
-    }
-
-    pub(super) fn cache(&mut self) -> &mut Cache {
-        &mut self.shared.cache
-    }
-
-    /// Returns a permit to pull a state once it is the link's turn.
-    pub(super) fn permit(&mut self, ticket: &Ticket, now: u64, turn: u64) -> Option<Permit> {
-        self.shared.turn.permit(ticket, now, turn)
     }
 }

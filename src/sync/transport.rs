@@ -41,7 +41,7 @@ const MAX_UNMET: usize = 512;
 /// a fraction of `Config::retry`.
 const ACKNOWLEDGE_AFTER: u32 = 16;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Stream {
     /// This side's session number.
     mine: u32,
@@ -108,24 +108,7 @@ pub(crate) struct Arrival<'a> {
 impl Stream {
     /// Creates a stream. `session` is this side's session number, and is not 0.
     pub(crate) fn new(session: u32) -> Self {
-        Stream {
-            mine: session,
-            handshake: Payload::default(),
-            peer: None,
-            hint: None,
-            dead: Vec::new(),
-            must_call: false,
-            called_at: 0,
-            call_at: 0,
-            outgoing: Outgoing::default(),
-            window: Window::new(),
-            incoming: Incoming::new(),
-            owed: Owed::default(),
-            round_trip: None,
-            received_at: None,
-            polled: 0,
-            progress_at: 0,
-        }
+        Stream { mine: session, ..Stream::default() }
     }
 
     /// Returns a stream that starts anew under another session number.

@@ -11,7 +11,7 @@ use crate::causality::{Dot, Version};
 use crate::kernel::{Change, DotMapChange, Step};
 
 /// The changes of an [`Arranged`](super::Arranged). `C` is the change of an item's content.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct ArrangedChange<C> {
     /// Sorted by dot.
     pub(crate) facts: Blocks<(Dot, Fact)>,
@@ -25,6 +25,13 @@ pub struct ArrangedChange<C> {
 pub(super) struct Journal {
     pub(super) trails: Vec<(Dot, Trail)>,
     pub(super) done: Vec<(Dot, Done)>,
+}
+
+/// Returns the trail of a transaction.
+pub(super) fn trail_of(journal: Option<&Journal>) -> Trail {
+    let mut trails: Vec<_> = journal.iter().flat_map(|journal| &journal.trails).collect();
+    trails.sort_by_key(|(dot, _)| *dot);
+    trails.into_iter().flat_map(|(_, trail)| trail).copied().collect()
 }
 
 impl<C> ArrangedChange<C> {
@@ -41,25 +48,12 @@ impl<C> ArrangedChange<C> {
         }
     }
 
-    /// Returns the trail of the transaction.
-    pub(super) fn trail(&self) -> Trail {
-        let mut trails: Vec<_> = self.journal.iter().flat_map(|journal| &journal.trails).collect();
-        trails.sort_by_key(|(dot, _)| *dot);
-        trails.into_iter().flat_map(|(_, trail)| trail).copied().collect()
-    }
-
     fn unite_facts(&mut self, mut facts: Blocks<(Dot, Fact)>) {
         // The facts of the smaller group are looked up.
         if self.facts.len() < facts.len() {
             core::mem::swap(&mut self.facts, &mut facts);
         }
         facts.into_few().into_iter().for_each(|(dot, fact)| self.insert(dot, fact));
-    }
-}
-
-impl<C> Default for ArrangedChange<C> {
-    fn default() -> Self {
-        ArrangedChange::new(Blocks::default(), DotMapChange::default())
     }
 }
 

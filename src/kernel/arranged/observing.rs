@@ -7,7 +7,8 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use super::layout::Trail;
+use super::change::trail_of;
+use super::layout::{Board, Trail};
 use super::{Arranged, Place, Rules, Slot};
 use crate::kernel::observe::{Entry, Observe, each_key};
 use crate::kernel::{Applying, Between, Change, Comparison, DotStore, Splice};
@@ -25,6 +26,17 @@ pub struct Rearranged<D> {
     pub(crate) items: BTreeMap<Place, Entry<D>>,
 }
 
+/// Returns the changes of the order, from slots that have lost (true) or gained an item.
+fn splices_of(mut slots: Vec<(Slot, bool, Place)>, board: &Board) -> BTreeMap<Option<Place>, Splices> {
+    let mut order = BTreeMap::<_, Splices>::new();
+    slots.sort_by_cached_key(|(slot, ..)| board.slots.rank(*slot));
+    for (slot, is_old, item) in slots {
+        let splices = order.entry(board.parent(slot.list).copied()).or_default();
+        Splice::add(splices, board.slots.index(slot), is_old, Vec::from([item]));
+    }
+    order
+}
+
 impl<R: Rules, S: DotStore> Arranged<R, S> {
     fn moved(&self, trail: Trail) -> Moved {
         // The first entry for an item has the slot before the whole change.
@@ -36,19 +48,13 @@ impl<R: Rules, S: DotStore> Arranged<R, S> {
 
     /// Returns the changes of the order, from earlier slots of this store.
     fn splices(&self, moved: &Moved) -> BTreeMap<Option<Place>, Splices> {
-        let mut order = BTreeMap::<_, Splices>::new();
-        let Some(board) = self.layout().map(|layout| &layout.board) else { return order };
+        let Some(board) = self.layout().map(|layout| &layout.board) else { return BTreeMap::new() };
         let slots =
             moved.iter().flat_map(|(item, old)| [(*old, true, *item), (self.slot(item), false, *item)]);
         let mut slots: Vec<_> =
             slots.filter_map(|(slot, is_old, item)| Some((slot?, is_old, item))).collect();
         slots.retain(|(slot, ..)| self.has(board.parent(slot.list)));
-        slots.sort_by_cached_key(|(slot, ..)| board.slots.rank(*slot));
-        for (slot, is_old, item) in slots {
-            let splices = order.entry(board.parent(slot.list).copied()).or_default();
-            Splice::add(splices, board.slots.index(slot), is_old, Vec::from([item]));
-        }
-        order
+        splices_of(slots, board)
     }
 
     /// Returns the items whose slots differ from those in an earlier store, and the changes of the
@@ -56,10 +62,12 @@ impl<R: Rules, S: DotStore> Arranged<R, S> {
     fn compare(&self, before: &Self) -> (Moved, BTreeMap<Option<Place>, Splices>) {
         let dot = |slot: Option<Slot>| slot.map(|slot| slot.dot);
         let all = before.walk(None).chain(self.walk(None)).map(|(_, item)| (*item, before.slot(item)));
-        let moved: Moved = all.filter(|(item, old)| dot(*old) != dot(self.slot(item))).collect();
+        let (mut moved, mut order) = (Moved::new(), BTreeMap::new());
+        moved.extend(all.filter(|(item, old)| dot(*old) != dot(self.slot(item))));
         let parents = moved.keys().flat_map(|item| [before, self].map(|store| store.parent(item).copied()));
-        let mut order: BTreeMap<_, _> = parents.map(|parent| (parent, Splices::new())).collect();
-        order.retain(|parent, _| self.has(parent.as_ref()));
+        order.extend(
+            parents.filter(|parent| self.has(parent.as_ref())).map(|parent| (parent, Splices::new())),
+        );
         for (parent, splices) in &mut order {
             let mut old = before.children(parent.as_ref()).peekable();
             // The items that have kept their slots are in the same order in both.
@@ -92,8 +100,8 @@ impl<R: Rules, S: Observe> Arranged<R, S> {
         });
         let changed =
             changed.into_iter().filter(|(item, diff)| *diff != S::Diff::default() && self.has(Some(item)));
-        let mut items: BTreeMap<_, _> = changed.map(|(item, diff)| (item, Entry::Changed(diff))).collect();
-        let nothing = S::default();
+        let (nothing, mut items) = (S::default(), BTreeMap::new());
+        items.extend(changed.map(|(item, diff)| (item, Entry::Changed(diff))));
         for (item, old) in moved {
             match (old, self.get(&item)) {
                 (_, None) => items.insert(item, Entry::Removed),
@@ -112,7 +120,9 @@ impl<R: Rules, S: Observe> Arranged<R, S> {
 impl<R: Rules, S: DotStore> Comparison<'_, Arranged<R, S>> {
     /// Returns the items that a transaction has moved; `None` if the earlier store is whole.
     fn journal(self) -> Option<Moved> {
-        self.change.filter(|_| self.before.is_excerpt).map(|change| self.after.moved(change.trail()))
+        self.change
+            .filter(|_| self.before.is_excerpt)
+            .map(|change| self.after.moved(trail_of(change.journal.as_deref())))
     }
 
     pub(super) fn had_items(self) -> bool {

@@ -132,8 +132,8 @@ impl<R: Rules, S: DotStore> Edit<'_, Arranged<R, S>> {
                 refused.extend(Some(done.item).filter(|_| done.act != Act::Move));
             }
         }
-        let inserted = added.iter().filter(|(_, done)| done.act == Act::Insert).map(|(_, done)| done.item);
-        let (inserted, names) = (inserted.collect::<BTreeSet<_>>(), self.cx.names());
+        let (mut inserted, names) = (BTreeSet::new(), self.cx.names());
+        inserted.extend(added.iter().filter(|(_, done)| done.act == Act::Insert).map(|(_, done)| done.item));
         for (item, part) in inverse.contents.keys {
             // Others have removed the item; or they have added to a new one, of which half would be left.
             let is_new = inserted.contains(&item);

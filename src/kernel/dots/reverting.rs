@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 use super::Dots;
 use crate::blocks::{Blocks, Few};
 use crate::causality::{Dot, Names};
+use crate::kernel::small_map::sort_by;
 use crate::kernel::{Capturing, DotsChange, Edit, EditContext, Event, Reverting, Rule};
 
 impl<V> Event<V> {
@@ -71,7 +72,9 @@ impl<V: Clone + Eq> Dots<V> {
             Rule::Each if !all.contains(dot) => None,
             _ => Some(Event::of_fact(dot, None)),
         }));
-        facts.sort_by_key(|event| event.dot);
+        if !facts.is_sorted_by_key(|event| event.dot) {
+            sort_by(&mut facts, |a, b| a.dot.cmp(&b.dot));
+        }
         // A fact that was to be put back may be here again.
         facts.dedup_by_key(|event| event.dot);
         inverse.events = facts.into();

@@ -135,7 +135,7 @@ pub(super) fn whole(n: u64) -> usize {
 }
 
 /// The changes of a sequence: runs and deletions, each sorted by dot.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct SeqChange<V> {
     pub(crate) runs: Vec<Run<V>>,
     pub(crate) deletions: Vec<Deletion>,
@@ -162,12 +162,6 @@ pub(super) struct Lost<V> {
 impl<V> fmt::Debug for Lost<V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Lost").field("runs", &self.runs).finish_non_exhaustive()
-    }
-}
-
-impl<V: Default> Default for SeqChange<V> {
-    fn default() -> Self {
-        SeqChange { runs: Vec::new(), deletions: Vec::new(), lost: None }
     }
 }
 

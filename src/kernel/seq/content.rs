@@ -187,7 +187,7 @@ impl<V: Values> Content<V> {
     /// Returns the position of the next span, from this position on.
     pub(super) fn next(&self, mut position: Position) -> Option<Position> {
         while position.at == self.leaf(position).spans.len() {
-            position = Position { leaf: self.order.next(position.leaf)?, at: 0 };
+            position = Position { leaf: self.order.ahead(position.leaf, 1)?, at: 0 };
         }
         Some(position)
     }
@@ -195,7 +195,7 @@ impl<V: Values> Content<V> {
     /// Returns the position of the span before this position.
     pub(super) fn previous(&self, mut position: Position) -> Option<Position> {
         while position.at == 0 {
-            let leaf = self.order.previous(position.leaf)?;
+            let leaf = self.order.back(position.leaf, 1)?;
             position = Position { leaf, at: self.leaves[leaf as usize].spans.len() };
         }
         Some(Position { at: position.at - 1, ..position })
@@ -260,7 +260,7 @@ impl<V: Values> Content<V> {
         }
         // At the end of a text, only the last span moves to the new leaf. So the leaves of a text
         // that grows there stay full.
-        let is_end = position.at == len && self.order.next(position.leaf).is_none();
+        let is_end = position.at == len && self.order.ahead(position.leaf, 1).is_none();
         let middle = if is_end { len - 1 } else { len / 2 };
         let leaf = &mut self.leaves[position.leaf as usize];
         let values = leaf.values.split_off(leaf.before(middle));

@@ -60,8 +60,8 @@ impl Order {
         }
     }
 
-    /// Returns the group of a leaf, and its place there.
-    fn place(&self, leaf: u32) -> (usize, usize) {
+    /// Returns the group of a leaf, and its place there. These are greater for later leaves.
+    pub(super) fn place(&self, leaf: u32) -> (usize, usize) {
         // Nearly always it is the leaf that was changed last.
         if leaf == self.last.leaf {
             return (self.last.group, self.last.place);
@@ -69,11 +69,6 @@ impl Order {
         let group = self.of[leaf as usize] as usize;
         let place = self.groups[group].leaves.iter().position(|other| *other == leaf);
         (group, place.expect("each leaf is in its group"))
-    }
-
-    /// Returns a number that is greater for later leaves.
-    pub(super) fn rank(&self, leaf: u32) -> (usize, usize) {
-        self.place(leaf)
     }
 
     /// Changes the count of a leaf.
@@ -163,18 +158,6 @@ impl Order {
         groups + self.groups[group].counts[..place].iter().map(|count| *count as usize).sum::<usize>()
     }
 
-    pub(super) fn next(&self, leaf: u32) -> Option<u32> {
-        let (group, place) = self.place(leaf);
-        let next = self.groups[group].leaves.get(place + 1);
-        next.or_else(|| self.groups.get(group + 1)?.leaves.first()).copied()
-    }
-
-    pub(super) fn previous(&self, leaf: u32) -> Option<u32> {
-        let (group, place) = self.place(leaf);
-        let previous = place.checked_sub(1).map(|place| self.groups[group].leaves[place]);
-        previous.or_else(|| self.groups[..group].last()?.leaves.last().copied())
-    }
-
     /// Returns the leaf that comes `by` leaves later.
     pub(super) fn ahead(&self, leaf: u32, by: usize) -> Option<u32> {
         let (group, place) = self.place(leaf);
@@ -233,8 +216,8 @@ mod tests {
             let mut before = 0;
             for (at, (leaf, count)) in model.iter().enumerate() {
                 prop_assert_eq!(order.before(*leaf), before);
-                prop_assert_eq!(order.next(*leaf), model.get(at + 1).map(|(leaf, _)| *leaf));
-                prop_assert_eq!(order.previous(*leaf), at.checked_sub(1).map(|at| model[at].0));
+                prop_assert_eq!(order.ahead(*leaf, 1), model.get(at + 1).map(|(leaf, _)| *leaf));
+                prop_assert_eq!(order.back(*leaf, 1), at.checked_sub(1).map(|at| model[at].0));
                 for by in [1, 2, at / 2, model.len() / 2] {
                     prop_assert_eq!(order.ahead(*leaf, by), model.get(at + by).map(|(leaf, _)| *leaf));
                     prop_assert_eq!(order.back(*leaf, by), at.checked_sub(by).map(|at| model[at].0));

@@ -148,7 +148,7 @@ impl Subtrees {
 
 impl<V: Values> Content<V> {
     pub(super) fn rank(&self, Spot { position, offset }: Spot) -> Rank {
-        (self.order.rank(position.leaf), position.at, offset)
+        (self.order.place(position.leaf), position.at, offset)
     }
 
     /// Returns the number of visible elements before an element.

@@ -230,8 +230,11 @@ impl Folder {
     }
 }
 
-/// Reads the history of a replica.
-fn read<D: Replicated>(disk: &dyn Disk, past: Option<Past>, name: &str) -> Result<History<D>, FolderError> {
+/// Records by their numbers, each with its time.
+type Records = BTreeMap<u64, (Option<u64>, Vec<u8>)>;
+
+/// Collects the records of a replica from logs and snapshots.
+fn records_of(disk: &dyn Disk, past: Option<Past>, name: &str) -> Result<Records, FolderError> {
     let (mut logs, mut snapshots, mut latest) = (BTreeMap::new(), Vec::new(), 0);
     for (path, _) in disk.list()? {
         let file = former(&path).map_or(&*path, |(file, _)| file);
@@ -272,9 +275,14 @@ fn read<D: Replicated>(disk: &dyn Disk, past: Option<Past>, name: &str) -> Resul
         }
     }
     let last = records.last_key_value().map_or(0, |(number, _)| *number);
-    let mut history = History::new();
     // Lower numbers belong to a deleted replica of this name.
-    for (at, record) in records.split_off(&(last / LIFE * LIFE)).into_values() {
+    Ok(records.split_off(&(last / LIFE * LIFE)))
+}
+
+/// Reads the history of a replica.
+fn read<D: Replicated>(disk: &dyn Disk, past: Option<Past>, name: &str) -> Result<History<D>, FolderError> {
+    let mut history = History::new();
+    for (at, record) in records_of(disk, past, name)?.into_values() {
         // Any other error means that an earlier record is missing. The history then lacks some
         // versions.
         if let Err(error @ RecordError::OtherType) = history.add(record, at) {

@@ -1,22 +1,13 @@
 //! The names of replicas as names of files.
 
+use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 /// Returns a name for a file, also on systems that ignore case.
 pub(super) fn escaped(name: &str) -> String {
-    let mut file = String::new();
-    for byte in name.bytes() {
-        if is_plain(byte) {
-            file.push(byte.into());
-        } else {
-            let digits =
-                [byte >> 4, byte & 15].map(|digit| char::from_digit(digit.into(), 16).unwrap_or_default());
-            file.push('%');
-            file.extend(digits);
-        }
-    }
-    file
+    let escape = |byte| if is_plain(byte) { char::from(byte).into() } else { format!("%{byte:02x}") };
+    name.bytes().map(escape).collect()
 }
 
 fn is_plain(byte: u8) -> bool {
@@ -44,8 +35,6 @@ pub(super) fn parse(name: &str) -> Option<(String, u64)> {
 
 #[cfg(test)]
 mod tests {
-    use alloc::format;
-
     use super::*;
 
     #[test]

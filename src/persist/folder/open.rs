@@ -236,7 +236,7 @@ impl Folder {
             replica.number_records_after(first_number);
         }
         root.found = Vec::new();
-        root.mark = replica.stored_mark();
+        root.mark = replica.durable.mark();
         self.snapshots += len;
         Ok(replica)
     }

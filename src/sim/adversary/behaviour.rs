@@ -6,6 +6,9 @@ use crate::kernel::{DeltaOf, Events};
 use crate::replica::Replicated;
 use crate::sim::Random;
 use crate::sim::forger::{Cue, Part};
+use crate::sync::link::Report;
+use crate::sync::message::Message;
+use crate::sync::peer::{Name, Outside};
 
 /// The behaviour of an adversary in a conversation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -199,7 +202,7 @@ impl<T: Replicated> Conversation<T> {
             // Without an answer, the peer waits until its timeout.
             _ if self.behaviour == Behaviour::HalfConversation || context.random.per_mille(150) => {}
             // A state without events removes nothing from the peer, so it forges no events.
-            Cue::Whole => self.forger.say_state(T::State::default()),
+            Cue::Whole => self.forger.say(&Message::State(T::State::default())),
             Cue::Answer if context.random.per_mille(200) => {
                 self.forger.say_part(&Part::Whole { ahead: &version });
             }
@@ -227,11 +230,11 @@ impl<T: Replicated> Conversation<T> {
                 for _ in 0..context.random.below(6) {
                     let (id, founder) = (context.alias(), context.name());
                     let successor = context.random.per_mille(300).then(|| context.name());
-                    self.forger.say_name_in(id, Some(founder), successor);
+                    self.forger.say(&Message::Name(Name { id, founder: Some(founder), successor }));
                 }
                 if context.random.per_mille(100) {
                     // A node that believed this would give up its state.
-                    self.forger.say_left();
+                    self.forger.say(&Message::Outside(Outside { has_left: true }));
                 }
             }
             Behaviour::FalseIblts => self.compare(context),
@@ -242,7 +245,7 @@ impl<T: Replicated> Conversation<T> {
                 // Events beyond the log make the node ask for a state.
                 if context.random.per_mille(200) {
                     self.claim(context);
-                    self.forger.say_beyond();
+                    self.forger.say(&Message::Beyond);
                 }
             }
             Behaviour::FalseAcknowledgements => {
@@ -257,16 +260,17 @@ impl<T: Replicated> Conversation<T> {
             Behaviour::SlowReading => self.read_slowly(context),
             Behaviour::OtherGroup => {
                 let (id, founder) = (context.id(), context.id());
-                self.forger.say_name_in(id, Some(founder), None);
+                self.forger.say(&Message::Name(Name { id, founder: Some(founder), successor: None }));
                 self.claim(context);
             }
             Behaviour::FalseHorizons => {
                 self.claim(context);
                 let horizon = context.version();
-                self.forger.say_settled(horizon);
+                self.forger.say(&Message::Settled(horizon));
             }
             Behaviour::UnaskedStates => {
-                (0..context.random.below(10)).for_each(|_| self.forger.say_state(T::State::default()));
+                (0..context.random.below(10))
+                    .for_each(|_| self.forger.say(&Message::State(T::State::default())));
             }
             Behaviour::Names => {
                 let count = context.random.below(200);
@@ -277,7 +281,7 @@ impl<T: Replicated> Conversation<T> {
             Behaviour::OtherCode => {
                 self.claim(context);
                 match context.random.below(4) {
-                    0 => self.forger.say_outdated(),
+                    0 => self.forger.say(&Message::Outdated),
                     1 => self.send_events(context),
                     // The link of the node then accepts nothing more from here.
                     _ => self.forger.say_newer(),
@@ -298,7 +302,11 @@ impl<T: Replicated> Conversation<T> {
         if context.random.per_mille(700) {
             self.forger.say_have(&version);
         } else {
-            self.forger.say_have_more(version, context.random.number());
+            self.forger.say(&Message::Have(Report {
+                new_events: version,
+                is_whole: false,
+                print: context.random.number(),
+            }));
         }
     }
 
@@ -310,7 +318,7 @@ impl<T: Replicated> Conversation<T> {
         let (salt, bits) = (context.random.number(), context.random.below(40));
         let facts = context.random.below(1 << bits);
         match context.random.below(4) {
-            0 => self.forger.say_beyond(),
+            0 => self.forger.say(&Message::Beyond),
             1 => self.forger.say_part(&Part::More),
             _ => {
                 let ask = Part::Ask { salt, ahead: &ahead, horizon: &horizon, facts, buckets: &buckets };
@@ -355,9 +363,9 @@ impl<T: Replicated> Conversation<T> {
         self.claim(context);
         for _ in 0..context.random.below(20) {
             match context.random.below(4) {
-                0 => self.forger.say_whole(),
-                1 => self.forger.say_beyond(),
-                2 => self.forger.say_repeat(),
+                0 => self.forger.say(&Message::Whole),
+                1 => self.forger.say(&Message::Beyond),
+                2 => self.forger.say(&Message::Repeat),
                 _ => self.forger.say_have(&Version::new()),
             }
         }
@@ -372,7 +380,7 @@ impl<T: Replicated> Conversation<T> {
             self.read(&frame, context);
         }
         if context.random.per_mille(100) {
-            self.forger.say_whole();
+            self.forger.say(&Message::Whole);
         }
     }
 
@@ -381,7 +389,7 @@ impl<T: Replicated> Conversation<T> {
         let delta = context.delta();
         // In a group, and after the end of all faults, there are no events to send.
         if !delta.events().is_empty() {
-            self.forger.say_events(delta);
+            self.forger.say(&Message::Events(delta));
         }
     }
 }

@@ -8,12 +8,11 @@
 //! use.
 
 use alloc::collections::BTreeSet;
-use alloc::vec::Vec;
 
 use super::acknowledged::Acknowledgements;
 use super::membership::{Members, Membership, Rules};
 use crate::causality::{ReplicaId, Version};
-use crate::kernel::Data;
+use crate::kernel::{Data, DeltaOf};
 use crate::replica::{Replica, Replicated};
 
 /// The maximum number of groups that may wait until this one is quiescent. Others must ask again.
@@ -49,7 +48,7 @@ pub fn trust<T: Replicated>(replica: &mut Replica<T>, version: &Version) {
     let made = version.last(replica.id());
     if replica.shared.group_data.is_none() {
         replica.writer.handle_count(made);
-    } else if replica.is_behind(made) {
+    } else if replica.writer.is_behind(made) {
         // The replica stays a member under its old id until the next one is admitted.
         replica.writer.reserve();
     }
@@ -64,7 +63,7 @@ pub fn trust<T: Replicated>(replica: &mut Replica<T>, version: &Version) {
 /// replica that you trust, and call [`trust`] with its version.
 pub fn claimed<T: Replicated>(replica: &Replica<T>) -> Option<u64> {
     let (id, made) = replica.shared.claimed?;
-    (id == replica.id() && replica.is_behind(made)).then_some(made)
+    (id == replica.id() && replica.writer.is_behind(made)).then_some(made)
 }
 
 /// Detection of forgotten writes.
@@ -75,25 +74,29 @@ impl<T: Replicated> Replica<T> {
         let before = self.shared.claimed.filter(|(of, _)| *of == id);
         self.shared.claimed = before.max(Some((id, made)));
     }
-
-    /// Returns true if the replica knows of fewer writes of its own.
-    pub(crate) fn is_behind(&self, made: u64) -> bool {
-        self.writer.is_behind(made)
-    }
 }
 
 /// Membership.
-impl<T: Replicated> Replica<T> {
+impl<T: Data> Replica<T> {
     /// Returns the replica's group, if it is in one.
-    pub(crate) fn group(&self) -> Option<Members<'_, T>> {
+    pub(crate) fn group(&self) -> Option<Members<'_>> {
         let GroupData { rules, name, .. } = self.shared.group_data.as_ref()?;
-        let mut group = Members { rules, state: self.state(), me: self.id() };
+        let mut group = Members { roster: (rules.roster)(self.state()), me: self.id() };
         if group.own_membership() == Membership::Stranger {
             // No member has admitted the present id yet, so the replica remains the member that it
             // was.
             group.me = *name;
         }
         Some(group)
+    }
+
+    pub(crate) fn rules(&self) -> Option<&Rules<T>> {
+        self.shared.group_data.as_ref().map(|group_data| &group_data.rules)
+    }
+
+    /// Returns false if the replica is in a group, and a stranger has written some of the delta.
+    pub(crate) fn admits(&self, delta: &DeltaOf<T>) -> bool {
+        self.group().zip(self.rules()).is_none_or(|(group, rules)| group.admits((rules.brought)(delta)))
     }
 
     /// Returns the id that a member must admit before the replica can write; `None` if it can write
@@ -146,14 +149,14 @@ impl<T: Replicated> Replica<T> {
 
     /// Admits a replica with an empty state, or a member under its next id.
     pub(crate) fn admit_newcomer(&mut self, id: ReplicaId) {
-        if let Some(admit) = self.shared.group_data.as_ref().map(|group_data| group_data.rules.admit) {
+        if let Some(&Rules { admit, .. }) = self.rules() {
             admit(self, id);
         }
     }
 
     /// Reverts an admission that was never used.
     pub(crate) fn withdraw(&mut self, id: ReplicaId) {
-        if let Some(withdraw) = self.shared.group_data.as_ref().map(|group_data| group_data.rules.withdraw) {
+        if let Some(&Rules { withdraw, .. }) = self.rules() {
             withdraw(self, id);
         }
     }
@@ -178,15 +181,9 @@ impl<T: Replicated> Replica<T> {
 
     /// Unites with the waiting groups if this one is quiescent.
     pub(crate) fn unite_if_quiescent(&mut self) {
-        let Some(group_data) =
-            self.shared.group_data.as_mut().filter(|group_data| !group_data.waiting_founders.is_empty())
-        else {
-            return;
-        };
-        let waiting_founders: Vec<ReplicaId> =
-            core::mem::take(&mut group_data.waiting_founders).into_iter().collect();
+        let Some(group_data) = &mut self.shared.group_data else { return };
         let unite = group_data.rules.unite;
-        for founder in waiting_founders {
+        for founder in core::mem::take(&mut group_data.waiting_founders) {
             let Some(group) = self.group() else { return };
             if group.membership(founder) != Membership::Stranger || group.is_pending(founder) {
                 continue;

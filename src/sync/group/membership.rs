@@ -32,10 +32,11 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use crate::causality::{Dot, ReplicaId, Version};
-use crate::kernel::{Data, DeltaOf, Events, Root};
-use crate::replica::{Portable, Replica, Replicated};
+use crate::causality::{Dot, Names, ReplicaId, Version};
+use crate::kernel::{Data, DeltaOf, Newtype};
+use crate::replica::Replica;
 use crate::sync::LinkError;
+use crate::types::{Map, OrSet};
 
 /// The relation of a replica to a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,6 +72,9 @@ pub(crate) struct MemberList {
     begun: BTreeMap<ReplicaId, Vec<Dot>>,
 }
 
+/// The events of a delta, and the admissions among them.
+pub(crate) type Brought<'a> = (&'a Version, MemberList);
+
 impl MemberList {
     pub(crate) fn admit(&mut self, id: ReplicaId, admission: Admission) {
         self.admissions.entry(id).or_default().push(admission);
@@ -81,19 +85,81 @@ impl MemberList {
     }
 }
 
+/// The maximum number of admissions of one replica that are examined. Each of its messages walks
+/// through them, so a hostile member must not be able to add many.
+const MAX_ADMISSIONS: usize = 1_024;
+
+/// The membership data of a state. It leaves out the shared data, so that the rules are compiled
+/// once for all types.
+#[derive(Clone, Copy)]
+pub(crate) struct Roster<'a> {
+    pub(super) admitted: &'a OrSet<ReplicaId>,
+    pub(super) left: &'a OrSet<ReplicaId>,
+    pub(super) united: &'a OrSet<ReplicaId>,
+    pub(super) begun: &'a Map<ReplicaId, OrSet<Dot>>,
+    pub(super) names: &'a Names,
+    pub(super) version: &'a Version,
+    pub(super) horizon: &'a Version,
+}
+
+impl<'a> Roster<'a> {
+    /// Returns the events that put `id` into a set, except for those that were replaced.
+    fn dots_in(self, set: &'a OrSet<ReplicaId>, id: ReplicaId) -> impl Iterator<Item = Dot> {
+        let facts = set.inner().get(&id).into_iter().flat_map(|dots| dots.with_dots(self.names));
+        facts.map(|(dot, ())| dot).take(MAX_ADMISSIONS)
+    }
+
+    fn admissions(self, id: ReplicaId) -> Vec<Admission> {
+        let plain = self.dots_in(self.admitted, id).map(|by| Admission { by, is_union: false });
+        // A union admits the founder of another group, and through it that whole group.
+        plain.chain(self.dots_in(self.united, id).map(|by| Admission { by, is_union: true })).collect()
+    }
+
+    /// Returns the admissions that a replica had seen when it began, as it recorded them.
+    fn begun(self, id: ReplicaId) -> Vec<Dot> {
+        self.begun.get(&id).into_iter().flat_map(OrSet::iter).copied().take(MAX_ADMISSIONS).collect()
+    }
+
+    /// Returns the events that removed a replica.
+    pub(super) fn departures(self, id: ReplicaId) -> impl Iterator<Item = Dot> {
+        self.dots_in(self.left, id)
+    }
+
+    fn has_left(self, id: ReplicaId) -> bool {
+        self.departures(id).next().is_some()
+    }
+
+    /// Returns the founders of the groups that this one has united with, each with the event that
+    /// did it.
+    fn unions(self) -> impl Iterator<Item = (ReplicaId, Dot)> {
+        self.united.iter().flat_map(move |id| self.dots_in(self.united, *id).map(|by| (*id, by)))
+    }
+
+    fn member_list(self) -> MemberList {
+        let mut member_list = MemberList::default();
+        let ids: BTreeSet<ReplicaId> = self.admitted.iter().chain(self.united.iter()).copied().collect();
+        for id in ids {
+            self.admissions(id).into_iter().for_each(|admission| member_list.admit(id, admission));
+            self.begun(id).into_iter().for_each(|with| member_list.begin(id, with));
+        }
+        member_list
+    }
+
+    fn membership(self, id: ReplicaId) -> Membership {
+        if self.has_left(id) {
+            Membership::Left
+        } else if self.dots_in(self.admitted, id).next().is_some() {
+            Membership::Member
+        } else {
+            Membership::Stranger
+        }
+    }
+}
+
 /// How the rules read and write the membership data of a state of type `T`.
 pub(crate) struct Rules<T: Data> {
-    /// Returns true if the writers of a delta are members.
-    pub(crate) admits: fn(&Replica<T>, &DeltaOf<T>) -> bool,
-    pub(crate) admissions: fn(&T::State, ReplicaId) -> Vec<Admission>,
-    /// The admissions that a replica had seen when it began, as it recorded them.
-    pub(crate) begun: fn(&T::State, ReplicaId) -> Vec<Dot>,
-    /// The events that removed a replica.
-    pub(crate) departures: fn(&T::State, ReplicaId) -> Vec<Dot>,
-    /// The founders of the groups that this one has united with, each with the event that did it.
-    pub(crate) unions: fn(&T::State) -> Vec<(ReplicaId, Dot)>,
-    pub(crate) member_list: fn(&T::State) -> MemberList,
-    pub(crate) member_list_of: fn(&DeltaOf<T>) -> MemberList,
+    pub(crate) roster: fn(&T::State) -> Roster<'_>,
+    pub(crate) brought: fn(&DeltaOf<T>) -> Brought<'_>,
     pub(crate) admit: fn(&mut Replica<T>, ReplicaId),
     /// Reverts an admission that was never used.
     pub(crate) withdraw: fn(&mut Replica<T>, ReplicaId),
@@ -112,33 +178,24 @@ impl<T: Data> Clone for Rules<T> {
 impl<T: Data> Copy for Rules<T> {}
 
 /// A group, as the state of one replica describes it.
-pub(crate) struct Members<'a, T: Replicated> {
-    pub(crate) rules: &'a Rules<T>,
-    pub(crate) state: &'a T::State,
+pub(crate) struct Members<'a> {
+    pub(super) roster: Roster<'a>,
     /// The id of this replica in the group.
     pub(crate) me: ReplicaId,
 }
 
-impl<T: Replicated> Members<'_, T> {
+impl Members<'_> {
     pub(crate) fn membership(&self, id: ReplicaId) -> Membership {
-        membership(self.rules, self.state, id)
+        self.roster.membership(id)
     }
 
     pub(crate) fn own_membership(&self) -> Membership {
         self.membership(self.me)
     }
 
-    fn admissions(&self, id: ReplicaId) -> Vec<Admission> {
-        (self.rules.admissions)(self.state, id)
-    }
-
-    fn has_left(&self, id: ReplicaId) -> bool {
-        !(self.rules.departures)(self.state, id).is_empty()
-    }
-
     /// Returns true if the replica was ever admitted or removed.
     fn is_known(&self, id: ReplicaId) -> bool {
-        self.has_left(id) || !self.admissions(id).is_empty()
+        self.roster.has_left(id) || !self.roster.admissions(id).is_empty()
     }
 
     /// Returns true if the replica is a member and has seen an event that admitted it, so its
@@ -153,8 +210,8 @@ impl<T: Replicated> Members<'_, T> {
 
     /// Returns the admissions that this replica began with, unless it has recorded them.
     pub(crate) fn unwritten(&self) -> Vec<Dot> {
-        let is_written = !(self.rules.begun)(self.state, self.me).is_empty();
-        let admissions = self.admissions(self.me);
+        let is_written = !self.roster.begun(self.me).is_empty();
+        let admissions = self.roster.admissions(self.me);
         // A founder began with its own founding, and has no admission to record.
         if is_written || admissions.iter().any(|admission| admission.is_founding(self.me)) {
             return Vec::new();
@@ -169,30 +226,28 @@ impl<T: Replicated> Members<'_, T> {
         &self,
         from: ReplicaId,
         seen: &Version,
-        delta: &DeltaOf<T>,
+        (events, brought): Brought<'_>,
     ) -> Result<(), LinkError> {
         // Its events may depend on facts that others have dropped since they removed it.
-        if self.has_left(from) {
+        if self.roster.has_left(from) {
             return Err(LinkError::HasLeft(from));
         }
         // The events may include the peer's own admission, if the member that admitted it has left
         // since.
-        let (events, brought) = (delta.events(), (self.rules.member_list_of)(delta));
         let has_seen = |admission: &Admission| {
             !admission.is_union && (seen.contains(admission.by) || events.contains(admission.by))
         };
         if !self.leads_here(from, &brought, has_seen) {
             return Err(LinkError::Stranger(from));
         }
-        let new_events = events.difference(self.state.version());
+        let new_events = events.difference(self.roster.version);
         self.stranger_among(&new_events, &brought, false).map_or(Ok(()), |id| Err(LinkError::Stranger(id)))
     }
 
     /// Returns true if every event of the delta was written by an admitted replica.
     /// This is the check for deltas that come by other ways than a link.
-    pub(crate) fn admits(&self, delta: &DeltaOf<T>) -> bool {
-        let new_events = delta.events().difference(self.state.version());
-        self.stranger_among(&new_events, &(self.rules.member_list_of)(delta), false).is_none()
+    pub(crate) fn admits(&self, (events, brought): Brought<'_>) -> bool {
+        self.stranger_among(&events.difference(self.roster.version), &brought, false).is_none()
     }
 
     /// Checks that a replica may bring a state. `peer_version` is the version that it last
@@ -203,13 +258,13 @@ impl<T: Replicated> Members<'_, T> {
         &self,
         from: ReplicaId,
         peer_version: &Version,
-        state: &T::State,
+        state: Roster<'_>,
         seen: &Version,
     ) -> Result<(), LinkError> {
-        if self.has_left(from) {
+        if self.roster.has_left(from) {
             return Err(LinkError::HasLeft(from));
         }
-        let brought = (self.rules.member_list)(state);
+        let brought = state.member_list();
         let is_answered = self.answers_union(seen, &brought);
         let has_seen = |admission: &Admission| {
             let is_seen = peer_version.contains(admission.by) || seen.contains(admission.by);
@@ -219,13 +274,13 @@ impl<T: Replicated> Members<'_, T> {
             return Err(LinkError::Stranger(from));
         }
         // All members have acknowledged the settled events.
-        let mut new_events = seen.difference(self.state.version());
-        new_events.subtract(&state.horizon());
+        let mut new_events = seen.difference(self.roster.version);
+        new_events.subtract(state.horizon);
         if let Some(id) = self.stranger_among(&new_events, &brought, true) {
             return Err(LinkError::Stranger(id));
         }
         // A state of replicas that do not know this one may have settled without waiting for it.
-        match self.membership_among(seen, &brought, |id| !(self.rules.departures)(state, id).is_empty()) {
+        match self.membership_among(seen, &brought, |id| state.has_left(id)) {
             Membership::Member => Ok(()),
             Membership::Left => Err(LinkError::Left),
             Membership::Stranger => Err(LinkError::Outside),
@@ -235,7 +290,7 @@ impl<T: Replicated> Members<'_, T> {
     /// Returns how replicas at version `seen` regard this replica, which has seen all of `seen`
     /// too.
     pub(crate) fn standing_with(&self, seen: &Version) -> Membership {
-        let has_left = |id| (self.rules.departures)(self.state, id).into_iter().any(|dot| seen.contains(dot));
+        let has_left = |id| self.roster.departures(id).any(|dot| seen.contains(dot));
         self.membership_among(seen, &MemberList::default(), has_left)
     }
 
@@ -257,8 +312,8 @@ impl<T: Replicated> Members<'_, T> {
     /// Returns true if a chain of admissions that `has_seen` accepts leads from a replica to an
     /// admission that is known here.
     fn leads_here(&self, id: ReplicaId, brought: &MemberList, has_seen: impl Fn(&Admission) -> bool) -> bool {
-        let is_known = |admission: &Admission| self.state.version().contains(admission.by);
-        leads_back(id, |id| self.valid(id, brought), has_seen, is_known, |id| self.has_left(id))
+        let is_known = |admission: &Admission| self.roster.version.contains(admission.by);
+        leads_back(id, |id| self.valid(id, brought), has_seen, is_known, |id| self.roster.has_left(id))
     }
 
     /// Returns the known or brought admissions of a replica that determine the version with which
@@ -266,9 +321,9 @@ impl<T: Replicated> Members<'_, T> {
     /// second admission; only the admissions that it recorded when it began count. For a founder,
     /// only its founding counts.
     fn valid(&self, id: ReplicaId, brought: &MemberList) -> Vec<Admission> {
-        let mut valid = self.admissions(id);
+        let mut valid = self.roster.admissions(id);
         valid.extend(brought.admissions.get(&id).into_iter().flatten());
-        let mut begun = (self.rules.begun)(self.state, id);
+        let mut begun = self.roster.begun(id);
         begun.extend(brought.begun.get(&id).into_iter().flatten());
         // A founder records no admissions, because it began with its own founding.
         if begun.is_empty() {
@@ -287,11 +342,11 @@ impl<T: Replicated> Members<'_, T> {
     /// united with this one and has none of its events yet.
     fn answers_union(&self, seen: &Version, brought: &MemberList) -> bool {
         let is_founder =
-            |id: ReplicaId| self.admissions(id).iter().any(|admission| admission.is_founding(id));
+            |id: ReplicaId| self.roster.admissions(id).iter().any(|admission| admission.is_founding(id));
         let names_us = |(id, admissions): (&ReplicaId, &Vec<Admission>)| {
             admissions.iter().any(|admission| admission.is_union) && is_founder(*id)
         };
-        brought.admissions.iter().any(names_us) && !seen.intersects(self.state.version())
+        brought.admissions.iter().any(names_us) && !seen.intersects(self.roster.version)
     }
 
     /// Returns a writer of `new_events` that no known or brought event admits. A union counts as an
@@ -299,7 +354,8 @@ impl<T: Replicated> Members<'_, T> {
     /// is not a stranger: other members may have applied its events before they knew that it had
     /// left.
     fn stranger_among(&self, new_events: &Version, brought: &MemberList, crosses: bool) -> Option<ReplicaId> {
-        let is_admitted = |id| self.admissions(id).iter().any(|admission| crosses || !admission.is_union);
+        let is_admitted =
+            |id| self.roster.admissions(id).iter().any(|admission| crosses || !admission.is_union);
         let unknown: Vec<ReplicaId> = new_events.replicas().filter(|id| !is_admitted(*id)).collect();
         if unknown.is_empty() {
             return None;
@@ -323,9 +379,9 @@ impl<T: Replicated> Members<'_, T> {
 
     /// Returns true if this replica is new and may begin with `state`, in which both it and `giver`
     /// are members.
-    pub(crate) fn may_begin_with(&self, state: &T::State, giver: ReplicaId) -> bool {
-        self.state.version().is_empty()
-            && [self.me, giver].into_iter().all(|id| membership(self.rules, state, id) == Membership::Member)
+    pub(crate) fn may_begin_with(&self, state: Roster<'_>, giver: ReplicaId) -> bool {
+        self.roster.version.is_empty()
+            && [self.me, giver].into_iter().all(|id| state.membership(id) == Membership::Member)
     }
 
     /// Returns a founder of the group, found by following the admissions from this replica back.
@@ -333,7 +389,7 @@ impl<T: Replicated> Members<'_, T> {
         let (mut visited, mut waiting) = (BTreeSet::from([self.me]), Vec::from([self.me]));
         while let Some(id) = waiting.pop() {
             // A union leads to another group, which has a founder of its own.
-            for admission in self.admissions(id).into_iter().filter(|admission| !admission.is_union) {
+            for admission in self.roster.admissions(id).into_iter().filter(|admission| !admission.is_union) {
                 if admission.is_founding(id) {
                     return Some(id);
                 }
@@ -353,7 +409,7 @@ impl<T: Replicated> Members<'_, T> {
         self.membership(peer) == Membership::Stranger
             && (!self.is_known(founder) || self.is_pending(founder))
             && seen.last(founder) > 0
-            && !seen.intersects(self.state.version())
+            && !seen.intersects(self.roster.version)
     }
 
     /// Returns true if an admitted peer reports that it began in another group. It will never write
@@ -363,24 +419,24 @@ impl<T: Replicated> Members<'_, T> {
         self.membership(peer) == Membership::Member
             && !self.is_known(founder)
             && !seen.is_empty()
-            && !seen.intersects(self.state.version())
+            && !seen.intersects(self.roster.version)
     }
 
     /// Returns true if this group has united with the group of `founder` and has not received its
     /// state yet.
     pub(crate) fn is_pending(&self, founder: ReplicaId) -> bool {
-        let admissions = self.admissions(founder);
+        let admissions = self.roster.admissions(founder);
         !admissions.is_empty()
             && admissions.iter().all(|admission| admission.is_union)
-            && !self.has_left(founder)
+            && !self.roster.has_left(founder)
     }
 
     /// Returns true if everything that was seen here is settled, so the group may unite with
     /// another. Events that record unions are exempt, because three groups that each wait for the
     /// next one would wait forever.
     pub(crate) fn is_quiescent(&self) -> bool {
-        let mut unsettled = self.state.version().difference(&self.state.horizon());
-        unsettled.subtract(&(self.rules.unions)(self.state).into_iter().map(|(_, by)| by).collect());
+        let mut unsettled = self.roster.version.difference(self.roster.horizon);
+        unsettled.subtract(&self.roster.unions().map(|(_, by)| by).collect());
         unsettled.is_empty() && self.own_membership() == Membership::Member
     }
 
@@ -388,18 +444,7 @@ impl<T: Replicated> Members<'_, T> {
     /// seen a union after which this replica received facts that the other group had settled. Event
     /// by event, those could be read differently.
     pub(crate) fn needs_state(&self, seen: &Version) -> bool {
-        let unions = (self.rules.unions)(self.state);
-        unions.into_iter().any(|(founder, by)| !seen.contains(by) && !self.is_pending(founder))
-    }
-}
-
-fn membership<T: Replicated>(rules: &Rules<T>, state: &T::State, id: ReplicaId) -> Membership {
-    if !(rules.departures)(state, id).is_empty() {
-        Membership::Left
-    } else if (rules.admissions)(state, id).iter().any(|admission| !admission.is_union) {
-        Membership::Member
-    } else {
-        Membership::Stranger
+        self.roster.unions().any(|(founder, by)| !seen.contains(by) && !self.is_pending(founder))
     }
 }
 

@@ -21,6 +21,7 @@ const FACT_BYTES: u64 = 12;
 /// The maximum number of consecutive requests to a peer that has settled more each time.
 const MAX_QUESTIONS: u8 = 4;
 
+#[derive(Default)]
 pub(super) struct Exchange<T: Replicated> {
     task: Task<T>,
     /// The time when the task began, when the peer last made progress, or when this side's own work
@@ -45,18 +46,15 @@ pub(super) struct Exchange<T: Replicated> {
     sent: Option<Version>,
 }
 
+#[derive(Default)]
 #[allow(clippy::large_enum_variant, reason = "there is one for each link")]
 enum Task<T: Replicated> {
+    #[default]
     Idle,
     /// This side waits for a whole state.
-    Awaiting {
-        _permit: Permit,
-    },
+    Awaiting { _permit: Permit },
     /// The side that has asked holds a permit.
-    Reconciling {
-        reconciling: Reconciling<DeltaOf<T>>,
-        permit: Option<Permit>,
-    },
+    Reconciling { reconciling: Reconciling<DeltaOf<T>>, permit: Option<Permit> },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,21 +89,6 @@ pub(super) struct With<'a> {
 }
 
 impl<T: Replicated> Exchange<T> {
-    pub(super) fn new() -> Self {
-        Exchange {
-            task: Task::Idle,
-            since: 0,
-            wish: None,
-            ticket: Ticket::default(),
-            asked: None,
-            kept: None,
-            again: (Version::new(), 0),
-            outbox: None,
-            is_at_odds: false,
-            sent: None,
-        }
-    }
-
     /// Returns true if nothing is being exchanged or about to be.
     pub(super) fn is_idle(&self) -> bool {
         !self.is_busy() && self.wish.is_none() && self.asked.is_none()
@@ -271,7 +254,7 @@ impl<T: Replicated> Exchange<T> {
             return false;
         }
         self.since = with.now;
-        let Some(permit) = replica.permit(&self.ticket, with.now, link_state.config.turn) else {
+        let Some(permit) = replica.shared.turn.permit(&self.ticket, with.now, link_state.config.turn) else {
             return false;
         };
         let (mine, yours) = with.sessions;

@@ -8,7 +8,7 @@ use crate::sync::message::NAMES;
 
 /// The names of this side's name table that the peer knows, and the names that the peer has
 /// defined.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Names {
     /// The numbers that the peer knows, as bits.
     defined: Vec<u64>,
@@ -21,10 +21,6 @@ pub(super) struct Names {
 }
 
 impl Names {
-    pub(super) fn new() -> Self {
-        Names { defined: Vec::new(), all_below: 0, pending: Numbers::new(), directory: Directory::default() }
-    }
-
     /// Returns the number of bytes that it holds.
     pub(super) fn held(&self) -> usize {
         self.defined.len() * 8 + self.directory.len() * 24
@@ -96,7 +92,7 @@ mod tests {
 
     #[test]
     fn numbers_are_known_once_they_were_used() {
-        let mut names = Names::new();
+        let mut names = Names::default();
         assert!(names.are_defined(&[]) && !names.are_defined(&[0]));
         names.uses(&[0, 2]);
         assert!(names.are_defined(&[0, 2]));

@@ -36,7 +36,7 @@ impl<T: Replicated> Open<T> {
         Open {
             known,
             push: Push::new(),
-            exchange: Exchange::new(),
+            exchange: Exchange::default(),
             must_ask_again: false,
             next_probe: now.saturating_add(config.probe),
         }
@@ -133,7 +133,7 @@ impl<T: Replicated> Open<T> {
             // Events that came from the peer are not new to it.
             self.push.skip(replica);
         }
-        link_state.introduced(added);
+        link_state.introductions.make(added);
         Ok(grew)
     }
 
@@ -161,7 +161,7 @@ impl<T: Replicated> Open<T> {
             return Ok(false);
         }
         let grew = replica.try_join(Cow::Owned(state))?;
-        link_state.introduced(added);
+        link_state.introductions.make(added);
         Ok(grew)
     }
 
@@ -208,7 +208,7 @@ impl<T: Replicated> Open<T> {
         let grew = replica.complete(rest)?;
         // As after a join: everything that the peer had seen when it settled is here now.
         replica.settle(&horizon);
-        link_state.introduced(added);
+        link_state.introductions.make(added);
         Ok(grew)
     }
 

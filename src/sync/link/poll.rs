@@ -95,7 +95,7 @@ impl<T: Replicated> Link<T> {
         let limit = replica.durable.limit();
         self.stream.set_durable(limit);
         if let Phase::Open(open) = &mut self.phase {
-            let is_short = replica.cache().is_short(now, &self.state.config);
+            let is_short = replica.shared.cache.is_short(now, &self.state.config);
             if open.poll_time(now, &self.stream, is_short, &mut self.state)
                 || self.must_try_newer(replica, now)
             {
@@ -154,7 +154,7 @@ impl<T: Replicated> Link<T> {
         let config = &self.state.config;
         let is_long = message.len() > config.max_frame;
         let bytes = if is_long {
-            Bytes::Shared(replica.cache().hold(message, now, config))
+            Bytes::Shared(replica.shared.cache.hold(message, now, config))
         } else {
             Bytes::Own(message)
         };

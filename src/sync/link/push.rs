@@ -91,13 +91,13 @@ impl Push {
     /// the cursor on.
     #[inline]
     fn may_resume<T: Replicated>(&self, replica: &Replica<T>) -> bool {
-        self.jumps == replica.jumps() && self.cursor >= replica.log().span().0
+        self.jumps == replica.jumps && self.cursor >= replica.log.span().0
     }
 
     /// Returns the messages that may be due, if it has [continued](Self::goes_on) until now.
     #[inline]
     pub(super) fn due<T: Replicated>(&self, replica: &Replica<T>) -> Due {
-        if self.jumps == replica.jumps() && self.cursor >= replica.log().sendable_end() {
+        if self.jumps == replica.jumps && self.cursor >= replica.log.sendable_end() {
             Due::Nothing
         } else if self.may_resume(replica) {
             Due::Events
@@ -135,13 +135,13 @@ impl Push {
     /// Returns true if it has visited all entries of the log, also those that are not stored.
     #[inline]
     pub(super) fn is_at_end<T: Replicated>(&self, replica: &Replica<T>) -> bool {
-        self.jumps == replica.jumps() && self.cursor == replica.log().span().1
+        self.jumps == replica.jumps && self.cursor == replica.log.span().1
     }
 
     /// Moves behind the last entry of the log.
     #[inline]
     pub(super) fn skip<T: Replicated>(&mut self, replica: &Replica<T>) {
-        self.cursor = replica.log().span().1;
+        self.cursor = replica.log.span().1;
     }
 
     /// Returns the message with the next events of the log, if the peer has none of them and knows
@@ -171,8 +171,8 @@ impl Push {
         link_state: &mut LinkState,
     ) {
         let mut batch = Batch::default();
-        while self.cursor < replica.log().sendable_end()
-            && let Some((entry, name_table)) = replica.log_mut().get_with_name_table(self.cursor)
+        while self.cursor < replica.log.sendable_end()
+            && let Some((entry, name_table)) = replica.log.get_with_name_table(self.cursor)
             && entry.fits(bytes.len() + batch.bytes.len(), link_state.config.max_frame)
         {
             let lacking = known.lacking(&entry.events);
@@ -207,7 +207,7 @@ impl Push {
         now: u64,
         link_state: &mut LinkState,
     ) -> bool {
-        let (first, end) = replica.log().span();
+        let (first, end) = replica.log.span();
         if self.look == Look::Again {
             // A peer that has lost sent events waits, and so do later events, because they are sent
             // in order.
@@ -217,7 +217,7 @@ impl Push {
             link_state.rate_limit.charge(AGAIN * (end - first), now);
             self.reach = Reach::Within;
         }
-        (self.look, self.jumps, self.cursor) = (Look::On, replica.jumps(), first);
+        (self.look, self.jumps, self.cursor) = (Look::On, replica.jumps, first);
         let work = replica.version().interval_count() as u64 + (end - first) / 8;
         link_state.rate_limit.charge(work.saturating_sub(super::FREE), now);
         if with_events && replica.reaches(&known.expected_version()) {

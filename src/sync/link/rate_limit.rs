@@ -89,7 +89,7 @@ impl Introductions {
 impl LinkState {
     /// Returns true if a scan or a long message may be held for the peer. Otherwise the peer waits.
     pub(super) fn finds_room<T: Replicated>(&mut self, replica: &mut Replica<T>, now: u64) -> bool {
-        let has_room = replica.cache().has_room(now, &self.config);
+        let has_room = replica.shared.cache.has_room(now, &self.config);
         self.waits_for_room = (!has_room).then_some(now);
         has_room
     }
@@ -112,10 +112,10 @@ impl LinkState {
     }
 
     /// Checks events of replicas that may be unknown here, or that follow a gap, and returns how
-    /// many intervals they add to the version, to be [counted](Self::introduced) once the events
-    /// are applied. Ids stay forever, and so do gaps if no replica has the events in between. So
-    /// their number is bounded, unless the peer is authenticated, or this replica is empty and
-    /// begins with the peer's state.
+    /// many intervals they add to the version, to be [counted](Introductions::make) once the
+    /// events are applied. Ids stay forever, and so do gaps if no replica has the events in
+    /// between. So their number is bounded, unless the peer is authenticated, or this replica is
+    /// empty and begins with the peer's state.
     pub(super) fn introduce<T: Replicated>(
         &mut self,
         replica: &Replica<T>,
@@ -134,11 +134,6 @@ impl LinkState {
         let added = events.intervals().filter(is_apart).count();
         let may_bring = self.introductions.allow(added, self.config.max_new_ids, now);
         if may_bring { Ok(added) } else { Err(LinkError::TooManyNames) }
-    }
-
-    /// Counts unknown ids and gaps that were applied.
-    pub(super) fn introduced(&mut self, added: usize) {
-        self.introductions.make(added);
     }
 }
 

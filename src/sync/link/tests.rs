@@ -4,6 +4,7 @@ use super::*;
 use crate::replica::LogBounds;
 use crate::sim::forger::Forger;
 use crate::sync::Group;
+use crate::sync::peer::Name;
 use crate::{Counter, GCounter, OrSet, Replica, ReplicaId};
 
 mod busy;
@@ -165,7 +166,7 @@ fn outside_a_group_a_stranger_settles_nothing() {
         }
         let mut liar = Forger::new(2, &Version::new(), Config::default());
         liar.say_have(&version);
-        liar.say_settled(version.clone());
+        liar.say(&Message::Settled(version.clone()));
         for turn in 0..4 {
             converse(&mut link, &mut honest, &mut liar, turn * 1_000);
         }
@@ -184,12 +185,12 @@ fn a_member_acknowledges_nothing_by_a_report_that_lacks_events() {
         let version = honest.version().clone();
         let (mut link, mut member) =
             (Link::new(1, Config::default()), Forger::new(2, &Version::new(), Config::default()));
-        member.say_name_in(two, Some(one), None);
+        member.say(&Message::Name(Name { id: two, founder: Some(one), successor: None }));
         if is_whole {
             member.say_have(&version);
         } else {
             member.say_have(&Version::new());
-            member.say_have_more(version.clone(), 7);
+            member.say(&Message::Have(Report { new_events: version.clone(), is_whole: false, print: 7 }));
         }
         (0..4).for_each(|turn| converse(&mut link, &mut honest, &mut member, turn * 1_000));
         honest.settle_stable();
@@ -209,7 +210,7 @@ fn a_stranger_under_a_members_name_has_others_settle_what_the_member_has_not_see
     let version = honest.version().clone();
     let (mut link, mut liar) =
         (Link::new(1, Config::default()), Forger::new(2, &Version::new(), Config::default()));
-    liar.say_name_in(two, Some(one), None);
+    liar.say(&Message::Name(Name { id: two, founder: Some(one), successor: None }));
     liar.say_have(&version);
     for turn in 0..4 {
         converse(&mut link, &mut honest, &mut liar, turn * 1_000);

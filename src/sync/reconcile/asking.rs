@@ -13,13 +13,13 @@ use crate::kernel::Rest;
 use crate::replica::{Portable, PortableDelta};
 use crate::sync::reconcile::iblt::{Solver, Table};
 
-/// An asker that waits for the answer.
+/// A side that waits for the answer, or for the peer's whole state.
 #[derive(Debug)]
 pub(in crate::sync) struct Asking<D> {
     pub(super) scan: Arc<Scan>,
-    salt: u64,
+    pub(super) salt: u64,
     /// The facts that are new to the peer.
-    new_facts: D,
+    pub(super) new_facts: D,
 }
 
 /// An asker that has too few cells.
@@ -38,30 +38,26 @@ pub(in crate::sync) struct Solving<D> {
     rest: Rest<D>,
 }
 
-/// A side that waits for the peer's whole state. The peer may receive more events meanwhile, so
-/// events are numbered when its state has arrived.
-#[derive(Debug)]
-pub(in crate::sync) struct Taking<D> {
-    pub(super) scan: Arc<Scan>,
-    pub(super) salt: u64,
-    pub(super) new_facts: D,
-}
-
-/// Asks a question: see [`Reconciling::ask`].
-pub(super) fn ask<T: Portable>(
-    scan: Arc<Scan>,
-    state: &T,
-    peer_version: &Version,
-    salt: u64,
-) -> Step<T::Delta> {
-    let common = Common::new(&scan.seen, peer_version, salt).filter(|_| !scan.facts.is_partial);
-    let Some(common) = common else { return Step::Incomparable };
-    let lacking =
-        scan.seen.difference(peer_version).dot_count() + peer_version.difference(&scan.seen).dot_count();
-    let estimator = Estimator::new(&common, &scan.facts, Estimator::worth(lacking));
-    let ask = Ask { salt, ahead: scan.ahead.clone(), horizon: scan.settled.clone(), estimator };
-    let new_facts = scan.new_facts(state, peer_version);
-    Step::Go(Reconciling::Asking(Asking { scan, salt, new_facts }), Message::Ask(ask))
+impl<D: PortableDelta> Reconciling<D> {
+    /// Asks a peer at version `peer_version`.
+    ///
+    /// `scan` is of `state`, and the peer must know the version of that. The writers of the facts
+    /// must not be able to predict `salt`. The peer may, since it can make up its own facts anyway.
+    pub(in crate::sync) fn ask<T: Portable<Delta = D>>(
+        scan: Arc<Scan>,
+        state: &T,
+        peer_version: &Version,
+        salt: u64,
+    ) -> Step<D> {
+        let common = Common::new(&scan.seen, peer_version, salt).filter(|_| !scan.facts.is_partial);
+        let Some(common) = common else { return Step::Incomparable };
+        let lacking =
+            scan.seen.difference(peer_version).dot_count() + peer_version.difference(&scan.seen).dot_count();
+        let estimator = Estimator::new(&common, &scan.facts, Estimator::worth(lacking));
+        let ask = Ask { salt, ahead: scan.ahead.clone(), horizon: scan.settled.clone(), estimator };
+        let new_facts = scan.new_facts(state, peer_version);
+        Step::Go(Reconciling::Asking(Asking { scan, salt, new_facts }), Message::Ask(ask))
+    }
 }
 
 impl<D: PortableDelta> Asking<D> {
@@ -89,9 +85,31 @@ impl<D: PortableDelta> Asking<D> {
         Shown { scan: self.scan, salt: self.salt, seen: peer_version.clone(), ahead }.give()
     }
 
-    pub(super) fn taking(self) -> Taking<D> {
+    /// Returns what the peer's state lacks, unless the scan is at another horizon. The peer
+    /// may have received more events meanwhile, so events are numbered only now.
+    pub(super) fn take<T: Portable<Delta = D>>(self, state: &T) -> Option<Message<D>> {
         let Asking { scan, salt, new_facts } = self;
-        Taking { scan, salt, new_facts }
+        if scan.settled != state.horizon() {
+            return None;
+        }
+        let (common, facts) =
+            (Common::new(&scan.seen, state.version(), salt)?, state.list_facts(&scan.settled));
+        if facts.is_partial || scan.facts.is_partial {
+            return None;
+        }
+        let peer_facts = common.sorted(&facts);
+        let mut mine = common.sorted(&scan.facts).into_iter().peekable();
+        let (mut gone, mut sum, hidden) = (Vec::new(), 0_u64, scan.hidden());
+        let is_hidden = |number| common.event(number).is_some_and(|(dot, _)| hidden.contains(dot));
+        for (number, value) in peer_facts {
+            while mine.next_if(|(mine, _)| *mine < number).is_some() {}
+            if mine.next_if(|(mine, _)| *mine == number).is_some() || is_hidden(number) {
+                sum = sum.wrapping_add(value);
+            } else {
+                gone.push(number);
+            }
+        }
+        Some(Message::Solved(Solved { gone, sum, facts: new_facts }))
     }
 }
 
@@ -154,36 +172,8 @@ impl<D: PortableDelta> Solving<D> {
         Step::Go(Reconciling::Taking(self.taking()), Message::Whole { ahead })
     }
 
-    pub(super) fn taking(self) -> Taking<D> {
+    pub(super) fn taking(self) -> Asking<D> {
         let Solving { scan, salt, new_facts, .. } = self;
-        Taking { scan, salt, new_facts }
-    }
-}
-
-impl<D: PortableDelta> Taking<D> {
-    /// Returns what the peer's state lacks, unless the scan is at another horizon.
-    pub(super) fn take<T: Portable<Delta = D>>(self, state: &T) -> Option<Message<D>> {
-        let Taking { scan, salt, new_facts } = self;
-        if scan.settled != state.horizon() {
-            return None;
-        }
-        let (common, facts) =
-            (Common::new(&scan.seen, state.version(), salt)?, state.list_facts(&scan.settled));
-        if facts.is_partial || scan.facts.is_partial {
-            return None;
-        }
-        let peer_facts = common.sorted(&facts);
-        let mut mine = common.sorted(&scan.facts).into_iter().peekable();
-        let (mut gone, mut sum, hidden) = (Vec::new(), 0_u64, scan.hidden());
-        let is_hidden = |number| common.event(number).is_some_and(|(dot, _)| hidden.contains(dot));
-        for (number, value) in peer_facts {
-            while mine.next_if(|(mine, _)| *mine < number).is_some() {}
-            if mine.next_if(|(mine, _)| *mine == number).is_some() || is_hidden(number) {
-                sum = sum.wrapping_add(value);
-            } else {
-                gone.push(number);
-            }
-        }
-        Some(Message::Solved(Solved { gone, sum, facts: new_facts }))
+        Asking { scan, salt, new_facts }
     }
 }

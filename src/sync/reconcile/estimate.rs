@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 
 use super::common::Common;
 use crate::codec::FactList;
-use crate::sync::reconcile::iblt::high;
+use crate::sync::hash::high;
 
 /// A byte each: differences are some tens for each bucket at most, so overflows do no harm.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,9 +33,7 @@ impl Estimator {
         // events.
         let sizes =
             [(24, 32), (100, 64), (400, 128), (1_500, 256), (5_000, 512), (20_000, 1_024), (80_000, 2_048)];
-        let worth =
-            sizes.iter().find(|(most, _)| events <= *most).map_or(Self::MAX_BUCKETS, |(_, buckets)| *buckets);
-        if events <= 8 { Self::MIN_BUCKETS } else { worth }
+        sizes.iter().find(|(most, _)| events <= *most).map_or(Self::MAX_BUCKETS, |(_, buckets)| *buckets)
     }
 
     pub(super) fn new(common: &Common, list: &FactList, buckets: usize) -> Self {

@@ -17,16 +17,10 @@
 //!
 //! Cells have no counters: a side knows which items are its own.
 
-pub(crate) use crate::codec::digest::mix;
-
 use alloc::vec::Vec;
 
 use super::Common;
-
-/// Returns the upper half.
-pub(crate) fn high(n: u64) -> u32 {
-    (n >> 32).try_into().unwrap_or(u32::MAX)
-}
+use crate::sync::hash::{high, mix};
 
 /// The number of parts of a table, and of the cells that one item is in.
 const PARTS: usize = 4;

@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 use super::common::Common;
 use super::estimate::Estimator;
 use super::message::{Answer, Ask, Message, Solved};
-use super::{MAX_TABLES, Outcome, ProtocolError, Reconciling, Scan, Step, Taking, check_facts, table_of};
+use super::{Asking, MAX_TABLES, Outcome, ProtocolError, Reconciling, Scan, Step, check_facts, table_of};
 use crate::causality::Version;
 use crate::kernel::Rest;
 use crate::replica::{Portable, PortableDelta};
@@ -37,38 +37,50 @@ pub(in crate::sync) struct Shown {
 /// The minimum number of cells of a table after the first.
 const MIN_CELLS: usize = 32;
 
-/// Answers a question: see [`Reconciling::serve`].
-pub(super) fn serve<T: Portable>(
-    scan: Arc<Scan>,
-    state: &T,
-    peer_version: &Version,
-    ask: Ask,
-    fact_bytes: u64,
-) -> Step<T::Delta> {
-    let Ask { salt, ahead, horizon, estimator } = ask;
-    // Settled deletions have left no trace that could be sent, so both must have seen all of them.
-    let is_comparable =
-        scan.settled.covers(&horizon) && peer_version.covers(&scan.settled) && !scan.facts.is_partial;
-    let common = Common::new(&scan.seen, peer_version, salt).filter(|_| is_comparable);
-    let Some(common) = common else { return Step::Incomparable };
-    if horizon != scan.settled {
-        return Step::Again(scan.settled.clone());
-    }
-    let mine = Estimator::new(&common, &scan.facts, estimator.len());
-    // A whole state also repeats the common elements of sequences, at about a byte for each.
-    let max_cells = worth_of_state(mine.facts().min(estimator.facts()), fact_bytes, common.width())
-        .saturating_add(worth_of_state(scan.facts.elements.min(common.total()), 1, common.width()));
-    // A table of this size usually leads to a solution in one round trip.
-    let cells = usize::try_from(cells_for(mine.differing(&estimator))).unwrap_or(usize::MAX);
-    if cells <= max_cells {
-        let shown = Shown { scan, salt, seen: peer_version.clone(), ahead };
-        answer(shown, common, state, cells, max_cells)
-    } else if mine.facts() <= estimator.facts() {
-        // The states differ too much for cells, so the smaller one is sent.
-        Shown { scan, salt, seen: peer_version.clone(), ahead }.give()
-    } else {
-        let (ahead, new_facts) = (scan.ahead.clone(), scan.new_facts(state, peer_version));
-        Step::Go(Reconciling::Taking(Taking { scan, salt, new_facts }), Message::Whole { ahead })
+impl<D: PortableDelta> Reconciling<D> {
+    /// Answers a peer at version `peer_version`.
+    ///
+    /// `scan` is of `state`, and the peer must receive the version of that before the answer. Cells
+    /// are sent as long as they take fewer bytes than the smaller of the two states, in which a
+    /// fact takes `fact_bytes`.
+    pub(in crate::sync) fn serve<T: Portable<Delta = D>>(
+        scan: Arc<Scan>,
+        state: &T,
+        peer_version: &Version,
+        ask: Ask,
+        fact_bytes: u64,
+    ) -> Step<D> {
+        let Ask { salt, ahead, horizon, estimator } = ask;
+        // Settled deletions have left no trace that could be sent, so both must have seen all of
+        // them.
+        let is_comparable =
+            scan.settled.covers(&horizon) && peer_version.covers(&scan.settled) && !scan.facts.is_partial;
+        let common = Common::new(&scan.seen, peer_version, salt).filter(|_| is_comparable);
+        let Some(common) = common else { return Step::Incomparable };
+        if horizon != scan.settled {
+            return Step::Again(scan.settled.clone());
+        }
+        let mine = Estimator::new(&common, &scan.facts, estimator.len());
+        // A whole state also repeats the common elements of sequences, at about a byte for each.
+        let max_cells = worth_of_state(mine.facts().min(estimator.facts()), fact_bytes, common.width())
+            .saturating_add(worth_of_state(scan.facts.elements.min(common.total()), 1, common.width()));
+        // A table of this size usually leads to a solution in one round trip.
+        let cells = usize::try_from(cells_for(mine.differing(&estimator))).unwrap_or(usize::MAX);
+        if cells <= max_cells {
+            let (table, sum) = table_of(&common, &scan.facts, 0, cells);
+            let (cells, facts) = (table.bytes(common.width()), scan.new_facts(state, peer_version));
+            let hides = !scan.facts.hidden.is_empty();
+            let answer = Answer { hides, ahead: scan.ahead.clone(), sum, cells, facts };
+            let shown = Shown { scan, salt, seen: peer_version.clone(), ahead };
+            let serving = Serving { shown, common, tables: 1, cells: table.len(), max_cells };
+            Step::Go(Reconciling::Serving(serving), Message::Answer(answer))
+        } else if mine.facts() <= estimator.facts() {
+            // The states differ too much for cells, so the smaller one is sent.
+            Shown { scan, salt, seen: peer_version.clone(), ahead }.give()
+        } else {
+            let (ahead, new_facts) = (scan.ahead.clone(), scan.new_facts(state, peer_version));
+            Step::Go(Reconciling::Taking(Asking { scan, salt, new_facts }), Message::Whole { ahead })
+        }
     }
 }
 
@@ -76,22 +88,6 @@ pub(super) fn serve<T: Portable>(
 fn worth_of_state(facts: u64, fact_bytes: u64, width: usize) -> usize {
     let cells = facts.saturating_mul(fact_bytes) / (width as u64 + 2);
     usize::try_from(cells).unwrap_or(usize::MAX)
-}
-
-fn answer<T: Portable>(
-    shown: Shown,
-    common: Common,
-    state: &T,
-    cells: usize,
-    max_cells: usize,
-) -> Step<T::Delta> {
-    let Shown { scan, seen, .. } = &shown;
-    let (table, sum) = table_of(&common, &scan.facts, 0, cells);
-    let cells = table.bytes(common.width());
-    let hides = !scan.facts.hidden.is_empty();
-    let answer = Answer { hides, ahead: scan.ahead.clone(), sum, cells, facts: scan.new_facts(state, seen) };
-    let serving = Serving { shown, common, tables: 1, cells: table.len(), max_cells };
-    Step::Go(Reconciling::Serving(serving), Message::Answer(answer))
 }
 
 impl Serving {

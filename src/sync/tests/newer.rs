@@ -28,8 +28,8 @@ fn a_peer_that_claims_to_be_newer_gains_nothing() {
     victim.begin_counting();
     for _ in 0..100 {
         victim.forger.say_newer();
-        victim.forger.say_events(delta(9));
-        victim.forger.say_beyond();
+        victim.forger.say(&Message::Events(delta(9)));
+        victim.forger.say(&Message::Beyond);
         victim.exchange();
     }
     assert!(victim.refused.is_empty(), "{:?}", victim.refused);
@@ -52,7 +52,7 @@ fn after_an_hour_a_link_tries_again_to_accept_events() {
         victim.now += after;
         victim.wait(1_000);
         victim.forger.say_have(&events(9, 1..=1));
-        victim.forger.say_events(delta(9));
+        victim.forger.say(&Message::Events(delta(9)));
         victim.exchange();
         assert_eq!((victim.link.outdated().is_none(), victim.replica.contains(&100)), (accepts, accepts));
     }
@@ -64,7 +64,7 @@ fn after_an_hour_a_link_tries_again_to_accept_events() {
 fn a_peer_that_claims_to_be_outdated_gains_nothing() {
     let mut victim = Victim::new(set(1, 0..10), &events(9, 1..=1), &Config::default());
     victim.received();
-    victim.forger.say_outdated();
+    victim.forger.say(&Message::Outdated);
     victim.exchange();
     victim.begin_counting();
     for n in 0..100 {
@@ -75,7 +75,7 @@ fn a_peer_that_claims_to_be_outdated_gains_nothing() {
     victim.wait(21_000);
     assert!(victim.link.is_idle(&victim.replica), "{:?}", victim.link);
     assert!(victim.received().iter().all(|message| matches!(message, Message::Have(_))));
-    victim.forger.say_events(delta(9));
+    victim.forger.say(&Message::Events(delta(9)));
     victim.exchange();
     assert!(victim.replica.contains(&100) && victim.refused.is_empty());
 }

@@ -10,7 +10,7 @@ use crate::sim::forger::Part;
 type Says = fn(&mut Forger<Set>);
 
 fn ask_for_all(peer: &mut Forger<Set>) {
-    peer.say_whole();
+    peer.say(&Message::Whole);
 }
 
 fn ask_to_compare(peer: &mut Forger<Set>) {
@@ -146,7 +146,7 @@ fn peers_that_read_nothing_are_given_up_if_others_wait() {
     assert!((2..20).contains(&at_first), "{at_first}");
     for now in (0..3 * config.turn).step_by(500) {
         links.iter_mut().for_each(|link| while link.poll_frame(&mut here, now).is_some() {});
-        assert!(here.cache().held() < 150_000, "{}", here.cache().held());
+        assert!(here.shared.cache.held() < 150_000, "{}", here.shared.cache.held());
     }
     assert!(served(&links) > 2 * at_first, "{} after {at_first}", served(&links));
 }

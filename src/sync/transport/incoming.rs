@@ -25,11 +25,13 @@ pub(super) struct Incoming {
     partial: Vec<u8>,
 }
 
-impl Incoming {
-    pub(super) fn new() -> Self {
+impl Default for Incoming {
+    fn default() -> Self {
         Incoming { expected: 1, early: BTreeMap::new(), early_bytes: 0, partial: Vec::new() }
     }
+}
 
+impl Incoming {
     pub(super) fn expected(&self) -> u64 {
         self.expected
     }

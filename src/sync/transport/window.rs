@@ -85,11 +85,13 @@ pub(super) struct AckOutcome {
     pub(super) is_stuck: bool,
 }
 
-impl Window {
-    pub(super) fn new() -> Self {
+impl Default for Window {
+    fn default() -> Self {
         Window { flights: VecDeque::new(), carried: 0, first: 1, bytes: 0, arrived: 0, since: 0 }
     }
+}
 
+impl Window {
     pub(super) fn is_empty(&self) -> bool {
         self.bytes == 0
     }

@@ -2,6 +2,7 @@ use core::cell::Cell;
 
 use super::*;
 use crate::sync::Group;
+use crate::sync::group::{brought, roster};
 use crate::{Counter, Replica};
 
 pub(in crate::sync) type Team = Replica<Group<Counter>>;
@@ -32,7 +33,7 @@ pub(in crate::sync) fn founder(n: u128) -> Team {
     Team::with_id(id(n)).found_group()
 }
 
-fn group(team: &Team) -> Members<'_, Group<Counter>> {
+fn group(team: &Team) -> Members<'_> {
     team.group().unwrap()
 }
 
@@ -54,7 +55,8 @@ fn events_are_taken_from_members_that_have_seen_their_admission() {
     member.edit_at(0, |shared| shared.data.add(1));
     let writer = member.id();
     let delta = member.since(&founding).unwrap();
-    let check = |team: &Team, from: u128, seen: Version| group(team).check_events(id(from), &seen, &delta);
+    let check =
+        |team: &Team, from: u128, seen: Version| group(team).check_events(id(from), &seen, brought(&delta));
     assert_eq!(
         check(&team, 2, events([(1, 2)])),
         Err(LinkError::Stranger(writer)),
@@ -81,15 +83,16 @@ fn events_may_bring_the_admission_of_their_writer() {
     newcomer.edit_at(0, |shared| shared.data.add(1));
     member.try_apply(newcomer.since(team.version()).unwrap()).unwrap();
     let delta = member.since(team.version()).unwrap();
-    assert_eq!(group(&team).check_events(id(2), team.version(), &delta), Ok(()));
+    assert_eq!(group(&team).check_events(id(2), team.version(), brought(&delta)), Ok(()));
 }
 
 #[test]
 fn a_state_is_taken_from_members_that_have_reported_or_sent_their_admission() {
     let team = team();
     let state = team.state();
-    let check =
-        |peer_version: Version, seen: Version| group(&team).check_state(id(2), &peer_version, state, &seen);
+    let check = |peer_version: Version, seen: Version| {
+        group(&team).check_state(id(2), &peer_version, roster(state), &seen)
+    };
     assert_eq!(check(events([(1, 2)]), events([(1, 1)])), Ok(()));
     assert_eq!(check(events([]), events([(1, 2)])), Ok(()));
     assert_eq!(check(events([(1, 1)]), events([(1, 1)])), Err(LinkError::Stranger(id(2))));
@@ -100,8 +103,9 @@ fn a_state_is_taken_from_members_that_have_reported_or_sent_their_admission() {
 #[test]
 fn the_state_of_another_group_is_taken_once_it_has_united_with_this_one() {
     let team = team();
-    let check =
-        |other: &Team| group(&team).check_state(id(9), other.version(), other.state(), other.version());
+    let check = |other: &Team| {
+        group(&team).check_state(id(9), other.version(), roster(other.state()), other.version())
+    };
     let mut other = founder(9);
     assert_eq!(check(&other), Err(LinkError::Stranger(id(9))));
     other.admit(id(1)).unwrap();
@@ -121,10 +125,10 @@ fn the_state_of_another_group_is_taken_once_it_has_united_with_this_one() {
 fn a_newcomer_begins_with_a_state_in_which_it_and_the_giver_are_members() {
     let newcomer = |n: u128| Team::with_id(id(n)).enter_group();
     let team = team();
-    assert!(group(&newcomer(2)).may_begin_with(team.state(), id(1)));
-    assert!(!group(&newcomer(3)).may_begin_with(team.state(), id(1)));
-    assert!(!group(&newcomer(2)).may_begin_with(team.state(), id(3)));
-    assert!(!group(&founder(2)).may_begin_with(team.state(), id(1)), "it has begun");
+    assert!(group(&newcomer(2)).may_begin_with(roster(team.state()), id(1)));
+    assert!(!group(&newcomer(3)).may_begin_with(roster(team.state()), id(1)));
+    assert!(!group(&newcomer(2)).may_begin_with(roster(team.state()), id(3)));
+    assert!(!group(&founder(2)).may_begin_with(roster(team.state()), id(1)), "it has begun");
 }
 
 #[test]

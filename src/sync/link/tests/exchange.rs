@@ -62,7 +62,7 @@ fn asked(removed: u64) -> [Side; 2] {
     });
     let versions = [&a, &b].map(|replica| replica.version().clone());
     let mut sides = [(a, 1), (b, 0)].map(|(replica, other)| Side {
-        exchange: Exchange::new(),
+        exchange: Exchange::default(),
         link_state: Link::<Set>::new(1, Config::default()).state,
         replica,
         known: Known::equal(&versions[other], 9),
@@ -120,7 +120,7 @@ fn the_side_with_the_lesser_number_answers_if_both_ask_at_once() {
         let [mut a, mut b] = asked(3);
         // The second side asks as well, before the first question arrives.
         (a.sessions, b.sessions) = ((mine, Some(yours)), (yours, Some(mine)));
-        b.exchange = Exchange::new();
+        b.exchange = Exchange::default();
         b.exchange.wish();
         let Some(Message::Reconcile(question)) = b.next() else { panic!("it asks") };
         assert!(!a.handle(question).unwrap());
@@ -137,20 +137,21 @@ fn the_side_with_the_lesser_number_answers_if_both_ask_at_once() {
 fn an_unexpected_answer_is_refused_and_an_unexpected_solution_puts_the_sides_at_odds() {
     let [mut asker, mut server] = asked(3);
     let Some(Message::Reconcile(answer)) = server.next() else { panic!("an answer") };
-    asker.exchange = Exchange::new();
+    asker.exchange = Exchange::default();
     assert!(asker.handle(answer).is_err() && !asker.exchange.is_at_odds());
     let [mut asker, mut server] = asked(3);
     let Some(Message::Reconcile(answer)) = server.next() else { panic!("an answer") };
     assert!(asker.handle(answer).unwrap());
     let Some(Message::Reconcile(solved)) = asker.next() else { panic!("the solution") };
-    server.exchange = Exchange::new();
+    server.exchange = Exchange::default();
     assert!(!server.handle(solved).unwrap() && server.exchange.is_at_odds());
     // The same while the server asks for something itself.
     let [mut asker, mut server] = asked(3);
     let Some(Message::Reconcile(answer)) = server.next() else { panic!("an answer") };
     assert!(asker.handle(answer).unwrap());
     let Some(Message::Reconcile(solved)) = asker.next() else { panic!("the solution") };
-    (server.exchange, server.link_state) = (Exchange::new(), Link::<Set>::new(1, Config::default()).state);
+    (server.exchange, server.link_state) =
+        (Exchange::default(), Link::<Set>::new(1, Config::default()).state);
     server.exchange.wish();
     assert!(matches!(server.next(), Some(Message::Reconcile(Part::Ask(_)))));
     assert!(!server.handle(solved).unwrap() && server.exchange.is_at_odds());
@@ -184,7 +185,7 @@ fn visits_of_the_log_are_charged() {
     let (mut push, mut known) = (Push::new(), Known::equal(replica.version(), 2));
     let mut poll = |push: &mut Push, now| {
         let mut out = Vec::new();
-        push.poll(&mut replica, &mut known, true, now, (&mut out, &mut Names::new()), &mut link_state);
+        push.poll(&mut replica, &mut known, true, now, (&mut out, &mut Names::default()), &mut link_state);
         assert!(out.is_empty(), "the peer has all");
         link_state.rate_limit.opens_at(1_000)
     };
@@ -211,7 +212,7 @@ fn a_message_of_events_ends_with_the_delta_that_fills_a_frame() {
             &mut Known::nothing(2),
             true,
             0,
-            (&mut out, &mut Names::new()),
+            (&mut out, &mut Names::default()),
             &mut link_state,
         );
         assert_eq!(link_state.stats.deltas, link_state.stats.events);
@@ -293,7 +294,7 @@ fn a_stranger_that_asks_for_a_reconciliation_gets_the_state() {
 fn fill(replica: &mut Replica<Set>, link_state: &mut LinkState) -> alloc::sync::Arc<Vec<u8>> {
     link_state.config.max_buffered = 0;
     let all = alloc::vec![0; 4 * replica.state_message().len()];
-    let held = replica.cache().hold(all, 1_000, &link_state.config);
+    let held = replica.shared.cache.hold(all, 1_000, &link_state.config);
     assert!(link_state.finds_room(replica, 1_000), "one more in each turn");
     assert_eq!(link_state.waits_for_room, None);
     held
@@ -306,7 +307,7 @@ fn a_state_waits_for_room_unless_another_link_sends_it() {
     replica.edit_at(0, |set| set.extend(0..100));
     let _held = fill(&mut replica, &mut link_state);
     link_state.reported.report(&replica, 1);
-    let (mut exchange, mut other) = (Exchange::new(), Exchange::new());
+    let (mut exchange, mut other) = (Exchange::default(), Exchange::default());
     exchange.ask_whole();
     assert!(exchange.next_state(&mut replica, 1_000, &mut link_state).is_none() && !exchange.is_idle());
     assert_eq!(link_state.waits_for_room, Some(1_000));
@@ -330,7 +331,7 @@ fn a_peer_beyond_the_log_is_looked_at_anew_after_an_exchange() {
     replica.edit_at(0, |set| set.insert(1));
     let mut link_state = Link::<Set>::new(1, Config::default()).state;
     let (mut push, mut known) = (Push::new(), Known::nothing(2));
-    push.poll(&mut replica, &mut known, true, 0, (&mut Vec::new(), &mut Names::new()), &mut link_state);
+    push.poll(&mut replica, &mut known, true, 0, (&mut Vec::new(), &mut Names::default()), &mut link_state);
     assert!(push.is_beyond() && !push.is_streaming(&replica));
     push.forget_beyond();
     assert!(!push.is_beyond());

@@ -42,7 +42,7 @@ fn the_name_of_a_number_is_sent_once() {
     let mut ids = Output::within(Vec::new(), &mut name_table);
     (1..200).for_each(|n| id(n).write(&mut ids));
     drop(ids);
-    let mut names = Names::new();
+    let mut names = Names::default();
     assert_eq!(names.held(), 0);
     let mut put = |numbers: &[u32]| {
         let mut message = alloc::vec![7];
@@ -63,7 +63,7 @@ fn the_name_of_a_number_is_sent_once() {
 #[test]
 fn an_exchange_is_idle_without_requests() {
     let is = |change: &Change| {
-        let (mut exchange, mut link_state) = (Exchange::<Set>::new(), link().state);
+        let (mut exchange, mut link_state) = (Exchange::<Set>::default(), link().state);
         change(&mut exchange);
         let is_about_to = exchange.is_about_to(1_000, &mut link_state);
         charge(&mut link_state);
@@ -81,7 +81,7 @@ fn an_exchange_that_waits_has_a_timeout() {
     let timeouts = |link_state: &LinkState| {
         let changes: [&Change; 3] = [&|_| (), &|exchange| exchange.wish(), &|exchange| exchange.ask_whole()];
         changes.map(|change| {
-            let mut exchange = Exchange::<Set>::new();
+            let mut exchange = Exchange::<Set>::default();
             change(&mut exchange);
             exchange.timeout(0, link_state)
         })
@@ -94,7 +94,7 @@ fn an_exchange_that_waits_has_a_timeout() {
 
 #[test]
 fn a_state_is_asked_for_and_awaited_until_the_stall_timeout() {
-    let (mut exchange, mut link_state, known) = (Exchange::<Set>::new(), link().state, Known::nothing(2));
+    let (mut exchange, mut link_state, known) = (Exchange::<Set>::default(), link().state, Known::nothing(2));
     let (mut mine, mut peer_replica) = (replica::<Set>(1), replica::<Set>(2));
     peer_replica.edit_at(0, |set| set.insert(1));
     assert!(exchange.handle_state(peer_replica.state()).is_err(), "nobody has asked for it");
@@ -116,7 +116,7 @@ fn a_state_is_asked_for_and_awaited_until_the_stall_timeout() {
 #[test]
 fn a_state_is_asked_for_if_facts_cannot_be_compared() {
     let asks = |change: &Change, is_stranger: bool, is_empty: bool, yours: u32| {
-        let (mut exchange, mut link_state) = (Exchange::<Set>::new(), link().state);
+        let (mut exchange, mut link_state) = (Exchange::<Set>::default(), link().state);
         let (mut mine, mut peer_replica) = (replica::<Set>(1), replica::<Set>(2));
         if !is_empty {
             mine.edit_at(0, |set| set.insert(1));
@@ -138,7 +138,7 @@ fn a_state_is_asked_for_if_facts_cannot_be_compared() {
 
 #[test]
 fn a_state_is_given_once_for_each_version_and_paid_for() {
-    let (mut exchange, mut link_state) = (Exchange::<Set>::new(), link().state);
+    let (mut exchange, mut link_state) = (Exchange::<Set>::default(), link().state);
     let mut mine = replica::<Set>(1);
     mine.edit_at(0, |set| set.extend(0..100));
     exchange.ask_whole();
@@ -169,7 +169,7 @@ fn a_state_is_given_once_for_each_version_and_paid_for() {
 fn each_question_has_a_salt_of_its_own() {
     let mut salts = Vec::new();
     for (mine, yours, now) in [(1, 2, 1_000), (3, 2, 1_000), (1, 3, 1_000), (1, 2, 1_001)] {
-        let (mut exchange, mut link_state) = (Exchange::<Set>::new(), link().state);
+        let (mut exchange, mut link_state) = (Exchange::<Set>::default(), link().state);
         let (mut replica, mut other) = (replica::<Set>(1), replica::<Set>(2));
         replica.edit_at(0, |set| set.extend(0..3));
         other.edit_at(0, |set| set.insert(1));

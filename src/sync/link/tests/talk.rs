@@ -221,7 +221,7 @@ fn a_peer_that_does_not_read_is_given_up_after_a_turn_if_others_wait() {
     let now = *now - 1;
     link.state.config.max_buffered = 0;
     let all = alloc::vec![0; 4 * link_state.state_message().len()];
-    let _held = link_state.cache().hold(all, now, &link.state.config);
+    let _held = link_state.shared.cache.hold(all, now, &link.state.config);
     for (after, failures) in [(0, 0), (9_999, 0), (10_000, 1)] {
         while link.poll_frame(link_state, now + after).is_some() {}
         assert_eq!(link.backoff.failures, failures, "after {after} ms");

@@ -19,7 +19,7 @@ fn take(incoming: &mut Incoming, numbers: &[u64], config: &Config) -> usize {
 
 #[test]
 fn early_fragments_wait_and_are_acknowledged_as_bits() {
-    let (config, mut incoming) = (Config::default(), Incoming::new());
+    let (config, mut incoming) = (Config::default(), Incoming::default());
     assert_eq!(take(&mut incoming, &[1, 3, 5, 5], &config), 1);
     assert_eq!((incoming.expected(), incoming.later(), incoming.held()), (2, 0b101, 2 * (10 + HEAD)));
     assert_eq!(take(&mut incoming, &[2, 1, 3], &config), 2);
@@ -30,13 +30,13 @@ fn early_fragments_wait_and_are_acknowledged_as_bits() {
 
 #[test]
 fn fragments_beyond_the_window_are_dropped() {
-    let (config, mut incoming) = (Config::default(), Incoming::new());
+    let (config, mut incoming) = (Config::default(), Incoming::default());
     let last = 1 + MAX_FLIGHTS as u64;
     assert_eq!(take(&mut incoming, &[last, last + 1], &config), 0);
     assert_eq!((incoming.later(), incoming.held()), (1 << 63, 10 + HEAD));
     for (window, fragments) in [(10 + HEAD - 1, 2), (10 + HEAD, 3)] {
         let config = Config { window, max_frame: 10 + HEAD, ..Config::default() };
-        let mut incoming = Incoming::new();
+        let mut incoming = Incoming::default();
         take(&mut incoming, &[2, 3, 4, 5], &config);
         assert_eq!(incoming.held(), fragments * (10 + HEAD));
         take(&mut incoming, &[1, 7, 8, 9, 10], &config);
@@ -48,7 +48,7 @@ fn fragments_beyond_the_window_are_dropped() {
 fn a_message_is_as_long_as_the_limit_at_most() {
     let mut config = Config::default();
     config.limits.bytes = 20;
-    let (mut incoming, mut messages) = (Incoming::new(), Messages::new());
+    let (mut incoming, mut messages) = (Incoming::default(), Messages::new());
     for number in 1..=2 {
         assert!(incoming.take(number, &[7; 10], false, &config, &mut messages).unwrap());
     }

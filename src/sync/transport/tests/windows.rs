@@ -8,7 +8,7 @@ const PACE: Pace = Pace { stall_timeout: 100, silent_since: None };
 
 /// A window in which fragments of 10 bytes are on their way, sent at 0.
 fn window(fragments: u64) -> Window {
-    let mut window = Window::new();
+    let mut window = Window::default();
     (0..fragments).for_each(|_| window.push(Fragment::Own(alloc::vec![7; 10]), true, 0));
     window
 }
@@ -62,7 +62,7 @@ fn an_acknowledgement_from_long_ago_has_too_few_bits() {
 
 #[test]
 fn only_the_size_of_fragments_on_an_ordered_transport_is_kept() {
-    let mut window = Window::new();
+    let mut window = Window::default();
     (0..4).for_each(|n| window.carry(10 * (n + 1), 5));
     assert_eq!((window.bytes(), window.waits_since()), (100, Some(5)));
     assert_eq!(
@@ -84,7 +84,7 @@ fn only_the_size_of_fragments_on_an_ordered_transport_is_kept() {
 #[test]
 fn the_window_of_an_ordered_transport_opens_by_what_has_arrived() {
     let config = Config { max_frame: 10, ..Config::default() };
-    let mut window = Window::new();
+    let mut window = Window::default();
     let fill = |window: &mut Window| {
         let sent = (0..).take_while(|_| window.has_room(&config).then(|| window.carry(10, 0)).is_some());
         sent.count()
@@ -137,7 +137,7 @@ fn the_wait_for_an_answer_grows_to_four_times_the_first() {
 #[test]
 fn a_silent_peer_is_sent_one_fragment_after_half_of_the_silence() {
     let silent = Pace { silent_since: Some(1_000), ..PACE };
-    let mut window = Window::new();
+    let mut window = Window::default();
     (0..2).for_each(|_| window.push(Fragment::Own(alloc::vec![7; 10]), true, 3_000));
     assert_eq!(window.timeout(silent, &Config::default()), Some(4_000));
     assert_eq!(
