@@ -72,6 +72,13 @@ fn execute(command: Command) -> Result<ExitCode, String> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// Reads a number of seconds up to `max`. The range excludes `nan` and `inf`, which can be read as
+/// numbers, and for which `Duration::from_secs_f64` panics.
+fn seconds(text: &str, max: f64) -> Result<f64, String> {
+    let seconds = text.parse().ok().filter(|seconds| (0.0..=max).contains(seconds));
+    seconds.ok_or_else(|| format!("expected a number of seconds, up to {max}"))
+}
+
 /// Removes users and passwords from the addresses that a message repeats. It may end up in a log.
 fn without_passwords(message: &str) -> String {
     let words = message.split(' ').map(|word| word.rsplit_once('@').map_or(word, |(_, host)| host));

@@ -48,6 +48,7 @@ use self::membership::{MemberState, Term};
 use self::quorum::{Outcome, QuorumWaits};
 use self::readiness::Readiness;
 use self::replication::{Links, Peer};
+use self::stability::Stability;
 use self::swim::Liveness;
 use self::wire::{Frame, Message};
 use crate::error::Error;
@@ -82,6 +83,7 @@ pub(crate) struct Cluster {
     /// The connected nodes, as of the last [survey](Self::survey).
     peers: Vec<Peer>,
     links: Links,
+    stability: Stability,
     liveness: Liveness,
     /// The breakers, by the addresses of other nodes.
     breakers: BTreeMap<String, Breaker>,
@@ -162,6 +164,7 @@ impl Cluster {
             removed: BTreeSet::new(),
             peers: Vec::new(),
             links: Links::default(),
+            stability: Stability::default(),
             breakers: BTreeMap::new(),
             quorum_waits: QuorumWaits::default(),
             broadcasts: Vec::new(),

@@ -35,5 +35,4 @@ pub(crate) mod stream;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::opening::ShardPin;
-pub(crate) use self::shard_cache::ShardCache;
+pub(crate) use self::shard_cache::{ShardCache, ShardPin};

@@ -9,6 +9,7 @@
 //! Only the operations in [`types`] write values. Each records its own [`events`], so all protocols
 //! behave alike.
 
+mod blob;
 pub(crate) mod changes;
 pub(crate) mod entry;
 pub(crate) mod events;

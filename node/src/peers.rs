@@ -38,9 +38,9 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use crate::cluster::TICK;
-use crate::cluster::membership::{MemberState, Term};
+use crate::cluster::membership::{MemberState, Refusal, Term};
 use crate::cluster::quorum::{Consistency, Wanted};
-use crate::cluster::replication::{Handshake, MAX_FRAMES, Refusal};
+use crate::cluster::replication::{Handshake, MAX_FRAMES};
 use crate::config::{Address, InvalidValue, Sharding};
 use crate::db::Db;
 use crate::db::handle::{Class, Handle};

@@ -6,12 +6,14 @@
 //! backup     the state of all shards in one file
 //! history    the recorded writes, for `rejoin log` and `rejoin blame`
 //! damage     damaged files, for `rejoin check` and `rejoin salvage`
+//! files      the small files of the node, with their digests
 //! private    the permissions of files
 //! ```
 
 pub(crate) mod backup;
 pub(crate) mod damage;
 pub(crate) mod disk;
+pub(crate) mod files;
 pub(crate) mod history;
 pub(crate) mod identity;
 pub(crate) mod private;

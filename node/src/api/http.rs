@@ -4,6 +4,7 @@
 //! accept          connections: their number, timeouts, and TLS
 //! guard           the check of passwords and origins
 //! request_parts   the path, the parameters and the headers of a request
+//! params          the query parameters
 //! body            the content of a request, and of large answers
 //! session_token   the token with which a client finds its writes on other nodes
 //! pipeline        the way of a request to the data
@@ -33,6 +34,7 @@ mod nodes;
 mod openapi;
 #[cfg(test)]
 mod overload;
+mod params;
 mod pipeline;
 mod request;
 mod request_parts;

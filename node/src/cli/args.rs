@@ -67,13 +67,6 @@ fn without_defaults(matches: &ArgMatches) -> ArgMatches {
     given
 }
 
-/// Reads a number of seconds up to `max`. The range excludes `nan` and `inf`, which can be read as
-/// numbers, and for which `Duration::from_secs_f64` panics.
-pub(super) fn seconds(text: &str, max: f64) -> Result<f64, String> {
-    let seconds = text.parse().ok().filter(|seconds| (0.0..=max).contains(seconds));
-    seconds.ok_or_else(|| format!("expected a number of seconds, up to {max}"))
-}
-
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;

@@ -29,8 +29,8 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::api::http::{self, ApiError, Faults, MAX_CONNECTIONS, Node, routes, serve};
-use crate::cli::args::seconds;
 use crate::cli::output::line;
+use crate::cli::seconds;
 use crate::config::{Address, LogFormat, Serve};
 use crate::server::event_loop::Stopped;
 use crate::server::{Opened, log, open};

@@ -27,17 +27,13 @@ use rejoin::kernel::Boxed;
 use rejoin::{ReplicaId, Version};
 
 pub(super) use self::heirs::Claim;
-use super::wire::Frame;
+use super::wire::{Frame, RightsRequest};
 use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::decimal::integer;
-use crate::keyspace::entry::{Blob, set_field};
+use crate::keyspace::entry::set_field;
 use crate::keyspace::members::NodeId;
-
-/// A request for rights, as it is sent to the other nodes: the counter, the number of missing
-/// rights, the holder that needs them, and the id and the address of its node.
-pub(crate) type RightsRequest = (Blob, u64, ReplicaId, u64, String);
 
 const NOBODY: ReplicaId = ReplicaId::from_u128(0);
 

@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rejoin::Highest;
 
-use super::replication::Refusal;
 use crate::cluster::Cluster;
+use crate::error::WAY_BACK;
 use crate::keyspace::Keyspace;
 use crate::keyspace::members::NodeId;
 use crate::keyspace::sharding::CLUSTER;
@@ -52,6 +52,22 @@ impl Term {
     fn next(self, member_state: MemberState) -> Term {
         (self.0..=u32::MAX).map(Term).find(|term| term.member_state() == member_state).unwrap_or(self)
     }
+}
+
+/// The reason why a node may not connect.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Refusal {
+    #[error("it was retired, and is refused: {WAY_BACK}")]
+    PeerRetired,
+    #[error("this node was retired, and refuses writes: {WAY_BACK}")]
+    Retired,
+    #[error(
+        "it has the identity of {0}. If both are running, a disk was cloned: start the clone with an empty \
+         data directory"
+    )]
+    SameIdentity(String),
+    #[error("it has the address of {0}: give each its own --advertise")]
+    SameAddress(&'static str),
 }
 
 impl Keyspace {

@@ -11,12 +11,10 @@ use rejoin::sync::{Config, Link, PeerName, Transport};
 use super::breaker::GRACE;
 use super::expiry::clock::Reading;
 use super::expiry::rounds::MAX_OPEN;
-use super::membership::Term;
-use super::stability::{Report, Stability};
+use super::membership::{Refusal, Term};
 use super::swim::Liveness;
 use super::wire::{Frame, Question};
 use super::{Cluster, Event, TICK};
-use crate::error::WAY_BACK;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::Keys;
 use crate::keyspace::members::NodeId;
@@ -57,22 +55,6 @@ pub(crate) struct Handshake {
     pub(crate) is_incoming: bool,
 }
 
-/// The reason why a node may not connect.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum Refusal {
-    #[error("it was retired, and is refused: {WAY_BACK}")]
-    PeerRetired,
-    #[error("this node was retired, and refuses writes: {WAY_BACK}")]
-    Retired,
-    #[error(
-        "it has the identity of {0}. If both are running, a disk was cloned: start the clone with an empty \
-         data directory"
-    )]
-    SameIdentity(String),
-    #[error("it has the address of {0}: give each its own --advertise")]
-    SameAddress(&'static str),
-}
-
 /// A connected node.
 #[derive(Clone, Debug)]
 pub(crate) struct Peer {
@@ -93,7 +75,6 @@ pub(super) struct Links {
     is_late: bool,
     /// False if the connections or the list may have changed since the last survey.
     pub(super) is_surveyed: bool,
-    pub(super) stability: Stability,
     /// The monotonic time of the next requests for clocks.
     ping_at: u64,
 }
@@ -123,6 +104,15 @@ pub(super) struct Open {
     pub(super) has_reported: bool,
     /// The time since the last frame.
     silence: Duration,
+}
+
+/// The versions of a shard that another node has reported.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Report {
+    /// The last reported version that this node covers.
+    pub(super) met: Version,
+    /// A later version, which this node may not cover yet.
+    pub(super) next: Version,
 }
 
 impl Open {

@@ -5,21 +5,12 @@
 use rejoin::Version;
 
 use super::Cluster;
-use super::replication::Open;
+use super::replication::{Open, Report};
 use crate::keyspace::Keyspace;
 use crate::keyspace::members::NodeId;
 
 /// The least number of new events for which a shard is settled.
 pub(super) const MIN_EVENTS: usize = 32;
-
-/// The versions of a shard that another node has reported.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Report {
-    /// The last reported version that this node covers.
-    pub(super) met: Version,
-    /// A later version, which this node may not cover yet.
-    pub(super) next: Version,
-}
 
 #[derive(Default)]
 pub(super) struct Stability {
@@ -41,13 +32,13 @@ impl Cluster {
         let (links, shards) = (&mut self.links, keys.shards().len());
         // A peer that has not received a retirement may still apply events of the retired node.
         let is_informed = |open: &Open| {
-            open.has_list && open.links[shards].peer_version().covers(&links.stability.retired.1)
+            open.has_list && open.links[shards].peer_version().covers(&self.stability.retired.1)
         };
         let is_ready = |id: &NodeId| links.all.values().any(|open| open.peer.id == *id && is_informed(open));
         if !self.members.keys().all(is_ready) {
             return false;
         }
-        for shard in (links.stability.next..shards).chain(0..links.stability.next) {
+        for shard in (self.stability.next..shards).chain(0..self.stability.next) {
             let replica = keys.replica_mut(shard);
             let mut stable = replica.version().clone();
             for open in links.all.values_mut() {
@@ -66,14 +57,14 @@ impl Cluster {
             if changed >= replica.len().max(MIN_EVENTS) as u128 {
                 // A peer may have received a deletion from the retired node after its report. New
                 // connections begin with new reports.
-                if std::mem::take(&mut links.stability.has_old_reports) {
+                if std::mem::take(&mut self.stability.has_old_reports) {
                     links.all.clear();
                     links.is_surveyed = false;
                     return false;
                 }
                 replica.settle(&stable);
                 keys.changed(shard);
-                links.stability.next = (shard + 1) % shards;
+                self.stability.next = (shard + 1) % shards;
                 return true;
             }
         }
@@ -82,7 +73,7 @@ impl Cluster {
 
     /// Notices changes of the retired nodes, after the list was read.
     pub(super) fn track_retirements(&mut self, keys: &Keyspace) {
-        let stability = &mut self.links.stability;
+        let stability = &mut self.stability;
         if self.retired.keys().ne(&stability.retired.0) {
             stability.has_old_reports = true;
             stability.retired = (self.retired.keys().copied().collect(), keys.cluster().version().clone());

@@ -1,9 +1,8 @@
 //! The frames between nodes. The first byte of a frame is its tag, or the number of a link.
 
-use rejoin::{Codec, Version};
+use rejoin::{Codec, ReplicaId, Version};
 
 use super::digests::Probe;
-use super::escrow::RightsRequest;
 use crate::keyspace::entry::Blob;
 
 const PROBE: u8 = 0xf5;
@@ -43,6 +42,10 @@ pub(crate) enum Frame<'a> {
     Answer(Question),
     Published(Message),
 }
+
+/// A request for rights, as it is sent to the other nodes: the counter, the number of missing
+/// rights, the holder that needs them, and the id and the address of its node.
+pub(crate) type RightsRequest = (Blob, u64, ReplicaId, u64, String);
 
 /// A version of a shard that the receiver must cover before it answers. The answer has the same
 /// number, and the receiver's version.

@@ -1,14 +1,14 @@
 //! The clients that wait, by their tickets, and the events that wake them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use tokio::sync::oneshot;
 
 use super::Db;
-use super::lazy_free::LazyFree;
 use crate::cluster::quorum::{MAX_WAITING, Outcome};
 use crate::error::Error;
 use crate::jetstream::ShardPin;
+use crate::keyspace::entry::Blob;
 use crate::ticket::Ticket;
 
 /// The end of a wait.
@@ -33,7 +33,10 @@ pub(super) struct Waits {
     pub(super) held: Vec<Ticket>,
     /// The requests that wait for events of other nodes. They also retry after each write.
     pub(super) behind: Vec<Ticket>,
-    pub(super) lazy_free: LazyFree,
+    /// The large keys that are being removed, each with its client, and the clients that wait until all
+    /// keys are removed.
+    pub(super) removing: VecDeque<(Blob, Ticket)>,
+    pub(super) flushing: Vec<Ticket>,
     /// The clients that have left since the last tick.
     abandoned: BTreeSet<Ticket>,
 }
@@ -64,7 +67,7 @@ impl Waits {
     }
 
     pub(super) fn has_work(&self) -> bool {
-        !self.woken.is_empty() || self.lazy_free.has_work()
+        !self.woken.is_empty() || !self.removing.is_empty() || !self.flushing.is_empty()
     }
 }
 

@@ -13,8 +13,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::shard_cache::{DiskCopy, Loaded, Phase, ShardCache};
-use super::stream::StreamError;
+use super::shard_cache::{DiskCopy, Loaded, OpenError, Phase, ShardCache, ShardPin, Wait};
 use crate::cluster::expiry::rounds::Periods;
 use crate::cluster::quorum::MAX_WAITING;
 use crate::keyspace::Keyspace;
@@ -22,7 +21,6 @@ use crate::keyspace::sharding::CLUSTER;
 use crate::storage::disk::Disk;
 use crate::system::resident;
 use crate::ticket::Ticket;
-use rejoin::persist::folder::FolderError;
 
 /// The maximum number of shards that are being opened at a time: while memory is short, and
 /// otherwise. This bulkhead leaves time and memory to the clients of open shards.
@@ -32,42 +30,7 @@ const MAX_WAIT: Duration = Duration::from_secs(30);
 /// The memory beyond the limit that shards may take while none can be closed, in bytes.
 const RESERVE: u64 = 256 << 20;
 
-/// Keeps shards open until it is dropped.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct ShardPin(Vec<Arc<()>>);
-
-/// The reason why a shard cannot be opened.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum OpenError {
-    #[error("too many requests wait for shards")]
-    Busy,
-    #[error("too many shards are being opened: give the node more --memory")]
-    Congested,
-    #[error("the shard is still being opened")]
-    Timeout,
-    #[error("the engine cannot be used ({0}), and this node has no copy of the shard")]
-    NoCopy(StreamError),
-    #[error("the memory is full of shards that are in use, or that the engine lacks writes of")]
-    MemoryFull,
-    #[error("shard {0} cannot be read: {1}")]
-    Read(usize, FolderError),
-    #[error("shard {0} cannot be closed: {1}")]
-    Close(usize, FolderError),
-}
-
 type Result<T = ()> = std::result::Result<T, OpenError>;
-
-/// A request that waits for shards.
-#[derive(Debug)]
-pub(super) struct Wait {
-    shards: Vec<usize>,
-    /// Empty until it is the turn of this request.
-    pin: ShardPin,
-    since: Instant,
-    /// The timeout of the client, if it has named one.
-    timeout: Option<Duration>,
-    ticket: Ticket,
-}
 
 impl ShardCache {
     /// Returns true if clients can use a shard now.

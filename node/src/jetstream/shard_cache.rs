@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use rejoin::persist::folder::FolderError;
 use rejoin::{Codec, Replica, ReplicaId, Version};
 use tokio::sync::{mpsc, watch};
 
-use super::opening::{OpenError, ShardPin, Wait};
 use super::shard_sync::Report;
 use super::stream::{Result, StreamError, stream_of};
 use crate::cluster::wire::{Frame, Question};
@@ -48,6 +48,41 @@ pub(crate) struct ShardCache {
     /// The number of writes in the previous window and in this one.
     writes: [u64; 2],
     window_end: Instant,
+}
+
+/// Keeps shards open until it is dropped.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ShardPin(pub(super) Vec<Arc<()>>);
+
+/// The reason why a shard cannot be opened.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum OpenError {
+    #[error("too many requests wait for shards")]
+    Busy,
+    #[error("too many shards are being opened: give the node more --memory")]
+    Congested,
+    #[error("the shard is still being opened")]
+    Timeout,
+    #[error("the engine cannot be used ({0}), and this node has no copy of the shard")]
+    NoCopy(StreamError),
+    #[error("the memory is full of shards that are in use, or that the engine lacks writes of")]
+    MemoryFull,
+    #[error("shard {0} cannot be read: {1}")]
+    Read(usize, FolderError),
+    #[error("shard {0} cannot be closed: {1}")]
+    Close(usize, FolderError),
+}
+
+/// A request that waits for shards.
+#[derive(Debug)]
+pub(super) struct Wait {
+    pub(super) shards: Vec<usize>,
+    /// Empty until it is the turn of this request.
+    pub(super) pin: ShardPin,
+    pub(super) since: Instant,
+    /// The timeout of the client, if it has named one.
+    pub(super) timeout: Option<Duration>,
+    pub(super) ticket: Ticket,
 }
 
 /// The channels to the thread of JetStream.

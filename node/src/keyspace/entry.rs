@@ -18,7 +18,6 @@
 //! | `EXPIRE k 10`, `DEL k` | `INCR k` | 1, until the deadline: a removal leaves it as a tombstone |
 //! | `EXPIRE k 10` | `DEL k`, and after the deadline `INCR k` | 1, without an expiry: the value has begun later |
 
-mod blob;
 pub(crate) mod decimal;
 mod list_position;
 
@@ -29,9 +28,9 @@ use rejoin::kernel::{DotsChange, EditContext, Handle, Settled, Settling};
 use rejoin::observe::{Comparison, Diff, Observe};
 use rejoin::{Counter, DotStore, Edit, LwwRegister, MvRegister, OrSet, Total, element, record};
 
-pub(crate) use self::blob::{Blob, LongBlob};
 use self::decimal::{Decimal, float, integer, text_of};
 pub(crate) use self::list_position::ListPosition;
+pub(crate) use super::blob::{Blob, LongBlob};
 use super::members::Members;
 
 /// All keys of a shard. Entries are behind pointers, since the tree nodes of a map that grows in

@@ -17,7 +17,7 @@ use rejoin::{Codec, EwFlag, Highest, Map, OrSet, ReplicaId, element, record};
 use serde::{Deserialize, Serialize};
 
 use super::Keyspace;
-use super::entry::Blob;
+use super::blob::Blob;
 
 const KEY: &[u8] = b"members";
 

@@ -14,17 +14,15 @@ use std::path::Path;
 
 use rejoin::{Causal, Codec};
 
+use super::StorageError;
 use super::disk::Disk;
-use super::{StorageError, damage};
+use super::files::{self, UNFINISHED};
 use crate::config::Durability;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::{Blob, Keys};
 use crate::keyspace::sharding::{CLUSTER, Sharding};
 
 const HEAD: &str = "rejoin backup 2";
-/// The file that marks a directory during a restore. Some of the shards would look like a whole store.
-const UNFINISHED: &str = "restoring";
-
 /// Returns the bytes before the state of a shard.
 pub(crate) fn head(sharding: Sharding, shard: usize, state: &Blob) -> Vec<u8> {
     let first = if shard == 0 { format!("{HEAD} of {sharding} shards\n") } else { String::new() };
@@ -34,14 +32,6 @@ pub(crate) fn head(sharding: Sharding, shard: usize, state: &Blob) -> Vec<u8> {
 /// Returns the part of a backup that contains a shard.
 fn part(sharding: Sharding, shard: usize, state: &[u8]) -> Vec<u8> {
     [&head(sharding, shard, &state.into()), state].concat()
-}
-
-/// Fails if a restore into a directory was interrupted.
-pub(crate) fn check_finished(data: &Path) -> Result<(), StorageError> {
-    if data.join(UNFINISHED).exists() {
-        return Err(StorageError::UnfinishedRestore(data.into()));
-    }
-    Ok(())
 }
 
 /// Reads a backup. Returns the number of shards, and the encoded state of each and of the cluster.
@@ -95,7 +85,7 @@ pub(crate) fn write(data: &Path, output: &mut impl Write) -> Result<(), StorageE
     // Opening the directory locks it, so a node cannot write to it meanwhile.
     let (mut disk, keys) = Disk::open(data, None, Durability::Always, None, true)?;
     for shard in keys.sharding().all() {
-        let state = disk.recover(shard).map_err(|error| damage::explain(data, error))?.state().encode();
+        let state = disk.recover(shard).map_err(|error| files::explain(data, error))?.state().encode();
         output.write_all(&part(keys.sharding(), shard, &state))?;
     }
     output.write_all(&part(keys.sharding(), CLUSTER, &keys.cluster().state().encode()))?;
@@ -121,7 +111,7 @@ pub(crate) fn restore(
     if !sharding.count().is_multiple_of(found.count()) {
         return Err(StorageError::NoMultiple(found));
     }
-    damage::write(data, UNFINISHED, "").map_err(|error| StorageError::At(data.into(), error.into()))?;
+    files::write(data, UNFINISHED, "").map_err(|error| StorageError::At(data.into(), error.into()))?;
     let ((mut disk, mut keys), mut count) =
         (Disk::open(data, Some(sharding), Durability::Always, None, true)?, 0);
     for (old, state) in states.enumerate() {

@@ -1,56 +1,17 @@
-//! Damage in a data directory. The folder checks its own files, and the two files of the node have
-//! a digest in their second line.
+//! Damage in a data directory. The folder checks its own files, and [those of the node](super::files)
+//! have digests.
 
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
+use std::fs;
 use std::path::Path;
 
+use rejoin::Folder;
 use rejoin::persist::folder::FolderError;
-use rejoin::{Codec, Folder};
 
 use super::StorageError;
-use super::disk::SHARDS_FILE;
+use super::files::{SHARDS_FILE, explain, read};
 use super::identity::{self, Identity};
 use crate::config::Sharding;
 use crate::system::clock;
-
-/// Returns the error of a data directory for one of its folder.
-pub(crate) fn explain(data: &Path, error: FolderError) -> StorageError {
-    match error {
-        FolderError::Locked => StorageError::Locked(data.into()),
-        FolderError::Damaged { file } => StorageError::Damaged { data: data.into(), file: data.join(file) },
-        FolderError::OtherFormat => StorageError::OtherFormat(data.into()),
-        FolderError::Io(error) => StorageError::Unusable(data.into(), error),
-        error => StorageError::At(data.into(), error),
-    }
-}
-
-fn with_digest(line: &str) -> String {
-    format!("{line}\n{:032x}\n", line.to_owned().digest())
-}
-
-/// Returns the line in a file of the node; `None` if there is no such file.
-pub(crate) fn read(data: &Path, file: &str) -> Result<Option<String>, FolderError> {
-    let bytes = match fs::read(data.join(file)) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        bytes => bytes?,
-    };
-    let line = str::from_utf8(&bytes).ok().and_then(|text| text.lines().next());
-    let line = line.filter(|line| with_digest(line).as_bytes() == bytes);
-    line.map(|line| Some(line.into())).ok_or_else(|| FolderError::Damaged { file: file.into() })
-}
-
-/// Replaces a file of the node. A crash leaves the old one or the new one.
-pub(crate) fn write(data: &Path, file: &str, line: &str) -> io::Result<()> {
-    fs::create_dir_all(data)?;
-    let temporary = data.join(file).with_extension("new");
-    let mut output = File::create(&temporary)?;
-    output.write_all(with_digest(line).as_bytes())?;
-    output.sync_all()?;
-    fs::rename(temporary, data.join(file))?;
-    // Other systems cannot open a directory, and need not.
-    if cfg!(unix) { File::open(data)?.sync_all() } else { Ok(()) }
-}
 
 /// Returns the damaged ones among the files of the node.
 pub(crate) fn check(data: &Path) -> Vec<&'static str> {

@@ -9,14 +9,13 @@ use rejoin::replica::Mark;
 use rejoin::{Replica, ReplicaId};
 use tracing::info;
 
-use super::{StorageError, damage};
+use super::StorageError;
+use super::files::{self, SHARDS_FILE};
 use crate::config::Durability;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::Keys;
 use crate::keyspace::sharding::{CLUSTER, Sharding};
 
-/// The file in a data directory that has the number of shards.
-pub(super) const SHARDS_FILE: &str = "shards";
 /// The longest time until a change is on the disk if nothing waits for it, in milliseconds.
 const SOON: u64 = 50;
 /// The pause between two attempts while the disk fails, in milliseconds.
@@ -46,7 +45,7 @@ impl Disk {
         if durability == Durability::None {
             return Ok((Disk::none(), Keyspace::new(sharding.unwrap_or_default())));
         }
-        let clear = |error| damage::explain(data, error);
+        let clear = |error| files::explain(data, error);
         let found = Sharding::read(data)?;
         let sharding = sharding.or(found).unwrap_or_default();
         match found {
@@ -185,18 +184,18 @@ impl Sharding {
     /// Returns the number that a data directory has; `None` if the directory is new.
     pub(crate) fn read(data: &Path) -> Result<Option<Self>, StorageError> {
         let is_used = ["lock", "manifest"].iter().any(|file| data.join(file).is_file());
-        let error = match damage::read(data, SHARDS_FILE).map(|line| line?.parse().ok()) {
+        let error = match files::read(data, SHARDS_FILE).map(|line| line?.parse().ok()) {
             Ok(found) if found.is_some() || !is_used => return Ok(found),
             Err(error @ FolderError::Io(_)) => error,
             // In another format, the file may be missing or have no digest.
             _ => Folder::check(data).err().unwrap_or(FolderError::Damaged { file: SHARDS_FILE.into() }),
         };
-        Err(damage::explain(data, error))
+        Err(files::explain(data, error))
     }
 
     /// Records the number in a new data directory, before anything else is written there.
     pub(crate) fn write(self, data: &Path) -> io::Result<()> {
-        damage::write(data, SHARDS_FILE, &self.to_string())
+        files::write(data, SHARDS_FILE, &self.to_string())
     }
 }
 

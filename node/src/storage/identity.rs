@@ -19,8 +19,8 @@ use rejoin::persist::folder::FolderError;
 use serde::{Deserialize, Serialize};
 use tracing::info;
 
-use super::disk::SHARDS_FILE;
-use super::{StorageError, backup, damage};
+use super::StorageError;
+use super::files::{self, SHARDS_FILE};
 use crate::keyspace::members::NodeId;
 
 pub(crate) const FILE: &str = "identity";
@@ -61,7 +61,7 @@ impl Identity {
     /// Prepares a data directory for opening. The folder recognises a copy by its place, and so misses
     /// one that has overwritten the files there.
     pub(crate) fn prepare(data: &Path) -> Result<(), StorageError> {
-        backup::check_finished(data)?;
+        files::check_finished(data)?;
         let is_here = |stored: &Identity| places(data).is_ok_and(|place| place == stored.place);
         // Opening reports a damaged file.
         if Identity::read(data)
@@ -71,7 +71,7 @@ impl Identity {
         {
             info!("the files have changed since the last start, so they count as an older copy");
             let renewed = Folder::open(data).and_then(|mut folder| folder.renew_ids());
-            renewed.map_err(|error| damage::explain(data, error))?;
+            renewed.map_err(|error| files::explain(data, error))?;
         }
         Ok(())
     }
@@ -87,7 +87,7 @@ impl Identity {
         is_retired: impl Fn(NodeId) -> bool,
     ) -> Result<Self, StorageError> {
         let failed = |error: io::Error| StorageError::At(data.join(FILE), error.into());
-        let stored = Identity::read(data).map_err(|error| damage::explain(data, error))?;
+        let stored = Identity::read(data).map_err(|error| files::explain(data, error))?;
         let place = places(data).map_err(failed)?;
         let is_unchanged = stored.as_ref().is_some_and(|stored| stored.is_unchanged(data));
         let locked_at = touch_lock(data).map_err(failed)?;
@@ -140,11 +140,11 @@ impl Identity {
 
     fn read(data: &Path) -> Result<Option<Self>, FolderError> {
         let parse = |line: String| serde_json::from_str(&line).map_err(|_| FolderError::OtherFormat);
-        damage::read(data, FILE)?.map(parse).transpose()
+        files::read(data, FILE)?.map(parse).transpose()
     }
 
     fn store(&self, data: &Path) -> io::Result<()> {
-        damage::write(data, FILE, &serde_json::to_string(self)?)
+        files::write(data, FILE, &serde_json::to_string(self)?)
     }
 }
 

@@ -7,7 +7,7 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 use utoipa::openapi::ObjectBuilder;
 
-use super::openapi::one_of;
+use super::params::one_of;
 use super::values::{json_of, json_of_text, raw};
 use crate::db::Db;
 use crate::keyspace::entry::{Entry, NEVER, StringValue};

@@ -14,9 +14,10 @@ use utoipa::openapi::ObjectBuilder;
 
 use super::body::{Content, answer, content, joined, json as json_body};
 use super::key_info::{KeyInfo, Sibling};
-use super::openapi::{Paging, Quorum, one_of};
-use super::request::{Request, execute};
-use super::request_parts::{Params, RequestParts, check, read_tag, tag};
+use super::openapi::{Paging, Quorum};
+use super::params::{Params, one_of};
+use super::request::{Request, check, execute};
+use super::request_parts::{RequestParts, read_tag, tag};
 use super::values::{Value, quoted, quoted_len, text_of, to_json};
 use super::{Answer, ApiError, Node, json};
 use crate::cluster::quorum::Consistency;

@@ -4,13 +4,13 @@
 use axum::http::StatusCode;
 use axum::response::Response;
 use utoipa::openapi::path::{Parameter, ParameterBuilder, ParameterIn};
-use utoipa::openapi::schema::{Object, ObjectBuilder, Schema, SchemaType, Type};
+use utoipa::openapi::schema::{Object, Schema, SchemaType, Type};
 use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityScheme};
 use utoipa::openapi::{Content, Ref, RefOr, Required, ResponseBuilder};
 use utoipa::{IntoParams, OpenApi, PartialSchema, ToSchema};
 
 use super::error::ErrorBody;
-use super::request_parts::Params;
+use super::params::Params;
 use super::values::to_json;
 
 #[derive(OpenApi)]
@@ -78,11 +78,6 @@ fn parameter(name: &str) -> Parameter {
 fn text(name: &str, place: ParameterIn) -> ParameterBuilder {
     let required = if place == ParameterIn::Path { Required::True } else { Required::False };
     ParameterBuilder::new().name(name).parameter_in(place).required(required).schema(Some(String::schema()))
-}
-
-/// Returns the schema of a string with few possible values.
-pub(super) fn one_of(values: &[&str]) -> ObjectBuilder {
-    ObjectBuilder::new().schema_type(Type::String).enum_values(Some(values.iter().copied()))
 }
 
 /// The schema of a field or an item in a request.

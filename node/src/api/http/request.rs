@@ -13,11 +13,13 @@
 
 use std::collections::{HashMap, HashSet};
 
+use axum::http::StatusCode;
+use percent_encoding::percent_decode_str;
 use rejoin::Version;
 
 use super::ApiError;
 use super::body::Content;
-use super::request_parts::{self, Order, Params, names};
+use super::params::{self, Order, Params};
 use super::values::{self, array, fitting, json_of_collection, quoted, quoted_len, raw, text_of};
 use crate::cluster::catch_up::Effect;
 use crate::db::Db;
@@ -29,6 +31,9 @@ use crate::keyspace::entry::{Kind, StringValue};
 use crate::keyspace::ranks::Row;
 use crate::keyspace::types::list::{End, item};
 use crate::keyspace::types::zset::Condition;
+
+/// The largest size of a key, in bytes.
+pub(super) const MAX_KEY_BYTES: usize = 1 << 10;
 
 #[derive(Debug)]
 pub(super) struct Request {
@@ -103,7 +108,7 @@ impl Request {
         let has_part = parts.is_some();
         let [key, part] = parts.map_or_else(|| names(path).map(|[key]| [key, Vec::new()]), Ok)?;
         let limit = params.limit.map_or(usize::MAX, |limit| limit.max(1));
-        let end = if params.at == request_parts::End::Start { End::Left } else { End::Right };
+        let end = if params.at == params::End::Start { End::Left } else { End::Right };
         let score = |text: Vec<u8>| float(&text).unwrap_or_default();
         let act = match (resource, has_part, method) {
             ("keys", _, "PUT") => Act::Put(value(content, params)?, over),
@@ -207,12 +212,7 @@ pub(super) fn execute(
             return problem.into();
         }
         let message = "the batch was executed, but its answer is too long";
-        ApiError::new(
-            axum::http::StatusCode::INSUFFICIENT_STORAGE,
-            "too_long",
-            message,
-            "read the keys one by one",
-        )
+        ApiError::new(StatusCode::INSUFFICIENT_STORAGE, "too_long", message, "read the keys one by one")
     })
 }
 
@@ -431,5 +431,50 @@ impl Request {
                 fits(text.len()).then(|| String::from_utf8_lossy(text).into())
             }
         })
+    }
+}
+
+/// Returns the last parts of a path such as `/v1/sets/{key}/{member}`. In every part but the last,
+/// a slash is written as `%2F`.
+pub(super) fn names<const N: usize>(path: &str) -> Result<[Vec<u8>; N], ApiError> {
+    // The first parts are empty, `v1`, and the resource.
+    let mut parts = path.splitn(3 + N, '/').skip(3);
+    let mut names = [(); N].map(|()| Vec::new());
+    for name in &mut names {
+        let part = parts.next().ok_or_else(ApiError::no_such_address)?;
+        // Keys are bytes, so the decoded name need not be UTF-8.
+        *name = percent_decode_str(part).collect();
+        check(name)?;
+    }
+    Ok(names)
+}
+
+/// Checks the length of a key.
+pub(super) fn check(key: &[u8]) -> Result<(), ApiError> {
+    if key.len() <= MAX_KEY_BYTES {
+        return Ok(());
+    }
+    Err(ApiError::new(
+        StatusCode::URI_TOO_LONG,
+        "key_too_long",
+        format!("a key has at most {MAX_KEY_BYTES} bytes"),
+        "shorten the key, and put the rest into the value",
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_bytes_and_the_last_one_may_have_slashes() {
+        let all = |path| {
+            names::<2>(path).ok().map(|names| names.map(|name| String::from_utf8_lossy(&name).into_owned()))
+        };
+        assert_eq!(all("/v1/sets/a%2Fb/c/d%20e"), Some(["a/b".into(), "c/d e".into()]));
+        assert_eq!(all("/v1/sets/a/"), Some(["a".into(), String::new()]));
+        assert_eq!(all("/v1/sets/a"), None);
+        assert_eq!(names::<1>("/v1/keys/%ff/").ok(), Some([b"\xff/".to_vec()]));
+        assert!(names::<1>(&format!("/v1/keys/{}", "k".repeat(MAX_KEY_BYTES + 1))).is_err());
     }
 }

@@ -12,7 +12,8 @@ use tokio::sync::watch::Receiver;
 
 use super::key_info::KeyInfo;
 use super::openapi::Watching;
-use super::request_parts::{MAX_KEY_BYTES, RequestParts};
+use super::request::MAX_KEY_BYTES;
+use super::request_parts::RequestParts;
 use super::values::{quoted_len, to_json};
 use super::{Answer, Node};
 use crate::db::Db;

@@ -1,7 +1,8 @@
 //! Requests that [wait for members](crate::db::Db::block) of a key, such as `BLPOP`.
 
 use super::client::{Blocked, Clients, Pending, Session, Step};
-use super::commands::{Call, Command, Flags, borrowed, deliver, find, owned, would_reset};
+use super::commands::{Call, Command, Flags, deliver, find, would_reset};
+use super::parser::{borrowed, owned};
 use crate::db::Db;
 use crate::db::request::Progress;
 use crate::keyspace::entry::Blob;

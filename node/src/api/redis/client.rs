@@ -5,9 +5,9 @@ use std::time::Instant;
 
 use rejoin::Codec;
 
-use super::commands::{Command, Cursors, Flags, owned};
+use super::commands::{Command, Cursors, Flags};
 use super::multi_shard::MultiShard;
-use super::parser::Reader;
+use super::parser::{Reader, owned};
 use super::reply::Reply;
 use super::stream::Stream;
 use crate::cluster::quorum::Consistency;

@@ -27,19 +27,19 @@ mod transactions;
 
 pub(super) use self::pubsub::deliver;
 pub(super) use self::scan::Cursors;
-pub(super) use self::table::{Command, Flags, Split};
+pub(super) use self::table::{Command, Flags};
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::sync::LazyLock;
-
-use smallvec::SmallVec;
 
 use self::table::{
     ADDS, ALL, COUNTED, COUNTED_AFTER_ONE, DELETES, Growth, Kind, NONE, ONE, REMOVES_MEMBERS, Resets, TWO,
     control, other, read, write,
 };
 use super::client::{Clients, Session};
+use super::multi_shard::Split;
+use super::parser::borrowed;
 use super::reply::Reply;
 use crate::api::redis::error::ErrorReply;
 use crate::db::Db;
@@ -201,14 +201,6 @@ pub(super) fn would_any_reset(db: &Db, requests: &[Vec<Vec<u8>>]) -> bool {
         find(&request[0]).is_some_and(|command| command.would_reset(db, &borrowed(request), true))
     };
     !db.may_reset_all() && requests.iter().any(resets)
-}
-
-pub(super) fn borrowed(request: &[Vec<u8>]) -> SmallVec<[&[u8]; 8]> {
-    request.iter().map(Vec::as_slice).collect()
-}
-
-pub(super) fn owned(args: &[&[u8]]) -> Vec<Vec<u8>> {
-    args.iter().map(|argument| argument.to_vec()).collect()
 }
 
 fn unknown(args: &[&[u8]]) -> ErrorReply {

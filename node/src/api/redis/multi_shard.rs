@@ -3,10 +3,25 @@
 
 use std::collections::BTreeMap;
 
-use super::commands::{Split, find, owned};
+use super::parser::owned;
 use super::reply::Reply;
 use crate::db::budget::Lease;
 use crate::keyspace::sharding::Sharding;
+
+/// The way in which a request is divided by shards.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Split {
+    /// These concern all keys. They answer with `OK`, a sum, a list, or the first value.
+    Flush,
+    CountAll,
+    ListAll,
+    Any,
+    /// The arguments of these are keys. They answer with a sum, or a value for each.
+    Count,
+    Values,
+    /// The arguments are keys with their values.
+    Pairs,
+}
 
 /// A request that is executed in parts.
 #[derive(Debug)]
@@ -33,10 +48,10 @@ enum Answer {
 }
 
 impl MultiShard {
-    /// Divides a request. Returns `None` if its command needs all keys at once.
-    pub(super) fn new(sharding: Sharding, args: &[&[u8]]) -> Option<Self> {
+    /// Divides a request. Returns `None` if a key lacks its value.
+    pub(super) fn new(split: Split, sharding: Sharding, args: &[&[u8]]) -> Option<Self> {
         // The width is the number of arguments for each key; 0 if the command concerns all keys.
-        let (width, answer) = match find(args[0])?.split? {
+        let (width, answer) = match split {
             Split::Flush => (0, Answer::Ok),
             Split::CountAll => (0, Answer::Sum(0)),
             Split::ListAll => (0, Answer::List(0, Vec::new())),

@@ -220,6 +220,14 @@ fn number(digits: &[u8]) -> Option<i64> {
     }
 }
 
+pub(super) fn borrowed(request: &[Vec<u8>]) -> Parts<'_> {
+    request.iter().map(Vec::as_slice).collect()
+}
+
+pub(super) fn owned(args: &[&[u8]]) -> Vec<Vec<u8>> {
+    args.iter().map(|argument| argument.to_vec()).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -5,9 +5,10 @@ use smallvec::smallvec;
 
 use super::Connections;
 use super::client::{Clients, Pending, Session, Step};
-use super::commands::{self, Call, Flags, borrowed, find};
+use super::commands::{self, Call, Flags, find};
 use super::error::ErrorReply;
 use super::multi_shard::MultiShard;
+use super::parser::{borrowed, owned};
 use super::reply::Reply;
 use crate::cluster::quorum::Consistency;
 use crate::db::Db;
@@ -54,7 +55,9 @@ impl Execution<'_> {
         }
         let Some(shards) = self.shards(db.keys.sharding()) else { return self.execute(db) };
         if db.should_split(&shards) {
-            self.session.multi_shard = MultiShard::new(db.keys.sharding(), self.args).map(Box::new);
+            let split = find(self.args[0]).and_then(|command| command.split);
+            let parts = split.and_then(|split| MultiShard::new(split, db.keys.sharding(), self.args));
+            self.session.multi_shard = parts.map(Box::new);
         }
         if !self.queue_next_part(db, false) {
             let mut request = self.session.request(shards);
@@ -100,7 +103,7 @@ impl Execution<'_> {
             Ok(Progress::Waiting) => {
                 let answer = self.reply.bytes.split_off(before);
                 // After its execution, a request needs only its answer.
-                let args = if answer.is_empty() { commands::owned(self.args) } else { Vec::new() };
+                let args = if answer.is_empty() { owned(self.args) } else { Vec::new() };
                 self.session.step = Some(Step::Request(Box::new(Pending { request, args, answer })));
             }
             Ok(Progress::Done) => {

@@ -8,7 +8,7 @@ use rejoin::Folder;
 use rejoin::persist::folder::{FileReport, FolderError};
 
 use crate::cli::output::line;
-use crate::storage::{backup, damage};
+use crate::storage::{damage, files};
 
 /// Look for damage in the data directory of a node
 ///
@@ -28,7 +28,7 @@ pub(crate) struct Check {
 }
 
 pub(super) fn run(Check { data }: &Check) -> Result<ExitCode, String> {
-    if let Err(problem) = backup::check_finished(data) {
+    if let Err(problem) = files::check_finished(data) {
         line(&format!("DAMAGED: {problem}"));
         return Ok(ExitCode::from(1));
     }
@@ -55,7 +55,7 @@ pub(super) fn run(Check { data }: &Check) -> Result<ExitCode, String> {
 /// runs there.
 pub(super) fn read(data: &Path, advice: &str) -> Result<Vec<FileReport>, String> {
     let path = data.display();
-    backup::check_finished(data)?;
+    files::check_finished(data)?;
     // `Folder::check` would create a missing directory.
     if !["lock", "manifest"].iter().any(|file| data.join(file).is_file()) {
         return Err(format!(
@@ -64,7 +64,7 @@ pub(super) fn read(data: &Path, advice: &str) -> Result<Vec<FileReport>, String>
     }
     let files = Folder::check(data).map_err(|error| match error {
         FolderError::Locked => format!("a running node uses {path}: {advice}"),
-        error => damage::explain(data, error).to_string(),
+        error => files::explain(data, error).to_string(),
     })?;
     if files.is_empty() { Err(format!("{path} has no data")) } else { Ok(files) }
 }

@@ -10,8 +10,8 @@ use serde::Serialize;
 
 use super::client::{Client, Files};
 use crate::api::http::status::{EngineStatus, NodeStatus};
-use crate::cli::args::seconds;
 use crate::cli::output::{bytes, json_line, line};
+use crate::cli::seconds;
 use crate::config::Address;
 
 /// Show the nodes, and how many writes each lacks

@@ -8,16 +8,16 @@ pub(super) const COMMANDS: &[Command] = &[
     write("expire", -3, ONE, |call| expire_in(call, Unit::Seconds))
         .with(Flags::FREES)
         .with(Flags::QUICK)
-        .resets(Resets::Deadline(|args| Some((Unit::Seconds, args[2])))),
+        .resets(Resets::Deadline(|args, now| Unit::Seconds.has_passed(args[2], now))),
     write("pexpire", -3, ONE, |call| expire_in(call, Unit::Millis))
         .with(Flags::FREES)
-        .resets(Resets::Deadline(|args| Some((Unit::Millis, args[2])))),
+        .resets(Resets::Deadline(|args, now| Unit::Millis.has_passed(args[2], now))),
     write("expireat", -3, ONE, |call| expire_in(call, Unit::SecondsAt))
         .with(Flags::FREES)
-        .resets(Resets::Deadline(|args| Some((Unit::SecondsAt, args[2])))),
+        .resets(Resets::Deadline(|args, now| Unit::SecondsAt.has_passed(args[2], now))),
     write("pexpireat", -3, ONE, |call| expire_in(call, Unit::MillisAt))
         .with(Flags::FREES)
-        .resets(Resets::Deadline(|args| Some((Unit::MillisAt, args[2])))),
+        .resets(Resets::Deadline(|args, now| Unit::MillisAt.has_passed(args[2], now))),
     write("persist", 2, ONE, persist).resets(Resets::Nothing),
     read("ttl", 2, ONE, |call| time(call, Unit::Seconds)),
     read("pttl", 2, ONE, |call| time(call, Unit::Millis)),
@@ -47,7 +47,7 @@ impl Unit {
     }
 
     /// Returns true if a time in this unit is not in the future.
-    pub(super) fn has_passed(self, time: &[u8], now: u64) -> bool {
+    fn has_passed(self, time: &[u8], now: u64) -> bool {
         whole(time).is_ok_and(|time| {
             time.saturating_mul(self.millis()).saturating_add(self.since(now)) <= now.cast_signed()
         })
@@ -87,10 +87,11 @@ pub(super) fn options(call: &Call<'_>, at: usize) -> Outcome<Option<u64>> {
     }
 }
 
-/// Finds the unit and the time among the arguments of `GETEX`.
-pub(super) fn deadline_of_getex(args: Args<'_>) -> Option<(Unit, &[u8])> {
-    let [_, _, option, time] = args else { return None };
-    Some((Unit::named(&String::from_utf8_lossy(option).to_lowercase())?, time))
+/// Returns true if `GETEX` sets a deadline that has passed.
+pub(super) fn getex_has_passed(args: Args<'_>, now: u64) -> bool {
+    let [_, _, option, time] = args else { return false };
+    Unit::named(&String::from_utf8_lossy(option).to_lowercase())
+        .is_some_and(|unit| unit.has_passed(time, now))
 }
 
 impl Call<'_> {

@@ -1,6 +1,6 @@
 //! Strings: values that are a text or bytes.
 
-use super::expiry::{Unit, deadline, options};
+use super::expiry::{Unit, deadline, getex_has_passed, options};
 use super::{
     ADDS, ALL, Args, Call, Command, DELETES, Flags, Growth, ONE, Outcome, Resets, SYNTAX, Split, TWO,
     positive, range, read, whole, write, wrong_number,
@@ -18,7 +18,7 @@ pub(super) const COMMANDS: &[Command] = &[
     write("psetex", 4, ONE, |call| set_for(call, Unit::Millis)),
     write("getset", 3, ONE, get_set),
     write("getdel", 2, ONE, get_delete).with(Flags::FREES).resets(DELETES),
-    write("getex", -2, ONE, get_and_expire).resets(Resets::Deadline(super::expiry::deadline_of_getex)),
+    write("getex", -2, ONE, get_and_expire).resets(Resets::Deadline(getex_has_passed)),
     write("delifeq", 3, ONE, delete_if_equal),
     read("mget", -2, ALL, get_many).splits(Split::Values),
     write("mset", -3, (1, -1, 2), set_many).splits(Split::Pairs).grows(Growth::Pairs),

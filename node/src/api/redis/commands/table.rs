@@ -4,8 +4,7 @@ use std::ops::Range;
 
 use smallvec::SmallVec;
 
-use super::expiry::Unit;
-use super::{Args, Call, Outcome, positive};
+use super::{Args, Call, Outcome, Split, positive};
 use crate::cluster::catch_up::Effect;
 use crate::db::Db;
 use crate::db::request::ShardList;
@@ -33,7 +32,6 @@ pub(crate) struct Command {
 
 type Run = fn(&mut Call<'_>) -> Outcome;
 type FindKeys = for<'a, 'b> fn(&'a [&'b [u8]]) -> &'a [&'b [u8]];
-type FindDeadline = for<'a> fn(Args<'a>) -> Option<(Unit, &'a [u8])>;
 
 /// The position of the first and of the last key among the arguments, and the distance between keys. A
 /// negative last position counts from the end. If the first is 0, the last is the position of the number
@@ -92,9 +90,9 @@ pub(super) enum Resets {
     /// Those in the other keys. It only reads the first.
     Others,
     Everything,
-    /// None, since it adds nothing but a deadline to a visible key. The function finds the unit and the
-    /// time.
-    Deadline(FindDeadline),
+    /// None, since it adds nothing but a deadline to a visible key. The function returns true if that
+    /// deadline has passed at a time.
+    Deadline(fn(Args<'_>, u64) -> bool),
 }
 
 pub(super) const ADDS: Resets = Resets::Keys(|_| Effect::Add);
@@ -124,21 +122,6 @@ pub(super) enum Growth {
     Sort,
     /// An item, from its first key to its last one.
     Move,
-}
-
-/// The way in which a request is [divided by shards](crate::api::redis::multi_shard).
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Split {
-    /// These concern all keys. They answer with `OK`, a sum, a list, or the first value.
-    Flush,
-    CountAll,
-    ListAll,
-    Any,
-    /// The arguments of these are keys. They answer with a sum, or a value for each.
-    Count,
-    Values,
-    /// The arguments are keys with their values.
-    Pairs,
 }
 
 pub(super) const fn read(name: &'static str, arity: i32, keys: Positions, run: Run) -> Command {
@@ -267,10 +250,7 @@ impl Command {
                 let mut all = db.keys.shards().iter().flat_map(|shard| shard.iter());
                 return all.any(|(key, _)| db.would_reset(key, &Effect::Replace));
             }
-            Resets::Deadline(find)
-                if is_queued
-                    && find(args).is_some_and(|(unit, time)| unit.has_passed(time, db.keys.now())) =>
-            {
+            Resets::Deadline(has_passed) if is_queued && has_passed(args, db.keys.now()) => {
                 (&keys[..], Effect::Delete)
             }
             Resets::Deadline(_) | Resets::Nothing => return false,
