@@ -195,9 +195,9 @@ impl Day {
 /// Synchronises all branches. Ledgers grow, so their deltas are sent; stocks are a few numbers, so
 /// they are sent as a whole.
 fn reconcile(branches: &mut [Branch; 3]) {
-    let news = branches.each_mut().map(|branch| (mem::take(&mut branch.unsent), branch.stock.clone()));
+    let updates = branches.each_mut().map(|branch| (mem::take(&mut branch.unsent), branch.stock.clone()));
     for branch in branches.iter_mut() {
-        for (sales, stock) in news.clone() {
+        for (sales, stock) in updates.clone() {
             branch.ledger.apply(sales);
             branch.stock.join(stock);
         }

@@ -45,20 +45,20 @@ type Stock = BTreeMap<Sku, BoundedCounter>;
 #[derive(Clone)]
 enum Message {
     /// Changes of the catalogue, and of the stock or the rights to it.
-    News(Delta<Catalogue>, Stock),
+    Changes(Delta<Catalogue>, Stock),
     /// The version of the sender's catalogue. The answer has the events that it lacks.
     Known(Version),
     /// A request for the right to ship an article. The answer transfers some rights, if there are
     /// any to spare.
     Wanted(Sku),
 }
-use Message::{Known, News, Wanted};
+use Message::{Changes, Known, Wanted};
 
 struct Region {
     catalogue: Replica<Catalogue>,
     /// All known events of the catalogue, as one large delta. Another region gets the part that it
     /// lacks.
-    heard: Delta<Catalogue>,
+    received: Delta<Catalogue>,
     stock: Stock,
 }
 
@@ -70,20 +70,20 @@ impl Region {
         change: impl FnOnce(&mut BoundedCounter, ReplicaId) -> Result<BoundedCounter, NotEnough>,
     ) -> Result<Message, NotEnough> {
         let delta = change(self.stock.entry(article).or_default(), self.catalogue.id())?;
-        Ok(News(Delta::default(), Stock::from([(article, delta)])))
+        Ok(Changes(Delta::default(), Stock::from([(article, delta)])))
     }
 
     /// Handles a message, and returns the answer.
     fn handle(&mut self, from: ReplicaId, message: Message) -> Option<Message> {
         match message {
-            News(catalogue, stock) => {
-                self.heard.join(catalogue.clone());
+            Changes(catalogue, stock) => {
+                self.received.join(catalogue.clone());
                 // Deltas may arrive twice and in any order, so no message needs a number.
                 self.catalogue.apply(catalogue);
                 self.stock.apply(stock);
                 None
             }
-            Known(version) => Some(News(self.heard.without(&version), self.stock.clone())),
+            Known(version) => Some(Changes(self.received.without(&version), self.stock.clone())),
             Wanted(article) => self.change(article, |stock, me| stock.transfer(me, from, 2)).ok(),
         }
     }
@@ -140,10 +140,11 @@ impl World {
     }
 
     fn write(&mut self, region: ReplicaId, write: impl FnOnce(&mut Edit<'_, Catalogue>)) {
-        let Region { catalogue, heard, .. } = self.regions.get_mut(&region).expect("there are four regions");
+        let Region { catalogue, received, .. } =
+            self.regions.get_mut(&region).expect("there are four regions");
         let delta = catalogue.edit_at(self.hour * 3_600_000, write).delta;
-        heard.join(delta.clone());
-        self.send(region, &ALL, &News(delta, Stock::new()));
+        received.join(delta.clone());
+        self.send(region, &ALL, &Changes(delta, Stock::new()));
     }
 
     fn receive(&mut self, region: ReplicaId, article: Sku, pieces: u64) {
@@ -242,7 +243,7 @@ fn main() {
     let mut world = World { dice: Dice(7), ..World::default() };
     for id in ALL {
         let catalogue = Replica::with_id(id);
-        world.regions.insert(id, Region { catalogue, heard: Delta::default(), stock: Stock::new() });
+        world.regions.insert(id, Region { catalogue, received: Delta::default(), stock: Stock::new() });
     }
     for (region, article) in ALL.into_iter().flat_map(|region| ARTICLES.map(|article| (region, article))) {
         world.receive(region, article, 10);

@@ -62,8 +62,8 @@ fn main() {
 
     heading("3. A bad connection: one message is lost, one arrives twice, and the last one arrives first");
     drop(two_more);
-    let news = [no_tea.clone(), no_bread, no_tea].map(|delta| laptop.apply(delta));
-    assert_eq!(news, [true, true, false], "a delta that arrives again changes nothing");
+    let is_new = [no_tea.clone(), no_bread, no_tea].map(|delta| laptop.apply(delta));
+    assert_eq!(is_new, [true, true, false], "a delta that arrives again changes nothing");
     show(&phone, &laptop);
     assert!(!laptop.shopping.contains("tea") && laptop.shopping.contains("bread"));
     assert_eq!(
@@ -88,7 +88,7 @@ fn main() {
     assert!(phone.shopping.iter().eq(&["bread", "cheese", "milk"]));
     assert_eq!(phone.note.get(), Some(&"seven o'clock!"));
     assert_eq!(phone.guests.get(), 4 + 2 + 1);
-    assert!(!phone.apply(from_laptop), "the laptop's delta comes too late to be news");
+    assert!(!phone.apply(from_laptop), "the laptop's delta has no new event");
 
     let guests = laptop.guests.get();
     println!();

@@ -221,7 +221,7 @@ impl Cluster {
     /// Fails while the disk fails, and from a retirement until this node has caught up again.
     pub(crate) fn may_write(&self, keys: &Keyspace) -> Result<(), Error> {
         match (keys.disk_error(), self.member_state()) {
-            (Some(cause), _) => Err(Error::DiskFailed(cause.into())),
+            (Some(cause), _) => Err(Error::DiskFailed(cause.clone())),
             (None, MemberState::Member) => Ok(()),
             (None, MemberState::Retired) => Err(Error::Retired),
             (None, MemberState::Returning) => Err(Error::Returning),

@@ -42,7 +42,7 @@ use self::waits::{Waits, Wake};
 use crate::cluster::escrow::Stock;
 use crate::cluster::replication::Outbox;
 use crate::cluster::{Cluster, Event, Mode, Settings, Streams};
-use crate::error::Error;
+use crate::error::{Cause, Error};
 use crate::jetstream::ShardCache;
 use crate::keyspace::Keyspace;
 use crate::storage::disk::Disk;
@@ -150,7 +150,7 @@ impl Db {
             (Some(_), Ok(())) => info!("the disk works again, and writes are accepted"),
             _ => {}
         }
-        self.keys.set_disk_error(stored.err().map(|error| error.to_string()));
+        self.keys.set_disk_error(stored.err().map(Cause::new));
     }
 
     /// Returns true if everything is on the disk after a commit. With relaxed durability, some events

@@ -1,10 +1,12 @@
 //! The errors of operations. Each protocol has one `match` that turns them into its own form.
 
+use std::sync::Arc;
+
 /// The advice for a retired node.
-pub(crate) const WAY_BACK: &str = "start it with an empty data directory, or see `rejoin admit --help`";
+pub(crate) const RETIRED_ADVICE: &str = "start it with an empty data directory, or see `rejoin admit --help`";
 
 /// The reason why an operation has failed. Nothing was written, unless the variant says otherwise.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub(crate) enum Error {
     #[error("the key holds another type of value")]
     WrongType,
@@ -35,8 +37,8 @@ pub(crate) enum Error {
     #[error("the request or its answer needs more memory than is free for requests")]
     RequestTooLarge,
     #[error("writes are refused while the disk fails: {0}")]
-    DiskFailed(Box<str>),
-    #[error("this node was retired: {WAY_BACK}")]
+    DiskFailed(Cause),
+    #[error("this node was retired: {RETIRED_ADVICE}")]
     Retired,
     #[error("this node was retired, and is catching up")]
     Returning,
@@ -55,17 +57,53 @@ pub(crate) enum Error {
     NoLevelAll,
     /// A shard cannot be loaded.
     #[error("{0}")]
-    NotLoaded(Box<str>),
+    NotLoaded(Cause),
     /// Too few nodes have answered before the operation.
     #[error("{0}")]
-    NoQuorum(Box<str>),
+    NoQuorum(Box<Shortfall>),
     /// Too few nodes have confirmed a write. It is stored here, and will spread.
-    #[error("{0}")]
-    Unconfirmed(Box<str>),
+    #[error("the write is stored here and will spread, but {}{}", if .0.is_count() { "only " } else { "" }, .0)]
+    Unconfirmed(Box<Shortfall>),
     /// The write is in memory, and is stored and sent once the disk works again.
     #[error("not stored yet: {0}")]
-    NotStored(Box<str>),
+    NotStored(Cause),
     /// The operation may have been executed.
     #[error("the node is stopping")]
     Stopped,
+}
+
+/// The reason why a quorum was not reached.
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+pub(crate) enum Shortfall {
+    /// `answered` includes this node.
+    #[error("{answered} of {} nodes have answered; missing: {}", answered + missing.len(), missing.join(", "))]
+    Nodes { answered: usize, missing: Vec<String> },
+    #[error("the engine has not answered in time")]
+    EngineTimeout,
+    #[error("the engine cannot be used ({0})")]
+    Engine(Cause),
+}
+
+impl Shortfall {
+    fn is_count(&self) -> bool {
+        matches!(self, Shortfall::Nodes { .. })
+    }
+}
+
+/// An error of the disk or of JetStream, shared by all requests that it fails.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error(transparent)]
+pub(crate) struct Cause(Arc<dyn std::error::Error + Send + Sync>);
+
+impl Cause {
+    pub(crate) fn new(error: impl std::error::Error + Send + Sync + 'static) -> Self {
+        Cause(Arc::new(error))
+    }
+}
+
+/// Errors of I/O cannot be compared. A failure with the same message is not logged again.
+impl PartialEq for Cause {
+    fn eq(&self, other: &Self) -> bool {
+        self.to_string() == other.to_string()
+    }
 }

@@ -31,7 +31,7 @@ use rejoin::kernel::{Boxed, DotMap};
 use rejoin::replica::LogBudget;
 use rejoin::{EditError, LwwRegister, OrSet, Replica, Version};
 
-use crate::error::Error;
+use crate::error::{Cause, Error};
 use crate::keyspace::changes::Changes;
 use crate::keyspace::entry::{
     Added, Blob, Entry, Field, Keys, ListPosition, NEVER, View, begin, clear, delete, expire, view,
@@ -63,7 +63,7 @@ pub(crate) struct Keyspace {
     /// True if something waits until the changes are on the disk.
     is_awaited: bool,
     /// The error of the disk, while it fails.
-    disk_error: Option<String>,
+    disk_error: Option<Cause>,
     /// The number of times that a replica was written to. A request has written if it has grown.
     writes: u64,
     /// The replicas that are in memory. With JetStream, the others are empty here.
@@ -441,11 +441,11 @@ impl Keyspace {
         self.all[self.of(key)].get(key).and_then(Boxed::get).map(Entry::view)
     }
 
-    /// Returns at most `most` keys after a position, and the position of the next page.
-    pub(crate) fn page(&self, (shard, last): Position, most: usize) -> (Vec<&Blob>, Option<Position>) {
+    /// Returns at most `max` keys after a position, and the position of the next page.
+    pub(crate) fn page(&self, (shard, last): Position, max: usize) -> (Vec<&Blob>, Option<Position>) {
         let mut keys = after(&self.all[shard], last.as_ref());
         let (mut found, mut seen) = (Vec::new(), None);
-        for (key, entry) in keys.by_ref().take(most) {
+        for (key, entry) in keys.by_ref().take(max) {
             seen = Some(key);
             if entry.get().is_some_and(|entry| self.shows(key, entry)) {
                 found.push(key);

@@ -71,9 +71,9 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The time after which a connection that brings nothing is given up. An idle node sends a frame for
 /// each shard every 5 seconds. Without this, a network that drops all packets, or a node that hangs,
 /// would pass for connected.
-const SILENCE: Duration = Duration::from_secs(15);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The time during which the same error is printed only once.
-const QUIET: Duration = Duration::from_secs(600);
+const LOG_INTERVAL: Duration = Duration::from_secs(600);
 /// The maximum number of errors that are printed during that time.
 const MAX_LOGGED_ERRORS: usize = 1_000;
 
@@ -156,7 +156,7 @@ impl Peers {
             };
             if is_behind
                 && let Ok(Wake::Quorum(outcome)) = handle.wait(read_quorum).await
-                && outcome.is_enough
+                && outcome.shortfall.is_none()
             {
                 // The node may have been retired again in the meantime.
                 let finish = move |db: &mut Db| {
@@ -247,7 +247,7 @@ impl Peers {
     /// Logs why there is no connection, unless the same line was printed lately.
     fn log_once(&self, text: String) {
         let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
-        logged.retain(|_, at| at.elapsed() < QUIET);
+        logged.retain(|_, at| at.elapsed() < LOG_INTERVAL);
         if logged.len() >= MAX_LOGGED_ERRORS {
             return;
         }
@@ -320,14 +320,14 @@ impl Peers {
         info!(peer = %name, %id, "peer connected");
         let read = async {
             loop {
-                match timeout(SILENCE, input.read()).await {
+                match timeout(IDLE_TIMEOUT, input.read()).await {
                     Ok(Ok(frame)) if frame.is_empty() => {}
                     Ok(Ok(frame)) => handle.frame(connection, frame).await,
                     Ok(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => {
                         return "the other side has closed the connection".into();
                     }
                     Ok(Err(error)) => return error.to_string(),
-                    Err(_) => return format!("it has sent nothing for {SILENCE:?}"),
+                    Err(_) => return format!("it has sent nothing for {IDLE_TIMEOUT:?}"),
                 }
             }
         };
@@ -335,7 +335,9 @@ impl Peers {
         let write = async {
             // Encoding a large shard blocks the event loop. Empty frames keep the connection meanwhile, or
             // each attempt would end before the shard is sent.
-            while let Some(frame) = timeout(SILENCE / 2, waiting.recv()).await.unwrap_or(Some(Vec::new())) {
+            while let Some(frame) =
+                timeout(IDLE_TIMEOUT / 2, waiting.recv()).await.unwrap_or(Some(Vec::new()))
+            {
                 // A node that no longer reads must not occupy memory here.
                 match timeout(TIMEOUT, output.write(&frame)).await {
                     Ok(Ok(len)) => self.sent.fetch_add(len as u64, Relaxed),

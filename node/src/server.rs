@@ -24,7 +24,7 @@ use crate::cluster::expiry::rounds::Periods;
 use crate::config::{Address, Durability, Serve};
 use crate::db::handle::{Class, Handle};
 use crate::db::{Db, Node};
-use crate::error::WAY_BACK;
+use crate::error::RETIRED_ADVICE;
 use crate::jetstream::ShardCache;
 use crate::keyspace::sharding::Sharding;
 use crate::peers::Peers;
@@ -57,7 +57,7 @@ pub(crate) enum ServeError {
     ShortSecret(PathBuf),
     #[error("{} shards: more than {} need --nats, and no addresses of other nodes", .0, Sharding::MAX_LINKED)]
     TooManyShards(Sharding),
-    #[error("this node was retired: {WAY_BACK}")]
+    #[error("this node was retired: {RETIRED_ADVICE}")]
     Retired,
     #[error("the event loop has failed")]
     Panicked,

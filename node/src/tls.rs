@@ -109,7 +109,7 @@ impl Tls {
         if self.files.own.is_none() && self.files.authority.is_none() {
             return;
         }
-        let mut complaint = String::new();
+        let mut logged = String::new();
         loop {
             sleep(PAUSE).await;
             let content = self.files.read();
@@ -123,9 +123,9 @@ impl Tls {
                 }
                 // While the files are being replaced, the certificate and the key do not match. The
                 // next attempt finds both. Each error is printed once.
-                Err(error) if error.to_string() != complaint => {
+                Err(error) if error.to_string() != logged => {
                     tracing::warn!("the previous certificates stay in use: {error}");
-                    complaint = error.to_string();
+                    logged = error.to_string();
                 }
                 Err(_) => {}
             }

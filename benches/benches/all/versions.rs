@@ -91,7 +91,7 @@ pub(crate) fn all(criterion: &mut Criterion) {
         covers::<BTreeMap<u128, u64>>(&mut covering, replicas);
         covers::<VClock<u128>>(&mut covering, replicas);
         drop(covering);
-        let mut uniting = group(criterion, "version: union, all is news, per replica");
+        let mut uniting = group(criterion, "version: union, all events new, per replica");
         union::<Version>(&mut uniting, replicas);
         union::<BTreeMap<u128, u64>>(&mut uniting, replicas);
         union::<VClock<u128>>(&mut uniting, replicas);

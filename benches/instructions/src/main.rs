@@ -98,7 +98,7 @@ const WORKS: &[(&str, fn())] = &[
         let (mut source, mut set) = (Replica::<OrSet<u64>>::with_id(id(2)), set().into_state());
         let deltas: Vec<_> =
             (MANY..MANY + TIMES).map(|n| source.edit_at(0, |set| set.insert(mix(n))).delta).collect();
-        measured(|| deltas.into_iter().map(|delta| set.apply(delta)).filter(|news| *news).count());
+        measured(|| deltas.into_iter().map(|delta| set.apply(delta)).filter(|is_new| *is_new).count());
     }),
     ("join, nothing new", || {
         let (mut a, b) = diverged();
@@ -166,7 +166,7 @@ const WORKS: &[(&str, fn())] = &[
     }),
     ("apply deltas of one write", || {
         let (mut map, deltas) = (Causal::<LwwMap<String, u32>>::default(), writes());
-        measured(|| deltas.into_iter().map(|delta| map.apply(delta)).filter(|news| *news).count());
+        measured(|| deltas.into_iter().map(|delta| map.apply(delta)).filter(|is_new| *is_new).count());
     }),
 ];
 

@@ -177,7 +177,8 @@ fn document() -> Replica<Document> {
 /// Returns a document, and the delta of another replica that has overwritten one key in a hundred.
 fn difference() -> (Replica<Document>, Delta<Document>) {
     let document = document();
-    let news = pairs().into_iter().step_by(100).map(|(key, value)| (key, value + 1));
-    let log = Replica::with_ids(document.state().clone(), || id(2)).edit_at(2, |map| map.extend(news)).delta;
+    let updated = pairs().into_iter().step_by(100).map(|(key, value)| (key, value + 1));
+    let log =
+        Replica::with_ids(document.state().clone(), || id(2)).edit_at(2, |map| map.extend(updated)).delta;
     (document, log)
 }

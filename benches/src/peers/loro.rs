@@ -18,8 +18,8 @@ impl LoroDocument {
 
 /// Brings a document up to date with another.
 fn merge(here: &LoroDoc, there: &LoroDoc) {
-    let news = there.export(ExportMode::updates(&here.oplog_vv())).unwrap();
-    here.import(&news).unwrap();
+    let updates = there.export(ExportMode::updates(&here.oplog_vv())).unwrap();
+    here.import(&updates).unwrap();
 }
 
 impl Replica for LoroDocument {

@@ -21,10 +21,10 @@ fn walk<K: Ord + Clone, V: Clone + Ord>(here: &mut BTreeMap<K, V>, there: &BTree
     let mut missing = Vec::new();
     let mut theirs = there.iter().peekable();
     for (key, value) in &mut *here {
-        while let Some((other, news)) = theirs.peek() {
+        while let Some((other, their_value)) = theirs.peek() {
             match (*other).cmp(key) {
-                Ordering::Less => missing.push(((*other).clone(), (*news).clone())),
-                Ordering::Equal if *news > value => *value = (*news).clone(),
+                Ordering::Less => missing.push(((*other).clone(), (*their_value).clone())),
+                Ordering::Equal if *their_value > value => *value = (*their_value).clone(),
                 Ordering::Equal => {}
                 Ordering::Greater => break,
             }

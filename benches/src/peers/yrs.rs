@@ -27,8 +27,8 @@ impl Replica for YrsDocument {
     }
 
     fn merge(&mut self, other: &mut Self) {
-        let news = other.difference(&self.version());
-        self.apply_bytes(&news);
+        let missing = other.difference(&self.version());
+        self.apply_bytes(&missing);
     }
 }
 

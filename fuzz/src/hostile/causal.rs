@@ -209,8 +209,8 @@ impl<R: Root, I: Fn() -> ReplicaId + Clone + Send + Sync + 'static> World<R, I> 
     fn group(&mut self, source: &mut Source<'_>) {
         let Some(mut group) = choose(&self.deltas, source).cloned() else { return };
         let Some(other) = choose(&self.deltas, source).cloned() else { return };
-        let news = !group.events().covers(other.events());
-        assert_eq!(group.join(other), news);
+        let is_new = !group.events().covers(other.events());
+        assert_eq!(group.join(other), is_new);
         survives_in_own(&group);
         keep(&mut self.deltas, group);
     }
@@ -241,13 +241,13 @@ impl<R: Root, I: Fn() -> ReplicaId + Clone + Send + Sync + 'static> World<R, I> 
         let Some(mut state) = choose(&self.states, source).cloned() else { return };
         if source.flip() {
             if let Some(delta) = choose(&self.deltas, source).cloned() {
-                let news = !state.version().covers(delta.events());
+                let is_new = !state.version().covers(delta.events());
                 let applied = state.try_apply(delta);
-                assert!(applied == Ok(news) || news && applied == Err(ApplyError::Behind));
+                assert!(applied == Ok(is_new) || is_new && applied == Err(ApplyError::Behind));
             }
         } else if let Some(other) = choose(&self.states, source) {
-            let news = !state.version().covers(other.version()) || !state.horizon().covers(other.horizon());
-            assert_eq!(state.try_join(Cow::Borrowed(other)), Ok(news));
+            let is_new = !state.version().covers(other.version()) || !state.horizon().covers(other.horizon());
+            assert_eq!(state.try_join(Cow::Borrowed(other)), Ok(is_new));
         }
         survives_in_own(&state);
         keep(&mut self.states, state);

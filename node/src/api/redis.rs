@@ -133,11 +133,11 @@ impl Connections {
                 slot,
                 address: address.to_string(),
                 times: [now; 2],
-                is_known: db.node.password.is_none(),
+                is_authenticated: db.node.password.is_none(),
                 max_wait: DEFAULT_TIMEOUT,
                 ..Session::default()
             };
-            let stranger = (!session.is_known).then(|| (slot, session.id, Instant::now()));
+            let stranger = (!session.is_authenticated).then(|| (slot, session.id, Instant::now()));
             self.next_id += 1;
             db.stats.connections += 1;
             self.clients.put(Box::new(Client::new(stream, session)));
@@ -289,7 +289,7 @@ impl Connections {
             {
                 break;
             }
-            let args = match reader.request(!session.is_known) {
+            let args = match reader.request(!session.is_authenticated) {
                 Ok(Some(args)) => args,
                 Ok(None) => {
                     has_more = false;
@@ -317,7 +317,7 @@ impl Connections {
         }
         // This moves the rest of the input, so it is done once for all requests of the iteration.
         reader.forget();
-        if !has_more && !session.is_known && reader.input.len() > strangers::MAX_BYTES {
+        if !has_more && !session.is_authenticated && reader.input.len() > strangers::MAX_BYTES {
             reply.error("ERR Protocol error: unauthenticated request length");
             session.is_over = true;
         }
@@ -350,7 +350,7 @@ impl Connections {
             {
                 // No answer of this iteration may confirm a write that is not stored.
                 client.reply.bytes.truncate(client.answered);
-                client.reply.error(&ErrorReply::from(Error::NotStored(cause.into())));
+                client.reply.error(&ErrorReply::from(Error::NotStored(cause.clone())));
                 client.session.is_over = true;
             }
             if client.session.is_blocked() {
@@ -404,7 +404,7 @@ impl Session {
 
     /// Returns a limit in bytes, or a far lower one before the password.
     fn limit(&self, bytes: usize) -> usize {
-        if self.is_known { bytes } else { MAX_STRANGER_BYTES }
+        if self.is_authenticated { bytes } else { MAX_STRANGER_BYTES }
     }
 }
 

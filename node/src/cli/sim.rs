@@ -77,7 +77,7 @@ impl Sim {
         for story in self.story.stories() {
             // Programs read the output with --json, so it must not contain anything else.
             let mut stage = if self.json { Stage::silent() } else { Stage::open(self.fast, self.speed) };
-            let told = story.tell(&mut stage, &self.setup);
+            let told = story.run(&mut stage, &self.setup);
             if self.json {
                 json_line(&told.summary);
             } else {

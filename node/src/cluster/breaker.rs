@@ -105,7 +105,7 @@ impl Breaker {
     }
 
     /// Ends the pause, because other nodes report that the node answers again.
-    pub(crate) fn hurry(&mut self) {
+    pub(crate) fn skip_pause(&mut self) {
         self.wait = Duration::ZERO;
     }
 }
@@ -181,7 +181,7 @@ mod tests {
         assert_eq!(breaker.state(), State::HalfOpen);
         breaker.handle_end();
         assert_eq!((breaker.poll_attempt(), breaker.state()), (false, State::Open));
-        breaker.hurry();
+        breaker.skip_pause();
         assert!(breaker.poll_attempt());
         breaker.pass(Duration::ZERO, Some(true));
         assert_eq!(breaker.state(), State::Closed);
@@ -194,7 +194,7 @@ mod tests {
             let tick = |_: &u32| {
                 breaker.pass(Duration::from_millis(100), None);
                 if !has_pauses {
-                    breaker.hurry();
+                    breaker.skip_pause();
                 }
                 breaker.poll_attempt().then(|| breaker.handle_end()).is_some()
             };

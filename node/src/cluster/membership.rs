@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use rejoin::Highest;
 
 use crate::cluster::Cluster;
-use crate::error::WAY_BACK;
+use crate::error::RETIRED_ADVICE;
 use crate::keyspace::Keyspace;
 use crate::keyspace::members::NodeId;
 use crate::keyspace::sharding::CLUSTER;
@@ -35,7 +35,7 @@ impl MemberState {
 }
 
 /// A number that grows with each change of a member's state. Two nodes that disagree about that
-/// state can therefore tell which of them is right.
+/// state compare their terms.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Term(pub(crate) u32);
 
@@ -57,9 +57,9 @@ impl Term {
 /// The reason why a node may not connect.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Refusal {
-    #[error("it was retired, and is refused: {WAY_BACK}")]
+    #[error("it was retired, and is refused: {RETIRED_ADVICE}")]
     PeerRetired,
-    #[error("this node was retired, and refuses writes: {WAY_BACK}")]
+    #[error("this node was retired, and refuses writes: {RETIRED_ADVICE}")]
     Retired,
     #[error(
         "it has the identity of {0}. If both are running, a disk was cloned: start the clone with an empty \

@@ -17,7 +17,7 @@ use rejoin::Version;
 use super::breaker::State;
 use super::wire::Question;
 use super::{Cluster, Event};
-use crate::error::Error;
+use crate::error::{Cause, Error, Shortfall};
 use crate::keyspace::Keyspace;
 use crate::keyspace::members::NodeId;
 use crate::ticket::Ticket;
@@ -81,40 +81,12 @@ struct QuorumWait {
 }
 
 /// The outcome of a question.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(crate) struct Outcome {
-    pub(crate) is_enough: bool,
-    /// The nodes that have answered in time.
-    pub(crate) answered: BTreeSet<String>,
-    /// The nodes that have not.
-    pub(crate) missing: BTreeSet<String>,
-    /// The reason, if the number of answers is not it.
-    pub(crate) problem: Option<String>,
-}
-
-impl Outcome {
-    /// Returns the message for a write that too few have confirmed.
-    pub(crate) fn unconfirmed(&self) -> String {
-        let but = if self.problem.is_some() { "but" } else { "but only" };
-        format!("the write is stored here and will spread, {but} {self}")
-    }
-}
-
-impl std::fmt::Display for Outcome {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        if let Some(problem) = &self.problem {
-            return f.write_str(problem);
-        }
-        let names = |names: &BTreeSet<String>| names.iter().cloned().collect::<Vec<_>>().join(", ");
-        // This node counts as one that has answered.
-        let all = self.answered.len() + self.missing.len() + 1;
-        write!(
-            f,
-            "{} of {all} nodes have answered; missing: {}",
-            self.answered.len() + 1,
-            names(&self.missing)
-        )
-    }
+    /// The number of other nodes that have answered in time.
+    pub(crate) answered: usize,
+    /// `None` if they are enough.
+    pub(crate) shortfall: Option<Box<Shortfall>>,
 }
 
 /// The questions of this node to the others.
@@ -221,14 +193,15 @@ impl Cluster {
         self.quorum_waits.handle_answer(NodeId::of(name), name, answer);
     }
 
-    /// Ends a question that cannot be answered.
-    pub(crate) fn abandon(&mut self, number: u64, problem: String) {
+    /// Ends a question that JetStream cannot answer.
+    pub(crate) fn abandon(&mut self, number: u64, cause: Cause) {
+        self.end_wait(number, 0, Some(Shortfall::Engine(cause)));
+    }
+
+    fn end_wait(&mut self, number: u64, answered: usize, shortfall: Option<Shortfall>) {
         if let Some(wait) = self.quorum_waits.open.remove(&number) {
-            let (answered, missing) = Default::default();
-            self.events.push_back(Event::QuorumEnded(
-                wait.ticket,
-                Outcome { is_enough: false, answered, missing, problem: Some(problem) },
-            ));
+            let outcome = Outcome { answered, shortfall: shortfall.map(Box::new) };
+            self.events.push_back(Event::QuorumEnded(wait.ticket, outcome));
         }
     }
 
@@ -263,14 +236,14 @@ impl Cluster {
                 }
                 continue;
             }
-            let Some(wait) = self.quorum_waits.open.remove(&number) else { continue };
-            let missing = self.nodes().difference(&answered).cloned().collect();
-            let problem =
-                (self.has_jetstream() && !is_enough).then(|| "the engine has not answered in time".into());
-            self.events.push_back(Event::QuorumEnded(
-                wait.ticket,
-                Outcome { is_enough, answered, missing, problem },
-            ));
+            let shortfall = (!is_enough).then(|| {
+                if self.has_jetstream() {
+                    return Shortfall::EngineTimeout;
+                }
+                let missing = self.nodes().difference(&answered).cloned().collect();
+                Shortfall::Nodes { answered: answered.len() + 1, missing }
+            });
+            self.end_wait(number, answered.len(), shortfall);
         }
     }
 }

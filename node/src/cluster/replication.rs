@@ -359,7 +359,7 @@ impl Cluster {
         all.values_mut().for_each(|open| open.silence += TICK);
         for id in self.liveness.pass(TICK, all.values().map(|open| open.peer.id)) {
             if let Some(breaker) = self.members.get(&id).and_then(|at| self.breakers.get_mut(at)) {
-                breaker.hurry();
+                breaker.skip_pause();
             }
         }
         while let Some((to, packet)) = self.liveness.poll_packet() {

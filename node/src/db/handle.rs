@@ -12,7 +12,7 @@ use super::request::{Operation, Progress, Request};
 use super::waits::Wake;
 use crate::cluster::membership::Refusal;
 use crate::cluster::replication::Handshake;
-use crate::error::Error;
+use crate::error::{Cause, Error};
 use crate::jetstream::ShardPin;
 use crate::keyspace::sharding::Sharding;
 use crate::ticket::Ticket;
@@ -48,7 +48,7 @@ pub(crate) struct Handle {
 /// A closure that runs on the data. It returns the answer, which is sent once the writes of the
 /// iteration are stored, and gets the error of the disk.
 pub(crate) type Work = Box<dyn FnOnce(&mut Db) -> Answer + Send>;
-pub(crate) type Answer = Box<dyn FnOnce(Option<&str>) + Send>;
+pub(crate) type Answer = Box<dyn FnOnce(Option<&Cause>) + Send>;
 
 /// The number of a new connection and its lane, `None` if the node is connected already, or the
 /// reason why it is refused.
@@ -140,7 +140,7 @@ impl Handle {
             let has_written = db.keys.writes() != before;
             Box::new(move |disk_error| {
                 // A failing disk does not prevent reads.
-                let error = disk_error.filter(|_| has_written).map(|cause| Error::NotStored(cause.into()));
+                let error = disk_error.filter(|_| has_written).map(|cause| Error::NotStored(cause.clone()));
                 drop(answer.send(error.map_or(Ok(value), Err)));
             })
         });

@@ -21,7 +21,7 @@ use smallvec::SmallVec;
 use super::Db;
 use super::waits::Wake;
 use crate::cluster::catch_up::{Effect, HOLD_TIMEOUT};
-use crate::cluster::quorum::{Consistency, MAX_WAITING, Wanted};
+use crate::cluster::quorum::{Consistency, MAX_WAITING, Outcome, Wanted};
 use crate::error::Error;
 use crate::jetstream::ShardPin;
 use crate::ticket::Ticket;
@@ -108,11 +108,9 @@ impl Db {
     ) -> Result<Progress, Error> {
         match wake {
             Wake::Loaded(pin) => request.pin = pin?,
-            Wake::Quorum(outcome) if !outcome.is_enough && request.next == Stage::Answer => {
-                return Err(Error::Unconfirmed(outcome.unconfirmed().into()));
-            }
-            Wake::Quorum(outcome) if !outcome.is_enough => {
-                return Err(Error::NoQuorum(outcome.to_string().into()));
+            Wake::Quorum(Outcome { shortfall: Some(shortfall), .. }) => {
+                let error = if request.next == Stage::Answer { Error::Unconfirmed } else { Error::NoQuorum };
+                return Err(error(shortfall));
             }
             Wake::Quorum(_) | Wake::Retry | Wake::Removed => {}
         }
@@ -214,9 +212,10 @@ impl Db {
             return self.cluster.is_starting();
         }
         let now = self.cluster.uptime();
-        let until = request.held_until.filter(|until| now < until + 1_000).unwrap_or(now + HOLD_TIMEOUT);
-        request.held_until = Some(until.max(now));
-        now < until
+        let deadline =
+            request.held_until.filter(|deadline| now < deadline + 1_000).unwrap_or(now + HOLD_TIMEOUT);
+        request.held_until = Some(deadline.max(now));
+        now < deadline
     }
 
     fn hold(&mut self, ticket: Ticket) -> Result<Progress, Error> {
@@ -246,5 +245,55 @@ impl Db {
         request.pin = self.pin(&request.shards);
         self.waits.behind.push(ticket);
         Ok(Progress::Waiting)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::Settings;
+    use crate::keyspace::Keyspace;
+    use crate::keyspace::sharding::Sharding;
+
+    const TICKET: Ticket = Ticket::Client { slot: 0, id: 1 };
+
+    #[derive(Default)]
+    struct Write {
+        would_reset: bool,
+        has_run: bool,
+    }
+
+    impl Operation for Write {
+        fn would_reset(&self, _: &Db) -> bool {
+            self.would_reset
+        }
+
+        fn run(&mut self, _: &mut Db, _: &[usize]) -> bool {
+            self.has_run = true;
+            false
+        }
+    }
+
+    /// Runs an iteration at a time, and continues the request, which that must have woken.
+    fn resume(db: &mut Db, uptime: u64, request: &mut Request, write: &mut Write) -> Result<Progress, Error> {
+        db.tick(db.keys.now(), [uptime; 2]);
+        db.resume();
+        let (_, wake) = db.take_woken().pop().expect("the request was woken");
+        db.advance(TICKET, request, wake, write)
+    }
+
+    #[test]
+    fn a_write_is_held_if_its_read_quorum_brings_increments_that_it_would_reset() {
+        for (catches_up, outcome) in [(true, Ok(Progress::Done)), (false, Err(Error::Behind))] {
+            let mut db = Db::in_memory(Keyspace::new(Sharding::default()), Settings::default());
+            let mut request = Request::new([0][..].into(), Consistency::Quorum, 1_000);
+            let mut write = Write::default();
+            assert_eq!(db.advance(TICKET, &mut request, Wake::Retry, &mut write), Ok(Progress::Waiting));
+            write.would_reset = true;
+            assert_eq!(resume(&mut db, 0, &mut request, &mut write), Ok(Progress::Waiting));
+            write.would_reset = !catches_up;
+            assert_eq!(resume(&mut db, HOLD_TIMEOUT, &mut request, &mut write), outcome);
+            assert_eq!(write.has_run, catches_up);
+        }
     }
 }

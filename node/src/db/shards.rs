@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Db;
 use super::waits::Wake;
-use crate::error::Error;
+use crate::error::{Cause, Error};
 use crate::jetstream::ShardPin;
 use crate::ticket::Ticket;
 
@@ -59,8 +59,7 @@ impl Db {
             self.cluster.drop_closed_rounds(&self.keys);
         }
         for (ticket, pin) in cache.take_opened() {
-            self.waits
-                .wake(ticket, Wake::Loaded(pin.map_err(|error| Error::NotLoaded(error.to_string().into()))));
+            self.waits.wake(ticket, Wake::Loaded(pin.map_err(|error| Error::NotLoaded(Cause::new(error)))));
         }
     }
 }

@@ -16,7 +16,7 @@ const MAX_ARGUMENT_BYTES: usize = 128;
 pub(crate) struct SlowLog {
     /// The time above which a request is recorded. With `None` none is, and the clock is not read.
     pub(crate) limit: Option<Duration>,
-    most: usize,
+    max: usize,
     /// The recorded requests, the latest one first.
     pub(crate) entries: VecDeque<Entry>,
     next_id: u64,
@@ -41,7 +41,7 @@ pub(crate) struct Entry {
 impl Default for SlowLog {
     fn default() -> Self {
         let (limit, entries) = (Some(Duration::from_millis(10)), VecDeque::new());
-        SlowLog { limit, most: 128, entries, next_id: 0, last: Instant::now(), latency: Histogram::default() }
+        SlowLog { limit, max: 128, entries, next_id: 0, last: Instant::now(), latency: Histogram::default() }
     }
 }
 
@@ -78,13 +78,13 @@ impl SlowLog {
         let client = client.map(|text| text.chars().take(MAX_ARGUMENT_BYTES).collect());
         self.entries.push_front(Entry { id: self.next_id, at: clock(), took, args, client });
         self.next_id += 1;
-        self.entries.truncate(self.most);
+        self.entries.truncate(self.max);
     }
 
     /// Sets the largest number of entries.
-    pub(crate) fn bound(&mut self, most: usize) {
-        self.most = most;
-        self.entries.truncate(most);
+    pub(crate) fn bound(&mut self, max: usize) {
+        self.max = max;
+        self.entries.truncate(max);
     }
 }
 

@@ -61,12 +61,12 @@ pub(crate) struct Breaker<S> {
     /// The session, or the reason why the breaker is open; `None` before the first probe.
     pub(crate) state: watch::Sender<Option<Result<Rc<Session<S>>>>>,
     /// Asks for a probe now, because an operation has failed.
-    pub(crate) doubt: Notify,
+    pub(crate) probe_now: Notify,
 }
 
 impl<S: Stream> Breaker<S> {
     pub(crate) fn new(times: Times) -> Self {
-        Breaker { times, state: watch::Sender::new(None), doubt: Notify::new() }
+        Breaker { times, state: watch::Sender::new(None), probe_now: Notify::new() }
     }
 
     /// Probes a stream for as long as the node runs.
@@ -101,7 +101,7 @@ impl<S: Stream> Breaker<S> {
         loop {
             session.observe(before.time);
             sleep(FIRST_PAUSE).await;
-            _ = timeout(jittered(self.times.probe), self.doubt.notified()).await;
+            _ = timeout(jittered(self.times.probe), self.probe_now.notified()).await;
             match session.stream.info().await {
                 Ok(info) if info.term == before.term && info.last >= before.last => before = info,
                 _ => return,

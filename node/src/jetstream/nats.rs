@@ -6,7 +6,7 @@
 //!   rejoin.shards.0.7.pointer
 //!   rejoin.shards.0.7.part.9f3a.0
 //! rejoin.stored.0.7.delta, .pointer      the server repeats each message here once it is stored
-//! rejoin.news                            announcements, which are not stored
+//! rejoin.announcements                   announcements, which are not stored
 //! ```
 //!
 //! JetStream refuses a second stream with the same subjects, so nodes that start at the same moment
@@ -40,10 +40,11 @@ use super::stream::{
     Delivery, Info, JetStream, MAX_MESSAGE_BYTES, Message, Pace, Result, Stream, StreamError, Subject,
 };
 use crate::config::Serve;
+use crate::error::Cause;
 use crate::keyspace::sharding::{CLUSTER, Sharding};
 use crate::system::clock;
 
-const ANNOUNCEMENTS: &str = "rejoin.news";
+const ANNOUNCEMENTS: &str = "rejoin.announcements";
 /// The time after which a request has failed.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// The room for the headers of a message, in bytes.
@@ -391,8 +392,8 @@ async fn timely<F: IntoFuture>(request: F) -> Result<F::Output> {
     timeout(TIMEOUT, request).await.map_err(|_| StreamError::Timeout(TIMEOUT))
 }
 
-fn failed(error: impl std::fmt::Display) -> StreamError {
-    StreamError::Client(format!("{error}"))
+fn failed(error: impl std::error::Error + Send + Sync + 'static) -> StreamError {
+    StreamError::Client(Cause::new(error))
 }
 
 fn millis(nanos: i128) -> u64 {

@@ -13,6 +13,7 @@ use super::shard_sync::Report;
 use super::stream::{Result, StreamError, stream_of};
 use crate::cluster::wire::{Frame, Question};
 use crate::cluster::{Cluster, Streams};
+use crate::error::Cause;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::{Blob, Keys};
 use crate::keyspace::sharding::CLUSTER;
@@ -41,7 +42,7 @@ pub(crate) struct ShardCache {
     /// The streams whose breaker is open, with the reasons.
     problems: BTreeMap<usize, StreamError>,
     /// The last problem that was printed.
-    complaint: Option<StreamError>,
+    logged_problem: Option<StreamError>,
     orders: Orders,
     /// The shards whose sync tasks are woken at the end of the window.
     lingering: BTreeSet<usize>,
@@ -192,7 +193,7 @@ impl ShardCache {
             all: (0..=keys.shards().len()).map(|_| CachedShard::default()).collect(),
             waits: VecDeque::new(),
             problems: BTreeMap::new(),
-            complaint: None,
+            logged_problem: None,
             orders,
             lingering: BTreeSet::new(),
             writes: [0; 2],
@@ -317,19 +318,19 @@ impl ShardCache {
     pub(crate) fn set_problem(&mut self, stream: usize, problem: Option<StreamError>) {
         if let Some(problem) = problem {
             if self.problems.is_empty() {
-                self.complain(&problem);
+                self.log_problem(&problem);
             }
             self.problems.insert(stream, problem);
         } else if self.problems.remove(&stream).is_some() && self.problems.is_empty() {
             tracing::info!("the engine works again");
-            self.complaint = None;
+            self.logged_problem = None;
         }
     }
 
-    fn complain(&mut self, problem: &StreamError) {
-        if self.complaint.as_ref() != Some(problem) {
+    fn log_problem(&mut self, problem: &StreamError) {
+        if self.logged_problem.as_ref() != Some(problem) {
             tracing::error!("the engine cannot be used: {problem}");
-            self.complaint = Some(problem.clone());
+            self.logged_problem = Some(problem.clone());
         }
     }
 
@@ -362,7 +363,7 @@ impl ShardCache {
                 loaded.owed.push((number, Owed::Held(version)));
             }
             (None, _) => cluster.handle_stream_answer(number, shard),
-            (Some(problem), _) => cluster.abandon(number, format!("the engine cannot be used ({problem})")),
+            (Some(problem), _) => cluster.abandon(number, Cause::new(problem)),
         }
     }
 
@@ -394,7 +395,7 @@ impl ShardCache {
         merge: impl FnOnce(&mut Replica<Keys>) -> R,
     ) -> Result<R> {
         if let Some(cause) = keys.disk_error() {
-            return Err(StreamError::DiskFailed(cause.into()));
+            return Err(StreamError::DiskFailed(cause.clone()));
         }
         let (before, is_lazy) = (keys.replica(root).version().clone(), !self.holds_all);
         let result = merge(keys.replica_mut(root));
@@ -433,7 +434,7 @@ impl ShardCache {
         if let Report::Failed(problem) = &report
             && self.problem().is_none()
         {
-            self.complain(problem);
+            self.log_problem(problem);
         }
         let Some(loaded) = self.loaded(root) else { return };
         let ended = loaded.owed.extract_if(.., |(_, owed)| match (owed, &report) {
@@ -466,9 +467,8 @@ impl ShardCache {
                 if was_open || !loaded.at_first.is_empty() {
                     self.open(root);
                 }
-                return ended.into_iter().for_each(|number| {
-                    cluster.abandon(number, format!("the engine cannot be used ({problem})"))
-                });
+                let cause = Cause::new(problem);
+                return ended.into_iter().for_each(|number| cluster.abandon(number, cause.clone()));
             }
         }
         // This node has what JetStream had when it was asked, so there is no version to wait for.

@@ -128,7 +128,7 @@ async fn keep_in<S: Stream>(
             Ok(())
         };
         if let Err(problem) = round.await {
-            breaker.doubt.notify_one();
+            breaker.probe_now.notify_one();
             // A single failure is usual when a server stops, and clients need not notice it.
             if pause > FIRST_PAUSE {
                 local.report(Report::Failed(problem)).await;

@@ -20,7 +20,7 @@ use futures_util::stream::LocalBoxStream;
 use rejoin::Version;
 use rejoin::codec::Codec;
 
-use crate::error::Error;
+use crate::error::{Cause, Error};
 use crate::keyspace::entry::Blob;
 use crate::keyspace::sharding::{CLUSTER, Sharding};
 
@@ -35,11 +35,10 @@ pub(crate) const SHARDS_IN_STREAM: usize = 256;
 pub(crate) type Result<T = ()> = std::result::Result<T, StreamError>;
 
 /// The reason why a stream cannot be used. The sync tasks handle all of them alike: they audit again.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub(crate) enum StreamError {
-    /// The message of the NATS client.
-    #[error("{0}")]
-    Client(String),
+    #[error(transparent)]
+    Client(Cause),
     #[error("no answer within {} s", .0.as_secs())]
     Timeout(Duration),
     #[error("JetStream does not answer: {0}")]
@@ -70,7 +69,7 @@ pub(crate) enum StreamError {
     #[error("the shard is closed")]
     ShardClosed,
     #[error("the disk of this node fails: {0}")]
-    DiskFailed(String),
+    DiskFailed(Cause),
     #[error(transparent)]
     Node(#[from] Error),
 }

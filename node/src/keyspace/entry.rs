@@ -50,8 +50,8 @@ record! {
     pub(crate) struct Collections {
         pub(crate) added: Added,
         /// The expiry, if it was set without a text. The latest of several concurrent ones applies.
-        /// The name of the field is a part of the stored format.
-        pub(crate) until: MvRegister<Deadline>,
+        #[serde(rename = "until")]
+        pub(crate) expires_at: MvRegister<Deadline>,
         pub(crate) set: OrSet<Blob>,
         pub(crate) hash: DotMap<Blob, Field>,
         pub(crate) list: DotMap<ListPosition, LwwRegister<Blob>>,
@@ -368,7 +368,7 @@ impl<'a> View<'a> {
     /// Returns the expiries that apply to the text, if there is one. A later SET has an expiry of its
     /// own, or none, so an EXPIRE before it no longer applies.
     fn deadlines(self) -> impl Iterator<Item = &'a Deadline> {
-        let all = self.more.into_iter().flat_map(|more| more.until.values());
+        let all = self.more.into_iter().flat_map(|more| more.expires_at.values());
         all.filter(move |deadline| self.text.is_empty() || deadline.seen >= self.began())
     }
 
@@ -376,14 +376,14 @@ impl<'a> View<'a> {
     pub(crate) fn began(self) -> u64 {
         match self.text.get() {
             Some(text) if text.terms != CONTINUED => self.text.written_at(),
-            _ => self.more.and_then(|more| more.until.values().map(|deadline| deadline.seen).max()),
+            _ => self.more.and_then(|more| more.expires_at.values().map(|deadline| deadline.seen).max()),
         }
         .unwrap_or_default()
     }
 
     /// Returns true if there is an expiry or a time of creation beside the value.
     pub(crate) fn has_deadline(self) -> bool {
-        self.more.is_some_and(|more| !more.until.is_empty())
+        self.more.is_some_and(|more| !more.expires_at.is_empty())
     }
 
     /// Returns the increments of the value, or those of one of its members.
@@ -437,7 +437,7 @@ pub(crate) fn rewrite(entry: &mut Handle<'_, Entry>, bytes: impl Into<LongBlob>)
     let deadline = old.expiry(if is_set { old.expires_at() } else { BIRTH });
     entry.text.set(StringValue { bytes: bytes.into(), terms: CONTINUED });
     clear_all_but_text_and_expiry(entry);
-    entry.more.edit(|more| more.until.set(deadline));
+    entry.more.edit(|more| more.expires_at.set(deadline));
 }
 
 fn clear_all_but_text_and_expiry(entry: &mut Handle<'_, Entry>) {
@@ -455,7 +455,7 @@ fn clear_all_but_text_and_expiry(entry: &mut Handle<'_, Entry>) {
 pub(crate) fn begin(entry: &mut Handle<'_, Entry>, now: u64) {
     if entry.text.is_empty() {
         let at = Some(view(entry).expires_at()).filter(|expires_at| *expires_at != NEVER).unwrap_or(BIRTH);
-        entry.more.edit(|more| more.until.set(Deadline { at, seen: now }));
+        entry.more.edit(|more| more.expires_at.set(Deadline { at, seen: now }));
     }
 }
 
@@ -500,7 +500,7 @@ pub(crate) fn copy(entry: &mut Handle<'_, Entry>, from: &Entry) {
 /// Sets the expiry, or removes it with [`NEVER`].
 pub(crate) fn expire(entry: &mut Handle<'_, Entry>, at: u64) {
     let deadline = view(entry).expiry(at);
-    entry.more.edit(|more| more.until.set(deadline));
+    entry.more.edit(|more| more.expires_at.set(deadline));
 }
 
 /// Adds an integer or a decimal number. The other one is 0.

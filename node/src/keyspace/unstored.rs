@@ -1,6 +1,7 @@
 //! The writes that are not on the disk yet.
 
 use super::Keyspace;
+use crate::error::Cause;
 
 impl Keyspace {
     /// Records that a replica has changes to store, and that something waits for their fsync.
@@ -41,11 +42,11 @@ impl Keyspace {
     }
 
     /// Returns the error of the disk, while it fails.
-    pub(crate) fn disk_error(&self) -> Option<&str> {
-        self.disk_error.as_deref()
+    pub(crate) fn disk_error(&self) -> Option<&Cause> {
+        self.disk_error.as_ref()
     }
 
-    pub(crate) fn set_disk_error(&mut self, error: Option<String>) {
+    pub(crate) fn set_disk_error(&mut self, error: Option<Cause>) {
         self.disk_error = error;
     }
 }

@@ -17,7 +17,7 @@ use crate::keyspace::entry::Keys;
 use crate::keyspace::sharding::{CLUSTER, Sharding};
 
 /// The longest time until a change is on the disk if nothing waits for it, in milliseconds.
-const SOON: u64 = 50;
+const MAX_SYNC_DELAY: u64 = 50;
 /// The pause between two attempts while the disk fails, in milliseconds.
 const PAUSE: u64 = 1_000;
 
@@ -141,7 +141,7 @@ impl Disk {
                 // A failure is over only when a sync has succeeded.
                 keys.set_awaited(keys.is_awaited() || mark.is_err());
                 self.marks.insert(root, mark.inspect_err(|_| self.sync_at = Some(now + PAUSE))?);
-                self.sync_at.get_or_insert(now + SOON);
+                self.sync_at.get_or_insert(now + MAX_SYNC_DELAY);
                 let id = keys.replica(root).id();
                 if keys.replica(root).version().last(id) > 0 && self.ids.insert(root, id) != Some(id) {
                     info!(root = %name(root), %id, "writing under a new replica id");
@@ -242,7 +242,7 @@ mod tests {
             keys.replica_mut(shard).join_ref(other.replica(shard).state());
             keys.store_later(shard);
             log.store(&mut keys, 0).unwrap();
-            assert_eq!(log.timeout(), Some(SOON));
+            assert_eq!(log.timeout(), Some(MAX_SYNC_DELAY));
         }
     }
 

@@ -165,7 +165,7 @@ fn describe(key: &[u8], diff: &observe::Entry<Diff<Entry>>, value: Option<&Entry
         add(item.map_or_else(|| "- an item".into(), |item| format!("+ {}", shown(item))));
     }
     // A new value records its time of creation in the same place.
-    if more.until.is_some() && (is_old || view.expires_at() != NEVER) {
+    if more.expires_at.is_some() && (is_old || view.expires_at() != NEVER) {
         add(if view.expires_at() == NEVER {
             "does not expire".into()
         } else {

@@ -62,7 +62,7 @@ pub const ROWS: &[Row] = &[
         measured(|| {
             let read =
                 log.iter().map(|envelope| envelope.op() + envelope.after().iter().len() as u64).sum::<u64>();
-            (read, log.since(&half).map(|news| news.len()), log.resend(log.version()).count())
+            (read, log.since(&half).map(|missing| missing.len()), log.resend(log.version()).count())
         });
     }),
     row("CausalInbox::into_log", "its bytes and back, n operations of n senders", |order| {

@@ -306,7 +306,9 @@ pub const SWARMS: &[Row] = &[
 fn heard(order: &[u64]) -> Replica<Books> {
     let mut replica = logged::<Books>(u64::MAX >> 1);
     for n in order {
-        replica.try_apply(writer::<Books>(*n).edit_at(0, |set| set.insert(mix(*n))).delta).expect("news");
+        replica
+            .try_apply(writer::<Books>(*n).edit_at(0, |set| set.insert(mix(*n))).delta)
+            .expect("a new event");
     }
     replica
 }

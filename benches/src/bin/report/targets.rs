@@ -75,7 +75,7 @@ fn targets(figures: &Figures) -> Vec<Target> {
     ] {
         targets.push(smaller_than_documents(figures, what));
     }
-    for work in ["covers an equal one, per replica", "union, all is news, per replica"] {
+    for work in ["covers an equal one, per replica", "union, all events new, per replica"] {
         let of = figures.time(&format!("version: {work}"), "rejoin", 10_000);
         targets.push(Target {
             wish: format!("version {work}, of 10,000: at most 2 ns"),

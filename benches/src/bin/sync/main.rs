@@ -95,7 +95,7 @@ fn targets(together: &Together, spread: &Spread) -> String {
         );
         targets.at_most(&wish, together.worst_of_sketches(d), 20.0);
     }
-    let (bytes, legs) = together.news();
+    let (bytes, legs) = together.one_sided();
     targets.at_most("by log, 1,000 new elements: at most 3 bytes for each beside its own 8", bytes, 3.0);
     targets.at_most(
         "by log, one-way trips until equal: the round trip of the handshake, and another one",

@@ -72,7 +72,7 @@ fn whole([a, b]: &[Replica<Set>; 2]) -> Cost {
 }
 
 /// The number of elements in the log that the other side lacks.
-const NEWS: u64 = 1_000;
+const NEW_FACTS: u64 = 1_000;
 
 /// The cost of each method, and the number of elements that it has moved.
 pub(crate) type Costs = BTreeMap<&'static str, (Cost, u64)>;
@@ -82,7 +82,7 @@ pub(crate) struct Together {
     cases: BTreeMap<(u64, u64), Costs>,
     equal: BTreeMap<u64, Meeting>,
     /// The cost of a thousand elements that one side lacks and the other has in its log.
-    news: Cost,
+    one_sided: Cost,
     pub(crate) scan: String,
 }
 
@@ -96,8 +96,8 @@ pub(crate) fn measure() -> Together {
             together.cases.insert((*n, d), case(&base, d));
         }
         let mut both = [base.fork(), base.fork()];
-        both[0].edit_at(0, |set| set.extend((1 << 40..(1 << 40) + NEWS).map(mix)));
-        together.news = meet(&mut both, *n).cost;
+        both[0].edit_at(0, |set| set.extend((1 << 40..(1 << 40) + NEW_FACTS).map(mix)));
+        together.one_sided = meet(&mut both, *n).cost;
         if n == sizes.last().expect("a size") {
             together.scan = scan(&base);
         }
@@ -158,7 +158,7 @@ fn scan(base: &Replica<Set>) -> String {
     let mut both = diverged(base, 4);
     both.iter_mut().for_each(|replica| replica.keep_log(NO_LOG));
     let meeting = meet(&mut both, 1);
-    row("the longest turn: list, estimate, cells, news", meeting.longest);
+    row("the longest step: scan, estimate, cells, new facts", meeting.longest);
     row("all of a comparison, both sides", meeting.cost.time);
     text
 }
@@ -243,8 +243,8 @@ impl Together {
 
     /// Returns the cost of a thousand elements by log: the bytes of each without its own 8, and the
     /// one-way trips.
-    pub(crate) fn news(&self) -> (f64, f64) {
-        (self.news.bytes as f64 / NEWS as f64 - 8.0, self.news.legs as f64)
+    pub(crate) fn one_sided(&self) -> (f64, f64) {
+        (self.one_sided.bytes as f64 / NEW_FACTS as f64 - 8.0, self.one_sided.legs as f64)
     }
 }
 

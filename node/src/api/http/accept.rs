@@ -59,11 +59,10 @@ pub(crate) async fn serve(
     listener: TcpListener,
     routes: Router,
     tls: Arc<Tls>,
-    most: usize,
+    max: usize,
     has_password: bool,
 ) {
-    let [room, spare] =
-        [most, MAX_SPARE_CONNECTIONS.min(most)].map(|places| Arc::new(Semaphore::new(places)));
+    let [room, spare] = [max, MAX_SPARE_CONNECTIONS.min(max)].map(|places| Arc::new(Semaphore::new(places)));
     let mut strangers = Strangers::new();
     for count in 1_usize.. {
         if count.is_multiple_of(strangers::MAX_BURST) {
@@ -91,7 +90,7 @@ pub(crate) async fn serve(
         tokio::spawn(async move {
             let task = async {
                 let Some(tls) = tls else {
-                    let stream = Impatient::new(stream, TIMEOUT, visitor.clone());
+                    let stream = TimedStream::new(stream, TIMEOUT, visitor.clone());
                     return answer(stream, routes, is_spare, &visitor).await;
                 };
                 // The handshake has the same timeout. Otherwise a client that sends nothing would
@@ -137,7 +136,7 @@ async fn begin(
     mut stream: TcpStream,
     tls: &TlsAcceptor,
     visitor: &Visitor,
-) -> io::Result<TlsStream<Impatient>> {
+) -> io::Result<TlsStream<TimedStream>> {
     let mut first = [0];
     if stream.peek(&mut first).await? == 1 && first[0] != HANDSHAKE {
         let error = ApiError::bad("needs_tls", "this port speaks HTTPS", "write the address as https://");
@@ -148,24 +147,24 @@ async fn begin(
         _ = timeout(PAUSE, copy(&mut stream, &mut sink())).await;
         return Err(io::ErrorKind::InvalidData.into());
     }
-    tls.accept(Impatient::new(stream, TIMEOUT, visitor.clone())).await
+    tls.accept(TimedStream::new(stream, TIMEOUT, visitor.clone())).await
 }
 
-/// A connection that fails if the other side does not read for too long. Its answer would otherwise
+/// A connection that times out if the other side does not read for too long. Its answer would otherwise
 /// stay in memory. It reads little from a stranger.
-struct Impatient {
+struct TimedStream {
     stream: TcpStream,
     max_wait: Duration,
     /// The end of the present wait.
     limit: Option<Pin<Box<Sleep>>>,
     visitor: Visitor,
     /// The bytes that may still be read before the authentication.
-    allowance: usize,
+    unread_quota: usize,
 }
 
-impl Impatient {
+impl TimedStream {
     fn new(stream: TcpStream, max_wait: Duration, visitor: Visitor) -> Self {
-        Impatient { stream, max_wait, limit: None, visitor, allowance: strangers::MAX_BYTES }
+        TimedStream { stream, max_wait, limit: None, visitor, unread_quota: strangers::MAX_BYTES }
     }
 
     fn limited<T>(&mut self, poll: Poll<io::Result<T>>, context: &mut Context<'_>) -> Poll<io::Result<T>> {
@@ -179,7 +178,7 @@ impl Impatient {
     }
 }
 
-impl AsyncRead for Impatient {
+impl AsyncRead for TimedStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -187,17 +186,17 @@ impl AsyncRead for Impatient {
     ) -> Poll<io::Result<()>> {
         // This is no error, since hyper may read a part of the body before the password in the head
         // is checked. `Visitor::supervise` wakes the task, or ends it.
-        if self.allowance == 0 && !self.visitor.is_authenticated() {
+        if self.unread_quota == 0 && !self.visitor.is_authenticated() {
             return Poll::Pending;
         }
         let before = buffer.filled().len();
         let poll = Pin::new(&mut self.stream).poll_read(context, buffer);
-        self.allowance = self.allowance.saturating_sub(buffer.filled().len() - before);
+        self.unread_quota = self.unread_quota.saturating_sub(buffer.filled().len() - before);
         poll
     }
 }
 
-impl AsyncWrite for Impatient {
+impl AsyncWrite for TimedStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -242,7 +241,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let mut stream =
-            Impatient::new(listener.accept().await.unwrap().0, Duration::from_millis(50), Visitor::new());
+            TimedStream::new(listener.accept().await.unwrap().0, Duration::from_millis(50), Visitor::new());
         let error = stream.write_all(&vec![0; 100 << 20]).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
     }

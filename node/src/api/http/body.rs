@@ -22,9 +22,9 @@ const MAX_BODY_BYTES: usize = 64 << 20;
 /// The timeout for a whole body.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The time for which the rest of a refused body is read.
-const POLITE: Duration = Duration::from_secs(2);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// The deepest nesting of a JSON value. Many programs cannot read a deeper one.
-const DEEPEST: usize = 100;
+const MAX_DEPTH: usize = 100;
 
 /// Returns the body of an answer, with its length. It keeps a lease until it is sent.
 pub(super) fn answer(value: Vec<u8>) -> ([(HeaderName, usize); 1], Body) {
@@ -88,8 +88,8 @@ pub(super) async fn json<T: DeserializeOwned>(headers: &HeaderMap, body: Body) -
     let bytes = read(headers, body, MAX_JSON_BYTES, &mut Lease::default()).await?;
     // This also protects the parsers that read the value later. They call themselves for each
     // level.
-    if depth(&bytes) > DEEPEST {
-        let message = format!("the JSON is nested more than {DEEPEST} times");
+    if depth(&bytes) > MAX_DEPTH {
+        let message = format!("the JSON is nested more than {MAX_DEPTH} times");
         return Err(ApiError::bad("too_deep", message, "flatten it, or send it as application/octet-stream"));
     }
     serde_json::from_slice(&bytes).map_err(|error| {
@@ -127,7 +127,7 @@ fn length(headers: &HeaderMap) -> Option<usize> {
     headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
 }
 
-async fn read(headers: &HeaderMap, body: Body, most: usize, lease: &mut Lease) -> Result<Vec<u8>, ApiError> {
+async fn read(headers: &HeaderMap, body: Body, max: usize, lease: &mut Lease) -> Result<Vec<u8>, ApiError> {
     let length = length(headers);
     let mut chunks = body.into_data_stream();
     let all = async {
@@ -139,8 +139,8 @@ async fn read(headers: &HeaderMap, body: Body, most: usize, lease: &mut Lease) -
                 ApiError::bad("cut_off", "the body has ended before its announced length", "send it again")
             })?;
             // The announced length can be missing, so the received bytes are counted as well.
-            if length.is_some_and(|len| len > most)
-                || bytes.len() + chunk.len() > most
+            if length.is_some_and(|len| len > max)
+                || bytes.len() + chunk.len() > max
                 || lease.add(chunk.len()).is_err()
             {
                 return Ok(None);
@@ -160,19 +160,20 @@ async fn read(headers: &HeaderMap, body: Body, most: usize, lease: &mut Lease) -
     if lease.is_short() {
         return Err(ApiError::busy("too many large values are on their way"));
     }
-    let help = if most < MAX_BODY_BYTES {
+    let help = if max < MAX_BODY_BYTES {
         "send a larger value as application/octet-stream"
     } else {
         "split it, and store the parts under several keys"
     };
-    let message = format!("the body has more than {} MiB", most >> 20);
+    let message = format!("the body has more than {} MiB", max >> 20);
     Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", message, help))
 }
 
 /// Reads the rest of a refused body for a moment. Many clients read the answer only after they have
 /// sent everything.
 async fn skip(mut chunks: BodyDataStream) {
-    _ = timeout(POLITE, async { while chunks.next().await.is_some_and(|chunk| chunk.is_ok()) {} }).await;
+    _ = timeout(DRAIN_TIMEOUT, async { while chunks.next().await.is_some_and(|chunk| chunk.is_ok()) {} })
+        .await;
 }
 
 /// Returns the depth of nesting of a JSON text. It need not be valid.

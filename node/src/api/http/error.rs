@@ -74,13 +74,13 @@ impl ApiError {
     }
 
     pub(super) fn wrong_method(allow: &'static str) -> Self {
-        let problem = ApiError::new(
+        let error = ApiError::new(
             StatusCode::METHOD_NOT_ALLOWED,
             "wrong_method",
             "this address has no such method",
             format!("use {allow}"),
         );
-        ApiError { allow: Some(allow), ..problem }
+        ApiError { allow: Some(allow), ..error }
     }
 
     pub(super) fn busy(message: &'static str) -> Self {

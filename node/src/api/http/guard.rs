@@ -31,7 +31,7 @@ pub(super) async fn guard(
     }
     let mut answer = match check(request.headers(), request.uri().path(), password) {
         Ok(()) => next.run(request).await,
-        Err(problem) => problem.into_response(),
+        Err(error) => error.into_response(),
     };
     // Otherwise the timeout for strangers could cut off a later health check. A link has set the
     // header itself.
@@ -98,8 +98,7 @@ mod tests {
     fn status(path: &str, password: Option<&str>, headers: &[(HeaderName, &'static str)]) -> u16 {
         let headers =
             headers.iter().map(|(name, value)| (name.clone(), HeaderValue::from_static(value))).collect();
-        check(&headers, path, password)
-            .map_or_else(|problem| problem.into_response().status().as_u16(), |()| 200)
+        check(&headers, path, password).map_or_else(|error| error.into_response().status().as_u16(), |()| 200)
     }
 
     #[test]

@@ -23,7 +23,7 @@ use super::{Answer, ApiError, Node, json};
 use crate::cluster::quorum::Consistency;
 use crate::db::Db;
 use crate::db::budget::Lease;
-use crate::error::Error;
+use crate::error::{Cause, Error};
 use crate::keyspace::entry::{Blob, Entry, Keys, NEVER, View};
 
 /// The maximum number of keys in one answer.
@@ -102,10 +102,10 @@ pub(super) async fn write(
         }
         Ok::<(), Error>(())
     };
-    let (written, seen) = node.run(&parts, &[shard], work).await?;
+    let (written, token) = node.run(&parts, &[shard], work).await?;
     written?;
     let answer = serde_json::to_string(&Written { status: "success", message }).unwrap_or_default();
-    Ok((seen, json(StatusCode::OK, answer)).into_response())
+    Ok((token, json(StatusCode::OK, answer)).into_response())
 }
 
 /// Read all keys
@@ -122,10 +122,10 @@ pub(super) async fn all(State(node): State<Node>, mut parts: RequestParts) -> An
         loop {
             let (group, page) = (shards.clone(), pairs.len());
             let work = move |db: &mut Db| (values(db, &group, after.as_ref(), &mut lease), lease);
-            let ((values, grown), seen) = node.run(&parts, &shards, work).await?;
+            let ((values, grown), token) = node.run(&parts, &shards, work).await?;
             let values = values?;
             lease = grown;
-            parts.seen = seen;
+            parts.token = token;
             size += values.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
             // The store may be far larger than the memory.
             if size > MAX_DUMP_BYTES {
@@ -148,7 +148,7 @@ pub(super) async fn all(State(node): State<Node>, mut parts: RequestParts) -> An
         Ok([quoted(&key), value].join(": "))
     };
     let members: Vec<String> = pairs.into_iter().map(member).collect::<Result<_, ApiError>>()?;
-    Ok((parts.seen, joined("{", members, "}")).into_response())
+    Ok((parts.token, joined("{", members, "}")).into_response())
 }
 
 /// Returns the next keys of some shards with their values, as many as one iteration may read.
@@ -171,13 +171,13 @@ fn values(
     Ok(pairs)
 }
 
-/// Returns at most `most` keys after `after`, in order.
+/// Returns at most `max` keys after `after`, in order.
 pub(super) fn page<'a>(
     db: &'a Db,
     shards: &[usize],
     prefix: &[u8],
     after: Option<&Blob>,
-    most: usize,
+    max: usize,
 ) -> Vec<(&'a Blob, &'a Entry)> {
     use std::ops::Bound::{Excluded, Included, Unbounded};
 
@@ -195,7 +195,7 @@ pub(super) fn page<'a>(
         let next = shards.iter_mut().filter_map(|shard| Some((shard.peek()?.0, shard)));
         next.min_by_key(|(key, _)| *key)?.1.next()
     };
-    std::iter::from_fn(next).take(most).collect()
+    std::iter::from_fn(next).take(max).collect()
 }
 
 #[derive(Serialize, ToSchema)]
@@ -210,7 +210,7 @@ struct KeyPage {
 #[utoipa::path(get, path = "/v1/keys", params(Paging, Quorum),
     responses((status = 200, description = "Some keys.", body = KeyPage)))]
 pub(super) async fn list(State(node): State<Node>, mut parts: RequestParts) -> Answer {
-    let most = parts.params.limit.unwrap_or(100).clamp(1, MAX_PAGE_KEYS);
+    let max = parts.params.limit.unwrap_or(100).clamp(1, MAX_PAGE_KEYS);
     let mut found = Vec::<(Blob, String)>::new();
     for shards in node.handle().groups() {
         let (Params { prefix, after, .. }, group) = (parts.params.clone(), shards.clone());
@@ -225,20 +225,20 @@ pub(super) async fn list(State(node): State<Node>, mut parts: RequestParts) -> A
                 Ok((key.clone(), text))
             };
             // One more key shows whether there is another page.
-            let page = page(db, &group, prefix.as_bytes(), after.as_ref(), most + 1);
+            let page = page(db, &group, prefix.as_bytes(), after.as_ref(), max + 1);
             (page.into_iter().map(one).collect::<Result<Vec<_>, ApiError>>(), lease)
         };
-        let ((more, _lease), seen) = node.run(&parts, &shards, work).await?;
-        parts.seen = seen;
+        let ((more, _lease), token) = node.run(&parts, &shards, work).await?;
+        parts.token = token;
         found.extend(more?);
         found.sort();
-        found.truncate(most + 1);
+        found.truncate(max + 1);
     }
-    let next = found.get(most).map(|_| String::from_utf8_lossy(&found[most - 1].0).into());
+    let next = found.get(max).map(|_| String::from_utf8_lossy(&found[max - 1].0).into());
     // The keys are JSON already, and may be large. They are sent inside the empty array, uncopied.
     let page = to_json(&KeyPage { keys: Vec::new(), next });
     let (start, end) = page.split_at(page.find(']').unwrap_or_default());
-    Ok((parts.seen, joined(start, found.into_iter().take(most).map(|(_, text)| text), end)).into_response())
+    Ok((parts.token, joined(start, found.into_iter().take(max).map(|(_, text)| text), end)).into_response())
 }
 
 /// Read a value
@@ -264,9 +264,9 @@ pub(super) async fn read(State(node): State<Node>, parts: RequestParts, headers:
         let value = Value::of(entry.view(), &mut lease)?;
         Ok::<_, ApiError>(value.map(|value| (value, tag(&db.keys.token(&key)), lease)))
     };
-    let (found, seen) = node.run(&parts, &[shard], work).await?;
+    let (found, token) = node.run(&parts, &[shard], work).await?;
     let Some((value, tag, mut lease)) = found? else {
-        return Ok((seen, ApiError::no_such_key()).into_response());
+        return Ok((token, ApiError::no_such_key()).into_response());
     };
     let (kind, value) = match value {
         Value::Text { bytes, is_file, .. }
@@ -277,7 +277,7 @@ pub(super) async fn read(State(node): State<Node>, parts: RequestParts, headers:
         value => ("application/json", (value.json(&mut lease)? + "\n").into_bytes()),
     };
     let (length, body) = answer(value);
-    Ok((seen, [(ETAG, tag)], [(CONTENT_TYPE, kind)], length, INERT, body).into_response())
+    Ok((token, [(ETAG, tag)], [(CONTENT_TYPE, kind)], length, INERT, body).into_response())
 }
 
 /// Executes a request for a key or a part of it.
@@ -306,16 +306,16 @@ pub(super) async fn change(
         let mut outcomes = execute(db, &requests, &mut lease)?;
         Ok((outcomes.pop().flatten(), is_value.then(|| tag(&db.keys.token(&name[0]))), lease))
     };
-    let (outcome, seen): (Result<_, ApiError>, _) = node.run(&parts, &[shard], work).await?;
+    let (outcome, token): (Result<_, ApiError>, _) = node.run(&parts, &[shard], work).await?;
     let (outcome, tag, _lease) = outcome?;
     let tag = tag.map(|tag| [(ETAG, tag)]);
     Ok(match outcome {
         // The outcome is `null` for a missing key, member or item.
-        Some(value) if value == "null" => (seen, ApiError::no_such_key()).into_response(),
-        Some(value) => (seen, json(StatusCode::OK, value)).into_response(),
+        Some(value) if value == "null" => (token, ApiError::no_such_key()).into_response(),
+        Some(value) => (token, json(StatusCode::OK, value)).into_response(),
         None => match tag {
-            Some(tag) => (seen, tag, StatusCode::NO_CONTENT).into_response(),
-            None => (seen, StatusCode::NO_CONTENT).into_response(),
+            Some(tag) => (token, tag, StatusCode::NO_CONTENT).into_response(),
+            None => (token, StatusCode::NO_CONTENT).into_response(),
         },
     })
 }
@@ -333,18 +333,18 @@ async fn delete(node: &Node, parts: &RequestParts, [key]: [Vec<u8>; 1]) -> Answe
         db.keys.delete(&name);
         Ok::<_, Error>(Ok(tag(&db.keys.token(&name))))
     };
-    let (outcome, seen) = node.run(parts, &shards, work).await?;
-    let (etag, seen) = match outcome? {
-        Ok(etag) => (etag, seen),
+    let (outcome, token) = node.run(parts, &shards, work).await?;
+    let (etag, token) = match outcome? {
+        Ok(etag) => (etag, token),
         Err(removed) => {
             removed.await.map_err(|_| Error::Stopped)?;
             // This answer follows the commit of the last part, and its token covers that.
             let work = move |db: &mut Db| db.may_write().map(|()| tag(&db.keys.token(&key)));
-            let (etag, seen) = node.run(parts, &shards, work).await?;
-            (etag.map_err(|error| Error::NotStored(error.to_string().into()))?, seen)
+            let (etag, token) = node.run(parts, &shards, work).await?;
+            (etag.map_err(|error| Error::NotStored(Cause::new(error)))?, token)
         }
     };
-    Ok((seen, [(ETAG, etag)], StatusCode::NO_CONTENT).into_response())
+    Ok((token, [(ETAG, etag)], StatusCode::NO_CONTENT).into_response())
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -392,7 +392,7 @@ pub(super) async fn batch(
         let request = over.and_then(|over| {
             Request::new(&item.method, &item.path, &params, over, item.body.map(Content::Json))
         });
-        request.map_err(|problem| problem.in_place(&format!("request {}", at + 1)))
+        request.map_err(|error| error.in_place(&format!("request {}", at + 1)))
     };
     let requests: Vec<Request> = items.into_iter().enumerate().map(request).collect::<Result<_, _>>()?;
     let mut shards: Vec<usize> = requests.iter().map(|request| node.shard_of(request.key())).collect();
@@ -402,9 +402,9 @@ pub(super) async fn batch(
     let parts = parts.with(requests);
     let requests = parts.requests.clone();
     let work = move |db: &mut Db| (execute(db, &requests, &mut lease), lease);
-    let ((outcomes, _lease), seen) = node.run(&parts, &shards, work).await?;
+    let ((outcomes, _lease), token) = node.run(&parts, &shards, work).await?;
     let outcomes = outcomes?.into_iter().map(|outcome| outcome.unwrap_or_else(|| "null".into()));
-    Ok((seen, joined("[", outcomes, "]")).into_response())
+    Ok((token, joined("[", outcomes, "]")).into_response())
 }
 
 /// Read all values that were written concurrently
@@ -421,7 +421,7 @@ pub(super) async fn siblings(State(node): State<Node>, parts: RequestParts) -> A
             .map_err(|_| ApiError::too_long())?;
         Ok::<_, ApiError>((Sibling::all(db, &key, usize::MAX), lease))
     };
-    let (siblings, seen) = node.run(&parts, &[shard], work).await?;
+    let (siblings, token) = node.run(&parts, &[shard], work).await?;
     let (siblings, _lease) = siblings?;
-    Ok((seen, json(StatusCode::OK, to_json(&siblings))).into_response())
+    Ok((token, json(StatusCode::OK, to_json(&siblings))).into_response())
 }

@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header::CONTENT_LENGTH};
 
-use super::nodes::look_at;
+use super::nodes::fetch_view;
 use super::values::to_json;
 use super::{Answer, ApiError, Node, body, json};
 use crate::cluster::membership::change::{Applicant, Change, Plan};
@@ -39,7 +39,7 @@ async fn applicant(node: &Node, change: &Change, headers: &HeaderMap) -> Option<
     if node.password.is_some() && !node.peers().is_authentic(&address).await {
         return None;
     }
-    let state = look_at(node, &address, headers, "?limit=1").await?;
+    let state = fetch_view(node, &address, headers, "?limit=1").await?;
     Some(Applicant {
         id: NodeId::parse(&state.id)?,
         is_retired: state.standing == "retired",

@@ -42,7 +42,7 @@ use crate::keyspace::entry::{Blob, Entry};
 const PAUSE: Duration = Duration::from_millis(150);
 /// The timeout for the answer of a node.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// The time for which a handshake vouches for an address.
+/// The time for which an address counts as authenticated after its handshake.
 const AUTHENTIC_FOR: Duration = Duration::from_secs(5);
 /// The largest value that is shown, in bytes.
 const MAX_VALUE_BYTES: usize = 2_000;
@@ -125,12 +125,12 @@ pub(super) async fn here(State(node): State<Node>, parts: RequestParts) -> Answe
 
 async fn look(node: &Node, parts: &RequestParts) -> Result<(NodeView, Lease), ApiError> {
     let (params, name) = (parts.params.clone(), node.short_name());
-    let most = params.limit.unwrap_or(20).clamp(1, 100);
+    let max = params.limit.unwrap_or(20).clamp(1, 100);
     let work = move |db: &mut Db| {
         let after = params.after.map(|after| Blob::from(after.as_bytes()));
         // With JetStream, the page shows the shards that clients use, and opens no others.
         let open: Vec<usize> = db.keys.sharding().all().filter(|shard| db.has_open(*shard)).collect();
-        let page = page(db, &open, params.prefix.as_bytes(), after.as_ref(), most + 1);
+        let page = page(db, &open, params.prefix.as_bytes(), after.as_ref(), max + 1);
         // Redis clients can write keys of any length.
         let mut lease = Lease::default();
         lease.add(page.iter().map(|(key, _)| quoted_len(key)).sum()).map_err(|_| ApiError::too_long())?;
@@ -149,8 +149,8 @@ async fn look(node: &Node, parts: &RequestParts) -> Result<(NodeView, Lease), Ap
             count: db.keys.len(),
             peers: db.cluster.peers().iter().map(|peer| short(&peer.name).into()).collect(),
             shards: shards.collect(),
-            keys: page.iter().take(most).map(key).collect(),
-            has_more: page.len() > most,
+            keys: page.iter().take(max).map(key).collect(),
+            has_more: page.len() > max,
         };
         Ok((view, lease))
     };
@@ -246,7 +246,7 @@ impl Viewer {
             return None;
         }
         // All nodes must list the same part of their keys.
-        look_at(&self.node, address, &self.headers, &self.parts.query()).await
+        fetch_view(&self.node, address, &self.headers, &self.parts.query()).await
     }
 
     /// Returns the keys of all nodes, each with the value that every node reads.
@@ -272,7 +272,7 @@ impl Viewer {
 }
 
 /// Returns the answer of another node to [`here`].
-pub(super) async fn look_at(
+pub(super) async fn fetch_view(
     node: &Node,
     address: &Address,
     headers: &HeaderMap,

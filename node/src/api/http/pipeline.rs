@@ -59,7 +59,7 @@ impl Node {
         let (sender, value) = oneshot::channel();
         let work = Work {
             run: Some(Box::new(move |db| _ = sender.send(work(db)))),
-            token: parts.seen.clone(),
+            token: parts.token.clone(),
             requests: parts.requests.clone(),
             is_write: !parts.method.is_safe(),
             line: parts.observed.set(()).ok().map(|()| [parts.method.to_string(), parts.path().into()]),

@@ -169,14 +169,14 @@ fn text(content: Option<Content>) -> Result<Vec<u8>, ApiError> {
     Err(ApiError::bad("no_text", "the body is not a text", "send a JSON string or number, or bytes"))
 }
 
-fn number(content: Option<Content>, usual: Option<&str>) -> Result<Vec<u8>, ApiError> {
+fn number(content: Option<Content>, default: Option<&str>) -> Result<Vec<u8>, ApiError> {
     let is_empty = match &content {
         None => true,
         Some(Content::Bytes(bytes)) => bytes.is_empty(),
         Some(Content::Json(_)) => false,
     };
-    if let Some(usual) = usual.filter(|_| is_empty) {
-        return Ok(usual.into());
+    if let Some(default) = default.filter(|_| is_empty) {
+        return Ok(default.into());
     }
     let text = text(content).ok().filter(|text| float(text).is_some_and(f64::is_finite));
     text.ok_or_else(|| ApiError::bad("no_number", "the body is not a number", "send a number, such as 5"))
@@ -198,18 +198,18 @@ pub(super) fn execute(
     let mut checked = Checked { db, values: HashMap::new(), written: HashSet::new() };
     for (at, request) in requests.iter().enumerate() {
         let outcome = checked.check(request);
-        outcome.map_err(|problem| {
+        outcome.map_err(|error| {
             // Only a batch needs the number of the wrong request.
-            if requests.len() > 1 { problem.in_place(&format!("request {}", at + 1)) } else { problem }
+            if requests.len() > 1 { error.in_place(&format!("request {}", at + 1)) } else { error }
         })?;
     }
     // A read that finds no memory must not stop the writes after it.
     db.stats.commands += requests.len() as u64;
     let outcomes: Vec<_> = requests.iter().map(|request| request.run(&mut db.keys, lease)).collect();
     let has_writes = requests.iter().any(|request| request.act.is_write());
-    outcomes.into_iter().collect::<Result<_, _>>().map_err(|problem| {
+    outcomes.into_iter().collect::<Result<_, _>>().map_err(|error| {
         if !has_writes || !lease.is_short() {
-            return problem.into();
+            return error.into();
         }
         let message = "the batch was executed, but its answer is too long";
         ApiError::new(StatusCode::INSUFFICIENT_STORAGE, "too_long", message, "read the keys one by one")

@@ -17,7 +17,7 @@ use crate::cluster::quorum::Consistency;
 
 /// The longest timeout that a client can set for other nodes, and the default.
 const MAX_TIMEOUT: Duration = Duration::from_secs(60);
-const USUAL_WAIT: Duration = Duration::from_secs(2);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The path, the parameters and the headers of a request.
 #[derive(Clone, Debug)]
@@ -25,7 +25,7 @@ pub(super) struct RequestParts {
     path: String,
     query: Option<String>,
     pub(super) params: Params,
-    pub(super) seen: SessionToken,
+    pub(super) token: SessionToken,
     /// The time for which the request waits for other nodes.
     pub(super) max_wait: Duration,
     /// The number of nodes that take part in the request.
@@ -47,16 +47,16 @@ impl FromRequestParts<Node> for RequestParts {
             ApiError::bad("wrong_parameter", error.body_text(), "GET /openapi.json lists the parameters")
         })?;
         // A request occupies a connection while it waits.
-        let max_wait = params.timeout_ms.map_or(USUAL_WAIT, Duration::from_millis).min(MAX_TIMEOUT);
+        let max_wait = params.timeout_ms.map_or(DEFAULT_TIMEOUT, Duration::from_millis).min(MAX_TIMEOUT);
         let level = params.consistency.as_deref().map_or(Some(Consistency::One), Consistency::named);
         let level = level.ok_or_else(|| {
             ApiError::bad("wrong_parameter", "there is no such consistency level", "use one, quorum or all")
         })?;
-        let (seen, over) = (SessionToken::read(&parts.headers)?, token_of(&parts.headers)?);
+        let (token, over) = (SessionToken::read(&parts.headers)?, token_of(&parts.headers)?);
         // A request may be forwarded to another node, which needs both as they were sent.
         let (path, query) = (parts.uri.path().into(), parts.uri.query().map(Into::into));
         let (method, observed, requests) = (parts.method.clone(), OnceLock::new(), Arc::default());
-        Ok(RequestParts { path, query, params, seen, max_wait, level, method, observed, over, requests })
+        Ok(RequestParts { path, query, params, token, max_wait, level, method, observed, over, requests })
     }
 }
 

@@ -32,7 +32,7 @@ use crate::keyspace::sharding::CLUSTER;
 
 pub(super) const TOKEN: HeaderName = HeaderName::from_static("rejoin-token");
 /// The size in bytes beyond which a token is shortened by checkpoints: 1,024 characters.
-const USUAL_BYTES: usize = 768;
+const MAX_PLAIN_BYTES: usize = 768;
 /// The longest token that is accepted. It names the checkpoints of hundreds of nodes.
 const MAX_CHARACTERS: usize = 4_096;
 
@@ -123,7 +123,7 @@ impl SessionToken {
         if has_checkpoint {
             self.name_checkpoints(db);
         }
-        if (has_gap || self.encode().len() > USUAL_BYTES) && db.may_write().is_ok() {
+        if (has_gap || self.encode().len() > MAX_PLAIN_BYTES) && db.may_write().is_ok() {
             self.store_checkpoints(db);
         }
     }
@@ -254,7 +254,7 @@ mod tests {
             for shard in [own].into_iter().chain(all.clone()) {
                 assert!(seen.is_met(&here, &[shard]));
                 seen.touch(&mut here, &[shard]);
-                assert!(seen.encode().len() <= USUAL_BYTES);
+                assert!(seen.encode().len() <= MAX_PLAIN_BYTES);
                 seen = SessionToken::decode(&seen.encode()).unwrap();
                 assert!(!seen.is_met(&there, &[own]));
             }

@@ -113,7 +113,7 @@ fn status_of(db: &Db) -> NodeStatus {
         events: events(db),
         unsettled: unsettled(db),
         state: format!("{:032x}", state(db)),
-        problem: db.keys.disk_error().map(str::to_owned),
+        problem: db.keys.disk_error().map(ToString::to_string),
         engine: db.cache.as_ref().map(|cache| EngineStatus {
             problem: cache.problem().map(ToString::to_string),
             shards: db.keys.sharding().count(),

@@ -72,15 +72,15 @@ pub(super) fn json_of_text(text: &[u8], is_json: bool) -> String {
     if is_json { String::from_utf8_lossy(text).into_owned() } else { quoted(text) }
 }
 
-/// Returns a value as JSON; `None` if it is longer than `most` bytes.
-pub(super) fn json_of(view: View<'_>, most: usize) -> Option<String> {
+/// Returns a value as JSON; `None` if it is longer than `max` bytes.
+pub(super) fn json_of(view: View<'_>, max: usize) -> Option<String> {
     if let Some(value) = view.read() {
-        return (value.len() <= most).then(|| json_of_text(&value, view.is_json()));
+        return (value.len() <= max).then(|| json_of_text(&value, view.is_json()));
     }
     let mut len = 0;
     json_of_collection(view, &mut |bytes| {
         len += bytes;
-        len <= most
+        len <= max
     })
 }
 

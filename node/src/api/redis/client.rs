@@ -67,7 +67,7 @@ pub(super) struct Session {
     /// and skip the lookup.
     pub(super) found: Option<&'static Command>,
     /// True if there is no password, or the client has sent it.
-    pub(super) is_known: bool,
+    pub(super) is_authenticated: bool,
     pub(super) transaction: Option<Transaction>,
     /// True while the requests of a transaction are executed.
     pub(super) is_in_transaction: bool,
@@ -139,7 +139,7 @@ pub(super) struct Transaction {
     /// The memory of the requests.
     lease: Lease,
     /// True if one of the requests cannot be executed. Then none of them is.
-    pub(super) is_spoilt: bool,
+    pub(super) is_aborted: bool,
 }
 
 /// The keys of `WATCH`. `EXEC` fails if one has changed, or has found no memory.
@@ -214,12 +214,12 @@ impl Session {
         // The vectors count as well. Otherwise, empty arguments could take any amount of memory.
         let size = args.iter().map(|argument| argument.len() + 2 * size_of::<Vec<u8>>()).sum();
         // The queued requests are dropped at once, since they only take memory now.
-        if transaction.is_spoilt
+        if transaction.is_aborted
             || transaction.lease.add(size).is_err()
             || transaction.lease.added() > MAX_TRANSACTION_BYTES
         {
             // The rest of the requests is still answered with `QUEUED`, and `EXEC` fails.
-            *transaction = Transaction { is_spoilt: true, ..Transaction::default() };
+            *transaction = Transaction { is_aborted: true, ..Transaction::default() };
         } else {
             transaction.requests.push(owned(args));
         }
@@ -227,9 +227,9 @@ impl Session {
     }
 
     /// Makes the transaction fail, if there is one.
-    pub(super) fn spoil(&mut self) {
+    pub(super) fn abort_transaction(&mut self) {
         if let Some(transaction) = &mut self.transaction {
-            transaction.is_spoilt = true;
+            transaction.is_aborted = true;
         }
     }
 
@@ -266,8 +266,8 @@ impl Session {
         self.channels.len() + self.patterns.len()
     }
 
-    /// Returns true if the client can only wait for messages. With the second version of the
-    /// protocol, a client could not tell messages from answers.
+    /// Returns true if the client can only wait for messages. With RESP2, a client could not
+    /// distinguish messages from answers.
     pub(super) fn only_listens(&self, is_resp3: bool) -> bool {
         !is_resp3 && (self.subscriptions() > 0 || !self.shard_channels.is_empty())
     }
@@ -319,7 +319,7 @@ impl Clients {
 
     /// Returns a client, unless it has left or has sent the password.
     pub(super) fn stranger(&mut self, slot: usize, id: u64) -> Option<&mut Client> {
-        self.get_mut(slot, id).filter(|client| !client.session.is_known)
+        self.get_mut(slot, id).filter(|client| !client.session.is_authenticated)
     }
 
     /// Frees the slot of a client that was taken out.
@@ -358,6 +358,6 @@ mod tests {
         let mut session = Session { transaction: Some(Transaction::default()), ..Session::default() };
         let text = vec![b'x'; 1 << 20];
         assert!((0..1_000).all(|_| session.queue(&[b"set", b"a", &text])));
-        assert!(session.transaction.is_some_and(|all| all.is_spoilt && all.requests.is_empty()));
+        assert!(session.transaction.is_some_and(|all| all.is_aborted && all.requests.is_empty()));
     }
 }

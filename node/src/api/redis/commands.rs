@@ -134,7 +134,7 @@ fn try_run(call: &mut Call<'_>) -> Outcome {
         if [&b"post"[..], b"host:"].contains(&&*call.args[0].to_ascii_lowercase()) {
             call.session.is_over = true;
         }
-        call.session.spoil();
+        call.session.abort_transaction();
         // `EXEC` ends the transaction, even if its own arguments are wrong.
         if call.session.found.is_some_and(|command| command.has(Flags::EXEC)) {
             call.session.transaction = None;
@@ -144,7 +144,7 @@ fn try_run(call: &mut Call<'_>) -> Outcome {
     };
     call.session.command = Some(command);
     call.db.stats.commands += 1;
-    if !call.session.is_known && !command.has(Flags::NO_AUTH) {
+    if !call.session.is_authenticated && !command.has(Flags::NO_AUTH) {
         return Err("NOAUTH Authentication required.".into());
     }
     if call.session.only_listens(call.reply.is_resp3) && !command.has(Flags::LISTENER) {
@@ -155,12 +155,12 @@ fn try_run(call: &mut Call<'_>) -> Outcome {
         .into());
     }
     if call.session.transaction.is_some() && command.has(Flags::NO_MULTI) {
-        call.session.spoil();
+        call.session.abort_transaction();
         return Err("ERR Command not allowed inside a transaction".into());
     }
     if !command.has(Flags::UNQUEUED) && call.session.queue(call.args) {
         if let Err(problem) = may_run(call.db, command) {
-            call.session.spoil();
+            call.session.abort_transaction();
             return Err(problem.into());
         }
         call.reply.simple("QUEUED");

@@ -67,7 +67,7 @@ pub(super) type Parts<'a> = SmallVec<[&'a [u8]; 8]>;
 impl Reader {
     /// Returns the next request, or `None` if it is incomplete. An empty request has no answer.
     pub(super) fn request(&mut self, is_unauthenticated: bool) -> Result<Option<Parts<'_>>, ProtocolError> {
-        let (largest, most_parts) = if is_unauthenticated {
+        let (max_bytes, max_parts) = if is_unauthenticated {
             (strangers::MAX_BYTES, MAX_PARTS_UNAUTHENTICATED)
         } else {
             (MAX_REQUEST_BYTES, MAX_PARTS)
@@ -80,7 +80,7 @@ impl Reader {
                 return self.words(line).map(Some);
             };
             let count = number(count).ok_or(ProtocolError::Count)?;
-            if count > most_parts {
+            if count > max_parts {
                 return Err(if is_unauthenticated {
                     ProtocolError::UnauthenticatedCount
                 } else {
@@ -106,7 +106,7 @@ impl Reader {
                     .filter(|len| is_unauthenticated || *len <= MAX_REQUEST_BYTES - self.size)
                     .ok_or(ProtocolError::Length)?;
                 // With the password, the check above has bounded the length already.
-                if len > largest {
+                if len > max_bytes {
                     return Err(ProtocolError::UnauthenticatedLength);
                 }
                 self.size += len;

@@ -1,4 +1,4 @@
-//! Answers, in the second and the third version of the protocol.
+//! Answers, in RESP2 and RESP3.
 
 use std::io::Write as _;
 
@@ -13,7 +13,7 @@ const MAX_COPIED_BYTES: usize = 4 << 20;
 pub(super) struct Reply {
     pub(super) bytes: Vec<u8>,
     pub(super) lease: Lease,
-    /// True if the client has asked for the third version of the protocol.
+    /// True if the client has asked for RESP3.
     pub(super) is_resp3: bool,
     /// True if a part was left out because the lease could not grow. So is everything after it.
     pub(super) is_too_long: bool,
@@ -96,7 +96,7 @@ impl Reply {
         if self.is_resp3 {
             self.put(format!(",{}\r\n", text_of(float)).as_bytes());
         } else {
-            // The second version has no type for such numbers.
+            // RESP2 has no type for such numbers.
             self.bulk(text_of(float).as_bytes());
         }
     }
@@ -105,8 +105,7 @@ impl Reply {
         self.put(if self.is_resp3 { b"_\r\n" } else { b"$-1\r\n" });
     }
 
-    /// Appends a missing list. The second version of the protocol distinguishes it from a missing
-    /// string.
+    /// Appends a missing list. RESP2 distinguishes it from a missing string.
     pub(super) fn no_list(&mut self) {
         self.put(if self.is_resp3 { b"_\r\n" } else { b"*-1\r\n" });
     }
@@ -124,7 +123,7 @@ impl Reply {
 
     /// Begins a map with `len` pairs.
     pub(super) fn map(&mut self, len: usize) {
-        // The second version has no maps. Keys and values alternate in a list.
+        // RESP2 has no maps. Keys and values alternate in a list.
         if self.is_resp3 { self.head(b'%', len) } else { self.list(len * 2) }
     }
 

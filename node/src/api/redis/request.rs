@@ -74,8 +74,8 @@ impl Execution<'_> {
     /// Returns the shards of the request; `None` if it uses no data now.
     fn shards(&self, sharding: Sharding) -> Option<ShardList> {
         // A client without the password gets an error, and must not make the node open anything.
-        let command =
-            find(self.args[0]).filter(|command| self.session.is_known && command.accepts(self.args))?;
+        let command = find(self.args[0])
+            .filter(|command| self.session.is_authenticated && command.accepts(self.args))?;
         let Some(transaction) = &self.session.transaction else {
             return command.uses_data().then(|| command.shards_of(sharding, self.args));
         };
@@ -175,7 +175,7 @@ impl Connections {
                         Execution { clients: &mut self.clients, session, reply, args: &borrowed(&args) };
                     execution.advance(db, request, wake, &answer);
                 }
-                (Some(Step::Wait), Wake::Quorum(outcome)) => reply.number(outcome.answered.len()),
+                (Some(Step::Wait), Wake::Quorum(outcome)) => reply.number(outcome.answered),
                 (Some(Step::Remove { count, large: large @ 2.. }), Wake::Removed) => {
                     session.step = Some(Step::Remove { count, large: large - 1 });
                 }
@@ -198,5 +198,44 @@ impl Call<'_> {
         let session = &self.session;
         let is_whole = !session.is_in_transaction && session.multi_shard.is_none();
         (is_whole && session.level == Consistency::One).then(|| session.ticket())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rejoin::Version;
+
+    use super::*;
+    use crate::api::redis::multi_shard::Split;
+    use crate::cluster::Settings;
+    use crate::cluster::quorum::Wanted;
+    use crate::keyspace::Keyspace;
+
+    /// Runs `EXISTS` at the level `quorum`, shard by shard. After each step, other requests take all room
+    /// for waits.
+    fn count_in_parts(db: &mut Db) -> String {
+        let args: Vec<&[u8]> = "EXISTS a b c d e f".split(' ').map(str::as_bytes).collect();
+        let (clients, reply) = (&mut Clients::default(), &mut Reply::default());
+        let session =
+            &mut Session { is_authenticated: true, level: Consistency::Quorum, ..Session::default() };
+        session.multi_shard = MultiShard::new(Split::Count, db.keys.sharding(), &args).map(Box::new);
+        assert!(Execution { clients, session, reply, args: &args }.queue_next_part(db, false));
+        while let Some(Step::Request(pending)) = session.step.take() {
+            db.resume();
+            let (_, wake) = db.take_woken().pop().expect("the part was woken");
+            let Pending { request, args, answer } = *pending;
+            Execution { clients, session, reply, args: &borrowed(&args) }.advance(db, request, wake, &answer);
+            while db.admit_wait().is_ok() {
+                db.ask(Ticket::Task(0), [(0, Version::new())].into(), Wanted::Nodes(1), u64::MAX);
+            }
+        }
+        String::from_utf8_lossy(&reply.bytes).into()
+    }
+
+    #[test]
+    fn a_request_for_many_shards_is_refused_before_its_first_part_or_not_at_all() {
+        let mut db = Db::in_memory(Keyspace::new(Sharding::default()), Settings::default());
+        assert_eq!(count_in_parts(&mut db), ":0\r\n");
+        assert!(count_in_parts(&mut db).starts_with("-BUSY"));
     }
 }

@@ -59,8 +59,7 @@ impl Stream {
         self.tls.as_mut().map_or(Ok(()), |tls| flush(tls, &mut self.socket))
     }
 
-    /// Tells the client that the connection ends here, so that it can tell this end from an
-    /// interruption.
+    /// Sends the `close_notify` of TLS, by which the client distinguishes an end from an interruption.
     pub(super) fn close(&mut self) {
         if let Some(tls) = &mut self.tls {
             tls.send_close_notify();

@@ -92,12 +92,12 @@ type Found = BTreeMap<String, Result<NodeStatus, String>>;
 
 pub(super) fn run(status: &Status) -> Result<ExitCode, String> {
     let client = status.files.read()?;
-    let until = Instant::now() + Duration::from_secs_f64(status.wait.unwrap_or_default());
+    let deadline = Instant::now() + Duration::from_secs_f64(status.wait.unwrap_or_default());
     loop {
         let found = ask(&status.nodes, &client);
         let verdict = verdict(&found);
         let (ok, Ok(summary) | Err(summary)) = (verdict.is_ok(), verdict);
-        if ok || Instant::now() >= until {
+        if ok || Instant::now() >= deadline {
             if status.json {
                 let nodes = found.iter().map(|(node, report)| match report {
                     Ok(report) => Answer::Status(report),

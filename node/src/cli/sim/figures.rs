@@ -27,7 +27,7 @@ pub(crate) fn write_all(dir: &Path) -> io::Result<Vec<Summary>> {
     for story in Story::All.stories() {
         // The documentation shows the largest cluster.
         let nodes = (story == Story::Cluster).then_some(1_000);
-        let told = story.tell(&mut Stage::silent(), &Setup { nodes, ..Setup::default() });
+        let told = story.run(&mut Stage::silent(), &Setup { nodes, ..Setup::default() });
         json_line(&told.summary);
         summaries.push(told.summary);
         plot::save(dir, &told.plots)?;

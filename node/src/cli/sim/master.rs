@@ -20,7 +20,7 @@ pub(crate) enum Answer {
 }
 
 /// The connection between a client and the master.
-pub(crate) struct Way<'a> {
+pub(crate) struct Route<'a> {
     pub(crate) delay: Delay,
     /// The number of frames out of 1000 that are lost.
     pub(crate) loss: u64,
@@ -28,9 +28,9 @@ pub(crate) struct Way<'a> {
     pub(crate) is_cut: &'a dyn Fn(u64) -> bool,
 }
 
-impl Way<'_> {
+impl Route<'_> {
     /// Returns the time when a frame arrives that is sent at `at`; `None` if it is lost.
-    fn carry(&self, at: u64, random: &mut Random) -> Option<u64> {
+    fn transmit(&self, at: u64, random: &mut Random) -> Option<u64> {
         let delay = self.delay.draw(random);
         let is_lost = random.per_mille(self.loss) || (self.is_cut)(at);
         (!is_lost).then_some(at + delay)
@@ -38,7 +38,7 @@ impl Way<'_> {
 }
 
 /// Sends a request at `at`, and repeats it until there is an answer or the client gives up.
-pub(crate) fn ask(way: &Way<'_>, at: u64, random: &mut Random) -> Answer {
+pub(crate) fn ask(route: &Route<'_>, at: u64, random: &mut Random) -> Answer {
     let mut is_done = false;
     let mut answered: Option<u64> = None;
     // The client repeats the request without knowing whether the request or the answer was lost.
@@ -47,10 +47,10 @@ pub(crate) fn ask(way: &Way<'_>, at: u64, random: &mut Random) -> Answer {
         if answered.is_some_and(|answered| answered <= sent) {
             break;
         }
-        let Some(arrived) = way.carry(sent, random) else { continue };
+        let Some(arrived) = route.transmit(sent, random) else { continue };
         // The master has the request, even if its answer is lost.
         is_done = true;
-        if let Some(back) = way.carry(arrived, random) {
+        if let Some(back) = route.transmit(arrived, random) {
             answered = Some(answered.map_or(back, |earlier| earlier.min(back)));
         }
     }
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     fn asked(loss: u64, is_cut: &dyn Fn(u64) -> bool) -> Answer {
-        ask(&Way { delay: Delay::Fixed(40), loss, is_cut }, 1_000, &mut Random::new(1))
+        ask(&Route { delay: Delay::Fixed(40), loss, is_cut }, 1_000, &mut Random::new(1))
     }
 
     #[test]

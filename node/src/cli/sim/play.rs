@@ -92,26 +92,26 @@ impl<'a, W: Workload> Play<'a, W> {
     }
 
     /// Lets time pass until all running nodes are equal. Returns the time that it took; `None` if
-    /// it takes longer than `most`.
-    pub(crate) fn pass_until_equal(&mut self, most: u64) -> Option<u64> {
+    /// it takes longer than `max`.
+    pub(crate) fn pass_until_equal(&mut self, max: u64) -> Option<u64> {
         let since = self.now();
         while !self.world.is_converged() {
-            if self.now() >= since + most {
+            if self.now() >= since + max {
                 return None;
             }
             // This stops at the moment when the nodes are equal, and not with the next drawing.
-            self.world.run_until_converged(self.until(since + most));
+            self.world.run_until_converged(self.until(since + max));
             self.draw_if_due();
         }
         Some(self.now() - since)
     }
 
     /// Lets time pass until a node has the events of `token`. Returns the time that it took; `None`
-    /// if it takes longer than `most`.
-    pub(crate) fn pass_until_has(&mut self, node: usize, token: &Version, most: u64) -> Option<u64> {
+    /// if it takes longer than `max`.
+    pub(crate) fn pass_until_has(&mut self, node: usize, token: &Version, max: u64) -> Option<u64> {
         let since = self.now();
         while !self.has(node, token) {
-            if self.now() >= since + most {
+            if self.now() >= since + max {
                 return None;
             }
             // Steps of a millisecond make the returned time exact.

@@ -59,17 +59,17 @@ impl Story {
         )
     }
 
-    pub(crate) fn tell(self, stage: &mut Stage, setup: &Setup) -> Told {
+    pub(crate) fn run(self, stage: &mut Stage, setup: &Setup) -> Told {
         match self {
             // `stories` replaces `All` by the others, so it does not arrive here.
-            Story::Nodes | Story::All => nodes::tell(stage, setup),
-            Story::Bookshop => bookshop::tell(stage, setup),
-            Story::Warehouse => warehouse::tell(stage, setup),
-            Story::Social => social::tell(stage, setup),
-            Story::Gossip => gossip::tell(stage, setup),
-            Story::Strong => strong::tell(stage, setup),
-            Story::Faults => faults::tell(stage, setup),
-            Story::Cluster => cluster::tell(stage, setup),
+            Story::Nodes | Story::All => nodes::run(stage, setup),
+            Story::Bookshop => bookshop::run(stage, setup),
+            Story::Warehouse => warehouse::run(stage, setup),
+            Story::Social => social::run(stage, setup),
+            Story::Gossip => gossip::run(stage, setup),
+            Story::Strong => strong::run(stage, setup),
+            Story::Faults => faults::run(stage, setup),
+            Story::Cluster => cluster::run(stage, setup),
         }
     }
 }

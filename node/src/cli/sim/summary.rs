@@ -45,7 +45,7 @@ impl Summary {
     }
 
     /// Returns true if the nodes were equal at the end, and every condition held.
-    pub(crate) fn is_well(&self) -> bool {
+    pub(crate) fn has_passed(&self) -> bool {
         self.converged && self.violations.is_empty()
     }
 }
@@ -73,7 +73,7 @@ impl Told {
 
 /// Returns the exit status: 0 if every story went well, else 1.
 pub(crate) fn exit_code(summaries: &[Summary]) -> u8 {
-    u8::from(!summaries.iter().all(Summary::is_well))
+    u8::from(!summaries.iter().all(Summary::has_passed))
 }
 
 #[cfg(test)]

@@ -150,12 +150,12 @@ fn a_quorum_waits_for_a_peer_that_hangs_only_until_its_breaker_opens() {
     assert!(with.outcome().is_none());
     (0..60).for_each(|_| a.iterate());
     assert_eq!(a.db.cluster.breaker("b"), State::Open);
-    assert!(!with.outcome().unwrap().is_enough);
+    assert!(with.outcome().unwrap().shortfall.is_some());
     assert!(without.outcome().is_none());
 
     exchange(&mut sides, &ends);
     assert_eq!(sides[0].db.cluster.breaker("b"), State::Closed);
-    assert!(without.outcome().unwrap().is_enough);
+    assert!(without.outcome().unwrap().shortfall.is_none());
 }
 
 #[test]
@@ -189,9 +189,8 @@ fn a_new_node_with_one_address_needs_a_quorum_of_all_members() {
     }
     let (mut waiting, ends) = (sides[0].ask(QUORUM), ends(&mut sides));
     exchange(&mut sides, &ends);
-    let outcome = waiting.outcome().unwrap();
-    assert!(!outcome.is_enough);
-    assert_eq!(outcome.to_string(), "2 of 4 nodes have answered; missing: c, d");
+    let shortfall = waiting.outcome().unwrap().shortfall.unwrap();
+    assert_eq!(shortfall.to_string(), "2 of 4 nodes have answered; missing: c, d");
 }
 
 #[test]

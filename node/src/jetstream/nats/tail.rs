@@ -25,7 +25,7 @@ pub(super) async fn read(
     first_after: impl AsyncFn(u64) -> Result<Option<Message>>,
 ) -> Result<Vec<Message>> {
     // With 64 ranges, a delta waits up to 20 ms in a server on a busy machine.
-    let most = if pace == Pace::Quick { 64 } else { 4 };
+    let max = if pace == Pace::Quick { 64 } else { 4 };
     let (mut all, mut ranges, mut cuts) = (Vec::new(), vec![(after, last)], 0);
     loop {
         ranges.retain(|(after, last)| after < last);
@@ -40,7 +40,7 @@ pub(super) async fn read(
                 continue;
             };
             // Each cut wastes a request. Large messages fill the connection even one at a time.
-            if 2 * cuts < all.len() && count < most && first.payload.len() <= MAX_INLINE_BYTES {
+            if 2 * cuts < all.len() && count < max && first.payload.len() <= MAX_INLINE_BYTES {
                 let middle = first.sequence.midpoint(last);
                 ranges.extend([(first.sequence, middle), (middle, last)]);
                 (cuts, count) = (cuts + 1, count + 1);

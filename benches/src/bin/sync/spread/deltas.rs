@@ -86,9 +86,9 @@ impl Node {
             }
             // RR removes redundant entries: only new ones are kept.
             Kind::BpRr => {
-                let news = delta.without(&self.state);
-                if news.len() > 0 {
-                    self.store(news, from);
+                let unseen = delta.without(&self.state);
+                if unseen.len() > 0 {
+                    self.store(unseen, from);
                 }
             }
         }

@@ -208,20 +208,20 @@ impl Field {
 
     /// Returns a value that fits into the field; `None` if the field must stay as it is.
     fn fit(self, value: i128, overflow: Overflow) -> Option<i128> {
-        let (least, most) = if self.is_signed {
+        let (min, max) = if self.is_signed {
             (-(1_i128 << (self.bits - 1)), (1_i128 << (self.bits - 1)) - 1)
         } else {
             (0, (1_i128 << self.bits) - 1)
         };
-        if (least..=most).contains(&value) {
+        if (min..=max).contains(&value) {
             return Some(value);
         }
         match overflow {
             Overflow::Wrap => {
                 let value = value & ((1 << self.bits) - 1);
-                Some(if value > most { value - (1 << self.bits) } else { value })
+                Some(if value > max { value - (1 << self.bits) } else { value })
             }
-            Overflow::Saturate => Some(value.clamp(least, most)),
+            Overflow::Saturate => Some(value.clamp(min, max)),
             Overflow::Fail => None,
         }
     }

@@ -62,12 +62,12 @@ fn reset(call: &mut Call<'_>) -> Outcome {
     // Subscriptions and waits refer to the slot of the client.
     call.session.forget(call.db);
     // As in Redis, the client has to send the password again.
-    let is_known = call.db.node.password.is_none();
+    let is_authenticated = call.db.node.password.is_none();
     // Earlier answers of this iteration may confirm writes, and still need the fsync.
     let Session { id, slot, address, times, has_written, .. } = std::mem::take(call.session);
     let max_wait = DEFAULT_TIMEOUT;
     *call.session =
-        Session { id, slot, address, times, is_known, max_wait, has_written, ..Session::default() };
+        Session { id, slot, address, times, is_authenticated, max_wait, has_written, ..Session::default() };
     call.reply.is_resp3 = false;
     call.reply.simple("RESET");
     Ok(())
@@ -82,7 +82,7 @@ fn select(call: &mut Call<'_>) -> Outcome {
 
 impl Call<'_> {
     /// Authenticates the client.
-    fn let_in(&mut self, user: &[u8], password: &[u8]) -> Outcome {
+    fn authenticate(&mut self, user: &[u8], password: &[u8]) -> Outcome {
         // As in Redis, any password is right if none is set.
         let expected = self.db.node.password.as_deref().map(str::as_bytes);
         // The comparison takes the same time for any wrong password, so the time reveals nothing.
@@ -90,7 +90,7 @@ impl Call<'_> {
         if !is_right {
             return Err("WRONGPASS invalid username-password pair or user is disabled.".into());
         }
-        self.session.is_known = true;
+        self.session.is_authenticated = true;
         Ok(())
     }
 }
@@ -100,8 +100,8 @@ fn auth(call: &mut Call<'_>) -> Outcome {
         [_] if call.db.node.password.is_none() => {
             return Err("ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?".into());
         }
-        [password] => call.let_in(b"default", password)?,
-        [user, password] => call.let_in(user, password)?,
+        [password] => call.authenticate(b"default", password)?,
+        [user, password] => call.authenticate(user, password)?,
         _ => return Err(SYNTAX.into()),
     }
     ok(call)
@@ -129,7 +129,7 @@ fn hello(call: &mut Call<'_>) -> Outcome {
     while let [option, after @ ..] = rest {
         rest = match (option.to_ascii_lowercase().as_slice(), after) {
             (b"auth", [user, password, after @ ..]) => {
-                call.let_in(user, password)?;
+                call.authenticate(user, password)?;
                 after
             }
             (b"setname", [text, after @ ..]) => {
@@ -146,7 +146,7 @@ fn hello(call: &mut Call<'_>) -> Outcome {
         };
     }
     // The connection may have begun with `HELLO 3` alone, without a password.
-    if !call.session.is_known {
+    if !call.session.is_authenticated {
         return Err("NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time".into());
     }
     if let Some(name) = name {

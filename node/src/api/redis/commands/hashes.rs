@@ -140,7 +140,7 @@ fn any(call: &mut Call<'_>) -> Outcome {
     }
     let hash = call.db.keys.hash(call.args[1])?;
     let found = hash.map_or_else(Vec::new, |hash| some(hash, count));
-    // The older protocol has no pairs here. Names and values alternate in one list.
+    // RESP2 has no pairs here. Names and values alternate in one list.
     if with_values && !call.reply.is_resp3 {
         call.reply.list(found.len() * 2);
     } else {

@@ -147,9 +147,9 @@ fn config(call: &mut Call<'_>) -> Outcome {
                         value = micros.to_string();
                     }
                     "slowlog-max-len" => {
-                        let most = positive(value.as_bytes())?;
-                        call.db.stats.slow.bound(most);
-                        value = most.to_string();
+                        let max = positive(value.as_bytes())?;
+                        call.db.stats.slow.bound(max);
+                        value = max.to_string();
                     }
                     "maxmemory-policy" if value != "noeviction" => {
                         return Err(

@@ -197,9 +197,9 @@ fn encoding(call: &Call<'_>, entry: &Entry) -> &'static str {
         };
     }
     if let Some(set) = view.set() {
-        let most = call.clients.settings.get("set-max-intset-entries").and_then(|most| most.parse().ok());
+        let max = call.clients.settings.get("set-max-intset-entries").and_then(|max| max.parse().ok());
         let are_whole = set.iter().all(|member| crate::keyspace::entry::decimal::integer(member).is_some());
-        return if are_whole && set.len() <= most.unwrap_or(512) { "intset" } else { "hashtable" };
+        return if are_whole && set.len() <= max.unwrap_or(512) { "intset" } else { "hashtable" };
     }
     if let Some(hash) = view.hash() {
         let longest = longest(&mut hash.iter().map(|(name, value)| name.len().max(value.read().len())));

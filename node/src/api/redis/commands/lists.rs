@@ -166,7 +166,7 @@ fn insert(call: &mut Call<'_>) -> Outcome {
 fn remove(call: &mut Call<'_>) -> Outcome {
     let (key, count, wanted) = (call.args[1], whole(call.args[2])?, call.args[3]);
     // As in Redis, a count of 0 removes all matching items.
-    let most =
+    let max =
         if count == 0 { usize::MAX } else { usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX) };
     let Some(items) = call.db.keys.list(key)? else {
         call.reply.number(0);
@@ -175,9 +175,9 @@ fn remove(call: &mut Call<'_>) -> Outcome {
     let is_wanted = |(_, register): &(&ListPosition, &LwwRegister<Blob>)| item(register) == wanted;
     // A negative count removes the last matching items.
     let places: Vec<ListPosition> = if count < 0 {
-        items.iter().rev().filter(is_wanted).take(most).map(|(place, _)| place.clone()).collect()
+        items.iter().rev().filter(is_wanted).take(max).map(|(place, _)| place.clone()).collect()
     } else {
-        items.iter().filter(is_wanted).take(most).map(|(place, _)| place.clone()).collect()
+        items.iter().filter(is_wanted).take(max).map(|(place, _)| place.clone()).collect()
     };
     if !places.is_empty() {
         call.db.keys.remove_items(key, &places, "lrem");
@@ -201,7 +201,7 @@ fn trim(call: &mut Call<'_>) -> Outcome {
 
 fn position(call: &mut Call<'_>) -> Outcome {
     let (key, wanted) = (call.args[1], call.args[2]);
-    let (mut rank, mut count, mut most) = (1, None, 0);
+    let (mut rank, mut count, mut max) = (1, None, 0);
     for pair in call.args[3..].chunks(2) {
         let [word, value] = pair else { return Err(SYNTAX.into()) };
         match word.to_ascii_lowercase().as_slice() {
@@ -216,14 +216,14 @@ fn position(call: &mut Call<'_>) -> Outcome {
                 }
             }
             b"count" => count = Some(positive(value).map_err(|_| "ERR COUNT can't be negative")?),
-            b"maxlen" => most = positive(value).map_err(|_| "ERR MAXLEN can't be negative")?,
+            b"maxlen" => max = positive(value).map_err(|_| "ERR MAXLEN can't be negative")?,
             _ => return Err(SYNTAX.into()),
         }
     }
     let items = call.db.keys.list(key)?;
     let len = items.map_or(0, DotMap::len);
     // As in Redis, 0 means that there is no limit, both for `MAXLEN` and for `COUNT`.
-    let most = if most == 0 { usize::MAX } else { most };
+    let max = if max == 0 { usize::MAX } else { max };
     let skipped = usize::try_from(rank.unsigned_abs() - 1).unwrap_or(usize::MAX);
     let wants = match count {
         None => 1,
@@ -232,11 +232,11 @@ fn position(call: &mut Call<'_>) -> Outcome {
     };
     let all = items.into_iter().flat_map(DotMap::iter).map(|(_, register)| item(register));
     let found: Vec<usize> = if rank > 0 {
-        let found = (0..).zip(all).take(most).filter(|(_, item)| *item == wanted);
+        let found = (0..).zip(all).take(max).filter(|(_, item)| *item == wanted);
         found.map(|(at, _)| at).skip(skipped).take(wants).collect()
     } else {
         // A negative rank searches from the end, but the answers count from the beginning.
-        let found = (0..len).rev().zip(all.rev()).take(most).filter(|(_, item)| *item == wanted);
+        let found = (0..len).rev().zip(all.rev()).take(max).filter(|(_, item)| *item == wanted);
         found.map(|(at, _)| at).skip(skipped).take(wants).collect()
     };
     match (count, found.first()) {

@@ -28,7 +28,7 @@ pub(super) const COMMANDS: &[Command] = &[
 ];
 
 /// One of the three kinds of subscriptions.
-struct Way {
+struct Subscriptions {
     /// The first words of the messages that confirm a beginning and an end.
     words: [&'static [u8]; 2],
     all: fn(&mut PubSub) -> &mut BTreeMap<Blob, BTreeSet<usize>>,
@@ -36,27 +36,27 @@ struct Way {
     count: fn(&Session) -> usize,
 }
 
-const EXACT: Way = Way {
+const EXACT: Subscriptions = Subscriptions {
     words: [b"subscribe", b"unsubscribe"],
     all: |channels| &mut channels.exact,
     own: |session| &mut session.channels,
     count: Session::subscriptions,
 };
-const PATTERNS: Way = Way {
+const PATTERNS: Subscriptions = Subscriptions {
     words: [b"psubscribe", b"punsubscribe"],
     all: |channels| &mut channels.patterns,
     own: |session| &mut session.patterns,
     count: Session::subscriptions,
 };
-const SHARDS: Way = Way {
+const SHARDS: Subscriptions = Subscriptions {
     words: [b"ssubscribe", b"sunsubscribe"],
     all: |channels| &mut channels.shards,
     own: |session| &mut session.shard_channels,
     count: |session| session.shard_channels.len(),
 };
 
-fn subscribe(call: &mut Call<'_>, way: &Way) -> Outcome {
-    // With the older protocol, messages could not be told from the answers of the transaction.
+fn subscribe(call: &mut Call<'_>, kind: &Subscriptions) -> Outcome {
+    // With RESP2, messages would look like the answers of the transaction.
     if call.session.is_in_transaction && !call.reply.is_resp3 {
         return Err(format!("ERR '{}' command is not allowed in a transaction", call.word(0)).into());
     }
@@ -66,34 +66,34 @@ fn subscribe(call: &mut Call<'_>, way: &Way) -> Outcome {
         call.db.claim(|_| size)?;
     }
     for channel in &call.args[1..] {
-        (way.own)(call.session).insert((*channel).into());
-        let subscribers = (way.all)(&mut call.db.pubsub).entry((*channel).into()).or_default();
+        (kind.own)(call.session).insert((*channel).into());
+        let subscribers = (kind.all)(&mut call.db.pubsub).entry((*channel).into()).or_default();
         subscribers.insert(call.session.slot);
-        confirm(call, way.words[0], Some(channel), way);
+        confirm(call, kind.words[0], Some(channel), kind);
     }
     Ok(())
 }
 
-fn confirm(call: &mut Call<'_>, word: &[u8], channel: Option<&[u8]>, way: &Way) {
+fn confirm(call: &mut Call<'_>, word: &[u8], channel: Option<&[u8]>, kind: &Subscriptions) {
     call.reply.push(3);
     call.reply.bulk(word);
     call.reply.maybe(channel);
-    call.reply.number((way.count)(call.session));
+    call.reply.number((kind.count)(call.session));
 }
 
-fn unsubscribe(call: &mut Call<'_>, way: &Way) -> Outcome {
+fn unsubscribe(call: &mut Call<'_>, kind: &Subscriptions) -> Outcome {
     let named: Vec<Blob> = match &call.args[1..] {
-        [] => (way.own)(call.session).iter().cloned().collect(),
+        [] => (kind.own)(call.session).iter().cloned().collect(),
         named => named.iter().map(|channel| (*channel).into()).collect(),
     };
     // As in Redis, there is at least one confirmation.
     if named.is_empty() {
-        confirm(call, way.words[1], None, way);
+        confirm(call, kind.words[1], None, kind);
     }
     for channel in &named {
-        (way.own)(call.session).remove(channel);
-        leave((way.all)(&mut call.db.pubsub), channel, call.session.slot);
-        confirm(call, way.words[1], Some(channel), way);
+        (kind.own)(call.session).remove(channel);
+        leave((kind.all)(&mut call.db.pubsub), channel, call.session.slot);
+        confirm(call, kind.words[1], Some(channel), kind);
     }
     Ok(())
 }
@@ -169,9 +169,9 @@ impl Session {
     /// Ends the subscriptions and the waits of the client.
     pub(in crate::api::redis) fn forget(&mut self, db: &mut Db) {
         // A later client may get the same slot, and must not receive these messages.
-        for way in [&EXACT, &PATTERNS, &SHARDS] {
-            for channel in std::mem::take((way.own)(self)) {
-                leave((way.all)(&mut db.pubsub), &channel, self.slot);
+        for kind in [&EXACT, &PATTERNS, &SHARDS] {
+            for channel in std::mem::take((kind.own)(self)) {
+                leave((kind.all)(&mut db.pubsub), &channel, self.slot);
             }
         }
         db.pubsub.monitors.remove(&self.slot);

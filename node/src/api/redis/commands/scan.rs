@@ -78,7 +78,7 @@ impl Cursors {
 /// The options of a request for a page.
 struct Page<'a> {
     last: Option<Blob>,
-    most: usize,
+    max: usize,
     pattern: Option<&'a [u8]>,
     kind: Option<String>,
 }
@@ -89,13 +89,13 @@ type Found = (Vec<(Blob, Option<Vec<u8>>)>, Option<Blob>);
 
 impl<'a> Page<'a> {
     fn read(call: &Call<'a>, at: usize) -> Outcome<Self> {
-        let mut page = Page { last: None, most: 10, pattern: None, kind: None };
+        let mut page = Page { last: None, max: 10, pattern: None, kind: None };
         for pair in call.args[at..].chunks(2) {
             match pair {
                 [word, pattern] if word.eq_ignore_ascii_case(b"match") => page.pattern = Some(pattern),
                 [word, count] if word.eq_ignore_ascii_case(b"count") => {
-                    page.most = positive(count)?;
-                    if page.most == 0 {
+                    page.max = positive(count)?;
+                    if page.max == 0 {
                         return Err(SYNTAX.into());
                     }
                 }
@@ -122,7 +122,7 @@ impl<'a> Page<'a> {
         let Some(members) = members else { return (Vec::new(), None) };
         let (mut found, mut last) = (Vec::new(), None);
         let mut rest = after(members, self.last.as_ref());
-        for (member, inner) in rest.by_ref().take(self.most) {
+        for (member, inner) in rest.by_ref().take(self.max) {
             if self.wants(member) {
                 found.push((member.clone(), value(member, inner)));
             }
@@ -156,8 +156,8 @@ fn scan(call: &mut Call<'_>) -> Outcome {
     let is_ready = |shard: usize| {
         shard as u64 == cursor % shards || call.session.level == Consistency::One && call.db.has_open(shard)
     };
-    while let Some(place) = next.take_if(|(shard, _)| seen < page.most && is_ready(*shard)) {
-        let (keys, more) = call.db.keys.page(place, page.most - seen);
+    while let Some(place) = next.take_if(|(shard, _)| seen < page.max && is_ready(*shard)) {
+        let (keys, more) = call.db.keys.page(place, page.max - seen);
         seen += keys.len();
         found.extend(keys.into_iter().filter(|key| page.wants(key)).cloned());
         next = more;

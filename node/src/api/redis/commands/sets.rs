@@ -143,8 +143,8 @@ pub(super) enum Combined {
     Difference,
 }
 
-/// Combines the sets of some keys. An intersection stops after `most` members.
-fn combined(call: &Call<'_>, keys: &[&[u8]], how: Combined, most: usize) -> Outcome<Vec<Blob>> {
+/// Combines the sets of some keys. An intersection stops after `max` members.
+fn combined(call: &Call<'_>, keys: &[&[u8]], how: Combined, max: usize) -> Outcome<Vec<Blob>> {
     // Apart from the first key, a repeated one does not change the result.
     let mut seen = BTreeSet::new();
     let keys = keys.iter().enumerate().filter(|(at, key)| *at == 0 || seen.insert(**key));
@@ -162,7 +162,7 @@ fn combined(call: &Call<'_>, keys: &[&[u8]], how: Combined, most: usize) -> Outc
             sets.sort_by_key(|set| set.len());
             let Some((first, others)) = sets.split_first() else { return Ok(Vec::new()) };
             let common = first.iter().filter(|member| others.iter().all(|set| set.contains(&***member)));
-            common.take(most).cloned().collect()
+            common.take(max).cloned().collect()
         }
         Combined::Difference => {
             let Some((first, others)) = sets.split_first() else { return Ok(Vec::new()) };
@@ -191,15 +191,15 @@ fn store(call: &mut Call<'_>, how: Combined, event: &'static str) -> Outcome {
 
 fn count_common(call: &mut Call<'_>) -> Outcome {
     let (keys, rest) = super::numbered_keys(call, 1)?;
-    let most = match rest {
+    let max = match rest {
         [] => 0,
-        [word, most] if word.eq_ignore_ascii_case(b"limit") => {
-            positive(most).map_err(|_| "ERR LIMIT can't be negative")?
+        [word, max] if word.eq_ignore_ascii_case(b"limit") => {
+            positive(max).map_err(|_| "ERR LIMIT can't be negative")?
         }
         _ => return Err(SYNTAX.into()),
     };
     // As in Redis, a limit of 0 means that there is none.
-    let found = combined(call, keys, Combined::Intersection, if most == 0 { usize::MAX } else { most })?;
+    let found = combined(call, keys, Combined::Intersection, if max == 0 { usize::MAX } else { max })?;
     call.reply.number(found.len());
     Ok(())
 }

@@ -214,9 +214,9 @@ fn any(call: &mut Call<'_>) -> Outcome {
     Ok(())
 }
 
-/// Answers with members and their scores. The third version of the protocol has pairs.
+/// Answers with members and their scores. RESP3 has pairs.
 fn answer(reply: &mut Reply, len: usize, rows: impl Iterator<Item: Borrow<Row>>, with_scores: bool) {
-    // The older protocol has a flat list of members and scores.
+    // RESP2 has a flat list of members and scores.
     let has_pairs = with_scores && reply.is_resp3;
     reply.list(if with_scores && !has_pairs { len * 2 } else { len });
     for row in rows {

@@ -52,7 +52,7 @@ fn exec(call: &mut Call<'_>) -> Outcome {
     let transaction = call.session.transaction.take().ok_or("ERR EXEC without MULTI")?;
     // As in Redis, the keys are no longer watched, whatever the outcome is.
     let watched = std::mem::take(&mut call.session.watched);
-    if transaction.is_spoilt {
+    if transaction.is_aborted {
         return Err("EXECABORT Transaction discarded because of previous errors.".into());
     }
     // If one write is refused now, none of them is executed.

@@ -110,7 +110,7 @@ impl Tale<'_> {
         let Some(token) = self.play.world.replica(other).map(|replica| replica.version().clone()) else {
             return;
         };
-        // The branch already knows everything that the other one could tell.
+        // The branch already has all events of the other one.
         if self.play.has(branch, &token) {
             return;
         }
@@ -155,7 +155,7 @@ impl Tale<'_> {
     }
 }
 
-pub(super) fn tell(stage: &mut Stage, setup: &Setup) -> Told {
+pub(super) fn run(stage: &mut Stage, setup: &Setup) -> Told {
     let network = Network { delay: Delay::LongTail { least: 20, mean: 40 }, loss: 20, doubled: 5 };
     let schedule = Schedule { seed: setup.seed, nodes: 2, network, steps: Vec::new() };
     let mut options = Options::default();

@@ -70,7 +70,7 @@ struct Cluster<'a> {
     summary: Summary,
 }
 
-pub(super) fn tell(stage: &mut Stage, setup: &Setup) -> Told {
+pub(super) fn run(stage: &mut Stage, setup: &Setup) -> Told {
     let nodes = setup.nodes.unwrap_or(4);
     let sharding = Sharding::try_from((nodes * FILLED) as u32).expect("there are at most 1,000 nodes");
     let title = format!(
@@ -291,7 +291,7 @@ impl Cluster<'_> {
         copies
     }
 
-    /// Tells of an event, and of the repair after it.
+    /// Reports an event, and the repair after it.
     async fn repair(&mut self, event: &str) -> Repair {
         self.say(event);
         let repair = self.heal().await;

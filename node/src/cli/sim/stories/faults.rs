@@ -54,11 +54,11 @@ fn violations(schedule: &Schedule, report: &Report, options: &Options) -> Vec<St
     let run = |schedule: &Schedule| sim::run(Writes, schedule, options);
     // A random schedule has many steps, and most of them have nothing to do with the violation.
     let short = sim::shrink(schedule, |schedule| !run(schedule).violations.is_empty());
-    let told = short.to_string() + &run(&short).to_string();
-    report.violations.iter().map(|it| format!("seed {}: {it}", schedule.seed)).chain([told]).collect()
+    let shrunk = short.to_string() + &run(&short).to_string();
+    report.violations.iter().map(|it| format!("seed {}: {it}", schedule.seed)).chain([shrunk]).collect()
 }
 
-pub(super) fn tell(stage: &mut Stage, setup: &Setup) -> Told {
+pub(super) fn run(stage: &mut Stage, setup: &Setup) -> Told {
     let seeds = setup.seeds.unwrap_or(60);
     let faults = {
         let mut faults = Faults::default();

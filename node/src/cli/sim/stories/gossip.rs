@@ -65,7 +65,7 @@ pub(crate) fn spread_to_all(nodes: usize, fanout: usize, seed: u64) -> (u64, f64
     (world.now() - BEGIN, theory)
 }
 
-/// Tells node 0 a rumour. Returns the time when each node knew it, in order, in milliseconds.
+/// Starts a rumour at node 0. Returns the time when each node knew it, in order, in milliseconds.
 fn spread(play: &mut Play<'_, Rumours>) -> Vec<u64> {
     let since = play.now();
     play.world.write_with(0, |rumours| _ = rumours.insert(1));
@@ -101,7 +101,7 @@ fn rows(nodes: usize, knew: &[u64], theory: &[f64]) -> Vec<String> {
     rows
 }
 
-pub(super) fn tell(stage: &mut Stage, setup: &Setup) -> Told {
+pub(super) fn run(stage: &mut Stage, setup: &Setup) -> Told {
     let (nodes, fanout) = (setup.nodes.unwrap_or(300), setup.fanout.unwrap_or(1));
     let drawn = if fanout == 1 { "a random peer".into() } else { format!("{fanout} random peers") };
     stage.begin(

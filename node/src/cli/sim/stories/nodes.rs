@@ -199,7 +199,7 @@ impl Tale<'_> {
     }
 }
 
-pub(super) fn tell(stage: &mut Stage, setup: &Setup) -> Told {
+pub(super) fn run(stage: &mut Stage, setup: &Setup) -> Told {
     let nodes = setup.nodes.unwrap_or(NAMES.len());
     let network = Network { delay: Delay::Uniform(10, 60), loss: 20, doubled: 10 };
     let schedule = Schedule { seed: setup.seed, nodes, network, steps: Vec::new() };

@@ -182,7 +182,7 @@ impl Tale<'_> {
         }
     }
 
-    fn tell_of_visits(&mut self, when: &str) {
+    fn report_visits(&mut self, when: &str) {
         let Count { visits, waits, blind, back, mut waited } = std::mem::take(&mut self.count);
         for (all, more) in self.total.iter_mut().zip([visits, waits, blind]) {
             *all += more;
@@ -199,7 +199,7 @@ impl Tale<'_> {
     }
 }
 
-pub(super) fn tell(stage: &mut Stage, setup: &Setup) -> Told {
+pub(super) fn run(stage: &mut Stage, setup: &Setup) -> Told {
     let nodes = setup.nodes.unwrap_or(6);
     let network = Network { delay: Delay::LongTail { least: 10, mean: 60 }, loss: 30, doubled: 10 };
     let schedule = Schedule { seed: setup.seed, nodes, network, steps: Vec::new() };
@@ -225,7 +225,7 @@ pub(super) fn tell(stage: &mut Stage, setup: &Setup) -> Told {
         as a token.",
     );
     tale.hop(4_000);
-    tale.tell_of_visits("All nodes connected");
+    tale.report_visits("All nodes connected");
 
     let here: Vec<usize> = (0..nodes / 2).collect();
     tale.play.lines_around(&here, false);
@@ -238,7 +238,7 @@ pub(super) fn tell(stage: &mut Stage, setup: &Setup) -> Told {
     tale.hop(3_000);
     tale.play.mark(since, "partition");
     let (versions, lacking) = tale.play.world.divergence();
-    tale.tell_of_visits("During the partition");
+    tale.report_visits("During the partition");
     tale.play
         .say(format!("There are {versions} versions of the feed, and nodes lack {lacking} events in total."));
 
@@ -246,7 +246,7 @@ pub(super) fn tell(stage: &mut Stage, setup: &Setup) -> Told {
     tale.play.say("The partition heals.");
     let healed = tale.play.now();
     tale.hop(1_500);
-    tale.tell_of_visits("After the partition");
+    tale.report_visits("After the partition");
     for reader in &mut tale.readers {
         // The story ends, so waiting readers do not continue.
         reader.going = None;

@@ -4,7 +4,7 @@ use rejoin::Version;
 use rejoin::sim::{Delay, Network, Options, Random, Schedule, World};
 
 use super::nodes::Writes;
-use crate::cli::sim::master::{Answer, Way, ask};
+use crate::cli::sim::master::{Answer, Route, ask};
 use crate::cli::sim::measure::{percentile, time};
 use crate::cli::sim::play::Play;
 use crate::cli::sim::plot::{Bar, Bars};
@@ -34,7 +34,7 @@ fn delay(a: usize, b: usize) -> Delay {
 
 /// The experience of the clients of one region, with the master or with the replicas.
 #[derive(Clone, Default)]
-struct Seen {
+struct Observations {
     writes: Vec<u64>,
     reads: Vec<u64>,
     failed: u64,
@@ -44,7 +44,7 @@ struct Seen {
     stale: u64,
 }
 
-impl Seen {
+impl Observations {
     fn asked(&mut self, at: u64, is_write: bool, answer: Answer) {
         let is_cut = CUT.contains(&at);
         self.asked_when_cut += u64::from(is_cut);
@@ -89,8 +89,8 @@ struct Written {
 struct Tale<'a> {
     play: Play<'a, Writes>,
     random: Random,
-    strong: Vec<Seen>,
-    eventual: Vec<Seen>,
+    strong: Vec<Observations>,
+    eventual: Vec<Observations>,
     written: Vec<Written>,
 }
 
@@ -102,7 +102,7 @@ impl Tale<'_> {
             let is_write = self.random.per_mille(300);
             let key = self.random.index(20);
             let is_cut = |at: u64| region == ASIA && CUT.contains(&at);
-            let way = Way {
+            let way = Route {
                 delay: delay(region, MASTER),
                 // The clients in Europe reach the master without the lossy links between regions.
                 loss: if region == MASTER { 0 } else { LOSS },
@@ -112,7 +112,7 @@ impl Tale<'_> {
             self.strong[region].asked(at, is_write, answer);
 
             // A client always reaches the node of its own region.
-            let near = Way { delay: NEAR, loss: 0, is_cut: &|_| false };
+            let near = Route { delay: NEAR, loss: 0, is_cut: &|_| false };
             let answer = ask(&near, at, &mut self.random);
             self.eventual[region].asked(at, is_write, answer);
             if is_write {
@@ -187,7 +187,7 @@ impl Tale<'_> {
     }
 }
 
-pub(super) fn tell(stage: &mut Stage, setup: &Setup) -> Told {
+pub(super) fn run(stage: &mut Stage, setup: &Setup) -> Told {
     let network = Network { delay: delay(0, 1), loss: LOSS, doubled: 0 };
     let schedule = Schedule { seed: setup.seed, nodes: REGIONS.len(), network, steps: Vec::new() };
     let mut options = Options::default();
@@ -203,7 +203,7 @@ pub(super) fn tell(stage: &mut Stage, setup: &Setup) -> Told {
         world.set_delay(a, b, delay(a, b));
     }
     let play = Play::new(world, stage, &REGIONS);
-    let seen = vec![Seen::default(); REGIONS.len()];
+    let seen = vec![Observations::default(); REGIONS.len()];
     let random = Random::new(setup.seed ^ 0x570A);
     let mut tale = Tale { play, random, strong: seen.clone(), eventual: seen, written: Vec::new() };
     tale.play.say(

@@ -54,7 +54,7 @@ impl Workload for Shelves {
 struct Customer {
     region: usize,
     article: u8,
-    until: u64,
+    deadline: u64,
 }
 
 struct Tale<'a> {
@@ -110,7 +110,7 @@ impl Tale<'_> {
             if !self.waiting.iter().any(|it| (it.region, it.article) == (region, article)) {
                 self.ask(region, article);
             }
-            self.waiting.push(Customer { region, article, until: self.play.now() + TIMEOUT });
+            self.waiting.push(Customer { region, article, deadline: self.play.now() + TIMEOUT });
         }
     }
 
@@ -151,7 +151,7 @@ impl Tale<'_> {
                 if self.sell(customer.region, customer.article) {
                     continue;
                 }
-                if self.play.now() < customer.until {
+                if self.play.now() < customer.deadline {
                     self.waiting.push(customer);
                 } else {
                     self.turned_away += 1;
@@ -181,7 +181,7 @@ impl Tale<'_> {
     }
 }
 
-pub(super) fn tell(stage: &mut Stage, setup: &Setup) -> Told {
+pub(super) fn run(stage: &mut Stage, setup: &Setup) -> Told {
     let network = Network { delay: Delay::Uniform(40, 160), loss: 30, doubled: 10 };
     let schedule = Schedule { seed: setup.seed, nodes: REGIONS.len(), network, steps: Vec::new() };
     let length = 12_500;
@@ -249,7 +249,7 @@ pub(super) fn tell(stage: &mut Stage, setup: &Setup) -> Told {
     tale.waiting.clear();
     let took = tale.play.settle();
     tale.play.report_repair(Some(took));
-    tell_the_end(&mut tale);
+    report_end(&mut tale);
     tale.play.pass(300);
     tale.play.show();
     let oversold = oversold(&tale);
@@ -274,7 +274,7 @@ fn oversold(tale: &Tale<'_>) -> u64 {
     tale.by_sight.iter().map(|sold| sold.saturating_sub(DELIVERED)).sum()
 }
 
-fn tell_the_end(tale: &mut Tale<'_>) {
+fn report_end(tale: &mut Tale<'_>) {
     for (article, name) in ARTICLES.iter().enumerate() {
         let sold = tale.by_right[article];
         tale.play.check(sold <= DELIVERED, || format!("{sold} of {DELIVERED} {name}s were sold by right"));

@@ -128,9 +128,9 @@ pub(super) fn store(call: &mut Call<'_>, how: How, event: &'static str) -> Outco
 
 pub(super) fn count(call: &mut Call<'_>) -> Outcome {
     let (keys, options) = keys(call, 1)?;
-    let most = match options {
+    let max = match options {
         [] => 0,
-        [word, most] if word.eq_ignore_ascii_case(b"limit") => count_of(most, "ERR LIMIT can't be negative")?,
+        [word, max] if word.eq_ignore_ascii_case(b"limit") => count_of(max, "ERR LIMIT can't be negative")?,
         _ => return Err(SYNTAX.into()),
     };
     // Only two sets are copied at a time, since a request can name a large one many times.
@@ -140,6 +140,6 @@ pub(super) fn count(call: &mut Call<'_>) -> Outcome {
         common.retain(|member, _| set.contains_key(member));
     }
     // As in Redis, a limit of 0 means that there is none.
-    call.reply.number(common.len().min(if most == 0 { usize::MAX } else { most }));
+    call.reply.number(common.len().min(if max == 0 { usize::MAX } else { max }));
     Ok(())
 }

@@ -94,8 +94,8 @@ impl Wanted {
             // As in Redis, a negative offset yields an empty range.
             let Ok(offset) = usize::try_from(offset) else { return 0..0 };
             // A negative count means all members.
-            let most = usize::try_from(count).unwrap_or(usize::MAX);
-            let left = range.len().saturating_sub(offset).min(most);
+            let max = usize::try_from(count).unwrap_or(usize::MAX);
+            let left = range.len().saturating_sub(offset).min(max);
             // The offset skips members at the beginning of the answer, which is the end of the
             // range.
             range = if self.is_backwards {
@@ -296,11 +296,10 @@ pub(super) fn pop_or_wait(call: &mut Call<'_>, is_last: bool) -> Outcome {
 /// Runs `ZMPOP`, or `BZMPOP`, whose first argument is a timeout.
 pub(super) fn pop_from_any(call: &mut Call<'_>, at: usize) -> Outcome {
     let timeout = if at == 2 { Some(call.timeout(call.args[1])?) } else { None };
-    let (keys, rest) = match numbered_keys(call, at) {
-        // As in Redis, a wrong number has an error of its own.
-        Err(error) if error.contains("numkeys") => return Err(error),
-        found => found.map_err(|_| SYNTAX)?,
-    };
+    // As in Redis, a number that is not positive has an error of its own.
+    let is_positive = whole(call.args[at]).is_ok_and(|count| count > 0);
+    let (keys, rest) =
+        numbered_keys(call, at).map_err(|error| if is_positive { SYNTAX.into() } else { error })?;
     let is_last = match rest.first().map(|end| end.to_ascii_lowercase()).as_deref() {
         Some(b"min") => false,
         Some(b"max") => true,
