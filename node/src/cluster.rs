@@ -99,7 +99,7 @@ pub(crate) struct Cluster {
 }
 
 /// The options of a node that concern the others.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Settings {
     pub(crate) name: String,
     pub(crate) identity: Identity,
@@ -108,7 +108,7 @@ pub(crate) struct Settings {
 }
 
 /// The ways by which a node exchanges events.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
     Links,
     /// Such a node is no member: it neither registers nor connects.
@@ -116,7 +116,6 @@ pub(crate) enum Mode {
     Both,
 }
 
-#[derive(Debug)]
 pub(crate) enum Event {
     /// A client of another node has published a message.
     Published(Message),

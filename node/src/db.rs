@@ -62,7 +62,7 @@ pub(crate) struct Db {
 }
 
 /// The settings of a node that concern its clients.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Node {
     pub(crate) port: u16,
     pub(crate) redis: Option<u16>,
@@ -71,7 +71,7 @@ pub(crate) struct Node {
     pub(crate) begun: u64,
 }
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Stats {
     pub(crate) commands: u64,
     pub(crate) connections: u64,

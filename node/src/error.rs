@@ -62,7 +62,7 @@ pub(crate) enum Error {
     #[error("{0}")]
     NoQuorum(Box<Shortfall>),
     /// Too few nodes have confirmed a write. It is stored here, and will spread.
-    #[error("the write is stored here and will spread, but {}{}", if .0.is_count() { "only " } else { "" }, .0)]
+    #[error("the write is stored here and will spread, {} {}", .0.conjunction(), .0)]
     Unconfirmed(Box<Shortfall>),
     /// The write is in memory, and is stored and sent once the disk works again.
     #[error("not stored yet: {0}")]
@@ -85,8 +85,8 @@ pub(crate) enum Shortfall {
 }
 
 impl Shortfall {
-    fn is_count(&self) -> bool {
-        matches!(self, Shortfall::Nodes { .. })
+    fn conjunction(&self) -> &'static str {
+        if matches!(self, Shortfall::Nodes { .. }) { "but only" } else { "but" }
     }
 }
 

@@ -34,7 +34,8 @@ use rejoin::{EditError, LwwRegister, OrSet, Replica, Version};
 use crate::error::{Cause, Error};
 use crate::keyspace::changes::Changes;
 use crate::keyspace::entry::{
-    Added, Blob, Entry, Field, Keys, ListPosition, NEVER, View, begin, clear, delete, expire, view,
+    Added, Blob, Collections, Entry, Field, Keys, ListPosition, NEVER, View, begin, clear, delete, expire,
+    view,
 };
 use crate::keyspace::events::{Events, Stats};
 use crate::keyspace::expiry::{Index, Permit, Slot, TOMBSTONE, deadline_of};
@@ -359,6 +360,11 @@ impl Keyspace {
             }
             value
         })
+    }
+
+    /// Does the same for the members of a collection.
+    fn update_members<R>(&mut self, key: &[u8], write: impl FnOnce(&mut Handle<'_, Collections>) -> R) -> R {
+        self.update(key, |entry| entry.more.edit(write))
     }
 
     fn write_within(

@@ -126,7 +126,7 @@ fn circles(modules: &Modules) -> Vec<String> {
     for (module, path) in all.iter().flat_map(|(module, paths)| paths.iter().map(move |path| (module, path)))
     {
         let [from, to] =
-            [module, &**origin(path).unwrap_or(path)].map(|path| Vec::from_iter(path.split('/')));
+            [module, &**origin(path).unwrap_or(path)].map(|path| path.split('/').collect::<Vec<_>>());
         if let Some(fork) = from.iter().zip(&to).position(|(one, other)| one != other) {
             imports.insert([from, to].map(|names| names[..=fork].join("/")));
         }

@@ -22,7 +22,7 @@ const BOUNDS: [u64; 15] = [
 
 /// A histogram of durations. That of `prometheus_client` takes a lock for each observation, and
 /// cannot count a pipeline of requests at once.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Histogram {
     counts: [AtomicU64; BOUNDS.len() + 1],
     sum_micros: AtomicU64,

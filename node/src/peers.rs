@@ -43,7 +43,7 @@ use crate::cluster::quorum::{Consistency, Wanted};
 use crate::cluster::replication::{Handshake, MAX_FRAMES};
 use crate::config::{Address, InvalidValue, Sharding};
 use crate::db::Db;
-use crate::db::handle::{Class, Handle};
+use crate::db::handle::{Class, Handle, Message};
 use crate::db::waits::Wake;
 use crate::keyspace::members::NodeId;
 use crate::peers::strangers::Visitor;
@@ -322,7 +322,7 @@ impl Peers {
             loop {
                 match timeout(IDLE_TIMEOUT, input.read()).await {
                     Ok(Ok(frame)) if frame.is_empty() => {}
-                    Ok(Ok(frame)) => handle.frame(connection, frame).await,
+                    Ok(Ok(frame)) => handle.send(Message::Frame { connection, frame }).await,
                     Ok(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => {
                         return "the other side has closed the connection".into();
                     }
@@ -346,7 +346,7 @@ impl Peers {
                 };
                 // One message for a batch of frames is enough to wake the event loop.
                 if waiting.is_empty() {
-                    handle.written().await;
+                    handle.send(Message::Written).await;
                 }
             }
             "this node has closed the connection".into()
@@ -356,7 +356,7 @@ impl Peers {
             reason = write => reason,
         };
         warn!(peer = %name, %id, "peer disconnected: {reason}");
-        handle.closed(connection).await;
+        handle.send(Message::Closed { connection }).await;
         Ok(())
     }
 

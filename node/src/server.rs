@@ -7,7 +7,6 @@ pub(crate) mod event_loop;
 pub(crate) mod log;
 
 use std::io::{self, Write};
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
@@ -22,7 +21,7 @@ use crate::api::http;
 use crate::cluster::Settings;
 use crate::cluster::expiry::rounds::Periods;
 use crate::config::{Address, Durability, Serve};
-use crate::db::handle::{Class, Handle};
+use crate::db::handle::Class;
 use crate::db::{Db, Node};
 use crate::error::RETIRED_ADVICE;
 use crate::jetstream::ShardCache;
@@ -45,8 +44,8 @@ pub(crate) enum ServeError {
     PortInUse(u16),
     #[error("port {0} cannot be used: {1}")]
     Port(u16, io::Error),
-    #[error("--{option} {}: {error}", .path.display())]
-    File { option: &'static str, path: PathBuf, error: io::Error },
+    #[error("--{0} {1}: {2}")]
+    File(&'static str, PathBuf, io::Error),
     #[error("--password {}: the file is empty", .0.display())]
     EmptyPassword(PathBuf),
     #[error(
@@ -92,64 +91,47 @@ pub(crate) fn serve(options: Serve) -> Result<(), ServeError> {
     runtime?.block_on(run(options))
 }
 
+/// Serves until a signal or `SHUTDOWN`, answers the requests that have arrived, and closes the data.
+/// Fails if the event loop or one of the tasks has failed.
 async fn run(options: Serve) -> Result<(), ServeError> {
     info!(version = %env!("CARGO_PKG_VERSION"), pid = std::process::id(), "starting");
-    let node = Running::start(&options).await?;
+    let listener = TcpListener::bind((options.bind, options.port)).await;
+    let listener = listener.map_err(|error| ServeError::listen(options.port, error))?;
+    // Port 0 asks the system for a free port, so the real one is known only now.
+    let port = listener.local_addr().map_or(options.port, |address| address.port());
+    let password = options.password.as_deref().map(own_password).transpose()?;
+    let Opened { peers, others, data, stopped } = open(&options, port, password.clone())?;
+    let (handle, name, tls) = (peers.handle.clone(), peers.name.clone(), peers.tls.clone());
+
+    let mut tasks = JoinSet::new();
+    tasks.spawn(tls.clone().follow());
+    tasks.spawn(peers.clone().keep_connected(!options.no_discovery));
+    tasks.spawn(peers.clone().catch_up());
+    let has_password = password.is_some();
+    let routes = http::routes(http::Node::new(peers, others, password, None));
+    tasks.spawn(http::serve(listener, routes, tls, http::MAX_CONNECTIONS, has_password));
     // A closed stdout must not stop the node.
-    _ = writeln!(io::stdout(), "rejoin: {}, data in {}", node.name, node.data.display());
-    node.run_until(stop()).await.inspect(|()| info!("stopped"))
-}
+    _ = writeln!(io::stdout(), "rejoin: {name}, data in {}", data.display());
 
-/// A running node.
-pub(crate) struct Running {
-    pub(crate) name: Address,
-    pub(crate) data: PathBuf,
-    handle: Handle,
-    stopped: Stopped,
-    /// The tasks that serve HTTP and connect to the other nodes.
-    tasks: JoinSet<()>,
-}
-
-impl Running {
-    pub(crate) async fn start(options: &Serve) -> Result<Self, ServeError> {
-        let listener = listen((options.bind, options.port).into()).await?;
-        // Port 0 asks the system for a free port, so the real one is known only now.
-        let port = listener.local_addr().map_or(options.port, |address| address.port());
-        let password = options.password.as_deref().map(own_password).transpose()?;
-        let Opened { peers, others, data, stopped } = open(options, port, password.clone())?;
-        let (handle, name, tls) = (peers.handle.clone(), peers.name.clone(), peers.tls.clone());
-        let mut tasks = JoinSet::new();
-        tasks.spawn(tls.clone().follow());
-        tasks.spawn(peers.clone().keep_connected(!options.no_discovery));
-        tasks.spawn(peers.clone().catch_up());
-        let has_password = password.is_some();
-        let routes = http::routes(http::Node::new(peers, others, password, None));
-        tasks.spawn(http::serve(listener, routes, tls, http::MAX_CONNECTIONS, has_password));
-        Ok(Running { name, data, handle, stopped, tasks })
-    }
-
-    /// Serves until `signal` or `SHUTDOWN`, answers the requests that have arrived, and closes the
-    /// data. Fails if the event loop or one of the tasks has failed.
-    async fn run_until(mut self, signal: impl Future<Output = ()>) -> Result<(), ServeError> {
-        let stop = async {
-            signal.await;
-            info!("stopping after a signal");
-            // Nothing is flushed here: confirmed writes are on the disk already.
-            self.handle.stop().await;
-            std::future::pending().await
-        };
-        let failure = async {
-            while let Some(ended) = self.tasks.join_next().await {
-                ended?;
-            }
-            std::future::pending().await
-        };
-        tokio::select! {
-            ended = self.stopped => ended.map_err(|_| ServeError::Panicked)?,
-            failure = failure => failure,
-            never = stop => never,
+    let signal = async {
+        stop().await;
+        info!("stopping after a signal");
+        // Nothing is flushed here: confirmed writes are on the disk already.
+        handle.stop().await;
+        std::future::pending().await
+    };
+    let failure = async {
+        while let Some(ended) = tasks.join_next().await {
+            ended?;
         }
-    }
+        std::future::pending().await
+    };
+    let ended = tokio::select! {
+        ended = stopped => ended.map_err(|_| ServeError::Panicked)?,
+        failure = failure => failure,
+        never = signal => never,
+    };
+    ended.inspect(|()| info!("stopped"))
 }
 
 /// A node whose data is open, and whose event loop runs. It does not listen for HTTP yet.
@@ -226,11 +208,8 @@ pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Resu
 
 /// Reads the password from the file that `--password` names.
 pub(crate) fn read_password(path: &Path) -> Result<String, ServeError> {
-    let text = std::fs::read_to_string(path).map_err(|error| ServeError::File {
-        option: "password",
-        path: path.into(),
-        error,
-    })?;
+    let text =
+        std::fs::read_to_string(path).map_err(|error| ServeError::File("password", path.into(), error))?;
     // Most programs end the file with a line break.
     Ok(text.trim().to_owned())
 }
@@ -247,21 +226,13 @@ fn own_password(path: &Path) -> Result<String, ServeError> {
 
 /// Reads the secret that all nodes share.
 fn read_secret(path: &Path) -> Result<Arc<[u8]>, ServeError> {
-    let text = std::fs::read(path).map_err(|error| ServeError::File {
-        option: "secret",
-        path: path.into(),
-        error,
-    })?;
+    let text = std::fs::read(path).map_err(|error| ServeError::File("secret", path.into(), error))?;
     let secret = text.trim_ascii();
     if secret.len() < MIN_SECRET_BYTES {
         Err(ServeError::ShortSecret(path.into()))
     } else {
         Ok(secret.into())
     }
-}
-
-async fn listen(address: SocketAddr) -> Result<TcpListener, ServeError> {
-    TcpListener::bind(address).await.map_err(|error| ServeError::listen(address.port(), error))
 }
 
 /// Waits until the process receives a signal to stop.

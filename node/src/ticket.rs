@@ -2,7 +2,7 @@
 
 /// Identifies a client that waits. The layers below `db` store it with a wait, and return it when
 /// the wait ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Ticket {
     /// A connection of the event loop. Its slot is used again after it has left, and its id is not.
     Client { slot: usize, id: u64 },

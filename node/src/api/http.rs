@@ -96,12 +96,6 @@ pub(crate) struct Inner {
     authentic: Mutex<Vec<(Address, Instant)>>,
 }
 
-impl std::fmt::Debug for Node {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Node").field(&self.name).finish()
-    }
-}
-
 impl Deref for Node {
     type Target = Inner;
 

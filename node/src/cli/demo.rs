@@ -55,7 +55,6 @@ const NODES: usize = 3;
 const REDIS: u16 = 1_000;
 
 /// Three nodes, and the faults between them.
-#[derive(Debug)]
 struct Demo {
     ports: [u16; NODES],
     directory: PathBuf,
@@ -66,7 +65,6 @@ struct Demo {
     restart_lock: tokio::sync::Mutex<()>,
 }
 
-#[derive(Debug)]
 struct Member {
     node: Node,
     ended: Mutex<Option<Stopped>>,
@@ -74,7 +72,7 @@ struct Member {
 
 /// The present faults: connections that are cut, each from a node to a later one, and nodes that
 /// are stopped.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 struct Broken {
     cuts: BTreeSet<(usize, usize)>,
     nodes: BTreeSet<usize>,

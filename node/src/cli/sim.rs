@@ -77,16 +77,16 @@ impl Sim {
         for story in self.story.stories() {
             // Programs read the output with --json, so it must not contain anything else.
             let mut stage = if self.json { Stage::silent() } else { Stage::open(self.fast, self.speed) };
-            let told = story.run(&mut stage, &self.setup);
+            let (summary, svg) = story.run(&mut stage, &self.setup);
             if self.json {
-                json_line(&told.summary);
+                json_line(&summary);
             } else {
-                stage.end(&told.summary);
+                stage.end(&summary);
             }
             if let Some(dir) = &self.plots {
-                plot::save(dir, &told.plots).map_err(|error| unwritable(dir, &error))?;
+                plot::save(dir, summary.story, &svg).map_err(|error| unwritable(dir, &error))?;
             }
-            summaries.push(told.summary);
+            summaries.push(summary);
         }
         Ok(summary::exit_code(&summaries).into())
     }

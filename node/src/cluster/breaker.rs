@@ -44,7 +44,7 @@ impl State {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Breaker {
     /// The time since the node has stopped answering.
     away: Duration,

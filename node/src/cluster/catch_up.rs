@@ -26,7 +26,7 @@ pub(crate) const HOLD_TIMEOUT: u64 = 5_000;
 /// The time within which running members usually connect to a node. It ends before a held request fails.
 const CALL_TIMEOUT: u64 = HOLD_TIMEOUT - 500;
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct CatchUp {
     /// True while all requests for data are held.
     pub(super) is_starting: bool,

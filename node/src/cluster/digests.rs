@@ -26,7 +26,7 @@ const MIN_PASS: u64 = 3_000;
 /// A shard, the digest of its version, the key before the slice, and the digest of the slice.
 pub(crate) type Probe = (u16, u128, Option<Blob>, u128);
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Digests {
     /// The position of the next slice.
     next: (usize, Option<Blob>),

@@ -37,7 +37,7 @@ const MAX_CLOCK_OFFSET: u64 = 2_000;
 /// The name of JetStream among the nodes that have answered a round.
 const JETSTREAM: NodeId = NodeId(0);
 
-#[derive(Debug)]
+#[derive(Default)]
 pub(super) struct Expiry {
     clock: Clock,
     /// The system clock less the monotonic one, and its distance from the node's time, at the last tick.
@@ -63,19 +63,7 @@ pub(super) struct Expiry {
 
 impl Expiry {
     pub(super) fn new(system_clock: u64) -> Self {
-        Expiry {
-            clock: Clock::new(system_clock),
-            system_offset: system_clock,
-            clock_offset: 0,
-            has_checked_time: false,
-            wrong_clocks: BTreeSet::new(),
-            rounds: BTreeMap::new(),
-            number: 0,
-            next_at: 0,
-            questions: Vec::new(),
-            at_jetstream: BTreeMap::new(),
-            purges: VecDeque::new(),
-        }
+        Expiry { clock: Clock::new(system_clock), system_offset: system_clock, ..Expiry::default() }
     }
 
     pub(super) fn system_clock(&self, uptime: u64) -> u64 {

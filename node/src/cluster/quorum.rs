@@ -27,7 +27,7 @@ use crate::ticket::Ticket;
 pub(crate) const MAX_WAITING: usize = 1_024;
 
 /// The number of nodes that take part in a request.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Consistency {
     /// This node alone.
     #[default]
@@ -59,7 +59,7 @@ impl Consistency {
 }
 
 /// The answers that a request needs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Wanted {
     /// The number follows the list of members, which a new node receives while the request waits.
     Level(Consistency),
@@ -67,7 +67,6 @@ pub(crate) enum Wanted {
 }
 
 /// A question to the other nodes, with their answers.
-#[derive(Debug)]
 struct QuorumWait {
     /// The shards, each with the version that the others must have on the disk before they answer.
     /// It is empty if they are asked for their versions.
@@ -90,7 +89,7 @@ pub(crate) struct Outcome {
 }
 
 /// The questions of this node to the others.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct QuorumWaits {
     open: BTreeMap<u64, QuorumWait>,
     /// The number of the next question.

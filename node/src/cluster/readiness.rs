@@ -16,7 +16,7 @@ use crate::keyspace::members::NodeId;
 use crate::keyspace::sharding::CLUSTER;
 
 #[allow(clippy::struct_excessive_bools, reason = "they are independent")]
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Readiness {
     has_started: bool,
     targets: BTreeMap<NodeId, Target>,
@@ -29,7 +29,6 @@ pub(super) struct Readiness {
 }
 
 /// The first report of a peer that has events which this node lacks.
-#[derive(Debug)]
 struct Target {
     /// A version for each shard, and one for the cluster.
     versions: Vec<Version>,

@@ -56,7 +56,7 @@ pub(crate) struct Handshake {
 }
 
 /// A connected node.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Peer {
     pub(crate) id: NodeId,
     pub(crate) name: String,
@@ -107,7 +107,7 @@ pub(super) struct Open {
 }
 
 /// The versions of a shard that another node has reported.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(super) struct Report {
     /// The last reported version that this node covers.
     pub(super) met: Version,

@@ -20,7 +20,6 @@ const PUBLISHED: u8 = 0xff;
 /// The largest published message that is passed on, in bytes. Noise limits the size of a frame.
 const MAX_MESSAGE_BYTES: usize = 60_000;
 
-#[derive(Debug)]
 pub(crate) enum Frame<'a> {
     /// A frame of a shard's link. The link of the cluster's replica follows those of the shards.
     Link(u8, &'a [u8]),
@@ -49,7 +48,7 @@ pub(crate) type RightsRequest = (Blob, u64, ReplicaId, u64, String);
 
 /// A version of a shard that the receiver must cover before it answers. The answer has the same
 /// number, and the receiver's version.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Question {
     pub(crate) number: u64,
     pub(crate) shard: usize,

@@ -6,7 +6,7 @@ use super::Db;
 use crate::keyspace::entry::Blob;
 use crate::ticket::Ticket;
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Blocking {
     /// The clients that wait for each key, with their ranks. Lower ones are served first.
     keys: HashMap<Blob, BTreeSet<(u64, Ticket)>>,

@@ -45,7 +45,7 @@ pub(crate) fn is_scarce() -> bool {
 }
 
 /// A share of the pool, until it is dropped.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Lease {
     /// The sum of what [`add`](Self::add) has asked for.
     added: usize,
@@ -120,7 +120,7 @@ pub(crate) fn size_of_value(view: View<'_>) -> usize {
 }
 
 /// The memory of the process, in bytes. Measuring it takes too long for each write.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Memory {
     limit: Option<u64>,
     /// True while the process takes more than the limit.

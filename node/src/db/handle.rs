@@ -237,18 +237,6 @@ impl Handle {
         Ok(connected.map(|(number, messages)| (number, Handle { messages, ..self.clone() })))
     }
 
-    pub(crate) async fn frame(&self, connection: u64, frame: Vec<u8>) {
-        self.send(Message::Frame { connection, frame }).await;
-    }
-
-    pub(crate) async fn written(&self) {
-        self.send(Message::Written).await;
-    }
-
-    pub(crate) async fn closed(&self, connection: u64) {
-        self.send(Message::Closed { connection }).await;
-    }
-
     /// Ends the event loop after this iteration.
     pub(crate) async fn stop(&self) {
         self.send(Message::Stop).await;
@@ -256,7 +244,7 @@ impl Handle {
 
     /// Sends a message. If the event loop has ended, the channel for the answer is dropped, and the
     /// caller sees that as an error.
-    async fn send(&self, message: Message) {
+    pub(crate) async fn send(&self, message: Message) {
         if self.messages.send(message).await.is_ok() {
             _ = self.waker.wake();
         }

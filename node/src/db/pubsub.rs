@@ -9,7 +9,7 @@ pub(crate) use crate::cluster::wire::Message;
 use crate::keyspace::entry::Blob;
 
 /// The subscribers, by the slots of their connections, and the messages that are not delivered yet.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct PubSub {
     pub(crate) exact: BTreeMap<Blob, BTreeSet<usize>>,
     pub(crate) patterns: BTreeMap<Blob, BTreeSet<usize>>,

@@ -43,7 +43,7 @@ pub(crate) trait Operation {
 }
 
 /// The position of a request in the pipeline.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Request {
     shards: ShardList,
     level: Consistency,
@@ -63,7 +63,7 @@ pub(crate) struct Request {
     pin: ShardPin,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Stage {
     #[default]
     Admit,

@@ -12,7 +12,6 @@ const MAX_ARGUMENTS: usize = 32;
 const MAX_ARGUMENT_BYTES: usize = 128;
 
 /// The latest slow requests. Each takes some kilobytes at most.
-#[derive(Debug)]
 pub(crate) struct SlowLog {
     /// The time above which a request is recorded. With `None` none is, and the clock is not read.
     pub(crate) limit: Option<Duration>,
@@ -27,7 +26,7 @@ pub(crate) struct SlowLog {
     pub(crate) latency: Histogram,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Entry {
     pub(crate) id: u64,
     /// The time when the request ended, in milliseconds since the Unix epoch.

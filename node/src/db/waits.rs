@@ -22,7 +22,7 @@ pub(crate) enum Wake {
     Removed,
 }
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Waits {
     /// The tasks on other threads, which are woken through a channel, and the number of the last one.
     tasks: BTreeMap<Ticket, oneshot::Sender<Wake>>,

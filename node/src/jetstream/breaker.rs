@@ -33,7 +33,7 @@ const MAX_STEPS: u64 = 16;
 const PURGE_PAUSE: Duration = Duration::from_millis(5);
 
 /// The intervals at which a node checks JetStream.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub(crate) struct Times {
     /// The time between two probes of a stream.
     pub(crate) probe: Duration,

@@ -26,7 +26,6 @@ const WINDOW: Duration = Duration::from_millis(200);
 const BUSY: u64 = 600;
 
 /// The shards of a node that has JetStream.
-#[derive(Debug)]
 pub(crate) struct ShardCache {
     /// True if all shards stay in memory, as links need it.
     pub(crate) holds_all: bool,
@@ -75,7 +74,6 @@ pub(crate) enum OpenError {
 }
 
 /// A request that waits for shards.
-#[derive(Debug)]
 pub(super) struct Wait {
     pub(super) shards: Vec<usize>,
     /// Empty until it is the turn of this request.
@@ -87,7 +85,6 @@ pub(super) struct Wait {
 }
 
 /// The channels to the thread of JetStream.
-#[derive(Debug)]
 pub(crate) struct Orders {
     /// Starts a sync task. Only a few shards are being opened at a time, which bounds the channel.
     pub(crate) keep: mpsc::UnboundedSender<(usize, watch::Receiver<u64>)>,
@@ -95,7 +92,7 @@ pub(crate) struct Orders {
 }
 
 /// Figures for `/metrics`.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Counts {
     /// The times that shards have taken to open.
     pub(crate) opened: Histogram,
@@ -103,7 +100,7 @@ pub(crate) struct Counts {
     pub(crate) skipped: u64,
 }
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct CachedShard {
     pub(super) copy: DiskCopy,
     pub(super) loaded: Option<Box<Loaded>>,
@@ -118,7 +115,7 @@ pub(super) struct CachedShard {
 }
 
 /// The copy of a closed shard on the disk.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Default, PartialEq)]
 pub(crate) enum DiskCopy {
     #[default]
     Absent,
@@ -129,7 +126,6 @@ pub(crate) enum DiskCopy {
 }
 
 /// A shard in memory.
-#[derive(Debug)]
 pub(super) struct Loaded {
     pub(super) phase: Phase,
     /// The version that the shard had on the disk.
@@ -160,7 +156,6 @@ pub(super) enum Phase {
 }
 
 /// The condition under which JetStream has answered a question.
-#[derive(Debug)]
 pub(super) enum Owed {
     /// The sync task has reported this number as read.
     Read(u64),

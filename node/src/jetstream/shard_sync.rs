@@ -65,7 +65,6 @@ pub(crate) trait Local {
 }
 
 /// A message from a sync task to its node.
-#[derive(Debug)]
 pub(crate) enum Report {
     /// The copy has everything that the stream had when the node asked the question with this number.
     Read(u64),

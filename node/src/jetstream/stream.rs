@@ -125,7 +125,7 @@ pub(crate) trait Stream: 'static {
 }
 
 /// The pace of work that takes many requests.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Pace {
     /// Clients or writes wait for it.
     Quick,
@@ -134,7 +134,7 @@ pub(crate) enum Pace {
 }
 
 /// The state of a stream.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Info {
     /// A text that changes whenever messages may have been lost: with the connection, the leader,
     /// and the time of the stream's creation.
@@ -160,7 +160,7 @@ pub(crate) struct Message {
 }
 
 /// A message that a subscriber receives.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) enum Delivery {
     /// A delta, with the sequence number of the shard's delta before it.
     Delta {

@@ -18,7 +18,7 @@ const MAX_KEYS: usize = 100_000;
 const IDLE: u64 = 120_000;
 
 /// The latest change of each key, in order. A key takes one place, however often it changes.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Changes {
     keys: BTreeMap<u64, Blob>,
     numbers: HashMap<Blob, u64>,

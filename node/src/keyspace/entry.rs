@@ -270,7 +270,7 @@ impl Kind {
 }
 
 /// A view of an entry, in the state or in a transaction.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub(crate) struct View<'a> {
     text: &'a LwwRegister<StringValue>,
     more: Option<&'a Collections>,

@@ -7,7 +7,7 @@ use super::Keyspace;
 use super::entry::{Blob, Kind};
 use super::expiry::TOMBSTONE;
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Events {
     /// The letters of the enabled classes, as in `notify-keyspace-events`.
     classes: Vec<u8>,
@@ -27,7 +27,7 @@ impl Events {
     }
 }
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct Stats {
     pub(crate) expired: u64,
     pub(crate) hits: u64,

@@ -19,7 +19,7 @@ pub(crate) const TOMBSTONE: u64 = 0;
 pub(crate) type Slot = (u64, Blob);
 
 /// The permission to purge the entries that lie wholly within a version, and are invisible at a time.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Permit {
     pub(crate) version: Version,
     pub(crate) time: u64,
@@ -27,7 +27,7 @@ pub(crate) struct Permit {
     pub(crate) keeps_deadlines: bool,
 }
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Index {
     order: BTreeSet<Slot>,
     /// The same by key. After a write of another node, the entry no longer has its former deadline.

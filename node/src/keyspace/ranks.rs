@@ -20,7 +20,7 @@ pub(crate) type Row = (Total<f64>, Blob);
 const MAX_BLOCK_ROWS: usize = 256;
 
 /// Sorted rows, in blocks. No block is empty.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Ranks {
     blocks: Vec<Vec<Row>>,
 }

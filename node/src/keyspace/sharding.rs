@@ -35,7 +35,6 @@ impl Sharding {
 
 /// A set of shards, which may also contain [`CLUSTER`]. Each write inserts into one, so that takes
 /// constant time, and so does finding an empty set.
-#[derive(Debug)]
 pub(crate) struct Roots {
     members: Vec<usize>,
     is_member: Vec<bool>,

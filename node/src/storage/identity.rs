@@ -26,7 +26,7 @@ use crate::keyspace::members::NodeId;
 pub(crate) const FILE: &str = "identity";
 const LOCK: &str = "lock";
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Identity {
     pub(crate) id: NodeId,
     /// The node whose directory was copied for this one.

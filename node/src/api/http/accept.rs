@@ -49,11 +49,6 @@ fn last(status: &str, error: &ApiError) -> String {
     format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len())
 }
 
-/// Returns the answer to a connection beyond the limit.
-fn full() -> String {
-    last("503 Service Unavailable\r\nRetry-After: 1", &ApiError::too_many_connections())
-}
-
 /// Answers the requests of all connections. With a password, each begins as a stranger.
 pub(crate) async fn serve(
     listener: TcpListener,
@@ -75,8 +70,9 @@ pub(crate) async fn serve(
         let place = room.clone().try_acquire_owned();
         let is_spare = place.is_err();
         let Ok(place) = place.or_else(|_| spare.clone().try_acquire_owned()) else {
+            let full = last("503 Service Unavailable\r\nRetry-After: 1", &ApiError::too_many_connections());
             // The answer must not hold up the next connection.
-            tokio::spawn(async move { timeout(PAUSE, stream.write_all(full().as_bytes())).await });
+            tokio::spawn(async move { timeout(PAUSE, stream.write_all(full.as_bytes())).await });
             continue;
         };
         // Small answers must not wait for the acknowledgement of earlier ones.
@@ -159,12 +155,12 @@ struct TimedStream {
     limit: Option<Pin<Box<Sleep>>>,
     visitor: Visitor,
     /// The bytes that may still be read before the authentication.
-    unread_quota: usize,
+    read_quota: usize,
 }
 
 impl TimedStream {
     fn new(stream: TcpStream, max_wait: Duration, visitor: Visitor) -> Self {
-        TimedStream { stream, max_wait, limit: None, visitor, unread_quota: strangers::MAX_BYTES }
+        TimedStream { stream, max_wait, limit: None, visitor, read_quota: strangers::MAX_BYTES }
     }
 
     fn limited<T>(&mut self, poll: Poll<io::Result<T>>, context: &mut Context<'_>) -> Poll<io::Result<T>> {
@@ -186,12 +182,12 @@ impl AsyncRead for TimedStream {
     ) -> Poll<io::Result<()>> {
         // This is no error, since hyper may read a part of the body before the password in the head
         // is checked. `Visitor::supervise` wakes the task, or ends it.
-        if self.unread_quota == 0 && !self.visitor.is_authenticated() {
+        if self.read_quota == 0 && !self.visitor.is_authenticated() {
             return Poll::Pending;
         }
         let before = buffer.filled().len();
         let poll = Pin::new(&mut self.stream).poll_read(context, buffer);
-        self.unread_quota = self.unread_quota.saturating_sub(buffer.filled().len() - before);
+        self.read_quota = self.read_quota.saturating_sub(buffer.filled().len() - before);
         poll
     }
 }

@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::body::{Body, BodyDataStream, Bytes};
+use axum::extract::{FromRequest, Request};
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -61,10 +62,21 @@ fn answer_in_parts(parts: Vec<Vec<u8>>) -> ([(HeaderName, usize); 1], Body) {
 }
 
 /// The content of a request.
-#[derive(Debug)]
 pub(super) enum Content {
     Json(Box<RawValue>),
     Bytes(Vec<u8>),
+}
+
+/// Extracts the JSON in the body of a request.
+pub(super) struct JsonBody<T>(pub(super) T);
+
+impl<T: DeserializeOwned, S: Sync> FromRequest<S> for JsonBody<T> {
+    type Rejection = ApiError;
+
+    async fn from_request(request: Request, _: &S) -> Result<Self, ApiError> {
+        let (parts, body) = request.into_parts();
+        json(&parts.headers, body).await.map(JsonBody)
+    }
 }
 
 /// Reads a value, which is JSON or bytes.
@@ -80,7 +92,7 @@ pub(super) async fn content(headers: &HeaderMap, body: Body, lease: &mut Lease) 
 }
 
 /// Reads JSON, and converts it to a type.
-pub(super) async fn json<T: DeserializeOwned>(headers: &HeaderMap, body: Body) -> Result<T, ApiError> {
+async fn json<T: DeserializeOwned>(headers: &HeaderMap, body: Body) -> Result<T, ApiError> {
     match kind(headers).as_deref() {
         Some("application/json") => {}
         other => return Err(wrong_type(other.unwrap_or("none"))),

@@ -1,13 +1,12 @@
 //! Counters that never fall below zero: see [`bounded`](crate::cluster::escrow).
 
-use axum::body::Body;
 use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::body::json as json_body;
+use super::body::JsonBody;
 use super::openapi::Session;
 use super::request_parts::RequestParts;
 use super::values::to_json;
@@ -39,13 +38,8 @@ pub(super) async fn read(State(node): State<Node>, parts: RequestParts) -> Answe
 #[utoipa::path(post, path = "/v1/bounded/{*key}", params(Session),
     request_body(content = i64, content_type = "application/json"),
     responses((status = 200, description = "The counter afterwards.", body = Bounded)))]
-pub(super) async fn add(
-    State(node): State<Node>,
-    parts: RequestParts,
-    headers: HeaderMap,
-    body: Body,
-) -> Answer {
-    let more: i64 = json_body(&headers, body).await?;
+pub(super) async fn add(State(node): State<Node>, parts: RequestParts, body: JsonBody<i64>) -> Answer {
+    let more = body.0;
     let work = move |db: &mut Db, key: &[u8]| {
         db.admit_write(true)?;
         let n = more.unsigned_abs();
@@ -64,9 +58,8 @@ async fn run(
         let message = "nothing was done: bounded counters have only the level `one`";
         return Err(ApiError::bad("wrong_parameter", message, "leave out `?consistency=`"));
     }
-    let work = move |db: &mut Db| (work(db, &key), db.keys.token_of_counter(&key));
-    let ((stock, token), mut seen) = node.run(parts, &[], work).await?;
-    let Stock { count, here } = stock?;
-    seen.add_of_cluster(&token);
-    Ok((seen, json(StatusCode::OK, to_json(&Bounded { count, here }))).into_response())
+    let work = move |db: &mut Db| Ok((work(db, &key)?, db.keys.token_of_counter(&key)));
+    let ((Stock { count, here }, events), mut token) = node.run(parts, &[], work).await?;
+    token.add_of_cluster(&events);
+    Ok((token, json(StatusCode::OK, to_json(&Bounded { count, here }))).into_response())
 }

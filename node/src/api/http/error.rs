@@ -13,7 +13,7 @@ use crate::error::Error;
 
 /// The reason why a request was not executed. Nothing was written, unless the message says
 /// otherwise.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct ApiError {
     status: StatusCode,
     /// The code, which programs can compare. It does not change.

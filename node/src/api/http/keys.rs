@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 use utoipa::openapi::ObjectBuilder;
 
-use super::body::{Content, answer, content, joined, json as json_body};
+use super::body::{Content, JsonBody, answer, content, joined};
 use super::key_info::{KeyInfo, Sibling};
 use super::openapi::{Paging, Quorum};
 use super::params::{Params, one_of};
@@ -44,7 +44,7 @@ pub(super) const INERT: [(&str, &str); 2] =
     [("x-content-type-options", "nosniff"), ("content-security-policy", "default-src 'none'; sandbox")];
 
 #[derive(Deserialize, ToSchema)]
-struct Write {
+pub(super) struct Write {
     key: String,
     /// Any JSON value.
     #[schema(value_type = serde_json::Value)]
@@ -61,26 +61,16 @@ struct Written {
 /// Write a value
 #[utoipa::path(post, path = "/replicate", params(Quorum), request_body = Write,
     responses((status = 200, description = "Done.", body = Written)))]
-pub(super) async fn replicate(
-    node: State<Node>,
-    parts: RequestParts,
-    headers: HeaderMap,
-    body: Body,
-) -> Answer {
-    write(node, parts, headers, body).await
+pub(super) async fn replicate(node: State<Node>, parts: RequestParts, body: JsonBody<Write>) -> Answer {
+    write(node, parts, body).await
 }
 
 // This interface is a common example of eventual consistency.
 /// Write a value
 #[utoipa::path(post, path = "/write", params(Quorum), request_body = Write,
     responses((status = 200, description = "Done.", body = Written)))]
-pub(super) async fn write(
-    State(node): State<Node>,
-    parts: RequestParts,
-    headers: HeaderMap,
-    body: Body,
-) -> Answer {
-    let Write { key, value } = json_body(&headers, body).await?;
+pub(super) async fn write(State(node): State<Node>, parts: RequestParts, body: JsonBody<Write>) -> Answer {
+    let Write { key, value } = body.0;
     check(key.as_bytes())?;
     let (message, text) = (format!("Key {key} updated"), text_of(&value, NEVER));
     // Writing an equal value creates no event. So programs can forward each write to all nodes
@@ -100,10 +90,9 @@ pub(super) async fn write(
             db.claim(|_| key.len() + text.bytes.len())?;
             db.keys.set_string(key.as_bytes(), text);
         }
-        Ok::<(), Error>(())
+        Ok(())
     };
-    let (written, token) = node.run(&parts, &[shard], work).await?;
-    written?;
+    let ((), token) = node.run(&parts, &[shard], work).await?;
     let answer = serde_json::to_string(&Written { status: "success", message }).unwrap_or_default();
     Ok((token, json(StatusCode::OK, answer)).into_response())
 }
@@ -121,11 +110,9 @@ pub(super) async fn all(State(node): State<Node>, mut parts: RequestParts) -> An
         let (_pin, mut after) = (node.open(&parts, &shards).await?, None);
         loop {
             let (group, page) = (shards.clone(), pairs.len());
-            let work = move |db: &mut Db| (values(db, &group, after.as_ref(), &mut lease), lease);
+            let work = move |db: &mut Db| Ok((values(db, &group, after.as_ref(), &mut lease)?, lease));
             let ((values, grown), token) = node.run(&parts, &shards, work).await?;
-            let values = values?;
-            lease = grown;
-            parts.token = token;
+            (lease, parts.token) = (grown, token);
             size += values.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
             // The store may be far larger than the memory.
             if size > MAX_DUMP_BYTES {
@@ -161,7 +148,7 @@ fn values(
     let (mut pairs, mut size) = (Vec::new(), 0);
     for (key, entry) in page(db, shards, b"", after, MAX_PAGE_KEYS) {
         let Some(value) = Value::of(entry.view(), lease)? else { continue };
-        lease.add(quoted_len(key) + size_of::<(Blob, Value)>()).map_err(|_| ApiError::too_long())?;
+        lease.add(quoted_len(key) + size_of::<(Blob, Value)>())?;
         size += value.len();
         pairs.push((key.clone(), value));
         if size > MAX_PAGE_BYTES {
@@ -219,18 +206,18 @@ pub(super) async fn list(State(node): State<Node>, mut parts: RequestParts) -> A
             let mut lease = Lease::default();
             let one = |(key, entry): (&Blob, &Entry)| {
                 // Redis clients can write keys of any length.
-                lease.add(quoted_len(key)).map_err(|_| ApiError::too_long())?;
+                lease.add(quoted_len(key))?;
                 let text = to_json(&KeyInfo::new(key, Some(entry), db.keys.now(), MAX_LISTED_BYTES));
-                lease.add(text.len()).map_err(|_| ApiError::too_long())?;
+                lease.add(text.len())?;
                 Ok((key.clone(), text))
             };
             // One more key shows whether there is another page.
             let page = page(db, &group, prefix.as_bytes(), after.as_ref(), max + 1);
-            (page.into_iter().map(one).collect::<Result<Vec<_>, ApiError>>(), lease)
+            Ok((page.into_iter().map(one).collect::<Result<Vec<_>, ApiError>>()?, lease))
         };
         let ((more, _lease), token) = node.run(&parts, &shards, work).await?;
         parts.token = token;
-        found.extend(more?);
+        found.extend(more);
         found.sort();
         found.truncate(max + 1);
     }
@@ -262,10 +249,10 @@ pub(super) async fn read(State(node): State<Node>, parts: RequestParts, headers:
         db.keys.count_read(db.keys.has(&key));
         let (Some(entry), mut lease) = (db.keys.get(&key), Lease::default()) else { return Ok(None) };
         let value = Value::of(entry.view(), &mut lease)?;
-        Ok::<_, ApiError>(value.map(|value| (value, tag(&db.keys.token(&key)), lease)))
+        Ok(value.map(|value| (value, tag(&db.keys.token(&key)), lease)))
     };
     let (found, token) = node.run(&parts, &[shard], work).await?;
-    let Some((value, tag, mut lease)) = found? else {
+    let Some((value, tag, mut lease)) = found else {
         return Ok((token, ApiError::no_such_key()).into_response());
     };
     let (kind, value) = match value {
@@ -306,17 +293,13 @@ pub(super) async fn change(
         let mut outcomes = execute(db, &requests, &mut lease)?;
         Ok((outcomes.pop().flatten(), is_value.then(|| tag(&db.keys.token(&name[0]))), lease))
     };
-    let (outcome, token): (Result<_, ApiError>, _) = node.run(&parts, &[shard], work).await?;
-    let (outcome, tag, _lease) = outcome?;
+    let ((outcome, tag, _lease), token) = node.run(&parts, &[shard], work).await?;
     let tag = tag.map(|tag| [(ETAG, tag)]);
     Ok(match outcome {
         // The outcome is `null` for a missing key, member or item.
         Some(value) if value == "null" => (token, ApiError::no_such_key()).into_response(),
         Some(value) => (token, json(StatusCode::OK, value)).into_response(),
-        None => match tag {
-            Some(tag) => (token, tag, StatusCode::NO_CONTENT).into_response(),
-            None => (token, StatusCode::NO_CONTENT).into_response(),
-        },
+        None => (token, tag, StatusCode::NO_CONTENT).into_response(),
     })
 }
 
@@ -331,17 +314,19 @@ async fn delete(node: &Node, parts: &RequestParts, [key]: [Vec<u8>; 1]) -> Answe
             return Ok(Err(db.subscribe(ticket)));
         }
         db.keys.delete(&name);
-        Ok::<_, Error>(Ok(tag(&db.keys.token(&name))))
+        Ok(Ok(tag(&db.keys.token(&name))))
     };
     let (outcome, token) = node.run(parts, &shards, work).await?;
-    let (etag, token) = match outcome? {
+    let (etag, token) = match outcome {
         Ok(etag) => (etag, token),
         Err(removed) => {
             removed.await.map_err(|_| Error::Stopped)?;
             // This answer follows the commit of the last part, and its token covers that.
-            let work = move |db: &mut Db| db.may_write().map(|()| tag(&db.keys.token(&key)));
-            let (etag, token) = node.run(parts, &shards, work).await?;
-            (etag.map_err(|error| Error::NotStored(Cause::new(error)))?, token)
+            let work = move |db: &mut Db| {
+                db.may_write().map_err(|error| Error::NotStored(Cause::new(error)))?;
+                Ok(tag(&db.keys.token(&key)))
+            };
+            node.run(parts, &shards, work).await?
         }
     };
     Ok((token, [(ETAG, etag)], StatusCode::NO_CONTENT).into_response())
@@ -350,7 +335,7 @@ async fn delete(node: &Node, parts: &RequestParts, [key]: [Vec<u8>; 1]) -> Answe
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = BatchRequest)]
-struct Item {
+pub(super) struct Item {
     #[schema(schema_with = methods)]
     method: String,
     #[schema(examples("/v1/keys/name", "/v1/count/visits"))]
@@ -378,10 +363,9 @@ fn methods() -> ObjectBuilder {
 pub(super) async fn batch(
     State(node): State<Node>,
     parts: RequestParts,
-    headers: HeaderMap,
-    body: Body,
+    body: JsonBody<Vec<Item>>,
 ) -> Answer {
-    let items: Vec<Item> = json_body(&headers, body).await?;
+    let items = body.0;
     if items.len() > MAX_BATCH_REQUESTS {
         let message = format!("a batch has at most {MAX_BATCH_REQUESTS} requests");
         return Err(ApiError::bad("too_many", message, "send several batches"));
@@ -401,9 +385,9 @@ pub(super) async fn batch(
     let mut lease = Lease::default();
     let parts = parts.with(requests);
     let requests = parts.requests.clone();
-    let work = move |db: &mut Db| (execute(db, &requests, &mut lease), lease);
+    let work = move |db: &mut Db| Ok((execute(db, &requests, &mut lease)?, lease));
     let ((outcomes, _lease), token) = node.run(&parts, &shards, work).await?;
-    let outcomes = outcomes?.into_iter().map(|outcome| outcome.unwrap_or_else(|| "null".into()));
+    let outcomes = outcomes.into_iter().map(|outcome| outcome.unwrap_or_else(|| "null".into()));
     Ok((token, joined("[", outcomes, "]")).into_response())
 }
 
@@ -416,12 +400,9 @@ pub(super) async fn siblings(State(node): State<Node>, parts: RequestParts) -> A
     let work = move |db: &mut Db| {
         let texts = db.keys.replica(shard).facts(|keys| Some(keys.get(&key[..])?.get()?.text.inner()));
         let mut lease = Lease::default();
-        lease
-            .add(texts.map(|(_, (_, text))| quoted_len(&text.bytes)).sum())
-            .map_err(|_| ApiError::too_long())?;
-        Ok::<_, ApiError>((Sibling::all(db, &key, usize::MAX), lease))
+        lease.add(texts.map(|(_, (_, text))| quoted_len(&text.bytes)).sum())?;
+        Ok((Sibling::all(db, &key, usize::MAX), lease))
     };
-    let (siblings, token) = node.run(&parts, &[shard], work).await?;
-    let (siblings, _lease) = siblings?;
+    let ((siblings, _lease), token) = node.run(&parts, &[shard], work).await?;
     Ok((token, json(StatusCode::OK, to_json(&siblings))).into_response())
 }

@@ -1,12 +1,12 @@
 //! Changes of the list of members: see [`change`](crate::cluster::membership::change).
 
-use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header::CONTENT_LENGTH};
 
+use super::body::JsonBody;
 use super::nodes::fetch_view;
 use super::values::to_json;
-use super::{Answer, ApiError, Node, body, json};
+use super::{Answer, ApiError, Node, json};
 use crate::cluster::membership::change::{Applicant, Change, Plan};
 use crate::db::Db;
 use crate::keyspace::members::NodeId;
@@ -16,8 +16,12 @@ use crate::keyspace::members::NodeId;
 /// A node is named by its address or its id. Without `yes`, the change is only explained.
 #[utoipa::path(post, path = "/v1/members", request_body = Change,
     responses((status = 200, description = "The members after the change.", body = Plan)))]
-pub(super) async fn change(State(node): State<Node>, mut headers: HeaderMap, body: Body) -> Answer {
-    let change: Change = body::json(&headers, body).await?;
+pub(super) async fn change(
+    State(node): State<Node>,
+    mut headers: HeaderMap,
+    body: JsonBody<Change>,
+) -> Answer {
+    let change = body.0;
     // The headers are passed on for the password, in a request without a body.
     headers.remove(CONTENT_LENGTH);
     let applicant = applicant(&node, &change, &headers).await;

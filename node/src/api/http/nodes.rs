@@ -133,7 +133,7 @@ async fn look(node: &Node, parts: &RequestParts) -> Result<(NodeView, Lease), Ap
         let page = page(db, &open, params.prefix.as_bytes(), after.as_ref(), max + 1);
         // Redis clients can write keys of any length.
         let mut lease = Lease::default();
-        lease.add(page.iter().map(|(key, _)| quoted_len(key)).sum()).map_err(|_| ApiError::too_long())?;
+        lease.add(page.iter().map(|(key, _)| quoted_len(key)).sum())?;
         let key = |(key, entry): &(&Blob, &Entry)| {
             let mut info = KeyInfo::new(key, Some(entry), db.keys.now(), MAX_VALUE_BYTES);
             info.siblings = Some(Sibling::all(db, key, MAX_VALUE_BYTES));
@@ -175,14 +175,8 @@ struct Viewer {
     (status = 200, description = "Server-sent events.", body = String, content_type = "text/event-stream"),
 ))]
 pub(super) async fn watch(State(node): State<Node>, parts: RequestParts, headers: HeaderMap) -> Answer {
-    let viewer = Viewer {
-        node,
-        parts,
-        headers,
-        versions: HashMap::new(),
-        writers: HashMap::new(),
-        sent: String::new(),
-    };
+    let (versions, writers, sent) = Default::default();
+    let viewer = Viewer { node, parts, headers, versions, writers, sent };
     Ok(events(stream::unfold(viewer, |viewer| viewer.next())))
 }
 

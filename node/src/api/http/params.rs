@@ -8,7 +8,7 @@ use super::ApiError;
 use crate::keyspace::entry::{LATEST, NEVER};
 
 /// The parameters of all routes.
-#[derive(Clone, Debug, Default, Deserialize, IntoParams)]
+#[derive(Clone, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 // A misspelt parameter is an error. If it were ignored, `?expire=60` would create a key that stays
 // forever.
@@ -40,7 +40,7 @@ fn levels() -> ObjectBuilder {
     one_of(&["one", "quorum", "all"]).default(Some("one".into())).description(Some(about))
 }
 
-#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, ToSchema)]
+#[derive(Clone, Copy, Default, Deserialize, PartialEq, Eq, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum End {
     Start,
@@ -48,7 +48,7 @@ pub(super) enum End {
     End,
 }
 
-#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, ToSchema)]
+#[derive(Clone, Copy, Default, Deserialize, PartialEq, Eq, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Order {
     #[default]

@@ -54,7 +54,7 @@ impl Node {
         &self,
         parts: &RequestParts,
         shards: &[usize],
-        work: impl FnOnce(&mut Db) -> R + Send + 'static,
+        work: impl FnOnce(&mut Db) -> Result<R, ApiError> + Send + 'static,
     ) -> Result<(R, SessionToken), ApiError> {
         let (sender, value) = oneshot::channel();
         let work = Work {
@@ -68,7 +68,7 @@ impl Node {
             request::Request::new(shards.into(), parts.level, parts.max_wait.as_millis() as u64);
         request.load_timeout = load_timeout(parts);
         let work = self.handle().submit(request, work).await?;
-        Ok((value.await.map_err(|_| Error::Stopped)?, work.token))
+        Ok((value.await.map_err(|_| Error::Stopped)??, work.token))
     }
 
     /// Opens shards for several calls of [`run`](Self::run).

@@ -35,7 +35,6 @@ use crate::keyspace::types::zset::Condition;
 /// The largest size of a key, in bytes.
 pub(super) const MAX_KEY_BYTES: usize = 1 << 10;
 
-#[derive(Debug)]
 pub(super) struct Request {
     key: Vec<u8>,
     /// The member or the field; empty if the request is for the whole value.
@@ -43,7 +42,6 @@ pub(super) struct Request {
     act: Act,
 }
 
-#[derive(Debug)]
 enum Act {
     /// Sets the value. With a version, the write replaces only what the version covers.
     Put(StringValue, Option<Version>),
@@ -224,7 +222,7 @@ struct Checked<'a> {
     written: HashSet<Vec<u8>>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 enum Found {
     Text(Vec<u8>),
     Other(Kind),

@@ -20,7 +20,7 @@ const MAX_TIMEOUT: Duration = Duration::from_secs(60);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The path, the parameters and the headers of a request.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(super) struct RequestParts {
     path: String,
     query: Option<String>,

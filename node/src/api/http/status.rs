@@ -23,7 +23,7 @@ use crate::system::resident;
 const MAX_START_TICKS: usize = 8;
 
 /// The state of a node.
-#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Default, Serialize, Deserialize, ToSchema)]
 pub(crate) struct NodeStatus {
     /// The address of the node.
     pub(crate) node: String,
@@ -54,7 +54,7 @@ pub(crate) struct NodeStatus {
 }
 
 /// The state of the shards in NATS.
-#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Default, Serialize, Deserialize, ToSchema)]
 pub(crate) struct EngineStatus {
     pub(crate) problem: Option<String>,
     pub(crate) shards: usize,
@@ -63,13 +63,13 @@ pub(crate) struct EngineStatus {
     pub(crate) holds_all: bool,
 }
 
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 pub(crate) struct RetiredNode {
     pub(crate) node: String,
     pub(crate) id: String,
 }
 
-#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Default, Serialize, Deserialize, ToSchema)]
 pub(crate) struct PeerStatus {
     pub(crate) node: String,
     pub(crate) id: String,

@@ -37,7 +37,7 @@ impl Value {
     /// Copies a value, if the lease can cover it.
     pub(super) fn of(view: View<'_>, lease: &mut Lease) -> Result<Option<Self>, ApiError> {
         if let Some(text) = view.read() {
-            lease.add(text.len()).map_err(|_| ApiError::too_long())?;
+            lease.add(text.len())?;
             let (is_json, is_file) = (view.is_json(), view.is_file());
             return Ok(Some(Value::Text { bytes: text.into_owned(), is_json, is_file }));
         }
@@ -58,7 +58,7 @@ impl Value {
     pub(super) fn json(self, lease: &mut Lease) -> Result<String, ApiError> {
         match self {
             Value::Text { bytes, is_json, .. } => {
-                lease.add(quoted_len(&bytes) - bytes.len()).map_err(|_| ApiError::too_long())?;
+                lease.add(quoted_len(&bytes) - bytes.len())?;
                 Ok(json_of_text(&bytes, is_json))
             }
             Value::Json(json) => Ok(json),

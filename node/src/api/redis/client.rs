@@ -21,7 +21,6 @@ use crate::ticket::Ticket;
 
 /// A connection.
 #[allow(clippy::struct_excessive_bools, reason = "they are independent")]
-#[derive(Debug)]
 pub(super) struct Client {
     pub(super) stream: Stream,
     pub(super) reader: Reader,
@@ -49,7 +48,7 @@ pub(super) struct Client {
 
 /// The state of a conversation with a client.
 #[allow(clippy::struct_excessive_bools, reason = "they are independent")]
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Session {
     /// The number of the connection. It is never used again.
     pub(super) id: u64,
@@ -95,7 +94,7 @@ pub(super) struct Session {
     pub(super) is_over: bool,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Silence {
     #[default]
     Off,
@@ -106,7 +105,6 @@ pub(super) enum Silence {
 
 /// The rest of a request, which is executed once other nodes have answered or a large key is
 /// removed.
-#[derive(Debug)]
 pub(super) enum Step {
     Request(Box<Pending>),
     /// Send the number of nodes that have answered.
@@ -121,7 +119,6 @@ pub(super) enum Step {
 }
 
 /// A request that waits in the pipeline.
-#[derive(Debug)]
 pub(super) struct Pending {
     pub(super) request: Request,
     pub(super) args: Vec<Vec<u8>>,
@@ -133,7 +130,7 @@ pub(super) struct Pending {
 const MAX_TRANSACTION_BYTES: usize = 256 << 20;
 
 /// The requests between `MULTI` and `EXEC`.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Transaction {
     pub(super) requests: Vec<Vec<Vec<u8>>>,
     /// The memory of the requests.
@@ -143,7 +140,7 @@ pub(super) struct Transaction {
 }
 
 /// The keys of `WATCH`. `EXEC` fails if one has changed, or has found no memory.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Watched {
     /// The digest of each key's token when it was watched; `None` if it had no value.
     tokens: BTreeMap<Blob, Option<u128>>,
@@ -179,7 +176,6 @@ fn token(keys: &Keyspace, key: &[u8]) -> Option<u128> {
 }
 
 /// A request that waits for members of a key.
-#[derive(Debug)]
 pub(super) struct Blocked {
     pub(super) command: &'static Command,
     pub(super) args: Vec<Vec<u8>>,
@@ -275,7 +271,7 @@ impl Session {
 
 /// All clients, and the state that they share. Each one is taken out while its requests are executed,
 /// so that these can change the others.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Clients {
     all: Vec<Option<Box<Client>>>,
     free: Vec<usize>,
@@ -312,14 +308,10 @@ impl Clients {
         self.all.get_mut(slot)?.take_if(|client| client.session.id == id)
     }
 
-    /// Returns a client, unless it has left and its slot has another one.
-    fn get_mut(&mut self, slot: usize, id: u64) -> Option<&mut Client> {
-        self.all.get_mut(slot)?.as_deref_mut().filter(|client| client.session.id == id)
-    }
-
     /// Returns a client, unless it has left or has sent the password.
     pub(super) fn stranger(&mut self, slot: usize, id: u64) -> Option<&mut Client> {
-        self.get_mut(slot, id).filter(|client| !client.session.is_authenticated)
+        let client = self.all.get_mut(slot)?.as_deref_mut();
+        client.filter(|client| client.session.id == id && !client.session.is_authenticated)
     }
 
     /// Frees the slot of a client that was taken out.

@@ -267,6 +267,39 @@ fn positive(text: &[u8]) -> Outcome<usize> {
     usize::try_from(number).map_err(|_| OUT_OF_RANGE.into())
 }
 
+/// Reads the optional count after the key.
+fn optional_count(call: &Call<'_>) -> Outcome<Option<usize>> {
+    match call.args[2..] {
+        [] => Ok(None),
+        [count] => positive(count).map(Some),
+        _ => Err(SYNTAX.into()),
+    }
+}
+
+/// Reads the number after a word, such as `COUNT 5`, if these are the only options.
+fn only_option(options: Args<'_>, name: &str, invalid: &'static str) -> Outcome<Option<usize>> {
+    match options {
+        [] => Ok(None),
+        [word, number] if word.eq_ignore_ascii_case(name.as_bytes()) => {
+            Ok(Some(positive(number).map_err(|_| invalid)?))
+        }
+        _ => Err(SYNTAX.into()),
+    }
+}
+
+/// Reads the `COUNT` of `LMPOP` and `ZMPOP`.
+fn count_option(options: Args<'_>) -> Outcome<usize> {
+    const INVALID: &str = "ERR count should be greater than 0";
+    let count = only_option(options, "count", INVALID)?.unwrap_or(1);
+    if count > 0 { Ok(count) } else { Err(INVALID.into()) }
+}
+
+/// Reads the `LIMIT` of `SINTERCARD` and `ZINTERCARD`. As in Redis, 0 means that there is none.
+fn limit_option(options: Args<'_>) -> Outcome<usize> {
+    let limit = only_option(options, "limit", "ERR LIMIT can't be negative")?;
+    Ok(limit.filter(|limit| *limit > 0).unwrap_or(usize::MAX))
+}
+
 /// Reads a number of keys, and the keys. Returns them, and the arguments after them.
 fn numbered_keys<'a>(call: &Call<'a>, at: usize) -> Outcome<(Args<'a>, Args<'a>)> {
     let count =

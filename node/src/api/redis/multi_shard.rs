@@ -9,7 +9,7 @@ use crate::db::budget::Lease;
 use crate::keyspace::sharding::Sharding;
 
 /// The way in which a request is divided by shards.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub(crate) enum Split {
     /// These concern all keys. They answer with `OK`, a sum, a list, or the first value.
     Flush,
@@ -24,7 +24,6 @@ pub(crate) enum Split {
 }
 
 /// A request that is executed in parts.
-#[derive(Debug)]
 pub(super) struct MultiShard {
     request: Vec<Vec<u8>>,
     /// The shards that are left, the present one last, each with the positions of its arguments.

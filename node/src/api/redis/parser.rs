@@ -21,7 +21,7 @@ const MAX_PARTS_UNAUTHENTICATED: i64 = 10;
 const MAX_LINE_BYTES: usize = 1 << 16;
 
 /// The input of a client. Each byte is read once, even if the input arrives byte by byte.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Reader {
     pub(super) input: Vec<u8>,
     /// The number of bytes that have been read.

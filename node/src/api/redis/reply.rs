@@ -9,7 +9,7 @@ use crate::keyspace::entry::decimal::text_of;
 const MAX_COPIED_BYTES: usize = 4 << 20;
 
 /// The bytes that are sent to a client. Commands append their answers.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Reply {
     pub(super) bytes: Vec<u8>,
     pub(super) lease: Lease,
@@ -113,6 +113,13 @@ impl Reply {
     pub(super) fn maybe(&mut self, bytes: Option<&[u8]>) {
         match bytes {
             Some(bytes) => self.bulk(bytes),
+            None => self.null(),
+        }
+    }
+
+    pub(super) fn maybe_float(&mut self, float: Option<f64>) {
+        match float {
+            Some(float) => self.float(float),
             None => self.null(),
         }
     }

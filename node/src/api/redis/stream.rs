@@ -12,7 +12,6 @@ use tokio_rustls::rustls::{Error, InvalidMessage, ServerConfig, ServerConnection
 
 use crate::peers::strangers;
 
-#[derive(Debug)]
 pub(super) struct Stream {
     pub(super) socket: TcpStream,
     /// The state of TLS. It is boxed, so that a plain connection takes no memory for it.

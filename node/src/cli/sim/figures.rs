@@ -27,10 +27,10 @@ pub(crate) fn write_all(dir: &Path) -> io::Result<Vec<Summary>> {
     for story in Story::All.stories() {
         // The documentation shows the largest cluster.
         let nodes = (story == Story::Cluster).then_some(1_000);
-        let told = story.run(&mut Stage::silent(), &Setup { nodes, ..Setup::default() });
-        json_line(&told.summary);
-        summaries.push(told.summary);
-        plot::save(dir, &told.plots)?;
+        let (summary, svg) = story.run(&mut Stage::silent(), &Setup { nodes, ..Setup::default() });
+        json_line(&summary);
+        plot::save(dir, summary.story, &svg)?;
+        summaries.push(summary);
     }
     let figures: [(&str, Draw); 5] = [
         ("fanout", || fanout().to_svg()),
@@ -43,7 +43,7 @@ pub(crate) fn write_all(dir: &Path) -> io::Result<Vec<Summary>> {
     let drawing = figures.map(|(name, draw)| (name, thread::spawn(draw)));
     for (name, svg) in drawing {
         let svg = svg.join().map_err(|_| io::Error::other(format!("{name} could not be measured")))?;
-        plot::save(dir, &[(name.into(), svg)])?;
+        plot::save(dir, name, &svg)?;
     }
     Ok(summaries)
 }
@@ -172,15 +172,11 @@ fn protocols() -> Bars {
         ("links", 0, baselines::links(1, 0)),
         ("the deltas alone, sent once", 4, baselines::deltas_alone(1)),
     ];
-    let bars = rows.map(|(label, colour, value)| Bar {
-        label: label.into(),
-        colour,
-        value: value as f64,
-        figure: bytes(value),
-    });
+    let bars = rows.map(|(label, colour, value)| Bar { label: label.into(), colour, value });
     Bars {
         title: "Bytes sent by 10 nodes in a minute, with one write per second and node".into(),
         names: Vec::new(),
         rows: bars.into(),
+        unit: bytes,
     }
 }

@@ -120,6 +120,11 @@ impl<'a, W: Workload> Play<'a, W> {
         Some(self.now() - since)
     }
 
+    /// Returns the version of a node; an empty one while it is down.
+    pub(crate) fn version(&self, node: usize) -> Version {
+        self.world.replica(node).map(|replica| replica.version().clone()).unwrap_or_default()
+    }
+
     pub(crate) fn has(&self, node: usize, token: &Version) -> bool {
         self.world.replica(node).is_some_and(|replica| replica.has(token))
     }
@@ -158,7 +163,7 @@ impl<'a, W: Workload> Play<'a, W> {
 
     /// Marks a period in the picture, from `from` until now.
     pub(crate) fn mark(&mut self, from: u64, label: &str) {
-        self.spans.push(Span { from: from as f64, to: self.now() as f64, label: label.into() });
+        self.spans.push(Span { from: from as f64 / 1e3, to: self.now() as f64 / 1e3, label: label.into() });
     }
 
     /// Returns a row with the state of each node. Many nodes share a few rows.
@@ -237,17 +242,13 @@ impl<'a, W: Workload> Play<'a, W> {
         let mut summary = Summary::new(story, &report, self.repair.1 - self.repair.0, mean);
         summary.violations.extend(self.violations);
         let points = report.samples.iter().map(|sample| (sample.at as f64 / 1e3, sample.lacking as f64));
-        let spans = self.spans.into_iter().map(|span| Span {
-            from: span.from / 1e3,
-            to: span.to / 1e3,
-            label: span.label,
-        });
+
         let chart = Chart {
             title: format!("{story}: how far apart the replicas are"),
             x: "seconds".into(),
             y: "events that nodes lack, in total".into(),
             series: vec![Series::line("", points.collect())],
-            spans: spans.collect(),
+            spans: self.spans,
         };
         (summary, chart)
     }

@@ -23,7 +23,6 @@ polyline.dashed{fill:none;stroke-width:1.5;stroke-dasharray:5 4}
 .s3{stroke:#cf92f0;fill:#cf92f0}.s4{stroke:#aaa;fill:#aaa}}";
 
 /// A period that is marked in a chart.
-#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Span {
     pub(crate) from: f64,
     pub(crate) to: f64,
@@ -31,7 +30,7 @@ pub(crate) struct Span {
 }
 
 /// The way in which a series is drawn.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Mark {
     /// A line, for values that were sampled all the time.
     Line,
@@ -43,22 +42,6 @@ enum Mark {
     Dashed,
 }
 
-impl Mark {
-    /// Returns the class of the line, if the series has one.
-    fn line(self) -> Option<&'static str> {
-        match self {
-            Mark::Line | Mark::Dots => Some("line"),
-            Mark::Dashed => Some("dashed"),
-            Mark::Points => None,
-        }
-    }
-
-    fn has_dots(self) -> bool {
-        matches!(self, Mark::Dots | Mark::Points)
-    }
-}
-
-#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Series {
     name: String,
     mark: Mark,
@@ -97,7 +80,7 @@ impl Series {
 }
 
 /// A line chart. Both axes begin at 0.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Default)]
 pub(crate) struct Chart {
     pub(crate) title: String,
     pub(crate) x: String,
@@ -117,15 +100,16 @@ impl Chart {
         });
         // The x axis ends with the last point. The y axis ends with a tick above all points, so
         // that the grid covers the whole chart.
-        let (x_ticks, y_ticks) = (ticks(xs.fold(0.0, f64::max), false), ticks(ys.fold(0.0, f64::max), true));
-        let (x_most, y_most) = (last(&x_ticks).max(self.x_most()), last(&y_ticks));
-        let x_of = |x: f64| LEFT + x / x_most * (WIDTH - LEFT - RIGHT);
-        let y_of = |y: f64| HEIGHT - BOTTOM - y / y_most * (HEIGHT - BOTTOM - top);
+        let last_x = xs.fold(0.0, f64::max);
+        let (x_ticks, y_ticks) = (ticks(last_x, false), ticks(ys.fold(0.0, f64::max), true));
+        let (x_max, y_max) = (last(&x_ticks).max(last_x).max(f64::MIN_POSITIVE), last(&y_ticks));
+        let x_of = |x: f64| LEFT + x / x_max * (WIDTH - LEFT - RIGHT);
+        let y_of = |y: f64| HEIGHT - BOTTOM - y / y_max * (HEIGHT - BOTTOM - top);
 
         let mut sheet = Sheet::new(HEIGHT, &self.title);
         for span in &self.spans {
             // A period may end after the last sample.
-            let (from, to) = (x_of(span.from), x_of(span.to.min(x_most)));
+            let (from, to) = (x_of(span.from), x_of(span.to.min(x_max)));
             sheet.rect("span", (from, top), (to - from, HEIGHT - BOTTOM - top));
             sheet.text((from + 4.0, top + 13.0), "start", "", &span.label);
         }
@@ -167,44 +151,37 @@ impl Chart {
         self.series.iter_mut().flat_map(|series| &mut series.points).for_each(|point| point.0 *= factor);
         self.spans.iter_mut().for_each(|span| (span.from, span.to) = (span.from * factor, span.to * factor));
     }
-
-    /// Returns the greatest x of all points. Marked periods end there.
-    fn x_most(&self) -> f64 {
-        let xs = self.series.iter().flat_map(|series| series.points.iter().map(|point| point.0));
-        xs.fold(f64::MIN_POSITIVE, f64::max)
-    }
 }
 
-/// A bar with its label, its colour, its value, and the text at its end.
-#[derive(Clone, Debug, PartialEq)]
+/// A bar with its label, its colour and its value.
 pub(crate) struct Bar {
     pub(crate) label: String,
     pub(crate) colour: usize,
-    pub(crate) value: f64,
-    pub(crate) figure: String,
+    pub(crate) value: u64,
 }
 
 /// A chart of horizontal bars that begin at 0.
-#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Bars {
     pub(crate) title: String,
     pub(crate) names: Vec<String>,
     pub(crate) rows: Vec<Bar>,
+    /// Formats the value at the end of a bar.
+    pub(crate) unit: fn(u64) -> String,
 }
 
 impl Bars {
     pub(crate) fn to_svg(&self) -> String {
         let (left, top, row) = (230.0, if self.names.is_empty() { 58.0 } else { 84.0 }, 27.0);
         // With a least value above 0, the division below is valid even if all bars are 0.
-        let most = self.rows.iter().map(|bar| bar.value).fold(f64::MIN_POSITIVE, f64::max);
+        let most = self.rows.iter().map(|bar| bar.value as f64).fold(f64::MIN_POSITIVE, f64::max);
         let mut sheet = Sheet::new(top + row * self.rows.len() as f64 + 14.0, &self.title);
         for (n, bar) in self.rows.iter().enumerate() {
             let y = top + row * n as f64;
             // Even a tiny value gets a visible bar.
-            let width = (bar.value / most * (WIDTH - left - 110.0)).max(1.0);
+            let width = (bar.value as f64 / most * (WIDTH - left - 110.0)).max(1.0);
             sheet.text((left - 10.0, y + 14.0), "end", "", &bar.label);
             sheet.rect(&format!("s{}", bar.colour), (left, y), (width, row - 8.0));
-            sheet.text((left + width + 8.0, y + 14.0), "start", "", &bar.figure);
+            sheet.text((left + width + 8.0, y + 14.0), "start", "", &(self.unit)(bar.value));
         }
         sheet.names(self.names.iter().enumerate().map(|(n, name)| (None, n, name.as_str())));
         sheet.finish()
@@ -256,14 +233,15 @@ impl Sheet {
 
     /// Draws the line of a series, if it has one.
     fn stroke(&mut self, mark: Mark, colour: usize, points: &[(f64, f64)]) {
-        if let Some(class) = mark.line() {
+        if mark != Mark::Points {
+            let class = if mark == Mark::Dashed { "dashed" } else { "line" };
             self.path("polyline", class, colour, points);
         }
     }
 
     /// Draws the dots of a series, if it has any.
     fn dots(&mut self, mark: Mark, colour: usize, points: &[(f64, f64)]) {
-        for (x, y) in points.iter().filter(|_| mark.has_dots()) {
+        for (x, y) in points.iter().filter(|_| matches!(mark, Mark::Dots | Mark::Points)) {
             self.push(&format!("<circle class=\"s{colour} dot\" cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"3\"/>"));
         }
     }
@@ -331,10 +309,10 @@ fn short(n: f64) -> String {
     }
 }
 
-/// Writes each picture into a file with its name.
-pub(crate) fn save(dir: &Path, plots: &[(String, String)]) -> io::Result<()> {
+/// Writes a picture into a file with its name.
+pub(crate) fn save(dir: &Path, name: &str, svg: &str) -> io::Result<()> {
     fs::create_dir_all(dir)?;
-    plots.iter().try_for_each(|(name, svg)| fs::write(dir.join(format!("{name}.svg")), svg))
+    fs::write(dir.join(format!("{name}.svg")), svg)
 }
 
 #[cfg(test)]

@@ -15,14 +15,13 @@ const STORY: u64 = 2_600;
 /// The width of the text, in columns.
 const WIDTH: usize = 96;
 
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, PartialEq)]
 enum Mode {
     Silent,
     Lines,
     Live,
 }
 
-#[derive(Debug)]
 pub(crate) struct Stage {
     mode: Mode,
     speed: Option<f64>,

@@ -17,7 +17,7 @@ use clap::ValueEnum;
 
 use crate::cli::sim::setup::Setup;
 use crate::cli::sim::stage::Stage;
-use crate::cli::sim::summary::Told;
+use crate::cli::sim::summary::Summary;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Story {
@@ -59,7 +59,8 @@ impl Story {
         )
     }
 
-    pub(crate) fn run(self, stage: &mut Stage, setup: &Setup) -> Told {
+    /// Runs the story. Returns its figures, and its picture as SVG.
+    pub(crate) fn run(self, stage: &mut Stage, setup: &Setup) -> (Summary, String) {
         match self {
             // `stories` replaces `All` by the others, so it does not arrive here.
             Story::Nodes | Story::All => nodes::run(stage, setup),

@@ -4,7 +4,7 @@ use rejoin::sim::Report;
 use serde::{Serialize, Serializer};
 
 /// The figures of a story.
-#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[derive(Clone, Default, PartialEq, Serialize)]
 pub(crate) struct Summary {
     pub(crate) story: &'static str,
     pub(crate) seed: u64,
@@ -55,20 +55,6 @@ fn rounded<S: Serializer>(figures: &[(&'static str, f64)], serializer: S) -> Res
     // JSON has no infinite numbers, and three decimals are enough for people.
     let round = |value: f64| if value.is_finite() { (value * 1e3).round() / 1e3 } else { 0.0 };
     serializer.collect_map(figures.iter().map(|(name, value)| (name, round(*value))))
-}
-
-/// The result of a story: its figures, and its pictures with their names.
-#[derive(Debug)]
-pub(crate) struct Told {
-    pub(crate) summary: Summary,
-    pub(crate) plots: Vec<(String, String)>,
-}
-
-impl Told {
-    pub(crate) fn new(summary: Summary, svg: String) -> Self {
-        let name = summary.story.to_string();
-        Told { summary, plots: vec![(name, svg)] }
-    }
 }
 
 /// Returns the exit status: 0 if every story went well, else 1.

@@ -18,7 +18,6 @@ type Call = (u64, bool);
 /// The member's run, the calls that it knows, and its versions of all shards.
 pub(crate) type Reply = (u64, Vec<Call>, Vec<Version>);
 
-#[derive(Debug)]
 pub(super) struct RollCall {
     /// A number that differs at each start of this node.
     run: u64,

@@ -26,7 +26,6 @@ use crate::keyspace::sharding::CLUSTER;
 const RESTORED: NodeId = NodeId(0);
 
 /// This node's attempt to inherit.
-#[derive(Debug)]
 pub(crate) struct Claim {
     orphans: BTreeSet<ReplicaId>,
     /// A version that has an event of this attempt, so that no earlier acknowledgement covers it.

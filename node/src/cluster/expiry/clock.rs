@@ -13,7 +13,7 @@ const MAX_READING_AGE: u64 = 3_000;
 
 /// The bounds of another clock, as offsets from the monotonic one. It was read at some moment between
 /// a request and its answer, so a slow network widens the bounds and does not shift them.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub(crate) struct Reading {
     earliest: i64,
     latest: i64,
@@ -32,7 +32,7 @@ impl Reading {
     }
 }
 
-#[derive(Debug)]
+#[derive(Default)]
 pub(crate) struct Clock {
     /// The time less the monotonic clock, in milliseconds.
     offset: i64,

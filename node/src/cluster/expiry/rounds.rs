@@ -30,7 +30,7 @@ pub(crate) const MAX_OPEN: usize = 12;
 const STEPS: u64 = 64;
 
 /// The waiting periods of permits, in milliseconds.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct Periods {
     pub(crate) grace: u64,
     pub(crate) retention: u64,
@@ -38,7 +38,6 @@ pub(crate) struct Periods {
     pub(crate) delay: u64,
 }
 
-#[derive(Debug)]
 struct Round {
     number: u64,
     version: Version,
@@ -49,7 +48,7 @@ struct Round {
     answered: BTreeSet<NodeId>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Rounds {
     open: VecDeque<Round>,
     /// The numbers of the latest rounds that a majority, and that all members have answered; 0 if none.
@@ -63,7 +62,7 @@ pub(crate) struct Rounds {
     in_retention: Waiting,
 }
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct Waiting(VecDeque<(u64, Permit)>);
 
 impl Waiting {

@@ -14,7 +14,7 @@ use crate::keyspace::Keyspace;
 use crate::keyspace::members::NodeId;
 
 /// A request to retire a node, to admit one, or both. Each is named by its address or its id.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, utoipa::ToSchema)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize, utoipa::ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Change {
     pub(crate) retire: Option<String>,
@@ -24,7 +24,7 @@ pub(crate) struct Change {
 }
 
 /// The answer to a [`Change`].
-#[derive(Debug, Serialize, Deserialize, utoipa::ToSchema)]
+#[derive(Serialize, Deserialize, utoipa::ToSchema)]
 pub(crate) struct Plan {
     /// True if the list is now as requested.
     pub(crate) done: bool,

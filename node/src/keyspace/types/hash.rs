@@ -22,12 +22,10 @@ impl Keyspace {
     /// Sets fields to values. Returns the number of new ones.
     pub(crate) fn set_fields(&mut self, key: &[u8], pairs: &[[&[u8]; 2]]) -> Result<usize, Error> {
         self.hash(key)?;
-        let new = self.update(key, |entry| {
-            entry.more.edit(|more| {
-                let before = more.hash.len();
-                pairs.iter().for_each(|[field, value]| set_field(&mut more.hash, field, *value));
-                more.hash.len() - before
-            })
+        let new = self.update_members(key, |more| {
+            let before = more.hash.len();
+            pairs.iter().for_each(|[field, value]| set_field(&mut more.hash, field, *value));
+            more.hash.len() - before
         });
         self.notify(b'h', "hset", key);
         Ok(new)
@@ -38,9 +36,8 @@ impl Keyspace {
         if self.hash(key)?.is_none() {
             return Ok(0);
         }
-        let count = self.update(key, |entry| {
-            entry.more.edit(|more| fields.iter().filter(|field| more.hash.remove(**field)).count())
-        });
+        let count =
+            self.update_members(key, |more| fields.iter().filter(|field| more.hash.remove(**field)).count());
         if count > 0 {
             self.notify_removal(b'h', "hdel", key);
         }
@@ -74,15 +71,13 @@ impl Keyspace {
     }
 
     fn add_to_field(&mut self, key: &[u8], field: &[u8], (whole, part): (i64, f64), is_new: bool) {
-        self.update(key, |entry| {
-            entry.more.edit(|more| {
-                if whole != 0 || part != 0.0 {
-                    more.hash.entry(field.into()).added.edit(|added| add(added, whole, part));
-                } else if is_new {
-                    // Adding 0 creates no event, but must create the field.
-                    set_field(&mut more.hash, field, &b"0"[..]);
-                }
-            });
+        self.update_members(key, |more| {
+            if whole != 0 || part != 0.0 {
+                more.hash.entry(field.into()).added.edit(|added| add(added, whole, part));
+            } else if is_new {
+                // Adding 0 creates no event, but must create the field.
+                set_field(&mut more.hash, field, &b"0"[..]);
+            }
         });
     }
 }

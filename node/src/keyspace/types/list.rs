@@ -15,7 +15,7 @@ use crate::keyspace::entry::{Blob, ListPosition};
 
 pub(crate) type Items = DotMap<ListPosition, LwwRegister<Blob>>;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum End {
     Left,
     Right,
@@ -50,11 +50,9 @@ impl Keyspace {
     /// Adds items at an end. Returns the length of the list.
     pub(crate) fn push(&mut self, key: &[u8], end: End, items: &[&[u8]]) -> Result<usize, Error> {
         self.list(key)?;
-        let len = self.update(key, |entry| {
-            entry.more.edit(|more| {
-                items.iter().for_each(|item| add(&mut more.list, end, item));
-                more.list.len()
-            })
+        let len = self.update_members(key, |more| {
+            items.iter().for_each(|item| add(&mut more.list, end, item));
+            more.list.len()
         });
         self.notify(b'l', end.events()[0], key);
         self.signal_ready(key);
@@ -67,15 +65,13 @@ impl Keyspace {
             return Ok(None);
         }
         let mut taken = Vec::new();
-        self.update(key, |entry| {
-            entry.more.edit(|more| {
-                while taken.len() < count {
-                    let Some((position, register)) = end.of(&more.list) else { break };
-                    taken.push(register.get().cloned().unwrap_or(Blob::EMPTY));
-                    let position = position.clone();
-                    more.list.remove(&position);
-                }
-            });
+        self.update_members(key, |more| {
+            while taken.len() < count {
+                let Some((position, register)) = end.of(&more.list) else { break };
+                taken.push(register.get().cloned().unwrap_or(Blob::EMPTY));
+                let position = position.clone();
+                more.list.remove(&position);
+            }
         });
         if !taken.is_empty() {
             self.notify_removal(b'l', end.events()[1], key);
@@ -114,11 +110,9 @@ impl Keyspace {
         item: &[u8],
         event: &'static str,
     ) -> usize {
-        let len = self.update(key, |entry| {
-            entry.more.edit(|more| {
-                more.list.entry(position).set(item.into());
-                more.list.len()
-            })
+        let len = self.update_members(key, |more| {
+            more.list.entry(position).set(item.into());
+            more.list.len()
         });
         self.notify(b'l', event, key);
         len
@@ -126,9 +120,7 @@ impl Keyspace {
 
     /// Removes the items at some positions of a list that exists.
     pub(crate) fn remove_items(&mut self, key: &[u8], positions: &[ListPosition], event: &'static str) {
-        self.update(key, |entry| {
-            entry.more.edit(|more| positions.iter().for_each(|position| _ = more.list.remove(position)));
-        });
+        self.update_members(key, |more| positions.iter().for_each(|position| _ = more.list.remove(position)));
         self.notify_removal(b'l', event, key);
     }
 

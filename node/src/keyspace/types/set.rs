@@ -15,12 +15,10 @@ impl Keyspace {
         self.set(key)?;
         // Members that are already present are added again. Otherwise a concurrent removal on another
         // node would remove them.
-        let new = self.update(key, |entry| {
-            entry.more.edit(|more| {
-                let before = more.set.len();
-                more.set.extend(members.iter().map(|member| Blob::from(*member)));
-                more.set.len() - before
-            })
+        let new = self.update_members(key, |more| {
+            let before = more.set.len();
+            more.set.extend(members.iter().map(|member| Blob::from(*member)));
+            more.set.len() - before
         });
         if new > 0 {
             self.notify(b's', "sadd", key);
@@ -38,9 +36,8 @@ impl Keyspace {
         if self.set(key)?.is_none() || members.is_empty() {
             return Ok(0);
         }
-        let count = self.update(key, |entry| {
-            entry.more.edit(|more| members.iter().filter(|member| more.set.remove(**member)).count())
-        });
+        let count = self
+            .update_members(key, |more| members.iter().filter(|member| more.set.remove(**member)).count());
         if count > 0 {
             self.notify_removal(b's', event, key);
         }

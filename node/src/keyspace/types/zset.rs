@@ -18,7 +18,7 @@ use crate::keyspace::ranks::{Ranks, Row};
 
 /// The conditions for a new score. By default there are none.
 #[allow(clippy::struct_excessive_bools, reason = "each is an option of ZADD")]
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct Condition {
     pub(crate) only_new: bool,
     pub(crate) only_old: bool,
@@ -67,20 +67,18 @@ impl Keyspace {
 
     fn write_scores(&mut self, key: &[u8], pairs: &[(f64, &[u8])], condition: Condition) -> (usize, usize) {
         let (mut ranks, mut new, mut changed) = (self.ranks.remove(key), 0, 0);
-        self.update(key, |entry| {
-            entry.more.edit(|more| {
-                for &(score, member) in pairs {
-                    let old = more.sorted.get(member).map(Field::score);
-                    if condition.allows(old, score) {
-                        // An equal score is written as well. Otherwise a concurrent removal on another
-                        // node would remove the member.
-                        set_field(&mut more.sorted, member, text_of(score).into_bytes());
-                        new += usize::from(old.is_none());
-                        changed += usize::from(old.is_some_and(|old| Total::new(old) != Total::new(score)));
-                        rerank(&mut ranks, member, old, Some(score));
-                    }
+        self.update_members(key, |more| {
+            for &(score, member) in pairs {
+                let old = more.sorted.get(member).map(Field::score);
+                if condition.allows(old, score) {
+                    // An equal score is written as well. Otherwise a concurrent removal on another
+                    // node would remove the member.
+                    set_field(&mut more.sorted, member, text_of(score).into_bytes());
+                    new += usize::from(old.is_none());
+                    changed += usize::from(old.is_some_and(|old| Total::new(old) != Total::new(score)));
+                    rerank(&mut ranks, member, old, Some(score));
                 }
-            });
+            }
         });
         self.keep_ranks(key, ranks);
         if new > 0 {
@@ -106,18 +104,16 @@ impl Keyspace {
             return Ok(None);
         }
         let mut ranks = self.ranks.remove(key);
-        let score = self.update(key, |entry| {
-            entry.more.edit(|more| {
-                // Infinity cannot be added as an event of its own, so it replaces the score. Adding 0
-                // creates no event.
-                if by.is_finite() && by != 0.0 {
-                    more.sorted.entry(member.into()).added.edit(|added| add(added, 0, by));
-                } else if old != Some(new) {
-                    set_field(&mut more.sorted, member, text_of(new).into_bytes());
-                }
-                // The stored sum is exact, while `new` may be rounded.
-                more.sorted.get(member).map_or(new, Field::score)
-            })
+        let score = self.update_members(key, |more| {
+            // Infinity cannot be added as an event of its own, so it replaces the score. Adding 0
+            // creates no event.
+            if by.is_finite() && by != 0.0 {
+                more.sorted.entry(member.into()).added.edit(|added| add(added, 0, by));
+            } else if old != Some(new) {
+                set_field(&mut more.sorted, member, text_of(new).into_bytes());
+            }
+            // The stored sum is exact, while `new` may be rounded.
+            more.sorted.get(member).map_or(new, Field::score)
         });
         rerank(&mut ranks, member, old, Some(score));
         self.keep_ranks(key, ranks);
@@ -139,14 +135,12 @@ impl Keyspace {
             return Ok(0);
         }
         let (mut ranks, mut count) = (self.ranks.remove(key), 0);
-        self.update(key, |entry| {
-            entry.more.edit(|more| {
-                for member in members {
-                    let old = more.sorted.get(*member).map(Field::score);
-                    count += usize::from(old.is_some() && more.sorted.remove(*member));
-                    rerank(&mut ranks, member, old, None);
-                }
-            });
+        self.update_members(key, |more| {
+            for member in members {
+                let old = more.sorted.get(*member).map(Field::score);
+                count += usize::from(old.is_some() && more.sorted.remove(*member));
+                rerank(&mut ranks, member, old, None);
+            }
         });
         self.keep_ranks(key, ranks);
         if count > 0 {

@@ -160,14 +160,14 @@ fn combine(call: &mut Call<'_>) -> Outcome {
 }
 
 /// An integer of `bits` bits at a position in a text.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 struct Field {
     is_signed: bool,
     bits: usize,
     at: usize,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 enum Overflow {
     Wrap,
     Saturate,

@@ -317,21 +317,15 @@ pub(super) fn restored_size(payload: &[u8]) -> usize {
 
 fn restore(call: &mut Call<'_>) -> Outcome {
     let (key, mut replaces, mut unit) = (call.args[1], false, Unit::Millis);
-    let mut rest = &call.args[4..];
-    while let [word, after @ ..] = rest {
-        rest = match (word.to_ascii_lowercase().as_slice(), after) {
-            (b"replace", after) => {
-                replaces = true;
-                after
-            }
-            (b"absttl", after) => {
-                unit = Unit::MillisAt;
-                after
-            }
+    let mut rest = call.args[4..].iter();
+    while let Some(word) = rest.next() {
+        match word.to_ascii_lowercase().as_slice() {
+            b"replace" => replaces = true,
+            b"absttl" => unit = Unit::MillisAt,
             // These guide the eviction of keys, and nothing is evicted here.
-            (b"idletime" | b"freq", [_, after @ ..]) => after,
+            b"idletime" | b"freq" => _ = rest.next().ok_or(SYNTAX)?,
             _ => return Err(SYNTAX.into()),
-        };
+        }
     }
     if !replaces && call.db.keys.has(key) {
         return Err("BUSYKEY Target key name already exists.".into());

@@ -123,21 +123,11 @@ fn add_real(call: &mut Call<'_>) -> Outcome {
 }
 
 fn any(call: &mut Call<'_>) -> Outcome {
-    let Some(count) = call.args.get(2) else {
+    let Some((count, with_values)) = sample_options(call, Some("withvalues"))? else {
         let found = call.db.keys.hash(call.args[1])?.and_then(random);
         call.reply.maybe(found.map(|(name, _)| &**name));
         return Ok(());
     };
-    let with_values = match call.args.len() {
-        3 => false,
-        4 if call.word(3) == "withvalues" => true,
-        _ => return Err(SYNTAX.into()),
-    };
-    let count = whole(count)?;
-    // Redis, too, refuses counts near the least integer.
-    if count < -(i64::MAX / 2) || with_values && count < -(i64::MAX / 4) {
-        return Err("ERR value is out of range".into());
-    }
     let hash = call.db.keys.hash(call.args[1])?;
     let found = hash.map_or_else(Vec::new, |hash| some(hash, count));
     // RESP2 has no pairs here. Names and values alternate in one list.
@@ -156,6 +146,21 @@ fn any(call: &mut Call<'_>) -> Outcome {
         }
     }
     Ok(())
+}
+
+/// Reads the count of a request for random members, and whether the word `option` follows it.
+pub(super) fn sample_options(call: &Call<'_>, option: Option<&str>) -> Outcome<Option<(i64, bool)>> {
+    let (count, with_values) = match call.args[2..] {
+        [] => return Ok(None),
+        [count] => (whole(count)?, false),
+        [count, _] if option == Some(&call.word(3)) => (whole(count)?, true),
+        _ => return Err(SYNTAX.into()),
+    };
+    // Redis, too, refuses counts near the least integer.
+    if count < -(i64::MAX / if with_values { 4 } else { 2 }) {
+        return Err("ERR value is out of range".into());
+    }
+    Ok(Some((count, with_values)))
 }
 
 /// The maximum number of members of an answer that may contain a member several times.

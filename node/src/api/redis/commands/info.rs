@@ -96,9 +96,7 @@ fn config(call: &mut Call<'_>) -> Outcome {
             for (name, default, _) in SETTINGS {
                 // In older versions of Redis, these names contain `ziplist`.
                 let older = name.replace("listpack", "ziplist");
-                for known in
-                    if older == *name { vec![(*name).to_owned()] } else { vec![(*name).to_owned(), older] }
-                {
+                for known in [(*name).to_owned()].into_iter().chain((older != *name).then_some(older)) {
                     if patterns.iter().any(|pattern| matches(&pattern.to_ascii_lowercase(), known.as_bytes()))
                     {
                         found.push((known, setting(call, name, default)));
@@ -482,14 +480,14 @@ fn memory(call: &mut Call<'_>) -> Outcome {
 
 /// The scripts that well-known libraries run for their locks, by their SHA1: those of redis-py, and
 /// the one in the documentation of Redis.
-const RELEASE: &[&[u8]] = &[b"c3f8721cbb97f72bc19e972846bd7aaf91901658"];
+const RELEASE: &[u8] = b"c3f8721cbb97f72bc19e972846bd7aaf91901658";
 const EXTEND: &[u8] = b"f335028e570b0f7f958d558097d9857b8dd9b09b";
 const REACQUIRE: &[u8] = b"86adac77e1e4eac7090cbbe12386ad98a2b4124c";
+const SCRIPTS: [&[u8]; 3] = [RELEASE, EXTEND, REACQUIRE];
 
 fn run_script(call: &mut Call<'_>) -> Outcome {
     let hash = call.args[1].to_ascii_lowercase();
-    let is_known = RELEASE.contains(&&*hash) || hash == EXTEND || hash == REACQUIRE;
-    if !is_known {
+    if !SCRIPTS.contains(&&*hash) {
         return Err("NOSCRIPT No matching script. Please use EVAL.".into());
     }
     let [_, _, b"1", key, token, rest @ ..] = call.args else { return Err(SYNTAX.into()) };
@@ -498,7 +496,7 @@ fn run_script(call: &mut Call<'_>) -> Outcome {
         call.reply.number(0);
         return Ok(());
     }
-    if RELEASE.contains(&&*hash) {
+    if hash == RELEASE {
         call.db.keys.delete(key);
     } else {
         let mut time = whole(rest.first().ok_or(SYNTAX)?)?;
@@ -528,18 +526,12 @@ fn script(call: &mut Call<'_>) -> Outcome {
     match (call.word(1).as_str(), &call.args[2..]) {
         ("exists", hashes) => {
             call.reply.list(hashes.len());
-            for hash in hashes {
-                let hash = hash.to_ascii_lowercase();
-                call.reply.flag(RELEASE.contains(&&*hash) || hash == EXTEND || hash == REACQUIRE);
-            }
-            Ok(())
+            hashes.iter().for_each(|hash| call.reply.flag(SCRIPTS.contains(&&*hash.to_ascii_lowercase())));
         }
-        ("flush", _) => {
-            call.reply.ok();
-            Ok(())
-        }
-        _ => Err(NO_SCRIPTS.into()),
+        ("flush", _) => call.reply.ok(),
+        _ => return Err(NO_SCRIPTS.into()),
     }
+    Ok(())
 }
 
 fn function(call: &mut Call<'_>) -> Outcome {

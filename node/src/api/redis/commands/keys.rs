@@ -69,8 +69,7 @@ fn keys(call: &mut Call<'_>) -> Outcome {
     let pattern = call.args[1];
     let found: Vec<&Blob> =
         call.db.keys.iter(call.shards()).map(|(key, _)| key).filter(|key| matches(pattern, key)).collect();
-    call.reply.list(found.len());
-    found.iter().for_each(|key| call.reply.bulk(key));
+    call.reply.bulks(&found);
     Ok(())
 }
 
@@ -107,19 +106,14 @@ fn claim_copy(call: &mut Call<'_>, key: &[u8]) -> Outcome<bool> {
 
 fn copy_(call: &mut Call<'_>) -> Outcome {
     let (from, to) = (call.args[1], call.args[2]);
-    let (mut replaces, mut at) = (false, 3);
-    while at < call.args.len() {
-        match call.word(at).as_str() {
-            "replace" => replaces = true,
-            "db" if at + 1 < call.args.len() => {
-                at += 1;
-                if whole(call.args[at])? != 0 {
-                    return Err("ERR DB index is out of range".into());
-                }
-            }
+    let (mut replaces, mut rest) = (false, call.args[3..].iter());
+    while let Some(word) = rest.next() {
+        match word.to_ascii_lowercase().as_slice() {
+            b"replace" => replaces = true,
+            b"db" if whole(rest.next().ok_or(SYNTAX)?)? == 0 => {}
+            b"db" => return Err("ERR DB index is out of range".into()),
             _ => return Err(SYNTAX.into()),
         }
-        at += 1;
     }
     if from == to {
         return Err("ERR source and destination objects are the same".into());

@@ -6,8 +6,8 @@ use rejoin::LwwRegister;
 use rejoin::kernel::DotMap;
 
 use super::{
-    Call, Command, Flags, Growth, ONE, Outcome, SYNTAX, TWO, numbered_keys, positive, range, read, whole,
-    write,
+    Call, Command, Flags, Growth, ONE, Outcome, SYNTAX, TWO, count_option, numbered_keys, positive, range,
+    read, whole, write,
 };
 use crate::keyspace::entry::{Blob, ListPosition};
 use crate::keyspace::types::list::{End, Items, item};
@@ -28,21 +28,14 @@ pub(super) const COMMANDS: &[Command] = &[
     write("ltrim", 4, ONE, trim).with(Flags::FREES),
     read("lpos", -3, ONE, position),
     write("rpoplpush", 3, TWO, |call| move_(call, [End::Right, End::Left], None)).grows(Growth::Move),
-    write("lmove", 5, TWO, |call| {
-        let ends = ends(call)?;
-        move_(call, ends, None)
-    })
-    .grows(Growth::Move),
+    write("lmove", 5, TWO, |call| move_(call, ends(call)?, None)).grows(Growth::Move),
     write("brpoplpush", 4, TWO, |call| {
         let deadline = call.timeout(call.args[3])?;
         move_(call, [End::Right, End::Left], Some(deadline))
     })
     .grows(Growth::Move),
-    write("blmove", 6, TWO, |call| {
-        let (ends, deadline) = (ends(call)?, call.timeout(call.args[5])?);
-        move_(call, ends, Some(deadline))
-    })
-    .grows(Growth::Move),
+    write("blmove", 6, TWO, |call| move_(call, ends(call)?, Some(call.timeout(call.args[5])?)))
+        .grows(Growth::Move),
     write("blpop", -3, (1, -2, 1), |call| pop_or_wait(call, End::Left)).with(Flags::FREES),
     write("brpop", -3, (1, -2, 1), |call| pop_or_wait(call, End::Right)).with(Flags::FREES),
     write("lmpop", -4, super::COUNTED, |call| pop_from_any(call, 1)).with(Flags::FREES),
@@ -148,17 +141,10 @@ fn insert(call: &mut Call<'_>) -> Outcome {
         return Ok(());
     };
     // The new place is between the pivot and its neighbour.
-    let place = if is_before {
-        ListPosition::between(
-            items.range::<ListPosition>(..place).next_back().map(|(place, _)| place),
-            Some(place),
-        )
-    } else {
-        ListPosition::between(
-            Some(place),
-            items.range::<ListPosition>(place..).nth(1).map(|(place, _)| place),
-        )
-    };
+    let before = items.range::<ListPosition>(..place).next_back().map(|(place, _)| place);
+    let after = items.range::<ListPosition>(place..).nth(1).map(|(place, _)| place);
+    let (before, after) = if is_before { (before, Some(place)) } else { (Some(place), after) };
+    let place = ListPosition::between(before, after);
     call.reply.number(call.db.keys.set_item(key, place, new, "linsert"));
     Ok(())
 }
@@ -284,14 +270,7 @@ fn pop_from_any(call: &mut Call<'_>, at: usize) -> Outcome {
     let deadline = if at == 2 { Some(call.timeout(call.args[1])?) } else { None };
     let (keys, rest) = numbered_keys(call, at)?;
     let end = end_named(rest.first().ok_or(SYNTAX)?)?;
-    let count = match &rest[1..] {
-        [] => 1,
-        [word, count] if word.eq_ignore_ascii_case(b"count") => {
-            let count = positive(count).ok().filter(|count| *count > 0);
-            count.ok_or("ERR count should be greater than 0")?
-        }
-        _ => return Err(SYNTAX.into()),
-    };
+    let count = count_option(&rest[1..])?;
     for key in keys {
         if let Some(taken) = call.db.keys.pop(key, end, count)? {
             call.reply.list(2);

@@ -189,8 +189,7 @@ fn pubsub(call: &mut Call<'_>) -> Outcome {
             let all = if what == "channels" { &channels.exact } else { &channels.shards };
             let pattern = patterns.first().copied().unwrap_or(b"*");
             let found: Vec<&Blob> = all.keys().filter(|channel| matches(pattern, channel)).collect();
-            call.reply.list(found.len());
-            found.into_iter().for_each(|channel| call.reply.bulk(channel));
+            call.reply.bulks(&found);
         }
         (what @ ("numsub" | "shardnumsub"), named) => {
             let all = if what == "numsub" { &channels.exact } else { &channels.shards };

@@ -41,7 +41,7 @@ pub(super) const COMMANDS: &[Command] = &[
 
 /// The keys after which scans continue. Only the latest are kept. A scan whose cursor is gone
 /// begins again.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Cursors {
     keys: VecDeque<Blob>,
     /// The number of keys that were dropped.
@@ -174,8 +174,7 @@ fn scan(call: &mut Call<'_>) -> Outcome {
     });
     call.reply.list(2);
     call.reply.bulk(cursor.to_string().as_bytes());
-    call.reply.list(found.len());
-    found.iter().for_each(|key| call.reply.bulk(key));
+    call.reply.bulks(&found);
     Ok(())
 }
 

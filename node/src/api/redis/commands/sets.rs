@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use rejoin::OrSet;
 use rejoin::kernel::Newtype;
 
-use super::hashes::some;
+use super::hashes::{sample_options, some};
 use super::{
-    ALL, Call, Command, Flags, Growth, ONE, Outcome, Resets, SYNTAX, TWO, positive, read, whole, write,
+    ALL, Call, Command, Flags, Growth, ONE, Outcome, Resets, TWO, limit_option, optional_count, read, write,
 };
 use crate::db::budget::size_of_all;
 use crate::keyspace::entry::Blob;
@@ -75,33 +75,20 @@ fn members(call: &mut Call<'_>) -> Outcome {
 }
 
 fn any(call: &mut Call<'_>) -> Outcome {
-    let set = call.db.keys.set(call.args[1]);
-    match call.args[2..] {
-        [] => {
-            let found = set?.and_then(|set| random(set.inner()));
-            call.reply.maybe(found.map(|(member, _)| &**member));
-        }
-        [count] => {
-            let count = whole(count)?;
-            if count < -(i64::MAX / 2) {
-                return Err("ERR value is out of range".into());
-            }
-            let found = set?.map_or_else(Vec::new, |set| some(set.inner(), count));
-            call.reply.list(found.len());
-            found.into_iter().for_each(|(member, _)| call.reply.bulk(member));
-        }
-        _ => return Err(SYNTAX.into()),
-    }
+    let (options, set) = (sample_options(call, None)?, call.db.keys.set(call.args[1])?.map(Newtype::inner));
+    let Some((count, _)) = options else {
+        call.reply.maybe(set.and_then(random).map(|(member, _)| &**member));
+        return Ok(());
+    };
+    let found = set.map_or_else(Vec::new, |set| some(set, count));
+    call.reply.list(found.len());
+    found.into_iter().for_each(|(member, _)| call.reply.bulk(member));
     Ok(())
 }
 
 fn pop(call: &mut Call<'_>) -> Outcome {
     let key = call.args[1];
-    let count = match call.args[2..] {
-        [] => None,
-        [count] => Some(positive(count)?),
-        _ => return Err(SYNTAX.into()),
-    };
+    let count = optional_count(call)?;
     let set = call.db.keys.set(key)?;
     let wanted = i64::try_from(count.unwrap_or(1)).unwrap_or(i64::MAX);
     let found: Vec<Blob> = set.map_or_else(Vec::new, |set| {
@@ -136,7 +123,7 @@ fn move_(call: &mut Call<'_>) -> Outcome {
     Ok(())
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Combined {
     Union,
     Intersection,
@@ -191,15 +178,7 @@ fn store(call: &mut Call<'_>, how: Combined, event: &'static str) -> Outcome {
 
 fn count_common(call: &mut Call<'_>) -> Outcome {
     let (keys, rest) = super::numbered_keys(call, 1)?;
-    let max = match rest {
-        [] => 0,
-        [word, max] if word.eq_ignore_ascii_case(b"limit") => {
-            positive(max).map_err(|_| "ERR LIMIT can't be negative")?
-        }
-        _ => return Err(SYNTAX.into()),
-    };
-    // As in Redis, a limit of 0 means that there is none.
-    let found = combined(call, keys, Combined::Intersection, if max == 0 { usize::MAX } else { max })?;
+    let found = combined(call, keys, Combined::Intersection, limit_option(rest)?)?;
     call.reply.number(found.len());
     Ok(())
 }

@@ -50,39 +50,21 @@ struct Options<'a> {
 
 impl<'a> Options<'a> {
     fn read(args: &[&'a [u8]], may_store: bool) -> Outcome<Self> {
-        let (mut options, mut rest) = (Options::default(), &args[2..]);
-        while let [word, after @ ..] = rest {
-            rest = match (word.to_ascii_lowercase().as_slice(), after) {
-                (b"asc", after) => {
-                    options.is_descending = false;
-                    after
-                }
-                (b"desc", after) => {
-                    options.is_descending = true;
-                    after
-                }
-                (b"alpha", after) => {
-                    options.is_text = true;
-                    after
-                }
-                (b"limit", [offset, count, after @ ..]) => {
+        let (mut options, mut rest) = (Options::default(), args[2..].iter().copied());
+        while let Some(word) = rest.next() {
+            match word.to_ascii_lowercase().as_slice() {
+                b"asc" => options.is_descending = false,
+                b"desc" => options.is_descending = true,
+                b"alpha" => options.is_text = true,
+                b"limit" => {
+                    let (offset, count) = rest.next().zip(rest.next()).ok_or(SYNTAX)?;
                     options.limit = Some((whole(offset)?, whole(count)?));
-                    after
                 }
-                (b"store", [key, after @ ..]) if may_store => {
-                    options.store = Some(key);
-                    after
-                }
-                (b"by", [pattern, after @ ..]) => {
-                    options.by = Some(pattern);
-                    after
-                }
-                (b"get", [pattern, after @ ..]) => {
-                    options.get.push(pattern);
-                    after
-                }
+                b"store" if may_store => options.store = Some(rest.next().ok_or(SYNTAX)?),
+                b"by" => options.by = Some(rest.next().ok_or(SYNTAX)?),
+                b"get" => options.get.push(rest.next().ok_or(SYNTAX)?),
                 _ => return Err(SYNTAX.into()),
-            };
+            }
         }
         Ok(options)
     }

@@ -8,12 +8,11 @@ use std::borrow::Borrow;
 use rejoin::Total;
 use rejoin::kernel::DotMap;
 
-use super::hashes::some;
+use self::ranges::By;
+use super::hashes::{sample_options, some};
+use super::sets::Combined;
 use super::table::counted;
-use super::{
-    Args, Call, Command, Flags, Growth, ONE, Outcome, REMOVES_MEMBERS, Resets, SYNTAX, positive, read, whole,
-    write,
-};
+use super::{Args, Call, Command, Flags, Growth, ONE, Outcome, REMOVES_MEMBERS, Resets, SYNTAX, read, write};
 use crate::api::redis::reply::Reply;
 use crate::cluster::catch_up::Effect;
 use crate::error::Error;
@@ -33,20 +32,20 @@ pub(super) const COMMANDS: &[Command] = &[
     read("zrank", 3, ONE, |call| rank(call, false)),
     read("zrevrank", 3, ONE, |call| rank(call, true)),
     read("zrandmember", -2, ONE, any),
-    read("zrange", -4, ONE, |call| ranges::range(call, ranges::Variant::Any)),
-    read("zrevrange", -4, ONE, |call| ranges::range(call, ranges::Variant::RanksBackwards)),
-    read("zrangebyscore", -4, ONE, |call| ranges::range(call, ranges::Variant::Scores)),
-    read("zrevrangebyscore", -4, ONE, |call| ranges::range(call, ranges::Variant::ScoresBackwards)),
-    read("zrangebylex", -4, ONE, |call| ranges::range(call, ranges::Variant::Names)),
-    read("zrevrangebylex", -4, ONE, |call| ranges::range(call, ranges::Variant::NamesBackwards)),
+    read("zrange", -4, ONE, |call| ranges::range(call, None)),
+    read("zrevrange", -4, ONE, |call| ranges::range(call, Some((By::Rank, true)))),
+    read("zrangebyscore", -4, ONE, |call| ranges::range(call, Some((By::Score, false)))),
+    read("zrevrangebyscore", -4, ONE, |call| ranges::range(call, Some((By::Score, true)))),
+    read("zrangebylex", -4, ONE, |call| ranges::range(call, Some((By::Name, false)))),
+    read("zrevrangebylex", -4, ONE, |call| ranges::range(call, Some((By::Name, true)))),
     write("zrangestore", -5, super::TWO, ranges::store).resets(Resets::First).grows(Growth::FirstSource),
-    read("zcount", 4, ONE, |call| ranges::count(call, ranges::By::Score)),
-    read("zlexcount", 4, ONE, |call| ranges::count(call, ranges::By::Name)),
-    write("zremrangebyrank", 4, ONE, |call| ranges::remove(call, ranges::By::Rank, "zremrangebyrank"))
+    read("zcount", 4, ONE, |call| ranges::count(call, By::Score)),
+    read("zlexcount", 4, ONE, |call| ranges::count(call, By::Name)),
+    write("zremrangebyrank", 4, ONE, |call| ranges::remove(call, By::Rank, "zremrangebyrank"))
         .with(Flags::FREES),
-    write("zremrangebyscore", 4, ONE, |call| ranges::remove(call, ranges::By::Score, "zremrangebyscore"))
+    write("zremrangebyscore", 4, ONE, |call| ranges::remove(call, By::Score, "zremrangebyscore"))
         .with(Flags::FREES),
-    write("zremrangebylex", 4, ONE, |call| ranges::remove(call, ranges::By::Name, "zremrangebylex"))
+    write("zremrangebylex", 4, ONE, |call| ranges::remove(call, By::Name, "zremrangebylex"))
         .with(Flags::FREES),
     write("zpopmin", -2, ONE, |call| ranges::pop(call, false)).with(Flags::FREES),
     write("zpopmax", -2, ONE, |call| ranges::pop(call, true)).with(Flags::FREES),
@@ -60,19 +59,19 @@ pub(super) const COMMANDS: &[Command] = &[
     write("bzmpop", -5, super::COUNTED_AFTER_ONE, |call| ranges::pop_from_any(call, 2))
         .with(Flags::FREES)
         .with(Flags::AWAITS_SORTED),
-    read("zunion", -3, super::COUNTED, |call| combined::read(call, combined::How::Union)),
-    read("zinter", -3, super::COUNTED, |call| combined::read(call, combined::How::Intersection)),
-    read("zdiff", -3, super::COUNTED, |call| combined::read(call, combined::How::Difference)),
+    read("zunion", -3, super::COUNTED, |call| combined::read(call, Combined::Union)),
+    read("zinter", -3, super::COUNTED, |call| combined::read(call, Combined::Intersection)),
+    read("zdiff", -3, super::COUNTED, |call| combined::read(call, Combined::Difference)),
     read("zintercard", -3, super::COUNTED, combined::count),
-    write("zunionstore", -4, ONE, |call| combined::store(call, combined::How::Union, "zunionstore"))
+    write("zunionstore", -4, ONE, |call| combined::store(call, Combined::Union, "zunionstore"))
         .more_keys(|args| counted(args, 2))
         .resets(Resets::First)
         .grows(Growth::Sum),
-    write("zinterstore", -4, ONE, |call| combined::store(call, combined::How::Intersection, "zinterstore"))
+    write("zinterstore", -4, ONE, |call| combined::store(call, Combined::Intersection, "zinterstore"))
         .more_keys(|args| counted(args, 2))
         .resets(Resets::First)
         .grows(Growth::Smallest),
-    write("zdiffstore", -4, ONE, |call| combined::store(call, combined::How::Difference, "zdiffstore"))
+    write("zdiffstore", -4, ONE, |call| combined::store(call, Combined::Difference, "zdiffstore"))
         .more_keys(|args| counted(args, 2))
         .resets(Resets::First)
         .grows(Growth::FirstSource),
@@ -136,10 +135,7 @@ fn add(call: &mut Call<'_>) -> Outcome {
 }
 
 fn add_one(call: &mut Call<'_>, (by, member): (f64, &[u8]), condition: Condition) -> Outcome {
-    match call.db.keys.increment_score(call.args[1], member, by, condition)? {
-        Some(score) => call.reply.float(score),
-        None => call.reply.null(),
-    }
+    call.reply.maybe_float(call.db.keys.increment_score(call.args[1], member, by, condition)?);
     Ok(())
 }
 
@@ -160,10 +156,7 @@ fn len(call: &mut Call<'_>) -> Outcome {
 }
 
 fn score(call: &mut Call<'_>) -> Outcome {
-    match call.db.keys.sorted(call.args[1])?.and_then(|members| members.get(call.args[2])) {
-        Some(member) => call.reply.float(member.score()),
-        None => call.reply.null(),
-    }
+    call.reply.maybe_float(call.db.keys.score(call.args[1], call.args[2])?);
     Ok(())
 }
 
@@ -171,17 +164,14 @@ fn scores(call: &mut Call<'_>) -> Outcome {
     let members = call.db.keys.sorted(call.args[1])?;
     call.reply.list(call.args.len() - 2);
     for member in &call.args[2..] {
-        match members.and_then(|members| members.get(*member)) {
-            Some(member) => call.reply.float(member.score()),
-            None => call.reply.null(),
-        }
+        call.reply.maybe_float(members.and_then(|members| members.get(*member)).map(Field::score));
     }
     Ok(())
 }
 
 fn rank(call: &mut Call<'_>, is_backwards: bool) -> Outcome {
     let (key, member) = (call.args[1], call.args[2]);
-    let score = call.db.keys.sorted(key)?.and_then(|members| members.get(member)).map(Field::score);
+    let score = call.db.keys.score(key, member)?;
     let Some((score, ranks)) = score.zip(call.db.keys.ranks(key)) else {
         call.reply.null();
         return Ok(());
@@ -195,19 +185,10 @@ fn rank(call: &mut Call<'_>, is_backwards: bool) -> Outcome {
 
 fn any(call: &mut Call<'_>) -> Outcome {
     let members = call.db.keys.sorted(call.args[1]);
-    let Some(count) = call.args.get(2) else {
+    let Some((count, with_scores)) = sample_options(call, Some("withscores"))? else {
         call.reply.maybe(members?.and_then(random).map(|(member, _)| &**member));
         return Ok(());
     };
-    let with_scores = match call.args.len() {
-        3 => false,
-        4 if call.word(3) == "withscores" => true,
-        _ => return Err(SYNTAX.into()),
-    };
-    let count = whole(count)?;
-    if count < -(i64::MAX / 2) || with_scores && count < -(i64::MAX / 4) {
-        return Err("ERR value is out of range".into());
-    }
     let found = members?.map_or_else(Vec::new, |members| some(members, count));
     let rows = found.iter().map(|(member, score)| (Total::new(score.score()), (*member).clone()));
     answer(call.reply, found.len(), rows, with_scores);
@@ -232,9 +213,4 @@ fn answer(reply: &mut Reply, len: usize, rows: impl Iterator<Item: Borrow<Row>>,
             reply.float(score.get());
         }
     }
-}
-
-/// Reads the number after a word such as `LIMIT` or `COUNT`.
-fn count_of(text: &[u8], error: &'static str) -> Outcome<usize> {
-    positive(text).map_err(|_| error.into())
 }

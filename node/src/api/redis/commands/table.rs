@@ -10,7 +10,6 @@ use crate::db::Db;
 use crate::db::request::ShardList;
 use crate::keyspace::sharding::Sharding;
 
-#[derive(Debug)]
 pub(crate) struct Command {
     pub(super) name: &'static str,
     /// The number of arguments, including the name. If it is negative, there may be more.
@@ -53,7 +52,7 @@ pub(super) enum Kind {
     Other,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub(crate) struct Flags(u16);
 
 impl Flags {
@@ -80,7 +79,6 @@ impl Flags {
 }
 
 /// The counters that a write may reset: see [`catch_up`](crate::cluster::catch_up).
-#[derive(Debug)]
 pub(super) enum Resets {
     Nothing,
     /// Those in all of its keys, unless the effect says otherwise.
@@ -100,7 +98,6 @@ pub(super) const DELETES: Resets = Resets::Keys(|_| Effect::Delete);
 pub(super) const REMOVES_MEMBERS: Resets = Resets::Keys(|args| Effect::RemoveMembers(args[2..].to_vec()));
 
 /// The data that a write adds: see [`forecast`](super::forecast).
-#[derive(Debug)]
 pub(super) enum Growth {
     /// Its arguments, to its last key.
     Arguments,

@@ -9,7 +9,7 @@ use crate::cli::sim::measure::time;
 use crate::cli::sim::play::Play;
 use crate::cli::sim::setup::Setup;
 use crate::cli::sim::stage::Stage;
-use crate::cli::sim::summary::Told;
+use crate::cli::sim::summary::Summary;
 
 const NAMES: [&str; 4] = ["Centre", "Harbour", "Station", "Airport"];
 const TITLES: [&str; 3] = ["Emma", "Moby-Dick", "Walden"];
@@ -107,9 +107,7 @@ impl Tale<'_> {
     fn call(&mut self, branch: usize) {
         let others = (0..self.play.world.nodes()).filter(|other| *other != branch);
         let Some(other) = others.max_by_key(|other| self.events(*other)) else { return };
-        let Some(token) = self.play.world.replica(other).map(|replica| replica.version().clone()) else {
-            return;
-        };
+        let token = self.play.version(other);
         // The branch already has all events of the other one.
         if self.play.has(branch, &token) {
             return;
@@ -155,7 +153,7 @@ impl Tale<'_> {
     }
 }
 
-pub(super) fn run(stage: &mut Stage, setup: &Setup) -> Told {
+pub(super) fn run(stage: &mut Stage, setup: &Setup) -> (Summary, String) {
     let network = Network { delay: Delay::LongTail { least: 20, mean: 40 }, loss: 20, doubled: 5 };
     let schedule = Schedule { seed: setup.seed, nodes: 2, network, steps: Vec::new() };
     let mut options = Options::default();
@@ -219,5 +217,5 @@ pub(super) fn run(stage: &mut Stage, setup: &Setup) -> Told {
     chart.y = "sales that branches lack, in total".into();
     chart.rescale_x(1.0 / 3_600.0);
     debug_assert_eq!(summary.replicas, 4);
-    Told::new(summary, chart.to_svg())
+    (summary, chart.to_svg())
 }

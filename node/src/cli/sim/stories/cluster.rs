@@ -13,7 +13,7 @@ use crate::cli::sim::measure::time;
 use crate::cli::sim::plot::{Chart, Series};
 use crate::cli::sim::setup::Setup;
 use crate::cli::sim::stage::Stage;
-use crate::cli::sim::summary::{Summary, Told};
+use crate::cli::sim::summary::Summary;
 use crate::config::Serve;
 use crate::jetstream::simulated::{self, DELAY, Node, RATE, Servers, Shard, Traffic};
 use crate::keyspace::sharding::Sharding;
@@ -70,7 +70,7 @@ struct Cluster<'a> {
     summary: Summary,
 }
 
-pub(super) fn run(stage: &mut Stage, setup: &Setup) -> Told {
+pub(super) fn run(stage: &mut Stage, setup: &Setup) -> (Summary, String) {
     let nodes = setup.nodes.unwrap_or(4);
     let sharding = Sharding::try_from((nodes * FILLED) as u32).expect("there are at most 1,000 nodes");
     let title = format!(
@@ -112,7 +112,7 @@ pub(super) fn run(stage: &mut Stage, setup: &Setup) -> Told {
             summary.rounds = summary.rounds.max(repair.rounds());
             chart.series.push(Series::line(name, repair.behind).in_colour(colour));
         }
-        Told::new(summary, chart.to_svg())
+        (summary, chart.to_svg())
     })
 }
 

@@ -9,7 +9,7 @@ use crate::cli::sim::measure::{percentile, time};
 use crate::cli::sim::plot::{Bar, Bars};
 use crate::cli::sim::setup::Setup;
 use crate::cli::sim::stage::Stage;
-use crate::cli::sim::summary::{Summary, Told};
+use crate::cli::sim::summary::Summary;
 
 /// The number of faults of each kind.
 #[derive(Default)]
@@ -58,13 +58,10 @@ fn violations(schedule: &Schedule, report: &Report, options: &Options) -> Vec<St
     report.violations.iter().map(|it| format!("seed {}: {it}", schedule.seed)).chain([shrunk]).collect()
 }
 
-pub(super) fn run(stage: &mut Stage, setup: &Setup) -> Told {
+pub(super) fn run(stage: &mut Stage, setup: &Setup) -> (Summary, String) {
     let seeds = setup.seeds.unwrap_or(60);
-    let faults = {
-        let mut faults = Faults::default();
-        faults.nodes = setup.nodes.unwrap_or(faults.nodes);
-        faults
-    };
+    let mut faults = Faults::default();
+    faults.nodes = setup.nodes.unwrap_or(faults.nodes);
     stage.begin(
         &format!(
             "FAULTS: {} seeds, with up to {} nodes each, and faults of every kind.",
@@ -143,14 +140,9 @@ pub(super) fn run(stage: &mut Stage, setup: &Setup) -> Told {
     ];
     let bars = [10, 25, 50, 75, 90, 95, 100].map(|percent| {
         let value = percentile(&mut repairs, percent);
-        Bar {
-            label: format!("{percent} % of the worlds"),
-            colour: 0,
-            value: value as f64,
-            figure: time(value),
-        }
+        Bar { label: format!("{percent} % of the worlds"), colour: 0, value }
     });
     let title = format!("faults: how long until all are equal ({seeds} seeds)");
-    let svg = Bars { title, names: Vec::new(), rows: bars.into() }.to_svg();
-    Told::new(summary, svg)
+    let svg = Bars { title, names: Vec::new(), rows: bars.into(), unit: time }.to_svg();
+    (summary, svg)
 }

@@ -10,7 +10,7 @@ use crate::cli::sim::play::Play;
 use crate::cli::sim::plot::{Chart, Series};
 use crate::cli::sim::setup::Setup;
 use crate::cli::sim::stage::Stage;
-use crate::cli::sim::summary::Told;
+use crate::cli::sim::summary::Summary;
 
 /// Writes that are rumours.
 #[derive(Default)]
@@ -69,7 +69,7 @@ pub(crate) fn spread_to_all(nodes: usize, fanout: usize, seed: u64) -> (u64, f64
 fn spread(play: &mut Play<'_, Rumours>) -> Vec<u64> {
     let since = play.now();
     play.world.write_with(0, |rumours| _ = rumours.insert(1));
-    let token = play.world.replica(0).map(|replica| replica.version().clone()).unwrap_or_default();
+    let token = play.version(0);
     let mut waiting: Vec<usize> = (0..play.world.nodes()).collect();
     let mut knew = Vec::new();
     // With a mistake in the protocol, some nodes might never receive the rumour.
@@ -101,7 +101,7 @@ fn rows(nodes: usize, knew: &[u64], theory: &[f64]) -> Vec<String> {
     rows
 }
 
-pub(super) fn run(stage: &mut Stage, setup: &Setup) -> Told {
+pub(super) fn run(stage: &mut Stage, setup: &Setup) -> (Summary, String) {
     let (nodes, fanout) = (setup.nodes.unwrap_or(300), setup.fanout.unwrap_or(1));
     let drawn = if fanout == 1 { "a random peer".into() } else { format!("{fanout} random peers") };
     stage.begin(
@@ -180,7 +180,7 @@ pub(super) fn run(stage: &mut Stage, setup: &Setup) -> Told {
         ("rumour_bytes_per_node", sent as f64 / nodes as f64),
     ];
     let chart = chart(nodes, &knew, rumour.fanout, &theory);
-    Told::new(summary, chart.to_svg())
+    (summary, chart.to_svg())
 }
 
 fn chart(nodes: usize, knew: &[u64], links: usize, theory: &[f64]) -> Chart {

@@ -7,7 +7,7 @@ use crate::cli::sim::measure::time;
 use crate::cli::sim::play::Play;
 use crate::cli::sim::setup::Setup;
 use crate::cli::sim::stage::Stage;
-use crate::cli::sim::summary::Told;
+use crate::cli::sim::summary::Summary;
 
 const NAMES: [&str; 5] = ["Ada", "Ben", "Cleo", "Dan", "Eve"];
 
@@ -136,7 +136,7 @@ impl Tale<'_> {
         self.trade(1_000);
         self.play.world.write_with(0, |entries| entries.entry("cut".into()).visits.add(1));
         // The version after the write contains the write, so a node that covers it has received it.
-        let token = self.play.world.replica(0).map(|replica| replica.version().clone()).unwrap_or_default();
+        let token = self.play.version(0);
         let took = self.play.pass_until_has(2, &token, 5_000);
         self.play.check(took.is_some(), || "a write did not get around a cut connection".into());
         if let Some(took) = took {
@@ -199,7 +199,7 @@ impl Tale<'_> {
     }
 }
 
-pub(super) fn run(stage: &mut Stage, setup: &Setup) -> Told {
+pub(super) fn run(stage: &mut Stage, setup: &Setup) -> (Summary, String) {
     let nodes = setup.nodes.unwrap_or(NAMES.len());
     let network = Network { delay: Delay::Uniform(10, 60), loss: 20, doubled: 10 };
     let schedule = Schedule { seed: setup.seed, nodes, network, steps: Vec::new() };
@@ -238,5 +238,5 @@ pub(super) fn run(stage: &mut Stage, setup: &Setup) -> Told {
     tale.play.pass(500);
     tale.play.show();
     let (summary, chart) = tale.play.finish("nodes", network.delay.mean());
-    Told::new(summary, chart.to_svg())
+    (summary, chart.to_svg())
 }

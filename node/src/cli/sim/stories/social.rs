@@ -10,7 +10,7 @@ use crate::cli::sim::measure::{percentile, time};
 use crate::cli::sim::play::Play;
 use crate::cli::sim::setup::Setup;
 use crate::cli::sim::stage::Stage;
-use crate::cli::sim::summary::Told;
+use crate::cli::sim::summary::Summary;
 
 const READERS: u64 = 12;
 /// The time for which a reader waits at a node that lacks what the reader has seen, before going
@@ -175,11 +175,9 @@ impl Tale<'_> {
             }
             _ => {}
         }
-        if let Some(feed) = self.play.world.replica(node) {
-            // The reader may have seen anything on this node, so the token covers all of it.
-            self.readers[who].token = feed.version().clone();
-            self.readers[who].at = node;
-        }
+        // The reader may have seen anything on this node, so the token covers all of it.
+        self.readers[who].token = self.play.version(node);
+        self.readers[who].at = node;
     }
 
     fn report_visits(&mut self, when: &str) {
@@ -199,7 +197,7 @@ impl Tale<'_> {
     }
 }
 
-pub(super) fn run(stage: &mut Stage, setup: &Setup) -> Told {
+pub(super) fn run(stage: &mut Stage, setup: &Setup) -> (Summary, String) {
     let nodes = setup.nodes.unwrap_or(6);
     let network = Network { delay: Delay::LongTail { least: 10, mean: 60 }, loss: 30, doubled: 10 };
     let schedule = Schedule { seed: setup.seed, nodes, network, steps: Vec::new() };
@@ -275,5 +273,5 @@ pub(super) fn run(stage: &mut Stage, setup: &Setup) -> Told {
         ("posts", posts as f64),
         ("likes", likes as f64),
     ];
-    Told::new(summary, chart.to_svg())
+    (summary, chart.to_svg())
 }

@@ -10,7 +10,7 @@ use crate::cli::sim::play::Play;
 use crate::cli::sim::plot::{Bar, Bars};
 use crate::cli::sim::setup::Setup;
 use crate::cli::sim::stage::Stage;
-use crate::cli::sim::summary::Told;
+use crate::cli::sim::summary::Summary;
 
 const REGIONS: [&str; 3] = ["Europe", "America", "Asia"];
 /// The master is in Europe. Asia is cut off for a while.
@@ -128,14 +128,11 @@ impl Tale<'_> {
     }
 
     fn write(&mut self, region: usize, key: usize) {
-        let Some(before) = self.play.world.replica(region).map(|replica| replica.version().clone()) else {
-            return;
-        };
+        let before = self.play.version(region);
         let value = self.random.below(1_000);
         self.play.world.write_with(region, |entries| entries.entry(format!("key{key}")).price.set(value));
-        let Some(replica) = self.play.world.replica(region) else { return };
         // The version of this write alone shows when each replica has it.
-        let event = replica.version().difference(&before);
+        let event = self.play.version(region).difference(&before);
         self.written.push(Written { key, at: self.play.now(), event, everywhere: None });
     }
 
@@ -187,7 +184,7 @@ impl Tale<'_> {
     }
 }
 
-pub(super) fn run(stage: &mut Stage, setup: &Setup) -> Told {
+pub(super) fn run(stage: &mut Stage, setup: &Setup) -> (Summary, String) {
     let network = Network { delay: delay(0, 1), loss: LOSS, doubled: 0 };
     let schedule = Schedule { seed: setup.seed, nodes: REGIONS.len(), network, steps: Vec::new() };
     let mut options = Options::default();
@@ -262,7 +259,7 @@ pub(super) fn run(stage: &mut Stage, setup: &Setup) -> Told {
     summary.repair_ms = took.unwrap_or(summary.repair_ms);
     summary.rounds = summary.repair_ms.div_ceil(2 * mean);
     summary.measured = measured;
-    Told::new(summary, svg)
+    (summary, svg)
 }
 
 fn bars(tale: &mut Tale<'_>) -> Bars {
@@ -270,22 +267,19 @@ fn bars(tale: &mut Tale<'_>) -> Bars {
     for (region, name) in REGIONS.iter().enumerate() {
         for (colour, seen) in [&mut tale.strong[region], &mut tale.eventual[region]].into_iter().enumerate() {
             let way = ["master", "replicas"][colour];
-            let mut bar = |what: &str, value: u64| {
-                let figure = format!("{value} ms");
+            for (what, times) in [("write", &mut seen.writes), ("read", &mut seen.reads)] {
                 bars.push(Bar {
                     label: format!("{name}: {what}, {way}"),
                     colour,
-                    value: value as f64,
-                    figure,
+                    value: percentile(times, 50),
                 });
-            };
-            bar("write", percentile(&mut seen.writes, 50));
-            bar("read", percentile(&mut seen.reads, 50));
+            }
         }
     }
     Bars {
         title: "strong: median latency for clients, by region".into(),
         names: vec!["single master in Europe".into(), "a replica in each region".into()],
         rows: bars,
+        unit: |millis| format!("{millis} ms"),
     }
 }

@@ -11,7 +11,7 @@ use super::nodes;
 use crate::cli::sim::play::Play;
 use crate::cli::sim::setup::Setup;
 use crate::cli::sim::stage::Stage;
-use crate::cli::sim::summary::Told;
+use crate::cli::sim::summary::Summary;
 
 const REGIONS: [&str; 4] = ["Europe", "Africa", "America", "Asia"];
 const ASIA: usize = 3;
@@ -181,7 +181,7 @@ impl Tale<'_> {
     }
 }
 
-pub(super) fn run(stage: &mut Stage, setup: &Setup) -> Told {
+pub(super) fn run(stage: &mut Stage, setup: &Setup) -> (Summary, String) {
     let network = Network { delay: Delay::Uniform(40, 160), loss: 30, doubled: 10 };
     let schedule = Schedule { seed: setup.seed, nodes: REGIONS.len(), network, steps: Vec::new() };
     let length = 12_500;
@@ -252,26 +252,22 @@ pub(super) fn run(stage: &mut Stage, setup: &Setup) -> Told {
     report_end(&mut tale);
     tale.play.pass(300);
     tale.play.show();
-    let oversold = oversold(&tale);
     let measured = vec![
         ("sold_by_right", tale.by_right.iter().sum::<u64>() as f64),
         ("sold_by_sight", tale.by_sight.iter().sum::<u64>() as f64),
-        (
-            "oversold_by_right",
-            tale.by_right.iter().map(|sold| sold.saturating_sub(DELIVERED)).sum::<u64>() as f64,
-        ),
-        ("oversold_by_sight", oversold as f64),
+        ("oversold_by_right", oversold(tale.by_right) as f64),
+        ("oversold_by_sight", oversold(tale.by_sight) as f64),
         ("rights_moved", tale.moved as f64),
         ("turned_away", tale.turned_away as f64),
     ];
     let (mut summary, chart) = tale.play.finish("warehouse", network.delay.mean());
     summary.measured = measured;
-    Told::new(summary, chart.to_svg())
+    (summary, chart.to_svg())
 }
 
-/// Returns the number of copies that were sold by sight although they do not exist.
-fn oversold(tale: &Tale<'_>) -> u64 {
-    tale.by_sight.iter().map(|sold| sold.saturating_sub(DELIVERED)).sum()
+/// Returns the number of copies that were sold although they do not exist.
+fn oversold(sold: [u64; 3]) -> u64 {
+    sold.iter().map(|sold| sold.saturating_sub(DELIVERED)).sum()
 }
 
 fn report_end(tale: &mut Tale<'_>) {
@@ -292,7 +288,7 @@ fn report_end(tale: &mut Tale<'_>) {
         }
     }
     let [right, sight] = [&tale.by_right, &tale.by_sight].map(|sold| sold.iter().sum::<u64>());
-    let (oversold, away) = (oversold(tale), tale.turned_away);
+    let (oversold, away) = (oversold(tale.by_sight), tale.turned_away);
     tale.play.say(format!(
         "By sight, {sight} copies were sold of {}, and {oversold} of them do not exist. By right, {right} \
         were sold, and none too many. {away} customers were turned away, because no right arrived in time.",

@@ -5,22 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rejoin::Total;
 
+use super::answer;
 use super::ranges::replace;
-use super::{answer, count_of};
-use crate::api::redis::commands::{Args, Call, Outcome, SYNTAX, whole};
+use crate::api::redis::commands::sets::Combined;
+use crate::api::redis::commands::{Args, Call, Outcome, SYNTAX, limit_option, whole};
 use crate::error::Error;
 use crate::keyspace::entry::Blob;
 use crate::keyspace::entry::decimal::float;
 use crate::keyspace::ranks::Row;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum How {
-    Union,
-    Intersection,
-    Difference,
-}
-
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Default)]
 enum Aggregate {
     #[default]
     Sum,
@@ -64,7 +58,7 @@ fn members(call: &Call<'_>, key: &[u8], weight: f64) -> Outcome<Members> {
 }
 
 /// Combines the sets of some keys. Returns the members by score, and whether the scores are wanted.
-fn combine(call: &Call<'_>, at: usize, how: How) -> Outcome<(Vec<Row>, bool)> {
+fn combine(call: &Call<'_>, at: usize, how: Combined) -> Outcome<(Vec<Row>, bool)> {
     let (keys, options) = keys(call, at)?;
     let (mut weights, mut aggregate, mut with_scores) = (vec![1.0; keys.len()], Aggregate::Sum, false);
     let mut rest = options.iter();
@@ -72,12 +66,12 @@ fn combine(call: &Call<'_>, at: usize, how: How) -> Outcome<(Vec<Row>, bool)> {
         match option.to_ascii_lowercase().as_slice() {
             // A difference keeps the scores of the first set, so it has neither weights nor an
             // aggregate.
-            b"weights" if how != How::Difference => {
+            b"weights" if how != Combined::Difference => {
                 for weight in &mut weights {
                     *weight = float(rest.next().ok_or(SYNTAX)?).ok_or("ERR weight value is not a float")?;
                 }
             }
-            b"aggregate" if how != How::Difference => {
+            b"aggregate" if how != Combined::Difference => {
                 aggregate = match rest.next().map(|how| how.to_ascii_lowercase()).as_deref() {
                     Some(b"sum") => Aggregate::Sum,
                     Some(b"min") => Aggregate::Min,
@@ -95,17 +89,17 @@ fn combine(call: &Call<'_>, at: usize, how: How) -> Outcome<(Vec<Row>, bool)> {
     for set in sets {
         let set = set?;
         match how {
-            How::Union => {
+            Combined::Union => {
                 for (member, score) in set {
                     all.entry(member).and_modify(|sum| *sum = aggregate.of(*sum, score)).or_insert(score);
                 }
             }
-            How::Intersection => all.retain(|member, sum| {
+            Combined::Intersection => all.retain(|member, sum| {
                 let score = set.get(member);
                 score.into_iter().for_each(|score| *sum = aggregate.of(*sum, *score));
                 score.is_some()
             }),
-            How::Difference => all.retain(|member, _| !set.contains_key(member)),
+            Combined::Difference => all.retain(|member, _| !set.contains_key(member)),
         }
     }
     let mut rows: Vec<Row> = all.into_iter().map(|(member, score)| (Total::new(score), member)).collect();
@@ -113,13 +107,13 @@ fn combine(call: &Call<'_>, at: usize, how: How) -> Outcome<(Vec<Row>, bool)> {
     Ok((rows, with_scores))
 }
 
-pub(super) fn read(call: &mut Call<'_>, how: How) -> Outcome {
+pub(super) fn read(call: &mut Call<'_>, how: Combined) -> Outcome {
     let (rows, with_scores) = combine(call, 1, how)?;
     answer(call.reply, rows.len(), rows.iter(), with_scores);
     Ok(())
 }
 
-pub(super) fn store(call: &mut Call<'_>, how: How, event: &'static str) -> Outcome {
+pub(super) fn store(call: &mut Call<'_>, how: Combined, event: &'static str) -> Outcome {
     let (rows, _) = combine(call, 2, how)?;
     replace(call, call.args[1], &rows, event)?;
     call.reply.number(rows.len());
@@ -128,18 +122,13 @@ pub(super) fn store(call: &mut Call<'_>, how: How, event: &'static str) -> Outco
 
 pub(super) fn count(call: &mut Call<'_>) -> Outcome {
     let (keys, options) = keys(call, 1)?;
-    let max = match options {
-        [] => 0,
-        [word, max] if word.eq_ignore_ascii_case(b"limit") => count_of(max, "ERR LIMIT can't be negative")?,
-        _ => return Err(SYNTAX.into()),
-    };
+    let max = limit_option(options)?;
     // Only two sets are copied at a time, since a request can name a large one many times.
     let mut common = members(call, keys[0], 1.0)?;
     for key in keys[1..].iter().collect::<BTreeSet<_>>() {
         let set = members(call, key, 1.0)?;
         common.retain(|member, _| set.contains_key(member));
     }
-    // As in Redis, a limit of 0 means that there is none.
-    call.reply.number(common.len().min(if max == 0 { usize::MAX } else { max }));
+    call.reply.number(common.len().min(max));
     Ok(())
 }

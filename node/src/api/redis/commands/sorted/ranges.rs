@@ -4,28 +4,19 @@ use core::ops::Range;
 
 use rejoin::Total;
 
-use super::{answer, count_of};
-use crate::api::redis::commands::{self, Call, Outcome, SYNTAX, numbered_keys, positive, whole};
+use super::answer;
+use crate::api::redis::commands::{
+    self, Call, Outcome, SYNTAX, count_option, numbered_keys, optional_count, whole,
+};
 use crate::db::budget::size_of_all;
 use crate::keyspace::entry::decimal::float;
 use crate::keyspace::ranks::{Ranks, Row};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum By {
     Rank,
     Score,
     Name,
-}
-
-/// The command that has asked for a range.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Variant {
-    Any,
-    RanksBackwards,
-    Scores,
-    ScoresBackwards,
-    Names,
-    NamesBackwards,
 }
 
 /// The options of a request for a range.
@@ -38,23 +29,18 @@ struct Wanted {
 }
 
 impl Wanted {
-    fn read(variant: Variant, rest: &[&[u8]]) -> Outcome<Self> {
-        let (by, is_backwards) = match variant {
-            Variant::Any => (By::Rank, false),
-            Variant::RanksBackwards => (By::Rank, true),
-            Variant::Scores => (By::Score, false),
-            Variant::ScoresBackwards => (By::Score, true),
-            Variant::Names => (By::Name, false),
-            Variant::NamesBackwards => (By::Name, true),
-        };
+    /// Reads the options. `fixed` is the order that the name of the command implies, and whether it is
+    /// backwards.
+    fn read(fixed: Option<(By, bool)>, rest: &[&[u8]]) -> Outcome<Self> {
+        let (by, is_backwards) = fixed.unwrap_or((By::Rank, false));
         let mut wanted = Wanted { by, is_backwards, with_scores: false, limit: None };
         let mut rest = rest.iter();
         while let Some(option) = rest.next() {
             match option.to_ascii_lowercase().as_slice() {
                 b"withscores" => wanted.with_scores = true,
-                b"byscore" if variant == Variant::Any => wanted.by = By::Score,
-                b"bylex" if variant == Variant::Any => wanted.by = By::Name,
-                b"rev" if variant == Variant::Any => wanted.is_backwards = true,
+                b"byscore" if fixed.is_none() => wanted.by = By::Score,
+                b"bylex" if fixed.is_none() => wanted.by = By::Name,
+                b"rev" if fixed.is_none() => wanted.is_backwards = true,
                 b"limit" => {
                     let (offset, count) = rest.next().zip(rest.next()).ok_or(SYNTAX)?;
                     wanted.limit = Some((whole(offset)?, whole(count)?));
@@ -176,9 +162,9 @@ impl<'a> Ends<'a> {
     }
 }
 
-pub(super) fn range(call: &mut Call<'_>, variant: Variant) -> Outcome {
+pub(super) fn range(call: &mut Call<'_>, fixed: Option<(By, bool)>) -> Outcome {
     let (key, first, second) = (call.args[1], call.args[2], call.args[3]);
-    let wanted = Wanted::read(variant, &call.args[4..])?;
+    let wanted = Wanted::read(fixed, &call.args[4..])?;
     let ends = wanted.ends(first, second)?;
     call.db.keys.sorted(key)?;
     let Some(ranks) = call.db.keys.ranks(key) else {
@@ -197,7 +183,7 @@ pub(super) fn range(call: &mut Call<'_>, variant: Variant) -> Outcome {
 
 pub(super) fn store(call: &mut Call<'_>) -> Outcome {
     let (to, from) = (call.args[1], call.args[2]);
-    let wanted = Wanted::read(Variant::Any, &call.args[5..])?;
+    let wanted = Wanted::read(None, &call.args[5..])?;
     // As in Redis, this option is refused, since the scores are always stored.
     if wanted.with_scores {
         return Err(SYNTAX.into());
@@ -258,11 +244,7 @@ fn pop_from(call: &mut Call<'_>, key: &[u8], count: usize, is_last: bool) -> Out
 }
 
 pub(super) fn pop(call: &mut Call<'_>, is_last: bool) -> Outcome {
-    let count = match call.args[2..] {
-        [] => None,
-        [count] => Some(positive(count)?),
-        _ => return Err(SYNTAX.into()),
-    };
+    let count = optional_count(call)?;
     let rows = pop_from(call, call.args[1], count.unwrap_or(1), is_last)?;
     // As in Redis, the answer has pairs only if the client gave a count.
     if count.is_some() {
@@ -305,17 +287,7 @@ pub(super) fn pop_from_any(call: &mut Call<'_>, at: usize) -> Outcome {
         Some(b"max") => true,
         _ => return Err(SYNTAX.into()),
     };
-    let count = match &rest[1..] {
-        [] => 1,
-        [word, count] if word.eq_ignore_ascii_case(b"count") => {
-            let count = count_of(count, "ERR count should be greater than 0")?;
-            if count == 0 {
-                return Err("ERR count should be greater than 0".into());
-            }
-            count
-        }
-        _ => return Err(SYNTAX.into()),
-    };
+    let count = count_option(&rest[1..])?;
     for key in keys {
         let rows = pop_from(call, key, count, is_last)?;
         if !rows.is_empty() {
