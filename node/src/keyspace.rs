@@ -389,14 +389,22 @@ impl Keyspace {
     fn remove(&mut self, key: &[u8]) -> bool {
         let was_visible = self.has(key);
         // A key that looks expired may have been prolonged on another node.
-        if was_visible | self.hidden.remove(key) {
-            let (shard, now) = (self.of(key), self.now);
-            self.ranks.remove(key);
-            self.changes.add(key);
-            self.writer_of(shard).edit_at(now, |keys| keys.entry(key.into()).edit(delete));
-            self.index(shard, key);
+        if was_visible {
+            self.erase(key);
+        } else {
+            self.finish_removal(key);
         }
         was_visible
+    }
+
+    /// Removes a value, whether it is visible or not.
+    fn erase(&mut self, key: &[u8]) {
+        let (shard, now) = (self.of(key), self.now);
+        self.hidden.remove(key);
+        self.ranks.remove(key);
+        self.changes.add(key);
+        self.writer_of(shard).edit_at(now, |keys| keys.entry(key.into()).edit(delete));
+        self.index(shard, key);
     }
 
     /// Returns the keys that have not expired, shard by shard, and in order within each.
@@ -517,6 +525,8 @@ impl Keyspace {
             self.ranks.clear();
             self.changes.add_all();
             self.reindex(shard);
+            let hidden: Vec<Blob> = self.hidden.iter().filter(|key| self.of(key) == shard).cloned().collect();
+            hidden.iter().for_each(|key| self.reveal(key, before));
             if self.flush.is_some() {
                 let visible: Vec<Blob> = self.iter(shard..shard + 1).map(|(key, _)| key.clone()).collect();
                 visible.iter().for_each(|key| self.record_write(key));
@@ -528,7 +538,9 @@ impl Keyspace {
                 self.ranks.remove(key);
             }
             self.record_write(key);
-            (key.clone(), self.index(shard, key))
+            let deadline = self.index(shard, key);
+            self.reveal(key, before);
+            (key.clone(), deadline)
         };
         Some(delta.change().iter().map(touch).collect())
     }

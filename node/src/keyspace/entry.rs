@@ -290,12 +290,12 @@ pub(crate) fn view<'a>(entry: &'a Handle<'_, Entry>) -> View<'a> {
 impl<'a> View<'a> {
     /// Returns the text or number.
     pub(crate) fn read(self) -> Option<Cow<'a, [u8]>> {
-        read(self.text.get().map(|text| &*text.bytes), self.more.map(|more| &more.added))
+        read(self.text.get().map(|text| &*text.bytes), self.added())
     }
 
     /// Returns the text as an integer, with everything that was added; `None` if it is none.
     pub(crate) fn whole(self) -> Option<i64> {
-        let added = self.more.map(|more| &more.added);
+        let added = self.added();
         // The decimal parts may add up to an integer.
         if added.is_some_and(|added| added.has_parts()) {
             return integer(&self.read()?);
@@ -386,12 +386,17 @@ impl<'a> View<'a> {
         self.more.is_some_and(|more| !more.expires_at.is_empty())
     }
 
+    /// Returns the numbers that were added to the text.
+    pub(crate) fn added(self) -> Option<&'a Added> {
+        self.more.map(|more| &more.added)
+    }
+
     /// Returns the increments of the value, or those of one of its members.
     pub(crate) fn increments(self, member: Option<&'a [u8]>) -> impl Iterator<Item = &'a Added> {
         let fields = [self.hash(), self.sorted()].into_iter().flatten();
         let one = fields.clone().filter_map(move |fields| fields.get(member?));
         let all = fields.filter(move |_| member.is_none()).flat_map(DotMap::iter).map(|(_, field)| field);
-        let own = self.more.filter(|_| member.is_none()).map(|more| &more.added);
+        let own = self.added().filter(|_| member.is_none());
         own.into_iter().chain(one.chain(all).filter_map(|field| field.added.get()))
     }
 

@@ -1,13 +1,16 @@
 //! Large removals, in several iterations of the event loop. Meanwhile the keys are hidden from readers.
+//!
+//! A removal kills only the facts that it has seen. A hidden key has no others: the first write to it, of
+//! this node or another, completes its removal at once. After a crash the remaining members are back, but
+//! the removal was not confirmed either.
 
 use std::collections::BTreeSet;
 use std::ops::{Bound, Range};
 
 use rejoin::Version;
-use rejoin::kernel::Boxed;
-use rejoin::kernel::Handle;
+use rejoin::kernel::{Boxed, DotMap, Handle};
 
-use super::entry::{Blob, Collections, ListPosition, NEVER, clear, delete};
+use super::entry::{Added, Blob, Collections, ListPosition, NEVER, delete};
 use super::expiry::deadline_of;
 use super::{Keyspace, Position, after};
 
@@ -37,6 +40,53 @@ impl Keyspace {
         self.flush.as_ref().is_some_and(|flush| flush.before[self.of(key)].covers(&self.token(key)))
     }
 
+    /// Completes the removal of a key, if one is under way. A write calls this before it relies on the
+    /// absence of a value: otherwise it would confirm a removal that a crash can still undo.
+    pub(crate) fn finish_removal(&mut self, key: &[u8]) {
+        let has_value = || self.view(key).is_some_and(|view| view.kind().is_some());
+        if self.hidden.contains(key) || self.is_flushed(key) && has_value() {
+            self.erase(key);
+        }
+    }
+
+    /// Completes the removal of a hidden key to which another node may have written since `before`.
+    /// Readers must see that write at once, since a quorum may count on this node.
+    pub(super) fn reveal(&mut self, key: &[u8], before: &Version) {
+        if self.hidden.remove(key) {
+            self.remove_seen(key, before);
+        }
+    }
+
+    /// Removes the facts of a key that a version covers. A counter cannot be reset in part, so one with
+    /// later increments stays as a whole.
+    fn remove_seen(&mut self, key: &[u8], seen: &Version) {
+        let (Some(view), shard) = (self.view(key), &self.all[self.of(key)]) else { return };
+        let is_later = |added: &Added| !seen.covers(&shard.token_of(added));
+        let fields = [view.hash(), view.sorted()].into_iter().flatten().flat_map(DotMap::iter);
+        let counted = fields.filter(|(_, field)| field.added.get().is_some_and(is_later));
+        let kept: BTreeSet<Blob> = counted.map(|(name, _)| name.clone()).collect();
+        let keeps_number = view.added().is_some_and(is_later);
+        let removed = self.write_within(key, seen, |entry| {
+            if kept.is_empty() && !keeps_number {
+                return delete(entry);
+            }
+            if !keeps_number {
+                entry.text.clear();
+                entry.more.edit(|more| {
+                    more.added.whole.reset();
+                    more.added.parts.clear();
+                });
+            }
+            entry.more.edit(|more| {
+                more.set.clear();
+                more.list.clear();
+                more.hash.retain(|name, _| kept.contains(name));
+                more.sorted.retain(|member, _| kept.contains(member));
+            });
+        });
+        debug_assert!(removed.is_ok(), "only a counter with later increments can be stale");
+    }
+
     /// Hides a key with many members, so that it can be removed a part at a time. Returns false if
     /// it has few.
     pub(crate) fn hide(&mut self, key: &[u8]) -> bool {
@@ -58,15 +108,11 @@ impl Keyspace {
         }
         let (shard, now) = (self.of(key), self.now);
         let entry = self.all[shard].get(key).and_then(Boxed::get);
-        // Another node may have replaced the collection by a text in between.
-        let Some((entry, more)) = entry.and_then(|entry| Some((entry, entry.more.get()?))) else {
-            self.remove(key);
+        let large = entry.filter(|entry| entry.view().len() > MAX_REMOVED_MEMBERS);
+        let Some(more) = large.and_then(|entry| entry.more.get()) else {
+            self.erase(key);
             return true;
         };
-        if entry.view().len() <= MAX_REMOVED_MEMBERS {
-            self.remove(key);
-            return true;
-        }
         let members: Vec<Blob> = more.set.iter().take(MAX_REMOVED_MEMBERS).cloned().collect();
         let fields: Vec<Blob> =
             more.hash.iter().take(MAX_REMOVED_MEMBERS).map(|(name, _)| name.clone()).collect();
@@ -132,17 +178,88 @@ impl Keyspace {
                 .edit_at(now, |keys| old.iter().for_each(|key| keys.entry((*key).clone()).edit(delete)));
             old.iter().for_each(|key| _ = self.index(shard, key));
         }
-        for key in newer {
-            // Another node has written to the key since the flush began. That write stays, and the
-            // older parts are removed. This fails for a number that was added to, which stays as a
-            // whole.
-            _ = self.write_within(key, &before[shard], clear);
-        }
+        // The writes since the flush began stay, and the older parts of their keys are removed.
+        newer.into_iter().for_each(|key| self.remove_seen(key, &before[shard]));
         let next = match keys.last() {
             Some(last) => (shard, Some(last.clone())),
             None => (shard + 1, None),
         };
         self.flush = (next.0 < self.all.len()).then_some(Flush { before, next, written });
         self.flush.is_none()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::keyspace::entry::StringValue;
+    use crate::keyspace::sharding::Sharding;
+    use crate::keyspace::types::list::End;
+    use crate::keyspace::types::zset::Condition;
+
+    const KEY: &[u8] = b"large";
+
+    fn keyspace() -> Keyspace {
+        Keyspace::new(Sharding::try_from(1).unwrap())
+    }
+
+    fn merge(to: &mut Keyspace, from: &Keyspace) {
+        let before = to.watch(0);
+        to.all[0].join_ref(from.all[0].state());
+        to.merged(0, &before);
+    }
+
+    #[test]
+    fn a_large_removal_keeps_a_write_that_it_has_not_seen() {
+        let writes: [fn(&mut Keyspace, &[u8]); 5] = [
+            |keys, name| _ = keys.add_members(KEY, &[name]).unwrap(),
+            |keys, name| _ = keys.set_fields(KEY, &[[name, b"x"]]).unwrap(),
+            |keys, name| _ = keys.increment_field(KEY, name, 1).unwrap(),
+            |keys, name| _ = keys.push(KEY, End::Right, &[name]).unwrap(),
+            |keys, name| _ = keys.set_scores(KEY, &[(1.0, name)], Condition::default()).unwrap(),
+        ];
+        let len = |keys: &Keyspace| keys.get(KEY).map(|entry| entry.view().len());
+        let last = MAX_REMOVED_MEMBERS + 1;
+        for (row, write) in writes.into_iter().enumerate() {
+            let mut full = keyspace();
+            (0..=last).for_each(|n| write(&mut full, &n.to_be_bytes()));
+            // The other node writes a member that the first part leaves, or a new one. Without a log,
+            // this node does not know which keys have changed.
+            for (member, has_log) in [(last, true), (last + 1, false)] {
+                let [mut here, mut there] = [keyspace(), keyspace()];
+                merge(&mut here, &full);
+                merge(&mut there, &full);
+                assert!(here.hide(KEY) && !here.remove_some(&KEY.into()));
+                let before = there.watch(0);
+                there.keep_logs();
+                write(&mut there, &member.to_be_bytes());
+                if has_log {
+                    here.keep_logs();
+                    let own = here.watch(0);
+                    here.all[0].apply(there.all[0].since(&before).unwrap());
+                    assert!(here.touched(0, &own).is_some());
+                } else {
+                    merge(&mut here, &there);
+                }
+                assert_eq!(len(&here), Some(1), "row {row}, member {member}");
+                assert!(here.remove_some(&KEY.into()) && !here.is_removing());
+                merge(&mut there, &here);
+                assert_eq!([len(&here), len(&there)], [Some(1); 2], "row {row}, member {member}");
+                here.assert_invariants();
+            }
+        }
+    }
+
+    #[test]
+    fn a_key_that_is_deleted_during_a_flush_is_removed_at_once() {
+        let mut keys = keyspace();
+        for n in 0..=MAX_REMOVED_MEMBERS {
+            keys.set_string(&n.to_be_bytes(), StringValue::new(&b"x"[..], NEVER));
+        }
+        assert!(keys.hide_all());
+        let writes = keys.writes();
+        assert!(!keys.delete(b"absent") && keys.writes() == writes);
+        assert!(!keys.delete(&7_usize.to_be_bytes()));
+        assert!(keys.view(&7_usize.to_be_bytes()).is_none() && keys.writes() > writes);
     }
 }

@@ -353,6 +353,9 @@ impl Request {
     fn run(&self, keys: &mut Keyspace, lease: &mut Lease) -> Result<Option<String>, Error> {
         let (key, part) = (&*self.key, &*self.part);
         let null = || String::from("null");
+        if self.act.is_write() {
+            keys.finish_removal(key);
+        }
         match &self.act {
             Act::Put(text, None) => keys.set_string(key, text.clone().counted_from(keys.now())),
             Act::Put(text, Some(token)) => {

@@ -179,6 +179,9 @@ fn execute(call: &mut Call<'_>, command: &Command) -> Outcome {
     if call.db.memory.limit().is_some() && command.adds_data() {
         call.db.claim(|_| size_of_all(call.args))?;
     }
+    if command.kind == Kind::Write && call.db.keys.is_removing() {
+        command.keys_of(call.args).iter().for_each(|key| call.db.keys.finish_removal(key));
+    }
     call.session.has_written |= command.kind == Kind::Write;
     let outcome = call.execute(command);
     call.observe(command);
