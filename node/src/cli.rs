@@ -8,7 +8,6 @@ mod output;
 #[cfg(feature = "demo")]
 mod sim;
 
-use std::io::{self, Write};
 use std::process::ExitCode;
 
 use clap::CommandFactory;
@@ -62,9 +61,13 @@ fn execute(command: Command) -> Result<ExitCode, String> {
             // The generator would panic on a closed pipe.
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Command::command(), "rejoin", &mut script);
-            _ = io::stdout().write_all(&script);
+            output::document(&script)?;
         }
-        Command::Man { dir: None } => _ = clap_mangen::Man::new(Command::command()).render(&mut io::stdout()),
+        Command::Man { dir: None } => {
+            let mut page = Vec::new();
+            clap_mangen::Man::new(Command::command()).render(&mut page).expect("a vector accepts all bytes");
+            output::document(&page)?;
+        }
         Command::Man { dir: Some(dir) } => std::fs::create_dir_all(&dir)
             .and_then(|()| clap_mangen::generate_to(Command::command(), &dir))
             .map_err(|error| output::unwritable(&dir, &error))?,
@@ -81,7 +84,11 @@ fn seconds(text: &str, max: f64) -> Result<f64, String> {
 
 /// Removes users and passwords from the addresses that a message repeats. It may end up in a log.
 fn without_passwords(message: &str) -> String {
-    let words = message.split(' ').map(|word| word.rsplit_once('@').map_or(word, |(_, host)| host));
+    let words = message.split(' ').map(|word| match word.rsplit_once('@') {
+        // An address has a colon before the `@`, or no slash. Any other word is a path.
+        Some((user, host)) if user.contains(':') || !word.contains('/') => host,
+        _ => word,
+    });
     words.collect::<Vec<_>>().join(" ")
 }
 

@@ -49,6 +49,8 @@ pub(crate) enum Error {
          another node"
     )]
     Behind,
+    #[error("nothing was done: this node has just started, and waits for the other members")]
+    Starting,
     #[error("this node has not received yet what the Rejoin-Token stands for")]
     TokenAhead,
     #[error("too many requests wait for other nodes")]

@@ -93,6 +93,17 @@ impl Metrics {
         text::encode(&mut output, &self.0).expect("a string accepts all text");
         output
     }
+
+    /// Returns the text in the Prometheus format 0.0.4. There the family of a counter has the name of its
+    /// samples, and no line marks the end.
+    pub(crate) fn encode_plain(&self) -> String {
+        let text = self.encode();
+        let counters = text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.strip_suffix(" counter"));
+        counters.fold(text.replace("# EOF\n", ""), |text, name| {
+            text.replace(&format!("# HELP {name} "), &format!("# HELP {name}_total "))
+                .replace(&format!("# TYPE {name} "), &format!("# TYPE {name}_total "))
+        })
+    }
 }
 
 fn gauge(value: impl TryInto<i64>) -> ConstGauge {
@@ -156,5 +167,14 @@ mod tests {
         ] {
             assert!(text.lines().any(|found| found == line), "{line} in {text}");
         }
+    }
+
+    #[test]
+    fn the_plain_format_declares_a_counter_under_the_name_of_its_samples() {
+        let mut all = Metrics::new();
+        all.counter("hits", "Reads", 3);
+        let expected =
+            "# HELP rejoin_hits_total Reads.\n# TYPE rejoin_hits_total counter\nrejoin_hits_total 3\n";
+        assert_eq!(all.encode_plain(), expected);
     }
 }

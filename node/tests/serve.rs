@@ -158,11 +158,13 @@ fn the_latency_of_each_request_is_recorded() {
         node.get("/metrics").lines().find_map(|line| line.strip_prefix(&name)).unwrap().parse().unwrap()
     };
     let before = count("redis");
-    client.0.get_mut().write_all("SET a 1\r\n".repeat(10).as_bytes()).unwrap();
+    // The wait of a blocking command is no latency, but the requests before it in a pipeline count.
+    let requests = "SET a 1\r\n".repeat(10) + "BLPOP list 0.1\r\n";
+    client.0.get_mut().write_all(requests.as_bytes()).unwrap();
     (0..10).for_each(|_| assert_eq!(client.answer(), "+OK"));
-    // The wait of a blocking command is no latency.
-    client.ask("BLPOP list 0.1");
+    client.answer();
     assert_eq!(count("redis") - before, 10);
+    assert_eq!(client.ask("DEBUG SLEEP 0"), "+OK");
     let before = count("http");
     node.get("/v1/keys/a");
     // The first scrape is a request as well.
@@ -192,6 +194,8 @@ fn the_command_line_describes_itself() {
     // The message may end up in a log.
     let error = String::from_utf8(run(&["serve", "5000", "nats://user:hidden@here:4222"]).stderr).unwrap();
     assert!(error.contains("here:4222") && !error.contains("hidden"), "{error}");
+    let error = String::from_utf8(run(&["serve", "--config", "/a@b/c.toml"]).stderr).unwrap();
+    assert!(error.contains("/a@b/c.toml"), "{error}");
 }
 
 #[test]

@@ -353,11 +353,12 @@ impl Connections {
                 client.reply.error(&ErrorReply::from(Error::NotStored(cause.clone())));
                 client.session.is_over = true;
             }
-            if client.session.is_blocked() {
-                // The client has chosen the length of this wait.
-                client.unanswered = None;
-            } else if let Some((begun, count)) = client.unanswered.take_if(|_| client.session.step.is_none())
+            let is_blocked = client.session.is_blocked();
+            if let Some((begun, count)) =
+                client.unanswered.take_if(|_| is_blocked || client.session.step.is_none())
             {
+                // A request that blocks is the last one, and the client has chosen the length of its wait.
+                let count = count - u64::from(is_blocked);
                 if Some(begun) == iteration {
                     answered += count;
                 } else {

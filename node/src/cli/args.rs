@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
-use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser};
+use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches, Parser};
 
 use super::admin::Operation;
 use crate::config::{self, ConfigError, Serve};
@@ -42,7 +42,13 @@ pub(super) enum Command {
 
 /// Reads the arguments, of which the first is the name of the program, and the file of `--config`.
 pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Command, clap::Error> {
-    let matches = Command::command().try_get_matches_from(args)?;
+    // As with `getopt`, the word after an option is its value, even if it begins with a hyphen.
+    let any_value = |option: Arg| {
+        let takes_value = !option.is_positional() && option.get_action().takes_values();
+        option.allow_hyphen_values(takes_value)
+    };
+    let parser = Command::command().mut_subcommands(|command| command.mut_args(any_value));
+    let matches = parser.try_get_matches_from(args)?;
     let mut command = Command::from_arg_matches(&matches)?;
     if let (Command::Serve(serve), Some((_, given))) = (&mut command, matches.subcommand()) {
         let invalid = |error: ConfigError| clap::Error::raw(ErrorKind::ValueValidation, error);
@@ -124,6 +130,7 @@ pub(super) mod tests {
         assert_eq!(serve(args), Ok(expected));
         assert!(serve("--bind 0.0.0.0 --secret s --password p").is_ok());
         assert_eq!(serve("--redis 1 --redis 2").unwrap().redis, Some(2));
+        assert_eq!(serve("--data -x").unwrap().data, Some("-x".into()));
     }
 
     #[test]
@@ -140,6 +147,7 @@ pub(super) mod tests {
             ("--bind 0.0.0.0", "--secret and --password"),
             ("--bind here", "'here' for '--bind"),
             ("--memory tea", "such as 512M"),
+            ("--memory -1", "'-1' for '--memory"),
             ("--keep-history tea", "'tea' for '--keep-history"),
             ("--keep-history 3 --durability none", "nothing is stored"),
             ("--durability never", "always, relaxed, none"),

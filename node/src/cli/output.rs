@@ -8,6 +8,16 @@ pub(crate) fn line(text: &str) {
     let _ = writeln!(io::stdout(), "{text}");
 }
 
+/// Prints a text that may be redirected to a file, so only a closed pipe is ignored.
+pub(crate) fn document(text: &[u8]) -> Result<(), String> {
+    match io::stdout().write_all(text).and_then(|()| io::stdout().flush()) {
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
+            Err(format!("cannot write to stdout: {error}"))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Prints a value as one line of JSON.
 pub(crate) fn json_line(value: &impl serde::Serialize) {
     line(&serde_json::to_string(value).unwrap_or_default());

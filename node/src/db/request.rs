@@ -51,6 +51,10 @@ pub(crate) struct Request {
     timeout: u64,
     /// The timeout for loading shards, if the client has named one.
     pub(crate) load_timeout: Option<Duration>,
+    /// The timeout of the hold in milliseconds, if the client has named one, and the monotonic time at
+    /// which the hold began.
+    pub(crate) hold_timeout: Option<u64>,
+    held_since: Option<u64>,
     /// The monotonic time until which the request is held. A connection passes it on to its next request:
     /// pipelined requests share one timeout, or the last one would wait for hours.
     pub(crate) held_until: Option<u64>,
@@ -116,8 +120,8 @@ impl Db {
         }
         if request.next == Stage::Admit {
             self.cluster.offers(request.level)?;
-            if self.must_hold(request, operation) {
-                return self.hold(ticket);
+            if self.must_hold(request, operation)? {
+                return self.hold(ticket, request);
             }
             if request.needs_quorum() && !request.is_admitted {
                 self.admit_wait()?;
@@ -141,8 +145,8 @@ impl Db {
             // The hold may have timed out, and the read quorum may have brought further increments.
             if operation.would_reset(self) {
                 request.pin = self.pin(&request.shards);
-                return if self.must_hold(request, operation) {
-                    self.hold(ticket)
+                return if self.must_hold(request, operation)? {
+                    self.hold(ticket, request)
                 } else {
                     Err(Error::Behind)
                 };
@@ -206,19 +210,26 @@ impl Db {
         self.cluster.would_reset(&self.keys, key, effect)
     }
 
-    fn must_hold(&self, request: &mut Request, operation: &impl Operation) -> bool {
+    fn must_hold(&self, request: &mut Request, operation: &impl Operation) -> Result<bool, Error> {
         if !operation.would_reset(self) {
             // The node ends this wait by itself.
-            return self.cluster.is_starting();
+            return Ok(self.cluster.is_starting());
         }
+        // The write would be refused after the hold as well, and a retired node never catches up.
+        self.may_write()?;
         let now = self.cluster.uptime();
         let deadline =
             request.held_until.filter(|deadline| now < deadline + 1_000).unwrap_or(now + HOLD_TIMEOUT);
         request.held_until = Some(deadline.max(now));
-        now < deadline
+        Ok(now < deadline)
     }
 
-    fn hold(&mut self, ticket: Ticket) -> Result<Progress, Error> {
+    fn hold(&mut self, ticket: Ticket, request: &mut Request) -> Result<Progress, Error> {
+        let now = self.cluster.uptime();
+        let held = now - *request.held_since.get_or_insert(now);
+        if request.hold_timeout.is_some_and(|timeout| held >= timeout) {
+            return Err(if self.cluster.is_starting() { Error::Starting } else { Error::Behind });
+        }
         self.waits.check_room(ticket)?;
         self.waits.held.push(ticket);
         Ok(Progress::Waiting)
@@ -252,7 +263,9 @@ impl Db {
 mod tests {
     use super::*;
     use crate::cluster::Settings;
+    use crate::cluster::membership::MemberState;
     use crate::keyspace::Keyspace;
+    use crate::keyspace::entry::StringValue;
     use crate::keyspace::sharding::Sharding;
 
     const TICKET: Ticket = Ticket::Client { slot: 0, id: 1 };
@@ -295,5 +308,27 @@ mod tests {
             assert_eq!(resume(&mut db, HOLD_TIMEOUT, &mut request, &mut write), outcome);
             assert_eq!(write.has_run, catches_up);
         }
+    }
+
+    #[test]
+    fn a_retired_node_refuses_a_write_instead_of_holding_it() {
+        let mut db = Db::in_memory(Keyspace::new(Sharding::default()), Settings::default());
+        db.cluster.set_member_state(&mut db.keys, db.cluster.id(), MemberState::Retired);
+        let mut request = Request::new([0][..].into(), Consistency::One, 1_000);
+        let mut write = Write { would_reset: true, has_run: false };
+        assert_eq!(db.advance(TICKET, &mut request, Wake::Retry, &mut write), Err(Error::Retired));
+    }
+
+    #[test]
+    fn the_timeout_of_a_client_bounds_the_hold_after_a_start() {
+        let mut keys = Keyspace::new(Sharding::default());
+        keys.set_string(b"expiring", StringValue::new(&b"x"[..], keys.now() + 60_000));
+        let settings = Settings { seeds: ["http://away:5000".into()].into(), ..Settings::default() };
+        let (mut db, mut write) = (Db::in_memory(keys, settings), Write::default());
+        let mut request = Request::new([0][..].into(), Consistency::Quorum, 100);
+        request.hold_timeout = Some(100);
+        assert_eq!(db.advance(TICKET, &mut request, Wake::Retry, &mut write), Ok(Progress::Waiting));
+        assert_eq!(resume(&mut db, 99, &mut request, &mut write), Ok(Progress::Waiting));
+        assert_eq!(resume(&mut db, 100, &mut request, &mut write), Err(Error::Starting));
     }
 }

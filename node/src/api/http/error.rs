@@ -146,7 +146,7 @@ impl From<Error> for ApiError {
                 (StatusCode::SERVICE_UNAVAILABLE, "retired", "nothing was written: ask another node")
             }
             Error::Behind => (StatusCode::SERVICE_UNAVAILABLE, "behind", "try again, or ask another node"),
-            Error::TokenAhead => (
+            Error::Starting | Error::TokenAhead => (
                 StatusCode::SERVICE_UNAVAILABLE,
                 "behind",
                 "try again, ask another node, or wait longer with `?timeout_ms=`",

@@ -8,7 +8,7 @@ use axum::response::Response;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::openapi::{At, Expires, IfMatch, Limit, Order, Quorum, Scalar};
+use super::openapi::{At, Expires, IfMatch, Limit, Order, Quorum, Scalar, Score};
 use super::{Node, keys};
 
 macro_rules! handlers {
@@ -110,7 +110,7 @@ handlers! {
 
     /// Read a score
     #[utoipa::path(get, path = "/v1/sorted/{key}/{*member}", params(Quorum),
-        responses((status = 200, description = "The score.", content((f64 = "application/json")))))]
+        responses((status = 200, description = "The score.", content((Score = "application/json")))))]
     get_score;
 
     /// Set a score
@@ -123,7 +123,7 @@ handlers! {
     #[utoipa::path(post, path = "/v1/sorted/{key}/{*member}", params(Quorum),
         request_body(content = Option<f64>, content_type = "application/json",
             description = "The number to add; 1 by default."), responses(
-        (status = 200, description = "The sum on this node.", content((f64 = "application/json"))),
+        (status = 200, description = "The sum on this node.", content((Score = "application/json"))),
     ))]
     increment_score;
 

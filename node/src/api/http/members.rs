@@ -46,7 +46,7 @@ async fn applicant(node: &Node, change: &Change, headers: &HeaderMap) -> Option<
     let state = fetch_view(node, &address, headers, "?limit=1").await?;
     Some(Applicant {
         id: NodeId::parse(&state.id)?,
-        is_retired: state.standing == "retired",
+        is_retired: state.member_state == "retired",
         versions: state.versions().collect::<Option<_>>()?,
     })
 }

@@ -67,7 +67,7 @@ pub(crate) struct Faults {
 pub(super) struct NodeView {
     node: String,
     pub(super) id: String,
-    pub(super) standing: String,
+    pub(super) member_state: String,
     redis: Option<u16>,
     /// The number of keys.
     count: usize,
@@ -144,7 +144,7 @@ async fn look(node: &Node, parts: &RequestParts) -> Result<(NodeView, Lease), Ap
         let view = NodeView {
             node: name,
             id: db.cluster.id().to_string(),
-            standing: db.cluster.member_state().name().into(),
+            member_state: db.cluster.member_state().name().into(),
             redis: db.node.redis,
             count: db.keys.len(),
             peers: db.cluster.peers().iter().map(|peer| short(&peer.name).into()).collect(),

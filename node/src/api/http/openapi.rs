@@ -4,13 +4,13 @@
 use axum::http::StatusCode;
 use axum::response::Response;
 use utoipa::openapi::path::{Parameter, ParameterBuilder, ParameterIn};
-use utoipa::openapi::schema::{Object, Schema, SchemaType, Type};
+use utoipa::openapi::schema::{Object, OneOfBuilder, Schema, SchemaType, Type};
 use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityScheme};
 use utoipa::openapi::{Content, Ref, RefOr, Required, ResponseBuilder};
 use utoipa::{IntoParams, OpenApi, PartialSchema, ToSchema};
 
 use super::error::ErrorBody;
-use super::params::Params;
+use super::params::{Params, one_of};
 use super::values::to_json;
 
 #[derive(OpenApi)]
@@ -88,6 +88,18 @@ impl ToSchema for Scalar {}
 impl PartialSchema for Scalar {
     fn schema() -> RefOr<Schema> {
         Object::with_type(SchemaType::from_iter([Type::String, Type::Number, Type::Boolean])).into()
+    }
+}
+
+/// The schema of a score in an answer. JSON has no infinite numbers.
+pub(super) struct Score;
+
+impl ToSchema for Score {}
+
+impl PartialSchema for Score {
+    fn schema() -> RefOr<Schema> {
+        let (finite, infinite) = (Object::with_type(Type::Number), one_of(&["inf", "-inf"]));
+        OneOfBuilder::new().item(finite).item(infinite).into()
     }
 }
 

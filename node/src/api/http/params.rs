@@ -28,7 +28,8 @@ pub(super) struct Params {
     /// The order of the scores.
     #[param(inline)]
     pub(super) order: Order,
-    /// The timeout for `Rejoin-Token` and `consistency`.
+    /// The timeout for `Rejoin-Token` and `consistency`. If given, it also bounds the wait for a node that
+    /// has just started.
     #[param(default = 2_000)]
     pub(super) timeout_ms: Option<u64>,
     #[param(schema_with = levels)]

@@ -17,7 +17,8 @@ use crate::jetstream::ShardPin;
 /// The shortest wait for shards. Even open ones take an iteration of the event loop.
 const MIN_LOAD_TIMEOUT: Duration = Duration::from_secs(1);
 
-type Run = Box<dyn FnOnce(&mut Db) + Send>;
+/// The work of a handler. It returns true if it has succeeded.
+type Run = Box<dyn FnOnce(&mut Db) -> bool + Send>;
 
 struct Work {
     run: Option<Run>,
@@ -38,12 +39,14 @@ impl Operation for Work {
     }
 
     fn run(&mut self, db: &mut Db, shards: &[usize]) -> bool {
-        self.run.take().into_iter().for_each(|run| run(db));
+        let writes = db.keys.writes();
+        let is_ok = self.run.take().is_some_and(|run| run(db));
         self.line.iter().for_each(|line| db.observe("http", &line.each_ref().map(String::as_bytes)));
         // The token must include the events that were just added.
         self.token.touch(db, shards);
-        // A write that has changed nothing may repeat one that only this node has.
-        self.is_write
+        // A write that has changed nothing may repeat one that only this node has. An error confirms
+        // nothing, except that of a batch which was executed and has too long an answer.
+        self.is_write && (is_ok || db.keys.writes() != writes)
     }
 }
 
@@ -58,7 +61,12 @@ impl Node {
     ) -> Result<(R, SessionToken), ApiError> {
         let (sender, value) = oneshot::channel();
         let work = Work {
-            run: Some(Box::new(move |db| _ = sender.send(work(db)))),
+            run: Some(Box::new(move |db| {
+                let outcome = work(db);
+                let is_ok = outcome.is_ok();
+                _ = sender.send(outcome);
+                is_ok
+            })),
             token: parts.token.clone(),
             requests: parts.requests.clone(),
             is_write: !parts.method.is_safe(),
@@ -67,6 +75,7 @@ impl Node {
         let mut request =
             request::Request::new(shards.into(), parts.level, parts.max_wait.as_millis() as u64);
         request.load_timeout = load_timeout(parts);
+        request.hold_timeout = parts.params.timeout_ms;
         let work = self.handle().submit(request, work).await?;
         Ok((value.await.map_err(|_| Error::Stopped)??, work.token))
     }
@@ -79,4 +88,24 @@ impl Node {
 
 fn load_timeout(parts: &RequestParts) -> Option<Duration> {
     parts.params.timeout_ms.map(|_| parts.max_wait.max(MIN_LOAD_TIMEOUT))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::Settings;
+    use crate::keyspace::Keyspace;
+    use crate::keyspace::sharding::Sharding;
+
+    #[test]
+    fn a_refused_write_has_no_write_quorum() {
+        let mut db = Db::in_memory(Keyspace::new(Sharding::default()), Settings::default());
+        let mut confirms = |run: Run| {
+            let (token, requests) = Default::default();
+            Work { run: Some(run), token, requests, is_write: true, line: None }.run(&mut db, &[])
+        };
+        assert!(confirms(Box::new(|_| true)));
+        assert!(!confirms(Box::new(|_| false)));
+        assert!(confirms(Box::new(|db| db.keys.increment(b"written before the error", 1).is_err())));
+    }
 }

@@ -44,7 +44,7 @@ pub(crate) struct NodeStatus {
     pub(crate) engine: Option<EngineStatus>,
     pub(crate) id: String,
     /// One of `member`, `retired` and `returning`.
-    pub(crate) standing: String,
+    pub(crate) member_state: String,
     /// The addresses of the members whose data differs at equal versions.
     pub(crate) differs: Vec<String>,
     /// The retired nodes.
@@ -122,7 +122,7 @@ fn status_of(db: &Db) -> NodeStatus {
             holds_all: cache.holds_all,
         }),
         id: db.cluster.id().to_string(),
-        standing: db.cluster.member_state().name().into(),
+        member_state: db.cluster.member_state().name().into(),
         differs: db.cluster.differing().map(Into::into).collect(),
         former: db.cluster.retired().iter().map(retired).collect(),
         peers: db.cluster.members().iter().map(member).collect(),
@@ -181,7 +181,7 @@ pub(super) async fn ready(State(node): State<Node>) -> Result<&'static str, ApiE
 
 /// Read metrics for Prometheus
 #[utoipa::path(get, path = "/metrics",
-    responses((status = 200, description = "Text, in the OpenMetrics format.")))]
+    responses((status = 200, description = "The text format of Prometheus, or OpenMetrics if `Accept` names it.")))]
 pub(super) async fn metrics(State(node): State<Node>, headers: HeaderMap) -> Result<Response, ApiError> {
     let mut all = node.admin().run(|db| metrics_of(db)).await?;
     // The tasks of the connections count these, outside the event loop.
@@ -196,12 +196,12 @@ pub(super) async fn metrics(State(node): State<Node>, headers: HeaderMap) -> Res
     all.histogram("http_request_duration_seconds", help, &node.latency);
     // Prometheus asks for OpenMetrics. A browser would download that type instead of showing it.
     let accepted = headers.get(ACCEPT).and_then(|accept| accept.to_str().ok()).unwrap_or_default();
-    let kind = if accepted.contains("application/openmetrics-text") {
-        "application/openmetrics-text; version=1.0.0; charset=utf-8"
+    let (kind, text) = if accepted.contains("application/openmetrics-text") {
+        ("application/openmetrics-text; version=1.0.0; charset=utf-8", all.encode())
     } else {
-        "text/plain; version=0.0.4"
+        ("text/plain; version=0.0.4", all.encode_plain())
     };
-    Ok(([(CONTENT_TYPE, kind)], all.encode()).into_response())
+    Ok(([(CONTENT_TYPE, kind)], text).into_response())
 }
 
 fn metrics_of(db: &Db) -> Metrics {

@@ -71,7 +71,7 @@ impl NodeStatus {
 
     /// Returns the reason why the node is not in order, whatever the other nodes have.
     fn trouble(&self) -> Option<String> {
-        Some(match (&*self.standing, &self.problem, &self.engine) {
+        Some(match (&*self.member_state, &self.problem, &self.engine) {
             ("retired", ..) => "was retired, and refuses writes: see `rejoin admit --help`".into(),
             ("returning", ..) => "was admitted again, and is catching up".into(),
             _ if !self.differs.is_empty() => format!(

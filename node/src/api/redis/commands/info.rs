@@ -382,8 +382,11 @@ fn debug(call: &mut Call<'_>) -> Outcome {
     match (call.word(1).as_str(), &call.args[2..]) {
         // Only this client waits, and the others are served.
         ("sleep", [time]) => {
-            let deadline = call.timeout(time)?;
-            call.wait(&[], deadline);
+            match call.timeout(time)? {
+                // For a blocking command, 0 means no limit. Here it means no pause.
+                u64::MAX => call.reply.ok(),
+                deadline => call.wait(&[], deadline),
+            }
             Ok(())
         }
         ("jmap", []) => Err("ERR DEBUG is for developers of Redis".into()),
