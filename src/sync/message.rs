@@ -26,7 +26,7 @@ use crate::replica::{PortableDelta, Replicated};
 pub(crate) enum Message<T: Replicated> {
     /// The sender's version.
     Have(Report),
-    /// The sender's record of the peer's version is kind: the peer must send its whole version
+    /// The sender's record of the peer's version is wrong: the peer must send its whole version
     /// again.
     Repeat,
     /// The next events that the peer lacks. An event that directly follows the one before is
