@@ -136,6 +136,8 @@ mod tests {
         type Plain = ((PnCounter, TwoPhaseSet<u8>, Latest<u8>), (Max<u8>, Min<u8>), VectorClock);
 
         proptest! {
+            #![proptest_config(crate::proptest_config())]
+
             #[test]
             fn plain_values_form_a_lattice(a: Plain, b: Plain, c: Plain) {
                 let join = |a: &Plain, b: &Plain| {

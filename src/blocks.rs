@@ -450,6 +450,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::proptest_config())]
+
         /// Built at once, and then changed one by one.
         #[test]
         fn behaves_as_a_sorted_set(

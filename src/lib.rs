@@ -176,3 +176,10 @@ pub mod __private {
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;
+
+/// Returns the settings of the property tests, which keep their failing cases in `tests/`.
+#[cfg(test)]
+fn proptest_config() -> ::proptest::test_runner::Config {
+    use ::proptest::test_runner::{Config, FileFailurePersistence};
+    Config::with_failure_persistence(FileFailurePersistence::SourceParallel("tests/proptest-regressions"))
+}

@@ -5,7 +5,7 @@ on:
     branches: [main]
   pull_request:
   schedule:
-    # New advisories appear without any change here.
+    # The campaigns run once a week, and new advisories appear without any change here.
     - cron: "0 5 * * 1"
 
 permissions:
@@ -47,3 +47,11 @@ jobs:
         with:
           tool: cargo-deny
       - run: cargo xtask advisories
+
+  campaigns:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-latest
+    steps:
+      - uses: actions/checkout@v5
+      - run: cargo xtask worlds
+      - run: cargo xtask unit

@@ -114,6 +114,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::proptest_config())]
+
         #[test]
         fn a_digest_equals_that_of_the_siphasher_crate(parts in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..40), 0..4)) {
             let (mut ours, mut theirs) = (Digest::new(), SipHasher24::new());

@@ -111,6 +111,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::proptest_config())]
+
         #[test]
         fn numbers_have_the_same_bytes_as_when_written_byte_by_byte(n in numbers(), next: [u8; 8], before: Vec<u8>) {
             let mut bytes = before.clone();

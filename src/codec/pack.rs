@@ -347,6 +347,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::proptest_config())]
+
         #[test]
         fn bytes_are_read_as_they_were_written(
             letters in 1..=255_u8,

@@ -373,6 +373,8 @@ mod tests {
     use super::*;
 
     proptest! {
+        #![proptest_config(crate::proptest_config())]
+
         /// Few events and many, with gaps and without.
         #[test]
         fn a_selection_has_the_events_that_it_was_made_of(

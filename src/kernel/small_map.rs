@@ -382,6 +382,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::proptest_config())]
+
         #[test]
         fn behaves_as_a_tree(
             steps in prop::collection::vec((0..80u8, prop::bool::weighted(0.9)), 0..120),

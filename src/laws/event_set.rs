@@ -68,6 +68,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::proptest_config())]
+
         #[test]
         fn behaves_as_a_set_of_numbers(a in events(), b in events()) {
             let [set, other]: [EventSet; 2] = [&a, &b].map(|events| events.iter().copied().collect());

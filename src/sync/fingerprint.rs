@@ -89,6 +89,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::proptest_config())]
+
         #[test]
         fn the_fingerprint_of_a_union_is_the_sum_of_both(dots in prop::collection::vec((0..3_u128, 1..40_u64, any::<bool>()), 0..60), salt: u32) {
             let mut parts = [Version::new(), Version::new()];

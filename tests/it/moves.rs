@@ -21,7 +21,7 @@ type Tree = MovableTree<LwwRegister<u32>>;
 type Outline = BTreeMap<Option<Place>, Vec<(Place, Option<u32>)>>;
 
 fn seeds() -> std::ops::Range<u64> {
-    0..crate::cases(25)
+    0..crate::cases(12)
 }
 
 fn replica<S: DotStore + 'static>(id: u128) -> Replica<S> {

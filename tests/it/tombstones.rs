@@ -136,7 +136,7 @@ impl Writer {
 #[test]
 fn replicas_that_settle_at_different_times_read_as_one_that_never_does() {
     let mut dropped = 0;
-    for seed in 0..crate::cases(30) {
+    for seed in 0..crate::cases(10) {
         let mut random = Random(seed);
         let mut writers = [3, 1, 2].map(|id| {
             let mut replica = new::<Book>(id);
@@ -217,7 +217,7 @@ fn replicas_that_settle_at_different_times_read_as_one_that_never_does() {
 
 #[test]
 fn undo_restores_each_earlier_text_although_all_is_settled() {
-    for seed in 0..crate::cases(300) {
+    for seed in 0..crate::cases(100) {
         let (mut random, mut book, mut undo) = (Random(seed), new::<Book>(1), UndoLog::new());
         let texts = |book: &Replica<Book>| (read(book.state()).0, book.page.text().to_string());
         let (mut readings, mut at) = (vec![texts(&book)], 0);

@@ -113,7 +113,7 @@ impl Workload for GroupTrade {
 }
 
 pub(crate) fn seeds() -> u64 {
-    std::env::var("REJOIN_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(15)
+    std::env::var("REJOIN_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(8)
 }
 
 fn check<W: Workload>(name: &str, options: &Options) {

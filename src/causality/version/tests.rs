@@ -39,6 +39,8 @@ fn assert_sound(version: &Version) {
 }
 
 proptest! {
+    #![proptest_config(crate::proptest_config())]
+
     /// The oracle is std's set of dots, element by element.
     #[test]
     fn behaves_as_a_set_of_dots(a in dots(), b in dots(), probe in (0..12u8, 1..30u64)) {

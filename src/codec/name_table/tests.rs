@@ -183,6 +183,8 @@ fn numbers_of_another_sort_of_name_are_refused() {
 }
 
 proptest! {
+    #![proptest_config(crate::proptest_config())]
+
     #[test]
     fn times_are_read_as_written(
         times in prop::collection::vec(prop_oneof![any::<u64>(), (0..9_u64).prop_map(|n| n << 14)], 0..9),
@@ -387,6 +389,8 @@ where
 }
 
 proptest! {
+    #![proptest_config(crate::proptest_config())]
+
     #[test]
     fn causal_types_are_read_as_written(steps in prop::collection::vec(any::<Step>(), 0..12)) {
         histories::<OrSet<u8>>(&steps, |set, n| if n % 3 == 0 { _ = set.remove(&(n % 4)) } else { _ = set.insert(n % 4) });

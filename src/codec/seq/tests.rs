@@ -29,6 +29,8 @@ fn texts(steps: &[(bool, u16, u8, u8)]) -> ([Replica<Text>; 2], Vec<Delta<Text>>
 }
 
 proptest! {
+    #![proptest_config(crate::proptest_config())]
+
     #[test]
     fn texts_and_their_changes_are_read_as_they_were_written(
         steps in prop::collection::vec((any::<bool>(), any::<u16>(), 0..3_u8, 0..4_u8), 1..30),

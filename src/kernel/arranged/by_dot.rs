@@ -146,6 +146,8 @@ mod tests {
     use super::*;
 
     proptest! {
+        #![proptest_config(crate::proptest_config())]
+
         #[test]
         fn behaves_as_a_sorted_map(steps in prop::collection::vec((0..3_u128, 1..500_u64, any::<bool>()), 0..300)) {
             let (mut map, mut model) = (ByDot::default(), BTreeMap::new());

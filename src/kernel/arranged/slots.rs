@@ -641,6 +641,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::proptest_config())]
+
         #[test]
         fn slots_are_in_the_order_of_a_plain_walk(
             names in Just((0..80).collect::<Vec<u32>>()).prop_shuffle(),

@@ -200,6 +200,8 @@ mod tests {
     use super::*;
 
     proptest! {
+        #![proptest_config(crate::proptest_config())]
+
         #[test]
         fn leaves_are_in_the_order_of_a_list(
             steps in prop::collection::vec((any::<prop::sample::Index>(), 0..5_usize), 1..800),

@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(20))]
+        #![proptest_config(ProptestConfig { cases: 20, ..crate::proptest_config() })]
         #[test]
         fn items_are_in_the_order_of_a_stable_sort(
             keys in prop::collection::vec(any::<u64>(), 1_000..1_500),

@@ -135,6 +135,8 @@ fn write(text: &mut Edit<'_, Text>, at: u8, gone: u8, new: &str) -> usize {
 }
 
 proptest! {
+    #![proptest_config(crate::proptest_config())]
+
     #[test]
     fn every_replica_reads_the_text_that_its_events_define(acts in acts()) {
         let mut replicas = [3, 1, 2].map(|n| Replica::<Text>::with_id(ReplicaId::from_u128(n)));
@@ -255,6 +257,8 @@ fn strange(dot: Dot, len: u64, place: Option<(Dot, bool)>, victims: &[(Dot, u64)
 }
 
 proptest! {
+    #![proptest_config(crate::proptest_config())]
+
     /// Parents in cycles, and parents and victims that do not exist or are not elements.
     #[test]
     fn forged_events_have_one_result_in_any_order(

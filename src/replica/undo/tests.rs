@@ -14,6 +14,8 @@ fn dot(replica: u8, counter: u64) -> Dot {
 }
 
 proptest! {
+    #![proptest_config(crate::proptest_config())]
+
     /// Facts are put back one by one, or some neighbours at once, and later again.
     #[test]
     fn runs_of_successors_are_those_of_a_map_of_single_events(

@@ -177,6 +177,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::proptest_config())]
+
         /// The oracle uses std's sets of pairs, which are in the order of dots.
         #[test]
         fn events_that_both_know_are_numbered_in_order(a in dots(), b in dots(), live in dots(), salt: u64) {

@@ -256,6 +256,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::proptest_config())]
+
         #[test]
         fn the_difference_of_two_sets_is_found(local in numbers(), remote in numbers(), salt: u64) {
             let expected: Vec<u64> = local.symmetric_difference(&remote).copied().collect();

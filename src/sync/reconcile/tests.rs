@@ -238,6 +238,8 @@ fn joined(states: &[State; 2]) -> State {
 }
 
 proptest! {
+    #![proptest_config(crate::proptest_config())]
+
     #[test]
     fn both_sides_of_a_reconciliation_end_with_the_joined_state(acts in acts(120), salt: u64, fact_bytes in prop_oneof![Just(0), Just(FACT_BYTES), Just(1000)]) {
         let mut world = World::new();

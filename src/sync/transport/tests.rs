@@ -46,7 +46,7 @@ impl Wire {
 
 /// A quarter of the usual number of cases, since each takes long.
 fn few_cases() -> ProptestConfig {
-    let usual = ProptestConfig::default();
+    let usual = crate::proptest_config();
     ProptestConfig { cases: usual.cases.div_ceil(4), ..usual }
 }
 

@@ -109,6 +109,8 @@ fn write(note: &mut Edit<'_, Note>, [what, at, len, value]: [u8; 4]) {
 }
 
 proptest! {
+    #![proptest_config(crate::proptest_config())]
+
     #[test]
     fn the_latest_mark_over_each_character_is_read(
         steps in prop::collection::vec((0..3_usize, any::<bool>(), any::<[u8; 4]>(), 0..4_u64), 1..60),
@@ -137,6 +139,8 @@ proptest! {
 }
 
 proptest! {
+    #![proptest_config(crate::proptest_config())]
+
     /// Deltas arrive in any order, so that marks wait for their characters.
     #[test]
     fn the_index_finds_the_marks_that_a_scan_finds(

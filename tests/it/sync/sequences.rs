@@ -63,7 +63,7 @@ fn replicas() -> [Writing; 2] {
 
 #[test]
 fn sequences_become_equal_after_any_time_apart() {
-    for seed in 0..crate::cases(60) {
+    for seed in 0..crate::cases(18) {
         let [mut a, mut b] = replicas();
         let log =
             [LogBounds::default(), LogBounds { entries: 0, bytes: 0 }, LogBounds { entries: 20, bytes: 900 }];

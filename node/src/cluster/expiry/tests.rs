@@ -291,7 +291,7 @@ fn run_schedule(seed: u64) {
 /// `REJOIN_SEEDS` sets the number of schedules: 10,000 take some minutes.
 #[test]
 fn random_schedules_keep_the_promises() {
-    for seed in 0..std::env::var("REJOIN_SEEDS").map_or(300, |seeds| seeds.parse().expect("a number")) {
+    for seed in 0..std::env::var("REJOIN_SEEDS").map_or(100, |seeds| seeds.parse().expect("a number")) {
         assert!(std::panic::catch_unwind(|| run_schedule(seed)).is_ok(), "seed {seed}");
     }
 }

@@ -342,6 +342,8 @@ fn a_state_is_scanned_once_for_all_requests() {
 }
 
 proptest! {
+    #![proptest_config(crate::proptest_config())]
+
     /// Any bytes, at any step of a reconciliation.
     #[test]
     fn changed_messages_leave_both_states_well_formed(turn in 0..4_usize, at: prop::sample::Index, flip: u8, cut in 0..30_usize) {
