@@ -57,8 +57,9 @@ record! {
         pub(crate) list: DotMap<ListPosition, LwwRegister<Blob>>,
         /// The members of a sorted set, with their scores.
         pub(crate) sorted: DotMap<Blob, Field>,
-        /// The nodes of the store, in one entry of the cluster's replica.
-        pub(crate) members: Boxed<Members>,
+        /// The nodes of the store, in one entry of the cluster's replica. Without the map, each write
+        /// to any key would build and drop an empty change for each field of `Members`.
+        pub(crate) members: Boxed<DotMap<(), Members>>,
     }
 
     /// The numbers that were added to a text, or to nothing.

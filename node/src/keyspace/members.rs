@@ -90,12 +90,14 @@ impl Keyspace {
     pub(crate) fn members(&self) -> &Members {
         static EMPTY: LazyLock<Members> = LazyLock::new(Members::default);
         let more = self.cluster.get(KEY).and_then(Boxed::get).and_then(|entry| entry.more.get());
-        more.and_then(|more| more.members.get()).unwrap_or(&EMPTY)
+        more.and_then(|more| more.members.get()?.get(&())).unwrap_or(&EMPTY)
     }
 
     /// Writes to the record. Each call causes an fsync, so periodic work first checks that it is needed.
     pub(crate) fn edit_members(&mut self, write: &dyn Fn(&mut Handle<'_, Members>)) {
-        self.edit_cluster(KEY, |entry| entry.more.edit(|more| more.members.edit(write)));
+        self.edit_cluster(KEY, |entry| {
+            entry.more.edit(|more| more.members.edit(|only| write(&mut only.entry(()))))
+        });
     }
 
     /// Returns the notices on a topic, with their nodes.
