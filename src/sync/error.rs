@@ -15,7 +15,7 @@ use crate::kernel::{self, Full};
 /// |---|---|---|
 /// | [`is_fault`](Self::is_fault) | `Malformed`, `Protocol` | no honest replica of this version sends such a frame. A network may have damaged a frame once; close the link if it repeats |
 /// | [`is_fatal`](Self::is_fatal) | `OtherTransport`, `OtherType`, `Full`, `HasLeft`, `Left` | close: this link carries nothing more as long as both sides are what they are |
-/// | [`should_wait`](Self::should_wait) | `Stranger`, `Outside`, `Behind`, `TooManyNames`, `TooMuchWork` | keep the link: it resumes once a member has admitted the replica, a state has arrived, or time has passed |
+/// | [`should_wait`](Self::should_wait) | `Stranger`, `Forbidden`, `Outside`, `Behind`, `TooManyNames`, `TooMuchWork` | keep the link: it resumes once a member has admitted the replica, a state has arrived, or time has passed |
 ///
 /// Each variant is in one of the three rows. [`is_ours`](Self::is_ours) returns true if the reason
 /// is this replica and not the peer: it has `Left`, or is `Outside`. Data that newer code has
@@ -45,6 +45,9 @@ pub enum LinkError {
     /// refused: a member must [admit](crate::replica::Replica::admit) it first. It is the peer, or
     /// the writer of an event that the peer brings.
     Stranger(ReplicaId),
+    /// The peer brings new events of the replica with this id, and [may not](super::Link::only_from).
+    /// An honest peer is accepted once these have arrived by another link.
+    Forbidden(ReplicaId),
     /// The peer has left the group. It must take a new id, and be admitted under that.
     HasLeft(ReplicaId),
     /// The other members do not know this replica as a member. If it was admitted, it was by a
@@ -83,6 +86,7 @@ impl LinkError {
         matches!(
             self,
             LinkError::Stranger(_)
+                | LinkError::Forbidden(_)
                 | LinkError::Outside
                 | LinkError::Behind
                 | LinkError::TooManyNames
@@ -109,6 +113,7 @@ impl fmt::Display for LinkError {
             LinkError::TooMuchWork => f.write_str("the peer's moves cause more work than it may so far"),
             LinkError::Behind => kernel::ApplyError::Behind.fmt(f),
             LinkError::Stranger(id) => write!(f, "{id} is not in the group: a member must admit it"),
+            LinkError::Forbidden(id) => write!(f, "the peer may not bring new events of {id}"),
             LinkError::HasLeft(id) => write!(f, "{id} has left the group: it must take a new id"),
             LinkError::Outside => f.write_str("this replica is not in the group: a member must admit it"),
             LinkError::Left => f.write_str("this replica has left the group: it must take a new id"),
@@ -159,6 +164,7 @@ mod tests {
             (LinkError::HasLeft(id), [false, true, false]),
             (LinkError::Left, [false, true, false]),
             (LinkError::Stranger(id), [false, false, true]),
+            (LinkError::Forbidden(id), [false, false, true]),
             (LinkError::Outside, [false, false, true]),
             (LinkError::Behind, [false, false, true]),
             (LinkError::TooManyNames, [false, false, true]),

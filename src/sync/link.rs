@@ -26,6 +26,7 @@ mod push;
 mod rate_limit;
 mod stats;
 
+use alloc::sync::Arc;
 use core::fmt;
 
 #[cfg(any(test, feature = "sim"))]
@@ -42,7 +43,7 @@ use super::peer::Peer;
 use super::shared::id_quota::PeerName;
 use super::transport::{Frame, Stream};
 use super::{Config, LinkError, Transport};
-use crate::causality::Version;
+use crate::causality::{ReplicaId, Version};
 use crate::codec::Input;
 use crate::replica::{Replica, Replicated};
 
@@ -149,6 +150,11 @@ struct LinkState {
 }
 
 impl LinkState {
+    /// Returns true if this side accepts no events.
+    fn is_one_way(&self) -> bool {
+        self.outdated.is_some() || self.peer.permissions.is_read_only
+    }
+
     /// Returns true if there may be announcements that the peer does not know.
     #[inline]
     fn has_announcements<T: Replicated>(&self, replica: &Replica<T>) -> bool {
@@ -232,7 +238,35 @@ impl<T: Replicated> Link<T> {
     /// 4 within an hour, and 64 while the replica runs.
     #[must_use]
     pub fn authenticated_as(mut self, name: PeerName) -> Self {
-        self.state.peer = Peer::new(Some(name));
+        self.state.peer.authenticate(name);
+        self
+    }
+
+    /// Accepts new events and announcements only from the replicas for which `is_permitted` returns
+    /// true, so that a client cannot write under the id of another. Deltas, states and
+    /// reconciliations are all checked, at a cost of `O(log n)` for each interval of their events.
+    ///
+    /// Other events are refused with [`LinkError::Forbidden`]. An honest peer causes that too if it
+    /// has events that have not arrived here yet. The peer may not have settled anything.
+    ///
+    /// ```
+    /// use rejoin::sync::{Config, Link};
+    /// use rejoin::{Counter, ReplicaId};
+    ///
+    /// let phone = ReplicaId::random();
+    /// let to_phone = Link::<Counter>::random(Config::default()).only_from(move |id| id == phone);
+    /// ```
+    #[must_use]
+    pub fn only_from(mut self, is_permitted: impl Fn(ReplicaId) -> bool + Send + Sync + 'static) -> Self {
+        self.state.peer.permissions.ids = Some(Arc::new(is_permitted));
+        self
+    }
+
+    /// Makes the link one-way: the peer receives all events, and none of its own are accepted. It is
+    /// notified, and stops sending them. Announcements still pass in both directions.
+    #[must_use]
+    pub fn read_only(mut self) -> Self {
+        self.state.peer.permissions.is_read_only = true;
         self
     }
 
@@ -480,7 +514,8 @@ impl<T: Replicated> Link<T> {
         match (&mut self.phase, message) {
             (_, Message::Name(name)) => self.state.peer.named(name),
             (_, Message::Outside(outside)) => return Err(outside.refused()),
-            (_, Message::Present(notices)) => {
+            (_, Message::Present(mut notices)) => {
+                notices.retain(|notice| self.state.peer.permissions.may_use(notice.replica));
                 let (me, session) = (replica.id(), self.stream.sessions().0);
                 return Ok(replica.shared.presence.handle_notices(notices, me, session, now));
             }

@@ -1,12 +1,15 @@
 //! The peer of a link: its identity, how far it is trusted, and what it may do.
 
+use alloc::sync::Arc;
+use core::fmt;
+
 use super::LinkError;
 use super::group::membership::{Members, Membership};
 use super::shared::id_quota::PeerName;
 use crate::causality::{ReplicaId, Version};
 use crate::codec::{DecodeError, Element, Input, Output};
-use crate::kernel::DeltaOf;
-use crate::replica::{Replica, Replicated};
+use crate::kernel::{DeltaOf, Events};
+use crate::replica::{Portable, Replica, Replicated};
 
 /// The minimum time between two settlings that the same peer's reports cause, in milliseconds.
 const SETTLES_AFTER: u64 = 1_000;
@@ -52,6 +55,9 @@ impl Name {
 pub(super) struct Peer {
     /// The name that the application has authenticated the peer by, if it has.
     authenticated: Option<PeerName>,
+    pub(super) permissions: Permissions,
+    /// True if the peer has been notified that its link is read-only.
+    knows_read_only: bool,
     /// True if the peer's state was empty at the handshake.
     is_new: bool,
     /// The peer's introduction.
@@ -71,6 +77,50 @@ pub(super) struct Peer {
     settles_from: u64,
     /// The earliest time for the next check of a long version.
     notes_from: u64,
+}
+
+/// The limits that the application has set for the writes of a peer.
+#[derive(Clone, Default)]
+pub(super) struct Permissions {
+    pub(super) is_read_only: bool,
+    /// Returns true for the ids that the peer may use. Without it, the peer may use all.
+    pub(super) ids: Option<Arc<dyn Fn(ReplicaId) -> bool + Send + Sync>>,
+}
+
+impl Permissions {
+    pub(super) fn may_use(&self, id: ReplicaId) -> bool {
+        self.ids.as_ref().is_none_or(|ids| ids(id))
+    }
+
+    /// Decides whether a replica at version `known` accepts data with these events from the peer.
+    pub(super) fn judge(
+        &self,
+        known: &Version,
+        events: &Version,
+        is_settled: impl FnOnce() -> bool,
+    ) -> Result<Verdict, LinkError> {
+        if self.is_read_only {
+            return Ok(Verdict::Ignore);
+        }
+        let Some(ids) = &self.ids else { return Ok(Verdict::Yes) };
+        if is_settled() {
+            // Settling acts on the events of all writers.
+            return Err(LinkError::Protocol("a peer that may use only some ids has settled events"));
+        }
+        let new_events = events.difference(known);
+        match new_events.replicas().find(|id| !ids(*id)) {
+            Some(id) => Err(LinkError::Forbidden(id)),
+            // A forged state without new events could still remove facts, by leaving them out.
+            None if new_events.is_empty() => Ok(Verdict::Ignore),
+            None => Ok(Verdict::Yes),
+        }
+    }
+}
+
+impl fmt::Debug for Permissions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Permissions").field("is_read_only", &self.is_read_only).finish_non_exhaustive()
+    }
 }
 
 /// The peer's horizon, and the peer's version when it reported that, or later.
@@ -128,6 +178,16 @@ impl Peer {
         Peer { authenticated, ..Peer::default() }
     }
 
+    /// Marks the peer as authenticated under a name.
+    pub(super) fn authenticate(&mut self, name: PeerName) {
+        self.authenticated = Some(name);
+    }
+
+    /// Returns true once in each conversation of a read-only link.
+    pub(super) fn must_notify_read_only(&mut self) -> bool {
+        self.permissions.is_read_only && !core::mem::replace(&mut self.knows_read_only, true)
+    }
+
     /// Returns true if the peer is authenticated.
     pub(super) fn is_authenticated(&self) -> bool {
         self.authenticated.is_some()
@@ -138,7 +198,8 @@ impl Peer {
         // A refusal ends the conversation, so the peer is notified in the next one. The two times
         // bound the work for a peer that starts anew again and again.
         let Peer { was_refused, settles_from, notes_from, .. } = *self;
-        Peer { was_refused, settles_from, notes_from, ..Peer::new(self.authenticated) }
+        let permissions = self.permissions.clone();
+        Peer { permissions, was_refused, settles_from, notes_from, ..Peer::new(self.authenticated) }
     }
 
     /// Returns the number of version intervals that are held for the peer.
@@ -276,6 +337,17 @@ impl Peer {
         peer_version: &Version,
         content: &Content<'_, T>,
     ) -> Result<Verdict, LinkError> {
+        let permitted = match content {
+            Content::Events(delta) => self.permissions.judge(replica.version(), delta.events(), || false)?,
+            Content::State(state, seen) => {
+                self.permissions.judge(replica.version(), seen, || !state.horizon().is_empty())?
+            }
+            // These are judged once it is known which state they complete.
+            Content::Facts => Verdict::Yes,
+        };
+        if permitted == Verdict::Ignore {
+            return Ok(permitted);
+        }
         let verdict = self.judge(replica, peer_version, content);
         if let (Err(LinkError::Stranger(id)), Some(name)) = (&verdict, self.name) {
             self.was_refused |= *id == name.id;
@@ -361,7 +433,8 @@ impl Peer {
         };
         // This follows each message, even one of a byte, and walks through these versions.
         let is_long = peer_version.interval_count() + self.intervals() > FEW;
-        if !counts || is_long && now < self.notes_from {
+        let is_restricted = self.permissions.is_read_only || self.permissions.ids.is_some();
+        if !counts || is_restricted || is_long && now < self.notes_from {
             return Ok(());
         }
         self.notes_from = now.saturating_add(NOTES_AFTER);

@@ -19,6 +19,7 @@ mod identity;
 mod net;
 mod outdated;
 mod paths;
+mod permissions;
 mod random_groups;
 mod sequences;
 mod swarm;

@@ -237,7 +237,7 @@ impl<T: Replicated> Exchange<T> {
         };
         let step = match step {
             // It would have to join the peer's state.
-            Step::Go(Reconciling::Taking(_), _) if link_state.outdated.is_some() => Step::Incomparable,
+            Step::Go(Reconciling::Taking(_), _) if link_state.is_one_way() => Step::Incomparable,
             step => step,
         };
         self.resume(step, None, with.now, link_state);

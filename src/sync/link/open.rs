@@ -97,7 +97,7 @@ impl<T: Replicated> Open<T> {
                 link_state.peer.settled(horizon);
             }
             // The peer did not know yet that this side accepts nothing.
-            Message::Events(_) | Message::Beyond if link_state.outdated.is_some() => {}
+            Message::Events(_) | Message::Beyond if link_state.is_one_way() => {}
             Message::Events(delta) => return self.handle_events(replica, now, delta, link_state),
             Message::Beyond => self.exchange.wish(),
             Message::Whole => self.exchange.ask_whole(),
@@ -173,7 +173,7 @@ impl<T: Replicated> Open<T> {
         sessions: (u32, Option<u32>),
         link_state: &mut LinkState,
     ) -> Result<bool, LinkError> {
-        if matches!(part, Part::Solved(_)) && link_state.outdated.is_some() {
+        if matches!(part, Part::Solved(_)) && link_state.is_one_way() {
             // The peer has what it lacked.
             self.is_done(link_state);
             return Ok(false);
@@ -196,6 +196,10 @@ impl<T: Replicated> Open<T> {
         }
         self.is_done(link_state);
         let (horizon, rest) = (outcome.settled().clone(), outcome.into_rest());
+        let is_settled = || !horizon.is_empty();
+        if link_state.peer.permissions.judge(replica.version(), &rest.seen, is_settled)? == Verdict::Ignore {
+            return Ok(false);
+        }
         if replica.group().is_some() {
             // The state that the facts complete shows which events a member may bring.
             let mut state = replica.state().clone();
@@ -294,7 +298,7 @@ impl<T: Replicated> Open<T> {
             link_state.reported.repeat();
         }
         let is_newcomer = replica.version().is_empty() && replica.group().is_some();
-        if is_newcomer && !self.known.peer_version().is_empty() && link_state.outdated.is_none() {
+        if is_newcomer && !self.known.peer_version().is_empty() && !link_state.is_one_way() {
             // A newcomer begins with the state of a member.
             self.exchange.wish_whole();
         }

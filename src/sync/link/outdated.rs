@@ -89,6 +89,7 @@ impl<T: Replicated> Link<T> {
     pub(super) fn must_notify_outdated(&mut self) -> bool {
         let pending = self.state.outdated.as_mut().filter(|outdated| !outdated.is_notified);
         pending.map(|outdated| outdated.is_notified = true).is_some()
+            || self.state.peer.must_notify_read_only()
     }
 
     /// Records that another conversation begins.

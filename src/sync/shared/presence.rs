@@ -50,7 +50,7 @@ struct Announcement {
 /// An announcement in a message.
 #[derive(Debug)]
 pub(crate) struct Notice {
-    replica: ReplicaId,
+    pub(crate) replica: ReplicaId,
     number: u64,
     age: u64,
     value: Vec<u8>,
