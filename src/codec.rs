@@ -37,12 +37,13 @@
 mod arranged;
 mod boxed;
 mod causality;
-mod collection;
+pub(crate) mod collection;
 mod columns;
 #[doc(hidden)]
 pub mod declared;
+pub(crate) mod described;
 pub(crate) mod digest;
-mod element;
+pub(crate) mod element;
 mod error;
 mod event;
 mod fact_list;
@@ -58,7 +59,7 @@ mod plain;
 pub mod record;
 mod roots;
 mod seq;
-mod shape;
+pub(crate) mod shape;
 mod time;
 #[doc(hidden)]
 pub mod variants;
@@ -81,12 +82,12 @@ pub use output::Output;
 pub use shape::Shape;
 
 /// The number of elements in a block of a column. Readers and writers buffer one block at a time.
-const BLOCK: usize = 1 << 10;
+pub(crate) const BLOCK: usize = 1 << 10;
 
 /// A short-lived list, which needs no heap for a delta of one change.
 type Few<T> = SmallVec<[T; 2]>;
 
-fn few<T>(items: impl ExactSizeIterator<Item = T>) -> Few<T> {
+pub(crate) fn few<T>(items: impl ExactSizeIterator<Item = T>) -> Few<T> {
     // A vector is faster to fill.
     if items.len() > 2 { Few::from_vec(items.collect()) } else { items.collect() }
 }

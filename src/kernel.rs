@@ -142,6 +142,10 @@ pub(crate) const MAX_DEPTH: u32 = 64;
             `Latest`, and `OrSet` instead of `GSet`"
 )]
 pub trait DotStore: Editable<Change: Change> + Clone {
+    /// False for a root that may have fields of unknown meaning, which it could not settle.
+    #[doc(hidden)]
+    const CAN_SETTLE: bool = true;
+
     /// Returns true if no fact is live here. Empty children are not kept.
     fn is_empty(&self) -> bool;
 

@@ -73,6 +73,7 @@
 //! | [`exhaust`] | every history up to a [`Scope`] |
 //! | [`lattice`] | sample values of a plain lattice, without any history |
 //! | [`check_mirror`], [`run_mirror`] | the same as `check` and `run` for a [`Mirror`]: the differences that watchers report |
+//! | [`check_shared`] | random histories of a [`Shared`](crate::Shared) record, beside a [`Document`](crate::Document) or another version of it |
 //! | [`accept`] | the bytes of one delta or state, which may be forged |
 
 mod event_set;
@@ -81,6 +82,7 @@ mod history;
 mod ids;
 mod input;
 mod mirror;
+mod shared;
 mod story;
 mod subject;
 mod values;
@@ -98,6 +100,9 @@ pub use input::accept;
 #[cfg(feature = "std")]
 pub use mirror::check_mirror;
 pub use mirror::{Mirror, check_mirror_with, run_mirror};
+#[cfg(feature = "std")]
+pub use shared::check_shared;
+pub use shared::check_shared_with;
 pub use subject::{Event, Hand, Known, Subject};
 pub use values::lattice;
 
@@ -139,6 +144,9 @@ pub enum Law {
     /// After any accepted input and any later edits, a state reads as its own reload, and as a
     /// second replica that has accepted the same: see [`accept`].
     AcceptedInput,
+    /// Code without the type of a record, or with another version of it, has the same bytes for the
+    /// same events: see [`check_shared_with`].
+    Shared,
 }
 
 impl fmt::Display for Law {
@@ -159,6 +167,7 @@ impl fmt::Display for Law {
             Law::Specification => "a reading matches the specification",
             Law::Mirror => "a copy that replays the differences reads as its replica",
             Law::AcceptedInput => "replicas that have accepted the same input read the same",
+            Law::Shared => "code with another type has the same bytes for the same events",
         })
     }
 }

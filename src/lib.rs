@@ -61,6 +61,7 @@
 //! * **My own type?** [Three ways](guide::your_own_type), of which [`record!`] is the first, and
 //!   the [`laws`] (behind the feature `laws`) to check it with. It can [change
 //!   later](guide::evolution), while old and new code exchange data.
+//! * **A server for any type, or data without a schema?** [`Document`], [`Shared`] and [`Json`].
 //! * **How do replicas exchange changes?** [Over any transport](guide::replicas): [`sync`].
 //! * **What can it not do?** [Read this before you rely on it](guide::limits).
 //! * **How does it work?** [An introduction to the kernel](guide::how_it_works); then [`kernel`].
@@ -96,6 +97,7 @@
 //! | `op` (default) | [`op`]: op-based CRDTs, delivered exactly once and in causal order |
 //! | `laws` | [`laws`]: the merge laws as functions, to test types of your own |
 //! | `serde` | `Serialize` and `Deserialize` for everything that is sent or stored (states, deltas, plain values, versions, identities), with keys of any type in JSON too. Readable formats refuse values that they would change, such as `Some(None)`, which JSON reads as `None` |
+//! | `json` | conversion between [`Json`] and `serde_json::Value` |
 //! | `sim` | the simulator: replicas of your type in a network with faults of every kind |
 //! | `proptest`, `quickcheck` | generators of identities, versions, plain values and histories; [`laws::states`] makes causal states of histories |
 
@@ -119,6 +121,7 @@ mod blocks;
 pub mod causality;
 pub mod codec;
 mod counts;
+pub mod document;
 pub mod guide;
 pub mod kernel;
 pub mod lattice;
@@ -142,6 +145,7 @@ pub mod types;
 
 pub use causality::{ClockError, Dot, HybridClock, ReplicaId, Stamp, VectorClock, Version};
 pub use codec::Codec;
+pub use document::{Document, Json, Shared};
 #[doc(inline)]
 pub use kernel::{Anchor, ApplyError, Causal, Commit, Data, Delta, DotStore, Edit, EditError, Full};
 pub use lattice::{Crdt, Lattice, Max, Min, OpBased};

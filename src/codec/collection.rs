@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use super::{BLOCK, DecodeError, DecodeErrorKind, Element, Few, Input, Output, Shape, shape};
 
 /// Reads `n` values into a short-lived list. The caller [releases](Input::release) their memory.
-pub(super) fn read_few<T: Element>(n: usize, input: &mut Input<'_>) -> Result<Few<T>, DecodeError> {
+pub(crate) fn read_few<T: Element>(n: usize, input: &mut Input<'_>) -> Result<Few<T>, DecodeError> {
     input.room::<T>(n)?;
     let mut values = Few::with_capacity(n);
     T::read_column(n, input, &mut |value| values.push(value))?;

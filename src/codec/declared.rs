@@ -127,6 +127,16 @@ macro_rules! __element {
         };
     };
 
+    // A shared record can have the type if it can have all parts.
+    (@described $name:ident $([$type:ty])*) => {
+        #[automatically_derived]
+        impl $crate::document::shareable::Described<()> for $name {}
+
+        #[automatically_derived]
+        impl<__Levels> $crate::document::shareable::Described<(__Levels,)> for $name
+        where $($type: $crate::document::shareable::Described<__Levels>,)* {}
+    };
+
     // The variants, one by one.
     (@variants $name:ident [$($done:tt)*]
         $(#[$attribute:meta])* $variant:ident = $number:literal $(, $($rest:tt)*)?
@@ -152,6 +162,8 @@ macro_rules! __element {
         $crate::__element! { @variants $name [$($done)* { $variant $number $($parts)+ }] $($rest)* }
     };
     (@variants $name:ident [$({ $variant:ident $number:literal $([$key:tt] $part:ident [$type:ty])* })+]) => {
+        $crate::__element! { @described $name $($([$type])*)+ }
+
         #[automatically_derived]
         impl $crate::codec::variants::Enum for $name {
             const NAME: &'static str = ::core::stringify!($name);
@@ -244,6 +256,8 @@ macro_rules! __element {
         $crate::__element! { @struct $name $([$field] $field [$part])+ }
     };
     (@struct $name:ident $([$key:tt] $part:ident [$type:ty])+) => {
+        $crate::__element! { @described $name $([$type])+ }
+
         #[automatically_derived]
         impl $crate::codec::Element for $name {
             const HAS_BYTES: bool = $(<$type as $crate::codec::Element>::HAS_BYTES)||+;

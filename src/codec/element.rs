@@ -325,14 +325,14 @@ macro_rules! texts {
 
                 fn write_key(&self, previous: Option<&Self>, out: &mut Output<'_>) {
                     match previous {
-                        Some(previous) => write_text_after(self, previous, out),
+                        Some(previous) => write_text_after(self.as_bytes(), previous.as_bytes(), out),
                         None => self.write(out),
                     }
                 }
 
                 fn read_key(previous: Option<&Self>, input: &mut Input<'_>) -> Result<Self, DecodeError> {
                     match previous {
-                        Some(previous) => read_text_after(previous, input).map(Into::into),
+                        Some(previous) => read_text_after(previous.as_bytes(), input).map(Into::into),
                         None => Self::read(input),
                     }
                 }
@@ -348,24 +348,24 @@ pub(super) fn write_text(text: &str, out: &mut Output<'_>) {
     out.put(text.as_bytes());
 }
 
-pub(super) fn read_text(input: &mut Input<'_>) -> Result<String, DecodeError> {
+pub(crate) fn read_text(input: &mut Input<'_>) -> Result<String, DecodeError> {
     let n = input.number()?;
     let text = String::from_utf8(input.bytes(n)?);
     input.ok(text.ok(), DecodeErrorKind::Value("a text"))
 }
 
-fn write_text_after(text: &str, previous: &str, out: &mut Output<'_>) {
+pub(crate) fn write_text_after(text: &[u8], previous: &[u8], out: &mut Output<'_>) {
     // The common part may end within a character. The reader checks the text as a whole.
-    let pairs = text.bytes().zip(previous.bytes()).take(SHARED);
+    let pairs = text.iter().zip(previous).take(SHARED);
     let common = pairs.take_while(|(a, b)| a == b).count();
     out.count(common);
     out.count(text.len() - common);
-    out.put(&text.as_bytes()[common..]);
+    out.put(&text[common..]);
 }
 
-fn read_text_after(previous: &str, input: &mut Input<'_>) -> Result<String, DecodeError> {
+pub(crate) fn read_text_after(previous: &[u8], input: &mut Input<'_>) -> Result<String, DecodeError> {
     let (common, n): (usize, usize) = (input.number()?, input.number()?);
-    let shared = &previous.as_bytes()[..SHARED.min(previous.len())];
+    let shared = &previous[..SHARED.min(previous.len())];
     let old = input.ok(shared.get(..common), DecodeErrorKind::Number)?;
     // `n` is a mere claim until the bytes have arrived.
     let mut text = Vec::with_capacity(common + n.min(CHUNK));

@@ -1,13 +1,15 @@
 //! Dots in columns: the replica, with the number of its dots in a row; and each counter as the
 //! difference to the previous one of that replica, starting from its first event.
 
+use alloc::rc::Rc;
+
 use super::{BLOCK, DecodeError, DecodeErrorKind, Few, Input, Output, few};
 use crate::causality::{Counters, Dot, Names, ReplicaId, Tag, Version};
 
 /// The output for facts, and the numbers of the replicas in it.
 #[derive(Debug)]
 pub struct FactWriter<'a, 'o> {
-    pub(super) out: &'a mut Output<'o>,
+    pub(crate) out: &'a mut Output<'o>,
     /// Sorted; a replica is written as its index.
     table: &'a [ReplicaId],
     /// The last counter written, by index.
@@ -15,6 +17,8 @@ pub struct FactWriter<'a, 'o> {
     /// The index by slot of the state that is written.
     places: Few<u32>,
     names: &'a Names,
+    /// The names of `table`, once a sequence needs them. A record may have any number of these.
+    sorted: Option<Rc<Names>>,
 }
 
 impl<'a, 'o> FactWriter<'a, 'o> {
@@ -29,7 +33,7 @@ impl<'a, 'o> FactWriter<'a, 'o> {
         let places = names.ids().iter().map(place).collect();
         // The first dot of each replica is written relative to its first event.
         let last = table.iter().map(|id| events.of(*id).first() - 1).collect();
-        FactWriter { out, table, last, places, names }
+        FactWriter { out, table, last, places, names, sorted: None }
     }
 
     /// Returns the names of the state that is written; none for a change.
@@ -43,8 +47,8 @@ impl<'a, 'o> FactWriter<'a, 'o> {
     }
 
     /// Returns the names of the replicas as they are written.
-    pub(super) fn table(&self) -> Names {
-        Names::sorted(self.table.to_vec())
+    pub(super) fn table(&mut self) -> Rc<Names> {
+        Rc::clone(self.sorted.get_or_insert_with(|| Names::sorted(self.table.to_vec()).into()))
     }
 
     /// Writes runs of consecutive dots: the first ones, and the lengths.
@@ -129,7 +133,7 @@ pub(super) fn read_runs<T: TryFrom<u128> + PartialEq + Copy>(
 /// The input of facts.
 #[derive(Debug)]
 pub struct FactReader<'a, 'i> {
-    pub(super) input: &'a mut Input<'i>,
+    pub(crate) input: &'a mut Input<'i>,
     places: Few<Place<'a>>,
     /// All events so far, so that none occurs twice.
     met: Few<Tag>,
@@ -137,6 +141,8 @@ pub struct FactReader<'a, 'i> {
     met_runs: Few<(Tag, u64)>,
     /// The runs of elements that a state has deleted, and has not seen whole.
     pub(super) early: Few<(Dot, u64)>,
+    /// The names of the state, once a sequence needs them.
+    names: Option<Rc<Names>>,
 }
 
 /// The data about a replica while facts are read.
@@ -158,7 +164,7 @@ impl<'a, 'i> FactReader<'a, 'i> {
             Place { id: *id, seen, last: seen.first() - 1, is_named: false }
         };
         let places = few(table.iter().map(place));
-        FactReader { input, places, met: Few::new(), met_runs: Few::new(), early: Few::new() }
+        FactReader { input, places, met: Few::new(), met_runs: Few::new(), early: Few::new(), names: None }
     }
 
     /// Reads `n` dots of any kind.
@@ -245,8 +251,9 @@ impl<'a, 'i> FactReader<'a, 'i> {
     }
 
     /// Returns the names of the state that is read.
-    pub(super) fn names(&self) -> Names {
-        Names::sorted(self.places.iter().map(|place| place.id).collect())
+    pub(super) fn names(&mut self) -> Rc<Names> {
+        let names = || Names::sorted(self.places.iter().map(|place| place.id).collect()).into();
+        Rc::clone(self.names.get_or_insert_with(names))
     }
 
     /// Returns true if a dot of this replica can be read.

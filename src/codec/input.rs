@@ -11,6 +11,7 @@
 use alloc::vec::Vec;
 use core::fmt;
 
+use super::described::Field;
 use super::name_table::Directory;
 use super::{Codec, DecodeError, DecodeErrorKind, Limits, number};
 
@@ -24,6 +25,10 @@ pub struct Input<'a> {
     bytes_left: u64,
     elements_left: u64,
     depth_left: u32,
+    /// The levels of described types that may still be [nested](Self::below).
+    pub(super) levels_left: u32,
+    /// The type of the store that is being read without its Rust type: a field, and a node in it.
+    pub(crate) store: Option<(Field, usize)>,
     /// The bytes of memory that may still be taken: those that the limits grant, and some for each
     /// byte of input so far.
     memory_left: u64,
@@ -39,6 +44,10 @@ pub struct Input<'a> {
 /// The bytes of memory that values may take for each byte of input. The buffers beside them take at
 /// most 32 more, so the total is less than 256.
 const MEMORY_PER_BYTE: u64 = 224;
+
+/// The levels of described types for each level of [`Limits::depth`]: a record, a list or an enum,
+/// and three maps, collections or tuples around the next one.
+const LEVELS_PER_DEPTH: u32 = 4;
 
 enum Window<'a> {
     All(&'a [u8]),
@@ -79,6 +88,8 @@ impl<'a> Input<'a> {
             bytes_left: limits.bytes,
             elements_left: limits.elements,
             depth_left: limits.depth,
+            levels_left: limits.depth.saturating_mul(LEVELS_PER_DEPTH),
+            store: None,
             limits: limits.clone(),
             directory: None,
             base: None,
@@ -112,7 +123,7 @@ impl<'a> Input<'a> {
     }
 
     /// Makes `n` bytes available, which must be few.
-    fn fetch(&mut self, n: usize) -> Result<&[u8], DecodeError> {
+    pub(super) fn fetch(&mut self, n: usize) -> Result<&[u8], DecodeError> {
         debug_assert!(n <= CHUNK);
         // The limit comes first, so that a stream is not read beyond it.
         self.bytes_left = self.ok(self.bytes_left.checked_sub(n as u64), DecodeErrorKind::Limit("bytes"))?;
@@ -343,7 +354,7 @@ impl<'a> Input<'a> {
 
     /// Refunds the memory for `n` values.
     #[inline]
-    pub(super) fn release<T>(&mut self, n: usize) {
+    pub(crate) fn release<T>(&mut self, n: usize) {
         self.memory_left = self.memory_left.saturating_add((n as u64).saturating_mul(size_of::<T>() as u64));
     }
 

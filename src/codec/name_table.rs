@@ -19,6 +19,7 @@ use alloc::vec::Vec;
 
 use smallvec::SmallVec;
 
+use super::described::{Field, Types};
 use super::element::{read_text, write_text};
 use super::{DecodeError, DecodeErrorKind, Input, Limits, Output, Shape};
 use crate::causality::ReplicaId;
@@ -40,21 +41,22 @@ const BASE: u32 = 0;
 const LATEST_BASE: u64 = 1 << 41;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Name<Text> {
+enum Name {
     Replica(ReplicaId),
-    Field(Box<(Text, Shape)>),
+    Field(Box<(Box<str>, Shape)>),
 }
 
 /// The writer's side: the numbers of names, and the base of times in milliseconds.
 #[derive(Debug, Default)]
 pub(crate) struct NameTable {
     /// The names with the numbers from 1 on.
-    names: Vec<Name<&'static str>>,
+    names: Vec<Name>,
     replicas: BTreeMap<ReplicaId, u32>,
     /// The last replica that was looked up, which is usually the one that writes here, and its
     /// number.
     last: Option<(ReplicaId, u32)>,
-    fields: BTreeMap<(&'static str, Shape), u32>,
+    /// The numbers of the fields, sorted by name and type.
+    fields: Vec<u32>,
     base: Option<u64>,
 }
 
@@ -73,11 +75,11 @@ impl NameTable {
     pub(crate) fn truncate(&mut self, len: usize) {
         // The last replica may be one whose number is removed.
         self.last = None;
+        self.fields.retain(|number| *number as usize <= len);
         for name in self.names.drain(len..) {
-            match name {
-                Name::Replica(id) => self.replicas.remove(&id),
-                Name::Field(field) => self.fields.remove(&*field),
-            };
+            if let Name::Replica(id) = name {
+                self.replicas.remove(&id);
+            }
         }
     }
 
@@ -103,21 +105,27 @@ impl NameTable {
     }
 
     /// Returns the number of a field, as of a replica.
-    fn field(&mut self, name: &'static str, shape: Shape) -> Option<u32> {
-        let field = (name, shape);
-        if let Some(number) = self.fields.get(&field) {
-            return Some(*number);
-        }
+    fn field(&mut self, name: &str, codes: &[u8]) -> Option<u32> {
+        let key = |number: &u32| match self.name(*number) {
+            Some(Name::Field(field)) => Some((&*field.0, field.1.bytes())),
+            _ => None,
+        };
+        let at = match self.fields.binary_search_by_key(&Some((name, codes)), key) {
+            Ok(at) => return Some(self.fields[at]),
+            Err(at) => at,
+        };
         // A field beyond the bounds of a reader is written in full.
-        if self.fields.len() == MAX_FIELDS || name.len() + field.1.bytes().len() > MAX_FIELD_BYTES {
+        if self.fields.len() == MAX_FIELDS || name.len() + codes.len() > MAX_FIELD_BYTES {
             return None;
         }
-        let number = self.give(|| Name::Field(Box::new(field.clone())))?;
-        self.fields.insert(field, number);
+        let mut shape = Shape::default();
+        shape.codes(codes);
+        let number = self.give(|| Name::Field(Box::new((name.into(), shape))))?;
+        self.fields.insert(at, number);
         Some(number)
     }
 
-    fn give(&mut self, name: impl FnOnce() -> Name<&'static str>) -> Option<u32> {
+    fn give(&mut self, name: impl FnOnce() -> Name) -> Option<u32> {
         // A name without a number costs bytes, and nothing else: it is written in full each time.
         if self.names.len() == MAX_NAMES {
             return None;
@@ -126,7 +134,7 @@ impl NameTable {
         u32::try_from(self.names.len()).ok()
     }
 
-    fn name(&self, number: u32) -> Option<&Name<&'static str>> {
+    fn name(&self, number: u32) -> Option<&Name> {
         self.names.get((number as usize).checked_sub(1)?)
     }
 
@@ -135,11 +143,7 @@ impl NameTable {
         // A few names suffice to read one delta, and the table may have thousands.
         let mut directory = Directory { base: self.base, ..Directory::default() };
         for number in numbers {
-            let name = match self.name(*number) {
-                Some(Name::Replica(id)) => Name::Replica(*id),
-                Some(Name::Field(field)) => Name::Field(Box::new((field.0.into(), field.1.clone()))),
-                None => continue,
-            };
+            let Some(name) = self.name(*number).cloned() else { continue };
             directory.insert(*number, name);
         }
         directory
@@ -160,7 +164,7 @@ impl NameTable {
                 }
                 Some(Name::Field(field)) => {
                     out.number(number << 1 | 1);
-                    write_text(field.0, out);
+                    write_text(&field.0, out);
                     field.1.write(out);
                 }
                 None => {
@@ -177,8 +181,10 @@ impl NameTable {
 /// The reader's side: the names that the peer has defined.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Directory {
-    names: BTreeMap<u32, Name<Box<str>>>,
+    names: BTreeMap<u32, Name>,
     fields: usize,
+    /// The fields that were read without their Rust types. All records that they occur in share them.
+    described: BTreeMap<u32, Field>,
     base: Option<u64>,
 }
 
@@ -190,7 +196,7 @@ impl Directory {
 
     /// Defines a number. Returns false if no name table gives such a number, or if it is already
     /// defined.
-    fn insert(&mut self, number: u32, name: Name<Box<str>>) -> bool {
+    fn insert(&mut self, number: u32, name: Name) -> bool {
         if let Name::Field(field) = &name {
             // A name table has the same bounds, so an honest peer never exceeds them.
             if self.fields == MAX_FIELDS || field.0.len() + field.1.bytes().len() > MAX_FIELD_BYTES {
@@ -264,11 +270,11 @@ impl<'a> Output<'a> {
     }
 
     /// Writes the name and the type of the next field of a record.
-    pub(super) fn field(&mut self, name: &'static str, shape: &Shape) {
-        let number = self.name_table.as_mut().map(|name_table| name_table.field(name, shape.clone()));
+    pub(crate) fn field(&mut self, name: &str, codes: &[u8]) {
+        let number = self.name_table.as_mut().map(|name_table| name_table.field(name, codes));
         if !number.is_some_and(|number| self.name(number)) {
             write_text(name, self);
-            shape.write(self);
+            Types::write(codes, self);
         }
     }
 }
@@ -330,11 +336,11 @@ impl<'a> Input<'a> {
 
     /// Reads a number, and returns its meaning; nothing if the name follows in full.
     #[inline]
-    fn name(&mut self) -> Result<Option<&Name<Box<str>>>, DecodeError> {
+    fn name(&mut self) -> Result<Option<&Name>, DecodeError> {
         if self.directory.is_none() { Ok(None) } else { self.known_name() }
     }
 
-    fn known_name(&mut self) -> Result<Option<&Name<Box<str>>>, DecodeError> {
+    fn known_name(&mut self) -> Result<Option<&Name>, DecodeError> {
         let number: u32 = self.number()?;
         if number == 0 {
             return Ok(None);
@@ -350,6 +356,23 @@ impl<'a> Input<'a> {
             Some(Name::Replica(id)) => Ok(*id),
             Some(Name::Field(_)) => Err(self.error(DecodeErrorKind::Name)),
         }
+    }
+
+    /// Reads the next field of a record, whatever its name and type.
+    pub(crate) fn any_field(&mut self) -> Result<Field, DecodeError> {
+        let number: u32 = if self.directory.is_some() { self.number()? } else { 0 };
+        let Some(directory) = self.directory.as_mut().filter(|_| number > 0) else {
+            return Field::read(self);
+        };
+        if let Some(field) = directory.described.get(&number) {
+            return Ok(field.clone());
+        }
+        let field = match directory.names.get(&number) {
+            Some(Name::Field(field)) => Field::new(field.0.clone(), field.1.bytes()),
+            _ => Err(DecodeErrorKind::Name),
+        };
+        let field = field.inspect(|field| _ = directory.described.insert(number, field.clone()));
+        field.map_err(|kind| self.error(kind))
     }
 
     /// Reads which of these fields of a record comes next.

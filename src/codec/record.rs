@@ -62,7 +62,7 @@ pub fn shape(shape: &mut Shape) {
 
 /// Writes the name and the type of the next field.
 pub fn write_field(name: &'static str, shape: fn(&mut Shape), out: &mut Output<'_>) {
-    out.field(name, &Shape::of(shape));
+    out.field(name, Shape::of(shape).bytes());
 }
 
 /// Reads which of these fields comes next.

@@ -143,6 +143,8 @@ impl<S: Columns> Codec for Causal<S> {
     }
 
     fn read_body(kind: Kind, input: &mut Input<'_>) -> Result<Self, DecodeError> {
+        let is_readable = S::CAN_SETTLE || kind != Kind::Settled;
+        input.check(is_readable, DecodeErrorKind::Value("a state without settled events"))?;
         let (table, seen) = read_table(input)?;
         let horizon = if kind == Kind::Settled { read_horizon(&table, input)? } else { Version::new() };
         input.check(seen.covers(&horizon), DecodeErrorKind::Settled)?;

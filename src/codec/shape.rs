@@ -19,7 +19,7 @@ impl Default for Shape {
 }
 
 impl Shape {
-    pub(super) fn of(write: fn(&mut Shape)) -> Self {
+    pub(crate) fn of(write: fn(&mut Shape)) -> Self {
         let mut shape = Shape::default();
         write(&mut shape);
         shape
@@ -37,7 +37,7 @@ impl Shape {
         self.hash = (self.hash ^ u64::from(code)).wrapping_mul(0x0100_0000_01B3);
     }
 
-    fn codes(&mut self, codes: &[u8]) {
+    pub(super) fn codes(&mut self, codes: &[u8]) {
         codes.iter().for_each(|code| self.code(*code));
     }
 
@@ -86,45 +86,45 @@ impl Shape {
 
 // These codes are stored with each state, so none of them may ever change. Each stands for one
 // encoding: types that share a code have the same bytes, also as keys and in columns.
-pub(super) const UNIT: u8 = 0x01;
-pub(super) const BOOL: u8 = 0x02;
-pub(super) const U8: u8 = 0x03;
-pub(super) const U16: u8 = 0x04;
-pub(super) const U32: u8 = 0x05;
-pub(super) const U64: u8 = 0x06;
-pub(super) const U128: u8 = 0x07;
-pub(super) const I8: u8 = 0x08;
-pub(super) const I16: u8 = 0x09;
-pub(super) const I32: u8 = 0x0A;
-pub(super) const I64: u8 = 0x0B;
-pub(super) const I128: u8 = 0x0C;
-pub(super) const F32: u8 = 0x0D;
-pub(super) const F64: u8 = 0x0E;
-pub(super) const CHAR: u8 = 0x0F;
-pub(super) const STRING: u8 = 0x10;
-pub(super) const ARRAY: u8 = 0x11;
-pub(super) const UUID: u8 = 0x12;
-pub(super) const OPTION: u8 = 0x13;
-pub(super) const TUPLE: u8 = 0x14;
-pub(super) const VEC: u8 = 0x15;
-pub(super) const SET: u8 = 0x16;
-pub(super) const MAP: u8 = 0x17;
-pub(super) const ENUM: u8 = 0x18;
-pub(super) const NAMED: u8 = 0x1F;
-pub(super) const REPLICA: u8 = 0x20;
-pub(super) const DOT: u8 = 0x21;
-pub(super) const TICKS: u8 = 0x22;
-pub(super) const STAMP: u8 = 0x23;
-pub(super) const VERSION: u8 = 0x24;
-pub(super) const PLACE: u8 = 0x25;
-pub(super) const ANCHOR: u8 = 0x26;
-pub(super) const DOTS: u8 = 0x30;
-pub(super) const DOT_MAP: u8 = 0x31;
-pub(super) const RECORD: u8 = 0x32;
-pub(super) const SEQ: u8 = 0x33;
-pub(super) const TEXT: u8 = 0x34;
-pub(super) const LIST_OF: u8 = 0x35;
-pub(super) const TREE: u8 = 0x36;
+pub(crate) const UNIT: u8 = 0x01;
+pub(crate) const BOOL: u8 = 0x02;
+pub(crate) const U8: u8 = 0x03;
+pub(crate) const U16: u8 = 0x04;
+pub(crate) const U32: u8 = 0x05;
+pub(crate) const U64: u8 = 0x06;
+pub(crate) const U128: u8 = 0x07;
+pub(crate) const I8: u8 = 0x08;
+pub(crate) const I16: u8 = 0x09;
+pub(crate) const I32: u8 = 0x0A;
+pub(crate) const I64: u8 = 0x0B;
+pub(crate) const I128: u8 = 0x0C;
+pub(crate) const F32: u8 = 0x0D;
+pub(crate) const F64: u8 = 0x0E;
+pub(crate) const CHAR: u8 = 0x0F;
+pub(crate) const STRING: u8 = 0x10;
+pub(crate) const ARRAY: u8 = 0x11;
+pub(crate) const UUID: u8 = 0x12;
+pub(crate) const OPTION: u8 = 0x13;
+pub(crate) const TUPLE: u8 = 0x14;
+pub(crate) const VEC: u8 = 0x15;
+pub(crate) const SET: u8 = 0x16;
+pub(crate) const MAP: u8 = 0x17;
+pub(crate) const ENUM: u8 = 0x18;
+pub(crate) const NAMED: u8 = 0x1F;
+pub(crate) const REPLICA: u8 = 0x20;
+pub(crate) const DOT: u8 = 0x21;
+pub(crate) const TICKS: u8 = 0x22;
+pub(crate) const STAMP: u8 = 0x23;
+pub(crate) const VERSION: u8 = 0x24;
+pub(crate) const PLACE: u8 = 0x25;
+pub(crate) const ANCHOR: u8 = 0x26;
+pub(crate) const DOTS: u8 = 0x30;
+pub(crate) const DOT_MAP: u8 = 0x31;
+pub(crate) const RECORD: u8 = 0x32;
+pub(crate) const SEQ: u8 = 0x33;
+pub(crate) const TEXT: u8 = 0x34;
+pub(crate) const LIST_OF: u8 = 0x35;
+pub(crate) const TREE: u8 = 0x36;
 
 #[cfg(test)]
 mod tests {

@@ -243,6 +243,8 @@ impl<S: DotStore> Causal<S> {
     /// | [`ListOf`](crate::ListOf), [`MovableTree`](crate::MovableTree) | removed items and earlier moves are dropped, except for positions that others hang on |
     /// | all others | stays as it is |
     ///
+    /// A [`Document`](crate::Document) and a [`Shared`](crate::Shared) record settle nothing.
+    ///
     /// **This loses data unless `horizon` is stable.** An event is stable here if every replica
     /// that may write has acknowledged a version which contains the event, *and* this state has all
     /// events of that replica in that version. Every event that has not arrived here was then made
@@ -285,7 +287,7 @@ impl<S: DotStore> Causal<S> {
                 newly_settled.insert_run(replica, 1, last);
             }
         }
-        if newly_settled.is_empty() {
+        if newly_settled.is_empty() || !S::CAN_SETTLE {
             return false;
         }
         let before = Arc::clone(&self.context.horizon);

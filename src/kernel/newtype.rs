@@ -174,6 +174,8 @@ impl<T: Newtype> Edit<'_, T> {
 }
 
 impl<T: Newtype> DotStore for T {
+    const CAN_SETTLE: bool = T::Inner::CAN_SETTLE;
+
     fn is_empty(&self) -> bool {
         self.inner().is_empty()
     }

@@ -4,7 +4,7 @@
 //! @attributes, @derives   assign each attribute to the struct or to its change
 //! @params                 sorts the parameters: for keys and values, or for stores
 //! @fields                 reads the fields, and writes the struct, its change and its handle
-//! @faces                  writes the other traits of the change: Debug, serde's, Codec, Observe
+//! @faces                  writes the other traits of the change: Debug, serde's, Codec, Shared, Observe
 //! @fit                    requires a bound of all fields
 //! @name                   the name of a field when it is stored
 //! ```
@@ -13,6 +13,7 @@ mod codec;
 mod dot_store;
 mod observe;
 mod serde;
+mod shared;
 mod std_traits;
 
 /// Declares a struct of stores as a store: a record whose fields are merged independently.
@@ -59,14 +60,18 @@ mod std_traits;
 ///   applies to its change: the fields that changed, by name. `#[serde(rename = "...")]` on a field
 ///   sets the name there. `Debug`, `PartialEq` and `Eq` apply to both. All of them may be in
 ///   `cfg_attr`.
+/// * `derive(Codec)` gives it [the binary format](crate::codec). `derive(Shared)` does that too, and
+///   [keeps unknown fields](crate::Shared).
 /// * As a [`Map`](crate::Map) value a record is present as long as any of its fields is.
 ///
 /// # Changing a record later
 ///
 /// *Adding* a field is safe for old data, in which the field is empty. New and old code can still
 /// exchange changes of the common fields, because a delta contains only fields that changed. Old
-/// code refuses a delta with an unknown field, so deploy code that reads the field before code that
-/// writes it. To *rename* a field, use `#[serde(rename = "...")]` with its old name. To remove one,
+/// code refuses a delta with an unknown field unless the record is [`Shared`](crate::Shared), so deploy
+/// code that reads the field before code that writes it.
+///
+/// To *rename* a field, use `#[serde(rename = "...")]` with its old name. To remove one,
 /// stop writing it, and keep the declaration. Never change its type. The guide explains [how to do
 /// the rest](crate::guide::evolution).
 ///
@@ -181,6 +186,10 @@ macro_rules! __record {
     (@derives $dealt:tt $on:tt [Observe $(, $($more:tt)*)?] $($rest:tt)*) => {
         $crate::__record! { @face $dealt $on __record_observe [$($($more)*)?] $($rest)* }
     };
+    // This one adds a field, so it comes first, where `@fields` looks for it.
+    (@derives { $s:tt [$($c:tt)*] } [$on:meta] [Shared $(, $($more:tt)*)?] $($rest:tt)*) => {
+        $crate::__record! { @derives { $s [[__record_shared $on] $($c)*] } [$on] [$($($more)*)?] $($rest)* }
+    };
     // All others are for the struct.
     (@derives { [$($s:tt)*] $c:tt } [$on:meta] [$other:path $(, $($more:tt)*)?] $($rest:tt)*) => {
         $crate::__record! {
@@ -244,6 +253,26 @@ macro_rules! __record {
     (@fields $head:tt [$($done:tt)*] $s:tt $c:tt $vis:vis $field:ident : $store:ty $(, $($rest:tt)*)?) => {
         $crate::__record! { @fields $head [$($done)* { $s $c [$vis] $field [$store] }] [] [] $($($rest)*)? }
     };
+    (@fields { { $state:tt [[__record_shared $on:meta] $([$face:ident $also:meta])*] } $($head:tt)* }
+        [$({ $s:tt $c:tt $vis:tt $field:ident $store:tt })*] [] []
+    ) => {
+        $crate::__record_store! {
+            {
+                {
+                    $state
+                    [[__record_shared $on, [$({ $field $c $store })*]] $([__record_beside_shared $also, $face])*]
+                }
+                $($head)*
+            }
+            [
+                $({ $s $c $vis $field $store })*
+                {
+                    [] [] [pub(self)] __unknown [$crate::document::Unknown]
+                    $crate::kernel::Editable<Change = $crate::document::DocumentChange>
+                }
+            ]
+        }
+    };
     (@fields $head:tt $fields:tt [] []) => {
         $crate::__record_store! { $head $fields }
     };
@@ -251,10 +280,10 @@ macro_rules! __record {
     // The other traits, each by its macro and in a scope of its own. A macro gets the input for
     // `@fit`, the fields with their serde attributes, and the head of the struct.
     (@faces [] $($record:tt)*) => {};
-    (@faces [[$face:ident $on:meta] $($faces:tt)*] $($record:tt)*) => {
+    (@faces [[$face:ident $on:meta $(, $first:tt)?] $($faces:tt)*] $($record:tt)*) => {
         // A derive within `cfg_attr` applies only under its condition.
         #[cfg($on)]
-        const _: () = { $crate::$face! { $($record)* } };
+        const _: () = { $crate::$face! { $($first)? $($record)* } };
         $crate::__record! { @faces [$($faces)*] $($record)* }
     };
     // Declares `__Fit`, a trait of records whose fields meet another bound, and implements it for
@@ -284,6 +313,10 @@ macro_rules! __record {
         impl<$life, $($bounded)*> __Fit<$life> for $($record)*
         where $($value: $of_values,)* $($part: $of_parts,)* $($must)* {}
     };
+    // Whether a root with this field can settle.
+    (@can_settle __unknown) => { false };
+    (@can_settle $field:ident) => { true };
+
     // The name of a field when it is stored: its own, or that of `#[serde(rename)]`.
     (@name $field:ident []) => { $crate::codec::record::name(::core::stringify!($field)) };
     (@name $field:ident [#[serde(rename = $name:literal)]]) => { $name };

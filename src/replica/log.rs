@@ -156,7 +156,9 @@ impl<D: PortableDelta> Log<D> {
 
     /// Decodes a delta.
     pub(crate) fn read(&self, entry: &Entry) -> D {
-        let (mut directory, limits) = (self.name_table.directory(&entry.names), Limits::default());
+        let (mut directory, mut limits) = (self.name_table.directory(&entry.names), Limits::default());
+        // The delta was in memory before, and it may have arrived in more bytes than it has here.
+        limits.memory = u64::MAX;
         let mut input = Input::within(&entry.bytes, &limits, &mut directory);
         let delta = match entry.event() {
             Some(dot) => D::read_event(dot, &mut input),

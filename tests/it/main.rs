@@ -5,6 +5,7 @@
 mod boxed;
 mod codec;
 mod costs;
+mod document;
 mod documented;
 mod folder;
 #[cfg(feature = "serde")]

@@ -343,17 +343,17 @@ fn fields_are_named_once() {
 fn a_full_name_table_writes_fields_in_full() {
     let mut name_table = NameTable::default();
     let names: Vec<&'static str> = (0..=512).map(|n| &*Box::leak(format!("{n}").into_boxed_str())).collect();
-    assert_eq!(name_table.field(names[0], Shape::default()), Some(1));
+    assert_eq!(name_table.field(names[0], &[]), Some(1));
     for name in &names[..512] {
-        assert!(name_table.field(name, Shape::default()).is_some());
+        assert!(name_table.field(name, &[]).is_some());
     }
-    assert_eq!(name_table.field(names[512], Shape::default()), None);
+    assert_eq!(name_table.field(names[512], &[]), None);
     assert_eq!(name_table.len(), 512);
     name_table.truncate(511);
-    assert_eq!(name_table.field(names[512], Shape::default()), Some(512));
+    assert_eq!(name_table.field(names[512], &[]), Some(512));
     let long: &'static str = Box::leak("x".repeat(257).into_boxed_str());
-    assert_eq!(NameTable::default().field(long, Shape::default()), None);
-    assert_eq!(NameTable::default().field(&long[..256], Shape::default()), Some(1));
+    assert_eq!(NameTable::default().field(long, &[]), None);
+    assert_eq!(NameTable::default().field(&long[..256], &[]), Some(1));
 }
 
 /// A step: the replica that writes, its write, and the replica that it receives a state from

@@ -4,13 +4,29 @@
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __record_codec {
-    ($fit:tt [$({ $field:ident $c:tt })*]
+    // A shared record has a hidden field, which is written and read together with the others.
+    (@write [] $records:ident $fields:expr, $writer:ident $unknown:expr) => {
+        $crate::codec::record::write($records, $fields, $writer)
+    };
+    (@write [$hidden:ident] $records:ident $fields:expr, $writer:ident $unknown:expr) => {
+        $crate::document::record::write($records, $fields, $unknown, $writer)
+    };
+    (@read [] $n:ident $fields:expr, $reader:ident $take:ident $keep:expr) => {
+        $crate::codec::record::read($n, $fields, $reader, $take)
+    };
+    (@read [$hidden:ident] $n:ident $fields:expr, $reader:ident $take:ident $keep:expr) => {
+        $crate::document::record::read($n, $fields, $keep, $reader, $take)
+    };
+    (@read_field [] $fields:expr, $change:ident $dot:ident $input:ident) => {
+        ::core::option::Option::Some($crate::codec::record::read_field($fields, $input)?)
+    };
+    (@read_field [$hidden:ident] $fields:expr, $change:ident $dot:ident $input:ident) => {
+        $crate::document::record::read_event($fields, &mut $change.$hidden, $dot, $input)?
+    };
+
+    (@columns [$($hidden:ident)?] [$({ $field:ident $c:tt })*]
         $name:ident [$($param:ident),*] [$($bounded:tt)*] [$($must:tt)*]
     ) => {
-        $crate::__record! {
-            @fit 'fit $fit [$crate::codec::Columns] [$crate::codec::Element] [$crate::codec::Columns]
-        }
-
         // All records are written field by field, so that values of one type are together.
         fn state_fields<R: __Fit<'static>>() -> $crate::__private::Vec<$crate::codec::record::Field<R>> {
             $crate::__private::Vec::from([$($crate::codec::record::Field::<R> {
@@ -57,7 +73,9 @@ macro_rules! __record_codec {
             }
 
             fn write_column(records: &[&Self], writer: &mut $crate::codec::FactWriter<'_, '_>) {
-                $crate::codec::record::write(records, &state_fields(), writer);
+                $crate::__record_codec!(
+                    @write [$($hidden)?] records &state_fields(), writer |record| record.__unknown.get()
+                );
             }
 
             fn read_column(
@@ -65,11 +83,16 @@ macro_rules! __record_codec {
                 reader: &mut $crate::codec::FactReader<'_, '_>,
                 take: &mut dyn ::core::ops::FnMut(Self),
             ) -> ::core::result::Result<(), $crate::codec::DecodeError> {
-                $crate::codec::record::read(n, &state_fields(), reader, take)
+                $crate::__record_codec!(
+                    @read [$($hidden)?] n &state_fields(), reader take |record, fields| record.__unknown.set(fields)
+                )
             }
 
             fn write_changes(records: &[&Self::Change], writer: &mut $crate::codec::FactWriter<'_, '_>) {
-                $crate::codec::record::write(records, &change_fields(), writer);
+                $crate::__record_codec!(
+                    @write [$($hidden)?] records &change_fields(), writer
+                    |change| ::core::option::Option::Some(&change.__unknown)
+                );
             }
 
             fn read_changes(
@@ -77,7 +100,9 @@ macro_rules! __record_codec {
                 reader: &mut $crate::codec::FactReader<'_, '_>,
                 take: &mut dyn ::core::ops::FnMut(Self::Change),
             ) -> ::core::result::Result<(), $crate::codec::DecodeError> {
-                $crate::codec::record::read(n, &change_fields(), reader, take)
+                $crate::__record_codec!(
+                    @read [$($hidden)?] n &change_fields(), reader take |change, fields| change.__unknown = fields
+                )
             }
 
             fn write_event(change: &Self::Change, out: &mut $crate::codec::Output<'_>) {
@@ -94,6 +119,7 @@ macro_rules! __record_codec {
                         <<Self as __Fields<'static>>::$field as $crate::codec::Columns>::write_event(&change.$field, out);
                     }
                 )*
+                $($crate::document::record::write_event(&change.$hidden, out);)?
                 out.leave();
             }
 
@@ -103,17 +129,18 @@ macro_rules! __record_codec {
             ) -> ::core::result::Result<Self::Change, $crate::codec::DecodeError> {
                 input.enter()?;
                 let mut change = <Self::Change as ::core::default::Default>::default();
-                let name = $crate::codec::record::read_field(
+                let name = $crate::__record_codec!(
+                    @read_field [$($hidden)?]
                     [$((
                         $crate::__record! { @name $field $c },
                         <<Self as __Fields<'static>>::$field as $crate::codec::Columns>::shape
                             as fn(&mut $crate::codec::Shape),
                     )),*].into_iter(),
-                    input,
-                )?;
+                    change dot input
+                );
                 $(
-                    // `read_field` has checked that the name is one of these.
-                    if name == $crate::__record! { @name $field $c } {
+                    // The name is one of these, unless the field is unknown and was read already.
+                    if name == ::core::option::Option::Some($crate::__record! { @name $field $c }) {
                         change.$field =
                             <<Self as __Fields<'static>>::$field as $crate::codec::Columns>::read_event(dot, input)?;
                     }
@@ -125,7 +152,16 @@ macro_rules! __record_codec {
             fn list_facts(&self, list: &mut $crate::codec::FactList) {
                 let fields = self.__fields();
                 $($crate::codec::Columns::list_facts(fields.$field, list);)*
+                $($crate::codec::Columns::list_facts(&self.$hidden, list);)?
             }
         }
+    };
+
+    ($fit:tt $($record:tt)*) => {
+        $crate::__record! {
+            @fit 'fit $fit [$crate::codec::Columns] [$crate::codec::Element] [$crate::codec::Columns]
+        }
+
+        $crate::__record_codec! { @columns [] $($record)* }
     };
 }

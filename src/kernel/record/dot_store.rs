@@ -12,7 +12,7 @@ macro_rules! __record_store {
     (
         { { [$($state:tt)*] [$($faces:tt)*] } $vis:vis $name:ident
             [$($param:ident),*] [$($bounded:tt)*] [$($must:tt)*] $sorts:tt }
-        [$({ [$($s:tt)*] [$($c:tt)*] [$fvis:vis] $field:ident [$store:ty] })*]
+        [$({ [$($s:tt)*] [$($c:tt)*] [$fvis:vis] $field:ident [$store:ty] $($bound:path)? })*]
     ) => {
         $($state)*
         $vis struct $name<$($bounded)*> where $($must)* {
@@ -49,7 +49,7 @@ macro_rules! __record_store {
             /// implementation for `Self: for<'any> __Fields<'any>` it relies on that bound, and
             /// does not check again whether the fields are stores.
             trait __Fields<'any>: ::core::marker::Sized {
-                $(type $field: $crate::kernel::DotStore;)*
+                $(type $field: $crate::kernel::DotStore $(+ $bound)?;)*
 
                 fn __fields(&self) -> __Parts<$(&Self::$field),*>;
 
@@ -223,6 +223,8 @@ macro_rules! __record_store {
             impl<$($bounded)*> $crate::kernel::DotStore for $name<$($param),*>
             where for<'any> Self: __Fields<'any>, $($must)*
             {
+                const CAN_SETTLE: ::core::primitive::bool = true $(&& $crate::__record!(@can_settle $field))*;
+
                 fn is_empty(&self) -> bool {
                     let fields = self.__fields();
                     true $(&& $crate::kernel::DotStore::is_empty(fields.$field))*
