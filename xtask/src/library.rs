@@ -35,6 +35,7 @@ pub(crate) fn clippy(_: &[&str]) -> Result {
         "--all-features --test cluster",
         "--package rejoin --all-targets",
         "--package rejoin --no-default-features",
+        "--package rejoin-net --no-default-features --features client",
         "--package rejoin-node",
         "--package xtask",
     ]

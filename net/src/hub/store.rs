@@ -1,0 +1,372 @@
+//! The documents on the disk, in one redb database.
+//!
+//! ```text
+//! records     (name, number) -> bytes    a snapshot, and the records of the changes since
+//! catalogue   name -> entry              a hash of the version, or the mark of a deleted document
+//! counts      "documents" -> number
+//! ```
+
+use std::io::{Read, Write};
+use std::ops::Bound;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, PoisonError, RwLock, mpsc};
+use std::{fs, thread};
+
+use redb::{
+    Database, ReadOnlyTable, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition,
+};
+use rejoin::persist::{Record, Recovery};
+use rejoin::{Codec, Document, Replica, element};
+use tokio::sync::oneshot;
+
+use crate::Error;
+
+const FILE: &str = "documents.redb";
+const RECORDS: TableDefinition<(&str, u64), &[u8]> = TableDefinition::new("records");
+const CATALOGUE: TableDefinition<&str, &[u8]> = TableDefinition::new("catalogue");
+const COUNTS: TableDefinition<&str, u64> = TableDefinition::new("counts");
+const DOCUMENTS: &str = "documents";
+
+/// The cache of the database. Open documents are in memory anyway, and the system caches the file.
+const CACHE_BYTES: usize = 8 << 20;
+/// The bytes that a record takes beside its content, and the least that the records after a snapshot may take.
+const RECORD_OVERHEAD: u64 = 48;
+const MIN_LOG_BYTES: u64 = 8 << 10;
+const BACKUP_SIGNATURE: &[u8; 16] = b"rejoin hub 1\0\0\0\0";
+
+type Failure = Box<dyn std::error::Error + Send + Sync>;
+
+element! {
+    /// The entry of a document in the catalogue.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub(super) enum Entry {
+        Deleted = 0,
+        /// The digest of the version; and that of the state, unless it has changed since the last release.
+        Live(u128, Option<u128>) = 1,
+    }
+}
+
+/// A document that was loaded.
+pub(super) struct Stored {
+    pub(super) replica: Replica<Document>,
+    pub(super) entry: Option<Entry>,
+    /// The size of its snapshot on the disk, and of the records after it.
+    pub(super) snapshot_bytes: u64,
+    pub(super) log_bytes: u64,
+}
+
+impl Stored {
+    /// Returns the changes to write. They are a snapshot once the log is larger than the last one.
+    pub(super) fn next_record(&mut self) -> Option<Record> {
+        if self.replica.is_stored() {
+            return None;
+        }
+        let is_long = self.log_bytes > self.snapshot_bytes.max(MIN_LOG_BYTES);
+        let record = if is_long { self.replica.save() } else { self.replica.unstored()? };
+        self.count(record.is_whole, record.bytes.len());
+        Some(record)
+    }
+
+    fn count(&mut self, is_snapshot: bool, len: usize) {
+        if is_snapshot {
+            (self.snapshot_bytes, self.log_bytes) = (len as u64, 0);
+        } else {
+            self.log_bytes += len as u64 + RECORD_OVERHEAD;
+        }
+    }
+}
+
+/// A write that waits for the next transaction.
+struct Pending {
+    name: Arc<str>,
+    entry: Entry,
+    record: Option<Record>,
+    done: oneshot::Sender<Result<(), Error>>,
+}
+
+pub(super) struct Store {
+    file: Arc<File>,
+    writes: mpsc::Sender<Pending>,
+}
+
+/// The part of the store that its thread shares.
+struct File {
+    path: Option<PathBuf>,
+    database: RwLock<State>,
+    documents: AtomicU64,
+}
+
+enum State {
+    Open(Database),
+    /// The disk has failed, and the database could not be opened again yet.
+    Failed(Error),
+    Closed,
+}
+
+impl Store {
+    pub(super) fn open(directory: Option<&Path>) -> Result<Self, Error> {
+        directory.map(fs::create_dir_all).transpose().map_err(Error::storage)?;
+        let path = directory.map(|directory| directory.join(FILE));
+        let database = open(path.as_deref()).map_err(Error::storage)?;
+        Store::start(path, database)
+    }
+
+    pub(super) fn start(path: Option<PathBuf>, database: Database) -> Result<Self, Error> {
+        let file = Arc::new(File {
+            path,
+            database: RwLock::new(State::Open(database)),
+            documents: AtomicU64::new(0),
+        });
+        // This creates the tables.
+        file.commit(&[])?;
+        let ((writes, pending), shared) = (mpsc::channel(), file.clone());
+        let thread = thread::Builder::new().name("rejoin-store".into()).spawn(move || shared.run(&pending));
+        thread.map_err(Error::storage)?;
+        Ok(Store { file, writes })
+    }
+
+    /// Returns the number of documents.
+    pub(super) fn len(&self) -> u64 {
+        self.file.documents.load(Relaxed)
+    }
+
+    pub(super) fn close(&self) {
+        *self.file.database.write().unwrap_or_else(PoisonError::into_inner) = State::Closed;
+    }
+
+    /// Writes an entry and a record, and returns once they are durable.
+    pub(super) async fn write(
+        &self,
+        name: Arc<str>,
+        entry: Entry,
+        record: Option<Record>,
+    ) -> Result<(), Error> {
+        let (done, result) = oneshot::channel();
+        _ = self.writes.send(Pending { name, entry, record, done });
+        result.await.unwrap_or(Err(Error::Stopped))
+    }
+
+    pub(super) fn load(&self, name: &str) -> Result<Stored, Error> {
+        self.file.with(|database| {
+            let (reading, mut recovery, mut sizes) = (database.begin_read()?, Recovery::new(), Vec::new());
+            for row in reading.open_table(RECORDS)?.range((name, 0)..=(name, u64::MAX))? {
+                let (_, record) = row?;
+                recovery.replay(record.value())?;
+                sizes.push(record.value().len());
+            }
+            let entry = entry(&reading.open_table(CATALOGUE)?, name)?;
+            let mut stored = Stored { replica: recovery.resume(), entry, snapshot_bytes: 0, log_bytes: 0 };
+            sizes.into_iter().enumerate().for_each(|(at, len)| stored.count(at == 0, len));
+            Ok(stored)
+        })
+    }
+
+    /// Returns each of another hub's entries with the one that is stored here.
+    pub(super) fn beside(
+        &self,
+        entries: Vec<(String, Entry)>,
+    ) -> Result<Vec<(String, Entry, Option<Entry>)>, Error> {
+        self.file.with(|database| {
+            let catalogue = database.begin_read()?.open_table(CATALOGUE)?;
+            entries
+                .into_iter()
+                .map(|(name, remote)| entry(&catalogue, &name).map(|local| (name, remote, local)))
+                .collect()
+        })
+    }
+
+    /// Returns the first entries after a name, also those of deleted documents.
+    pub(super) fn page(&self, after: &str, limit: usize) -> Result<Vec<(String, Entry)>, Error> {
+        self.file.with(|database| {
+            entries(&database.begin_read()?.open_table(CATALOGUE)?, Bound::Excluded(after))?
+                .take(limit)
+                .collect()
+        })
+    }
+
+    pub(super) fn list(&self, prefix: &str, after: &str, limit: usize) -> Result<Vec<String>, Error> {
+        self.file.with(|database| {
+            let start = if after < prefix { Bound::Included(prefix) } else { Bound::Excluded(after) };
+            let (catalogue, mut names) = (database.begin_read()?.open_table(CATALOGUE)?, Vec::new());
+            for row in entries(&catalogue, start)? {
+                let (name, entry) = row?;
+                if names.len() == limit || !name.starts_with(prefix) {
+                    break;
+                }
+                names.extend((entry != Entry::Deleted).then_some(name));
+            }
+            Ok(names)
+        })
+    }
+
+    /// Writes a signature, and then frames: a length, a digest, and a document or nothing at the end.
+    pub(super) fn backup(&self, out: &mut dyn Write) -> Result<(), Error> {
+        // A transaction outlives the lock, so a slow reader of the backup does not delay reopening.
+        let reading = self.file.with(|database| Ok(database.begin_read()?))?;
+        let mut write = || -> Result<(), Failure> {
+            let (catalogue, records) = (reading.open_table(CATALOGUE)?, reading.open_table(RECORDS)?);
+            out.write_all(BACKUP_SIGNATURE)?;
+            for row in entries(&catalogue, Bound::Unbounded)? {
+                let (name, entry) = row?;
+                let rows = records.range((&*name, 0)..=(&*name, u64::MAX))?;
+                let rows = rows.map(|row| row.map(|(key, bytes)| (key.value().1, bytes.value().to_vec())));
+                let rows = rows.collect::<Result<_, _>>()?;
+                write_frame(&Some((name, entry, rows)), out)?;
+            }
+            write_frame(&None, out)
+        };
+        write().map_err(Error::storage)
+    }
+
+    pub(super) fn restore(&self, backup: &mut dyn Read) -> Result<(), Error> {
+        self.file.with(|database| {
+            if read_array(backup)? != *BACKUP_SIGNATURE {
+                return Err("this is not the backup of a hub".into());
+            }
+            let writing = database.begin_write()?;
+            {
+                let (mut catalogue, mut records) =
+                    (writing.open_table(CATALOGUE)?, writing.open_table(RECORDS)?);
+                if !catalogue.is_empty()? {
+                    return Err("the directory has documents already".into());
+                }
+                let mut documents = 0;
+                while let Some((name, entry, rows)) = read_frame(backup)? {
+                    catalogue.insert(&*name, &*entry.encode())?;
+                    documents += u64::from(entry != Entry::Deleted);
+                    for (number, bytes) in rows {
+                        records.insert((&*name, number), &*bytes)?;
+                    }
+                }
+                writing.open_table(COUNTS)?.insert(DOCUMENTS, documents)?;
+            }
+            Ok(writing.commit()?)
+        })
+    }
+}
+
+impl File {
+    fn with<R>(&self, work: impl FnOnce(&Database) -> Result<R, Failure>) -> Result<R, Error> {
+        match &*self.database.read().unwrap_or_else(PoisonError::into_inner) {
+            State::Open(database) => work(database).map_err(Error::storage),
+            State::Failed(error) => Err(error.clone()),
+            State::Closed => Err(Error::Stopped),
+        }
+    }
+
+    /// Commits all waiting writes in one transaction (group commit).
+    fn run(&self, pending: &mpsc::Receiver<Pending>) {
+        while let Ok(first) = pending.recv() {
+            let batch: Vec<Pending> = [first].into_iter().chain(pending.try_iter()).collect();
+            let result = self.commit(&batch);
+            // A failed transaction may be on the disk all the same. Rooms load their documents again, and
+            // must see what the next start would see.
+            let is_open = result.is_ok() || self.reopen();
+            batch.into_iter().for_each(|write| _ = write.done.send(result.clone()));
+            while !is_open && !self.reopen() {
+                thread::sleep(std::time::Duration::from_secs(1));
+            }
+        }
+    }
+
+    /// Opens the database again, since it refuses all work after an error of the disk. Returns false if
+    /// that must be repeated.
+    fn reopen(&self) -> bool {
+        let mut state = self.database.write().unwrap_or_else(PoisonError::into_inner);
+        if self.path.is_some() && !matches!(*state, State::Closed) {
+            // The former database must release the file first.
+            *state = State::Closed;
+            *state = open(self.path.as_deref())
+                .map_or_else(|error| State::Failed(Error::storage(error)), State::Open);
+        }
+        !matches!(*state, State::Failed(_))
+    }
+
+    fn commit(&self, batch: &[Pending]) -> Result<(), Error> {
+        self.with(|database| {
+            let writing = database.begin_write()?;
+            let documents = {
+                let (mut catalogue, mut records) =
+                    (writing.open_table(CATALOGUE)?, writing.open_table(RECORDS)?);
+                let mut counts = writing.open_table(COUNTS)?;
+                let before = counts.get(DOCUMENTS)?.map_or(0, |count| count.value());
+                let (mut documents, deleted) = (before, Entry::Deleted.encode());
+                for Pending { name, entry, record, .. } in batch {
+                    let (name, is_live) = (&**name, *entry != Entry::Deleted);
+                    let was_live =
+                        catalogue.insert(name, &*entry.encode())?.is_some_and(|it| it.value() != deleted);
+                    documents = (documents + u64::from(is_live)).saturating_sub(u64::from(was_live));
+                    if !is_live || record.as_ref().is_some_and(|record| record.is_whole) {
+                        records.retain_in((name, 0)..=(name, u64::MAX), |_, _| false)?;
+                    }
+                    if let Some(record) = record {
+                        records.insert((name, record.number), &*record.bytes)?;
+                    }
+                }
+                if documents != before {
+                    counts.insert(DOCUMENTS, documents)?;
+                }
+                documents
+            };
+            writing.commit()?;
+            self.documents.store(documents, Relaxed);
+            Ok(())
+        })
+    }
+}
+
+fn open(path: Option<&Path>) -> Result<Database, Failure> {
+    let mut builder = Database::builder();
+    builder.set_cache_size(CACHE_BYTES);
+    let Some(path) = path else {
+        return Ok(builder.create_with_backend(redb::backends::InMemoryBackend::new())?);
+    };
+    let database = builder.create(path)?;
+    // A new file, and a new directory, survive a crash only once the directory above has been synced.
+    #[cfg(unix)]
+    for directory in fs::canonicalize(path)?.ancestors().skip(1).take(2) {
+        _ = fs::File::open(directory).and_then(|directory| directory.sync_all());
+    }
+    Ok(database)
+}
+
+type Catalogue = ReadOnlyTable<&'static str, &'static [u8]>;
+
+fn entry(catalogue: &Catalogue, name: &str) -> Result<Option<Entry>, Failure> {
+    Ok(catalogue.get(name)?.map(|entry| Entry::decode(entry.value())).transpose()?)
+}
+
+fn entries<'a>(
+    catalogue: &'a Catalogue,
+    start: Bound<&'a str>,
+) -> Result<impl Iterator<Item = Result<(String, Entry), Failure>>, Failure> {
+    Ok(catalogue.range((start, Bound::Unbounded))?.map(|row| {
+        let (name, entry) = row?;
+        Ok((name.value().to_owned(), Entry::decode(entry.value())?))
+    }))
+}
+
+/// A document in a backup, with its numbered records. `None` marks the end.
+type Frame = Option<(String, Entry, Vec<(u64, Vec<u8>)>)>;
+
+fn write_frame(frame: &Frame, out: &mut dyn Write) -> Result<(), Failure> {
+    let bytes = frame.encode();
+    out.write_all(
+        &[&(bytes.len() as u64).to_le_bytes()[..], &frame.digest().to_le_bytes(), &bytes].concat(),
+    )?;
+    Ok(())
+}
+
+fn read_frame(backup: &mut dyn Read) -> Result<Frame, Failure> {
+    let (len, digest) = (u64::from_le_bytes(read_array(backup)?), u128::from_le_bytes(read_array(backup)?));
+    let mut bytes = Vec::new();
+    backup.take(len).read_to_end(&mut bytes)?;
+    Ok(Frame::decode(&bytes).ok().filter(|frame| frame.digest() == digest).ok_or("the backup is damaged")?)
+}
+
+fn read_array<const N: usize>(backup: &mut dyn Read) -> Result<[u8; N], Failure> {
+    let mut bytes = [0; N];
+    backup.read_exact(&mut bytes).map_err(|error| format!("the backup ends too early: {error}"))?;
+    Ok(bytes)
+}

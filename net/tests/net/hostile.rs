@@ -1,0 +1,100 @@
+//! Clients that break the rules hurt nobody else.
+
+use futures_util::{SinkExt, StreamExt};
+use rejoin::{Replica, ReplicaId};
+use rejoin_net::protocol::{Channel, Device, Message};
+use rejoin_net::{Error, Refusal};
+use tokio::net::TcpStream;
+use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};
+
+use super::{Cart, Server, add, items, noise, refusal, soon, until};
+
+type Socket = WebSocketStream<MaybeTlsStream<TcpStream>>;
+
+async fn connect(server: &Server, device: Device, token: &str) -> Socket {
+    let (mut socket, _) = connect_async(server.url()).await.unwrap();
+    socket.send(Message::Hello(device, token).encode().into()).await.unwrap();
+    socket
+}
+
+/// Runs a channel until it is in step or refused.
+async fn converse(socket: &mut Socket, device: Device, replica: &mut Replica<Cart>) -> Result<(), Error> {
+    let mut channel = Channel::new(1, "cart", &device, replica);
+    channel.handle_edit(replica);
+    let edits = channel.unconfirmed().clone();
+    loop {
+        while let Some(message) = channel.poll_message(replica, 0) {
+            socket.send(message.into()).await.unwrap();
+        }
+        let bytes = soon(socket.next()).await.unwrap().unwrap().into_data();
+        match Message::decode(&bytes).unwrap() {
+            Message::Refused(_, refusal) => return Err(refusal.into()),
+            message => channel.handle_message(replica, 0, message),
+        };
+        if let Some(result) = channel.poll_synced(&edits) {
+            return result;
+        }
+    }
+}
+
+/// Writes an item as the first event of an id.
+pub(super) async fn write_as(
+    server: &Server,
+    device: Device,
+    id: ReplicaId,
+    item: &str,
+) -> Result<(), Error> {
+    let mut replica = Replica::<Cart>::with_id(id);
+    replica.edit(|cart| cart.items.insert(item.into()));
+    converse(&mut connect(server, device, "write").await, device, &mut replica).await
+}
+
+#[tokio::test]
+async fn a_writer_cannot_use_the_id_of_another() {
+    let server = Server::start().await;
+    let ada = server.cart("ada", "write").await;
+    let forged = write_as(&server, Device::random(), ada.read(|cart| cart.id()), "spam").await;
+    assert_eq!(refusal(forged), Refusal::Behind);
+    add(&ada, "tea").await;
+    let ben = server.cart("ben", "read").await;
+    soon(ben.synced()).await.unwrap();
+    assert_eq!(items(&ben), ["tea"]);
+}
+
+#[tokio::test]
+async fn garbage_and_floods_end_only_their_own_connection() {
+    let server = Server::start().await;
+    let (ada, ben) = (server.cart("ada", "write").await, server.cart("ben", "write").await);
+    for round in 0..30 {
+        let (mut socket, mut random) =
+            (connect(&server, Device::random(), "read").await, fastrand::Rng::with_seed(round));
+        for _ in 0..200 {
+            let bytes: Vec<u8> = (0..random.usize(..40)).map(|_| random.u8(..)).collect();
+            let message = match random.u8(..100) {
+                0 => bytes,
+                1..10 => Message::Open(random.u32(..50), "cart").encode(),
+                10..15 => Message::Close(random.u32(..50)).encode(),
+                _ => Message::Frame(random.u32(..50), &bytes).encode(),
+            };
+            _ = socket.send(message.into()).await;
+        }
+        add(&ada, &round.to_string()).await;
+    }
+    until(|| items(&ben).len() == 30 && server.hub.stats().clients == 2).await;
+}
+
+#[tokio::test]
+async fn a_client_that_never_reads_stalls_nobody() {
+    let server = Server::with(|options| options.max_bytes_per_second = u64::MAX).await;
+    let device = Device::random();
+    let mut deaf = connect(&server, device, "read").await;
+    converse(&mut deaf, device, &mut Replica::with_id(device.new_id())).await.unwrap();
+    let (ada, ben, large) =
+        (server.cart("ada", "write").await, server.cart("ben", "read").await, noise(500_000));
+    // This is more than the buffers of a socket hold.
+    for n in 0..30 {
+        ada.edit(|cart| cart.items.clear()).await.unwrap();
+        add(&ada, &format!("{n} {large}")).await;
+    }
+    until(|| items(&ben).iter().any(|item| item.starts_with("29 "))).await;
+}
