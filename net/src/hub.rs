@@ -29,7 +29,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, Sink, Stream};
 use rejoin::{Causal, Document};
 use tokio::runtime::Handle;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{Notify, oneshot, watch};
 
 use self::connection::Connection;
 use self::room::{Input, Mailbox};
@@ -131,6 +131,8 @@ struct Inner {
     /// The latest connections of clients. One that has shown no valid token is closed when it drops out.
     newcomers: Mutex<VecDeque<Weak<Connection>>>,
     is_closed: watch::Sender<bool>,
+    /// Ends the connections of the present clients.
+    dismissed: Notify,
     clients: AtomicUsize,
     peer_bytes: AtomicU64,
     refusals: AtomicU64,
@@ -186,6 +188,7 @@ impl Hub {
             peers: Mutex::default(),
             newcomers: Mutex::default(),
             is_closed: watch::Sender::new(false),
+            dismissed: Notify::new(),
             clients: AtomicUsize::new(0),
             peer_bytes: AtomicU64::new(0),
             refusals: AtomicU64::new(0),
@@ -294,6 +297,11 @@ impl Hub {
             refusals: hub.refusals.load(Relaxed),
             splits: hub.splits.load(Relaxed),
         }
+    }
+
+    /// Ends the connections of all clients. They connect again, to another hub if they know one.
+    pub fn disconnect_clients(&self) {
+        self.0.dismissed.notify_waiters();
     }
 
     /// Ends all connections, and closes the directory. Confirmed edits are safe without this call, but the

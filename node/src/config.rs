@@ -97,6 +97,32 @@ pub(crate) struct Serve {
     /// A file with the password for clients: `AUTH password`, or `Authorization: Bearer password`
     #[arg(long, value_name = "FILE")]
     pub(crate) password: Option<PathBuf>,
+    /// A file with the key that signs the tokens of `rejoin token`. It starts the hub for documents, at
+    /// ws://HOST:PORT/sync
+    #[arg(long, value_name = "FILE")]
+    pub(crate) access_key: Option<PathBuf>,
+    /// The web origins whose pages may use the hub, such as `https://app.example`, or `*` for all.
+    /// Other programs always may [default: none]
+    #[arg(long, value_name = "ORIGIN[,ORIGIN]", value_delimiter = ',')]
+    pub(crate) hub_origins: Vec<Origin>,
+    /// The size beyond which edits of a document are refused [default: 8M]
+    #[arg(long, value_name = "BYTES", value_parser = bytes)]
+    #[serde(deserialize_with = "file::memory")]
+    pub(crate) hub_document_size: Option<u64>,
+    /// How many documents a client may have open [default: 1000]
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) hub_open_documents: Option<usize>,
+    /// The bytes per second that the hub reads from one client [default: 4M]
+    #[arg(long, value_name = "BYTES", value_parser = bytes)]
+    #[serde(deserialize_with = "file::memory")]
+    pub(crate) hub_rate: Option<u64>,
+    /// How long a document without clients stays in memory [default: 30]
+    #[arg(long, value_name = "SECONDS")]
+    pub(crate) hub_linger: Option<u32>,
+    /// Let clients bring the edits of other devices, which also lets them forge those. Use it for a
+    /// while after restoring a backup
+    #[arg(long)]
+    pub(crate) hub_accept_foreign_edits: bool,
     /// The certificate of this node and its chain (PEM). Both ports then speak TLS. A renewed
     /// certificate needs no restart
     #[arg(long, value_name = "FILE")]
@@ -136,6 +162,10 @@ impl Serve {
             _ if self.keep_history.is_some() && !has_disk => ConfigError::HistoryWithoutDisk,
             // The disks of the nodes repair the engine, and have the shards that leave the memory.
             _ if self.nats.is_some() && !has_disk => ConfigError::NatsWithoutDisk,
+            // Documents spread only over links, so each node would have its own.
+            _ if self.access_key.is_some() && self.nats.is_some() && self.peers.is_empty() => {
+                ConfigError::HubWithoutLinks
+            }
             _ if self.tls_cert.is_some() != self.tls_key.is_some() => ConfigError::IncompleteTls,
             // Other nodes would speak plain HTTP to a port with TLS.
             Some(address) if !address.is_https && self.tls_cert.is_some() => {
@@ -168,6 +198,11 @@ pub(crate) enum ConfigError {
     HistoryWithoutDisk,
     #[error("--nats needs a disk: leave `--durability none` out")]
     NatsWithoutDisk,
+    #[error(
+        "--access-key: documents are not stored in NATS, and spread only among linked nodes. Add the addresses \
+         of the other nodes, or run the hub on nodes without --nats"
+    )]
+    HubWithoutLinks,
     #[error("--tls-cert and --tls-key: these options are needed together")]
     IncompleteTls,
     #[error("--advertise {0}: with --tls-cert, it begins with https://")]
@@ -185,6 +220,8 @@ pub(crate) enum InvalidValue {
     Host(String),
     #[error("{0:?} is not a port")]
     Port(String),
+    #[error("{0:?} is not an origin, which is a scheme and a host without a path, as in https://app.example")]
+    Origin(String),
     #[error("the port of this node comes first, as in `rejoin serve 5000`")]
     OwnPort,
     #[error("expected a number of bytes, such as 512M or 4G")]
@@ -320,6 +357,43 @@ impl TryFrom<String> for Address {
 
     fn try_from(url: String) -> Result<Self, InvalidValue> {
         url.parse()
+    }
+}
+
+/// The origin of web pages, as `https://app.example:8443`, or `*` for all.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
+pub(crate) struct Origin(String);
+
+impl Origin {
+    /// Returns true if this stands for the header `Origin` of a request.
+    pub(crate) fn covers(&self, header: &str) -> bool {
+        self.0 == "*" || self.0.eq_ignore_ascii_case(header)
+    }
+}
+
+impl FromStr for Origin {
+    type Err = InvalidValue;
+
+    fn from_str(text: &str) -> Result<Self, InvalidValue> {
+        let origin = text.trim_end_matches('/');
+        match origin.split_once("://") {
+            // Browsers leave the default port out.
+            Some((scheme, host)) if !host.contains(['/', '*', ' ']) => {
+                let port = if scheme == "https" { ":443" } else { ":80" };
+                Ok(Origin(origin.strip_suffix(port).unwrap_or(origin).into()))
+            }
+            None if origin == "*" => Ok(Origin(origin.into())),
+            _ => Err(InvalidValue::Origin(text.into())),
+        }
+    }
+}
+
+impl TryFrom<String> for Origin {
+    type Error = InvalidValue;
+
+    fn try_from(text: String) -> Result<Self, InvalidValue> {
+        text.parse()
     }
 }
 

@@ -11,6 +11,7 @@ const LAYERS: &[&str] = &[
     "server",
     "api",
     "peers",
+    "documents",
     "db",
     "jetstream",
     "cluster",

@@ -13,6 +13,7 @@ mod cli;
 mod cluster;
 mod config;
 mod db;
+mod documents;
 mod error;
 #[cfg_attr(not(feature = "nats"), allow(dead_code, reason = "no other engine uses these parts"))]
 mod jetstream;

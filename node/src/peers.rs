@@ -17,7 +17,10 @@
 //! comes from SPAKE2, which allows one guess for each connection and none offline. Without a secret,
 //! only nodes on the same machine can connect. If the address of a node begins with `https://`, all
 //! of this happens inside TLS.
+//!
+//! Nodes with documents have a second connection for their [hubs].
 
+pub(crate) mod hubs;
 #[cfg_attr(not(feature = "nats"), allow(dead_code, reason = "no other engine uses these parts"))]
 pub(crate) mod jetstream;
 pub(crate) mod strangers;
@@ -45,7 +48,9 @@ use crate::config::{Address, InvalidValue, Sharding};
 use crate::db::Db;
 use crate::db::handle::{Class, Handle, Message};
 use crate::db::waits::Wake;
+use crate::documents::Documents;
 use crate::keyspace::members::NodeId;
+use crate::peers::hubs::Callers;
 use crate::peers::strangers::Visitor;
 use crate::tls::{Stream, Tls};
 
@@ -86,6 +91,8 @@ pub(crate) enum PeerError {
     NeedsTls,
     #[error("it has --nats and no addresses of nodes, so it takes no links")]
     Unlinked,
+    #[error("it has no --access-key, so it gets no documents")]
+    NoHub,
     #[error("the program that answers there is not a node, or refuses connections from nodes")]
     NoNode,
     #[error("the connection has ended during the handshake")]
@@ -124,6 +131,8 @@ pub(crate) struct Peers {
     pub(crate) name: Address,
     pub(crate) secret: Option<Arc<[u8]>>,
     pub(crate) tls: Arc<Tls>,
+    pub(crate) documents: Option<Arc<Documents>>,
+    pub(crate) callers: Callers,
     /// The errors that were printed lately, with their times.
     pub(crate) logged: Arc<Mutex<HashMap<String, Instant>>>,
     /// The number of bytes that were sent to other nodes.
@@ -141,6 +150,18 @@ impl Peers {
             }
             while attempts.try_join_next().is_some() {}
             sleep(TICK).await;
+        }
+    }
+
+    /// Sends the clients of the hub to other nodes while this one is retired. Their edits would not
+    /// spread from here.
+    pub(crate) async fn dismiss_clients(self) {
+        let (Some(documents), handle) = (self.documents, self.handle.of(Class::Peers)) else { return };
+        while let Ok(state) = handle.run(|db| db.cluster.member_state()).await {
+            if state == MemberState::Retired {
+                documents.hub.disconnect_clients();
+            }
+            sleep(TICK * 5).await;
         }
     }
 
@@ -181,7 +202,7 @@ impl Peers {
 
     /// Connects to a node, and transfers frames until the connection ends.
     pub(crate) async fn connect(&self, peer: &Address) -> Result<(), PeerError> {
-        match timeout(TIMEOUT, self.call(peer)).await.map_err(|_| PeerError::Timeout)? {
+        match timeout(TIMEOUT, self.call(peer, PROTOCOL)).await.map_err(|_| PeerError::Timeout)? {
             Ok(stream) => self.serve(stream, None, &mut peer.to_string()).await,
             // The node does not run. That is usual while a cluster starts, so nothing is printed.
             Err(PeerError::Io(error))
@@ -196,7 +217,7 @@ impl Peers {
     /// Returns true if the program at an address is a node that knows the secret.
     pub(crate) async fn is_authentic(&self, peer: &Address) -> bool {
         let handshake = async {
-            let (mut reader, mut writer) = tokio::io::split(self.call(peer).await.ok()?);
+            let (mut reader, mut writer) = tokio::io::split(self.call(peer, PROTOCOL).await.ok()?);
             let keys = self.authenticate(&mut reader, &mut writer, false).await.ok()?;
             // An empty greeting tells the other side that no link was wanted.
             Half::new(writer, keys.clone()).write(&[]).await.ok()?;
@@ -206,10 +227,10 @@ impl Peers {
     }
 
     /// Opens a connection to a node, and asks for the upgrade.
-    async fn call(&self, peer: &Address) -> Result<BufReader<Box<dyn Stream>>, PeerError> {
+    async fn call(&self, peer: &Address, protocol: &str) -> Result<BufReader<Box<dyn Stream>>, PeerError> {
         let mut stream = BufReader::new(self.tls.connect(peer).await?);
         let request = format!(
-            "GET {PATH} HTTP/1.1\r\nHost: {}:{}\r\nConnection: upgrade\r\nUpgrade: {PROTOCOL}\r\n\r\n",
+            "GET {PATH} HTTP/1.1\r\nHost: {}:{}\r\nConnection: upgrade\r\nUpgrade: {protocol}\r\n\r\n",
             peer.host, peer.port
         );
         stream.write_all(request.as_bytes()).await?;
@@ -227,6 +248,9 @@ impl Peers {
             }
             if is_welcome.is_none() && line.contains(" 409 ") {
                 return Err(PeerError::Unlinked);
+            }
+            if is_welcome.is_none() && protocol == hubs::PROTOCOL && line.contains(" 404 ") {
+                return Err(PeerError::NoHub);
             }
             let is_first = *is_welcome.get_or_insert_with(|| line.contains(" 101 "));
             if line == "\r\n" && is_first {
@@ -312,6 +336,7 @@ impl Peers {
         let peer = Handshake { id, terms, name: name.clone(), is_incoming };
         // The options may name this node itself, by another address.
         let connected = if id == self.id { None } else { handle.connected(peer, frames).await? };
+        let hubs = self.link_hubs(id, called.parse().ok().filter(|_| !is_incoming));
         // This comes after the connection, so that the node counts at every moment.
         if !is_incoming && called != *name {
             _ = handle.run(move |db| db.cluster.found_alias(&mut db.keys, &called, id)).await;
@@ -354,6 +379,7 @@ impl Peers {
         let reason: String = tokio::select! {
             reason = read => reason,
             reason = write => reason,
+            never = hubs => match never {},
         };
         warn!(peer = %name, %id, "peer disconnected: {reason}");
         handle.send(Message::Closed { connection }).await;

@@ -14,7 +14,7 @@ use std::time::Instant;
 use rejoin::persist::folder::FolderError;
 use tokio::net::TcpListener;
 use tokio::task::{JoinError, JoinSet};
-use tracing::info;
+use tracing::{info, warn};
 
 use self::event_loop::Stopped;
 use crate::api::http;
@@ -23,12 +23,15 @@ use crate::cluster::expiry::rounds::Periods;
 use crate::config::{Address, Durability, Serve};
 use crate::db::handle::Class;
 use crate::db::{Db, Node};
+use crate::documents::token::{AccessKey, KeyError};
+use crate::documents::{Documents, OpenError};
 use crate::error::RETIRED_ADVICE;
 use crate::jetstream::ShardCache;
 use crate::keyspace::sharding::Sharding;
 use crate::peers::Peers;
 use crate::peers::jetstream::{StartError, Thread};
 use crate::storage::disk::Disk;
+use crate::storage::files::DOCUMENTS;
 use crate::storage::identity::Identity;
 use crate::storage::{StorageError, private};
 use crate::system::clock;
@@ -64,6 +67,10 @@ pub(crate) enum ServeError {
     Task(#[from] JoinError),
     #[error(transparent)]
     Tls(#[from] TlsError),
+    #[error(transparent)]
+    AccessKey(#[from] KeyError),
+    #[error(transparent)]
+    Documents(#[from] OpenError),
     #[error(transparent)]
     JetStream(#[from] StartError),
     #[error(transparent)]
@@ -102,11 +109,13 @@ async fn run(options: Serve) -> Result<(), ServeError> {
     let password = options.password.as_deref().map(own_password).transpose()?;
     let Opened { peers, others, data, stopped } = open(&options, port, password.clone())?;
     let (handle, name, tls) = (peers.handle.clone(), peers.name.clone(), peers.tls.clone());
+    let documents = peers.documents.clone();
 
     let mut tasks = JoinSet::new();
     tasks.spawn(tls.clone().follow());
     tasks.spawn(peers.clone().keep_connected(!options.no_discovery));
     tasks.spawn(peers.clone().catch_up());
+    tasks.spawn(peers.clone().dismiss_clients());
     let has_password = password.is_some();
     let routes = http::routes(http::Node::new(peers, others, password, None));
     tasks.spawn(http::serve(listener, routes, tls, http::MAX_CONNECTIONS, has_password));
@@ -131,6 +140,9 @@ async fn run(options: Serve) -> Result<(), ServeError> {
         failure = failure => failure,
         never = signal => never,
     };
+    if let Some(documents) = documents {
+        documents.hub.close().await;
+    }
     ended.inspect(|()| info!("stopped"))
 }
 
@@ -151,6 +163,7 @@ pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Resu
     let secret = options.secret.as_deref().map(read_secret).transpose()?;
     // A link reads and writes all data, so it must not be easier to get than a client's connection.
     let secret = secret.or_else(|| password.as_ref().map(|password| password.as_bytes().into()));
+    let access_key = options.access_key.as_deref().map(AccessKey::read).transpose()?;
     let data = options.data.clone().unwrap_or_else(|| PathBuf::from("rejoin-data").join(port.to_string()));
     // The same list of all nodes can then be given to each of them.
     let others: Vec<Address> = options.peers.iter().filter(|peer| **peer != name).cloned().collect();
@@ -172,6 +185,10 @@ pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Resu
     let (disk, mut keys) = Disk::open(&data, sharding, durability, options.keep_history, is_lazy)?;
     let (shards, millis) = (keys.sharding().count(), begun.elapsed().as_millis() as u64);
     info!(data = %data.display(), shards, keys = keys.len(), millis, "recovered");
+    let documents = access_key.map(|key| Documents::open(options, key, &data).map(Arc::new)).transpose()?;
+    if documents.is_none() && data.join(DOCUMENTS).exists() {
+        warn!("without --access-key, the documents in the data directory are neither served nor backed up");
+    }
     let (cache, start) =
         thread.map(|thread| (ShardCache::new(thread.orders, &keys, disk.shards()), thread.start)).unzip();
     if !others.is_empty() || cache.is_some() || keys.has_list() {
@@ -202,7 +219,8 @@ pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Resu
         _ = start.send(handle.of(Class::JetStream));
     }
     info!(address = %name, %id, redis = options.redis, "listening");
-    let peers = Peers { handle, id, name, secret, tls, logged: Arc::default(), sent: Arc::default() };
+    let (callers, logged, sent) = Default::default();
+    let peers = Peers { handle, id, name, secret, tls, documents, callers, logged, sent };
     Ok(Opened { peers, others, data, stopped })
 }
 

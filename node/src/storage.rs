@@ -3,7 +3,7 @@
 //! ```text
 //! disk       the write-ahead log and the snapshots of the shards
 //! identity   the id of the node
-//! backup     the state of all shards in one file
+//! backup     the state of all shards and documents in one file
 //! history    the recorded writes, for `rejoin log` and `rejoin blame`
 //! damage     damaged files, for `rejoin check` and `rejoin salvage`
 //! files      the small files of the node, with their digests
@@ -68,6 +68,8 @@ pub(crate) enum StorageError {
     UnreadableBackup(#[from] DecodeError),
     #[error("it has {0} shards, and --shards must be a multiple of that")]
     NoMultiple(Sharding),
+    #[error("the documents: {0}")]
+    Documents(#[from] rejoin_net::Error),
     #[error(transparent)]
     Folder(#[from] FolderError),
     #[error(transparent)]

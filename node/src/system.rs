@@ -8,6 +8,22 @@ pub(crate) fn clock() -> u64 {
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
+/// Raises the limit on open files as far as the system allows, and returns it. It often begins at 1,024.
+pub(crate) fn raise_file_limit() -> u64 {
+    #[cfg(unix)]
+    {
+        use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+        let maximum = getrlimit(Resource::Nofile).maximum;
+        // macOS reports no maximum, and refuses more than this.
+        let current = maximum.or(getrlimit(Resource::Nofile).current.map(|files| files.max(10_240)));
+        _ = setrlimit(Resource::Nofile, Rlimit { current, maximum });
+        getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
+    }
+    #[cfg(not(unix))]
+    u64::MAX
+}
+
 /// Returns the memory that the process takes, in bytes; 0 on systems other than Linux.
 pub(crate) fn resident() -> u64 {
     // `/proc/self/statm` would be shorter, but counts pages, whose size differs between machines.

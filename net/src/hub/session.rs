@@ -40,6 +40,7 @@ pub(super) async fn run(hub: Arc<Inner>, socket: WebSocket) {
         violation = session.read(stream) => violation,
         _ = connection.write(hub, binary) => None,
         () = connection.aborted.notified() => None,
+        () = hub.dismissed.notified() => None,
         () = hub.closed() => None,
     };
     drop(session);

@@ -14,6 +14,7 @@
 //! request         operations on keys and their parts, alone and in batches
 //! watch           changes, as they happen
 //! nodes           all nodes as seen from this one, for the page
+//! documents       the hub: its WebSocket, and its documents
 //! members         retiring and admitting nodes
 //! status          the state of the node, and its metrics
 //! error           the form of errors
@@ -24,6 +25,7 @@ mod accept;
 mod backup;
 mod body;
 mod bounded;
+mod documents;
 mod error;
 mod guard;
 mod key_info;
@@ -71,7 +73,7 @@ use crate::db::handle::{Class, Handle};
 use crate::keyspace::sharding::Sharding;
 use crate::metrics::Histogram;
 use crate::peers::strangers::Visitor;
-use crate::peers::{PATH, PROTOCOL, Peers};
+use crate::peers::{PATH, PROTOCOL, Peers, hubs};
 
 type Answer = Result<Response, ApiError>;
 
@@ -163,6 +165,9 @@ fn documented_routes() -> OpenApiRouter<Node> {
         .routes(routes!(keys::batch))
         .routes(routes!(bounded::read, bounded::add))
         .routes(routes!(watch::watch))
+        .routes(routes!(documents::sync))
+        .routes(routes!(documents::list))
+        .routes(routes!(documents::read, documents::delete))
         .routes(routes!(members::change))
         .routes(routes!(nodes::here))
         .routes(routes!(nodes::watch))
@@ -264,10 +269,16 @@ async fn link(
     Extension(visitor): Extension<Visitor>,
     mut request: Request,
 ) -> Response {
-    if request.headers().get(UPGRADE).is_none_or(|protocol| protocol != PROTOCOL) {
+    let wanted = request.headers().get(UPGRADE);
+    let Some(protocol) =
+        [PROTOCOL, hubs::PROTOCOL].into_iter().find(|own| wanted.is_some_and(|it| it == own))
+    else {
         let message = "this address is for other nodes";
         let help = "GET /openapi.json lists the others";
         return ApiError::new(StatusCode::UPGRADE_REQUIRED, "only_nodes", message, help).into_response();
+    };
+    if let (hubs::PROTOCOL, Err(error)) = (protocol, node.documents()) {
+        return error.into_response();
     }
     if !node.handle().takes_links() {
         let message = "this node has only some shards in memory, so it cannot be linked";
@@ -278,11 +289,14 @@ async fn link(
     let upgrade = hyper::upgrade::on(&mut request);
     // The connection is free for frames only after this answer was sent.
     tokio::spawn(async move {
-        if let Ok(stream) = upgrade.await {
-            visitor.supervise(node.peers().accept(TokioIo::new(stream), &visitor)).await;
+        let Ok(stream) = upgrade.await.map(TokioIo::new) else { return };
+        if protocol == PROTOCOL {
+            visitor.supervise(node.peers().accept(stream, &visitor)).await;
+        } else {
+            visitor.supervise(node.peers().accept_hub(stream, &visitor)).await;
         }
     });
-    (StatusCode::SWITCHING_PROTOCOLS, [(CONNECTION, "upgrade"), (UPGRADE, PROTOCOL)]).into_response()
+    (StatusCode::SWITCHING_PROTOCOLS, [(CONNECTION, "upgrade"), (UPGRADE, protocol)]).into_response()
 }
 
 #[cfg(test)]

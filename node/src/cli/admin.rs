@@ -1,5 +1,5 @@
 //! The commands for people that run nodes: `rejoin status`, `retire`, `admit`, `replace`, `check`,
-//! `salvage`, `log`, `blame`, `backup` and `restore`.
+//! `salvage`, `log`, `blame`, `backup`, `restore` and `token`.
 
 mod backup;
 mod check;
@@ -9,6 +9,7 @@ mod members;
 mod restore;
 mod salvage;
 mod status;
+mod token;
 
 use std::process::ExitCode;
 
@@ -18,6 +19,7 @@ use clap::Subcommand;
 #[derive(Debug, PartialEq, Subcommand)]
 pub(super) enum Operation {
     Status(status::Status),
+    Token(token::Token),
     Retire(members::Retire),
     Admit(members::Admit),
     Replace(members::Replace),
@@ -35,6 +37,7 @@ impl Operation {
         crate::storage::private::new_files();
         match self {
             Operation::Status(status) => status::run(&status),
+            Operation::Token(token) => token::run(token),
             Operation::Retire(retire) => retire.options.run(Some(retire.node), None),
             Operation::Admit(admit) => admit.options.run(None, Some(admit.node)),
             Operation::Replace(replace) => replace.options.run(Some(replace.old), Some(replace.new)),
@@ -77,6 +80,9 @@ mod tests {
             ("backup a", "not provided:\n  <FILE>"),
             ("backup a b c", "'c'"),
             ("backup ftp://a:1 b", "http:// or https://"),
+            ("token --access-key k", "not provided:\n  <--prefix <PREFIX>|--name <NAME>>"),
+            ("token --access-key k --prefix a --name b", "cannot be used with"),
+            ("token --access-key k --name a --expires 1", "such as 90s"),
             ("restore a", "not provided:\n  <DIR>"),
         ] {
             let message = parsed(args).unwrap_err();

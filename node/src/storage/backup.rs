@@ -1,13 +1,16 @@
-//! Backups: the state of every shard and the bounded counters, without the identity of the node.
+//! Backups: the state of every shard, the bounded counters and the documents, without the identity of the node.
 //!
 //! ```text
 //! rejoin backup 2 of 16 shards\n
 //! for each shard   the length of its state (8 bytes), the digest of the state (16 bytes), and the state
 //! the same for the replica of the cluster, of which only the bounded counters are restored
+//! the parts of the documents, if the first line ends in "shards and documents"
 //! ```
 //!
 //! If two nodes wrote under one identity, one dot would name two events, and the nodes would differ
 //! forever. So a restored directory begins with new ids.
+
+pub(crate) mod documents;
 
 use std::io::{BufRead, BufReader, Read, Seek, Write};
 use std::path::Path;
@@ -16,79 +19,109 @@ use rejoin::{Causal, Codec};
 
 use super::StorageError;
 use super::disk::Disk;
-use super::files::{self, UNFINISHED};
+use super::files::{self, DOCUMENTS, UNFINISHED};
 use crate::config::Durability;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::{Blob, Keys};
 use crate::keyspace::sharding::{CLUSTER, Sharding};
 
 const HEAD: &str = "rejoin backup 2";
-/// Returns the bytes before the state of a shard.
-pub(crate) fn head(sharding: Sharding, shard: usize, state: &Blob) -> Vec<u8> {
-    let first = if shard == 0 { format!("{HEAD} of {sharding} shards\n") } else { String::new() };
-    [first.as_bytes(), &(state.len() as u64).to_le_bytes(), &state.digest().to_le_bytes()].concat()
+const AND_DOCUMENTS: &str = " and documents";
+
+/// The content of a backup, as its first line names it.
+#[derive(Clone, Copy)]
+pub(crate) struct Contents {
+    pub(crate) sharding: Sharding,
+    pub(crate) has_documents: bool,
 }
 
-/// Returns the part of a backup that contains a shard.
-fn part(sharding: Sharding, shard: usize, state: &[u8]) -> Vec<u8> {
-    [&head(sharding, shard, &state.into()), state].concat()
+impl Contents {
+    pub(crate) fn line(self) -> String {
+        format!("{HEAD} of {} shards{}\n", self.sharding, if self.has_documents { AND_DOCUMENTS } else { "" })
+    }
+
+    fn parse(line: &str) -> Option<Self> {
+        let (count, rest) = line.strip_prefix(HEAD)?.strip_prefix(" of ")?.split_once(" shards")?;
+        let contents =
+            Contents { sharding: count.parse().ok()?, has_documents: rest.starts_with(AND_DOCUMENTS) };
+        (contents.line() == line).then_some(contents)
+    }
 }
 
-/// Reads a backup. Returns the number of shards, and the encoded state of each and of the cluster.
+/// Returns the bytes before the content of a part.
+pub(crate) fn head(content: &Blob) -> Vec<u8> {
+    [&(content.len() as u64).to_le_bytes()[..], &content.digest().to_le_bytes()].concat()
+}
+
+fn part(content: &[u8]) -> Vec<u8> {
+    [&head(&content.into()), content].concat()
+}
+
+/// Reads a backup. Its parts are the encoded state of each shard and of the cluster, and then those of
+/// the documents.
 fn parts(
     input: impl Read,
-) -> Result<(Sharding, impl Iterator<Item = Result<Vec<u8>, StorageError>>), StorageError> {
+) -> Result<(Contents, impl Iterator<Item = Result<Vec<u8>, StorageError>>), StorageError> {
     let (mut input, mut head) = (BufReader::new(input), String::new());
     // The file may be anything, and have no line break.
     _ = input.by_ref().take(64).read_line(&mut head);
-    let sharding =
-        head.strip_prefix(HEAD).and_then(|rest| rest.strip_prefix(" of ")?.strip_suffix(" shards\n"));
-    let sharding: Sharding = sharding.and_then(|count| count.parse().ok()).ok_or(
-        if head.starts_with("rejoin backup ") && !head.starts_with(HEAD) {
+    let contents =
+        Contents::parse(&head).ok_or(if head.starts_with("rejoin backup ") && !head.starts_with(HEAD) {
             StorageError::OtherBackupFormat
         } else {
             StorageError::NoBackup
-        },
-    )?;
-    let states = (0..=sharding.count()).map(move |shard| {
-        let cut = |_| StorageError::IncompleteBackup;
-        let (mut len, mut expected, mut state) = ([0; 8], [0; 16], Vec::new());
-        input.read_exact(&mut len).map_err(cut)?;
-        input.read_exact(&mut expected).map_err(cut)?;
-        let len = u64::from_le_bytes(len);
-        // The length may be damaged, so no memory is reserved for it.
-        input.by_ref().take(len).read_to_end(&mut state).map_err(cut)?;
-        if state.len() as u64 != len {
-            return Err(StorageError::IncompleteBackup);
-        }
+        })?;
+    let mut is_over = false;
+    let parts = (0..).map_while(move |at| {
+        let part = (!is_over).then(|| read_part(&mut input))?;
+        is_over = part.as_ref().map_or(true, |part| {
+            if contents.has_documents { part.is_empty() } else { at == contents.sharding.count() }
+        });
         // No digest covers the number of shards. If that is too small, parts are left over.
-        let has_rest = shard == sharding.count() && !input.fill_buf().map_err(cut)?.is_empty();
-        if has_rest || Blob::from(&state[..]).digest().to_le_bytes() != expected {
-            return Err(StorageError::DamagedBackup);
-        }
-        Ok(state)
+        let has_rest = is_over && part.is_ok() && !input.fill_buf().is_ok_and(<[u8]>::is_empty);
+        Some(if has_rest { Err(StorageError::DamagedBackup) } else { part })
     });
-    Ok((sharding, states))
+    Ok((contents, parts))
+}
+
+fn read_part(input: &mut impl Read) -> Result<Vec<u8>, StorageError> {
+    let cut = |_| StorageError::IncompleteBackup;
+    let (mut len, mut expected, mut content) = ([0; 8], [0; 16], Vec::new());
+    input.read_exact(&mut len).map_err(cut)?;
+    input.read_exact(&mut expected).map_err(cut)?;
+    let len = u64::from_le_bytes(len);
+    // The length may be damaged, so no memory is reserved for it.
+    input.take(len).read_to_end(&mut content).map_err(cut)?;
+    if content.len() as u64 != len {
+        return Err(StorageError::IncompleteBackup);
+    }
+    if Blob::from(&content[..]).digest().to_le_bytes() != expected {
+        return Err(StorageError::DamagedBackup);
+    }
+    Ok(content)
 }
 
 /// Copies a backup, and checks the length and the digest of each part.
 pub(crate) fn copy(input: impl Read, output: &mut impl Write) -> Result<(), StorageError> {
-    let (sharding, states) = parts(input)?;
-    for (shard, state) in states.enumerate() {
-        output.write_all(&part(sharding, shard, &state?))?;
-    }
-    Ok(())
+    let (contents, mut parts) = parts(input)?;
+    output.write_all(contents.line().as_bytes())?;
+    parts.try_for_each(|content| Ok(output.write_all(&part(&content?))?))
 }
 
 /// Writes a backup from the data directory of a stopped node.
 pub(crate) fn write(data: &Path, output: &mut impl Write) -> Result<(), StorageError> {
     // Opening the directory locks it, so a node cannot write to it meanwhile.
     let (mut disk, keys) = Disk::open(data, None, Durability::Always, None, true)?;
+    let has_documents = data.join(DOCUMENTS).exists();
+    output.write_all(Contents { sharding: keys.sharding(), has_documents }.line().as_bytes())?;
     for shard in keys.sharding().all() {
         let state = disk.recover(shard).map_err(|error| files::explain(data, error))?.state().encode();
-        output.write_all(&part(keys.sharding(), shard, &state))?;
+        output.write_all(&part(&state))?;
     }
-    output.write_all(&part(keys.sharding(), CLUSTER, &keys.cluster().state().encode()))?;
+    output.write_all(&part(&keys.cluster().state().encode()))?;
+    if has_documents {
+        documents::write_stopped(data, output)?;
+    }
     Ok(disk.close()?)
 }
 
@@ -103,9 +136,13 @@ pub(crate) fn restore(
     let decoded =
         |state: Result<Vec<u8>, StorageError>| Ok::<_, StorageError>(Causal::<Keys>::decode(&state?)?);
     // A damaged backup must leave the directory as it is, so all of it is read first.
-    parts(&mut input)?.1.try_for_each(|state| decoded(state).map(drop))?;
+    {
+        let (contents, mut parts) = parts(&mut input)?;
+        parts.by_ref().take(contents.sharding.count() + 1).try_for_each(|state| decoded(state).map(drop))?;
+        parts.try_for_each(|part| part.map(drop))?;
+    }
     input.rewind()?;
-    let (found, states) = parts(input)?;
+    let (Contents { sharding: found, has_documents }, mut parts) = parts(input)?;
     let sharding = wanted.unwrap_or(found);
     // Each new shard then has keys of one old shard only.
     if !sharding.count().is_multiple_of(found.count()) {
@@ -114,7 +151,7 @@ pub(crate) fn restore(
     files::write(data, UNFINISHED, "").map_err(|error| StorageError::At(data.into(), error.into()))?;
     let ((mut disk, mut keys), mut count) =
         (Disk::open(data, Some(sharding), Durability::Always, None, true)?, 0);
-    for (old, state) in states.enumerate() {
+    for (old, state) in parts.by_ref().enumerate() {
         let state = decoded(state)?;
         if old == found.count() {
             let mut backup = Keyspace::new(Sharding::default());
@@ -136,6 +173,9 @@ pub(crate) fn restore(
         }
     }
     disk.close()?;
+    if has_documents {
+        documents::restore(parts, data)?;
+    }
     std::fs::remove_file(data.join(UNFINISHED))?;
     Ok((count, keys.is_from_shared_store()))
 }
@@ -152,12 +192,9 @@ mod tests {
         for n in 0..100_u32 {
             keys.set_string(&n.to_le_bytes(), StringValue::new(&b"x"[..], NEVER));
         }
-        keys.shards()
-            .iter()
-            .chain([keys.cluster()])
-            .enumerate()
-            .flat_map(|(shard, replica)| part(keys.sharding(), shard, &replica.state().encode()))
-            .collect()
+        let line = Contents { sharding: keys.sharding(), has_documents: false }.line();
+        let states = keys.shards().iter().chain([keys.cluster()]);
+        line.bytes().chain(states.flat_map(|replica| part(&replica.state().encode()))).collect()
     }
 
     #[test]
@@ -176,6 +213,19 @@ mod tests {
         let (_, keys) = open(None).unwrap();
         assert!(keys.len() == 100 && (0..100_u32).all(|n| keys.has(&n.to_le_bytes())));
         std::fs::remove_dir_all(data).unwrap();
+    }
+
+    #[test]
+    fn a_backup_with_documents_must_have_their_end() {
+        let keys = backup();
+        let states = &keys[keys.iter().position(|byte| *byte == b'\n').unwrap() + 1..];
+        let line = Contents { sharding: Sharding::default(), has_documents: true }.line();
+        let backup = [line.as_bytes(), states, &part(b"documents"), &part(&[])].concat();
+        copy(&backup[..], &mut io::sink()).unwrap();
+        for len in line.len() + states.len()..backup.len() {
+            assert!(copy(&backup[..len], &mut io::sink()).is_err(), "{len} bytes");
+        }
+        assert!(copy(&[&backup[..], b"x"].concat()[..], &mut io::sink()).is_err());
     }
 
     #[test]

@@ -11,6 +11,8 @@ use super::StorageError;
 
 /// The file in a data directory that has the number of shards.
 pub(super) const SHARDS_FILE: &str = "shards";
+/// The directory of the hub in a data directory.
+pub(crate) const DOCUMENTS: &str = "documents";
 /// The file that marks a directory during a restore. Some of the shards would look like a whole store.
 pub(super) const UNFINISHED: &str = "restoring";
 

@@ -1,21 +1,26 @@
 //! A [backup](crate::storage::backup) of a running node.
 
+use std::io::{self, Write};
+
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use rejoin::Codec;
+use tokio::sync::mpsc;
 use tokio::time::sleep;
+use tracing::warn;
 
 use super::Node;
 use crate::cluster::TICK;
 use crate::db::Db;
 use crate::db::budget::{self, Lease};
 use crate::db::handle::Handle;
+use crate::documents::Documents;
 use crate::error::Error;
 use crate::keyspace::entry::Blob;
-use crate::storage::backup::head;
+use crate::storage::backup::{self, Contents, head};
 
 /// The maximum number of bytes that are passed to the connection at a time.
 const CHUNK_BYTES: usize = 1 << 16;
@@ -23,12 +28,14 @@ const CHUNK_BYTES: usize = 1 << 16;
 /// Read all data of the node, for `rejoin restore`
 #[utoipa::path(get, path = "/v1/backup", responses((
     status = 200,
-    description = "The state of each shard, without the identity under which the node writes.",
+    description = "The state of each shard and document, without the identity under which the node writes.",
     content_type = "application/octet-stream",
 )))]
 pub(super) async fn send(State(node): State<Node>) -> Response {
     // Each shard is encoded in an iteration of its own, so other clients wait for one shard at most.
     let handle = node.handle();
+    let (sharding, documents) = (handle.sharding, node.peers().documents);
+    let line = Bytes::from(Contents { sharding, has_documents: documents.is_some() }.line());
     let shards = stream::iter(0..=handle.sharding.count());
     let parts = shards.then(move |shard| encode(handle.clone(), shard));
     let chunks = parts.map_ok(|(head, state, lease)| {
@@ -39,8 +46,34 @@ pub(super) async fn send(State(node): State<Node>) -> Response {
         });
         stream::iter([Bytes::from(head)]).chain(rest).map(Ok::<_, Error>)
     });
+    let documents = stream::iter(documents).flat_map(|documents| chunks_of(&documents).map(Ok));
+    let chunks = stream::iter([Ok(line)]).chain(chunks.try_flatten()).chain(documents);
     // An error cuts the answer off, and the reader notices that the end is missing.
-    ([(CONTENT_TYPE, "application/octet-stream")], Body::from_stream(chunks.try_flatten())).into_response()
+    ([(CONTENT_TYPE, "application/octet-stream")], Body::from_stream(chunks)).into_response()
+}
+
+/// Returns the parts of the documents. A thread writes them as fast as the client reads.
+fn chunks_of(documents: &Documents) -> impl Stream<Item = Bytes> + use<> {
+    let ((sender, mut chunks), hub) = (mpsc::channel(2), documents.hub.clone());
+    documents.runtime.spawn_blocking(move || {
+        if let Err(error) = backup::documents::write(&hub, Pipe(sender)) {
+            warn!("a backup was cut off: {error}");
+        }
+    });
+    stream::poll_fn(move |context| chunks.poll_recv(context))
+}
+
+struct Pipe(mpsc::Sender<Bytes>);
+
+impl Write for Pipe {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.blocking_send(Bytes::copy_from_slice(bytes)).map_err(|_| io::ErrorKind::BrokenPipe)?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// Returns the head and the state of a part, with their lease. A shard may be larger than the whole
@@ -56,7 +89,7 @@ async fn encode(handle: Handle, shard: usize) -> Result<(Vec<u8>, Bytes, Lease),
             Some((Blob::from(state), lease))
         };
         if let Some((state, lease)) = handle.run(encode).await? {
-            return Ok((head(handle.sharding, shard, &state), Bytes::from_owner(state), lease));
+            return Ok((head(&state), Bytes::from_owner(state), lease));
         }
         sleep(TICK).await;
     }

@@ -10,6 +10,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use subtle::ConstantTimeEq;
 
+use super::documents::SYNC;
 use super::{ApiError, Node};
 use crate::peers::PATH;
 use crate::peers::strangers::Visitor;
@@ -42,6 +43,10 @@ pub(super) async fn guard(
 }
 
 fn check(headers: &HeaderMap, path: &str, password: Option<&str>) -> Result<(), ApiError> {
+    // The hub has its own list of origins, and gives nothing without a token.
+    if path == SYNC {
+        return Ok(());
+    }
     let host = text(headers, HOST).unwrap_or_default();
     // A page of another origin can make a browser send requests, and the browser adds the password
     // that it knows.

@@ -7,6 +7,7 @@ use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use rejoin::{Codec, Replica};
+use rejoin_net::hub::Stats;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -42,6 +43,8 @@ pub(crate) struct NodeStatus {
     /// The error of the disk, while it fails.
     pub(crate) problem: Option<String>,
     pub(crate) engine: Option<EngineStatus>,
+    /// Null without `--access-key`.
+    pub(crate) hub: Option<HubStatus>,
     pub(crate) id: String,
     /// One of `member`, `retired` and `returning`.
     pub(crate) member_state: String,
@@ -61,6 +64,21 @@ pub(crate) struct EngineStatus {
     pub(crate) open: usize,
     pub(crate) unpublished: u128,
     pub(crate) holds_all: bool,
+}
+
+/// The state of the hub for documents.
+#[derive(Default, Serialize, Deserialize, ToSchema)]
+pub(crate) struct HubStatus {
+    /// The number of stored documents.
+    pub(crate) documents: u64,
+    /// The number of documents in memory.
+    pub(crate) open: usize,
+    pub(crate) clients: usize,
+    /// The number of linked hubs.
+    pub(crate) peers: usize,
+    /// The number of times that a linked hub had another state at the same version. The log names the
+    /// documents.
+    pub(crate) splits: u64,
 }
 
 #[derive(Serialize, Deserialize, ToSchema)]
@@ -87,10 +105,14 @@ pub(crate) struct PeerStatus {
      body = NodeStatus),
 ))]
 pub(super) async fn status(State(node): State<Node>) -> Answer {
-    Ok(json(StatusCode::OK, to_json(&node.admin().run(|db| status_of(db)).await?)))
+    let hub = node.peers().documents.map(|documents| {
+        let Stats { documents, open_documents: open, clients, peers, splits, .. } = documents.hub.stats();
+        HubStatus { documents, open, clients, peers, splits }
+    });
+    Ok(json(StatusCode::OK, to_json(&node.admin().run(|db| status_of(db, hub)).await?)))
 }
 
-fn status_of(db: &Db) -> NodeStatus {
+fn status_of(db: &Db, hub: Option<HubStatus>) -> NodeStatus {
     let member = |(id, name): (&NodeId, &String)| {
         let peer = db.cluster.peers().iter().find(|peer| peer.id == *id);
         PeerStatus {
@@ -121,6 +143,7 @@ fn status_of(db: &Db) -> NodeStatus {
             unpublished: cache.unpublished(&db.keys),
             holds_all: cache.holds_all,
         }),
+        hub,
         id: db.cluster.id().to_string(),
         member_state: db.cluster.member_state().name().into(),
         differs: db.cluster.differing().map(Into::into).collect(),
@@ -194,6 +217,9 @@ pub(super) async fn metrics(State(node): State<Node>, headers: HeaderMap) -> Res
     all.counters("http_requests", "The answers, by the first digit of their status", "status", answers);
     let help = "The time from the head of an HTTP request to the head of its answer";
     all.histogram("http_request_duration_seconds", help, &node.latency);
+    if let Some(documents) = node.peers().documents {
+        add_hub_metrics(&mut all, documents.hub.stats());
+    }
     // Prometheus asks for OpenMetrics. A browser would download that type instead of showing it.
     let accepted = headers.get(ACCEPT).and_then(|accept| accept.to_str().ok()).unwrap_or_default();
     let (kind, text) = if accepted.contains("application/openmetrics-text") {
@@ -202,6 +228,16 @@ pub(super) async fn metrics(State(node): State<Node>, headers: HeaderMap) -> Res
         ("text/plain; version=0.0.4", all.encode_plain())
     };
     Ok(([(CONTENT_TYPE, kind)], text).into_response())
+}
+
+fn add_hub_metrics(all: &mut Metrics, hub: Stats) {
+    all.gauge("hub_documents", "The stored documents", hub.documents);
+    all.gauge("hub_open_documents", "The documents in memory", hub.open_documents);
+    all.gauge("hub_clients", "The clients that are connected to the hub", hub.clients);
+    all.gauge("hub_peers", "The hubs that are linked", hub.peers);
+    all.counter("hub_peer_sent_bytes", "The bytes of messages to linked hubs", hub.peer_bytes);
+    all.counter("hub_refusals", "The documents and edits that were refused", hub.refusals);
+    all.counter("hub_splits", "The documents that differed from a peer's at equal versions", hub.splits);
 }
 
 fn metrics_of(db: &Db) -> Metrics {

@@ -132,15 +132,26 @@ pub(super) fn to_json(value: &impl Serialize) -> String {
     written(|json| value.serialize(json))
 }
 
+/// Does the same for a value that clients have shaped, and that may have no form in JSON.
+pub(super) fn try_to_json(value: &impl Serialize) -> serde_json::Result<String> {
+    try_written(|json| value.serialize(json))
+}
+
 fn written(
     write: impl FnOnce(&mut serde_json::Serializer<Vec<u8>, Spaced>) -> serde_json::Result<()>,
 ) -> String {
+    try_written(write).expect("the keys of all maps are strings")
+}
+
+fn try_written(
+    write: impl FnOnce(&mut serde_json::Serializer<Vec<u8>, Spaced>) -> serde_json::Result<()>,
+) -> serde_json::Result<String> {
     let mut json = serde_json::Serializer::with_formatter(Vec::new(), Spaced);
-    write(&mut json).expect("the keys of all maps are strings");
+    write(&mut json)?;
     let mut json = String::from_utf8(json.into_inner()).expect("JSON is UTF-8");
     // Leases cover the length, and not the capacity.
     json.shrink_to_fit();
-    json
+    Ok(json)
 }
 
 /// A JSON formatter for terminals: one line, with a space after each comma and colon.

@@ -28,6 +28,9 @@ use crate::storage::backup;
 /// alone, without the addresses of other nodes. Read the old values there, and write them to the
 /// store again.
 ///
+/// If the backup has documents: clients may have edits of other devices that it lacks. Start the
+/// nodes with --hub-accept-foreign-edits for a while, so that the clients can return those.
+///
 /// If the store needs more shards: restore the backup with --shards, a multiple of the old number.
 /// The result is a new store, which the old nodes cannot join.
 ///

@@ -9,7 +9,7 @@ use clap::Args;
 use serde::Serialize;
 
 use super::client::{Client, Files};
-use crate::api::http::status::{EngineStatus, NodeStatus};
+use crate::api::http::status::{EngineStatus, HubStatus, NodeStatus};
 use crate::cli::output::{bytes, json_line, line};
 use crate::cli::seconds;
 use crate::config::Address;
@@ -23,6 +23,8 @@ use crate::config::Address;
 /// A node that holds only some shards of an engine is not compared. It is in order if the engine
 /// answers and has all of its writes. Members with an engine that answers need no connection with
 /// each other.
+///
+/// Of documents, only their numbers are compared.
 ///
 /// Exit status: 0 if all nodes answer and have the same data, 1 if not, 2 if the command was wrong.
 #[derive(Debug, PartialEq, Args)]
@@ -162,12 +164,15 @@ fn verdict(found: &Found) -> Result<String, String> {
     if let Some((one, other)) = apart(found) {
         return Err(format!("{one} and {other} are not connected. Their output says why."));
     }
+    let documents: BTreeSet<u64> =
+        running.clone().filter_map(|report| Some(report.hub.as_ref()?.documents)).collect();
     let states: Vec<&String> =
         running.filter(|report| report.holds_all()).map(|report| &report.state).collect();
     match all {
         _ if states.iter().any(|state| *state != states[0]) => {
             Err("The nodes do not have the same data yet.".into())
         }
+        _ if documents.len() > 1 => Err("The nodes do not have the same documents yet.".into()),
         _ if states.len() < all => {
             Ok("The engine has the writes of all nodes that hold only some shards.".into())
         }
@@ -187,15 +192,23 @@ fn apart(found: &Found) -> Option<(&str, &str)> {
     })
 }
 
-/// Returns sentences about engines, open breakers and retired nodes.
+/// Returns sentences about engines, hubs, open breakers and retired nodes.
 fn notes(found: &Found) -> BTreeSet<String> {
     let mut notes = BTreeSet::new();
     for (node, report) in found {
-        let Ok(NodeStatus { engine, peers, former, .. }) = report else { continue };
+        let Ok(NodeStatus { engine, hub, peers, former, .. }) = report else { continue };
         if let Some(EngineStatus { shards, open, unpublished, .. }) = engine {
             notes.insert(format!(
                 "{node} has an engine: {open} of {shards} shards open, {unpublished} unpublished."
             ));
+        }
+        if let Some(HubStatus { documents, open, clients, peers, splits }) = hub {
+            notes.insert(format!(
+                "{node} has a hub: {documents} documents, {open} open, {clients} clients, {peers} linked hubs."
+            ));
+            if *splits > 0 {
+                notes.insert(format!("{node} has documents that differ at equal versions: see its log."));
+            }
         }
         for peer in peers {
             let breaker = &peer.breaker;

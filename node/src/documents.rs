@@ -1,0 +1,120 @@
+//! The hub for documents: a [`Hub`] with the limits of the options, which checks [tokens](token).
+//!
+//! Documents are apart from the keys. They have a database of their own in the data directory, and threads
+//! of their own, so a large merge delays neither HTTP nor the event loop.
+
+pub(crate) mod token;
+
+use std::future::ready;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use rejoin_net::{Hub, Options};
+use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::sync::Semaphore;
+
+use self::token::AccessKey;
+use crate::config::{Durability, Origin, Serve};
+use crate::storage::files::DOCUMENTS;
+use crate::system::raise_file_limit;
+
+/// The name of the threads.
+pub(crate) const THREAD: &str = "hub";
+/// The maximum number of connected clients, if the limit on open files allows twice as many.
+const MAX_CLIENTS: u64 = 100_000;
+/// The maximum number of documents that are converted to JSON at a time. Each is loaded for that.
+const MAX_READINGS: usize = 2;
+
+/// The reason why the hub does not start.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum OpenError {
+    #[error(
+        "the documents in {} cannot be used: {}. If they are damaged, move that directory away: linked nodes \
+         send them again",
+        .0.display(),
+        .1
+    )]
+    Storage(PathBuf, rejoin_net::Error),
+    #[error("the system refuses the threads of the hub: {0}")]
+    Threads(#[from] io::Error),
+}
+
+pub(crate) struct Documents {
+    pub(crate) hub: Hub,
+    /// The runtime for all work on documents.
+    pub(crate) runtime: Handle,
+    /// The owner of that runtime, until the drop.
+    threads: Option<Runtime>,
+    pub(crate) origins: Vec<Origin>,
+    max_clients: usize,
+    readings: Arc<Semaphore>,
+}
+
+impl Documents {
+    /// Opens the documents in a node's data directory, which the node has locked.
+    pub(crate) fn open(options: &Serve, key: AccessKey, data: &Path) -> Result<Self, OpenError> {
+        let threads = Builder::new_multi_thread().thread_name(THREAD).enable_all().build()?;
+        let (runtime, directory) = (threads.handle().clone(), data.join(DOCUMENTS));
+        let opened = {
+            let _entered = runtime.enter();
+            let directory = (options.durability != Durability::None).then_some(&*directory);
+            Hub::open_with(directory, limits(options), move |token, name| ready(key.check(&token, &name)))
+        };
+        let hub = match opened {
+            Ok(hub) => hub,
+            Err(error) => {
+                threads.shutdown_background();
+                return Err(OpenError::Storage(directory, error));
+            }
+        };
+        Ok(Documents {
+            hub,
+            runtime,
+            threads: Some(threads),
+            origins: options.hub_origins.clone(),
+            // The disk and the other connections need file descriptors too.
+            max_clients: MAX_CLIENTS.min(raise_file_limit() / 2) as usize,
+            readings: Arc::new(Semaphore::new(MAX_READINGS)),
+        })
+    }
+
+    /// Returns true if no further client may connect.
+    pub(crate) fn is_full(&self) -> bool {
+        self.hub.stats().clients >= self.max_clients
+    }
+
+    /// Loads a document, and converts it on a thread that may block. Returns `None` if it is empty or
+    /// deleted.
+    pub(crate) async fn read<R: Send + 'static>(
+        &self,
+        name: String,
+        convert: impl FnOnce(&rejoin::Document) -> R + Send + 'static,
+    ) -> Result<Option<R>, rejoin_net::Error> {
+        let (hub, turn) = (self.hub.clone(), self.readings.clone().acquire_owned().await);
+        // The task keeps the turn even if the client leaves, since the work cannot be cancelled.
+        let task = self.runtime.spawn(async move {
+            let (_turn, state) = (turn, hub.read(&name).await?);
+            Ok(tokio::task::block_in_place(|| state.map(|state| convert(&state))))
+        });
+        task.await.unwrap_or(Err(rejoin_net::Error::Stopped))
+    }
+}
+
+impl Drop for Documents {
+    fn drop(&mut self) {
+        // Dropping a runtime waits for its threads, which a task of another runtime must not do.
+        self.threads.take().into_iter().for_each(Runtime::shutdown_background);
+    }
+}
+
+fn limits(options: &Serve) -> Options {
+    let mut limits = Options::default();
+    limits.max_document_bytes = options.hub_document_size.unwrap_or(limits.max_document_bytes);
+    limits.max_documents = options.hub_open_documents.unwrap_or(limits.max_documents);
+    limits.max_bytes_per_second = options.hub_rate.unwrap_or(limits.max_bytes_per_second);
+    limits.linger = options.hub_linger.map_or(limits.linger, |seconds| Duration::from_secs(seconds.into()));
+    limits.accept_foreign_edits = options.hub_accept_foreign_edits;
+    limits
+}
