@@ -159,7 +159,9 @@ test("three nodes drift apart and agree, on one page", { timeout: 120_000 }, asy
 
 test("the examples of docs/http.md answer as they say", async (t) => {
   const data = mkdtempSync(`${tmpdir()}/rejoin-http-`);
-  const address = await start(t, program, ["serve", "0", "--data", data], /http:\/\/(localhost:\d+)/);
+  writeFileSync(`${data}/key`, "an access key of 32 bytes and more");
+  const args = ["serve", "0", "--data", `${data}/node`, "--access-key", `${data}/key`];
+  const address = await start(t, program, args, /http:\/\/(localhost:\d+)/);
   t.after(() => rmSync(data, { recursive: true }));
   const text = readFileSync(new URL("../../docs/http.md", import.meta.url), "utf8");
   let count = 0;
