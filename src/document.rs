@@ -96,7 +96,7 @@ use crate::kernel::{
 ///
 /// The operations have the complexity of the typed ones, and the same bytes. A key or value takes 16
 /// bytes, and an allocation if it is larger than a number or a string of 14 bytes. A field of a
-/// record takes 32 bytes if it is in use. So small keys and values take several times the memory
+/// record takes 40 bytes if it is in use. So small keys and values take several times the memory
 /// of typed ones, which counts against [`Limits::memory`](crate::codec::Limits::memory).
 ///
 /// # Origin
@@ -277,6 +277,6 @@ mod tests {
     #[cfg(target_pointer_width = "64")]
     fn values_and_stores_are_small() {
         let sizes = [size_of::<Value>(), size_of::<Store>(), size_of::<Document>(), size_of::<Unknown>()];
-        assert_eq!(sizes, [16, 24, 16, 8]);
+        assert_eq!(sizes, [16, 32, 16, 8]);
     }
 }

@@ -4,6 +4,7 @@
 //! Every library does the same work on the same values, in the way that its own documentation
 //! recommends. Each kind of work is a trait, and each library has a file in `peers`.
 
+pub mod counting;
 pub mod data;
 pub mod draw;
 pub mod page;

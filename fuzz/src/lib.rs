@@ -5,6 +5,7 @@ pub mod codec;
 pub mod costliest;
 pub mod crossed;
 pub mod decode;
+pub mod document;
 mod forge;
 pub mod forgeries;
 pub mod formats;

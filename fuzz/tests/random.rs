@@ -6,7 +6,7 @@ use std::panic::catch_unwind;
 use std::path::Path;
 use std::{env, fs};
 
-use rejoin_fuzz::{costliest, crossed, forgeries, frames, records};
+use rejoin_fuzz::{costliest, crossed, document, forgeries, frames, records};
 
 /// The finaliser of `SplitMix64`.
 fn mix(state: &mut u64) -> u64 {
@@ -84,4 +84,10 @@ fn random_records() {
 #[ignore = "takes as long as `RUNS` says"]
 fn random_forgeries() {
     drive("forgeries", forgeries::run);
+}
+
+#[test]
+#[ignore = "takes as long as `RUNS` says"]
+fn random_document() {
+    drive("document", document::run);
 }

@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 
 use rejoin_fuzz::decode::{FORGED, TYPES};
 use rejoin_fuzz::formats::Format;
-use rejoin_fuzz::{codec, costliest, crossed, decode, forgeries, frames, histories, hostile, records};
+use rejoin_fuzz::{
+    codec, costliest, crossed, decode, document, forgeries, frames, histories, hostile, records,
+};
 
 fn seeds(target: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("seeds").join(target)
@@ -34,6 +36,11 @@ fn seeds_of_decode() {
 #[test]
 fn seeds_of_codec() {
     replay("codec", codec::run);
+}
+
+#[test]
+fn seeds_of_document() {
+    replay("document", document::run);
 }
 
 #[test]

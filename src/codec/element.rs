@@ -348,7 +348,7 @@ pub(super) fn write_text(text: &str, out: &mut Output<'_>) {
     out.put(text.as_bytes());
 }
 
-pub(crate) fn read_text(input: &mut Input<'_>) -> Result<String, DecodeError> {
+pub(super) fn read_text(input: &mut Input<'_>) -> Result<String, DecodeError> {
     let n = input.number()?;
     let text = String::from_utf8(input.bytes(n)?);
     input.ok(text.ok(), DecodeErrorKind::Value("a text"))

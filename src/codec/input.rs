@@ -123,7 +123,7 @@ impl<'a> Input<'a> {
     }
 
     /// Makes `n` bytes available, which must be few.
-    pub(super) fn fetch(&mut self, n: usize) -> Result<&[u8], DecodeError> {
+    pub(crate) fn fetch(&mut self, n: usize) -> Result<&[u8], DecodeError> {
         debug_assert!(n <= CHUNK);
         // The limit comes first, so that a stream is not read beyond it.
         self.bytes_left = self.ok(self.bytes_left.checked_sub(n as u64), DecodeErrorKind::Limit("bytes"))?;

@@ -120,13 +120,13 @@ impl Part for Store {
             reader: &mut FactReader<'_, '_>,
             take: &mut dyn FnMut(Store),
         ) -> Result {
-            let mut used = 0;
+            let mut boxed = 0;
             S::read_column(n, reader, &mut |store| {
-                used += usize::from(!store.is_empty());
-                take(store.into_store());
+                let store = store.into_store();
+                boxed += usize::from(matches!(store, Store::ListOf(_) | Store::Tree(_)));
+                take(store);
             })?;
-            // A store that does not fit beside the tag of its variant is boxed.
-            reader.input.room::<S>(if size_of::<S>() < size_of::<Store>() { 0 } else { used })
+            reader.input.room::<S>(boxed)
         }
         by_type!(reader.input, read(n, reader, take))
     }

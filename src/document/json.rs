@@ -15,8 +15,8 @@ use alloc::string::String;
 use core::fmt;
 
 use super::{Shared, Unknown};
+use crate::kernel::observe::{Diff, Observe};
 use crate::kernel::{Applying, Comparison, DotStore, Edit, Newtype};
-use crate::observe::{Diff, Observe};
 use crate::types::{ListOf, LwwRegister, Map, Text, Total};
 use crate::{element, record};
 
@@ -96,6 +96,7 @@ element! {
 }
 
 /// The reading of a [`Json`].
+// With a variant `String` or `Text`, the compiler would print the paths of these types in all errors.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum JsonRef<'a> {
     /// `null`, or nothing was written.
@@ -107,13 +108,13 @@ pub enum JsonRef<'a> {
     /// Any other number.
     Float(f64),
     /// A string that is replaced as a whole.
-    String(&'a str),
+    Str(&'a str),
     /// An object.
     Object(&'a Map<String, Json>),
     /// An array.
     Array(&'a ListOf<Json>),
     /// A string that is merged character by character.
-    Text(&'a Text),
+    MergedText(&'a Text),
 }
 
 /// A value of a [`Json`] without parts. Booleans, numbers and strings convert to it, and `()` to
@@ -130,10 +131,10 @@ impl Json {
             Kind::Integer(n) => JsonRef::Integer((*n).into()),
             Kind::Large(n) => JsonRef::Integer((*n).into()),
             Kind::Float(n) => JsonRef::Float(n.get()),
-            Kind::String(text) => JsonRef::String(text),
+            Kind::String(text) => JsonRef::Str(text),
             Kind::Object => JsonRef::Object(&self.parts.members),
             Kind::Array => JsonRef::Array(&self.parts.items),
-            Kind::Text => JsonRef::Text(&self.parts.text),
+            Kind::Text => JsonRef::MergedText(&self.parts.text),
         }
     }
 
@@ -250,10 +251,10 @@ impl fmt::Debug for Json {
             JsonRef::Bool(value) => value.fmt(f),
             JsonRef::Integer(n) => n.fmt(f),
             JsonRef::Float(n) => n.fmt(f),
-            JsonRef::String(text) => text.fmt(f),
+            JsonRef::Str(text) => text.fmt(f),
             JsonRef::Object(members) => f.debug_map().entries(members.iter()).finish(),
             JsonRef::Array(items) => f.debug_list().entries(items.iter()).finish(),
-            JsonRef::Text(text) => text.fmt(f),
+            JsonRef::MergedText(text) => text.fmt(f),
         }
     }
 }

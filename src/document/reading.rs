@@ -162,9 +162,10 @@ impl Serialize for Value {
             Value::Pair(_) | Value::Tuple(_) => self.parts().serialize(serializer),
             Value::Vec(values) | Value::Set(values) => values.serialize(serializer),
             Value::Map(pairs) => entries(pairs.iter().map(|(key, value)| (key, value)), serializer),
-            Value::Variant(variant, Some(parts)) => {
-                Variant { variant: *variant, parts: &parts.values }.serialize(serializer)
-            }
+            Value::Variant(value) => match &value.1 {
+                Some(parts) => Variant { variant: value.0, parts: &parts.values }.serialize(serializer),
+                None => value.0.serialize(serializer),
+            },
             _ => scalar(self, serializer),
         }
     }
@@ -174,7 +175,7 @@ impl Serialize for Value {
 fn scalar<Z: Serializer>(value: &Value, serializer: Z) -> Result<Z::Ok, Z::Error> {
     match value {
         Value::Bool(value) => value.serialize(serializer),
-        Value::Byte(n) | Value::Variant(n, _) => n.serialize(serializer),
+        Value::Byte(n) => n.serialize(serializer),
         Value::Unsigned(n) => n.serialize(serializer),
         Value::Signed(n) => n.serialize(serializer),
         Value::U128(n) => match u64::try_from(**n) {

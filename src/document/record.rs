@@ -158,21 +158,23 @@ fn read_other<P: Part>(
     records: &mut [Vec<(Field, P)>],
     reader: &mut FactReader<'_, '_>,
 ) -> Result {
+    // Most records have few fields and use all of them, and so are allocated once.
+    let growth =
+        |fields: &Vec<_>| if fields.len() < fields.capacity() { 0 } else { left.min(fields.len().max(4)) };
+    // The room for records that lack the field is refunded below.
+    let mut spare = records.iter().map(growth).sum();
+    reader.input.room::<(Field, P)>(spare)?;
     let outer = enter_field(field, reader.input)?;
-    let (n, mut records, mut is_used, mut room) = (records.len(), records.iter_mut(), false, 0);
+    let (n, mut records, mut is_used) = (records.len(), records.iter_mut(), false);
     P::read(n, reader, &mut |part| {
         let Some(fields) = records.next().filter(|_| !part.is_nothing()) else { return };
-        if fields.len() == fields.capacity() {
-            // Most records have few fields and use all of them, and so are allocated once.
-            let more = left.min(fields.len().max(4));
-            fields.reserve_exact(more);
-            room += more;
-        }
+        spare -= growth(fields);
+        fields.reserve_exact(growth(fields));
         fields.push((field.clone(), part));
         is_used = true;
     })?;
     leave_field(field, outer, reader.input);
-    reader.input.room::<(Field, P)>(room)?;
+    reader.input.release::<(Field, P)>(spare);
     // An empty field is left out, so that a record has one form.
     reader.input.check(is_used, DecodeErrorKind::Empty)
 }

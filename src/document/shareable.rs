@@ -23,6 +23,7 @@ use crate::types::{Place, Total};
     note = "for a nested record, write `#[derive(Shared)]` on it too",
     note = "for keys and values of a type of your own, declare the type inside `rejoin::element!`: an `Element` by \
             hand does not describe its bytes and its order",
+    note = "a `Group` settles, which a shared record cannot",
     note = "plain lattices such as `GCounter` cannot be keys or values, and `&str` is written `String`"
 )]
 pub trait Shareable: Columns {}

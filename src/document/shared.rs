@@ -4,13 +4,13 @@ use core::fmt;
 
 use super::{Document, DocumentChange};
 use crate::codec::Columns;
+use crate::kernel::observe::Observe;
 use crate::kernel::{Applying, Boxed, Comparison, DotStore, Newtype};
-use crate::observe::Observe;
 
 /// A [`record!`](crate::record) that old code, new code and a [`Document`] can merge together.
 ///
-/// `#[derive(Shared)]` inside `record!` implements it, and nothing else does. The derive is that of
-/// [`Codec`](crate::Codec), with two additions:
+/// `#[derive(Shared)]` inside `record!` implements it, and so does [`Json`](crate::Json). The derive
+/// is that of [`Codec`](crate::Codec), with two additions:
 ///
 /// * The record keeps the fields that it does not know, and known names with another type. It merges
 ///   them, passes them on byte for byte, and removes them with their entry.
@@ -55,8 +55,9 @@ use crate::observe::Observe;
 ///
 /// # Limits
 ///
-/// * A replica of such a record does not [settle](crate::Causal::settle), like a [`Document`]. Do not
-///   settle other data that contains one, if its code may lack fields.
+/// * A replica of such a record does not [settle](crate::Causal::settle), like a [`Document`], and
+///   it cannot be the data of a group. Do not settle other data that contains one, if its code may
+///   lack fields.
 /// * It cannot derive `Serialize` and `Deserialize`, which would lose the unknown fields.
 /// * Unknown variants of an enum are still refused, and so is a [`RichText`](crate::RichText) with
 ///   other types of marks: see [the guide](crate::guide::evolution).

@@ -25,13 +25,13 @@ pub(super) type List = Seq<Vec<Item>>;
 pub(super) type ListOf = Arranged<ListRules, Store>;
 pub(super) type Tree = Arranged<TreeRules, Store>;
 
-/// A store of any type, in three words.
+/// A store of any type, in four words.
 #[derive(Clone, Default)]
 pub enum Store {
     #[default]
     Empty,
     Leaf(Leaf),
-    Map(Box<Map>),
+    Map(Map),
     Record(Document),
     Text(Text),
     List(List),

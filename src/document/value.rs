@@ -47,7 +47,7 @@ pub enum Value {
     Vec(Thin<Value>),
     Set(Thin<Value>),
     Map(Thin<(Value, Value)>),
-    Variant(u8, Option<Box<Parts>>),
+    Variant(Box<Variant>),
     Replica(Box<ReplicaId>),
     Dot(Box<Dot>),
     Ticks(Ticks),
@@ -103,7 +103,7 @@ impl Element for Value {
     }
 
     fn write_column<'a>(values: impl Iterator<Item = &'a Self> + Clone, out: &mut Output<'_>) {
-        write::column(&values.collect::<write::Column<'_>>(), out);
+        write::column(&write::collect(values), out);
     }
 
     fn read_column(n: usize, input: &mut Input<'_>, take: &mut dyn FnMut(Self)) -> Result<(), DecodeError> {
@@ -138,7 +138,7 @@ impl Element for Item {
     }
 
     fn write_column<'a>(items: impl Iterator<Item = &'a Self> + Clone, out: &mut Output<'_>) {
-        write::block(&items.map(|item| &item.0).collect::<write::Column<'_>>(), out);
+        write::block(&write::collect(items.map(|item| &item.0)), out);
     }
 
     fn read_column(n: usize, input: &mut Input<'_>, take: &mut dyn FnMut(Self)) -> Result<(), DecodeError> {
@@ -151,6 +151,10 @@ impl fmt::Debug for Item {
         self.0.fmt(f)
     }
 }
+
+/// A value of an enum.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Variant(pub(super) u8, pub(super) Option<Parts>);
 
 /// The parts of a variant. Writers may disagree about their types, so these are compared first.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -177,12 +181,13 @@ const MAX_SHORT_BYTES: usize = 14;
 
 impl Str {
     fn new(text: alloc::string::String) -> Self {
-        let mut short = [0; MAX_SHORT_BYTES];
-        let Some((start, len)) = short.get_mut(..text.len()).zip(u8::try_from(text.len()).ok()) else {
-            return Str::Long(Box::new(text.into_bytes().into()));
-        };
-        start.copy_from_slice(text.as_bytes());
-        Str::Short(len, short)
+        Str::short(&text).unwrap_or_else(|| Str::Long(Box::new(text.into_bytes().into())))
+    }
+
+    fn short(text: &str) -> Option<Self> {
+        let mut bytes = [0; MAX_SHORT_BYTES];
+        bytes.get_mut(..text.len())?.copy_from_slice(text.as_bytes());
+        Some(Str::Short(text.len().try_into().ok()?, bytes))
     }
 
     fn as_bytes(&self) -> &[u8] {

@@ -208,7 +208,14 @@ impl<S: Columns + 'static> Replica<Group<S>> {
 
     /// Makes this replica a member of the group in its state, after a restart. If the state is
     /// empty, a member must [admit](Self::admit) the replica first.
+    ///
+    /// A [`Shared`](crate::Shared) record cannot settle, so a group of one does not compile:
+    ///
+    /// ```compile_fail,E0080
+    /// rejoin::Replica::<rejoin::sync::Group<rejoin::Json>>::new().enter_group();
+    /// ```
     pub fn enter_group(mut self) -> Self {
+        const { assert!(S::CAN_SETTLE, "a `Group` settles, which a `Shared` record cannot: derive `Codec`") };
         // The log must also have the events from before the first link.
         self.need_log();
         self.shared.group_data = Some(GroupData::new(rules(), self.id()));

@@ -34,7 +34,7 @@ fn history() -> (Vec<Delta<Everything>>, Replica<Everything>) {
 
 #[test]
 fn a_document_has_the_bytes_of_every_type() {
-    laws::check_shared::<Everything, Document>(&write);
+    laws::check_shared_with::<Everything, Document>(&write, crate::cases(64), 1).unwrap();
 }
 
 #[test]
@@ -56,10 +56,15 @@ fn columns_of_several_blocks_have_the_same_bytes() {
 fn a_document_is_stored_and_recovered() {
     let ((deltas, writer), mut server) = (history(), replica::<Document>(2));
     let mut recovery = Recovery::<Document>::new();
-    recovery.replay(&server.save().bytes).unwrap();
+    let first = server.save();
+    recovery.replay(&first.bytes).unwrap();
+    server.stored(first.mark);
     for delta in &deltas {
         server.apply(convert(delta));
-        server.unstored().into_iter().for_each(|record| assert!(recovery.replay(&record.bytes).unwrap()));
+        if let Some(record) = server.unstored() {
+            assert!(recovery.replay(&record.bytes).unwrap());
+            server.stored(record.mark);
+        }
     }
     assert_eq!(recovery.state().digest(), writer.state().digest());
     assert_eq!(Replica::<Everything>::load(&server.save().bytes).unwrap().state(), writer.state());

@@ -12,7 +12,10 @@ record! {
     }
 }
 
+record! { #[derive(Shared)] struct Notes { items: OrSet<String>, visits: Counter, note: rejoin::Text } }
+
 fn main() {
+    Replica::<Notes>::new().edit(|notes| notes.note.push("tea"));
     let mut phone = Replica::<Cart>::new();
     let mut laptop = Replica::<Cart>::new();
     laptop.apply(phone.edit(|cart| cart.items.insert("tea".into())).delta);

@@ -16,6 +16,7 @@ usage: cargo xtask bench NAME. The first build of the other libraries takes some
   sequences                 3 min  texts, on recorded edits; updates docs/performance.md
   moves [SIZE]              1 min  lists, boards and trees; without a size, updates docs/performance.md
   apps                       30 s  watchers, undo and history; updates docs/performance.md
+  document                   10 s  a `Document` against the typed record
   persist [DIRECTORY]        30 s  storing and recovering replicas; the directory should be on a disk
   sync                             up to a million elements; updates docs/sync.md and its plots
   sync quick                       up to 100,000 elements; updates nothing
@@ -33,6 +34,7 @@ pub(crate) fn run(args: &[&str]) -> Result {
         [name @ ("sequences" | "apps")] => bin(name).arg(performance).run(),
         ["moves"] => bin("moves").arg("100000").arg(performance).run(),
         ["moves", size] => bin("moves").arg(size).run(),
+        ["document"] => bin("document --no-default-features").run(),
         ["persist", ref directory @ ..] => bin("persist --no-default-features").args(directory).run(),
         ["sync"] => bin("sync").arg(docs).run(),
         ["sync", "quick"] => bin("sync").arg(draft("sync.md")?).env("QUICK", "1").run(),

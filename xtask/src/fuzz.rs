@@ -11,6 +11,7 @@ const TARGETS: &[(&str, &str, &str)] = &[
     ("decode", "", "-max_len=2048 -dict=json.dict"),
     ("hostile", "--no-trace-compares", "-max_len=800 -len_control=0"),
     ("codec", "", "-max_len=256"),
+    ("document", "", "-max_len=2048"),
     ("frames", "", "-max_len=400"),
     ("crossed", "", "-max_len=600"),
     ("costliest", "", "-max_len=400"),

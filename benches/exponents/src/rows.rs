@@ -2,6 +2,7 @@
 
 mod causality;
 mod delivery;
+mod document;
 mod kernel;
 mod observe;
 mod reading;
@@ -78,7 +79,7 @@ pub fn all() -> impl Iterator<Item = &'static Row> {
         &[reading::SETS, reading::MAPS, reading::REGISTERS, reading::COUNTERS],
         &[kernel::TRANSACTIONS, kernel::DELTAS, kernel::STATES],
         &[sync::REPLICAS, sync::GROUPS, sync::LINKS, sync::SWARMS, delivery::ROWS],
-        &[records::ROWS, sequences::ROWS, observe::ROWS, undo::ROWS],
+        &[records::ROWS, sequences::ROWS, observe::ROWS, undo::ROWS, document::ROWS],
         &[worlds::LAWS, worlds::WORLDS],
         types::CAUSAL,
         types::PLAIN,

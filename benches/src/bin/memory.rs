@@ -6,9 +6,7 @@
 //! own figures. It prints one line per figure, with tabs between: data, library, elements, format
 //! (or "live" for memory), bytes per element.
 
-use std::alloc::{GlobalAlloc, Layout, System};
-use std::sync::atomic::{AtomicUsize, Ordering};
-
+use rejoin_benches::counting::{Counting, live};
 use rejoin_benches::data::{Element, elements, is_quick, mix, pairs, sizes};
 use rejoin_benches::peers::{
     AutomergeCounter, AutomergeDocument, Counter, CrdtsCounter, CrdtsCounters, CrdtsNested, CrdtsRegisters,
@@ -16,24 +14,6 @@ use rejoin_benches::peers::{
     LoroDocument, OurCounter, OurCounters, OurDocument, OurNested, OurRegisters, OurSet, Replica, Set,
     StdDocument, StdNested, StdSet, StdTable, Table, TextMap, YrsDocument,
 };
-
-/// The system's allocator, with a count of the allocated bytes.
-struct Counting;
-
-static LIVE: AtomicUsize = AtomicUsize::new(0);
-
-// SAFETY: all calls are passed on to the system's allocator unchanged.
-unsafe impl GlobalAlloc for Counting {
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        LIVE.fetch_add(layout.size(), Ordering::Relaxed);
-        unsafe { System.alloc(layout) }
-    }
-
-    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        LIVE.fetch_sub(layout.size(), Ordering::Relaxed);
-        unsafe { System.dealloc(pointer, layout) }
-    }
-}
 
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
@@ -48,10 +28,10 @@ fn weigh<P: Replica>(what: &str, n: usize, make: impl FnOnce(&mut P)) {
     if n > P::MOST {
         return;
     }
-    let before = LIVE.load(Ordering::Relaxed);
+    let before = live();
     let mut replica = P::new();
     make(&mut replica);
-    line(what, P::NAME, n, "live", LIVE.load(Ordering::Relaxed) - before);
+    line(what, P::NAME, n, "live", live() - before);
     for (format, bytes) in replica.encoded() {
         line(what, P::NAME, n, format, bytes);
     }

@@ -19,12 +19,12 @@ impl From<&Json> for Value {
                 i64::try_from(n).map_or_else(|_| u64::try_from(n).ok().into(), Value::from)
             }
             JsonRef::Float(n) => n.into(),
-            JsonRef::String(text) => text.into(),
+            JsonRef::Str(text) => text.into(),
             JsonRef::Object(members) => {
                 Value::Object(members.iter().map(|(name, member)| (name.clone(), member.into())).collect())
             }
             JsonRef::Array(items) => Value::Array(items.iter().map(Value::from).collect()),
-            JsonRef::Text(text) => text.to_string().into(),
+            JsonRef::MergedText(text) => text.to_string().into(),
         }
     }
 }
@@ -53,7 +53,9 @@ impl Edit<'_, Json> {
             Value::Null => ().into(),
             Value::Bool(value) => (*value).into(),
             Value::Number(n) => number(n),
-            Value::String(new) if matches!(self.get(), JsonRef::Text(_)) => return splice(self.text(), new),
+            Value::String(new) if matches!(self.get(), JsonRef::MergedText(_)) => {
+                return splice(self.text(), new);
+            }
             Value::String(new) => new.as_str().into(),
             Value::Array(new) => return assign_items(self.items(), new),
             Value::Object(new) => {

@@ -1,16 +1,17 @@
 //! Reads values by their type. Each allocation is charged.
 
 use alloc::boxed::Box;
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use smallvec::SmallVec;
 
-use super::{Events, Parts, Str, Thin, Value};
+use super::{Events, MAX_SHORT_BYTES, Parts, Str, Thin, Value, Variant};
 use crate::causality::{Ticks, Version};
 use crate::codec::collection::read_few;
 use crate::codec::described::{Type, Types};
-use crate::codec::element::{read_text, read_text_after};
+use crate::codec::element::read_text_after;
 use crate::codec::{BLOCK, DecodeError, DecodeErrorKind, Element, Input, shape};
 use crate::kernel::Anchor;
 
@@ -82,10 +83,15 @@ fn signed<N: Element + TryFrom<i64> + Into<i64>>(
 }
 
 fn string(previous: Option<&Value>, input: &mut Input<'_>) -> Result<Value> {
-    let text = Str::new(match previous {
-        Some(Value::String(previous)) => read_text_after(previous.as_bytes(), input)?,
-        _ => read_text(input)?,
-    });
+    let text = if let Some(Value::String(previous)) = previous {
+        Some(Str::new(read_text_after(previous.as_bytes(), input)?))
+    } else {
+        match input.number()? {
+            len @ ..=MAX_SHORT_BYTES => str::from_utf8(input.fetch(len)?).ok().and_then(Str::short),
+            len => String::from_utf8(input.bytes(len)?).ok().map(Str::new),
+        }
+    };
+    let text = input.ok(text, DecodeErrorKind::Value("a text"))?;
     if let Str::Long(bytes) = &text {
         input.room::<u8>(size_of::<Box<[u8]>>() + bytes.len())?;
     }
@@ -209,10 +215,11 @@ pub(super) fn column(
 fn options(of: Type<'_>, n: usize, input: &mut Input<'_>, take: &mut dyn FnMut(Value)) -> Result<()> {
     let are_some = read_few::<bool>(n, input)?;
     let some = are_some.iter().filter(|is_some| **is_some).count();
-    input.room::<Value>(some)?;
+    input.room::<(Box<Value>, Value)>(some)?;
     let mut values = Vec::with_capacity(some);
     column(of, some, input, &mut |value| values.push(Box::new(value)))?;
     input.release::<bool>(n);
+    input.release::<Box<Value>>(some);
     let mut values = values.into_iter();
     are_some.into_iter().for_each(|is_some| take(Value::Option(if is_some { values.next() } else { None })));
     Ok(())
@@ -220,11 +227,13 @@ fn options(of: Type<'_>, n: usize, input: &mut Input<'_>, take: &mut dyn FnMut(V
 
 fn tuples(of: Type<'_>, n: usize, input: &mut Input<'_>, take: &mut dyn FnMut(Value)) -> Result<()> {
     input.room::<Value>(n * (of.len() + usize::from(of.len() != 2)))?;
+    input.room::<Vec<Value>>(n)?;
     let mut tuples: Vec<Vec<Value>> = (0..n).map(|_| Vec::with_capacity(of.len())).collect();
     for part in of.parts() {
         let mut tuples = tuples.iter_mut();
         column(part, n, input, &mut |value| tuples.next().expect("a part for each tuple").push(value))?;
     }
+    input.release::<Vec<Value>>(n);
     tuples.into_iter().map(tuple_of).for_each(take);
     Ok(())
 }
@@ -236,8 +245,8 @@ struct Variants(SmallVec<[(u8, Arc<Types>); 2]>);
 impl Variants {
     /// Returns the column that a key continues.
     fn after(previous: Option<&Value>) -> Self {
-        let Some(Value::Variant(variant, Some(parts))) = previous else { return Variants::default() };
-        Variants(SmallVec::from_elem((*variant, Arc::clone(&parts.types)), 1))
+        let Some(Value::Variant(previous)) = previous else { return Variants::default() };
+        Variants(previous.1.iter().map(|parts| (previous.0, Arc::clone(&parts.types))).collect())
     }
 
     fn read(&mut self, input: &mut Input<'_>) -> Result<Value> {
@@ -247,13 +256,12 @@ impl Variants {
             self.describe(variant, input)?;
         }
         let Some((_, types)) = self.0.iter().find(|(known, _)| *known == variant) else {
-            return Ok(Value::Variant(variant, None));
+            return boxed(Variant(variant, None), input).map(Value::Variant);
         };
         input.enter()?;
         let values = input.below(types, |input| row(types.iter(), input))?.into();
         input.leave();
-        boxed(Parts { types: Arc::clone(types), values }, input)
-            .map(|parts| Value::Variant(variant, Some(parts)))
+        boxed(Variant(variant, Some(Parts { types: Arc::clone(types), values })), input).map(Value::Variant)
     }
 
     fn describe(&mut self, variant: u8, input: &mut Input<'_>) -> Result<()> {

@@ -3,14 +3,17 @@
 
 use smallvec::SmallVec;
 
-use super::{Parts, Value};
+use super::{Value, Variant};
 use crate::causality::Ticks;
 use crate::codec::described::Types;
 use crate::codec::element::write_text_after;
 use crate::codec::{BLOCK, Element, Output};
 
-/// The values of a column. That of a single event needs no heap.
-pub(super) type Column<'a> = SmallVec<[&'a Value; 4]>;
+/// Collects the values of a column. That of a single event needs no heap.
+pub(super) fn collect<'a>(values: impl Iterator<Item = &'a Value>) -> SmallVec<[&'a Value; 4]> {
+    // A vector is faster to fill.
+    if values.size_hint().0 > 4 { SmallVec::from_vec(values.collect()) } else { values.collect() }
+}
 
 /// Writes a key that comes after `previous`, or a single value.
 pub(super) fn key(value: &Value, previous: Option<&Value>, out: &mut Output<'_>) {
@@ -23,12 +26,8 @@ pub(super) fn key(value: &Value, previous: Option<&Value>, out: &mut Output<'_>)
         (Value::String(text), Some(Value::String(previous))) => {
             write_text_after(text.as_bytes(), previous.as_bytes(), out);
         }
-        (Value::Variant(variant, parts), Some(Value::Variant(before, Some(described)))) => {
-            Variants(SmallVec::from_elem((*before, described.types.codes()), 1)).write(
-                *variant,
-                parts.as_deref(),
-                out,
-            );
+        (Value::Variant(variant), Some(Value::Variant(previous))) => {
+            Variants(SmallVec::from_elem((previous.0, codes(previous)), 1)).write(variant, out);
         }
         _ => single(value, out),
     }
@@ -57,11 +56,11 @@ fn single(value: &Value, out: &mut Output<'_>) {
         Value::Pair(_) | Value::Tuple(_) => value.parts().iter().for_each(|part| single(part, out)),
         Value::Vec(values) => {
             out.count(values.len());
-            values.chunks(BLOCK).for_each(|values| block(&values.iter().collect::<Column<'_>>(), out));
+            values.chunks(BLOCK).for_each(|values| block(&collect(values.iter()), out));
         }
         Value::Set(keys) => entries(keys.iter().map(|key| (key, &Value::Unit)), out),
         Value::Map(pairs) => entries(pairs.iter().map(|(key, value)| (key, value)), out),
-        Value::Variant(variant, parts) => Variants::default().write(*variant, parts.as_deref(), out),
+        Value::Variant(variant) => Variants::default().write(variant, out),
         Value::Replica(value) => value.write(out),
         Value::Dot(value) => value.write(out),
         Value::Ticks(value) => value.write(out),
@@ -111,18 +110,18 @@ pub(super) fn column(values: &[&Value], out: &mut Output<'_>) {
             let options =
                 all.map(|value| if let Value::Option(inner) = value { inner.as_deref() } else { None });
             bool::write_column(options.clone().map(|option| bit(option.is_some())), out);
-            column(&options.flatten().collect::<Column<'_>>(), out);
+            column(&collect(options.flatten()), out);
         }
         Some(first @ (Value::Pair(_) | Value::Tuple(_))) => {
             for at in 0..first.parts().len() {
-                column(&all.clone().map(|value| &value.parts()[at]).collect::<Column<'_>>(), out);
+                column(&collect(all.clone().map(|value| &value.parts()[at])), out);
             }
         }
         Some(Value::Variant(..)) => {
             let mut variants = Variants::default();
             for value in all {
-                if let Value::Variant(variant, parts) = value {
-                    variants.write(*variant, parts.as_deref(), out);
+                if let Value::Variant(variant) = value {
+                    variants.write(variant, out);
                 }
             }
         }
@@ -135,8 +134,8 @@ pub(super) fn column(values: &[&Value], out: &mut Output<'_>) {
 struct Variants<'a>(SmallVec<[(u8, &'a [u8]); 4]>);
 
 impl<'a> Variants<'a> {
-    fn write(&mut self, variant: u8, parts: Option<&'a Parts>, out: &mut Output<'_>) {
-        let codes = parts.map_or(&[][..], |parts| parts.types.codes());
+    fn write(&mut self, value: &'a Variant, out: &mut Output<'_>) {
+        let (variant, parts, codes) = (value.0, &value.1, codes(value));
         let at = self.0.iter().position(|(known, _)| *known == variant).unwrap_or_else(|| {
             self.0.push((variant, &[]));
             self.0.len() - 1
@@ -153,4 +152,9 @@ impl<'a> Variants<'a> {
             out.leave();
         }
     }
+}
+
+/// Returns the description of the parts of a variant.
+fn codes(Variant(_, parts): &Variant) -> &[u8] {
+    parts.as_ref().map_or(&[], |parts| parts.types.codes())
 }

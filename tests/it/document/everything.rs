@@ -1,4 +1,5 @@
 //! A record with every kind of store, key and value.
+#![allow(clippy::type_complexity, reason = "nested types are the subject")]
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -72,7 +73,7 @@ pub(super) fn paint(n: u8) -> Paint {
     match n % 5 {
         0 => Paint::Clear,
         1 => Paint::Grey(n),
-        2 => Paint::Named { name: name(n).into(), nothing: (), is_matt: Some(n > 99).filter(|_| n % 2 == 0) },
+        2 => Paint::Named { name: name(n).into(), nothing: (), is_matt: (n < 200).then_some(n > 99) },
         3 => Paint::Blank(()),
         _ => Paint::Mixed(vec![paint(n / 2), Paint::Grey(1), paint(n / 3)]),
     }

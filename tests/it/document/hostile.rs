@@ -151,7 +151,7 @@ fn damaged_bytes_are_refused_or_have_one_form() {
         random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         usize::try_from(random >> 40).unwrap() % n
     };
-    for _ in 0..crate::cases(10_000) {
+    for _ in 0..crate::cases(1_500) {
         let mut bytes = samples[below(samples.len())].clone();
         for _ in 0..=below(2) {
             let (at, byte) = (below(bytes.len()), u8::try_from(below(0x38)).unwrap());

@@ -43,7 +43,7 @@ fn a_string_becomes_a_text_and_a_watcher_sees_that() {
     b.apply(a.edit(|json| json.set("tea")).delta);
     let mut watcher = b.watch();
     b.apply(a.edit(|json| json.text().push("pot")).delta);
-    assert!(matches!(b.get(), JsonRef::Text(text) if text.to_string() == "teapot"));
+    assert!(matches!(b.get(), JsonRef::MergedText(text) if *text == "teapot"));
     assert!(matches!(watcher.poll(&b), Some(Update::Change { diff: true, .. })));
 }
 

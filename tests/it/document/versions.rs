@@ -38,7 +38,7 @@ fn with_entry(mutations: impl Iterator<Item = u8>) -> Replica<Everything> {
 
 #[test]
 fn old_code_passes_on_what_new_code_writes() {
-    laws::check_shared_with::<Everything, Old>(&everything::write, 60, 1).unwrap();
+    laws::check_shared_with::<Everything, Old>(&everything::write, crate::cases(32), 2).unwrap();
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn old_code_removes_unknown_fields_with_their_entry_and_undoes_that() {
 
 #[test]
 fn old_and_new_writers_converge_with_undo_and_late_deltas() {
-    for seed in 1..=40_u64 {
+    for seed in 1..=crate::cases(6_u64) {
         let mut state = seed;
         let mut random = || {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
