@@ -1,9 +1,14 @@
-// Two tabs in headless Chromium: node --test examples/web/test.mjs
+// Tabs of headless Chromium on two linked nodes: cargo xtask web
 //
-// It needs cargo, and chromedriver with its browser (Debian: chromium-driver).
+// It needs cargo, chromedriver with its browser (Debian: chromium-driver), and the path of the node in REJOIN.
 
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
+import { execFileSync, spawn } from "node:child_process";
+import { randomBytes } from "node:crypto";
+import { once } from "node:events";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { connect, createServer } from "node:net";
+import { tmpdir } from "node:os";
 import test from "node:test";
 import { fileURLToPath } from "node:url";
 import { gzipSync } from "node:zlib";
@@ -11,6 +16,60 @@ import { gzipSync } from "node:zlib";
 import { call, openBrowser, start, until } from "../../tests/browser.mjs";
 
 const here = (path) => fileURLToPath(new URL(path, import.meta.url));
+
+const program = process.env.REJOIN ?? "rejoin";
+
+/** Listens on a free port, and returns it. */
+async function listen(server) {
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  return server.address().port;
+}
+
+/** A node that allows pages of one origin. */
+class Node {
+  static async start(directory, origin, ...peers) {
+    const probe = createServer();
+    const port = await listen(probe);
+    await once(probe.close(), "close");
+    const args = ["serve", port, ...peers, "--no-discovery", "--data", `${directory}/${port}`];
+    args.push("--access-key", `${directory}/key`, "--hub-origins", origin);
+    const node = Object.assign(new Node(), { port, args, url: `ws://localhost:${port}/sync` });
+    await node.run();
+    return node;
+  }
+
+  async run() {
+    this.process = spawn(program, this.args, { stdio: ["ignore", "ignore", "inherit"] });
+    this.exit = once(this.process, "exit");
+    const isLive = () => fetch(`http://localhost:${this.port}/health/live`).then(({ ok }) => ok, () => false);
+    await until("the node answers", isLive);
+  }
+
+  kill() {
+    this.process.kill("SIGKILL");
+    return this.exit;
+  }
+}
+
+/** A TCP proxy for the link between two nodes. */
+async function openProxy(t, port) {
+  const sockets = [];
+  let isCut = false;
+  const server = createServer((inbound) => {
+    if (isCut) return inbound.destroy();
+    const outbound = connect(port, "localhost");
+    for (const [from, to] of [[inbound, outbound], [outbound, inbound]]) {
+      sockets.push(from);
+      from.on("error", () => to.destroy()).pipe(to);
+    }
+  });
+  const cut = () => {
+    isCut = true;
+    for (const socket of sockets.splice(0)) socket.destroy();
+  };
+  t.after(() => (cut(), server.close()));
+  return { url: `http://127.0.0.1:${await listen(server)}`, cut, heal: () => (isCut = false) };
+}
 
 /** A tab, controlled through the elements of its page. */
 class Tab {
@@ -43,8 +102,27 @@ class Tab {
     await this.isSaved();
   }
 
+  /** Waits until the element with an id has a text. */
+  async shows(id, pattern) {
+    let text;
+    const matches = async () => pattern.test((text = await this.run((id) => document.getElementById(id).textContent, id)));
+    await until(pattern, matches).catch(() => assert.match(text, pattern));
+  }
+
   isSaved() {
-    return until("all is saved", () => this.run(() => document.getElementById("status").textContent.endsWith("saved")));
+    return this.shows("status", /saved/);
+  }
+
+  isSynced() {
+    return this.shows("status", /^Online, saved on the node$/);
+  }
+
+  connect(url, token) {
+    return this.run((url, token) => {
+      const form = document.getElementById("node");
+      [form.url.value, form.token.value] = [url, token];
+      form.requestSubmit();
+    }, url, token);
   }
 
   /** Returns the replica's id. */
@@ -66,7 +144,7 @@ class Tab {
 
   add(column, title) {
     return this.run((column, title) => {
-      const form = document.querySelectorAll("form")[column];
+      const form = document.querySelectorAll("main form")[column];
       form.title.value = title;
       form.requestSubmit();
     }, column, title);
@@ -113,7 +191,7 @@ class Tab {
     return this.run(() => document.getElementById("people").textContent);
   }
 
-  /** Disconnects from the relay, or connects again. */
+  /** Disconnects from the node, or connects again. */
   toggleConnection() {
     return this.run(() => document.getElementById("connection").click());
   }
@@ -127,16 +205,34 @@ async function allRead(tabs, expected) {
   }
 }
 
-test("tabs agree after writes offline, and reuse the ids of closed ones", { timeout: 600_000 }, async (t) => {
+test("tabs on two nodes agree after writes offline and in a partition", { timeout: 900_000 }, async (t) => {
   const manifest = here("Cargo.toml");
   const url = await start(t, "cargo", ["run", "--manifest-path", manifest, "--", "127.0.0.1:0"], /(http:\S+)/);
   const browser = await openBrowser(t);
+
+  const directory = mkdtempSync(`${tmpdir()}/rejoin-web-`);
+  writeFileSync(`${directory}/key`, randomBytes(32).toString("hex"), { mode: 0o600 });
+  const sign = (...args) => String(execFileSync(program, ["token", "--access-key", `${directory}/key`, ...args])).trim();
+  const token = sign("--write", "--prefix", "boards/");
+  let east, west;
+  t.after(async () => {
+    await Promise.all([east?.kill(), west?.kill()]);
+    rmSync(directory, { recursive: true });
+  });
+  east = await Node.start(directory, url);
+  const link = await openProxy(t, east.port);
+  west = await Node.start(directory, url, link.url);
+
   const one = await Tab.open(browser, url);
   const two = await Tab.open(browser, url);
   const ids = [await one.id(), await two.id()];
   assert.notEqual(ids[0], ids[1]);
 
+  // The first edit precedes the first connection.
   await one.add(0, "Buy tea");
+  await one.shows("status", /^Offline, saved in this browser$/);
+  await one.connect(east.url, token);
+  await two.connect(west.url, token);
   await allRead([one, two], [["Buy tea"], [], []]);
 
   await one.toggleConnection();
@@ -168,30 +264,71 @@ test("tabs agree after writes offline, and reuse the ids of closed ones", { time
   const name = `Tab ${ids[0].slice(-4)}`;
   await until("the cursor is in the third line", async () => (await two.people()) === `Also here: ${name} (notes, line 3)`);
 
-  // The offline writes of a tab survive a reload, and are sent after it.
+  // The nodes are cut apart. The offline writes of a tab survive a reload, and are sent after it.
+  link.cut();
   await one.toggleConnection();
   await one.click("Call Ada", "remove");
   await one.add(2, "Write");
   await one.isSaved();
   await one.reload();
-  await allRead([one, two], [[], ["Buy green tea #shop #today"], ["Write"]]);
   assert.equal(await one.id(), ids[0]);
+  await two.add(0, "Bake");
+  await two.write("Hot ", 0);
+  await one.isSynced();
+  await two.isSynced();
+  await allRead([one], [[], ["Buy green tea #shop #today"], ["Write"]]);
+  await allRead([two], [["Call Ada", "Bake"], ["Buy green tea #shop #today"], []]);
+
+  // A node keeps the edits that it has confirmed: it is killed, and their tab is offline until they have spread.
+  await one.toggleConnection();
+  await east.kill();
+  await east.run();
+  link.heal();
+  await allRead([two], [["Bake"], ["Buy green tea #shop #today"], ["Write"]]);
+  await one.toggleConnection();
+  await allRead([one], [["Bake"], ["Buy green tea #shop #today"], ["Write"]]);
+  for (const tab of [one, two]) assert.equal((await tab.notes()).replace("|", ""), `Hot ${all}\n\nfor Ada`);
+
+  // A tab reconnects by itself.
+  await west.kill();
+  await two.click("Bake", "remove");
+  await two.shows("status", /^Reconnecting, saved in this browser$/);
+  await west.run();
+  await allRead([one, two], [[], ["Buy green tea #shop #today"], ["Write"]]);
 
   // A new tab takes over the slot of a closed one.
   await two.close();
   const three = await Tab.open(browser, url);
   assert.equal(await three.id(), ids[1]);
   await three.click("Write", "left");
+
+  // It shows each refusal, and keeps its edit until a token permits it. It also moves to the other node.
+  await three.connect("ftp://localhost", token);
+  await three.shows("error", /the URL of a hub/);
+  await three.connect(east.url, sign("--write", "--prefix", "carts/"));
+  await three.shows("error", /no access/);
+  await three.connect(east.url, sign("--prefix", "boards/"));
+  await three.shows("error", /only permits reading/);
+  await three.add(0, "Refused");
+  await allRead([one], [[], ["Buy green tea #shop #today"], ["Write"]]);
+  await three.connect(east.url, token);
+  await three.isSynced();
+  await three.shows("error", /^$/);
   await allRead([one, three], [[], ["Buy green tea #shop #today", "Write"], []]);
 
   // The first reload has replaced all records by one, and new ones have followed.
   await one.isSaved();
+  await east.kill();
   await one.reload();
   assert.equal(await one.id(), ids[0]);
   await allRead([one, three], [[], ["Buy green tea #shop #today", "Write"], []]);
 
+  // No script has thrown an error, and the module has not panicked.
+  const log = await call(`${browser}/se/log`, { type: "browser" });
+  assert.deepEqual(log.filter(({ source }) => source === "javascript"), []);
+
   const module = readFileSync(here("page/module/rejoin_web_bg.wasm"));
   const size = gzipSync(module, { level: 9 }).length;
   console.log(`the module has ${module.length} bytes, and ${size} gzipped`);
-  assert.ok(size < 345_000);
+  assert.ok(size < 400_000, `the module has ${size} bytes gzipped`);
 });

@@ -93,7 +93,7 @@ pub(crate) fn wasm(_: &[&str]) -> Result {
 
 pub(crate) fn web(_: &[&str]) -> Result {
     require(&["node", "chromedriver"])?;
-    command("node --test examples/web/test.mjs").run()
+    command("node --test examples/web/test.mjs").env("REJOIN", crate::node::build("quick")?).run()
 }
 
 /// Compares the public items with docs/public.txt, so that each new one is a decision.

@@ -58,7 +58,7 @@ pub(crate) const STEPS: &[Step] = &[
     step(Foreground, "page [update]", "10 s", node::page, "the nodes' page in Chromium, its pictures, and docs/http.md"),
     step(Foreground, "redis [FILE]...", "2 min", node::redis, "Redis's own tests, redis-py, node-redis and ioredis"),
     step(Foreground, "cluster [TEST]...", "2 min", node::cluster, "nodes and NATS servers with faults of every kind; needs root"),
-    step(Foreground, "web", "2 min", library::web, "examples/web in two tabs of Chromium, and its size"),
+    step(Foreground, "web", "2 min", library::web, "examples/web in Chromium on two nodes, and its size"),
     step(Background, "stories", "3 min", node::stories, "all stories of `rejoin sim`; builds the optimised node"),
     step(Background, "exponents [NAME]", "4 min", benches::exponents, "no operation grows faster than n log n"),
     step(Background, "seeds", "3 min", fuzz::seeds, "the fuzz targets on their seeds"),

@@ -1,89 +1,69 @@
 import init, { Tab } from "./module/rejoin_web.js";
-import { openRecords } from "./records.js";
 
 const COLUMNS = ["To do", "Doing", "Done"];
 const copy = (template) => document.getElementById(template).content.firstElementChild.cloneNode(true);
 
+const error = document.getElementById("error");
+
 await init();
-const records = await openRecords();
-const stored = await records.load();
-const tab = new Tab(stored);
+const tab = await Tab.open("boards/demo").catch((reason) => {
+  error.textContent = reason.message;
+  throw reason;
+});
 
-// Storing. Links send stored changes only.
-
-let storage = "saved";
-
-async function put(record) {
-  await records.put(record);
-  tab.stored(record);
-}
-
-/** Stores the changes, and then sends them to the relay. */
-async function store() {
-  if (storage === "saving") return;
-  storage = "saving";
-  show();
-  try {
-    for (let record; (record = tab.unstored()); ) await put(record);
-    storage = "saved";
-  } catch (error) {
-    storage = `not saved: ${error.message}`; // the next edit tries again
-  }
-  show();
-  talk();
-}
+/** The reason why the last edit was refused. */
+let refusal;
 
 function edit(write) {
-  write();
+  try {
+    write();
+    refusal = undefined;
+  } catch ({ message }) {
+    refusal = message;
+  }
   draw();
-  store();
 }
 
-// The connection to the relay.
+// The connection. Each tab remembers its own node and token.
 
-let socket, timer;
+const node = document.getElementById("node");
+const toggle = document.getElementById("connection");
 let isPaused = false;
 
 function connect() {
-  if (isPaused || socket) return;
-  socket = new WebSocket(`${location.protocol.replace("http", "ws")}//${location.host}/`);
-  socket.binaryType = "arraybuffer";
-  socket.onopen = () => {
-    tab.connect();
-    show();
-    talk();
-  };
-  socket.onmessage = ({ data }) => {
-    try {
-      // The cursor stays at its word while others write.
-      tab.select(notes.selectionStart, notes.selectionEnd);
-      if (tab.handleFrame(performance.now(), new Uint8Array(data))) {
-        draw();
-        store();
-      }
-      talk();
-    } catch (error) {
-      console.error(error);
-      socket.close(); // the next connection begins a new conversation
-    }
-  };
-  socket.onclose = () => {
-    socket = undefined;
-    show();
-    setTimeout(connect, 1000);
-  };
+  const { url, token } = sessionStorage;
+  refusal = undefined;
+  if (url && !isPaused) tab.connect(url, token);
+  else tab.disconnect();
+  if (url) [node.url.value, node.token.value] = [url, token];
+  toggle.disabled = !url;
+  toggle.textContent = isPaused ? "Go online" : "Go offline";
+  drawStatus();
 }
 
-/** Sends the frames that are due, and sets a timer for those that follow. */
-function talk() {
-  clearTimeout(timer);
-  if (socket?.readyState !== WebSocket.OPEN) return;
-  for (let frame; (frame = tab.pollFrame(performance.now())); ) socket.send(frame);
-  const due = tab.pollTimeout();
-  if (due !== undefined) timer = setTimeout(talk, Math.max(due - performance.now(), 20));
+node.onsubmit = (event) => {
+  event.preventDefault();
+  Object.assign(sessionStorage, { url: node.url.value.trim(), token: node.token.value.trim() });
+  isPaused = false;
+  connect();
+};
+
+toggle.onclick = () => {
+  isPaused = !isPaused;
+  connect();
+};
+
+function drawStatus() {
+  const { connection, edits, error: reason } = tab.status();
+  const status = document.getElementById("status");
+  status.textContent = `${connection}, ${edits}`;
+  status.title = `Replica ${tab.id}`;
+  status.className = connection === "Online" ? "online" : "";
+  const unreachable = `the node cannot be reached, or does not allow the origin ${location.origin}`;
+  error.textContent = reason ?? refusal ?? (connection === "Reconnecting" ? unreachable : "");
 }
 
-// The page.
+// The cards.
 
 const lists = COLUMNS.map((name, column) => {
   const section = copy("column");
@@ -127,6 +107,7 @@ function draw() {
   }
   drawNotes();
   drawPeople();
+  drawStatus();
 }
 
 function createItem(id) {
@@ -171,7 +152,14 @@ function createItem(id) {
 
 const notes = document.getElementById("notes");
 
-notes.oninput = () => edit(() => tab.writeNotes(notes.value, notes.selectionEnd));
+/** Anchors the cursor, so that it stays at its word while others write. */
+const select = () => tab.select(notes.selectionStart, notes.selectionEnd);
+
+notes.oninput = () =>
+  edit(() => {
+    tab.writeNotes(notes.value, notes.selectionEnd);
+    select();
+  });
 
 function drawNotes() {
   const text = tab.notes();
@@ -186,39 +174,23 @@ const people = document.getElementById("people");
 
 function drawPeople() {
   const place = ({ name, line }) => (line ? `${name} (notes, line ${line})` : name);
-  const names = tab.present(performance.now()).map(place);
+  const names = tab.present().map(place);
   people.textContent = names.length ? `Also here: ${names.join(", ")}` : "";
 }
 
 /** Sends the position of the cursor to the others, which forget it after half a minute. */
 function announce() {
   const cursor = document.activeElement === notes ? notes.selectionStart : undefined;
-  tab.announce(performance.now(), `Tab ${tab.id.slice(-4)}`, cursor);
-  drawPeople();
-  talk();
+  tab.announce(`Tab ${tab.id.slice(-4)}`, cursor);
 }
 
-document.onselectionchange = notes.onblur = announce;
+document.onselectionchange = notes.onfocus = notes.onblur = () => {
+  select();
+  announce();
+};
 setInterval(announce, 10_000);
 
-function show() {
-  const isOnline = socket?.readyState === WebSocket.OPEN;
-  const status = document.getElementById("status");
-  status.textContent = `${isOnline ? "Online" : "Offline"}, ${storage}`;
-  status.title = `Tab ${records.slot + 1} of this browser, replica ${tab.id}`;
-  status.className = isOnline ? "online" : "";
-  document.getElementById("connection").textContent = isPaused ? "Go online" : "Go offline";
-}
-
-document.getElementById("connection").onclick = () => {
-  isPaused = !isPaused;
-  socket?.close();
-  connect();
-  show();
-};
-
-if (stored.length > 1) await put(tab.save()); // one record in place of many
+tab.onChange(draw);
 draw();
 announce();
-store();
 connect();

@@ -1,16 +1,19 @@
 //! A kanban board with notes, which several tabs and browsers edit, online and offline.
 //!
-//! The data is plain Rust, and the relay has a replica of it, too. [`Tab`] is the interface for
-//! JavaScript.
+//! The data is plain Rust, and a node merges it without knowing its type. [`browser`] stores it and
+//! connects to the node, and [`Tab`] is the interface for JavaScript.
 
-use rejoin::persist::{Record, Recovery};
-use rejoin::sync::{Config, Link, Transport};
-use rejoin::{Anchor, LwwRegister, Map, OrSet, Replica, ReplicaId, Text, record};
+pub mod browser;
+
+use rejoin::kernel::Handle;
+use rejoin::{Anchor, LwwRegister, Map, OrSet, ReplicaId, Text, record};
 use wasm_bindgen::prelude::*;
+
+use crate::browser::{Doc, Status};
 
 record! {
     /// A card. Each field is merged on its own.
-    #[derive(Debug, Codec)]
+    #[derive(Debug, Shared)]
     pub struct Card {
         pub title: LwwRegister<String>,
         pub column: LwwRegister<u8>,
@@ -18,7 +21,7 @@ record! {
     }
 
     /// The board.
-    #[derive(Debug, Codec)]
+    #[derive(Debug, Shared)]
     pub struct Board {
         /// The cards by their random numbers.
         pub cards: Map<u64, Card>,
@@ -27,96 +30,121 @@ record! {
     }
 }
 
-/// Returns the settings of links over a WebSocket.
-pub fn config() -> Config {
-    let mut config = Config::default();
-    config.transport = Transport::Ordered;
-    config
-}
-
-/// The board in one tab: a replica, and its link to the relay.
+/// The board in one tab. The methods that edit throw an error if the node has refused edits.
 #[wasm_bindgen]
-#[derive(Debug)]
 pub struct Tab {
-    replica: Replica<Board>,
-    link: Link<Board>,
+    board: Doc<Board>,
     /// The ends of the selection in the notes.
     selection: [Option<Anchor>; 2],
 }
 
 #[wasm_bindgen]
 impl Tab {
-    /// Opens the board from its stored records. Without any, this is a new replica.
-    #[wasm_bindgen(constructor)]
-    pub fn new(records: Vec<js_sys::Uint8Array>) -> Result<Tab, JsError> {
-        let mut recovery = Recovery::new();
-        for record in records {
-            recovery.replay(&record.to_vec())?;
-        }
-        Ok(Tab { replica: recovery.resume(), link: Link::random(config()), selection: [None; 2] })
+    /// Opens the board with this name from IndexedDB.
+    pub async fn open(name: String) -> Result<Tab, JsError> {
+        Ok(Tab { board: Doc::open(&name).await?, selection: [None; 2] })
+    }
+
+    /// Sets the function that draws the page after a change.
+    #[wasm_bindgen(js_name = onChange)]
+    pub fn on_change(&self, draw: js_sys::Function) {
+        self.board.on_change(move || {
+            if let Err(error) = draw.call0(&JsValue::NULL) {
+                report_error(&error);
+            }
+        });
+    }
+
+    /// Connects to a node, in place of the former one.
+    pub fn connect(&self, url: &str, token: &str) {
+        self.board.connect(url, token);
+    }
+
+    /// Ends the connection.
+    pub fn disconnect(&self) {
+        self.board.disconnect();
+    }
+
+    /// Returns the state of the connection and of the edits.
+    pub fn status(&self) -> StatusView {
+        let connection = match self.board.status() {
+            Status::Disconnected => "Offline",
+            Status::Connecting => "Connecting",
+            Status::Online => "Online",
+            Status::Offline => "Reconnecting",
+        };
+        let is_synced = self.board.is_synced();
+        let edits = match (self.board.is_stored(), &is_synced) {
+            (false, _) => "saving",
+            (true, Ok(true)) => "saved on the node",
+            (true, _) => "saved in this browser",
+        };
+        let error = is_synced.err().map(|error| error.to_string());
+        StatusView { connection: connection.into(), edits: edits.into(), error }
     }
 
     /// Returns the replica's id.
     #[wasm_bindgen(getter)]
     pub fn id(&self) -> String {
-        self.replica.id().to_string()
+        self.board.read(|board| board.id().to_string())
     }
 
     /// Returns the cards in the order in which they came into their columns.
     pub fn cards(&self) -> Vec<CardView> {
-        let mut cards: Vec<_> = self.replica.cards.iter().collect();
-        cards.sort_by_key(|(id, card)| (card.column.written_at(), **id));
-        cards.into_iter().map(|(id, card)| CardView::new(*id, card)).collect()
+        self.board.read(|board| {
+            let mut cards: Vec<_> = board.cards.iter().collect();
+            cards.sort_by_key(|(id, card)| (card.column.written_at(), **id));
+            cards.into_iter().map(|(id, card)| CardView::new(*id, card)).collect()
+        })
     }
 
     /// Adds a card.
-    pub fn add(&mut self, column: u8, title: String) {
+    pub fn add(&self, column: u8, title: String) -> Result<(), JsError> {
         // Tabs that are offline cannot agree on the next number, so each card gets a random one.
         let id = ReplicaId::random().as_u128() as u64;
-        self.replica.edit(|board| {
+        self.edit(|board| {
             let mut card = board.cards.entry(id);
             card.title.set(title);
             card.column.set(column);
-        });
+        })
     }
 
     /// Sets the title of a card.
-    pub fn rename(&mut self, id: u64, title: String) {
-        self.replica.edit(|board| board.cards.entry(id).title.set(title));
+    pub fn rename(&self, id: u64, title: String) -> Result<(), JsError> {
+        self.edit(|board| board.cards.entry(id).title.set(title))
     }
 
     /// Moves a card to the end of a column.
     #[wasm_bindgen(js_name = moveTo)]
-    pub fn move_to(&mut self, id: u64, column: u8) {
-        self.replica.edit(|board| board.cards.entry(id).column.set(column));
+    pub fn move_to(&self, id: u64, column: u8) -> Result<(), JsError> {
+        self.edit(|board| board.cards.entry(id).column.set(column))
     }
 
     /// Adds a tag to a card.
-    pub fn tag(&mut self, id: u64, tag: String) {
-        self.replica.edit(|board| board.cards.entry(id).tags.insert(tag));
+    pub fn tag(&self, id: u64, tag: String) -> Result<(), JsError> {
+        self.edit(|board| board.cards.entry(id).tags.insert(tag))
     }
 
     /// Removes a tag from a card.
-    pub fn untag(&mut self, id: u64, tag: &str) {
-        self.replica.edit(|board| board.cards.entry(id).tags.remove(tag));
+    pub fn untag(&self, id: u64, tag: &str) -> Result<(), JsError> {
+        self.edit(|board| board.cards.entry(id).tags.remove(tag))
     }
 
     /// Removes a card.
-    pub fn remove(&mut self, id: u64) {
-        self.replica.edit(|board| board.cards.remove(&id));
+    pub fn remove(&self, id: u64) -> Result<(), JsError> {
+        self.edit(|board| board.cards.remove(&id))
     }
 
     /// Returns the notes.
     pub fn notes(&self) -> String {
-        self.replica.notes.to_string()
+        self.board.read(|board| board.notes.to_string())
     }
 
     /// Writes the content of the text area into the notes. Its cursor is behind the typed
     /// characters.
     #[wasm_bindgen(js_name = writeNotes)]
-    pub fn write_notes(&mut self, text: &str, cursor: usize) {
-        let (old, new): (Vec<char>, Vec<char>) =
-            (self.replica.notes.chars().collect(), text.chars().collect());
+    pub fn write_notes(&self, text: &str, cursor: usize) -> Result<(), JsError> {
+        let (old, new): (Vec<char>, Vec<char>) = (self.notes().chars().collect(), text.chars().collect());
         // "aa" typed into "aaa" could be at any place. The text behind the cursor has not changed,
         // so the cursor decides. Browsers count in UTF-16, where a character may have two units.
         let behind = text.encode_utf16().skip(cursor).filter(|unit| !(0xDC00..0xE000).contains(unit)).count();
@@ -125,81 +153,60 @@ impl Tab {
         let (old, new) = (&old[..old.len() - end], &new[..new.len() - end]);
         let start = old.iter().zip(new).take_while(alike).count();
         let typed: String = new[start..].iter().collect();
-        self.replica.edit(|board| board.notes.replace(start..old.len(), &typed));
+        self.edit(|board| board.notes.replace(start..old.len(), &typed))
     }
 
     /// Remembers the selection in the notes, from one position to another.
     pub fn select(&mut self, start: usize, end: usize) {
-        self.selection = [start, end].map(|at| {
-            let at = self.replica.notes.at_utf16(at)?;
-            self.replica.anchor(|board| Some(&board.notes), at)
-        });
+        self.selection = [start, end].map(|at| self.anchor(at));
     }
 
     /// Returns the positions of the selection, after the changes of others.
     pub fn selection(&self) -> Vec<usize> {
-        let ends = self.selection.iter().flatten();
-        let ends = ends.filter_map(|end| self.replica.position(|board| Some(&board.notes), end));
-        ends.filter_map(|at| self.replica.notes.to_utf16(at)).collect()
+        let ends = self.selection.iter().flatten().filter_map(|end| self.position(end));
+        ends.filter_map(|at| self.board.read(|board| board.notes.to_utf16(at))).collect()
     }
 
     /// Sends the name of this tab to the others, and the position of its cursor in the notes. They
     /// forget it after half a minute.
-    pub fn announce(&mut self, now: f64, name: String, cursor: Option<usize>) {
-        let at = cursor.and_then(|cursor| self.replica.notes.at_utf16(cursor));
-        let cursor = at.and_then(|at| self.replica.anchor(|board| Some(&board.notes), at));
-        self.replica.announce(&(name, cursor), now as u64);
+    pub fn announce(&self, name: String, cursor: Option<usize>) {
+        self.board.announce(&(name, cursor.and_then(|at| self.anchor(at))));
     }
 
     /// Returns the other people on the board.
-    pub fn present(&self, now: f64) -> Vec<Person> {
-        let present = self.replica.present::<(String, Option<Anchor>)>(now as u64);
-        let person = |(_, (name, cursor)): (_, (_, Option<Anchor>))| {
-            let at = cursor.and_then(|cursor| self.replica.position(|board| Some(&board.notes), &cursor));
-            let line =
-                at.map(|at| 1 + self.replica.notes.chars().take(at).filter(|char| *char == '\n').count());
-            Person { name, line }
+    pub fn present(&self) -> Vec<Person> {
+        let line = |at| 1 + self.notes().chars().take(at).filter(|char| *char == '\n').count();
+        let person = |(_, (name, cursor)): (_, (String, Option<Anchor>))| Person {
+            name,
+            line: cursor.and_then(|cursor| self.position(&cursor)).map(line),
         };
-        present.map(person).collect()
+        self.board.present().into_iter().map(person).collect()
     }
 
-    /// Returns the changes that are not stored yet.
-    pub fn unstored(&mut self) -> Option<Unstored> {
-        self.replica.unstored().map(Unstored)
+    fn edit<R>(&self, write: impl FnOnce(&mut Handle<'_, Board>) -> R) -> Result<(), JsError> {
+        self.board.edit(write)?;
+        Ok(())
     }
 
-    /// Returns the whole board, as a record that replaces all earlier ones.
-    pub fn save(&mut self) -> Unstored {
-        Unstored(self.replica.save())
+    /// Returns an anchor for a position of the text area, which counts in UTF-16.
+    fn anchor(&self, at: usize) -> Option<Anchor> {
+        self.board.read(|board| board.anchor(|board| Some(&board.notes), board.notes.at_utf16(at)?))
     }
 
-    /// Confirms that a record is stored. The relay receives stored changes only.
-    pub fn stored(&mut self, record: &Unstored) {
-        self.replica.stored(record.0.mark);
+    /// Returns the position of an anchor, in characters.
+    fn position(&self, anchor: &Anchor) -> Option<usize> {
+        self.board.read(|board| board.position(|board| Some(&board.notes), anchor))
     }
+}
 
-    /// Begins a conversation with the relay, over a new connection.
-    pub fn connect(&mut self) {
-        self.link = Link::random(config());
-    }
-
-    /// Handles a frame of the relay. Returns true if the board has changed.
-    #[wasm_bindgen(js_name = handleFrame)]
-    pub fn handle_frame(&mut self, now: f64, frame: &[u8]) -> Result<bool, JsError> {
-        Ok(self.link.handle_frame(&mut self.replica, now as u64, frame)?)
-    }
-
-    /// Returns the next frame for the relay, if there is one.
-    #[wasm_bindgen(js_name = pollFrame)]
-    pub fn poll_frame(&mut self, now: f64) -> Option<Vec<u8>> {
-        self.link.poll_frame(&mut self.replica, now as u64)
-    }
-
-    /// Returns the time at which the next frame may be due, even if nothing happens until then.
-    #[wasm_bindgen(js_name = pollTimeout)]
-    pub fn poll_timeout(&self) -> Option<f64> {
-        self.link.poll_timeout().map(|at| at as f64)
-    }
+/// The state of the connection and of the edits, in words.
+#[wasm_bindgen(getter_with_clone)]
+#[derive(Debug)]
+pub struct StatusView {
+    pub connection: String,
+    pub edits: String,
+    /// The reason why the edits do not reach the node.
+    pub error: Option<String>,
 }
 
 /// A card for JavaScript.
@@ -232,28 +239,8 @@ pub struct Person {
     pub line: Option<usize>,
 }
 
-/// A record for IndexedDB.
 #[wasm_bindgen]
-#[derive(Debug)]
-pub struct Unstored(Record);
-
-#[wasm_bindgen]
-impl Unstored {
-    /// Returns the record's number, a part of its key.
-    #[wasm_bindgen(getter)]
-    pub fn number(&self) -> f64 {
-        self.0.number as f64
-    }
-
-    /// Returns the content.
-    #[wasm_bindgen(getter)]
-    pub fn bytes(&self) -> Vec<u8> {
-        self.0.bytes.clone()
-    }
-
-    /// Returns true if earlier records are no longer needed.
-    #[wasm_bindgen(getter, js_name = isWhole)]
-    pub fn is_whole(&self) -> bool {
-        self.0.is_whole
-    }
+extern "C" {
+    #[wasm_bindgen(js_name = reportError)]
+    fn report_error(error: &JsValue);
 }
