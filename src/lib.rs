@@ -176,11 +176,6 @@ pub mod __private {
     pub use crate::kernel::fields::{ReadChange, ReadFields, Within, read_whole};
 }
 
-/// The snippets of the README are tests too.
-#[cfg(doctest)]
-#[doc = include_str!("../README.md")]
-struct Readme;
-
 /// Returns the settings of the property tests, which keep their failing cases in `tests/`.
 #[cfg(test)]
 fn proptest_config() -> ::proptest::test_runner::Config {

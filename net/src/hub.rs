@@ -14,6 +14,8 @@ mod peer;
 mod room;
 mod session;
 mod store;
+#[cfg(all(test, feature = "client"))]
+mod tests;
 
 use std::collections::{HashMap, VecDeque};
 use std::path::Path;

@@ -66,6 +66,12 @@ pub use error::{Error, Refusal};
 pub use hub::{Grant, Hub, Options};
 pub use protocol::Access;
 
+/// The snippets of the README and of the guide are tests too.
+#[cfg(all(doctest, feature = "client", feature = "hub"))]
+#[doc = include_str!("../../README.md")]
+#[doc = include_str!("../../docs/hub.md")]
+struct Pages;
+
 /// The clock of links, and locks: the parts of the runtime that client and hub have in common.
 #[cfg(any(feature = "client", feature = "hub"))]
 mod runtime {
