@@ -21,6 +21,7 @@ usage: cargo xtask bench NAME. The first build of the other libraries takes some
   sync                             up to a million elements; updates docs/sync.md and its plots
   sync quick                       up to 100,000 elements; updates nothing
   sync links [keep]          30 s  open links; `keep` adds other libraries, and updates docs/sync.md
+  hub                       5 min  the hub of a node beside Hocuspocus; needs npm
   node [PICTURES] [PART]...        the node beside redis-server, in a few minutes. The parts are rates,
                                    memory, counter, large, replication and consistency; --quick takes a tenth
   cluster [PICTURES] [PART]...     nodes with NATS, in eight minutes. The parts are opening, throughput,
@@ -41,6 +42,7 @@ pub(crate) fn run(args: &[&str]) -> Result {
         // Building the other libraries takes longer than these measurements.
         ["sync", "links"] => bin("sync --no-default-features").arg(draft("sync.md")?).arg("links").run(),
         ["sync", "links", "keep"] => bin("sync").arg(docs).arg("links").run(),
+        ["hub"] => hub(),
         [name @ ("node" | "cluster"), ref rest @ ..] => {
             require(&[if name == "node" { "redis-server" } else { "nats-server" }, "redis-benchmark"])?;
             let pictures = rest.first().map_or_else(|| target(&format!("{name}-figures")), PathBuf::from);
@@ -67,6 +69,19 @@ fn draft(page: &str) -> Result<PathBuf> {
     fs::copy(root().join("docs").join(page), directory.join(page))?;
     println!("The tables and plots go to {}", directory.display());
     Ok(directory)
+}
+
+fn hub() -> Result {
+    require(&["npm"])?;
+    let work = empty_directory("benches/hub-run")?;
+    for file in ["package.json", "hocuspocus.mjs"] {
+        fs::copy(root().join("benches/hub").join(file), work.join(file))?;
+    }
+    command("npm install --silent --no-audit --no-fund").current_dir(&work).run()?;
+    cargo("run --quiet --package rejoin-hub-bench --profile hub --")
+        .arg(node::build("release")?)
+        .arg(work)
+        .run()
 }
 
 fn all(is_quick: bool) -> Result {

@@ -211,7 +211,7 @@ fn percent_decoded(text: &str) -> String {
 /// Returns the paths in the pages, such as `Replica::edit`, whose last name is in no source file.
 fn unknown_names() -> Result<Vec<String>> {
     let mut known = HashSet::new();
-    for file in [files("src")?, files("tests")?, files("node")?].concat() {
+    for file in [files("src")?, files("tests")?, files("net")?, files("node")?].concat() {
         if has_extension(&file, "rs") {
             let source = read(file)?;
             let code = source.lines().filter_map(|line| line.split("//").next());

@@ -12,7 +12,7 @@ const WASM: &str = "wasm32-unknown-unknown";
 
 pub(crate) fn format(_: &[&str]) -> Result {
     command("cargo fmt --check --all").run()?;
-    ["benches", "benches/exponents", "benches/instructions", "fuzz"]
+    ["benches", "benches/exponents", "benches/hub", "benches/instructions", "fuzz"]
         .iter()
         .try_for_each(|package| command("cargo fmt --check").current_dir(root().join(package)).run())
 }
