@@ -102,8 +102,20 @@ impl Client {
         let (name, runtime, connection, own_disk) =
             (name.to_owned(), runtime.clone(), connection.clone(), disk.clone());
         let opened = disk.run(move |files| Open::find_or_load(files, &name, &runtime, connection, own_disk));
-        let (open, updates) = opened.await?;
+        // Opening writes nothing, so it succeeds even if the fsync of other documents fails.
+        let (open, updates) = opened.await?.0?;
         Ok(Doc::new(self.clone(), open, updates))
+    }
+
+    /// Gives new replica ids to the documents that are opened from now on. Call it first after the files of
+    /// the folder were replaced with older ones: otherwise an edit may reuse the event of a forgotten one,
+    /// and the document then differs from the hub's. A folder that was copied as a whole notices by itself.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Storage`].
+    pub async fn renew_ids(&self) -> Result<(), Error> {
+        self.0.disk.write(|files| files.folder.renew_ids().map_err(Error::storage)).await
     }
 
     /// Replaces the token, and reconnects. Call it before the former one expires.

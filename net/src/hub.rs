@@ -13,6 +13,7 @@ mod connection;
 mod peer;
 mod room;
 mod session;
+mod size;
 mod store;
 #[cfg(all(test, feature = "client"))]
 mod tests;
@@ -72,7 +73,8 @@ impl From<Access> for Grant {
 #[non_exhaustive]
 pub struct Options {
     /// The encoded size beyond which the edits of clients are refused. It is measured from time to time, so
-    /// a document may exceed it by a sixteenth. Default: 8 MiB.
+    /// a document may exceed it by a sixteenth. A document whose nested maps take thousands of times its
+    /// bytes in memory is refused too. Default: 8 MiB.
     pub max_document_bytes: u64,
     /// The maximum number of open documents on one connection. Default: 1,000.
     pub max_documents: usize,

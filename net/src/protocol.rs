@@ -156,6 +156,8 @@ pub fn link_config() -> Config {
     // The connection has flow control. With a small window, the long messages of many documents would
     // interleave, and the receiver would have to hold all of them at once.
     config.window = 64 << 20;
+    // A client must be able to read each document that the hub has accepted.
+    config.limits.memory = 1 << 30;
     config
 }
 

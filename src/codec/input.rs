@@ -352,6 +352,12 @@ impl<'a> Input<'a> {
         Ok(())
     }
 
+    /// Returns the bytes of memory that may still be taken.
+    #[cfg(feature = "sync")]
+    pub(crate) fn memory_left(&self) -> u64 {
+        self.memory_left
+    }
+
     /// Refunds the memory for `n` values.
     #[inline]
     pub(crate) fn release<T>(&mut self, n: usize) {

@@ -30,6 +30,7 @@ pub struct Recovery<D: Replicated> {
     log: Log<DeltaOf<D>>,
     pub(crate) series: Series,
     names: Directory,
+    limits: Limits,
 }
 
 /// A [`Recovery`] between two records, with the state in the form in which it is saved.
@@ -62,7 +63,13 @@ type Decoded<D> = (Series, Vec<Part<D>>);
 impl<D: Replicated> Default for Recovery<D> {
     fn default() -> Self {
         let (state, log) = (D::State::default(), Log::default());
-        Recovery { state, log, series: Series::default(), names: Directory::default() }
+        Recovery {
+            state,
+            log,
+            series: Series::default(),
+            names: Directory::default(),
+            limits: Limits::default(),
+        }
     }
 }
 
@@ -79,6 +86,13 @@ impl<D: Replicated> Recovery<D> {
     /// Creates a recovery that has no record yet.
     pub fn new() -> Self {
         Recovery::default()
+    }
+
+    /// Creates a recovery for records that this program has stored itself, with a checksum. It has
+    /// no [limit on memory](Limits::memory): deeply nested maps can take more than their few bytes
+    /// would allow, and a replica must be able to read what it has written.
+    pub fn trusting() -> Self {
+        Recovery { limits: Limits { memory: u64::MAX, ..Limits::default() }, ..Recovery::default() }
     }
 
     /// Returns the state so far.
@@ -147,7 +161,7 @@ impl<D: Replicated> Recovery<D> {
     /// Decodes the next record. Returns `None` if an earlier one has its changes already. The
     /// series holds once all parts are applied.
     pub(crate) fn decode(&mut self, record: &[u8]) -> Result<Option<Decoded<D>>, RecordError> {
-        let limits = Limits::default();
+        let limits = self.limits.clone();
         let number = Input::of(record, &limits).number()?;
         // A record that follows an unconfirmed one repeats its changes, so some may arrive twice.
         if number <= self.series.records {
@@ -227,7 +241,7 @@ impl<D: Replicated> Recovery<D> {
                 SETTLED => parts.push(Part::Settled(Version::read(&mut input)?)),
                 WHOLE => {
                     // A whole state has a head of its own, and extends to the end of the record.
-                    parts.push(Part::Whole(D::State::decode(&record[input.position()..])?));
+                    parts.push(Part::Whole(D::State::decode_within(&record[input.position()..], limits)?));
                     break;
                 }
                 _ => return Err(input.error(DecodeErrorKind::Value("a part of a record")).into()),

@@ -247,7 +247,8 @@ impl<T: Replicated> Link<T> {
     /// reconciliations are all checked, at a cost of `O(log n)` for each interval of their events.
     ///
     /// Other events are refused with [`LinkError::Forbidden`]. An honest peer causes that too if it
-    /// has events that have not arrived here yet. The peer may not have settled anything.
+    /// has events that have not arrived here yet. The peer may not have settled anything, and may
+    /// announce under eight ids.
     ///
     /// ```
     /// use rejoin::sync::{Config, Link};
@@ -477,6 +478,7 @@ impl<T: Replicated> Link<T> {
             Input::within(bytes, &limits, &mut directory)
         };
         let (mut grew, mut result, mut last, mut newer) = (false, Ok(()), None, None);
+        let memory = input.memory_left();
         let is_at_odds = |link: &Self| matches!(&link.phase, Phase::Open(open) if open.is_at_odds());
         while result.is_ok() && !input.is_at_end() && !is_at_odds(self) {
             result = match Message::read(&mut input, &mut last) {
@@ -491,6 +493,7 @@ impl<T: Replicated> Link<T> {
                 Err(error) => Err(error.into()),
             };
         }
+        self.state.stats.decoded += memory.saturating_sub(input.memory_left());
         self.names.directory = directory;
         result?;
         if let Some(error) = newer {
@@ -515,7 +518,7 @@ impl<T: Replicated> Link<T> {
             (_, Message::Name(name)) => self.state.peer.named(name),
             (_, Message::Outside(outside)) => return Err(outside.refused()),
             (_, Message::Present(mut notices)) => {
-                notices.retain(|notice| self.state.peer.permissions.may_use(notice.replica));
+                notices.retain(|notice| self.state.peer.permissions.may_announce(notice.replica));
                 let (me, session) = (replica.id(), self.stream.sessions().0);
                 return Ok(replica.shared.presence.handle_notices(notices, me, session, now));
             }

@@ -1,6 +1,7 @@
 //! The peer of a link: its identity, how far it is trusted, and what it may do.
 
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::fmt;
 
 use super::LinkError;
@@ -17,6 +18,8 @@ const SETTLES_AFTER: u64 = 1_000;
 const NOTES_AFTER: u64 = 1_000;
 /// The maximum number of version intervals that are examined after each message.
 const FEW: usize = 64;
+/// The maximum number of ids under which a peer may announce, if it may use only some.
+const MAX_ANNOUNCERS: usize = 8;
 
 /// The introduction that a replica sends in a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,11 +88,18 @@ pub(super) struct Permissions {
     pub(super) is_read_only: bool,
     /// Returns true for the ids that the peer may use. Without it, the peer may use all.
     pub(super) ids: Option<Arc<dyn Fn(ReplicaId) -> bool + Send + Sync>>,
+    /// The ids under which the peer has announced, if it may use only some.
+    announcers: Vec<ReplicaId>,
 }
 
 impl Permissions {
-    pub(super) fn may_use(&self, id: ReplicaId) -> bool {
-        self.ids.as_ref().is_none_or(|ids| ids(id))
+    /// Returns true if the peer may announce under an id. With many, it could crowd out all others.
+    pub(super) fn may_announce(&mut self, id: ReplicaId) -> bool {
+        let Some(ids) = &self.ids else { return true };
+        if !self.announcers.contains(&id) && self.announcers.len() < MAX_ANNOUNCERS && ids(id) {
+            self.announcers.push(id);
+        }
+        self.announcers.contains(&id)
     }
 
     /// Decides whether a replica at version `known` accepts data with these events from the peer.

@@ -12,6 +12,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 use tokio_tungstenite::tungstenite::http::Uri;
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
+use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::{self, Bytes};
 use tokio_tungstenite::{Connector, MaybeTlsStream, WebSocketStream};
 
@@ -166,7 +167,7 @@ impl Connection {
             while let Ok(message) = timeout(TIMEOUT, stream.next()).await {
                 match message.ok_or(tungstenite::Error::ConnectionClosed)?? {
                     tungstenite::Message::Binary(bytes) => self.route(session, bytes).await,
-                    tungstenite::Message::Close(Some(frame)) => {
+                    tungstenite::Message::Close(Some(frame)) if frame.code == CloseCode::Protocol => {
                         return Ok(Status::Rejected(frame.reason.to_string()));
                     }
                     _ => {}

@@ -49,17 +49,26 @@ impl Disk {
     }
 
     /// Runs `work` on the thread, and returns its result once its writes are durable.
-    pub(super) async fn run<R: Send + 'static>(
+    pub(super) async fn write<R: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Files) -> Result<R, Error> + Send + 'static,
     ) -> Result<R, Error> {
+        let (result, synced) = self.run(work).await?;
+        result.and_then(|value| synced.map(|()| value))
+    }
+
+    /// Runs `work` on the thread. Returns its result, and that of the fsync after it.
+    pub(super) async fn run<R: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Files) -> R + Send + 'static,
+    ) -> Result<(R, Result<(), Error>), Error> {
         let (reply, result) = oneshot::channel();
         let job: Job = Box::new(move |files| {
-            let result = work(files);
-            Box::new(move |synced| _ = reply.send(result.and_then(|value| synced.map(|()| value))))
+            let value = work(files);
+            Box::new(move |synced| _ = reply.send((value, synced)))
         });
         _ = self.0.send(Some(job));
-        result.await.unwrap_or(Err(Error::Stopped))
+        result.await.map_err(|_| Error::Stopped)
     }
 
     pub(super) fn stop(&self) {

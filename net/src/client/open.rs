@@ -11,9 +11,9 @@ use tokio_tungstenite::tungstenite::Bytes;
 use super::Data;
 use super::connection::{Connection, Session};
 use super::disk::{self, Disk, Files};
-use crate::Error;
 use crate::protocol::{Channel, Message};
 use crate::runtime::{lock, now, sleep_until};
+use crate::{Error, Refusal};
 
 /// The interval at which an announcement is repeated, and the time after which others forget it, in
 /// milliseconds.
@@ -178,7 +178,7 @@ impl<T: Data> Task<T> {
                 let mark = files.folder.append(&disk::root(&open.name), &mut open.state().replica);
                 mark.map(Some).map_err(Error::storage)
             };
-            self.disk.run(append).await
+            self.disk.write(append).await
         };
         let state = &mut *self.open.state();
         state.stored =
@@ -201,10 +201,10 @@ impl<T: Data> Task<T> {
         state.channel.poll_timeout().map(|at| at.max(now + 1))
     }
 
-    /// Returns true if the hub has all edits, or does not accept them.
+    /// Returns true if the hub has all edits, or the document was deleted. Any other refusal may end.
     fn is_done(&self) -> bool {
         let channel = &self.open.state().channel;
-        channel.unconfirmed().is_empty() || channel.poll_synced(channel.unconfirmed()).is_some()
+        channel.unconfirmed().is_empty() || matches!(channel.error(), Some(Error::Refused(Refusal::Deleted)))
     }
 
     /// Closes the document, unless it was opened again meanwhile.
@@ -222,7 +222,7 @@ impl<T: Data> Task<T> {
             }
             Ok(())
         };
-        _ = self.disk.run(release).await;
+        _ = self.disk.write(release).await;
         let is_closed = self.open.state().is_stopped;
         if let Some(outbox) = session.outbox.as_ref().filter(|_| is_closed) {
             _ = outbox.send(vec![Message::Close(self.number).encode()]).await;

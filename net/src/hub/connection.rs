@@ -73,6 +73,10 @@ impl Connection {
         self.next_channel.is_some()
     }
 
+    pub(super) fn is_closed(&self) -> bool {
+        lock(&self.outbox).is_closed
+    }
+
     pub(super) fn channel_count(&self) -> usize {
         lock(&self.channels).len()
     }
@@ -98,7 +102,7 @@ impl Connection {
     pub(super) fn open(&self, mailbox: &Arc<Mailbox>) -> Option<u32> {
         let channel = self.next_channel.as_ref()?.fetch_add(2, Relaxed);
         let mut channels = lock(&self.channels);
-        if lock(&self.outbox).is_closed {
+        if self.is_closed() {
             return None;
         }
         channels.insert(channel, mailbox.clone());

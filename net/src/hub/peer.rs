@@ -114,7 +114,7 @@ impl Peer<'_> {
                         }
                     }
                     (Entry::Live(..), _) => {
-                        let turn = turns.clone().acquire_owned().await.ok()?;
+                        let turn = turns.clone().acquire_owned().await.ok();
                         self.hub.send(&name, Input::CatchUp(self.connection.clone(), turn), None);
                     }
                 }

@@ -1,10 +1,13 @@
 //! The task of an open document: apply, store, then send.
 
+use std::panic::AssertUnwindSafe;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt;
 use rejoin::codec::DecodeErrorKind;
+use rejoin::persist::Record;
 use rejoin::replica::LogBounds;
 use rejoin::sync::{Link, LinkError, PeerName};
 use rejoin::{Codec, Document};
@@ -12,6 +15,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot};
 use tracing::error;
 
 use super::connection::Connection;
+use super::size::Size;
 use super::store::{Entry, Stored};
 use super::{Inner, peer};
 use crate::protocol::{Device, Message, link_config};
@@ -26,11 +30,13 @@ const LOG: LogBounds = LogBounds { entries: 4_096, bytes: 256 << 10 };
 const DISK_RETRY: Duration = Duration::from_secs(1);
 /// The time after which a channel that has not caught up gives its turn to the next, in milliseconds.
 const MAX_TURN: u64 = 10_000;
-/// The time after which a room lets other tasks run.
-const TIME_SLICE: Duration = Duration::from_millis(2);
+/// The size of a document with its input up to which it is handled on the threads of the runtime.
+const MAX_INLINE_BYTES: u64 = 2 << 10;
 
 /// A share of a budget, which returns when its input has been handled.
 pub(super) type Permit = OwnedSemaphorePermit;
+
+type Done = oneshot::Sender<Result<(), Error>>;
 
 pub(super) enum Input {
     /// Messages of a connection, with their channel.
@@ -41,8 +47,8 @@ pub(super) enum Input {
     /// Another hub was linked.
     Linked,
     /// A linked hub has another version.
-    CatchUp(Arc<Connection>, Permit),
-    Delete(oneshot::Sender<Result<(), Error>>),
+    CatchUp(Arc<Connection>, Option<Permit>),
+    Delete(Done),
 }
 
 pub(super) enum Role {
@@ -85,26 +91,13 @@ impl Mailbox {
 /// Serves a document until nobody needs it. After a failure it begins again with what is stored.
 pub(super) async fn run(hub: Arc<Inner>, mailbox: Arc<Mailbox>) {
     loop {
-        let name = mailbox.name.clone();
-        let result = match hub.read(move |store| store.load(&name).map(Box::new)).await {
-            Ok(stored) => Room::new(&hub, &mailbox, stored).serve().await,
-            Err(error) => Err(error),
-        };
-        if let Err(error) = result {
-            if !matches!(error, Error::Stopped) {
-                error!(document = &*mailbox.name, "{error}");
-                tokio::time::sleep(DISK_RETRY).await;
-            }
-            for (input, _) in mailbox.take() {
-                match input {
-                    Input::Open(connection, channel, _) => {
-                        connection.close_channel(&hub, channel, Some(Refusal::Unavailable));
-                    }
-                    // A document that cannot be loaded can still be deleted.
-                    Input::Delete(done) => _ = done.send(Box::pin(delete(&hub, &mailbox.name)).await),
-                    _ => {}
-                }
-            }
+        let (own_hub, own_mailbox) = (hub.clone(), mailbox.clone());
+        let serve = async { hub.read(move |_| Room::load(own_hub, own_mailbox)).await?.serve().await };
+        // After a panic the mailbox must still be emptied: its inputs hold the budgets of connections.
+        let result = AssertUnwindSafe(serve).catch_unwind().await;
+        if let Err(error) = result.unwrap_or_else(|_| Err(Error::storage("the document's task has panicked")))
+        {
+            Box::pin(fail(&hub, &mailbox, error)).await;
         }
         let mut rooms = lock(&hub.rooms);
         if lock(&mailbox.inputs).is_empty() {
@@ -114,11 +107,40 @@ pub(super) async fn run(hub: Arc<Inner>, mailbox: Arc<Mailbox>) {
     }
 }
 
-async fn delete(hub: &Inner, name: &Arc<str>) -> Result<(), Error> {
-    hub.store.write(name.clone(), Entry::Deleted, None).await?;
-    let entries = vec![(name.to_string(), Entry::Deleted)];
-    hub.peers().iter().for_each(|peer| peer::send_entries(peer, &entries));
-    Ok(())
+/// Answers the inputs of a document that cannot be loaded or stored. Clients try again by themselves. A
+/// linked hub does not, so its inputs stay for the next attempt.
+async fn fail(hub: &Inner, mailbox: &Mailbox, error: Error) {
+    let is_stopped = matches!(error, Error::Stopped);
+    if !is_stopped {
+        error!(document = &*mailbox.name, "{error}");
+        tokio::time::sleep(DISK_RETRY).await;
+    }
+    for (input, _) in mailbox.take() {
+        match input {
+            Input::Open(connection, channel, _) => {
+                connection.close_channel(hub, channel, Some(Refusal::Unavailable));
+            }
+            Input::CatchUp(connection, _) if !is_stopped && !connection.is_closed() => {
+                mailbox.push(Input::CatchUp(connection, None), None);
+            }
+            // A document that cannot be loaded can still be deleted.
+            Input::Delete(done) => _ = delete(hub, mailbox, done).await,
+            _ => {}
+        }
+    }
+}
+
+/// Deletes a document, and reports the result. If nobody waits for that, a failure is tried again.
+async fn delete(hub: &Inner, mailbox: &Mailbox, done: Done) -> Result<(), Error> {
+    let result = hub.store.write(mailbox.name.clone(), Entry::Deleted, None).await;
+    if result.is_ok() {
+        let entries = vec![(mailbox.name.to_string(), Entry::Deleted)];
+        hub.peers().iter().for_each(|peer| peer::send_entries(peer, &entries));
+    }
+    if let Err(Err(Error::Storage(_))) = done.send(result.clone()) {
+        mailbox.push(Input::Delete(oneshot::channel().0), None);
+    }
+    result
 }
 
 /// The other end of a channel.
@@ -139,66 +161,66 @@ impl Drop for Guest {
     }
 }
 
-struct Room<'a> {
-    hub: &'a Arc<Inner>,
-    mailbox: &'a Arc<Mailbox>,
-    stored: Box<Stored>,
+struct Room {
+    hub: Arc<Inner>,
+    mailbox: Arc<Mailbox>,
+    stored: Stored,
+    size: Size,
     guests: Vec<Guest>,
-    /// The encoded size when it was last measured, and an estimate of the present one.
-    size: u64,
-    estimate: u64,
     /// True while the room has clients.
     is_in_use: bool,
-    /// The time of the last change, or of the last moment with a client.
+    /// The time of the last change or announcement, or of the last moment with a client.
     active_at: u64,
     /// True if linked hubs without a channel must be sent the entry.
     must_announce: bool,
 }
 
-impl<'a> Room<'a> {
-    fn new(hub: &'a Arc<Inner>, mailbox: &'a Arc<Mailbox>, mut stored: Box<Stored>) -> Self {
+/// The next step after a batch of inputs.
+enum Step {
+    Store(Option<Record>),
+    Delete(Done),
+    /// The replica has changes that must not be stored.
+    Reload,
+}
+
+impl Room {
+    fn load(hub: Arc<Inner>, mailbox: Arc<Mailbox>) -> Result<Box<Self>, Error> {
+        let mut stored = hub.store.load(&mailbox.name)?;
         stored.replica.keep_log(LOG);
-        let estimate = stored.snapshot_bytes + stored.log_bytes;
-        let size =
-            if estimate > hub.options.max_document_bytes { stored.replica.state().encoded_len() } else { 0 };
-        Room {
+        let bytes = stored.snapshot_bytes + stored.log_bytes;
+        let (size, guests) =
+            (Size::new(stored.replica.state(), bytes, hub.options.max_document_bytes), Vec::new());
+        Ok(Box::new(Room {
             hub,
             mailbox,
             stored,
-            guests: Vec::new(),
             size,
-            estimate,
+            guests,
             is_in_use: false,
             active_at: now(),
             must_announce: false,
-        }
+        }))
     }
 
     /// Runs until the room is released, or must forget changes that are not stored.
-    async fn serve(mut self) -> Result<(), Error> {
+    async fn serve(mut self: Box<Self>) -> Result<(), Error> {
         loop {
-            let (mut inputs, mut slice) = (self.mailbox.take().into_iter(), Instant::now());
-            while let Some((input, _permit)) = inputs.next() {
-                let goes_on = match input {
-                    Input::Delete(done) => {
-                        self.dismiss(Some(Refusal::Deleted));
-                        _ = done.send(Box::pin(delete(self.hub, &self.mailbox.name)).await);
-                        false
-                    }
-                    input => self.handle(input),
-                };
-                if !goes_on {
-                    // The next load of the document handles the remaining inputs.
-                    lock(&self.mailbox.inputs).splice(..0, inputs);
-                    return Ok(());
+            let (step, due);
+            let inputs = self.mailbox.take();
+            let frames = inputs
+                .iter()
+                .map(|(input, _)| if let Input::Frame(.., frame) = input { frame.len() } else { 0 });
+            let input_bytes = frames.sum();
+            (self, step) = self.work(input_bytes, |room| room.apply(inputs)).await?;
+            match step {
+                Step::Store(record) => self.store(record).await?,
+                Step::Delete(done) => {
+                    self.dismiss(Some(Refusal::Deleted));
+                    return Box::pin(delete(&self.hub, &self.mailbox, done)).await;
                 }
-                if slice.elapsed() > TIME_SLICE {
-                    tokio::task::yield_now().await;
-                    slice = Instant::now();
-                }
+                Step::Reload => return Ok(()),
             }
-            self.store().await?;
-            let due = self.poll();
+            (self, due) = self.work(0, Room::poll).await?;
             if *self.hub.is_closed.borrow() {
                 return Err(Error::Stopped);
             }
@@ -211,6 +233,38 @@ impl<'a> Room<'a> {
                 () = sleep_until(due.into_iter().chain(release_at).min()) => {}
             }
         }
+    }
+
+    /// Runs `work` on this document and so many bytes of input. Unless both are small, it runs on a thread
+    /// that may block, so that it delays no other document.
+    async fn work<R: Send + 'static>(
+        mut self: Box<Self>,
+        input_bytes: usize,
+        work: impl FnOnce(&mut Room) -> R + Send + 'static,
+    ) -> Result<(Box<Self>, R), Error> {
+        let is_small = self.size.bytes() + input_bytes as u64 <= MAX_INLINE_BYTES;
+        let runtime = self.hub.runtime.clone();
+        let run = move || {
+            let result = work(&mut self);
+            (self, result)
+        };
+        if is_small { Ok(run()) } else { runtime.spawn_blocking(run).await.map_err(Error::storage) }
+    }
+
+    fn apply(&mut self, inputs: Vec<(Input, Option<Permit>)>) -> Step {
+        let mut inputs = inputs.into_iter();
+        while let Some((input, _permit)) = inputs.next() {
+            let end = match input {
+                Input::Delete(done) => Some(Step::Delete(done)),
+                input => (!self.handle(input)).then_some(Step::Reload),
+            };
+            if let Some(end) = end {
+                // The next load of the document handles the remaining inputs.
+                lock(&self.mailbox.inputs).splice(..0, inputs);
+                return end;
+            }
+        }
+        Step::Store(self.stored.next_record())
     }
 
     /// Handles an input. Returns false if the replica has changes that must not be stored.
@@ -234,7 +288,9 @@ impl<'a> Room<'a> {
                 }
             }
             Input::Linked if self.guests.iter().any(|guest| !guest.connection.is_peer()) => self.call_peers(),
-            Input::CatchUp(connection, turn) => self.call(connection, Some((turn, now() + MAX_TURN))),
+            Input::CatchUp(connection, turn) => {
+                self.call(connection, turn.map(|turn| (turn, now() + MAX_TURN)))
+            }
             Input::Linked | Input::Delete(_) => {}
         }
         true
@@ -250,13 +306,13 @@ impl<'a> Room<'a> {
 
     fn admit(&mut self, connection: Arc<Connection>, channel: u32, role: Role) {
         if self.stored.entry == Some(Entry::Deleted) {
-            return connection.close_channel(self.hub, channel, Some(Refusal::Deleted));
+            return connection.close_channel(&self.hub, channel, Some(Refusal::Deleted));
         }
         // A connection has one channel for a document. If two hubs open one at the same time, both keep
         // that of the dialer.
         if let Some(at) = self.guest_of(&connection) {
             if connection.is_peer() && self.guests[at].channel % 2 < channel % 2 {
-                return connection.close_channel(self.hub, channel, None);
+                return connection.close_channel(&self.hub, channel, None);
             }
             self.remove(at, (!connection.is_peer()).then_some(Refusal::Unavailable));
         }
@@ -272,7 +328,7 @@ impl<'a> Room<'a> {
         let link = if let Role::Client { device, access, .. } = role {
             // A state may carry more than its own encoding, and a document may be somewhat too large.
             config.limits.bytes = options.max_document_bytes.saturating_mul(2);
-            config.limits.memory = 1 << 20;
+            config.limits.memory = 64 << 20;
             config.intervals = 1 << 16;
             let accepts_all = options.accept_foreign_edits && access == Access::Write;
             let link = Link::random(config).only_from(move |id| accepts_all || device.owns(id));
@@ -293,7 +349,7 @@ impl<'a> Room<'a> {
     fn call(&mut self, connection: Arc<Connection>, turn: Option<(Permit, u64)>) {
         if self.stored.entry != Some(Entry::Deleted)
             && self.guest_of(&connection).is_none()
-            && let Some(channel) = connection.open(self.mailbox)
+            && let Some(channel) = connection.open(&self.mailbox)
         {
             self.add(connection, channel, Role::Peer { turn });
         }
@@ -305,47 +361,42 @@ impl<'a> Room<'a> {
             return true;
         }
         let (begun, before, connection) = (Instant::now(), replica.mark(), guest.connection.clone());
-        let result = guest.link.handle_frame(replica, now, frame);
+        let decoded = guest.link.stats().decoded;
         guest.received += frame.len() as u64;
+        let result = guest.link.handle_frame(replica, now, frame);
         let has_grown = replica.mark() != before;
         if has_grown {
-            self.estimate += std::mem::take(&mut guest.received);
+            self.size.add(std::mem::take(&mut guest.received), guest.link.stats().decoded - decoded);
+        }
+        if has_grown || result == Ok(true) {
             self.active_at = now;
         }
-        let max_bytes = self.hub.options.max_document_bytes;
+        if connection.is_peer() {
+            // The link tries again with backoff. A refusal would make the other hub call again at once.
+            if let Err(error) = result {
+                error!(document = &*self.mailbox.name, "a linked hub's data was not accepted: {error}");
+            }
+            return true;
+        }
+        // Otherwise a client could begin a long message on each of its channels.
+        let is_full = guest.count_buffered() as u64 / 4 > self.hub.options.max_document_bytes.max(4 << 20);
+        let is_too_large = has_grown && self.size.is_exceeded(replica.state());
         let refusal = match result {
+            _ if is_too_large => Some(Refusal::TooLarge),
             Err(error) => Some(refusal_for(&error)),
             Ok(_) if guest.link.outdated().is_some() => Some(Refusal::Unreadable),
-            // Otherwise a client could begin a long message on each of its channels.
-            Ok(_) => (guest.count_buffered() as u64 / 4 > max_bytes.max(4 << 20) && !connection.is_peer())
-                .then_some(Refusal::Unavailable),
+            Ok(_) => is_full.then_some(Refusal::Unavailable),
         };
-        let is_too_large = has_grown && !connection.is_peer() && self.has_outgrown(max_bytes);
-        if let Some(refusal) = is_too_large.then_some(Refusal::TooLarge).or(refusal) {
-            if connection.is_peer() {
-                error!(document = &*self.mailbox.name, "a linked hub's data was not accepted: {refusal}");
-            }
-            self.remove(at, Some(refusal));
+        if refusal.is_some() {
+            self.remove(at, refusal);
         }
-        // Forgetting a change means loading the document again, which costs a multiple of measuring it.
-        charge(&connection, begun.elapsed() * if is_too_large { 4 } else { 1 });
+        // Forgetting a change means loading the document again, which costs about as much as measuring it.
+        charge(&connection, begun.elapsed() * if is_too_large { 2 } else { 1 });
         !is_too_large
     }
 
-    /// Returns true if the document is beyond its limit, and has not become smaller.
-    fn has_outgrown(&mut self, max_bytes: u64) -> bool {
-        // Measuring takes time in proportion to the size, so many bytes must arrive between two measurements.
-        let next = if self.size > max_bytes { 0 } else { max_bytes.max(self.size + max_bytes / 16) };
-        if self.estimate <= next {
-            return false;
-        }
-        self.estimate = self.stored.replica.state().encoded_len();
-        let before = std::mem::replace(&mut self.size, self.estimate);
-        self.size > max_bytes.max(before)
-    }
-
-    async fn store(&mut self) -> Result<(), Error> {
-        let Some(record) = self.stored.next_record() else { return Ok(()) };
+    async fn store(&mut self, record: Option<Record>) -> Result<(), Error> {
+        let Some(record) = record else { return Ok(()) };
         let (mark, entry) = (record.mark, Entry::Live(self.stored.replica.version().digest(), None));
         self.hub.store.write(self.mailbox.name.clone(), entry, Some(record)).await?;
         self.stored.replica.stored(mark);
@@ -364,7 +415,7 @@ impl<'a> Room<'a> {
         for guest in &mut self.guests {
             let (Guest { connection, channel, link, role, .. }, begun) = (guest, Instant::now());
             let mut timeout = None;
-            while connection.has_space(*channel, self.mailbox) {
+            while connection.has_space(*channel, &self.mailbox) {
                 let Some(frame) = link.poll_frame(&mut self.stored.replica, now) else {
                     timeout = link.poll_timeout();
                     break;
@@ -426,10 +477,13 @@ impl<'a> Room<'a> {
     }
 
     /// Closes the channels to linked hubs, and records the digest of the state for them to compare.
-    async fn release(mut self) -> Result<(), Error> {
+    async fn release(mut self: Box<Self>) -> Result<(), Error> {
         self.dismiss(None);
         if let Some(Entry::Live(version, None)) = self.stored.entry {
-            let entry = Entry::Live(version, Some(self.stored.replica.state().digest()));
+            let entry;
+            (self, entry) = self
+                .work(0, move |room| Entry::Live(version, Some(room.stored.replica.state().digest())))
+                .await?;
             self.hub.store.write(self.mailbox.name.clone(), entry, None).await?;
             self.stored.entry = Some(entry);
             self.announce();
@@ -439,7 +493,7 @@ impl<'a> Room<'a> {
 
     fn remove(&mut self, at: usize, refusal: Option<Refusal>) {
         let guest = self.guests.swap_remove(at);
-        guest.connection.close_channel(self.hub, guest.channel, refusal);
+        guest.connection.close_channel(&self.hub, guest.channel, refusal);
     }
 
     fn dismiss(&mut self, refusal: Option<Refusal>) {
@@ -449,7 +503,7 @@ impl<'a> Room<'a> {
     }
 }
 
-impl Drop for Room<'_> {
+impl Drop for Room {
     /// Links may have recorded events that are now forgotten, so all guests must begin again.
     fn drop(&mut self) {
         self.dismiss(Some(Refusal::Unavailable));

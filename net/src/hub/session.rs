@@ -1,17 +1,19 @@
 //! The task of a client's connection: access control, and the limits of a connection.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant, SystemTime};
 
+use axum::body::Bytes;
 use axum::extract::ws::{self, CloseFrame, WebSocket, close_code};
-use futures_util::stream::SplitStream;
-use futures_util::{SinkExt, StreamExt, future};
+use futures_util::stream::{FuturesUnordered, SplitStream};
+use futures_util::{FutureExt, SinkExt, StreamExt, future};
 use tokio::time::timeout;
 
-use super::Inner;
 use super::connection::Connection;
 use super::room::{Input, Role};
+use super::{Grant, Inner};
 use crate::Refusal;
 use crate::protocol::{Device, Message, TIMEOUT};
 use crate::runtime::{lock, millis, now};
@@ -20,6 +22,9 @@ use crate::runtime::{lock, millis, now};
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of connections without a valid token. The oldest one is closed for a new one.
 const MAX_NEWCOMERS: usize = 4_096;
+/// The maximum number of a connection's lookups of access, and of the bytes that wait for them.
+const MAX_LOOKUPS: usize = 64;
+const MAX_WAITING_BYTES: usize = 256 << 10;
 /// The time for which a client may exceed its rate.
 const BURST: Duration = Duration::from_secs(2);
 /// The bytes that a message counts for at least, and those that an `Open` counts for.
@@ -78,53 +83,72 @@ impl Session {
         };
         let (token, mut free_at) = (token.to_owned(), Instant::now());
         drop(hello);
+        // Access is looked up for several channels at once. Their messages wait here meanwhile.
+        let (mut lookups, mut waiting) = (FuturesUnordered::new(), HashMap::<u32, Vec<Bytes>>::new());
+        let mut waiting_bytes = 0;
         loop {
-            let (bytes, is_binary) = match timeout(TIMEOUT, stream.next()).await.ok()??.ok()? {
+            let has_room = lookups.len() < MAX_LOOKUPS && waiting_bytes < MAX_WAITING_BYTES;
+            let next = tokio::select! {
+                biased;
+                Some((channel, name, grant)) = lookups.next() => {
+                    let name: String = name;
+                    self.open(channel, &name, device, grant).await;
+                    for bytes in waiting.remove(&channel).unwrap_or_default() {
+                        waiting_bytes -= bytes.len().max(MIN_MESSAGE_BYTES);
+                        self.connection.route(Message::decode(&bytes)?).await;
+                    }
+                    continue;
+                }
+                next = timeout(TIMEOUT, stream.next()), if has_room => next.ok()??.ok()?,
+            };
+            let bytes = match next {
                 ws::Message::Close(_) => return None,
-                ws::Message::Binary(bytes) => (bytes, true),
-                other => (other.into_data(), false),
+                ws::Message::Text(_) => return Some(OTHER_PROTOCOL),
+                ws::Message::Binary(bytes) => bytes,
+                ws::Message::Ping(_) | ws::Message::Pong(_) => Message::Ping.encode().into(),
             };
             let mut cost = bytes.len().max(MIN_MESSAGE_BYTES);
-            match if is_binary { Message::decode(&bytes) } else { Some(Message::Ping) } {
+            match Message::decode(&bytes) {
                 Some(Message::Open(channel, name)) => {
-                    cost = OPEN_BYTES;
-                    if !self.open(channel, name, device, &token).await {
+                    if self.connection.is_open(channel) || waiting.insert(channel, Vec::new()).is_some() {
                         return Some("a channel was opened twice");
                     }
+                    let (name, grant) = (name.to_owned(), (self.hub.access)(token.clone(), name.into()));
+                    lookups.push(grant.map(move |grant| (channel, name, grant)));
+                    cost = OPEN_BYTES;
                 }
                 None | Some(Message::Hello(..) | Message::Catalogue(_)) => return Some(OTHER_PROTOCOL),
-                Some(message) => self.connection.route(message).await,
+                Some(message) => match message.channel().and_then(|channel| waiting.get_mut(&channel)) {
+                    Some(queue) => {
+                        queue.push(Bytes::copy_from_slice(&bytes));
+                        waiting_bytes += cost;
+                    }
+                    None => self.connection.route(message).await,
+                },
             }
             self.throttle(&mut free_at, cost).await;
         }
     }
 
-    /// Asks for access, and opens or refuses the channel. Returns false if it is open already.
-    async fn open(&self, channel: u32, name: &str, device: Device, token: &str) -> bool {
+    /// Opens or refuses a channel that is not open.
+    async fn open(&self, channel: u32, name: &str, device: Device, grant: Option<Grant>) {
         let Session { hub, connection } = self;
-        let refusal = if connection.channel_count() >= hub.options.max_documents {
-            Refusal::TooManyDocuments
-        } else if let Some(grant) = (hub.access)(token.into(), name.into()).await {
-            if let Ok(left) = grant.expires_at.map(|at| at.duration_since(SystemTime::now())).transpose() {
+        let left = grant.and_then(|grant| grant.expires_at).map(|at| at.duration_since(SystemTime::now()));
+        let refusal = match (grant, left.transpose()) {
+            (None, _) => Refusal::Denied,
+            (_, Err(_)) => Refusal::Expired,
+            _ if connection.channel_count() >= hub.options.max_documents => Refusal::TooManyDocuments,
+            (Some(Grant { access, .. }), Ok(left)) => {
                 connection.is_trusted.store(true, Relaxed);
                 let expires_at = left.map(|left| now().saturating_add(millis(left)));
-                let input = Input::Open(
-                    connection.clone(),
-                    channel,
-                    Role::Client { device, access: grant.access, expires_at },
-                );
+                let input =
+                    Input::Open(connection.clone(), channel, Role::Client { device, access, expires_at });
                 let permit = connection.reserve(name.len()).await;
-                return connection.accept(channel, || hub.send(name, input, permit));
+                connection.accept(channel, || hub.send(name, input, permit));
+                return;
             }
-            Refusal::Expired
-        } else {
-            Refusal::Denied
         };
-        // A refusal of an open channel would leave its room with a guest that nobody removes.
-        !connection.is_open(channel) && {
-            connection.close_channel(hub, channel, Some(refusal));
-            true
-        }
+        connection.close_channel(hub, channel, Some(refusal));
     }
 
     /// Waits if the client exceeds its rate (a leaky bucket). `free_at` is the time at which it is empty.

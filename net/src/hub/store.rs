@@ -149,7 +149,8 @@ impl Store {
 
     pub(super) fn load(&self, name: &str) -> Result<Stored, Error> {
         self.file.with(|database| {
-            let (reading, mut recovery, mut sizes) = (database.begin_read()?, Recovery::new(), Vec::new());
+            let (reading, mut recovery, mut sizes) =
+                (database.begin_read()?, Recovery::trusting(), Vec::new());
             for row in reading.open_table(RECORDS)?.range((name, 0)..=(name, u64::MAX))? {
                 let (_, record) = row?;
                 recovery.replay(record.value())?;

@@ -17,9 +17,11 @@ async fn edits_wait_on_the_disk_for_a_valid_token() {
     client.set_token("old").unwrap();
     assert_eq!(refusal(soon(cart.synced()).await), Refusal::Expired);
     assert_eq!(server.hub.stats().documents, 0);
+    // The edit is sent even after its handle was dropped.
+    drop(cart);
+    tokio::time::sleep(Duration::from_millis(100)).await;
     client.set_token("write").unwrap();
-    soon(cart.synced()).await.unwrap();
-    assert_eq!(server.hub.stats().documents, 1);
+    until(|| server.hub.stats().documents == 1).await;
 }
 
 #[tokio::test]

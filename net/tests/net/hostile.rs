@@ -1,7 +1,8 @@
 //! Clients that break the rules hurt nobody else.
 
 use futures_util::{SinkExt, StreamExt};
-use rejoin::{Replica, ReplicaId};
+use rejoin::kernel::Handle;
+use rejoin::{EwFlag, Map, Replica, ReplicaId, record};
 use rejoin_net::protocol::{Channel, Device, Message};
 use rejoin_net::{Error, Refusal};
 use tokio::net::TcpStream;
@@ -97,4 +98,48 @@ async fn a_client_that_never_reads_stalls_nobody() {
         add(&ada, &format!("{n} {large}")).await;
     }
     until(|| items(&ben).iter().any(|item| item.starts_with("29 "))).await;
+}
+
+record! {
+    #[derive(Shared)]
+    struct Nested { all: Map<u32, Chain> }
+
+    #[derive(Shared)]
+    struct Chain { next: Map<(), Chain>, end: EwFlag }
+}
+
+fn chain(link: &mut Handle<'_, Chain>, depth: u32) {
+    if depth == 0 { link.end.enable() } else { chain(&mut link.next.entry(()), depth - 1) }
+}
+
+/// Nested maps take much memory for few bytes.
+#[tokio::test]
+async fn a_confirmed_document_can_be_loaded_and_one_that_takes_too_much_memory_is_refused() {
+    let mut server = Server::start().await;
+    let open = async |server: &Server, client, name| {
+        server.client(client, "write").document::<Nested>(name).await.unwrap()
+    };
+    let shallow = open(&server, "ada", "shallow").await;
+    shallow.edit(|nested| (0..36_000).for_each(|n| chain(&mut nested.all.entry(n), 1))).await.unwrap();
+    soon(shallow.synced()).await.unwrap();
+    drop(shallow);
+    server.stop().await;
+    server.resume().await;
+    for client in ["ada", "ben"] {
+        let shallow = open(&server, client, "shallow").await;
+        soon(shallow.synced()).await.unwrap();
+        assert_eq!(shallow.read(|nested| nested.all.len()), 36_000);
+    }
+
+    let (deep, mut result) = (open(&server, "eve", "deep").await, Ok(()));
+    for round in 0..60 {
+        deep.edit(|nested| (0..50).for_each(|n| chain(&mut nested.all.entry(50 * round + n), 20)))
+            .await
+            .unwrap();
+        result = soon(deep.synced()).await;
+        if result.is_err() {
+            break;
+        }
+    }
+    assert_eq!(refusal(result), Refusal::TooLarge);
 }

@@ -187,7 +187,7 @@ impl Folder {
         if root.mark.is_some() {
             return Err(FolderError::InUse);
         }
-        let mut recovery = Recovery::<D>::new();
+        let mut recovery = Recovery::<D>::trusting();
         let len = root.snapshot.as_ref().map_or(0, |(_, _, len)| *len);
         let total = len + root.found.iter().map(|(_, range)| range.len() as u64).sum::<u64>();
         let (mut done, mut reported) = (0, 0);

@@ -27,6 +27,8 @@ pub struct Stats {
     pub visited: u64,
     /// The reconciliations in which an event had two values: a replica has forged one of them.
     pub disagreed: u64,
+    /// The bytes of memory that the received messages took when they were decoded.
+    pub decoded: u64,
 }
 
 impl Stats {
@@ -53,6 +55,7 @@ impl AddAssign for Stats {
         self.asked += other.asked;
         self.visited += other.visited;
         self.disagreed += other.disagreed;
+        self.decoded += other.decoded;
     }
 }
 
@@ -73,6 +76,7 @@ mod tests {
             asked: n(8),
             visited: n(9),
             disagreed: n(10),
+            decoded: n(11),
         }
     }
 

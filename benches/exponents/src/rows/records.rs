@@ -27,7 +27,7 @@ fn records(order: &[u64]) -> (Replica<Books>, Vec<Vec<u8>>) {
 
 pub const ROWS: &[Row] = &[
     row(
-        "Replica::unstored stored, Recovery::new replay number state resume resume_with_ids renew renew_with_ids fmt",
+        "Replica::unstored stored, Recovery::new trusting replay number state resume resume_with_ids renew renew_with_ids fmt",
         "n records",
         |order| {
             let (_, records) = records(order);
