@@ -158,7 +158,7 @@ impl Json {
 impl Edit<'_, Json> {
     /// Replaces the value by a scalar. `O(n)` in the size of the old value.
     pub fn set(&mut self, value: impl Into<Scalar>) {
-        self.replace(value.into().0);
+        self.start_over(value.into().0);
     }
 
     /// Returns a handle to the members. Any value but an object is replaced by an empty one first.
@@ -184,14 +184,14 @@ impl Edit<'_, Json> {
 
     fn turn_into(&mut self, kind: Kind) {
         if *self.kind() != kind {
-            self.replace(kind);
+            self.start_over(kind);
         } else if self.parts.scalar.is_empty() {
             // Otherwise the value would vanish with its last part.
             self.inner().scalar.set(kind);
         }
     }
 
-    fn replace(&mut self, kind: Kind) {
+    fn start_over(&mut self, kind: Kind) {
         let mut parts = self.inner();
         parts.members.clear();
         parts.items.clear();

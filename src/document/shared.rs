@@ -92,6 +92,7 @@ impl Unknown {
     }
 }
 
+#[doc(hidden)]
 impl Newtype for Unknown {
     type Inner = Boxed<Document>;
 
@@ -108,6 +109,7 @@ impl Newtype for Unknown {
     }
 }
 
+#[doc(hidden)]
 impl Observe for Unknown {
     type Diff = ();
 
