@@ -7,7 +7,7 @@
 //! The *witness* is a node that starts with an empty disk for each check. It shows what the engine
 //! has, whereas the other nodes could answer from their own disks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::ops::Range;
 use std::process::Command;
@@ -20,8 +20,8 @@ use crate::client::{Client, HTTP, PASSWORD, REDIS};
 use crate::history::{Action, Key, Outcome, TAGS};
 use crate::host::{self, Host, address};
 use crate::load::{Load, filling};
-use crate::nats;
 use crate::sandbox::{eventually, log, now, report, shell};
+use crate::{documents, nats};
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Layout {
@@ -58,6 +58,11 @@ impl Layout {
         self.witness() + 1 + self.servers
     }
 
+    /// Returns the number of nodes with a hub. They are the first ones.
+    pub(crate) fn hubs(self) -> usize {
+        if self.has_applications && has_option("--access-key") { self.linked } else { 0 }
+    }
+
     pub(crate) fn is_evicting(self, node: usize) -> bool {
         self.evicts && node + 1 == self.witness()
     }
@@ -74,6 +79,10 @@ impl Layout {
         if node < self.linked {
             // The node discovers the others.
             args.push(url((node + 1) % self.linked));
+        }
+        if node < self.hubs() {
+            // Documents are released and loaded again during a run.
+            args.push(format!("--access-key {} --hub-linger 1", documents::KEY));
         }
         if self.servers > 0 {
             args.push("--shards 16 --nats-audit 10 --nats-sync 2 --nats".into());
@@ -120,6 +129,7 @@ impl Cluster {
         log(&format!("{layout:?}"));
         host::prepare();
         fs::write("/run/password", PASSWORD).unwrap();
+        fs::write(documents::KEY, PASSWORD.repeat(2)).unwrap();
         let mut hosts: Vec<_> = (0..=layout.witness()).map(|node| layout.node(node)).collect();
         hosts.extend(layout.servers().map(|server| nats::server(server, layout.servers())));
         hosts.extend(layout.has_leaf.then(|| nats::leaf(layout.leaf(), layout.servers())));
@@ -193,6 +203,8 @@ impl Cluster {
             self.hosts[witness].stop("KILL");
             fs::remove_dir_all(self.hosts[witness].data()).unwrap();
         }
+        let (hubs, confirmed) = (self.layout.hubs(), self.load.shared().confirmed.clone());
+        eventually(|| documents::check(hubs, &confirmed));
         self.load.shared().history.losses.iter_mut().for_each(|loss| loss.end = loss.end.min(now()));
         log("all nodes agree");
     }
@@ -233,10 +245,13 @@ impl Cluster {
             };
             *counts.entry(name).or_default() += 1;
         }
+        let edits = shared.confirmed.values().map(BTreeSet::len).sum();
+        counts.insert("confirmed edits of documents".into(), edits);
         // A panic with the lock would keep `drop` from saving the history.
         drop(shared);
         counts.iter().for_each(|(name, count)| report(name, count));
         verdict.unwrap();
+        assert!(edits >= 5 * self.layout.hubs(), "only {edits} edits of documents were confirmed");
     }
 }
 

@@ -1,8 +1,8 @@
 //! Clients that send random requests at a slow pace, and record them.
 //!
 //! Each node has a client of the Redis protocol, and a session over HTTP that also visits the other
-//! nodes. So a node that hangs does not hold up all clients. The [`applications`] start and stop
-//! with them.
+//! nodes. So a node that hangs does not hold up all clients. The [`applications`] and the clients
+//! of [`documents`] start and stop with them.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::{self, JoinHandle};
@@ -13,6 +13,7 @@ use fastrand::Rng;
 use crate::applications;
 use crate::client::Client;
 use crate::cluster::Layout;
+use crate::documents::{self, Confirmed};
 use crate::history::{Action, ELEMENTS, History, Key, Kind, Request, TAGS};
 use crate::promises::Ledger;
 use crate::sandbox::{eventually, now};
@@ -37,6 +38,7 @@ pub(crate) struct Shared {
     keys: Vec<(Key, u8)>,
     pub(crate) is_running: bool,
     pub(crate) ledger: Ledger,
+    pub(crate) confirmed: Confirmed,
     /// The hash tags for which no application is waiting for answers.
     pub(crate) idle_tags: Vec<usize>,
     /// A node that has started with a wrong clock, and may not have heard of the right time yet.
@@ -73,6 +75,13 @@ impl Load {
             // Each pipeline makes an evicting node open a shard, which costs more than all its requests.
             let pause = if self.layout.is_evicting(node) { 800 } else { 40 };
             self.clients.push(thread::spawn(move || applications::run(&shared, rng, node, pause)));
+        }
+        let count = self.layout.hubs();
+        let mut hubs: Vec<usize> = nodes.iter().copied().filter(|node| *node < count).collect();
+        for _ in 0..hubs.len() {
+            hubs.rotate_left(1);
+            let (shared, rng, hubs) = (self.shared.clone(), self.rng.fork(), hubs.clone());
+            self.clients.push(thread::spawn(move || documents::run(&shared, rng, &hubs)));
         }
     }
 

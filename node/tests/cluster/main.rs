@@ -8,6 +8,7 @@
 //! cluster                  nodes and servers, and the checks that they have healed
 //! audit                    the checks of the applications' keys at the end of a run
 //! applications, promises   clients at a high rate, and the checker of expiry, counters and stock
+//! documents                clients of the hubs, and the check of their confirmed edits
 //! load, history            clients at a low rate, and the checker of consistency
 //! client, nats             requests to nodes and servers
 //! host, sandbox            machines and their network, inside namespaces
@@ -20,6 +21,7 @@ mod client;
 mod cluster;
 #[path = "../common/mod.rs"]
 mod common;
+mod documents;
 mod engine;
 mod fault;
 mod history;
