@@ -220,7 +220,8 @@ impl Hub {
     ///
     /// The connection carries whole messages of up to 32 KiB, in order. The other hub can read and write
     /// everything, so authenticate it. Both send their catalogues once, some 45 bytes and the name for each
-    /// document. Afterwards only documents that change or are in use cause traffic.
+    /// document. Afterwards only documents that change or are in use cause traffic. Edits also pass through a third hub,
+    /// but presence reliably passes only between hubs that are linked directly.
     pub async fn link(
         &self,
         is_dialer: bool,

@@ -271,6 +271,14 @@ impl<T: Replicated> Link<T> {
         self
     }
 
+    /// Takes back the announcements that the peer has made under [its own ids](Self::only_from).
+    /// Call it when the connection has ended, so that others need not wait for their timeout.
+    pub fn withdraw_announcements(&self, replica: &mut Replica<T>, now: u64) {
+        for id in &self.state.peer.permissions.announcers {
+            replica.shared.presence.withdraw(*id, now);
+        }
+    }
+
     /// Returns the peer's version, as it last reported it: these events are safe there. Empty
     /// before the first report.
     pub fn peer_version(&self) -> &Version {

@@ -89,7 +89,7 @@ pub(super) struct Permissions {
     /// Returns true for the ids that the peer may use. Without it, the peer may use all.
     pub(super) ids: Option<Arc<dyn Fn(ReplicaId) -> bool + Send + Sync>>,
     /// The ids under which the peer has announced, if it may use only some.
-    announcers: Vec<ReplicaId>,
+    pub(super) announcers: Vec<ReplicaId>,
 }
 
 impl Permissions {

@@ -209,7 +209,7 @@ impl<T: Data> Doc<T> {
     }
 
     /// Returns the others that have [announced](Self::announce) a value of this type. A client that has
-    /// lost its connection is listed for up to 30 seconds.
+    /// fallen silent is listed for up to 30 seconds.
     pub fn present<P: Element>(&self) -> Vec<(ReplicaId, P)> {
         self.read(|replica| replica.present(now()).collect())
     }

@@ -281,7 +281,7 @@ impl Room {
             }
             Input::Close(connection, channel) => {
                 if let Some(at) = self.find(&connection, channel) {
-                    self.guests.swap_remove(at);
+                    self.guests.swap_remove(at).link.withdraw_announcements(&mut self.stored.replica, now());
                     connection.forget(channel);
                     // The hub may have closed the channel before the last frames arrived.
                     self.must_announce |= connection.is_peer();
@@ -493,6 +493,7 @@ impl Room {
 
     fn remove(&mut self, at: usize, refusal: Option<Refusal>) {
         let guest = self.guests.swap_remove(at);
+        guest.link.withdraw_announcements(&mut self.stored.replica, now());
         guest.connection.close_channel(&self.hub, guest.channel, refusal);
     }
 

@@ -93,6 +93,17 @@ async fn presence_arrives_and_ends_with_the_document() {
     }
     drop(ada);
     until(|| ben.present::<u32>().is_empty()).await;
+
+    // A client whose connection breaks disappears long before the timeout, and returns with the next one.
+    let ada = client.document::<Cart>("cart").await.unwrap();
+    ada.announce(8_u32);
+    until(|| ben.present::<u32>().len() == 1).await;
+    let begun = std::time::Instant::now();
+    client.set_token("none").unwrap();
+    until(|| ben.present::<u32>().is_empty()).await;
+    assert!(begun.elapsed() < Duration::from_secs(20));
+    client.set_token("read").unwrap();
+    until(|| ben.present::<u32>().len() == 1).await;
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 
 use futures_util::{SinkExt, StreamExt};
 use rejoin::kernel::Handle;
-use rejoin::{EwFlag, Map, Replica, ReplicaId, record};
+use rejoin::{Causal, Codec, EwFlag, Map, Replica, ReplicaId, record};
 use rejoin_net::protocol::{Channel, Device, Message};
 use rejoin_net::{Error, Refusal};
 use tokio::net::TcpStream;
@@ -120,15 +120,17 @@ async fn a_confirmed_document_can_be_loaded_and_one_that_takes_too_much_memory_i
         server.client(client, "write").document::<Nested>(name).await.unwrap()
     };
     let shallow = open(&server, "ada", "shallow").await;
-    shallow.edit(|nested| (0..36_000).for_each(|n| chain(&mut nested.all.entry(n), 1))).await.unwrap();
+    shallow.edit(|nested| (0..30_000).for_each(|n| chain(&mut nested.all.entry(n), 3))).await.unwrap();
     soon(shallow.synced()).await.unwrap();
+    let bytes = shallow.read(|nested| nested.state().encode());
+    assert!(Causal::<Nested>::decode(&bytes).is_err(), "it needs more memory than a stranger's bytes get");
     drop(shallow);
     server.stop().await;
     server.resume().await;
     for client in ["ada", "ben"] {
         let shallow = open(&server, client, "shallow").await;
         soon(shallow.synced()).await.unwrap();
-        assert_eq!(shallow.read(|nested| nested.all.len()), 36_000);
+        assert_eq!(shallow.read(|nested| nested.all.len()), 30_000);
     }
 
     let (deep, mut result) = (open(&server, "eve", "deep").await, Ok(()));

@@ -69,6 +69,13 @@ impl Presence {
         self.present.insert(replica, announcement);
     }
 
+    /// Takes the announcement of another replica back. If it is still there, it announces again.
+    pub(crate) fn withdraw(&mut self, replica: ReplicaId, now: u64) {
+        if let Some(known) = self.present.get(&replica).filter(|known| !known.value.is_empty()) {
+            self.insert(replica, known.number.saturating_add(1), now, Vec::new(), None);
+        }
+    }
+
     fn forget_old(&mut self, now: u64) {
         self.present.retain(|_, announcement| now.saturating_sub(announcement.made_at) < TIMEOUT);
     }
@@ -111,6 +118,7 @@ impl Presence {
                 // A peer can make up any number of replicas, so only the first ones are kept.
                 if known.is_none() && self.present.len() >= MAX_REPLICAS {
                     self.forget_old(now);
+                    self.present.retain(|_, announcement| !announcement.value.is_empty());
                 }
                 if self.present.contains_key(&replica) || self.present.len() < MAX_REPLICAS {
                     self.insert(replica, number, now.saturating_sub(age), value, Some(session));

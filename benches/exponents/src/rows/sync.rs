@@ -184,7 +184,7 @@ pub const LINKS: &[Row] = &[
     })
     .at(256),
     row(
-        "Link::new has_peer_version peer_version expected_version buffered is_idle stats report_version authenticated_as only_from read_only poll_timeout fmt",
+        "Link::new has_peer_version peer_version expected_version buffered is_idle stats report_version authenticated_as only_from read_only withdraw_announcements poll_timeout fmt",
         "n replicas, n times",
         |order| {
             let mut pair = Pair::new(heard(order), Config::default());
@@ -199,6 +199,7 @@ pub const LINKS: &[Row] = &[
                 link.report_version();
                 let other = Link::<Books>::new(7, Config::default()).authenticated_as(PeerName::from_u128(1));
                 let other = other.only_from(|_| true).read_only();
+                other.withdraw_announcements(&mut pair.replicas[0], 0);
                 (read, link.is_idle(&pair.replicas[0]), link.poll_timeout(), other)
             });
             measured(|| (link.expected_version().is_empty(), format!("{link:?}")));
