@@ -111,5 +111,5 @@ fn a_replica_that_departs_or_starts_again_is_seen_as_it_is_now() {
 
     ada.depart(200);
     talk(&mut ada, &mut ben, 200);
-    assert_eq!(seen(&ben, 210), []);
+    assert_eq!(seen(&ben, 210), [0_u8; 0]);
 }
