@@ -36,7 +36,7 @@ use tokio::sync::{Notify, oneshot, watch};
 
 use self::connection::Connection;
 use self::room::{Input, Mailbox};
-use self::store::Store;
+use self::store::{Store, Summary};
 use crate::protocol::{MAX_MESSAGE_BYTES, is_name};
 use crate::runtime::lock;
 use crate::{Access, Error};
@@ -81,6 +81,9 @@ pub struct Options {
     /// The bytes per second that the hub reads from one client. A faster client is slowed down, and so is one
     /// that takes more than a fifth of a core. Default: 4 MiB.
     pub max_bytes_per_second: u64,
+    /// The maximum number of connections that have shown no valid token. The oldest one is closed for a new
+    /// one. Default: 4,096.
+    pub max_strangers: usize,
     /// The time for which a document without clients stays in memory. Default: 30 seconds.
     pub linger: Duration,
     /// Lets writers bring the edits of other devices, which also lets them forge those. Turn it on for a
@@ -94,6 +97,7 @@ impl Default for Options {
             max_document_bytes: 8 << 20,
             max_documents: 1_000,
             max_bytes_per_second: 4 << 20,
+            max_strangers: 4_096,
             linger: Duration::from_secs(30),
             accept_foreign_edits: false,
         }
@@ -106,6 +110,8 @@ impl Default for Options {
 pub struct Stats {
     /// The number of stored documents, without the deleted ones.
     pub documents: u64,
+    /// A digest of the names and versions of all stored documents. It is equal on hubs that are in step.
+    pub digest: u128,
     /// The number of documents in memory.
     pub open_documents: usize,
     /// The number of connected clients.
@@ -211,6 +217,8 @@ impl Hub {
     pub fn accept(&self, upgrade: WebSocketUpgrade) -> Response {
         let hub = self.0.clone();
         let upgrade = upgrade.read_buffer_size(4 << 10).write_buffer_size(16 << 10);
+        // Each ping of a client adds a pong to this buffer, even if the client never reads.
+        let upgrade = upgrade.max_write_buffer_size(128 << 10);
         let upgrade = upgrade.max_message_size(MAX_MESSAGE_BYTES).max_frame_size(MAX_MESSAGE_BYTES);
         upgrade.on_upgrade(move |socket| session::run(hub, socket))
     }
@@ -293,8 +301,10 @@ impl Hub {
     pub fn stats(&self) -> Stats {
         let hub = &self.0;
         let (open_documents, peers) = (lock(&hub.rooms).len(), hub.peers().len());
+        let Summary { documents, digest } = hub.store.summary();
         Stats {
-            documents: hub.store.len(),
+            documents,
+            digest,
             open_documents,
             clients: hub.clients.load(Relaxed),
             peers,

@@ -57,10 +57,14 @@ impl Documents {
     pub(crate) fn open(options: &Serve, key: AccessKey, data: &Path) -> Result<Self, OpenError> {
         let threads = Builder::new_multi_thread().thread_name(THREAD).enable_all().build()?;
         let (runtime, directory) = (threads.handle().clone(), data.join(DOCUMENTS));
+        // The disk and the other connections need file descriptors too.
+        let max_clients = MAX_CLIENTS.min(raise_file_limit() / 2) as usize;
         let opened = {
             let _entered = runtime.enter();
             let directory = (options.durability != Durability::None).then_some(&*directory);
-            Hub::open_with(directory, limits(options), move |token, name| ready(key.check(&token, &name)))
+            Hub::open_with(directory, limits(options, max_clients), move |token, name| {
+                ready(key.check(&token, &name))
+            })
         };
         let hub = match opened {
             Ok(hub) => hub,
@@ -74,8 +78,7 @@ impl Documents {
             runtime,
             threads: Some(threads),
             origins: options.hub_origins.clone(),
-            // The disk and the other connections need file descriptors too.
-            max_clients: MAX_CLIENTS.min(raise_file_limit() / 2) as usize,
+            max_clients,
             readings: Arc::new(Semaphore::new(MAX_READINGS)),
         })
     }
@@ -109,11 +112,13 @@ impl Drop for Documents {
     }
 }
 
-fn limits(options: &Serve) -> Options {
+fn limits(options: &Serve, max_clients: usize) -> Options {
     let mut limits = Options::default();
     limits.max_document_bytes = options.hub_document_size.unwrap_or(limits.max_document_bytes);
     limits.max_documents = options.hub_open_documents.unwrap_or(limits.max_documents);
     limits.max_bytes_per_second = options.hub_rate.unwrap_or(limits.max_bytes_per_second);
+    // Otherwise strangers could take all places.
+    limits.max_strangers = limits.max_strangers.min(max_clients / 2);
     limits.linger = options.hub_linger.map_or(limits.linger, |seconds| Duration::from_secs(seconds.into()));
     limits.accept_foreign_edits = options.hub_accept_foreign_edits;
     limits

@@ -269,7 +269,7 @@ impl Peers {
     }
 
     /// Logs why there is no connection, unless the same line was printed lately.
-    fn log_once(&self, text: String) {
+    pub(crate) fn log_once(&self, text: String) {
         let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
         logged.retain(|_, at| at.elapsed() < LOG_INTERVAL);
         if logged.len() >= MAX_LOGGED_ERRORS {

@@ -186,8 +186,10 @@ pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Resu
     let (shards, millis) = (keys.sharding().count(), begun.elapsed().as_millis() as u64);
     info!(data = %data.display(), shards, keys = keys.len(), millis, "recovered");
     let documents = access_key.map(|key| Documents::open(options, key, &data).map(Arc::new)).transpose()?;
-    if documents.is_none() && data.join(DOCUMENTS).exists() {
-        warn!("without --access-key, the documents in the data directory are neither served nor backed up");
+    if (documents.is_none() || durability == Durability::None) && data.join(DOCUMENTS).exists() {
+        warn!(
+            "without --access-key and a disk, the documents in the data directory are neither served nor backed up"
+        );
     }
     let (cache, start) =
         thread.map(|thread| (ShardCache::new(thread.orders, &keys, disk.shards()), thread.start)).unzip();

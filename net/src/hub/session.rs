@@ -20,8 +20,6 @@ use crate::runtime::{lock, millis, now};
 
 /// The time within which a client must send `Hello`.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
-/// The maximum number of connections without a valid token. The oldest one is closed for a new one.
-const MAX_NEWCOMERS: usize = 4_096;
 /// The maximum number of a connection's lookups of access, and of the bytes that wait for them.
 const MAX_LOOKUPS: usize = 64;
 const MAX_WAITING_BYTES: usize = 256 << 10;
@@ -66,7 +64,7 @@ impl Session {
         let oldest = {
             let mut newcomers = lock(&hub.newcomers);
             newcomers.push_back(Arc::downgrade(&connection));
-            if newcomers.len() > MAX_NEWCOMERS { newcomers.pop_front() } else { None }
+            if newcomers.len() > hub.options.max_strangers { newcomers.pop_front() } else { None }
         };
         if let Some(oldest) = oldest.and_then(|it| it.upgrade()).filter(|it| !it.is_trusted.load(Relaxed)) {
             oldest.aborted.notify_one();

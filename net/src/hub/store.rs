@@ -3,30 +3,30 @@
 //! ```text
 //! records     (name, number) -> bytes    a snapshot, and the records of the changes since
 //! catalogue   name -> entry              a hash of the version, or the mark of a deleted document
-//! counts      "documents" -> number
+//! summary                                the number of documents, and a digest of the catalogue
 //! ```
 
 use std::io::{Read, Write};
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, PoisonError, RwLock, mpsc};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, mpsc};
 use std::{fs, thread};
 
 use redb::{
     Database, ReadOnlyTable, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition,
+    WriteTransaction,
 };
 use rejoin::persist::{Record, Recovery};
 use rejoin::{Codec, Document, Replica, element};
 use tokio::sync::oneshot;
 
 use crate::Error;
+use crate::runtime::lock;
 
 const FILE: &str = "documents.redb";
 const RECORDS: TableDefinition<(&str, u64), &[u8]> = TableDefinition::new("records");
 const CATALOGUE: TableDefinition<&str, &[u8]> = TableDefinition::new("catalogue");
-const COUNTS: TableDefinition<&str, u64> = TableDefinition::new("counts");
-const DOCUMENTS: &str = "documents";
+const SUMMARY: TableDefinition<(), (u64, u128)> = TableDefinition::new("summary");
 
 /// The cache of the database. Open documents are in memory anyway, and the system caches the file.
 const CACHE_BYTES: usize = 8 << 20;
@@ -44,6 +44,35 @@ element! {
         Deleted = 0,
         /// The digest of the version; and that of the state, unless it has changed since the last release.
         Live(u128, Option<u128>) = 1,
+    }
+}
+
+/// A summary of the catalogue, which each transaction keeps up to date.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Summary {
+    pub(super) documents: u64,
+    /// The XOR of a hash of each name with its version.
+    pub(super) digest: u128,
+}
+
+impl Summary {
+    fn read(writing: &WriteTransaction) -> Result<Self, Failure> {
+        let (documents, digest) = writing.open_table(SUMMARY)?.get(())?.map_or((0, 0), |row| row.value());
+        Ok(Summary { documents, digest })
+    }
+
+    fn replace(&mut self, name: &str, before: Option<Entry>, after: Entry) {
+        let version = |entry| if let Entry::Live(version, _) = entry { Some(version) } else { None };
+        for entry in before.into_iter().chain([after]) {
+            self.digest ^= (name.to_owned(), version(entry)).digest();
+        }
+        self.documents += u64::from(version(after).is_some());
+        self.documents -= u64::from(before.and_then(version).is_some());
+    }
+
+    fn commit(self, writing: WriteTransaction) -> Result<(), Failure> {
+        writing.open_table(SUMMARY)?.insert((), (self.documents, self.digest))?;
+        Ok(writing.commit()?)
     }
 }
 
@@ -94,7 +123,7 @@ pub(super) struct Store {
 struct File {
     path: Option<PathBuf>,
     database: RwLock<State>,
-    documents: AtomicU64,
+    summary: Mutex<Summary>,
 }
 
 enum State {
@@ -113,11 +142,8 @@ impl Store {
     }
 
     pub(super) fn start(path: Option<PathBuf>, database: Database) -> Result<Self, Error> {
-        let file = Arc::new(File {
-            path,
-            database: RwLock::new(State::Open(database)),
-            documents: AtomicU64::new(0),
-        });
+        let file =
+            Arc::new(File { path, database: RwLock::new(State::Open(database)), summary: Mutex::default() });
         // This creates the tables.
         file.commit(&[])?;
         let ((writes, pending), shared) = (mpsc::channel(), file.clone());
@@ -126,9 +152,8 @@ impl Store {
         Ok(Store { file, writes })
     }
 
-    /// Returns the number of documents.
-    pub(super) fn len(&self) -> u64 {
-        self.file.documents.load(Relaxed)
+    pub(super) fn summary(&self) -> Summary {
+        *lock(&self.file.summary)
     }
 
     pub(super) fn close(&self) {
@@ -225,24 +250,22 @@ impl Store {
             if read_array(backup)? != *BACKUP_SIGNATURE {
                 return Err("this is not the backup of a hub".into());
             }
-            let writing = database.begin_write()?;
+            let (writing, mut summary) = (database.begin_write()?, Summary::default());
             {
                 let (mut catalogue, mut records) =
                     (writing.open_table(CATALOGUE)?, writing.open_table(RECORDS)?);
                 if !catalogue.is_empty()? {
                     return Err("the directory has documents already".into());
                 }
-                let mut documents = 0;
                 while let Some((name, entry, rows)) = read_frame(backup)? {
                     catalogue.insert(&*name, &*entry.encode())?;
-                    documents += u64::from(entry != Entry::Deleted);
+                    summary.replace(&name, None, entry);
                     for (number, bytes) in rows {
                         records.insert((&*name, number), &*bytes)?;
                     }
                 }
-                writing.open_table(COUNTS)?.insert(DOCUMENTS, documents)?;
             }
-            Ok(writing.commit()?)
+            summary.commit(writing)
         })
     }
 }
@@ -287,31 +310,24 @@ impl File {
     fn commit(&self, batch: &[Pending]) -> Result<(), Error> {
         self.with(|database| {
             let writing = database.begin_write()?;
-            let documents = {
+            let mut summary = Summary::read(&writing)?;
+            {
                 let (mut catalogue, mut records) =
                     (writing.open_table(CATALOGUE)?, writing.open_table(RECORDS)?);
-                let mut counts = writing.open_table(COUNTS)?;
-                let before = counts.get(DOCUMENTS)?.map_or(0, |count| count.value());
-                let (mut documents, deleted) = (before, Entry::Deleted.encode());
                 for Pending { name, entry, record, .. } in batch {
-                    let (name, is_live) = (&**name, *entry != Entry::Deleted);
-                    let was_live =
-                        catalogue.insert(name, &*entry.encode())?.is_some_and(|it| it.value() != deleted);
-                    documents = (documents + u64::from(is_live)).saturating_sub(u64::from(was_live));
-                    if !is_live || record.as_ref().is_some_and(|record| record.is_whole) {
+                    let name = &**name;
+                    let before = catalogue.insert(name, &*entry.encode())?;
+                    summary.replace(name, before.map(|it| Entry::decode(it.value())).transpose()?, *entry);
+                    if *entry == Entry::Deleted || record.as_ref().is_some_and(|record| record.is_whole) {
                         records.retain_in((name, 0)..=(name, u64::MAX), |_, _| false)?;
                     }
                     if let Some(record) = record {
                         records.insert((name, record.number), &*record.bytes)?;
                     }
                 }
-                if documents != before {
-                    counts.insert(DOCUMENTS, documents)?;
-                }
-                documents
-            };
-            writing.commit()?;
-            self.documents.store(documents, Relaxed);
+            }
+            summary.commit(writing)?;
+            *lock(&self.summary) = summary;
             Ok(())
         })
     }

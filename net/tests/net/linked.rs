@@ -48,9 +48,11 @@ async fn edits_and_presence_pass_between_hubs_and_partitions_heal() {
     ada.edit(|cart| cart.items.remove("tea")).await.unwrap();
     add(&ada, "milk").await;
     add(&cy, "rum").await;
+    assert_ne!(a.hub.stats().digest, c.hub.stats().digest);
     let _near = link(&a, &b);
     until(|| items(&ada) == ["milk", "rum"] && items(&cy) == ["milk", "rum"]).await;
 
+    assert_eq!(a.hub.stats().digest, c.hub.stats().digest);
     let ben = b.cart("ben", "read").await;
     ada.announce(7_u32);
     until(|| ben.present::<u32>().len() == 1).await;

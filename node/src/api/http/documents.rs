@@ -9,7 +9,6 @@ use axum::http::header::ORIGIN;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::IntoResponse;
 use serde::{Deserialize, Serialize};
-use tracing::warn;
 use utoipa::{IntoParams, ToSchema};
 
 use super::request::names;
@@ -78,7 +77,7 @@ pub(super) async fn sync(
     let origin = headers.get(ORIGIN).map(|origin| origin.to_str().unwrap_or("?"));
     if let Some(origin) = origin.filter(|origin| !documents.origins.iter().any(|own| own.covers(origin))) {
         // A browser does not show the answer to the page.
-        warn!(origin, "a page is refused: its origin is not in --hub-origins");
+        node.peers().log_once(format!("a page is refused: {origin:.100} is not in --hub-origins"));
         let (message, help) = ("pages of this origin may not use the hub", "add it to --hub-origins");
         return Err(ApiError::new(StatusCode::FORBIDDEN, "forbidden", message, help));
     }

@@ -71,6 +71,8 @@ pub(crate) struct EngineStatus {
 pub(crate) struct HubStatus {
     /// The number of stored documents.
     pub(crate) documents: u64,
+    /// A digest of their versions, which is equal on nodes that have the same documents.
+    pub(crate) digest: String,
     /// The number of documents in memory.
     pub(crate) open: usize,
     pub(crate) clients: usize,
@@ -106,8 +108,9 @@ pub(crate) struct PeerStatus {
 ))]
 pub(super) async fn status(State(node): State<Node>) -> Answer {
     let hub = node.peers().documents.map(|documents| {
-        let Stats { documents, open_documents: open, clients, peers, splits, .. } = documents.hub.stats();
-        HubStatus { documents, open, clients, peers, splits }
+        let Stats { documents, digest, open_documents: open, clients, peers, splits, .. } =
+            documents.hub.stats();
+        HubStatus { documents, digest: format!("{digest:032x}"), open, clients, peers, splits }
     });
     Ok(json(StatusCode::OK, to_json(&node.admin().run(|db| status_of(db, hub)).await?)))
 }

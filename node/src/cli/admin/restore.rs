@@ -60,8 +60,12 @@ pub(super) fn run(Restore { file, data, shards, alone }: &Restore) -> Result<Exi
     crate::storage::private::directory(data);
     let (keys, has_members) =
         backup::restore(input, data, *shards, *alone).map_err(|error| named(error.to_string()))?;
+    let has_documents = data.join(crate::storage::files::DOCUMENTS).exists();
     let data = data.display();
     line(&format!("{data}: {keys} keys. Start the node with `rejoin serve --data {data}`"));
+    if has_documents {
+        line("The documents were restored too. Add --access-key to serve them.");
+    }
     if has_members {
         line("The store had several nodes. Add the addresses of the others, or restore with --alone.");
     }

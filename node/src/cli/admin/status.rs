@@ -24,7 +24,7 @@ use crate::config::Address;
 /// answers and has all of its writes. Members with an engine that answers need no connection with
 /// each other.
 ///
-/// Of documents, only their numbers are compared.
+/// Documents are compared among the nodes that have a hub.
 ///
 /// Exit status: 0 if all nodes answer and have the same data, 1 if not, 2 if the command was wrong.
 #[derive(Debug, PartialEq, Args)]
@@ -164,8 +164,8 @@ fn verdict(found: &Found) -> Result<String, String> {
     if let Some((one, other)) = apart(found) {
         return Err(format!("{one} and {other} are not connected. Their output says why."));
     }
-    let documents: BTreeSet<u64> =
-        running.clone().filter_map(|report| Some(report.hub.as_ref()?.documents)).collect();
+    let documents: BTreeSet<&String> =
+        running.clone().filter_map(|report| Some(&report.hub.as_ref()?.digest)).collect();
     let states: Vec<&String> =
         running.filter(|report| report.holds_all()).map(|report| &report.state).collect();
     match all {
@@ -202,7 +202,7 @@ fn notes(found: &Found) -> BTreeSet<String> {
                 "{node} has an engine: {open} of {shards} shards open, {unpublished} unpublished."
             ));
         }
-        if let Some(HubStatus { documents, open, clients, peers, splits }) = hub {
+        if let Some(HubStatus { documents, open, clients, peers, splits, .. }) = hub {
             notes.insert(format!(
                 "{node} has a hub: {documents} documents, {open} open, {clients} clients, {peers} linked hubs."
             ));
