@@ -171,7 +171,9 @@ fn doors_are_shut() {
     {
         for method in methods.as_object().unwrap().keys().filter(|name| *name != "parameters") {
             let status = |head| node.ask(&method.to_uppercase(), &path.replace(['{', '}'], ""), head, "").0;
-            assert_eq!([status(""), status(&foreign)], [401, 403], "{method} {path}");
+            // The hub checks tokens and origins itself, and this node has none.
+            let expected = if path == "/sync" { [404, 404] } else { [401, 403] };
+            assert_eq!([status(""), status(&foreign)], expected, "{method} {path}");
         }
     }
     for path in ["/health/../metrics", "/health/%2e%2e/metrics", "/v1/link/../keys", "/v1/link?/../keys"] {
