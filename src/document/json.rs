@@ -50,7 +50,7 @@ use crate::{element, record};
 ///
 /// # Cost
 ///
-/// That of the types above, and about 130 bytes of memory for each value. An object counts as one
+/// A value costs what the types above do, and about 130 bytes of memory. An object counts as one
 /// of the 64 [levels](crate::codec::Limits::depth), and an array as two. A watcher learns only
 /// whether the value has changed.
 ///
