@@ -90,6 +90,12 @@ pub struct Config {
     /// Lower it if peers come back after a long silence and must be in step at once; raise it to
     /// send less while they are away.
     pub retry_at_most: u64,
+    /// The minimum time before a call that has no answer is repeated, in milliseconds. Default: 0,
+    /// so that only [`retry`](Self::retry) counts.
+    ///
+    /// Raise it if many links share an ordered connection, where a call may wait long and is not
+    /// lost.
+    pub retry_calls: u64,
     /// The interval at which an idle link reports this replica's version, in milliseconds. Peers
     /// learn from it which events are durable here, and whether their records are right. Default:
     /// 5,000.
@@ -153,6 +159,7 @@ impl Default for Config {
             window: 256 << 10,
             retry: 200,
             retry_at_most: 20_000,
+            retry_calls: 0,
             probe: 5_000,
             stall_timeout: 60_000,
             turn: 10_000,

@@ -153,6 +153,8 @@ pub fn link_config() -> Config {
     config.transport = Transport::Ordered;
     // The connection has one heartbeat for all documents, so an idle document sends nothing.
     config.probe = 24 * 3_600_000;
+    // A call may wait behind those of a thousand other documents. Repeating it would add to that load.
+    config.retry_calls = 5_000;
     // The connection has flow control. With a small window, the long messages of many documents would
     // interleave, and the receiver would have to hold all of them at once.
     config.window = 64 << 20;

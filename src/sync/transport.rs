@@ -185,6 +185,13 @@ impl Stream {
     ) -> Result<Arrival<'a>, DecodeError> {
         match frame {
             Frame::Call(call) => Ok(self.handle_call(call, now, config)),
+            Frame::Reply(mine, yours) => {
+                let is_ordered = config.transport == Transport::Ordered;
+                // Any other reply belongs to a conversation that this side has given up.
+                let peer = self.peer.filter(|peer| is_ordered && peer.session == mine);
+                let call = peer.map(|peer| Call { mine, yours, is_met: true, handshake: peer.handshake });
+                Ok(call.map_or_else(Arrival::default, |call| self.handle_call(call, now, config)))
+            }
             Frame::Data(data) => self.handle_data(&data, now, config),
         }
     }
@@ -375,7 +382,8 @@ impl Stream {
         }
         // An idle peer is silent for long, and then has as much time to acknowledge as any other.
         let since = self.window.waits_since()?.max(self.received_at.unwrap_or(0));
-        let silent = since.saturating_add(self.stall_timeout(config).saturating_mul(4));
+        let silent =
+            since.saturating_add(self.stall_timeout(config).saturating_mul(4).max(config.retry_calls));
         Some(self.call_at.max(silent.saturating_add(1)))
     }
 

@@ -2,9 +2,13 @@
 //!
 //! ```text
 //! call   'r' FORMAT | mine u32 | yours u32, 0 if unknown | 1 if the callee knows mine, else 0 | handshake, 16 bytes
+//! reply  REPLY | mine u32 | yours u32
 //! data   0x80 + flags | check u32 if CHECKED | number if FRAGMENT and CHECKED | acknowledged if ACKNOWLEDGES
 //!                     | later, as bits, if LATER | the fragment, if FRAGMENT
 //! ```
+//!
+//! A reply is a call without the handshake, for a callee that has received that on an ordered
+//! transport.
 //!
 //! `check` is keyed by the session numbers of both sides and covers the whole frame. It
 //! distinguishes this conversation from earlier ones between the same two replicas, and detects
@@ -21,8 +25,9 @@ use crate::sync::hash::{high, mix};
 
 const MAGIC: u8 = b'r';
 const FORMAT: u8 = 5;
+const REPLY: u8 = 1;
 
-// `MAGIC` lacks this bit, so the first byte distinguishes calls from data.
+// `MAGIC` and `REPLY` lack this bit, so the first byte distinguishes calls from data.
 const DATA: u8 = 0x80;
 const END: u8 = 1;
 const FRAGMENT: u8 = 1 << 1;
@@ -41,6 +46,8 @@ pub(crate) type Payload = [u8; 16];
 #[derive(Debug)]
 pub(crate) enum Frame<'a> {
     Call(Call),
+    /// The session numbers of the caller and of the callee.
+    Reply(u32, u32),
     Data(Data<'a>),
 }
 
@@ -82,6 +89,10 @@ impl<'a> Frame<'a> {
         let kind = input.byte()?;
         if kind & DATA != 0 {
             return Data::read(kind, bytes, &mut input).map(Frame::Data);
+        }
+        if kind == REPLY && bytes.len() == 9 {
+            let [mine, yours] = [input.array()?, input.array()?].map(u32::from_le_bytes);
+            return Ok(Frame::Reply(mine, yours));
         }
         input.check(kind == MAGIC, DecodeErrorKind::NotOurs)?;
         let format = input.byte()?;
@@ -125,6 +136,10 @@ impl Call {
         frame.push(u8::from(self.is_met));
         frame.extend(self.handshake);
         frame
+    }
+
+    pub(super) fn write_as_reply(&self) -> Vec<u8> {
+        [&[REPLY][..], &self.mine.to_le_bytes(), &self.yours.to_le_bytes()].concat()
     }
 }
 

@@ -29,7 +29,7 @@ impl Stream {
     fn poll_any_begun(&mut self, now: u64, config: &Config) -> Option<Vec<u8>> {
         self.polled = now;
         if let Some(call) = self.poll_call(now, config) {
-            return Some(call.write());
+            return Some(call);
         }
         let peer = self.peer?;
         // A peer that is not met gets each fragment once, since it may not have asked for anything.
@@ -108,10 +108,10 @@ impl Stream {
         self.peer.is_some_and(|peer| peer.is_met) || self.window.bytes() + len <= MAX_UNMET
     }
 
-    fn poll_call(&mut self, now: u64, config: &Config) -> Option<Call> {
+    fn poll_call(&mut self, now: u64, config: &Config) -> Option<Vec<u8>> {
         let (mine, handshake) = (self.mine, self.handshake);
         if let Some(yours) = self.hint.take() {
-            return Some(Call { mine, yours, is_met: false, handshake });
+            return Some(Call { mine, yours, is_met: false, handshake }.write());
         }
         if !self.is_calling(now, config) {
             return None;
@@ -121,13 +121,19 @@ impl Stream {
         self.must_call = false;
         // The longer the peer is silent, the longer the next call waits.
         let silence = now.saturating_sub(received_at) / 2;
-        let wait = silence.clamp(config.retry, config.retry_at_most.max(config.retry));
+        let wait =
+            silence.clamp(config.retry, config.retry_at_most.max(config.retry)).max(config.retry_calls);
         (self.called_at, self.call_at) = (now, now.saturating_add(wait));
+        // The peer has this side's session number from a call, and with it the handshake. Repeated
+        // calls are whole all the same, in case that the peer has lost both.
+        let is_reply = config.transport == Transport::Ordered
+            && self.peer.is_some_and(|peer| peer.is_met && !peer.is_called);
         let yours = self.peer.as_mut().map_or(0, |peer| {
             peer.is_called = true;
             peer.session
         });
-        Some(Call { mine, yours, is_met, handshake })
+        let call = Call { mine, yours, is_met, handshake };
+        Some(if is_reply { call.write_as_reply() } else { call.write() })
     }
 
     #[inline]

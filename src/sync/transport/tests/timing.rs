@@ -475,3 +475,11 @@ fn a_long_round_trip_is_learnt_while_much_is_sent() {
     }
     assert!(sent <= 1_000, "{sent} frames for 1,000 messages");
 }
+
+#[test]
+fn a_call_is_repeated_no_sooner_than_configured() {
+    let (mut a, config) = (Stream::new(1), Config { retry_calls: 5_000, ..Config::default() });
+    assert!(a.poll(0, &config).is_some());
+    assert_eq!((a.poll(4_999, &config), a.timeout(&config)), (None, Some(5_000)));
+    assert!(is_call(&a.poll(5_000, &config).unwrap()));
+}
