@@ -32,7 +32,8 @@ use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, Sink, Stream};
 use rejoin::{Causal, Document};
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{Notify, Semaphore, oneshot, watch};
+use tokio::time::timeout;
 
 use self::connection::Connection;
 use self::room::{Input, Mailbox};
@@ -40,6 +41,10 @@ use self::store::{Store, Summary};
 use crate::protocol::{MAX_MESSAGE_BYTES, is_name};
 use crate::runtime::lock;
 use crate::{Access, Error};
+
+/// The maximum number of short reads of the store at a time, and the time after which one counts as long.
+const MAX_SHORT_READS: usize = 2;
+const LONG_READ: Duration = Duration::from_millis(20);
 
 /// A server for [clients](crate::Client): it merges their documents, stores them, and passes edits on.
 ///
@@ -134,6 +139,7 @@ struct Inner {
     access: AccessFn,
     runtime: Handle,
     store: Store,
+    short_reads: Semaphore,
     rooms: Mutex<HashMap<Arc<str>, Arc<Mailbox>>>,
     /// The number of rooms that have clients.
     rooms_in_use: AtomicUsize,
@@ -193,6 +199,7 @@ impl Hub {
             access,
             runtime: Handle::try_current().map_err(|_| Error::Config("a hub needs a runtime of tokio"))?,
             store,
+            short_reads: Semaphore::new(MAX_SHORT_READS),
             rooms: Mutex::default(),
             rooms_in_use: AtomicUsize::new(0),
             peers: Mutex::default(),
@@ -359,8 +366,13 @@ impl Inner {
         self: &Arc<Self>,
         read: impl FnOnce(&Store) -> Result<R, Error> + Send + 'static,
     ) -> Result<R, Error> {
-        let hub = self.clone();
-        self.runtime.spawn_blocking(move || read(&hub.store)).await.map_err(Error::storage)?
+        // Without turns, a client that opens many documents would start hundreds of threads, each with
+        // a stack and a heap. A long read gives up its turn, so that it delays no other document.
+        let (hub, turn) = (self.clone(), self.short_reads.acquire().await);
+        let mut task = self.runtime.spawn_blocking(move || read(&hub.store));
+        let result = timeout(LONG_READ, &mut task).await;
+        drop(turn);
+        if let Ok(result) = result { result } else { task.await }.map_err(Error::storage)?
     }
 
     async fn closed(&self) {

@@ -218,7 +218,7 @@ impl<S: Columns + 'static> Replica<Group<S>> {
         const { assert!(S::CAN_SETTLE, "a `Group` settles, which a `Shared` record cannot: derive `Codec`") };
         // The log must also have the events from before the first link.
         self.need_log();
-        self.shared.group_data = Some(GroupData::new(rules(), self.id()));
+        self.shared.group_data = Some(GroupData::new(rules(), self.id()).into());
         self
     }
 

@@ -58,6 +58,7 @@ mod serving;
 #[cfg(test)]
 mod tests;
 
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -135,9 +136,9 @@ pub(super) enum Reconciling<D> {
     /// The asker waits for the answer.
     Asking(Asking<D>),
     /// The asker waits for more cells.
-    Solving(Solving<D>),
+    Solving(Box<Solving<D>>),
     /// The asker waits for the confirmation of the facts that are gone, and of the others' sum.
-    Checking(Solving<D>, Vec<u64>, u64),
+    Checking(Box<Solving<D>>, Vec<u64>, u64),
     /// The server has sent cells.
     Serving(Serving),
     /// This side has sent its state or a confirmation, and waits for the solution.
@@ -219,9 +220,8 @@ impl<D: PortableDelta> Reconciling<D> {
 
     fn scan(&self) -> &Arc<Scan> {
         match self {
+            Reconciling::Solving(solving) | Reconciling::Checking(solving, ..) => &solving.scan,
             Reconciling::Asking(Asking { scan, .. })
-            | Reconciling::Solving(Solving { scan, .. })
-            | Reconciling::Checking(Solving { scan, .. }, ..)
             | Reconciling::Serving(Serving { shown: Shown { scan, .. }, .. })
             | Reconciling::Giving(Shown { scan, .. })
             | Reconciling::Taking(Asking { scan, .. }) => scan,

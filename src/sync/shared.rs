@@ -7,6 +7,7 @@ pub(super) mod id_quota;
 pub(super) mod presence;
 pub(super) mod turn;
 
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -25,7 +26,7 @@ use crate::replica::{Replica, Replicated};
 #[derive(Default)]
 pub(crate) struct Shared<D: Data> {
     /// The data about its group, if the replica is in one.
-    pub(super) group_data: Option<GroupData<D>>,
+    pub(super) group_data: Option<Box<GroupData<D>>>,
     /// The replica ids that peers have used up.
     pub(super) id_quota: IdQuota,
     /// The greatest untrusted report of the replica's own writes: the id, and the number of writes.
@@ -40,7 +41,8 @@ pub(crate) struct Shared<D: Data> {
 impl<D: Data> Shared<D> {
     /// Puts a fork with a new id into the group of its parent, if there is one.
     pub(crate) fn follow(&mut self, parent: &Self, id: ReplicaId) {
-        self.group_data = parent.group_data.as_ref().map(|group_data| GroupData::new(group_data.rules, id));
+        self.group_data =
+            parent.group_data.as_ref().map(|group_data| Box::new(GroupData::new(group_data.rules, id)));
     }
 }
 

@@ -92,7 +92,11 @@ impl Mailbox {
 pub(super) async fn run(hub: Arc<Inner>, mailbox: Arc<Mailbox>) {
     loop {
         let (own_hub, own_mailbox) = (hub.clone(), mailbox.clone());
-        let serve = async { hub.read(move |_| Room::load(own_hub, own_mailbox)).await?.serve().await };
+        // A task has the size of its largest await all the time, so those beside the idle one are boxed.
+        let serve = async {
+            let room = Box::pin(hub.read(move |_| Room::load(own_hub, own_mailbox))).await?;
+            room.serve().await
+        };
         // After a panic the mailbox must still be emptied: its inputs hold the budgets of connections.
         let result = AssertUnwindSafe(serve).catch_unwind().await;
         if let Err(error) = result.unwrap_or_else(|_| Err(Error::storage("the document's task has panicked")))
@@ -213,7 +217,7 @@ impl Room {
             let input_bytes = frames.sum();
             (self, step) = self.work(input_bytes, |room| room.apply(inputs)).await?;
             match step {
-                Step::Store(record) => self.store(record).await?,
+                Step::Store(record) => Box::pin(self.store(record)).await?,
                 Step::Delete(done) => {
                     self.dismiss(Some(Refusal::Deleted));
                     return Box::pin(delete(&self.hub, &self.mailbox, done)).await;

@@ -80,7 +80,7 @@ impl<T: Replicated> Replica<T> {
 impl<T: Data> Replica<T> {
     /// Returns the replica's group, if it is in one.
     pub(crate) fn group(&self) -> Option<Members<'_>> {
-        let GroupData { rules, name, .. } = self.shared.group_data.as_ref()?;
+        let GroupData { rules, name, .. } = self.shared.group_data.as_deref()?;
         let mut group = Members { roster: (rules.roster)(self.state()), me: self.id() };
         if group.own_membership() == Membership::Stranger {
             // No member has admitted the present id yet, so the replica remains the member that it

@@ -141,7 +141,7 @@ impl<D: PortableDelta> Solving<D> {
             // The peer keeps a fact that settling would drop here, because of a concurrent event.
             self.ask_whole()
         } else {
-            Step::Go(Reconciling::Checking(self, gone, others), Message::Check { items, sum: others })
+            Step::Go(Reconciling::Checking(self.into(), gone, others), Message::Check { items, sum: others })
         })
     }
 
@@ -162,7 +162,7 @@ impl<D: PortableDelta> Solving<D> {
     fn ask_more(self) -> Step<D> {
         if self.solver.turns() < MAX_TABLES {
             // The next table is solved together with those before, so their cells still count.
-            return Step::Go(Reconciling::Solving(self), Message::More);
+            return Step::Go(Reconciling::Solving(self.into()), Message::More);
         }
         self.ask_whole()
     }
