@@ -19,7 +19,7 @@ use core::slice::Iter as SliceIter;
 
 use smallvec::{SmallVec, smallvec};
 
-use crate::counts::moved;
+use crate::counts::{moved, visited};
 
 /// Elements in one row, while they are built or taken apart.
 pub(crate) type Few<T> = SmallVec<[T; 1]>;
@@ -409,6 +409,7 @@ impl<'a, T> Iterator for Iter<'a, T> {
 
     #[inline]
     fn next(&mut self) -> Option<&'a T> {
+        visited(1);
         loop {
             if let Some(element) = self.block.next() {
                 return Some(element);

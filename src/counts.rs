@@ -1,10 +1,30 @@
 //! Counts of comparisons and moves. Tests of complexity use them, because times vary from run to
-//! run. Other builds count nothing.
+//! run. Release builds count nothing.
 
 #[cfg(test)]
 pub(crate) use counted::{Work, compared, moved, of};
 #[cfg(not(test))]
 pub(crate) use uncounted::{compared, moved};
+
+// Tests of other packages read this count, so it cannot depend on `cfg(test)`.
+#[cfg(all(debug_assertions, feature = "sim"))]
+std::thread_local! {
+    static VISITED: core::cell::Cell<usize> = const { core::cell::Cell::new(0) };
+}
+
+/// Counts entries and nodes of maps, or facts of leaves, that were visited.
+#[inline(always)]
+#[allow(clippy::inline_always, unused_variables, reason = "it is empty, except in debug builds")]
+pub(crate) fn visited(n: usize) {
+    #[cfg(all(debug_assertions, feature = "sim"))]
+    VISITED.set(VISITED.get().wrapping_add(n));
+}
+
+/// Returns the number of entries, nodes and facts that this thread has visited so far.
+#[cfg(all(debug_assertions, feature = "sim"))]
+pub fn visits() -> usize {
+    VISITED.get()
+}
 
 #[cfg(not(test))]
 mod uncounted {

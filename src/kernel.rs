@@ -40,6 +40,7 @@
 //! | [`Settled`], [`Settling`] | [`Newtype`]s of yours that combine or drop settled facts |
 //! | [`Plain`], [`Editable`], [`EditContext`] | [plain lattices of yours](crate::guide::your_own_type#a-lattice-by-hand) in a replica |
 //! | [`Kept`], [`Draft`] | the same: how their transactions are undone, for small values and for large ones |
+//! | [`SortedMap`], [`Entries`] | indexes of yours beside a store, with ranks |
 //! | [`Key`], [`Value`] | generic functions over the keys and values of collections |
 
 pub(crate) mod arranged;
@@ -85,6 +86,8 @@ pub use newtype::Newtype;
 pub use root::{Commit, Data};
 pub use seq::Anchor;
 pub use versioned::{Versioned, VersionedDelta};
+
+pub use crate::sorted_map::{Entries, SortedMap};
 
 // These are parts of the kernel, which only `record!`, the codec and tests name.
 #[doc(hidden)]

@@ -139,6 +139,7 @@ pub mod replica;
 pub mod sim;
 #[cfg(feature = "serde")]
 mod sorted;
+mod sorted_map;
 #[cfg(feature = "sync")]
 pub mod sync;
 pub mod types;

@@ -66,6 +66,10 @@ pub use schedule::{Faults, Schedule, Step, Timed};
 pub use shrink::shrink;
 pub use world::World;
 
+#[cfg(debug_assertions)]
+#[doc(hidden)]
+pub use crate::counts::visits;
+
 use crate::causality::ReplicaId;
 use crate::codec::digest::mix;
 use crate::kernel::{Data, Handle};

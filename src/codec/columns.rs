@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 
 use smallvec::SmallVec;
 
-use super::collection::{read_few, tree};
+use super::collection::read_few;
 use super::facts::{FactReader, FactWriter, read_runs, runs};
 use super::{
     BLOCK, DecodeError, DecodeErrorKind, Element, FactList, Few, Input, Output, Shape, event, few, shape,
@@ -21,6 +21,7 @@ use super::{
 use crate::blocks::Blocks;
 use crate::causality::{Dot, Tag};
 use crate::kernel::{Change, DotMap, DotMapChange, DotStore, Dots, DotsChange, Event, Newtype, Settled};
+use crate::sorted_map::SortedMap;
 
 /// A store that can be encoded, many at once, with similar data side by side.
 ///
@@ -423,12 +424,12 @@ impl<K: Element + Ord + Clone, S: Columns> Columns for DotMap<K, S> {
         take: &mut dyn FnMut(Self),
     ) -> Result<(), DecodeError> {
         let sizes = read_sizes(n, reader.input)?;
-        sizes.iter().try_for_each(|size| reader.input.hold(tree::<K, S>(in_memory(*size))))?;
+        sizes.iter().try_for_each(|size| reader.input.hold(SortedMap::<K, S>::bytes_of(in_memory(*size))))?;
         // The pairs of one map at a time are held beside the tree that is built from them.
         let largest = in_memory(sizes.iter().copied().max().unwrap_or(0));
         reader.input.room::<(K, S)>(largest)?;
         read_entries(&sizes, reader, S::read_column, S::is_empty, &mut |pairs| {
-            take(DotMap { children: pairs.into_iter().collect() });
+            take(DotMap { children: SortedMap::from_sorted(pairs) });
         })?;
         reader.input.release::<(K, S)>(largest);
         Ok(())

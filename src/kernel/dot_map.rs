@@ -1,8 +1,6 @@
 //! Maps of dot stores: the inner nodes of a causal state, with the handles for their keys.
 
 use alloc::borrow::Cow;
-use alloc::collections::BTreeMap;
-use alloc::collections::btree_map::{Entry, VacantEntry};
 use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::cmp::Ordering;
@@ -17,6 +15,7 @@ use super::{
     Settled, Settling, Translation,
 };
 use crate::causality::{Names, Version};
+use crate::sorted_map::{Entries, Entry, SortedMap, VacantEntry};
 
 /// Dot stores by key: `DotMap<T, Dots<()>>` is an add-wins set, `DotMap<K, S>` a map, nested to any
 /// depth.
@@ -26,7 +25,7 @@ use crate::causality::{Names, Version};
 #[derive(Clone)]
 pub struct DotMap<K, S> {
     /// No child is empty, except while a handle is in use.
-    pub(crate) children: BTreeMap<K, S>,
+    pub(crate) children: SortedMap<K, S>,
 }
 
 impl<K, S> DotMap<K, S> {
@@ -40,8 +39,9 @@ impl<K, S> DotMap<K, S> {
         self.children.is_empty()
     }
 
-    /// Returns the keys and their stores, in the order of the keys.
-    pub fn iter(&self) -> alloc::collections::btree_map::Iter<'_, K, S> {
+    /// Returns the keys and their stores, in the order of the keys. `nth`, `nth_back` and `skip` find
+    /// a key by its index in `O(log n)`.
+    pub fn iter(&self) -> Entries<'_, K, S> {
         self.children.iter()
     }
 }
@@ -65,10 +65,7 @@ impl<K: Ord, S> DotMap<K, S> {
     /// votes.edit(|votes| (1..=5).for_each(|key| votes.entry(key).add(1)));
     /// assert!(votes.range(2..4).map(|(key, _)| key).eq(&[2, 3]));
     /// ```
-    pub fn range<Q: Ord + ?Sized>(
-        &self,
-        range: impl RangeBounds<Q>,
-    ) -> alloc::collections::btree_map::Range<'_, K, S>
+    pub fn range<Q: Ord + ?Sized>(&self, range: impl RangeBounds<Q>) -> Entries<'_, K, S>
     where
         K: Borrow<Q>,
     {
@@ -79,9 +76,9 @@ impl<K: Ord, S> DotMap<K, S> {
 impl<K: Ord, S: DotStore> DotMap<K, S> {
     /// Calls `settle` for each child. Children that this leaves empty stay until the whole state is
     /// settled, and are removed then.
-    pub fn settle_each(&mut self, settle: impl FnMut(&mut S)) {
+    pub fn settle_each(&mut self, mut settle: impl FnMut(&mut S)) {
         crate::counts::moved(self.children.len());
-        self.children.values_mut().for_each(settle);
+        self.children.for_each_mut(|_, child| settle(child));
     }
 }
 
@@ -110,8 +107,9 @@ impl<K: Ord + Clone, S: DotStore> DotMap<K, S> {
         for (key, change) in change.keys {
             match self.children.entry(key) {
                 Entry::Occupied(mut child) => {
-                    apply(child.get_mut(), change);
-                    if child.get().is_empty() {
+                    let store = child.get_mut();
+                    apply(store, change);
+                    if store.is_empty() {
                         child.remove();
                     }
                 }
@@ -157,7 +155,7 @@ impl<K: Ord + Clone, S: DotStore> DotMap<K, S> {
         // the walk borrows the map.
         let (mut new_children, mut places, mut dead) = (Vec::new(), Vec::new(), S::Change::default());
         let mut has_emptied = false;
-        for (key, mine) in &mut self.children {
+        self.children.for_each_mut(|key, mine| {
             loop {
                 match theirs.peek().map(|(other, _)| (**other).cmp(key)) {
                     Some(Ordering::Less) => new_children.extend(theirs.next()),
@@ -178,7 +176,7 @@ impl<K: Ord + Clone, S: DotStore> DotMap<K, S> {
             }
             // A list or a tree drops the facts at once that the other side has settled away.
             has_emptied |= !S::Change::IS_FLAT && mine.is_empty();
-        }
+        });
         if has_emptied {
             self.children.retain(|_, child| !child.is_empty());
         }
@@ -219,7 +217,7 @@ fn insert<K: Ord, S: DotStore>((place, child): &mut (Option<VacantEntry<'_, K, S
 /// Compares what a reader sees, without dots.
 impl<K: PartialEq, S: PartialEq> PartialEq for DotMap<K, S> {
     fn eq(&self, other: &Self) -> bool {
-        self.children == other.children
+        self.len() == other.len() && self.iter().eq(other)
     }
 }
 
@@ -227,13 +225,13 @@ impl<K: Eq, S: Eq> Eq for DotMap<K, S> {}
 
 impl<K, S> Default for DotMap<K, S> {
     fn default() -> Self {
-        DotMap { children: BTreeMap::new() }
+        DotMap { children: SortedMap::default() }
     }
 }
 
 impl<'a, K, S> IntoIterator for &'a DotMap<K, S> {
     type Item = (&'a K, &'a S);
-    type IntoIter = alloc::collections::btree_map::Iter<'a, K, S>;
+    type IntoIter = Entries<'a, K, S>;
 
     fn into_iter(self) -> Self::IntoIter {
         self.iter()
@@ -269,9 +267,9 @@ impl<'a, K: Ord + Clone, S: DotStore> Edit<'a, DotMap<K, S>> {
     pub fn into_entry(self, key: K) -> S::Edit<'a> {
         match self.state.children.entry(key) {
             Entry::Occupied(child) => {
-                note(self.change, self.cx, child.key(), child.get());
-                let change = self.change.keys.entry(child.key().clone());
-                child.into_mut().edit(change, self.cx)
+                let (key, child) = child.into_mut();
+                note(self.change, self.cx, key, child);
+                child.edit(self.change.keys.entry(key.clone()), self.cx)
             }
             // If this transaction has written under the key before, it has also removed the key
             // again, so the earlier change need not be looked up.
@@ -305,10 +303,9 @@ impl<'a, K: Ord + Clone, S: DotStore> Edit<'a, DotMap<K, S>> {
     where
         K: Borrow<Q>,
     {
-        let own_key = self.state.children.get_key_value(key)?.0.clone();
-        let child = self.state.children.get_mut(key)?;
-        note(self.change, self.cx, &own_key, child);
-        Some(child.edit(self.change.keys.entry(own_key), self.cx))
+        let (key, child) = self.state.children.occupied(key)?.into_mut();
+        note(self.change, self.cx, key, child);
+        Some(child.edit(self.change.keys.entry(key.clone()), self.cx))
     }
 
     /// Removes everything under `key`. Returns true if there was anything.
@@ -332,24 +329,21 @@ impl<'a, K: Ord + Clone, S: DotStore> Edit<'a, DotMap<K, S>> {
     {
         let children = &mut self.state.children;
         // A leaf is cleared as a whole, even if dropping a value panics, so it can leave the map
-        // first. That saves a search.
+        // first. That saves a copy of the key.
         if S::Change::IS_LEAF && !self.change.keys.is_tree() && !self.cx.has_token() {
             let Some((key, mut child)) = children.remove_entry(key) else { return false };
             let was_present = is_present(&child);
             child.clear(self.change.keys.append(key), self.cx);
             was_present
         } else {
-            let Some((own_key, child)) = children.get_key_value(key) else { return false };
+            let Some(mut entry) = children.occupied(key) else { return false };
+            let (own_key, child) = entry.pair_mut();
             let was_present = is_present(child);
             note(self.change, self.cx, own_key, child);
             // If a key inside panics, the rest of the child must still be in the map.
-            let change = self.change.keys.place(own_key.clone());
-            let is_left = children.get_mut(key).is_some_and(|child| {
-                child.clear(change, self.cx);
-                !child.is_empty()
-            });
-            if !is_left {
-                children.remove(key);
+            child.clear(self.change.keys.place(own_key.clone()), self.cx);
+            if child.is_empty() {
+                entry.remove();
             }
             was_present
         }
@@ -407,7 +401,7 @@ impl<K: Ord + Clone, S: DotStore> DotStore for DotMap<K, S> {
                 self.merge_children(theirs, merging)
             }
             Cow::Owned(other) => {
-                let theirs = other.children.into_iter().map(|(k, s)| (Cow::Owned(k), Cow::Owned(s)));
+                let theirs = other.children.into_entries().map(|(k, s)| (Cow::Owned(k), Cow::Owned(s)));
                 self.merge_children(theirs, merging)
             }
         };
@@ -455,7 +449,7 @@ impl<K: Ord + Clone, S: DotStore> DotStore for DotMap<K, S> {
     }
 
     fn before(&self, change: &Self::Change, earlier: &Earlier<'_>) -> Self {
-        let (nothing, mut children) = (S::default(), BTreeMap::new());
+        let (nothing, mut children) = (S::default(), SortedMap::default());
         for (key, change) in change.keys.iter() {
             let child = self.children.get(key).unwrap_or(&nothing).before(change, earlier);
             if !child.is_empty() {
@@ -487,11 +481,12 @@ impl<K: Ord + Clone, S: DotStore> DotStore for DotMap<K, S> {
             if change.is_solid() {
                 return true;
             }
-            match self.children.get_mut(key) {
-                Some(child) => {
+            match self.children.occupied(key) {
+                Some(mut entry) => {
+                    let child = entry.get_mut();
                     child.tidy(change, cx);
                     if child.is_empty() {
-                        self.children.remove(key);
+                        entry.remove();
                     }
                 }
                 // The child was removed in the same transaction, but the change may contain empty

@@ -1,10 +1,10 @@
 //! The map of plain values, of which the latest wins: a [`DotMap`] of registers.
 
-use alloc::collections::{BTreeMap, btree_map};
+use alloc::collections::BTreeMap;
 use core::borrow::Borrow;
 use core::fmt;
 
-use crate::kernel::{DotMap, Edit, Key, Newtype, Value};
+use crate::kernel::{DotMap, Edit, Entries, Key, Newtype, Value};
 use crate::types::LwwRegister;
 
 /// Plain values by key. Of concurrent writes to a key, the latest wins, by clock.
@@ -119,7 +119,7 @@ impl<K, V> LwwMap<K, V> {
 }
 
 type Iter<'a, K, V> = core::iter::FilterMap<
-    btree_map::Iter<'a, K, LwwRegister<V>>,
+    Entries<'a, K, LwwRegister<V>>,
     fn((&'a K, &'a LwwRegister<V>)) -> Option<(&'a K, &'a V)>,
 >;
 

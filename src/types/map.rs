@@ -5,11 +5,11 @@
 //!            "eve"  -> DwFlag { B:2 = disable }      there, but not present: see `Map`
 //! ```
 
-use alloc::collections::{BTreeMap, btree_map};
+use alloc::collections::BTreeMap;
 use core::borrow::Borrow;
 use core::fmt;
 
-use crate::kernel::{DotMap, DotStore, Edit, Key, Newtype};
+use crate::kernel::{DotMap, DotStore, Edit, Entries, Key, Newtype};
 
 /// Values by key, each of which is merged on its own: registers, counters, sets, records, other
 /// maps.
@@ -147,7 +147,7 @@ impl<K, S: DotStore> Map<K, S> {
     }
 }
 
-type Iter<'a, K, S> = core::iter::Filter<btree_map::Iter<'a, K, S>, fn(&(&'a K, &'a S)) -> bool>;
+type Iter<'a, K, S> = core::iter::Filter<Entries<'a, K, S>, fn(&(&'a K, &'a S)) -> bool>;
 
 impl<'a, K: Ord + Clone, S: DotStore> Edit<'a, Map<K, S>> {
     /// Returns a handle to the present or future value of `key`. Only writing through it changes

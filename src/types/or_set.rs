@@ -7,11 +7,11 @@
 //!
 //! A removal kills the insertions that it has seen. A concurrent one has another dot, and survives.
 
-use alloc::collections::{BTreeSet, btree_map};
+use alloc::collections::BTreeSet;
 use core::borrow::Borrow;
 use core::fmt;
 
-use crate::kernel::{DotMap, Dots, Edit, Key, Newtype};
+use crate::kernel::{DotMap, Dots, Edit, Entries, Key, Newtype};
 
 /// A set in which adding wins.
 ///
@@ -111,7 +111,7 @@ impl<T> OrSet<T> {
     }
 }
 
-type Iter<'a, T> = core::iter::Map<btree_map::Iter<'a, T, Dots<()>>, fn((&'a T, &'a Dots<()>)) -> &'a T>;
+type Iter<'a, T> = core::iter::Map<Entries<'a, T, Dots<()>>, fn((&'a T, &'a Dots<()>)) -> &'a T>;
 
 impl<T: Ord + Clone> Edit<'_, OrSet<T>> {
     /// Adds a member. Returns true if it was not in before. `O(log n)`.

@@ -569,7 +569,9 @@ impl<K: Key, V: Value> Newtype for RichText<K, V> {
         *before.parts.text.inner_mut() = DotStore::before(&*text, &change.text, earlier);
         for (name, change) in change.marks.iter() {
             let named = marks.get(name).unwrap_or(&nothing).named_by(change, earlier);
-            before.parts.marks.children.extend((!named.is_empty()).then(|| (name.clone(), named)));
+            if !named.is_empty() {
+                before.parts.marks.children.insert(name.clone(), named);
+            }
         }
         before
     }

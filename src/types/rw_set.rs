@@ -5,12 +5,12 @@
 //!              "bob" -> { A:6 = in }                 has replaced the operations that A had seen
 //! ```
 
-use alloc::collections::{BTreeSet, btree_map};
+use alloc::collections::BTreeSet;
 use core::borrow::Borrow;
 use core::fmt;
 
 use crate::kernel::{
-    DotMap, DotMapChange, Dots, DotsChange, Edit, Key, Newtype, Reverting, Settled, Settling,
+    DotMap, DotMapChange, Dots, DotsChange, Edit, Entries, Key, Newtype, Reverting, Settled, Settling,
 };
 
 /// A set in which removing wins.
@@ -108,7 +108,7 @@ impl<T> RwSet<T> {
 }
 
 type Iter<'a, T> =
-    core::iter::FilterMap<btree_map::Iter<'a, T, Dots<bool>>, fn((&'a T, &'a Dots<bool>)) -> Option<&'a T>>;
+    core::iter::FilterMap<Entries<'a, T, Dots<bool>>, fn((&'a T, &'a Dots<bool>)) -> Option<&'a T>>;
 
 impl<T: Ord + Clone> Edit<'_, RwSet<T>> {
     /// Adds a member. Returns true if it was not in before. `O(log n)`.

@@ -234,7 +234,7 @@ fn records_with_little_in_them() {
     };
     assert_eq!(both::<Map<String, Wide>>(some), [true; 2]);
     let chains = |map: &mut Edit<'_, Map<u16, Tree>>| (0..300).for_each(|n| write(&mut map.entry(n), 60));
-    assert_eq!(both::<Map<u16, Tree>>(chains), [false; 2]);
+    assert_eq!(both::<Map<u16, Tree>>(chains), [true, false]);
 }
 
 #[test]

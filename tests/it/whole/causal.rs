@@ -196,7 +196,7 @@ fn panics_everywhere(writer: &mut Writing, now: u64, keys: u8, transaction: u64,
 #[test]
 fn a_transaction_that_panics_anywhere_leaves_nothing() {
     let mut panics = 0;
-    for (seed, keys) in (0..46).map(|seed| (seed, 6)).chain((100..107).map(|seed| (seed, 100))) {
+    for (seed, keys) in (0..58).map(|seed| (seed, 6)).chain((100..108).map(|seed| (seed, 100))) {
         let (mut numbers, mut writers) = (Numbers(seed), writers());
         let mut twins = self::writers();
         for now in 0..6 {
