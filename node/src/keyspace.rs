@@ -22,25 +22,24 @@ pub(crate) mod types;
 mod unstored;
 
 use std::borrow::Cow;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::ops::{Bound, Range};
 
 use rejoin::kernel::Handle;
 use rejoin::kernel::{Boxed, DotMap};
 use rejoin::replica::LogBudget;
-use rejoin::{EditError, LwwRegister, OrSet, Replica, Version};
+use rejoin::{EditError, OrSet, Replica, Version};
 
 use crate::error::{Cause, Error};
 use crate::keyspace::changes::Changes;
 use crate::keyspace::entry::{
-    Added, Blob, Collections, Entry, Field, Keys, ListPosition, NEVER, View, begin, clear, delete, expire,
-    view,
+    Added, Blob, Collections, Entry, Field, Item, Keys, ListPosition, NEVER, View, begin, clear, delete,
+    expire, view,
 };
 use crate::keyspace::events::{Events, Stats};
 use crate::keyspace::expiry::{Index, Permit, Slot, TOMBSTONE, deadline_of};
 use crate::keyspace::lazy_free::Flush;
-use crate::keyspace::ranks::Ranks;
 use crate::keyspace::sharding::{CLUSTER, Roots, Sharding};
 use crate::system::clock;
 
@@ -50,9 +49,6 @@ const LOG: usize = 3 << 20;
 
 /// The maximum number of entries that one iteration of the event loop purges.
 const MAX_PURGED: usize = 1_000;
-
-/// The maximum number of sorted sets whose ranks are cached.
-const MAX_CACHED_RANKS: usize = 4_096;
 
 pub(crate) struct Keyspace {
     sharding: Sharding,
@@ -71,7 +67,6 @@ pub(crate) struct Keyspace {
     loaded: Roots,
     /// The time of this iteration, in milliseconds since the Unix epoch.
     now: u64,
-    ranks: HashMap<Blob, Ranks>,
     /// The budget that the logs of the shards share; `None` while there are no logs.
     logs: Option<LogBudget>,
     /// Keys that are being removed, and that readers no longer see.
@@ -101,7 +96,6 @@ impl Keyspace {
             writes: 0,
             loaded: sharding.all().chain([CLUSTER]).collect(),
             now: clock(),
-            ranks: HashMap::new(),
             logs: None,
             hidden: BTreeSet::new(),
             flush: None,
@@ -214,13 +208,14 @@ impl Keyspace {
         *self.replica_mut(root) = replica;
         if root != CLUSTER {
             self.reindex(root);
+            self.prepare_ranks(root);
         }
         self.loaded.insert(root);
     }
 
     /// Takes a shard out of memory, once it is stored.
     pub(crate) fn unload(&mut self, shard: usize) -> Replica<Keys> {
-        self.ranks.retain(|key, _| self.sharding.of(key) != shard);
+        self.changes.end_watches(|key| self.sharding.of(key) == shard);
         self.indexes[shard] = Index::default();
         self.loaded.remove(shard);
         self.unstored.remove(shard);
@@ -271,7 +266,7 @@ impl Keyspace {
         self.part(key, View::hash)
     }
 
-    pub(crate) fn list(&self, key: &[u8]) -> Result<Option<&DotMap<ListPosition, LwwRegister<Blob>>>, Error> {
+    pub(crate) fn list(&self, key: &[u8]) -> Result<Option<&DotMap<ListPosition, Item>>, Error> {
         self.part(key, View::list)
     }
 
@@ -295,12 +290,7 @@ impl Keyspace {
 
     fn edit<R>(&mut self, key: &[u8], replaces: bool, write: impl FnOnce(&mut Handle<'_, Entry>) -> R) -> R {
         let (shard, now) = (self.of(key), self.now);
-        if !self.ranks.is_empty() {
-            // They are derived from the value, and computed again when they are needed.
-            self.ranks.remove(key);
-        }
         let was_absent = self.events.is_enabled(b'n') && !self.has(key);
-        self.record_write(key);
         let is_hidden = !self.hidden.is_empty() && self.hidden.remove(key) || self.is_flushed(key);
         let written = self.writer_of(shard).try_edit_at(now, |keys| {
             keys.entry(key.into()).edit(|entry| {
@@ -322,6 +312,10 @@ impl Keyspace {
                 Ok((value, before, deadline_of(view(entry))))
             })
         });
+        // A request that has changed nothing must not abort the transactions that watch the key.
+        if written.as_ref().is_ok_and(|commit| !commit.events().is_empty()) {
+            self.record_write(key);
+        }
         match written.map(|commit| commit.value) {
             Ok((value, before, after)) => {
                 if before != after {
@@ -374,7 +368,6 @@ impl Keyspace {
         write: impl FnOnce(&mut Handle<'_, Entry>),
     ) -> Result<(), Error> {
         let shard = self.of(key);
-        self.ranks.remove(key);
         self.record_write(key);
         let now = self.now;
         let written = self.writer_of(shard).try_edit_at(now, |keys| {
@@ -401,7 +394,6 @@ impl Keyspace {
     fn erase(&mut self, key: &[u8]) {
         let (shard, now) = (self.of(key), self.now);
         self.hidden.remove(key);
-        self.ranks.remove(key);
         self.changes.add(key);
         self.writer_of(shard).edit_at(now, |keys| keys.entry(key.into()).edit(delete));
         self.index(shard, key);
@@ -491,19 +483,6 @@ impl Keyspace {
         self.iter(self.sharding.all()).next().map(|(key, _)| key)
     }
 
-    /// Returns the ranks of a sorted set. They are cached until the set changes.
-    pub(crate) fn ranks(&mut self, key: &[u8]) -> Option<&Ranks> {
-        if !self.ranks.contains_key(key) {
-            let ranks = Ranks::of(self.get(key)?.view().sorted()?);
-            // Dropping all of them is simple, and a cache this large is rare.
-            if self.ranks.len() >= MAX_CACHED_RANKS {
-                self.ranks.clear();
-            }
-            self.ranks.insert(key.into(), ranks);
-        }
-        self.ranks.get(key)
-    }
-
     /// Returns a token of a key's value. It changes with each write to the key, also on other
     /// nodes.
     pub(crate) fn token(&self, key: &[u8]) -> Version {
@@ -522,7 +501,6 @@ impl Keyspace {
     pub(crate) fn touched(&mut self, shard: usize, before: &Version) -> Option<Vec<(Blob, Option<u64>)>> {
         // The log may not reach back to `before`. Then any key may have changed.
         let Some(delta) = self.all[shard].since(before) else {
-            self.ranks.clear();
             self.changes.add_all();
             self.reindex(shard);
             let hidden: Vec<Blob> = self.hidden.iter().filter(|key| self.of(key) == shard).cloned().collect();
@@ -534,9 +512,6 @@ impl Keyspace {
             return None;
         };
         let touch = |(key, _): (&Blob, _)| {
-            if !self.ranks.is_empty() {
-                self.ranks.remove(key);
-            }
             self.record_write(key);
             let deadline = self.index(shard, key);
             self.reveal(key, before);
@@ -622,7 +597,6 @@ impl Keyspace {
             });
         }
         for (deadline, key) in &due {
-            self.ranks.remove(key);
             self.changes.add(key);
             self.index(shard, key);
             if *deadline != TOMBSTONE {
@@ -651,33 +625,9 @@ pub(crate) fn after<'a, S>(
     keys.range::<[u8]>((first, Bound::Unbounded))
 }
 
-/// Returns a random key with its value. In a large map, it draws a byte string between the first
-/// and the last key, and then one of the next `NEAR` keys. Keys after a gap are therefore more
-/// likely.
+/// Returns a random key with its value. All are equally likely. `O(log n)`.
 pub(crate) fn random<S>(keys: &DotMap<Blob, S>) -> Option<(&Blob, &S)> {
-    const NEAR: usize = 1_024;
-
-    let len = keys.len();
-    if len <= NEAR {
-        return keys.iter().nth(fastrand::usize(..len.max(1)));
-    }
-    let (first, last) = (keys.iter().next()?.0, keys.iter().next_back()?.0);
-    let common = first.iter().zip(&**last).take_while(|(a, b)| a == b).count();
-    // All keys begin with the same `common` bytes, so the place is drawn from the eight that
-    // follow.
-    let number = |key: &[u8]| {
-        let mut digits = [0; 8];
-        let rest = &key[common..key.len().min(common + 8)];
-        digits[..rest.len()].copy_from_slice(rest);
-        u64::from_be_bytes(digits)
-    };
-    let place = fastrand::u64(number(first)..=number(last));
-    let start = [&first[..common], &place.to_be_bytes()].concat();
-    let skipped = fastrand::usize(..NEAR);
-    keys.range::<[u8]>((Bound::Included(&*start), Bound::Unbounded))
-        .nth(skipped)
-        // There may be fewer keys after the place.
-        .or_else(|| keys.iter().nth(skipped))
+    keys.iter().nth(fastrand::usize(..keys.len().max(1)))
 }
 
 #[cfg(test)]

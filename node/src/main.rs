@@ -29,6 +29,8 @@ mod ticket;
 mod tls;
 
 /// The allocator. It takes less memory and time than the system's: see `docs/decisions/server.md`.
+/// Unit tests have that of `allocation_counter`.
+#[cfg(not(test))]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

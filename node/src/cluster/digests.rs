@@ -67,7 +67,10 @@ impl Slice {
 
     fn add_value(&mut self, value: View<'_>) {
         self.bytes.extend([value.expires_at(), value.len() as u64].map(u64::to_le_bytes).as_flattened());
-        value.read().iter().for_each(|text| self.add(text));
+        if let Some(text) = value.text() {
+            self.bytes.extend((text.len() as u32).to_le_bytes());
+            self.add(&text.get(0..MAX_TEXT_BYTES));
+        }
         value
             .set()
             .into_iter()

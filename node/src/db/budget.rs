@@ -112,11 +112,18 @@ pub(crate) fn size_of_all<T: AsRef<[u8]>>(elements: impl IntoIterator<Item = T>)
 
 /// Returns the estimated memory for a value.
 pub(crate) fn size_of_value(view: View<'_>) -> usize {
+    size_from_samples(view, usize::MAX)
+}
+
+/// Does the same, but measures only the first members of a collection.
+pub(crate) fn size_from_samples(view: View<'_>, samples: usize) -> usize {
     let members = view.set().into_iter().flat_map(|set| set.iter());
     let items = view.list().into_iter().flat_map(|items| items.iter()).filter_map(|(_, item)| item.get());
     let fields = [view.hash(), view.sorted()].into_iter().flatten().flat_map(|fields| fields.iter());
-    let fields: usize = fields.map(|(name, value)| name.len() + value.read().len() + ELEMENT_BYTES).sum();
-    ELEMENT_BYTES + view.read().map_or(0, |text| text.len()) + size_of_all(members.chain(items)) + fields
+    let fields = fields.map(|(name, value)| name.len() + value.read().len());
+    let measured: usize = members.chain(items).map(|bytes| bytes.len()).chain(fields).take(samples).sum();
+    let contents = if view.len() > samples { measured / samples * view.len() } else { measured };
+    (1 + view.len()) * ELEMENT_BYTES + view.text().map_or(0, |text| text.len()) + contents
 }
 
 /// The memory of the process, in bytes. Measuring it takes too long for each write.

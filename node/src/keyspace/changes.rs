@@ -9,6 +9,7 @@
 //! for each client.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Weak};
 
 use super::entry::Blob;
 
@@ -28,11 +29,26 @@ pub(crate) struct Changes {
     known: u64,
     /// The time of the last request; `None` while nothing is recorded.
     requested_at: Option<u64>,
+    /// The keys that have not changed since a [`Watch`] began.
+    watched: HashMap<Blob, Arc<()>>,
+}
+
+/// Notices the next change of one key, at no cost that depends on its value.
+pub(crate) struct Watch(Weak<()>);
+
+impl Watch {
+    /// Returns true if the key has changed, or may have.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.0.strong_count() == 0
+    }
 }
 
 impl Changes {
     /// Records a change of a key.
     pub(crate) fn add(&mut self, key: &[u8]) {
+        if !self.watched.is_empty() {
+            self.watched.remove(key);
+        }
         // Recording takes time with each write, and usually no client watches.
         if self.requested_at.is_none() {
             return;
@@ -55,8 +71,18 @@ impl Changes {
 
     /// Records that any key may have changed.
     pub(crate) fn add_all(&mut self) {
+        self.watched.clear();
         self.last += 1;
         self.forget();
+    }
+
+    pub(crate) fn watch(&mut self, key: &[u8]) -> Watch {
+        Watch(Arc::downgrade(self.watched.entry(key.into()).or_default()))
+    }
+
+    /// Ends the watches of keys whose changes will not be reported.
+    pub(super) fn end_watches(&mut self, is_ended: impl Fn(&[u8]) -> bool) {
+        self.watched.retain(|key, _| !is_ended(key));
     }
 
     fn forget(&mut self) {
@@ -74,7 +100,8 @@ impl Changes {
     pub(crate) fn now(&mut self, time: u64) -> u64 {
         if self.requested_at.replace(time).is_none() {
             // Changes before this moment were not recorded.
-            self.add_all();
+            self.last += 1;
+            self.forget();
         }
         self.last
     }
@@ -94,6 +121,7 @@ impl Changes {
 
     /// Stops recording if there was no request for a while, and no client waits.
     pub(crate) fn rest(&mut self, time: u64, is_awaited: bool) {
+        self.watched.retain(|_, watch| Arc::weak_count(watch) > 0);
         if is_awaited {
             self.requested_at = self.requested_at.map(|_| time);
         } else if self.requested_at.is_some_and(|requested_at| requested_at + IDLE < time) {

@@ -3,8 +3,8 @@
 //! ```text
 //! Keys    key -> Entry, behind a pointer
 //! Entry   text   the latest SET, with its expiry
-//!         more   everything else, behind a pointer: numbers that were added, the expiry that EXPIRE has set, and the members
-//!                of a set, a hash, a list or a sorted set
+//!         more   everything else, behind a pointer: numbers that were added, the expiry that EXPIRE has set, the changed
+//!                pages of a large text, and the members of a set, a hash, a list or a sorted set
 //! ```
 //!
 //! | one node | another node, concurrently | both read |
@@ -19,22 +19,28 @@
 //! | `EXPIRE k 10` | `DEL k`, and after the deadline `INCR k` | 1, without an expiry: the value has begun later |
 
 pub(crate) mod decimal;
+mod item;
 mod list_position;
+pub(crate) mod pages;
+mod parts;
+mod sorted;
 
 use std::borrow::Cow;
 
-use rejoin::kernel::{Boxed, DotMap, Dots, Newtype};
-use rejoin::kernel::{DotsChange, EditContext, Handle, Settled, Settling};
-use rejoin::observe::{Comparison, Diff, Observe};
-use rejoin::{Counter, DotStore, Edit, LwwRegister, MvRegister, OrSet, Total, element, record};
+use rejoin::kernel::{Boxed, DotMap, Handle, Newtype};
+use rejoin::{Counter, DotStore, Edit, LwwRegister, MvRegister, OrSet, element, record};
 
 use self::decimal::{Decimal, float, integer, text_of};
+pub(crate) use self::item::Item;
 pub(crate) use self::list_position::ListPosition;
+use self::pages::{MAX_WHOLE_BYTES, Pages, Patch, Text, base_of};
+use self::parts::Parts;
+pub(crate) use self::sorted::Sorted;
 pub(crate) use super::blob::{Blob, LongBlob};
 use super::members::Members;
 
-/// All keys of a shard. Entries are behind pointers, since the tree nodes of a map that grows in
-/// the order of its keys are half empty. An entry takes 80 bytes.
+/// All keys of a shard. Entries are behind pointers, since the nodes of the tree have spare room. An
+/// entry takes 80 bytes.
 pub(crate) type Keys = DotMap<Blob, Boxed<Entry>>;
 
 record! {
@@ -54,9 +60,10 @@ record! {
         pub(crate) expires_at: MvRegister<Deadline>,
         pub(crate) set: OrSet<Blob>,
         pub(crate) hash: DotMap<Blob, Field>,
-        pub(crate) list: DotMap<ListPosition, LwwRegister<Blob>>,
+        pub(crate) list: DotMap<ListPosition, Item>,
         /// The members of a sorted set, with their scores.
-        pub(crate) sorted: DotMap<Blob, Field>,
+        pub(crate) sorted: Boxed<Sorted>,
+        pub(crate) pages: Boxed<Pages>,
         /// The nodes of the store, in one entry of the cluster's replica. Without the map, each write
         /// to any key would build and drop an empty change for each field of `Members`.
         pub(crate) members: Boxed<DotMap<(), Members>>,
@@ -151,80 +158,38 @@ impl StringValue {
     }
 }
 
-/// Decimal numbers that were added. Their sum is exact.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Parts(Dots<Total<f64>>);
-
-impl Newtype for Parts {
-    type Inner = Dots<Total<f64>>;
-
-    fn inner(&self) -> &Self::Inner {
-        &self.0
-    }
-
-    fn inner_mut(&mut self) -> &mut Self::Inner {
-        &mut self.0
-    }
-
-    fn into_inner(self) -> Self::Inner {
-        self.0
-    }
-
-    const SETTLED: Settled = Settled::Combined;
-
-    fn settle_facts(&mut self, settling: &Settling) {
-        // The sum is exact, so it does not depend on which increments are combined first. If it is
-        // no float, they stay apart.
-        self.0.fold(settling, |a, b| {
-            let sum = Decimal::of(a.get())?.checked_add(Decimal::of(b.get())?)?;
-            let float = float(sum.to_string().as_bytes())?;
-            (Decimal::of(float) == Some(sum)).then(|| Total::new(float))
-        });
-    }
-
-    fn clear_facts(&mut self, change: &mut DotsChange<Total<f64>>, cx: &EditContext<'_>) {
-        // The sum here may consist of numbers that other nodes still have apart. All of them must
-        // go.
-        self.0.clear_folded(change, cx);
-    }
-}
-
-impl Observe for Parts {
-    type Diff = Diff<Dots<Total<f64>>>;
-
-    fn diff(parts: Comparison<'_, Self>) -> Self::Diff {
-        Dots::diff(parts.inner())
-    }
-}
-
 impl Added {
+    /// Returns the number of increments that are stored.
+    pub(crate) fn len(&self) -> usize {
+        self.whole.inner().len() + self.parts.get().map_or(0, |parts| parts.inner().len())
+    }
+
     fn has_parts(&self) -> bool {
-        self.parts.get().is_some_and(|parts| !parts.0.is_empty())
+        self.parts.get().is_some_and(|parts| !parts.is_empty())
+    }
+
+    /// Returns the sum if it consists of integers. Most do, and need no decimal arithmetic.
+    fn to_integer(&self, text: &[u8]) -> Option<i128> {
+        // Each node checks its own sum. Concurrent increments can still exceed an `i64` together.
+        integer(text).filter(|_| !self.has_parts()).map(|number| i128::from(number) + self.whole.get())
     }
 
     /// Returns the sum of a number and everything that was added to it; `None` if the text is no
     /// number.
     fn to(&self, text: &[u8]) -> Option<String> {
-        let parts = || self.parts.get().into_iter().flat_map(|parts| parts.0.values()).map(|part| part.get());
-        // Most counters are integers, which need no decimal arithmetic.
-        if !self.has_parts()
-            && let Some(number) = integer(text)
-        {
-            // Each node checks its own sum. Concurrent increments can still exceed an `i64`
-            // together.
-            return Some((i128::from(number) + self.whole.get()).to_string());
+        if let Some(sum) = self.to_integer(text) {
+            return Some(itoa::Buffer::new().format(sum).into());
         }
-        let number = float(text)?;
+        let (number, parts) = (float(text)?, self.parts.get());
         // Decimals give the same sum in any order. Very large numbers do not fit in one, and are
         // added as floats.
-        let exact = parts().try_fold(Decimal::whole(self.whole.get()), |sum, part| {
-            Some(sum.and_then(|sum| sum.checked_add(Decimal::of(part)?)))
-        });
-        if let Some(sum) = exact.flatten().and_then(|sum| sum.checked_add(Decimal::parse(text)?)) {
-            return Some(sum.to_string());
-        }
-        #[allow(clippy::cast_precision_loss, reason = "such sums are beyond the precision anyway")]
-        Some(text_of(number + self.whole.get() as f64 + parts().sum::<f64>()))
+        let exact = || {
+            let added = parts.map_or(Some(Decimal::default()), Parts::sum)?;
+            added.checked_add(Decimal::whole(self.whole.get())?)?.checked_add(Decimal::parse(text)?)
+        };
+        let rounded =
+            || number + self.whole.get() as f64 + parts.into_iter().flat_map(Parts::values).sum::<f64>();
+        Some(exact().map_or_else(|| text_of(rounded()), |sum| sum.to_string()))
     }
 }
 
@@ -243,7 +208,11 @@ impl Field {
 
     /// Returns the score of a member.
     pub(crate) fn score(&self) -> f64 {
-        float(&self.read()).unwrap_or_default()
+        let text = self.text.get().map_or(&b"0"[..], |text| &text.bytes);
+        match self.added.get().and_then(|added| added.to_integer(text)) {
+            Some(sum) => sum as f64,
+            None => float(&self.read()).unwrap_or_default(),
+        }
     }
 }
 
@@ -289,16 +258,38 @@ pub(crate) fn view<'a>(entry: &'a Handle<'_, Entry>) -> View<'a> {
 }
 
 impl<'a> View<'a> {
-    /// Returns the text or number.
+    /// Returns the text or number. One with changed pages is copied: see [`text`](Self::text).
     pub(crate) fn read(self) -> Option<Cow<'a, [u8]>> {
-        read(self.text.get().map(|text| &*text.bytes), self.added())
+        let Some(text) = self.paged().map(Text::into_bytes) else {
+            return read(self.text.get().map(|text| &*text.bytes), self.added());
+        };
+        let sum = self.added().filter(|added| !added.is_empty()).and_then(|added| added.to(&text));
+        Some(sum.map_or(text, |sum| sum.into_bytes().into()))
+    }
+
+    /// Returns the text or number, to read a part of it.
+    pub(crate) fn text(self) -> Option<Text<'a>> {
+        self.paged().filter(|_| !self.has_increments()).or_else(|| self.read().map(Text::plain))
+    }
+
+    fn paged(self) -> Option<Text<'a>> {
+        Text::paged(self.text, self.more?.pages.get()?)
+    }
+
+    /// Returns true if there are changed pages, of this text or of a former one.
+    pub(crate) fn has_pages(self) -> bool {
+        self.more.is_some_and(|more| !more.pages.is_empty())
+    }
+
+    fn has_increments(self) -> bool {
+        self.added().is_some_and(|added| !added.is_empty())
     }
 
     /// Returns the text as an integer, with everything that was added; `None` if it is none.
     pub(crate) fn whole(self) -> Option<i64> {
         let added = self.added();
         // The decimal parts may add up to an integer.
-        if added.is_some_and(|added| added.has_parts()) {
+        if added.is_some_and(|added| added.has_parts()) || self.has_pages() {
             return integer(&self.read()?);
         }
         let text = self.text.get().map_or(Some(0), |text| integer(&text.bytes))?;
@@ -307,12 +298,12 @@ impl<'a> View<'a> {
 
     /// Returns true if the text is a JSON value other than a string.
     pub(crate) fn is_json(self) -> bool {
-        self.text.get().is_some_and(StringValue::is_json)
+        self.text.get().is_some_and(StringValue::is_json) && self.paged().is_none()
     }
 
     /// Returns true if the text is a file.
     pub(crate) fn is_file(self) -> bool {
-        self.text.get().is_some_and(StringValue::is_file)
+        self.text.get().is_some_and(StringValue::is_file) && self.paged().is_none()
     }
 
     pub(crate) fn set(self) -> Option<&'a OrSet<Blob>> {
@@ -323,17 +314,23 @@ impl<'a> View<'a> {
         self.more.map(|more| &more.hash).filter(|hash| !hash.is_empty())
     }
 
-    pub(crate) fn list(self) -> Option<&'a DotMap<ListPosition, LwwRegister<Blob>>> {
+    pub(crate) fn list(self) -> Option<&'a DotMap<ListPosition, Item>> {
         self.more.map(|more| &more.list).filter(|items| !items.is_empty())
     }
 
     pub(crate) fn sorted(self) -> Option<&'a DotMap<Blob, Field>> {
-        self.more.map(|more| &more.sorted).filter(|members| !members.is_empty())
+        self.ranked().map(Sorted::inner)
+    }
+
+    /// Returns the sorted set with its ranks.
+    pub(crate) fn ranked(self) -> Option<&'a Sorted> {
+        self.more?.sorted.get().filter(|sorted| !sorted.is_empty())
     }
 
     /// Returns the number of members and items.
     pub(crate) fn len(self) -> usize {
-        self.more.map_or(0, |more| more.set.len() + more.hash.len() + more.list.len() + more.sorted.len())
+        let sorted = self.sorted().map_or(0, DotMap::len);
+        self.more.map_or(0, |more| more.set.len() + more.hash.len() + more.list.len() + sorted)
     }
 
     /// Returns the type; `None` if there is no value.
@@ -446,6 +443,28 @@ pub(crate) fn rewrite(entry: &mut Handle<'_, Entry>, bytes: impl Into<LongBlob>)
     entry.more.edit(|more| more.expires_at.set(deadline));
 }
 
+/// Writes bytes into a text, which zeros lengthen as far as needed. The expiry stays.
+pub(crate) fn patch(entry: &mut Handle<'_, Entry>, patches: &[Patch<'_>]) {
+    let old = view(entry);
+    let text = old.text().unwrap_or_default();
+    if text.len_with(patches) <= MAX_WHOLE_BYTES {
+        return rewrite(entry, text.patched(patches));
+    }
+    let (pages, expires_at) = (text.patched_pages(patches), old.expires_at());
+    if old.text.is_empty() || old.has_increments() {
+        // Pages apply to a text that was set, and not to a sum.
+        rewrite(entry, text.into_bytes().into_owned());
+    } else if expires_at != NEVER {
+        // Like each write that keeps a deadline, this one writes it again.
+        expire(entry, expires_at);
+    }
+    if let Some(base) = base_of(&entry.text) {
+        entry.more.edit(|more| {
+            more.pages.edit(|all| pages.for_each(|(index, page)| all.entry((base, index)).set(page)))
+        });
+    }
+}
+
 fn clear_all_but_text_and_expiry(entry: &mut Handle<'_, Entry>) {
     entry.more.edit(|more| {
         more.added.whole.reset();
@@ -454,6 +473,7 @@ fn clear_all_but_text_and_expiry(entry: &mut Handle<'_, Entry>) {
         more.hash.clear();
         more.list.clear();
         more.sorted.clear();
+        more.pages.clear();
     });
 }
 
@@ -483,18 +503,21 @@ pub(crate) fn copy(entry: &mut Handle<'_, Entry>, from: &Entry) {
         let text = if from.is_json() { text.json() } else { text };
         entry.text.set(if from.is_file() { text.file() } else { text });
     }
-    let copy = |into: &mut Edit<'_, DotMap<Blob, Field>>, from: Option<&DotMap<Blob, Field>>| {
-        for (key, value) in from.into_iter().flat_map(DotMap::iter) {
-            set_field(into, key, &*value.read());
-        }
-    };
     if from.kind().is_some_and(|kind| kind != Kind::Text) {
         entry.more.edit(|more| {
             more.set.extend(from.set().into_iter().flat_map(OrSet::iter).cloned());
-            copy(&mut more.hash, from.hash());
-            copy(&mut more.sorted, from.sorted());
-            for (place, item) in from.list().into_iter().flat_map(DotMap::iter) {
-                item.get().into_iter().for_each(|item| more.list.entry(place.clone()).set(item.clone()));
+            for (name, value) in from.hash().into_iter().flatten() {
+                set_field(&mut more.hash, name, &*value.read());
+            }
+            for (member, score) in from.sorted().into_iter().flatten() {
+                more.sorted.edit(|sorted| {
+                    Sorted::edit(sorted, member, |scores, _| set_field(scores, member, &*score.read()))
+                });
+            }
+            for (place, item) in from.list().into_iter().flatten() {
+                item.get()
+                    .into_iter()
+                    .for_each(|item| Item::create(more.list.entry(place.clone()), item.clone()));
             }
         });
         if from.expires_at() != NEVER {
@@ -515,7 +538,7 @@ pub(crate) fn add(added: &mut Handle<'_, Added>, whole: i64, part: f64) {
         added.whole.add(whole);
     }
     if part != 0.0 {
-        added.parts.edit(|parts| parts.inner().add(Total::new(part)));
+        added.parts.edit(|parts| Parts::add(parts, part));
     }
 }
 
@@ -557,6 +580,7 @@ mod tests {
     #[test]
     fn an_entry_takes_no_more_than_an_allocator_gives() {
         assert_eq!((size_of::<Entry>(), size_of::<Field>()), (80, 56));
+        assert_eq!(size_of::<(ListPosition, Item)>(), 48);
     }
 
     #[test]

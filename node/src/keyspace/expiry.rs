@@ -42,7 +42,8 @@ pub(crate) struct Index {
 pub(crate) fn deadline_of(entry: View<'_>) -> Option<u64> {
     match entry.kind() {
         Some(_) => Some(entry.expires_at()).filter(|expires_at| *expires_at != NEVER),
-        None => entry.has_deadline().then_some(TOMBSTONE),
+        // Pages remain if another node has deleted their text concurrently.
+        None => (entry.has_deadline() || entry.has_pages()).then_some(TOMBSTONE),
     }
 }
 

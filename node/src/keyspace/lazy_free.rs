@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use std::ops::{Bound, Range};
 
 use rejoin::Version;
-use rejoin::kernel::{Boxed, DotMap, Handle};
+use rejoin::kernel::{Boxed, DotMap, Handle, Newtype};
 
-use super::entry::{Added, Blob, Collections, ListPosition, NEVER, delete};
+use super::entry::{Added, Blob, Collections, ListPosition, NEVER, Sorted, delete};
 use super::expiry::deadline_of;
 use super::{Keyspace, Position, after};
 
@@ -81,7 +81,8 @@ impl Keyspace {
                 more.set.clear();
                 more.list.clear();
                 more.hash.retain(|name, _| kept.contains(name));
-                more.sorted.retain(|member, _| kept.contains(member));
+                more.sorted.edit(|sorted| sorted.inner().retain(|member, _| kept.contains(member)));
+                more.pages.clear();
             });
         });
         debug_assert!(removed.is_ok(), "only a counter with later increments can be stale");
@@ -93,7 +94,6 @@ impl Keyspace {
         let is_large = self.get(key).is_some_and(|entry| entry.view().len() > MAX_REMOVED_MEMBERS);
         if is_large {
             self.hidden.insert(key.into());
-            self.ranks.remove(key);
             self.changes.add(key);
             self.notify(b'g', "del", key);
         }
@@ -116,15 +116,16 @@ impl Keyspace {
         let members: Vec<Blob> = more.set.iter().take(MAX_REMOVED_MEMBERS).cloned().collect();
         let fields: Vec<Blob> =
             more.hash.iter().take(MAX_REMOVED_MEMBERS).map(|(name, _)| name.clone()).collect();
-        let ranked: Vec<Blob> =
-            more.sorted.iter().take(MAX_REMOVED_MEMBERS).map(|(member, _)| member.clone()).collect();
+        let scores = more.sorted.get().into_iter().flat_map(Sorted::inner);
+        let ranked: Vec<Blob> = scores.take(MAX_REMOVED_MEMBERS).map(|(member, _)| member.clone()).collect();
         let places: Vec<ListPosition> =
             more.list.iter().take(MAX_REMOVED_MEMBERS).map(|(place, _)| place.clone()).collect();
         self.writer_of(shard).edit_at(now, |keys| {
             let write = |more: &mut Handle<'_, Collections>| {
                 members.iter().for_each(|member| _ = more.set.remove(member));
                 fields.iter().for_each(|name| _ = more.hash.remove(name));
-                ranked.iter().for_each(|member| _ = more.sorted.remove(member));
+                more.sorted
+                    .edit(|sorted| ranked.iter().for_each(|member| _ = Sorted::remove(sorted, member)));
                 places.iter().for_each(|place| _ = more.list.remove(place));
             };
             keys.entry(key.clone()).edit(|entry| entry.more.edit(write));
@@ -137,7 +138,6 @@ impl Keyspace {
     pub(crate) fn clear(&mut self, shards: Range<usize>) {
         // This removes everything that an unfinished flush would remove.
         self.flush.take_if(|_| shards.len() == self.all.len());
-        self.ranks.clear();
         self.changes.add_all();
         let now = self.now;
         for shard in shards {
@@ -160,7 +160,6 @@ impl Keyspace {
         }
         let before = self.all.iter().map(|shard| shard.version().clone()).collect();
         self.flush = Some(Flush { before, next: (0, None), written: BTreeSet::new() });
-        self.ranks.clear();
         self.changes.add_all();
         true
     }

@@ -13,7 +13,6 @@ pub(crate) mod zset;
 use rejoin::Version;
 
 use super::Keyspace;
-use super::entry::decimal::text_of;
 use super::entry::{Entry, NEVER, StringValue, copy, delete, expire, set, set_field};
 use crate::error::Error;
 
@@ -91,8 +90,10 @@ impl Keyspace {
                 Value::Hash(all) => {
                     all.chunks_exact(2).for_each(|pair| set_field(&mut more.hash, &pair[0], &*pair[1]))
                 }
-                Value::Sorted(members) => members.into_iter().for_each(|(score, member)| {
-                    set_field(&mut more.sorted, &member, text_of(score).into_bytes())
+                Value::Sorted(members) => more.sorted.edit(|sorted| {
+                    for (score, member) in members {
+                        zset::put(sorted, &member, score, zset::Condition::default());
+                    }
                 }),
             });
             if expires_at != NEVER {

@@ -7,11 +7,11 @@ use rejoin::kernel::{Boxed, Newtype};
 use rejoin::observe::{self, Diff};
 use rejoin::persist::History;
 use rejoin::persist::folder::{Folder, FolderError};
-use rejoin::{Dot, DotStore, LwwRegister, ReplicaId};
+use rejoin::{Dot, DotStore, ReplicaId};
 
 use super::StorageError;
 use super::disk::name;
-use crate::keyspace::entry::{Added, Collections, Entry, Field, Keys, NEVER};
+use crate::keyspace::entry::{Added, Collections, Entry, Field, Item, Keys, NEVER, Sorted};
 use crate::keyspace::sharding::Sharding;
 
 /// The maximum number of characters of a value that are shown.
@@ -90,6 +90,9 @@ pub(crate) fn blame(data: &Path, key: &str) -> Result<Option<Vec<String>>, Stora
             add(vec![event], "added to the number".into());
         }
     }
+    if !parts.pages.is_empty() {
+        add(dots(history.blame(|keys| more(keys, key)?.pages.get())), "changed a part of the text".into());
+    }
     for member in &parts.set {
         let events = history.blame(|keys| more(keys, key)?.set.inner().get(member));
         add(dots(events), format!("member {}", shown(member)));
@@ -98,13 +101,13 @@ pub(crate) fn blame(data: &Path, key: &str) -> Result<Option<Vec<String>>, Stora
         let events = history.blame(|keys| more(keys, key)?.hash.get(field));
         add(dots(events), format!("{} = {}", shown(field), shown(&value.read())));
     }
-    for (member, score) in &parts.sorted {
-        let events = history.blame(|keys| more(keys, key)?.sorted.get(member));
+    for (member, score) in parts.sorted.get().into_iter().flat_map(Sorted::inner) {
+        let events = history.blame(|keys| more(keys, key)?.sorted.get()?.inner().get(member));
         add(dots(events), format!("{} with score {}", shown(member), score.score()));
     }
     for (place, item) in &parts.list {
-        let event = keys.writer(|keys| more(keys, key)?.list.get(place));
-        add(event.into_iter().collect(), format!("item {}", shown(item.get().map_or(&b""[..], |item| item))));
+        let events = history.blame(|keys| more(keys, key)?.list.get(place));
+        add(dots(events), format!("item {}", shown(item.get().map_or(&b""[..], |item| item))));
     }
     Ok(Some(all.iter().map(Written::line).collect()))
 }
@@ -148,7 +151,7 @@ fn describe(key: &[u8], diff: &observe::Entry<Diff<Entry>>, value: Option<&Entry
     };
     let (mut all, more, view) = (Vec::new(), &diff.more, value.view());
     let mut add = |what: String| all.push(format!("{key} {what}"));
-    if diff.text.is_some() || more.added != Diff::<Added>::default() {
+    if diff.text.is_some() || !more.pages.is_empty() || more.added != Diff::<Added>::default() {
         add(view.read().map_or_else(|| "has no text any more".into(), |text| format!("= {}", shown(&text))));
     }
     more.set.added.iter().for_each(|member| add(format!("+ {}", shown(member))));
@@ -161,7 +164,7 @@ fn describe(key: &[u8], diff: &observe::Entry<Diff<Entry>>, value: Option<&Entry
         }
     }
     for (place, _) in &more.list {
-        let item = view.list().and_then(|items| items.get(place)).and_then(LwwRegister::get);
+        let item = view.list().and_then(|items| items.get(place)).and_then(Item::get);
         add(item.map_or_else(|| "- an item".into(), |item| format!("+ {}", shown(item))));
     }
     // A new value records its time of creation in the same place.

@@ -33,7 +33,12 @@ fn sort_exhausts_memory() {
     let (node, _, mut client) = limited(&data);
     client.ask(&format!("RPUSH list{}", " 1".repeat(5_000)));
     client.ask("SETRANGE value1 1000000 x");
-    for options in [" GET x".repeat(10_000), " GET x".repeat(200) + " STORE to", " GET value*".into()] {
+    for options in [
+        " GET x".repeat(10_000),
+        " GET x".repeat(200) + " STORE to",
+        " GET value*".into(),
+        " BY value*".into(),
+    ] {
         assert_refused(&client.ask(&format!("SORT list{options}")));
     }
     assert!(peak(&node) < 300);
@@ -124,11 +129,8 @@ fn a_transaction_that_would_write_too_much_writes_nothing() {
     client.ask("LTRIM names 0 0");
     // Each transaction has the first commands once, and the last one many times.
     let transactions = [
-        "SETRANGE # 1000000 x",
-        "SETBIT # 8000000 1",
-        "BITFIELD # GET u8 0 SET u8 8000000 1",
-        "APPEND text x",
-        "SETBIT text 0 1",
+        "SETBIT new 8000000 1; COPY new #",
+        "BITFIELD new GET u8 0 SET u8 8000000 1; COPY new #",
         "COPY text #",
         "BITOP NOT # text",
         "SUNIONSTORE # set",
@@ -153,6 +155,11 @@ fn a_transaction_that_would_write_too_much_writes_nothing() {
         let (answer, removed) = execute(commands, 300);
         assert!(answer.starts_with("-EXECABORT") && removed == ":0", "{commands}: {answer:.100}");
     }
+    // These write only pages.
+    for commands in ["SETRANGE far# 1000000 x", "SETBIT bits# 8000000 1", "APPEND text x", "SETBIT text 0 1"]
+    {
+        assert!(execute(commands, 300).0.starts_with("[+OK"), "{commands}");
+    }
     assert!(peak(&node) < 100);
     for commands in transactions {
         assert!(execute(commands, 2).0.starts_with("[+OK"), "{commands}");
@@ -164,12 +171,12 @@ fn large_writes_stay_near_the_limit_until_they_are_stored() {
     let (data, [port, redis]) = (Data::new("rewritten"), free_ports());
     let node = start(&data, port, &["--memory", "100M", "--redis", &redis.to_string()]);
     let mut client = Redis::connect(redis);
-    client.ask("SETRANGE text 1000000 x");
+    client.ask(&format!("SET text {}", "x".repeat(1_000_000)));
     // A pipeline is stored as it goes, so nothing is refused.
-    client.0.get_mut().write_all("APPEND text x\n".repeat(60).as_bytes()).unwrap();
+    client.0.get_mut().write_all("BITOP OR text text\n".repeat(60).as_bytes()).unwrap();
     (0..60).for_each(|_| assert!(client.answer().starts_with(':')));
     for count in [3_000, 50, 40, 35, 30, 25, 20, 10] {
-        let transaction = format!("MULTI\n{}EXEC\n", "APPEND text x\n".repeat(count));
+        let transaction = format!("MULTI\n{}EXEC\n", "BITOP OR text text\n".repeat(count));
         client.0.get_mut().write_all(transaction.as_bytes()).unwrap();
         let answer = (0..count + 2).map(|_| client.answer()).last().unwrap();
         assert!(answer.starts_with("-EXECABORT") || !answer.contains("OOM"), "{count}");
@@ -205,7 +212,7 @@ fn backups_that_are_not_read_share_the_budget() {
     let options =
         ["--memory", "100M", "--shards", "1", "--durability", "none", "--redis", &redis.to_string()];
     let (node, mut client) = (start(&data, port, &options), Redis::connect(redis));
-    (0..16).for_each(|n| _ = client.ask(&format!("SETRANGE {n} 1000000 x")));
+    (0..16).for_each(|n| _ = client.ask(&format!("SET {n} {}", "x".repeat(1_000_000))));
     let unread = [(); 20].map(|()| {
         let mut stream = std::net::TcpStream::connect(("127.0.0.1", port)).unwrap();
         stream.write_all(b"GET /v1/backup HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();

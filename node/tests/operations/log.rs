@@ -54,7 +54,7 @@ fn the_log_tells_what_has_happened() {
     logged(&data, &node, "peer connected");
     let mut client = Redis::connect(redis);
     for _ in 0..6 {
-        assert_eq!(client.ask("SETRANGE large 1000000 x"), ":1000001");
+        assert_eq!(client.ask(&format!("SET large {}", "x".repeat(1_000_000))), "+OK");
     }
     logged(&data, &node, "snapshot written");
     drop(peer);

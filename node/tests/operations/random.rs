@@ -10,6 +10,7 @@ const COMMANDS: &[&str] = &[
     "SET k v EX 1000",
     "APPEND k m",
     "SETRANGE k 3 m",
+    "SETRANGE k 5000 m",
     "GETDEL k",
     "SETBIT k 9 1",
     "SET k v KEEPTTL",

@@ -38,8 +38,11 @@ impl KeyInfo {
     /// Describes a key. A value of more than `max_bytes` is left out.
     pub(super) fn new(key: &[u8], entry: Option<&Entry>, now: u64, max_bytes: usize) -> Self {
         let view = entry.map(Entry::view).filter(|view| view.kind().is_some());
-        let size = view
-            .and_then(|view| view.read().filter(|text| !is_shown(text, max_bytes)).map(|text| text.len()));
+        let text = view.and_then(|view| view.text());
+        let is_left_out = |len| {
+            text.as_ref().is_some_and(|text| len > max_bytes || !is_shown(&text.get(0..len), max_bytes))
+        };
+        let size = text.as_ref().map(|text| text.len()).filter(|len| is_left_out(*len));
         let expires_at = view.map(|view| view.expires_at()).filter(|expires_at| *expires_at != NEVER);
         KeyInfo {
             key: String::from_utf8_lossy(key).into(),
@@ -81,7 +84,13 @@ impl Sibling {
             let value = is_shown(&text.bytes, max_bytes).then(|| json_of_text(&text.bytes, text.is_json()));
             Sibling { value: value.map(raw).unwrap_or_default(), at: time.millis(), by: Some(id.to_string()) }
         };
-        writes.into_iter().map(one).collect()
+        let mut all: Vec<Sibling> = writes.into_iter().map(one).collect();
+        // Clients read the first text with its changed pages.
+        let entry = db.keys.get(key).filter(|entry| entry.view().has_pages());
+        if let (Some(first), Some(_)) = (all.first_mut(), entry) {
+            first.value = KeyInfo::new(key, entry, 0, max_bytes).value.unwrap_or_default();
+        }
+        all
     }
 }
 

@@ -249,7 +249,7 @@ pub(super) async fn read(State(node): State<Node>, parts: RequestParts, headers:
         db.keys.count_read(db.keys.has(&key));
         let (Some(entry), mut lease) = (db.keys.get(&key), Lease::default()) else { return Ok(None) };
         let value = Value::of(entry.view(), &mut lease)?;
-        Ok(value.map(|value| (value, tag(&db.keys.token(&key)), lease)))
+        Ok(value.map(|value| (value, tag(&db.keys.short_token(&key)), lease)))
     };
     let (found, token) = node.run(&parts, &[shard], work).await?;
     let Some((value, tag, mut lease)) = found else {

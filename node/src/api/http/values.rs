@@ -5,7 +5,6 @@ use std::convert::identity;
 use std::io::{self, Write};
 use std::str::Utf8Chunk;
 
-use rejoin::LwwRegister;
 use serde::{Serialize, Serializer};
 use serde_json::ser::Formatter;
 use serde_json::value::RawValue;
@@ -36,10 +35,10 @@ pub(super) enum Value {
 impl Value {
     /// Copies a value, if the lease can cover it.
     pub(super) fn of(view: View<'_>, lease: &mut Lease) -> Result<Option<Self>, ApiError> {
-        if let Some(text) = view.read() {
+        if let Some(text) = view.text() {
             lease.add(text.len())?;
             let (is_json, is_file) = (view.is_json(), view.is_file());
-            return Ok(Some(Value::Text { bytes: text.into_owned(), is_json, is_file }));
+            return Ok(Some(Value::Text { bytes: text.into_bytes().into_owned(), is_json, is_file }));
         }
         match json_of_collection(view, &mut |bytes| lease.add(bytes).is_ok()) {
             None if lease.is_short() => Err(ApiError::too_long()),
@@ -74,8 +73,8 @@ pub(super) fn json_of_text(text: &[u8], is_json: bool) -> String {
 
 /// Returns a value as JSON; `None` if it is longer than `max` bytes.
 pub(super) fn json_of(view: View<'_>, max: usize) -> Option<String> {
-    if let Some(value) = view.read() {
-        return (value.len() <= max).then(|| json_of_text(&value, view.is_json()));
+    if let Some(text) = view.text() {
+        return (text.len() <= max).then(|| json_of_text(&text.into_bytes(), view.is_json()));
     }
     let mut len = 0;
     json_of_collection(view, &mut |bytes| {
@@ -91,7 +90,7 @@ pub(super) fn json_of_collection(view: View<'_>, fits: &mut dyn FnMut(usize) -> 
         Kind::Text => None,
         Kind::Set => array(view.set()?.iter().map(|member| fitting(member, fits))),
         Kind::List => {
-            let items = view.list()?.iter().filter_map(|(_, item)| LwwRegister::get(item));
+            let items = view.list()?.iter().filter_map(|(_, item)| item.get());
             array(items.map(|item| fitting(item, fits)))
         }
         Kind::Hash => {

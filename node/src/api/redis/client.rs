@@ -11,12 +11,13 @@ use super::parser::{Reader, owned};
 use super::reply::Reply;
 use super::stream::Stream;
 use crate::cluster::quorum::Consistency;
-use crate::db::budget::{ELEMENT_BYTES, Lease};
+use crate::db::budget::{ELEMENT_BYTES, Lease, size_of_value};
 use crate::db::request::{Request, ShardList};
 use crate::error::Error;
 use crate::jetstream::ShardPin;
 use crate::keyspace::Keyspace;
-use crate::keyspace::entry::Blob;
+use crate::keyspace::changes::Watch;
+use crate::keyspace::entry::{Added, Blob, View};
 use crate::ticket::Ticket;
 
 /// A connection.
@@ -142,17 +143,29 @@ pub(super) struct Transaction {
 /// The keys of `WATCH`. `EXEC` fails if one has changed, or has found no memory.
 #[derive(Default)]
 pub(super) struct Watched {
-    /// The digest of each key's token when it was watched; `None` if it had no value.
-    tokens: BTreeMap<Blob, Option<u128>>,
+    keys: BTreeMap<Blob, Seen>,
     lease: Lease,
 }
 
+/// The state of a key when it was watched.
+enum Seen {
+    Nothing,
+    /// The digest of the token of a small value. Unlike a watch, it outlasts the closing of its shard.
+    Small(u128),
+    Large(Watch),
+}
+
 impl Watched {
-    pub(super) fn insert(&mut self, keys: &Keyspace, key: &[u8]) -> Result<(), Error> {
-        // A key that is watched again keeps its first token, so a write in between is noticed.
-        if !self.tokens.contains_key(key) {
+    pub(super) fn insert(&mut self, keys: &mut Keyspace, key: &[u8]) -> Result<(), Error> {
+        // A key that is watched again keeps its first state, so a write in between is noticed.
+        if !self.keys.contains_key(key) {
             self.lease.add(key.len() + ELEMENT_BYTES)?;
-            self.tokens.insert(key.into(), token(keys, key));
+            let seen = match keys.get(key) {
+                None => Seen::Nothing,
+                Some(entry) if is_small(entry.view()) => Seen::Small(keys.token(key).digest()),
+                Some(_) => Seen::Large(keys.changes_mut().watch(key)),
+            };
+            self.keys.insert(key.into(), seen);
         }
         Ok(())
     }
@@ -162,17 +175,30 @@ impl Watched {
     }
 
     pub(super) fn keys(&self) -> impl Iterator<Item = &Blob> {
-        self.tokens.keys()
+        self.keys.keys()
     }
 
     pub(super) fn is_unchanged(&self, keys: &Keyspace) -> bool {
-        !self.lease.is_short() && self.tokens.iter().all(|(key, before)| token(keys, key) == *before)
+        let is_same = |(key, seen): (&Blob, &Seen)| match (seen, keys.get(key)) {
+            (Seen::Nothing, None) => true,
+            (Seen::Small(digest), Some(entry)) => {
+                is_small(entry.view()) && keys.token(key).digest() == *digest
+            }
+            (Seen::Large(watch), Some(_)) => !watch.has_ended(),
+            _ => false,
+        };
+        !self.lease.is_short() && self.keys.iter().all(is_same)
     }
 }
 
-/// Returns the digest of a key's token, which also changes with the writes of other nodes.
-fn token(keys: &Keyspace, key: &[u8]) -> Option<u128> {
-    keys.has(key).then(|| keys.token(key).digest())
+/// Returns true if the token of a value, which costs as much as a copy, takes only microseconds.
+fn is_small(view: View<'_>) -> bool {
+    const MAX_FACTS: usize = 32;
+    const MAX_BYTES: usize = 32 << 10;
+
+    view.len() <= MAX_FACTS
+        && view.increments(None).map(Added::len).sum::<usize>() <= MAX_FACTS
+        && size_of_value(view) <= MAX_BYTES
 }
 
 /// A request that waits for members of a key.

@@ -23,6 +23,8 @@ mod sort;
 mod sorted;
 mod strings;
 mod table;
+#[cfg(test)]
+mod tests;
 mod transactions;
 
 pub(super) use self::pubsub::deliver;
@@ -399,66 +401,5 @@ fn one(pattern: &[u8], byte: u8) -> (usize, bool) {
         }
         [other, ..] => (1, *other == byte),
         [] => (0, false),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn patterns_match_as_in_redis() {
-        for (pattern, text, does) in [
-            ("*", "", true),
-            ("h?llo", "hello", true),
-            ("h*o", "hello to", true),
-            ("h[a-c]t", "hat", true),
-            ("h[^a-c]t", "hat", false),
-            ("h[^a-c]t", "hot", true),
-            ("a\\*b", "a*b", true),
-            ("a\\*b", "axb", false),
-            ("[abc", "b", true),
-            ("a*b*c", "a-b-b-c", true),
-            ("a*b*c", "a-b-b-d", false),
-            ("\\", "\\", true),
-        ] {
-            assert_eq!(matches(pattern.as_bytes(), text.as_bytes()), does, "{pattern} {text}");
-        }
-        assert!(!matches(&[b"a*".repeat(200), b"b".to_vec()].concat(), &b"a".repeat(100_000)), "and soon");
-    }
-
-    #[test]
-    fn a_long_pattern_does_not_hold_up_the_node() {
-        let begun = std::time::Instant::now();
-        let (text, half) = (b"a".repeat(1 << 17), b"a".repeat(1 << 16));
-        assert!(!matches(&[b"*", &half[..], b"b"].concat(), &text));
-        assert!(!matches(&[b"*[", &half[..], b"]b"].concat(), &text));
-        assert!(matches(&[b"*", &half[..]].concat(), &half));
-        assert!(begun.elapsed().as_secs() < 30, "not minutes");
-    }
-
-    #[test]
-    fn ranges_are_cut_to_what_is_there() {
-        for (start, end, found) in [
-            (0, -1, Some(0..5)),
-            (-2, 9, Some(3..5)),
-            (1, 2, Some(1..3)),
-            (3, 1, None),
-            (5, 9, None),
-            (-9, -9, None),
-            (0, -9, None),
-            (i64::MIN, i64::MAX, Some(0..5)),
-        ] {
-            assert_eq!(range(start, end, 5), found, "{start} {end}");
-        }
-        assert_eq!(range(0, -1, 0), None);
-    }
-
-    #[test]
-    fn every_command_is_found_in_any_case() {
-        assert!(
-            COMMANDS.len() > 100 && COMMANDS.keys().all(|name| find(&name.to_ascii_uppercase()).is_some())
-        );
-        assert!(find(b"nothing").is_none() && find(&[b'a'; 40]).is_none());
     }
 }

@@ -23,6 +23,12 @@ impl Decimal {
         if float.is_nan() || float.abs() >= 1e20 {
             return None;
         }
+        // A float is read from only one decimal number of up to 15 digits, so the usual ones need no text.
+        let millionths = (float * 1e6).round();
+        #[allow(clippy::float_cmp, reason = "the division rounds as reading the decimal number does")]
+        if millionths.abs() < 1e15 && millionths / 1e6 == float {
+            return Some(Decimal(i128::from(millionths as i64) * (ONE / 1_000_000)));
+        }
         // Rust prints the shortest decimal number that is read as the same float.
         let text = format!("{float}");
         let (whole, part) = text.split_once('.').unwrap_or((&text, ""));
@@ -49,16 +55,41 @@ impl Decimal {
 
 impl fmt::Display for Decimal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (whole, part) =
-            (self.0.unsigned_abs() / ONE.unsigned_abs(), self.0.unsigned_abs() % ONE.unsigned_abs());
+        let (size, one) = (self.0.unsigned_abs(), ONE.unsigned_abs());
+        let (whole, part) = (size / one, size % one);
         if self.0 < 0 {
             f.write_char('-')?;
         }
-        write!(f, "{whole}")?;
+        f.write_str(itoa::Buffer::new().format(whole))?;
         if part == 0 {
             return Ok(());
         }
-        f.write_str(format!(".{part:017}").trim_end_matches('0'))
+        f.write_char('.')?;
+        // The added 1 keeps the leading zeros.
+        f.write_str(itoa::Buffer::new().format((one + part) as u64)[1..].trim_end_matches('0'))
+    }
+}
+
+/// A sum of decimal numbers. Whether it is exact does not depend on their order.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Sum {
+    total: i128,
+    /// The number of times that the total has wrapped upwards, less those downwards.
+    wraps: i64,
+    has_large_number: bool,
+}
+
+impl Sum {
+    pub(crate) fn plus(self, number: f64) -> Self {
+        let Some(Decimal(number)) = Decimal::of(number) else {
+            return Sum { has_large_number: true, ..self };
+        };
+        let (total, has_wrapped) = self.total.overflowing_add(number);
+        Sum { total, wraps: self.wraps + if has_wrapped { number.signum() as i64 } else { 0 }, ..self }
+    }
+
+    pub(crate) fn exact(&self) -> Option<Decimal> {
+        (self.wraps == 0 && !self.has_large_number).then_some(Decimal(self.total))
     }
 }
 
@@ -85,6 +116,10 @@ pub(crate) fn text_of(float: f64) -> String {
     let size = float.abs();
     if float.is_infinite() {
         return if float > 0.0 { "inf" } else { "-inf" }.into();
+    }
+    // Most scores are integers, which are printed much faster.
+    if (1.0..1e15).contains(&size) && float.fract() == 0.0 {
+        return itoa::Buffer::new().format(float as i64).into();
     }
     if size == 0.0 || (1e-5..1e17).contains(&size) {
         return float.to_string();
@@ -113,6 +148,25 @@ mod tests {
         }
         assert_eq!(Decimal::parse(b"9007199254740993").unwrap().to_string(), "9007199254740993");
         assert!(Decimal::of(1e21).is_none() && Decimal::of(f64::INFINITY).is_none());
+    }
+
+    #[test]
+    fn a_decimal_number_is_the_shortest_text_of_its_float() {
+        let mut random = fastrand::Rng::with_seed(1);
+        for _ in 0..10_000 {
+            let float = (random.i64(..) >> random.u8(..64)) as f64 / 10_f64.powi(random.i32(0..10));
+            assert_eq!(Decimal::of(float).unwrap().to_string(), float.to_string());
+        }
+    }
+
+    #[test]
+    fn a_sum_is_exact_in_any_order_or_in_none() {
+        let sum = |rows: &[(f64, usize)]| {
+            let numbers = rows.iter().flat_map(|(number, count)| std::iter::repeat_n(*number, *count));
+            numbers.fold(Sum::default(), Sum::plus).exact()
+        };
+        assert_eq!(sum(&[(9e19, 50), (0.5, 1), (-9e19, 50)]), Decimal::of(0.5));
+        assert_eq!([sum(&[(9e19, 50)]), sum(&[(1e20, 1), (-1e20, 1)])], [None; 2]);
     }
 
     #[test]

@@ -5,45 +5,93 @@
 //! between               | 5c.. | 80.. | 80 17.. | c1..         an insertion takes bytes between those of its neighbours
 //! ```
 
-use rejoin::element;
+use std::cmp::Ordering;
+
+use rejoin::codec::{DecodeError, Element, Input, Output, Shape};
+use smallvec::SmallVec;
 
 use super::Blob;
 
-element! {
-    /// The place of an item in a list.
-    ///
-    /// Between two places there is always room for another one. Places that two nodes choose
-    /// concurrently differ, since each ends with random bytes.
-    #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-    pub(crate) struct ListPosition {
-        at: i64,
-        /// The position between two integers. It never ends with a 0, so there is room before it.
-        between: Blob,
-    }
+/// The place of an item in a list: an integer, and bytes for the position before the next integer. The
+/// bytes never end with a 0, so there is room before them.
+///
+/// Between two places there is always room for another one. Places that two nodes choose concurrently
+/// differ, since each ends with random bytes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum ListPosition {
+    /// Only the random bytes, as after a push.
+    Short(i64, [u8; 5]),
+    Long(Box<(i64, Blob)>),
 }
 
 impl ListPosition {
-    fn new(at: i64, mut between: Vec<u8>) -> Self {
-        between.extend(fastrand::u32(..).to_le_bytes());
+    fn new(at: i64, start: &[u8]) -> Self {
+        let mut between = SmallVec::<[u8; 16]>::from_slice(start);
+        between.extend_from_slice(&fastrand::u32(..).to_le_bytes());
         // With a 0 at the end, there might be no room for a place right before this one.
         between.push(fastrand::u8(1..));
-        ListPosition { at, between: between.into() }
+        ListPosition::of(at, &between)
+    }
+
+    fn of(at: i64, between: &[u8]) -> Self {
+        match between.try_into() {
+            Ok(short) => ListPosition::Short(at, short),
+            Err(_) => ListPosition::Long(Box::new((at, between.into()))),
+        }
+    }
+
+    fn parts(&self) -> (i64, &[u8]) {
+        match self {
+            ListPosition::Short(at, between) => (*at, between),
+            ListPosition::Long(long) => (long.0, &long.1),
+        }
     }
 
     /// Returns a place between two others. `None` stands for an end of the list.
     pub(crate) fn between(before: Option<&ListPosition>, after: Option<&ListPosition>) -> Self {
-        match (before, after) {
-            (None, None) => ListPosition::new(0, Vec::new()),
-            (Some(before), None) => ListPosition::new(before.at.saturating_add(1), Vec::new()),
-            (None, Some(after)) => ListPosition::new(after.at.saturating_sub(1), Vec::new()),
-            (Some(before), Some(after)) => {
-                if let Some(at) = before.at.checked_add(1).filter(|at| *at < after.at) {
-                    return ListPosition::new(at, Vec::new());
+        match (before.map(ListPosition::parts), after.map(ListPosition::parts)) {
+            (None, None) => ListPosition::new(0, &[]),
+            (Some((before, _)), None) => ListPosition::new(before.saturating_add(1), &[]),
+            (None, Some((after, _))) => ListPosition::new(after.saturating_sub(1), &[]),
+            (Some((before, between)), Some((after, limit))) => {
+                if let Some(at) = before.checked_add(1).filter(|at| *at < after) {
+                    return ListPosition::new(at, &[]);
                 }
-                let limit = (before.at == after.at).then_some(&*after.between);
-                ListPosition::new(before.at, middle(&before.between, limit))
+                ListPosition::new(before, &middle(between, (before == after).then_some(limit)))
             }
         }
+    }
+}
+
+impl PartialOrd for ListPosition {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for ListPosition {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.parts().cmp(&other.parts())
+    }
+}
+
+impl Element for ListPosition {
+    fn shape(shape: &mut Shape) {
+        shape.name("ListPosition");
+    }
+
+    fn write(&self, out: &mut Output<'_>) {
+        let (at, between) = self.parts();
+        at.write(out);
+        out.count(between.len());
+        out.put(between);
+    }
+
+    fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
+        let place = ListPosition::of(i64::read(input)?, &Blob::read(input)?);
+        input.room::<(i64, Blob)>(matches!(place, ListPosition::Long(_)).into())?;
+        Ok(place)
     }
 }
 
@@ -83,8 +131,8 @@ mod tests {
             places.insert(at, place);
         }
         assert!(places.windows(2).all(|pair| pair[0] < pair[1]));
-        assert!(places.iter().all(|place| place.between.last() != Some(&0)));
-        let longest = places.iter().map(|place| place.between.len()).max().unwrap();
+        assert!(places.iter().all(|place| place.parts().1.last() != Some(&0)));
+        let longest = places.iter().map(|place| place.parts().1.len()).max().unwrap();
         assert!(longest < 1_000, "{longest}");
     }
 }

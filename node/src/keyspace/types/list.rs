@@ -6,14 +6,14 @@
 //! | pops `a` | pops `a` | no `a`: both clients have received it |
 //! | replaces an item | removes it | the new item |
 
+use rejoin::Edit;
 use rejoin::kernel::DotMap;
-use rejoin::{Edit, LwwRegister};
 
 use crate::error::Error;
 use crate::keyspace::Keyspace;
-use crate::keyspace::entry::{Blob, ListPosition};
+use crate::keyspace::entry::{Blob, Item, ListPosition};
 
-pub(crate) type Items = DotMap<ListPosition, LwwRegister<Blob>>;
+pub(crate) type Items = DotMap<ListPosition, Item>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum End {
@@ -28,12 +28,12 @@ impl End {
     }
 
     /// Returns the item at this end.
-    pub(crate) fn of(self, items: &Items) -> Option<(&ListPosition, &LwwRegister<Blob>)> {
+    pub(crate) fn of(self, items: &Items) -> Option<(&ListPosition, &Item)> {
         if self == End::Left { items.iter().next() } else { items.iter().next_back() }
     }
 }
 
-pub(crate) fn item(register: &LwwRegister<Blob>) -> &[u8] {
+pub(crate) fn item(register: &Item) -> &[u8] {
     register.get().map_or(&[], |item| item)
 }
 
@@ -43,7 +43,7 @@ pub(super) fn add(items: &mut Edit<'_, Items>, end: End, item: &[u8]) {
         End::Left => ListPosition::between(None, items.iter().next().map(|(place, _)| place)),
         End::Right => ListPosition::between(items.iter().next_back().map(|(place, _)| place), None),
     };
-    items.entry(place).set(item.into());
+    Item::create(items.entry(place), item.into());
 }
 
 impl Keyspace {
@@ -110,8 +110,9 @@ impl Keyspace {
         item: &[u8],
         event: &'static str,
     ) -> usize {
+        let now = self.now;
         let len = self.update_members(key, |more| {
-            more.list.entry(position).set(item.into());
+            Item::set(more.list.entry(position), item.into(), now);
             more.list.len()
         });
         self.notify(b'l', event, key);

@@ -4,14 +4,31 @@
 //! |---|---|---|
 //! | sets `a` | sets `b` | the later one, by clock |
 //! | sets `a` | deletes the key | `a` |
+//!
+//! Changes within a large string merge by [pages](crate::keyspace::entry::pages).
 
 use rejoin::Version;
 
 use crate::error::Error;
 use crate::keyspace::Keyspace;
-use crate::keyspace::entry::{NEVER, StringValue, rewrite, set};
+use crate::keyspace::entry::pages::{Patch, Text};
+use crate::keyspace::entry::{NEVER, StringValue, View, patch, rewrite, set};
 
 impl Keyspace {
+    /// Returns the text or number of a key, to read a part of it.
+    pub(crate) fn string(&self, key: &[u8]) -> Result<Option<Text<'_>>, Error> {
+        self.part(key, View::text)
+    }
+
+    /// Returns a token that covers a key's value. The events of many pages are scattered, and their own
+    /// token would be too long for a header.
+    pub(crate) fn short_token(&self, key: &[u8]) -> Version {
+        if self.view(key).is_some_and(View::has_pages) {
+            return self.replica(self.of(key)).version().clone();
+        }
+        self.token(key)
+    }
+
     /// Replaces a value of any type by a string.
     pub(crate) fn set_string(&mut self, key: &[u8], value: StringValue) {
         let expires_at = value.expires_at();
@@ -42,6 +59,12 @@ impl Keyspace {
         if expires_at != NEVER {
             self.notify(b'g', "expire", key);
         }
+    }
+
+    /// Writes bytes into a string, or into a new one. The caller has checked its type and its new length.
+    pub(crate) fn patch_string(&mut self, key: &[u8], patches: &[Patch<'_>], event: &'static str) {
+        self.write(key, |entry| patch(entry, patches));
+        self.notify(b'$', event, key);
     }
 
     /// Replaces a string by one that was made from it. The expiry stays.

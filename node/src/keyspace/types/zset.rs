@@ -5,15 +5,15 @@
 //! | sets the score of `a` | sets it, too | the later one, by clock |
 //! | adds 1 to it | adds 2 to it | 3 more |
 //! | sets it | removes `a`, or deletes the key | `a` |
-//!
-//! The ranks of a set are cached. An operation takes them out, updates them, and puts them back.
 
-use rejoin::Total;
+use std::sync::MutexGuard;
+
+use rejoin::Edit;
 
 use crate::error::Error;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::decimal::text_of;
-use crate::keyspace::entry::{Field, add, set_field};
+use crate::keyspace::entry::{Blob, Field, Sorted, add, set_field};
 use crate::keyspace::ranks::{Ranks, Row};
 
 /// The conditions for a new score. By default there are none.
@@ -37,15 +37,34 @@ impl Condition {
     }
 }
 
-/// Replaces the score of a member in the cached ranks, if there are any.
-fn rerank(ranks: &mut Option<Ranks>, member: &[u8], old: Option<f64>, new: Option<f64>) {
-    if let Some(ranks) = ranks {
-        old.into_iter().for_each(|old| ranks.remove(&(Total::new(old), member.into())));
-        new.into_iter().for_each(|new| ranks.insert((Total::new(new), member.into())));
-    }
+/// Sets a score if a condition allows it. Returns the scores before and after.
+pub(super) fn put(
+    sorted: &mut Edit<'_, Sorted>,
+    member: &[u8],
+    score: f64,
+    condition: Condition,
+) -> [Option<f64>; 2] {
+    Sorted::edit(sorted, &member.into(), |scores, old| {
+        // An equal score is written as well. Otherwise a concurrent removal on another node would remove
+        // the member.
+        if condition.allows(old, score) {
+            set_field(scores, member, text_of(score).into_bytes());
+        }
+    })
 }
 
 impl Keyspace {
+    /// Returns the ranks of a sorted set.
+    pub(crate) fn ranks(&self, key: &[u8]) -> Option<MutexGuard<'_, Ranks>> {
+        self.get(key)?.view().ranked().map(Sorted::ranks)
+    }
+
+    /// Builds the ranks of the large sorted sets in a shard that was loaded.
+    pub(in crate::keyspace) fn prepare_ranks(&self, shard: usize) {
+        let entries = self.replica(shard).iter().filter_map(|(_, entry)| entry.get());
+        entries.filter_map(|entry| entry.view().ranked()).for_each(Sorted::prepare_ranks);
+    }
+
     pub(crate) fn score(&self, key: &[u8], member: &[u8]) -> Result<Option<f64>, Error> {
         Ok(self.sorted(key)?.and_then(|members| members.get(member)).map(Field::score))
     }
@@ -66,21 +85,13 @@ impl Keyspace {
     }
 
     fn write_scores(&mut self, key: &[u8], pairs: &[(f64, &[u8])], condition: Condition) -> (usize, usize) {
-        let (mut ranks, mut new, mut changed) = (self.ranks.remove(key), 0, 0);
-        self.update_members(key, |more| {
+        let (mut new, mut changed) = (0, 0);
+        self.update_sorted(key, |sorted| {
             for &(score, member) in pairs {
-                let old = more.sorted.get(member).map(Field::score);
-                if condition.allows(old, score) {
-                    // An equal score is written as well. Otherwise a concurrent removal on another
-                    // node would remove the member.
-                    set_field(&mut more.sorted, member, text_of(score).into_bytes());
-                    new += usize::from(old.is_none());
-                    changed += usize::from(old.is_some_and(|old| Total::new(old) != Total::new(score)));
-                    rerank(&mut ranks, member, old, Some(score));
-                }
+                let [before, after] = put(sorted, member, score, condition);
+                *(if before.is_none() { &mut new } else { &mut changed }) += usize::from(before != after);
             }
         });
-        self.keep_ranks(key, ranks);
         if new > 0 {
             self.signal_ready(key);
         }
@@ -103,25 +114,25 @@ impl Keyspace {
         if !condition.allows(old, new) {
             return Ok(None);
         }
-        let mut ranks = self.ranks.remove(key);
-        let score = self.update_members(key, |more| {
-            // Infinity cannot be added as an event of its own, so it replaces the score. Adding 0
-            // creates no event.
-            if by.is_finite() && by != 0.0 {
-                more.sorted.entry(member.into()).added.edit(|added| add(added, 0, by));
-            } else if old != Some(new) {
-                set_field(&mut more.sorted, member, text_of(new).into_bytes());
-            }
-            // The stored sum is exact, while `new` may be rounded.
-            more.sorted.get(member).map_or(new, Field::score)
+        // Integers are added by a counter, which is faster than decimal numbers.
+        let (whole, part) = if by.fract() == 0.0 && by.abs() < 1e15 { (by as i64, 0.0) } else { (0, by) };
+        // The stored sum is exact, while `new` may be rounded.
+        let [_, score] = self.update_sorted(key, |sorted| {
+            Sorted::edit(sorted, &member.into(), |scores, _| {
+                // Infinity cannot be added as an event of its own, so it replaces the score. Adding 0
+                // creates no event.
+                if by.is_finite() && by != 0.0 {
+                    scores.entry(member.into()).added.edit(|added| add(added, whole, part));
+                } else if old != Some(new) {
+                    set_field(scores, member, text_of(new).into_bytes());
+                }
+            })
         });
-        rerank(&mut ranks, member, old, Some(score));
-        self.keep_ranks(key, ranks);
         if old.is_none() {
             self.signal_ready(key);
         }
         self.notify(b'z', "zincr", key);
-        Ok(Some(score))
+        Ok(score)
     }
 
     /// Removes members. Returns the number of those that were in the set.
@@ -134,15 +145,9 @@ impl Keyspace {
         if self.sorted(key)?.is_none() || members.is_empty() {
             return Ok(0);
         }
-        let (mut ranks, mut count) = (self.ranks.remove(key), 0);
-        self.update_members(key, |more| {
-            for member in members {
-                let old = more.sorted.get(*member).map(Field::score);
-                count += usize::from(old.is_some() && more.sorted.remove(*member));
-                rerank(&mut ranks, member, old, None);
-            }
+        let count = self.update_sorted(key, |sorted| {
+            members.iter().filter(|member| Sorted::remove(sorted, &Blob::from(**member))).count()
         });
-        self.keep_ranks(key, ranks);
         if count > 0 {
             self.notify_removal(b'z', event, key);
         }
@@ -161,10 +166,7 @@ impl Keyspace {
         self.notify(b'z', event, key);
     }
 
-    /// Puts ranks back into the cache. A set without members does not exist, and has none.
-    fn keep_ranks(&mut self, key: &[u8], ranks: Option<Ranks>) {
-        if let Some(ranks) = ranks.filter(|ranks| ranks.len() > 0) {
-            self.ranks.insert(key.into(), ranks);
-        }
+    fn update_sorted<R>(&mut self, key: &[u8], write: impl FnOnce(&mut Edit<'_, Sorted>) -> R) -> R {
+        self.update_members(key, |more| more.sorted.edit(write))
     }
 }

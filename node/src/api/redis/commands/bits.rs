@@ -2,9 +2,10 @@
 //! byte.
 
 use core::ops::Range;
+use std::collections::BTreeMap;
 
 use super::{Call, Command, Growth, ONE, Outcome, Resets, SYNTAX, positive, range, read, whole, write};
-use crate::error::Error;
+use crate::keyspace::entry::pages::{Patch, Text};
 
 pub(super) const COMMANDS: &[Command] = &[
     read("getbit", 3, ONE, get),
@@ -33,10 +34,29 @@ fn put(text: &mut [u8], at: usize, is_one: bool) {
     if is_one { text[at / 8] |= mask } else { text[at / 8] &= !mask }
 }
 
+fn byte(text: &Text<'_>, at: usize) -> u8 {
+    text.get(at..at + 1).first().copied().unwrap_or_default()
+}
+
+/// Divides a range of bits into blocks, so that a large string is never copied as a whole. Calls `visit` with
+/// the first bit of each block, its bytes and the range in them, until that returns something.
+fn search<T>(
+    text: &Text<'_>,
+    range: &Range<usize>,
+    mut visit: impl FnMut(usize, &[u8], Range<usize>) -> Option<T>,
+) -> Option<T> {
+    const BLOCK_BITS: usize = 8 << 14;
+
+    (range.start / 8 * 8..range.end).step_by(BLOCK_BITS).find_map(|first| {
+        let end = range.end.min(first + BLOCK_BITS);
+        visit(first, &text.get(first / 8..end.div_ceil(8)), range.start.saturating_sub(first)..end - first)
+    })
+}
+
 fn get(call: &mut Call<'_>) -> Outcome {
     let at = offset(call.args[2])?;
-    let text = call.db.keys.text(call.args[1])?;
-    call.reply.flag(text.is_some_and(|text| bit(&text, at)));
+    let text = call.db.keys.string(call.args[1])?.unwrap_or_default();
+    call.reply.flag(bit(&[byte(&text, at / 8)], at % 8));
     Ok(())
 }
 
@@ -47,10 +67,10 @@ fn set(call: &mut Call<'_>) -> Outcome {
         b"1" => true,
         _ => return Err("ERR bit is not an integer or out of range".into()),
     };
-    let mut text = call.padded(key, at / 8 + 1)?;
-    let was_one = bit(&text, at);
-    put(&mut text, at, is_one);
-    call.db.keys.rewrite_string(key, text, "setbit");
+    let mut byte = [byte(&call.db.keys.string(key)?.unwrap_or_default(), at / 8)];
+    let was_one = bit(&byte, at % 8);
+    put(&mut byte, at % 8, is_one);
+    call.patch(key, &[(at / 8, &byte)], "setbit")?;
     call.reply.flag(was_one);
     Ok(())
 }
@@ -90,9 +110,12 @@ fn count(call: &mut Call<'_>) -> Outcome {
     if call.args.len() == 3 {
         return Err(SYNTAX.into());
     }
-    let text = call.db.keys.text(call.args[1])?.unwrap_or_default();
-    let range = bits(&call.args[2..], text.len())?;
-    call.reply.number(ones(&text, range));
+    let (text, mut count) = (call.db.keys.string(call.args[1])?.unwrap_or_default(), 0);
+    search(&text, &bits(&call.args[2..], text.len())?, |_, bytes, range| {
+        count += ones(bytes, range);
+        None::<()>
+    });
+    call.reply.number(count);
     Ok(())
 }
 
@@ -102,19 +125,21 @@ fn position(call: &mut Call<'_>) -> Outcome {
         1 => true,
         _ => return Err("ERR The bit argument must be 1 or 0.".into()),
     };
-    let Some(text) = call.db.keys.text(call.args[1])? else {
+    let Some(text) = call.db.keys.string(call.args[1])? else {
         // As in Redis, a missing key counts as an endless row of zeros.
         call.reply.number(if wanted { -1 } else { 0 });
         return Ok(());
     };
     let range = bits(&call.args[3..], text.len())?;
     let skipped = if wanted { 0 } else { u8::MAX };
-    let mut at = range.start;
-    // A byte without the wanted bit is skipped as a whole.
-    while at < range.end && bit(&text, at) != wanted {
-        at += if at.is_multiple_of(8) && text[at / 8] == skipped { 8 } else { 1 };
-    }
-    let found = (at < range.end).then_some(at);
+    let found = search(&text, &range, |first, bytes, range| {
+        let mut at = range.start;
+        // A byte without the wanted bit is skipped as a whole.
+        while at < range.end && bit(bytes, at) != wanted {
+            at += if at.is_multiple_of(8) && bytes[at / 8] == skipped { 8 } else { 1 };
+        }
+        (at < range.end).then_some(first + at)
+    });
     // Without an explicit end, the text counts as if zeros followed it.
     let after = (!wanted && call.args.len() < 5 && !range.is_empty()).then_some(text.len() * 8);
     match found.or(after) {
@@ -126,13 +151,13 @@ fn position(call: &mut Call<'_>) -> Outcome {
 
 fn combine(call: &mut Call<'_>) -> Outcome {
     let (how, to) = (call.word(1), call.args[2]);
-    let texts = call.args[3..].iter().map(|key| Ok(call.db.keys.text(key)?.unwrap_or_default()));
-    let texts: Vec<_> = texts.collect::<Result<_, Error>>()?;
+    let texts = call.args[3..].iter().map(|key| Ok(call.db.keys.string(key)?.unwrap_or_default()));
+    let texts: Vec<_> = texts.collect::<Outcome<_>>()?;
     let len = texts.iter().map(|text| text.len()).max().unwrap_or_default();
     // As in Redis, zeros follow the shorter texts.
     let byte = |text: &[u8], at: usize| text.get(at).copied().unwrap_or_default();
     let combined: Vec<u8> = match how.as_str() {
-        "not" if texts.len() == 1 => texts[0].iter().map(|byte| !byte).collect(),
+        "not" if texts.len() == 1 => texts[0].get(0..len).iter().map(|byte| !byte).collect(),
         "not" => return Err("ERR BITOP NOT must be called with a single source key.".into()),
         "and" | "or" | "xor" => {
             let with = |a: u8, b: u8| match how.as_str() {
@@ -140,9 +165,11 @@ fn combine(call: &mut Call<'_>) -> Outcome {
                 "or" => a | b,
                 _ => a ^ b,
             };
-            let first = (0..len).map(|at| byte(&texts[0], at)).collect();
+            let mut first = texts[0].get(0..len).into_owned();
+            first.resize(len, 0);
             texts[1..].iter().fold(first, |mut all: Vec<u8>, text| {
-                all.iter_mut().enumerate().for_each(|(at, into)| *into = with(*into, byte(text, at)));
+                let text = text.get(0..len);
+                all.iter_mut().enumerate().for_each(|(at, into)| *into = with(*into, byte(&text, at)));
                 all
             })
         }
@@ -275,13 +302,18 @@ fn field(call: &mut Call<'_>, may_write: bool) -> Outcome {
     let writes = acts.iter().filter(|(_, act, _)| !matches!(act, Act::Get));
     // Reads do not lengthen the text, so only writes count.
     let end = writes.map(|(field, ..)| field.at + field.bits).max();
-    let mut text = match end {
-        Some(end) => call.padded(key, end.div_ceil(8))?,
-        None => call.db.keys.text(key)?.unwrap_or_default().into_owned(),
-    };
+    let text = call.db.keys.string(key)?.unwrap_or_default();
+    // The written bytes, by offset. The text grows even if the write to its new end fails.
+    let last = end.map(|end| (end - 1) / 8).filter(|last| *last >= text.len());
+    let mut written: BTreeMap<usize, [u8; 1]> = last.map(|last| (last, [0])).into_iter().collect();
     call.reply.list(acts.len());
     for (field, act, overflow) in acts {
-        let old = field.get(&text);
+        let offsets = field.at / 8..(field.at + field.bits).div_ceil(8);
+        let mut bytes = text.get(offsets.clone()).into_owned();
+        bytes.resize(offsets.len(), 0);
+        written.range(offsets.clone()).for_each(|(at, [byte])| bytes[at - offsets.start] = *byte);
+        let field = Field { at: field.at % 8, ..field };
+        let old = field.get(&bytes);
         let new = match act {
             Act::Get => {
                 call.reply.number(old);
@@ -293,14 +325,16 @@ fn field(call: &mut Call<'_>, may_write: bool) -> Outcome {
         };
         match new {
             Some(new) => {
-                field.put(&mut text, new);
+                field.put(&mut bytes, new);
+                written.extend(offsets.zip(bytes).map(|(at, byte)| (at, [byte])));
                 call.reply.number(if matches!(act, Act::Set(_)) { old } else { new });
             }
             None => call.reply.null(),
         }
     }
-    if end.is_some() {
-        call.db.keys.rewrite_string(key, text, "setbit");
+    if !written.is_empty() {
+        let patches: Vec<Patch<'_>> = written.iter().map(|(at, byte)| (*at, &byte[..])).collect();
+        call.patch(key, &patches, "setbit")?;
     }
     Ok(())
 }

@@ -198,7 +198,7 @@ impl<'a> Input<'a> {
 }
 
 /// The maximum number of bytes that a compressed text may decode to.
-const MAX_DECODED_BYTES: usize = super::strings::MAX_STRING_BYTES;
+const MAX_DECODED_BYTES: usize = crate::keyspace::entry::pages::MAX_STRING_BYTES;
 
 /// Decompresses LZF: literal bytes, and copies of earlier ones.
 fn unpack(bytes: &[u8], len: usize) -> Option<Vec<u8>> {

@@ -1,15 +1,15 @@
 //! A forecast of the data that a transaction writes. A write cannot be undone, so `EXEC` claims
 //! this memory before the first one, and is executed as a whole or not at all.
 //!
-//! Most requests write their arguments. The others write a value again (`APPEND`), copy it (`COPY`,
-//! `LMOVE`) or create it (`SETRANGE`), so the forecast follows the size of each key.
+//! Most requests write their arguments. The others write a part of a value again (`APPEND`) or copy it
+//! (`COPY`, `LMOVE`), so the forecast follows the size of each key.
 
 use std::collections::{HashMap, HashSet};
 
-use super::strings::MAX_STRING_BYTES;
 use super::{Call, Growth, borrowed, dump, find, sort};
 use crate::db::budget::{ELEMENT_BYTES, size_of_all, size_of_value};
 use crate::keyspace::Keyspace;
+use crate::keyspace::entry::pages::{MAX_STRING_BYTES, rewritten_bytes};
 
 /// Returns the bytes that some requests write at most. Only `SORT` and the moves of items can write more.
 pub(super) fn written_bytes(call: &mut Call<'_>, requests: &[Vec<Vec<u8>>]) -> usize {
@@ -76,7 +76,8 @@ impl<'a> Forecast<'a> {
         }
         let grown = size.saturating_sub(self.stored(&call.db.keys, target));
         self.grown.entry(target).and_modify(|most| *most = grown.max(*most)).or_insert(grown);
-        own.saturating_add(size)
+        let is_patch = matches!(command.growth, Growth::Append | Growth::Padding(_));
+        own.saturating_add(if is_patch { rewritten_bytes(size, args.len()) } else { size })
     }
 
     /// Adds a request that writes nothing but its arguments.

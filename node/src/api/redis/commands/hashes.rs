@@ -1,5 +1,7 @@
 //! Hashes: fields that have a value each.
 
+use std::collections::BTreeSet;
+
 use rejoin::kernel::DotMap;
 
 use super::{
@@ -170,28 +172,17 @@ const MAX_SAMPLES: u64 = 1 << 20;
 /// members may be repeated.
 pub(super) fn some<S>(members: &DotMap<Blob, S>, count: i64) -> Vec<(&Blob, &S)> {
     if count < 0 {
-        let count = count.unsigned_abs().min(MAX_SAMPLES);
-        // A search for one member passes hundreds of others, so with many searches a list of all
-        // members is cheaper.
-        if count * 512 < members.len() as u64 {
-            return (0..count).filter_map(|_| random(members)).collect();
-        }
-        let all: Vec<_> = members.iter().collect();
-        return (0..count).filter_map(|_| fastrand::choice(&all).copied()).collect();
+        return (0..count.unsigned_abs().min(MAX_SAMPLES)).filter_map(|_| random(members)).collect();
     }
     let (len, count) = (members.len(), usize::try_from(count).unwrap_or(usize::MAX));
     if count >= len {
         return members.iter().collect();
     }
     // With few wanted members, repetitions are rare, and most members need not be visited.
-    if count * 64 < len {
-        let mut found = std::collections::BTreeMap::new();
-        for _ in 0..count * 4 {
-            found.extend(random(members));
-            if found.len() == count {
-                return found.into_iter().collect();
-            }
-        }
+    if count * 8 < len {
+        let mut drawn = BTreeSet::new();
+        let indices = std::iter::repeat_with(|| fastrand::usize(..len)).filter(|index| drawn.insert(*index));
+        return indices.take(count).filter_map(|index| members.iter().nth(index)).collect();
     }
     // Each member is taken with the probability (members still wanted) / (members left), so all
     // choices are equally likely.

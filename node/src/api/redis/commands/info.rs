@@ -15,7 +15,7 @@ use crate::api::redis::client::Step;
 use crate::cluster::quorum::{Consistency, Wanted};
 use crate::config::bytes;
 use crate::db::Db;
-use crate::db::budget::size_of_value;
+use crate::db::budget::size_from_samples;
 
 pub(super) const COMMANDS: &[Command] = &[
     other("info", -1, info),
@@ -468,8 +468,11 @@ fn consistency(call: &mut Call<'_>) -> Outcome {
 
 fn memory(call: &mut Call<'_>) -> Outcome {
     match (call.word(1).as_str(), &call.args[2..]) {
-        ("usage", [key, ..]) => {
-            let size = call.view(key).map(|view| key.len() + size_of_value(view));
+        ("usage", [key, options @ ..]) => {
+            // As in Redis, five members stand for all by default, and 0 means to measure all.
+            let samples = super::only_option(options, "samples", SYNTAX)?.unwrap_or(5);
+            let samples = if samples == 0 { usize::MAX } else { samples };
+            let size = call.view(key).map(|view| key.len() + size_from_samples(view, samples));
             match size {
                 Some(size) => call.reply.number(size),
                 None => call.reply.null(),

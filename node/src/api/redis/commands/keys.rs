@@ -6,6 +6,7 @@ use super::{
 };
 use crate::api::redis::client::Step;
 use crate::db::budget::size_of_value;
+use crate::keyspace::entry::decimal::integer;
 use crate::keyspace::entry::{Blob, Entry, Kind};
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -173,36 +174,36 @@ fn object(call: &mut Call<'_>) -> Outcome {
 /// Returns the encoding that Redis would use for the value. Some programs and tests ask for it.
 fn encoding(call: &Call<'_>, entry: &Entry) -> &'static str {
     let view = entry.view();
-    let is_within = |kind: &str, len: usize, longest: usize| {
+    // The length is checked first, so that the members of a large collection are not visited.
+    let is_within = |kind: &str, len: usize, sizes: &mut dyn Iterator<Item = usize>| {
         let limit = |name: &str, default| {
             let name = format!("{kind}-max-listpack-{name}");
             let value = call.clients.settings.get(name.as_str()).and_then(|value| value.parse().ok());
             value.unwrap_or(default)
         };
-        len <= limit("entries", 128_usize) && longest <= limit("value", 64)
+        len <= limit("entries", 128_usize) && sizes.max().unwrap_or_default() <= limit("value", 64)
     };
-    let longest = |lens: &mut dyn Iterator<Item = usize>| lens.max().unwrap_or_default();
-    if let Some(text) = view.read() {
-        return match crate::keyspace::entry::decimal::integer(&text) {
-            Some(_) => "int",
+    if let Some(text) = view.text() {
+        return match text.len() {
             // Redis stores texts of up to 44 bytes together with their header.
-            None if text.len() <= 44 => "embstr",
-            None => "raw",
+            45.. => "raw",
+            _ if integer(&text.into_bytes()).is_some() => "int",
+            _ => "embstr",
         };
     }
     if let Some(set) = view.set() {
         let max = call.clients.settings.get("set-max-intset-entries").and_then(|max| max.parse().ok());
-        let are_whole = set.iter().all(|member| crate::keyspace::entry::decimal::integer(member).is_some());
-        return if are_whole && set.len() <= max.unwrap_or(512) { "intset" } else { "hashtable" };
+        let is_intset = set.len() <= max.unwrap_or(512) && set.iter().all(|member| integer(member).is_some());
+        return if is_intset { "intset" } else { "hashtable" };
     }
     if let Some(hash) = view.hash() {
-        let longest = longest(&mut hash.iter().map(|(name, value)| name.len().max(value.read().len())));
-        return if is_within("hash", hash.len(), longest) { "listpack" } else { "hashtable" };
+        let sizes = &mut hash.iter().map(|(name, value)| name.len().max(value.read().len()));
+        return if is_within("hash", hash.len(), sizes) { "listpack" } else { "hashtable" };
     }
     if view.list().is_some() {
         return "quicklist";
     }
     let Some(members) = view.sorted() else { return "raw" };
-    let longest = longest(&mut members.iter().map(|(member, _)| member.len()));
-    if is_within("zset", members.len(), longest) { "listpack" } else { "skiplist" }
+    let sizes = &mut members.iter().map(|(member, _)| member.len());
+    if is_within("zset", members.len(), sizes) { "listpack" } else { "skiplist" }
 }

@@ -2,14 +2,13 @@
 
 use core::ops::Range;
 
-use rejoin::LwwRegister;
 use rejoin::kernel::DotMap;
 
 use super::{
     Call, Command, Flags, Growth, ONE, Outcome, SYNTAX, TWO, count_option, numbered_keys, positive, range,
     read, whole, write,
 };
-use crate::keyspace::entry::{Blob, ListPosition};
+use crate::keyspace::entry::{Item, ListPosition};
 use crate::keyspace::types::list::{End, Items, item};
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -92,33 +91,32 @@ fn get_range(call: &mut Call<'_>) -> Outcome {
     let items = call.db.keys.list(call.args[1])?;
     let range = items.and_then(|items| range(start, end, items.len())).unwrap_or(0..0);
     call.reply.list(range.len());
-    let wanted = items.into_iter().flat_map(DotMap::iter).skip(range.start).take(range.len());
+    let wanted = items.into_iter().flat_map(|items| items.iter().skip(range.start).take(range.len()));
     wanted.for_each(|(_, register)| call.reply.bulk(item(register)));
     Ok(())
 }
 
-/// Returns the place of the item with an index. A negative index counts from the end.
-fn find(items: &Items, index: i64) -> Option<&ListPosition> {
-    let found = match usize::try_from(index) {
+/// Returns the item with an index, and its place. A negative index counts from the end.
+fn find(items: &Items, index: i64) -> Option<(&ListPosition, &Item)> {
+    match usize::try_from(index) {
         Ok(index) => items.iter().nth(index),
         // -1 is the last item. The addition comes first, since the least number cannot be negated.
         Err(_) => items.iter().nth_back(usize::try_from(-(index + 1)).ok()?),
-    };
-    found.map(|(place, _)| place)
+    }
 }
 
 fn get(call: &mut Call<'_>) -> Outcome {
     let index = whole(call.args[2])?;
     let items = call.db.keys.list(call.args[1])?;
-    let found = items.and_then(|items| items.get(find(items, index)?));
-    call.reply.maybe(found.map(item));
+    let found = items.and_then(|items| find(items, index));
+    call.reply.maybe(found.map(|(_, found)| item(found)));
     Ok(())
 }
 
 fn set(call: &mut Call<'_>) -> Outcome {
     let (key, index, new) = (call.args[1], whole(call.args[2])?, call.args[3]);
     let items = call.db.keys.list(key)?.ok_or(super::NO_KEY)?;
-    let place = find(items, index).cloned().ok_or("ERR index out of range")?;
+    let place = find(items, index).ok_or("ERR index out of range")?.0.clone();
     call.db.keys.set_item(key, place, new, "lset");
     call.reply.ok();
     Ok(())
@@ -158,7 +156,7 @@ fn remove(call: &mut Call<'_>) -> Outcome {
         call.reply.number(0);
         return Ok(());
     };
-    let is_wanted = |(_, register): &(&ListPosition, &LwwRegister<Blob>)| item(register) == wanted;
+    let is_wanted = |(_, register): &(&ListPosition, &Item)| item(register) == wanted;
     // A negative count removes the last matching items.
     let places: Vec<ListPosition> = if count < 0 {
         items.iter().rev().filter(is_wanted).take(max).map(|(place, _)| place.clone()).collect()
@@ -176,8 +174,8 @@ fn trim(call: &mut Call<'_>) -> Outcome {
     let (key, start, end) = (call.args[1], whole(call.args[2])?, whole(call.args[3])?);
     if let Some(items) = call.db.keys.list(key)? {
         let stays: Range<usize> = range(start, end, items.len()).unwrap_or(0..0);
-        let gone = (0..).zip(items.iter()).filter(|(at, _)| !stays.contains(at));
-        let places: Vec<ListPosition> = gone.map(|(_, (place, _))| place.clone()).collect();
+        let gone = items.iter().take(stays.start).chain(items.iter().skip(stays.end));
+        let places: Vec<ListPosition> = gone.map(|(place, _)| place.clone()).collect();
         // As in Redis, the event is published even if all items stay.
         call.db.keys.remove_items(key, &places, "ltrim");
     }

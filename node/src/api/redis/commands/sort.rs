@@ -136,8 +136,13 @@ fn rows(call: &mut Call<'_>, key: &[u8], options: &Options<'_>) -> Outcome<(Vec<
     };
     let mut order: Vec<usize> = (0..members.len()).collect();
     if is_sorted {
-        let weights: Vec<Option<Cow<'_, [u8]>>> =
-            members.iter().map(|member| look_up(call, options.by.unwrap_or(b"#"), member)).collect();
+        let (mut weights, mut copies) = (Vec::with_capacity(members.len()), Lease::default());
+        for member in &members {
+            let weight = look_up(call, options.by.unwrap_or(b"#"), member);
+            // A text with changed pages is read as a copy, and many members can name the same one.
+            copies.add(if let Some(Cow::Owned(copy)) = &weight { copy.len() } else { 0 })?;
+            weights.push(weight);
+        }
         let mut numbers = Vec::new();
         if !options.is_text {
             // As in Redis, a member without a weight counts as 0.

@@ -8,6 +8,7 @@ use super::{
 use crate::cluster::catch_up::Effect;
 use crate::db::budget::Lease;
 use crate::error::Error;
+use crate::keyspace::entry::pages::{MAX_STRING_BYTES, Patch, rewritten_bytes};
 use crate::keyspace::entry::{NEVER, StringValue};
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -36,8 +37,6 @@ fn effect_of_set(args: Args<'_>) -> Effect<'_> {
     if args[3..].iter().any(|word| word.eq_ignore_ascii_case(b"nx")) { Effect::Add } else { Effect::Replace }
 }
 
-/// The maximum number of bytes of a string.
-pub(super) const MAX_STRING_BYTES: usize = 64 << 20;
 const TOO_LONG: &str = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
 
 impl Call<'_> {
@@ -46,17 +45,20 @@ impl Call<'_> {
         self.db.keys.set_string(key, StringValue::new(text, expires_at));
     }
 
-    /// Returns a copy of a string that is to be changed, with zeros appended up to `len` bytes.
-    pub(super) fn padded(&mut self, key: &[u8], len: usize) -> Outcome<Vec<u8>> {
-        let len = self.db.keys.text(key)?.map_or(0, |text| text.len()).max(len);
+    /// Writes bytes into a string. Zeros fill the gaps, as in Redis. Returns the new length.
+    pub(super) fn patch(&mut self, key: &[u8], patches: &[Patch<'_>], event: &'static str) -> Outcome<usize> {
+        let len = self.db.keys.string(key)?.unwrap_or_default().len_with(patches);
         if len > MAX_STRING_BYTES {
             return Err(TOO_LONG.into());
         }
-        self.db.claim(|_| len)?;
-        let mut text = Vec::with_capacity(len);
-        text.extend_from_slice(&self.db.keys.text(key)?.unwrap_or_default());
-        text.resize(len, 0);
-        Ok(text)
+        self.db.claim(|_| rewritten_bytes(len, self.args.len()))?;
+        self.db.keys.patch_string(key, patches, event);
+        Ok(len)
+    }
+
+    /// Returns the length of a string; 0 if there is none.
+    fn string_len(&self, key: &[u8]) -> Outcome<usize> {
+        Ok(self.db.keys.string(key)?.map_or(0, |text| text.len()))
     }
 }
 
@@ -101,11 +103,10 @@ fn set_(call: &mut Call<'_>) -> Outcome {
     }
     // As in Redis, `SET` with `GET` refuses to replace a value of another type.
     let view = call.view(key);
-    let is_text = view.is_none_or(|view| view.read().is_some());
-    if (returns_old || if_equal.is_some()) && !is_text {
-        return Err(Error::WrongType.into());
-    }
-    let old = view.and_then(|view| view.read().map(std::borrow::Cow::into_owned));
+    let old = match view.filter(|_| returns_old || if_equal.is_some()) {
+        Some(view) => Some(view.read().ok_or(Error::WrongType)?.into_owned()),
+        None => None,
+    };
     // Both conditions hold only on this node: see `docs/redis.md`.
     let is_set = if_present.is_none_or(|is_present| is_present == view.is_some())
         && if_equal.is_none_or(|expected| old.as_deref() == Some(expected));
@@ -178,6 +179,10 @@ fn delete_if_equal(call: &mut Call<'_>) -> Outcome {
 fn get_many(call: &mut Call<'_>) -> Outcome {
     call.reply.list(call.args.len() - 1);
     for key in &call.args[1..] {
+        // Reading can copy a large string, and a request can name it many times.
+        if call.reply.is_too_long {
+            break;
+        }
         // As in Redis, a value of another type counts as missing.
         let text = call.db.keys.get(key).and_then(|entry| entry.view().read());
         call.reply.maybe(text.as_deref());
@@ -214,44 +219,29 @@ fn set_many_new(call: &mut Call<'_>) -> Outcome {
 
 fn append(call: &mut Call<'_>) -> Outcome {
     let (key, more) = (call.args[1], call.args[2]);
-    let end = call.db.keys.text(key)?.map_or(0, |text| text.len());
-    let mut text = call.padded(key, end + more.len())?;
-    text[end..].copy_from_slice(more);
-    let len = text.len();
-    call.db.keys.rewrite_string(key, text, "append");
+    let len = call.patch(key, &[(call.string_len(key)?, more)], "append")?;
     call.reply.number(len);
     Ok(())
 }
 
 fn len(call: &mut Call<'_>) -> Outcome {
-    let len = call.db.keys.text(call.args[1])?.map_or(0, |text| text.len());
-    call.reply.number(len);
+    call.reply.number(call.string_len(call.args[1])?);
     Ok(())
 }
 
 fn get_range(call: &mut Call<'_>) -> Outcome {
     let (start, end) = (whole(call.args[2])?, whole(call.args[3])?);
-    let text = call.db.keys.text(call.args[1])?.unwrap_or_default();
-    call.reply.bulk(range(start, end, text.len()).map_or(&[], |range| &text[range]));
+    let text = call.db.keys.string(call.args[1])?.unwrap_or_default();
+    call.reply.bulk(&text.get(range(start, end, text.len()).unwrap_or(0..0)));
     Ok(())
 }
 
 fn set_range(call: &mut Call<'_>) -> Outcome {
     let (key, part) = (call.args[1], call.args[3]);
     let offset = usize::try_from(whole(call.args[2])?).map_err(|_| "ERR offset is out of range")?;
-    let old = call.db.keys.text(key)?;
     // Redis does not create or lengthen a text for an empty part.
-    if part.is_empty() {
-        let len = old.map_or(0, |text| text.len());
-        call.reply.number(len);
-        return Ok(());
-    }
-    let end = offset.saturating_add(part.len());
-    // As in Redis, zeros fill the gap before the new part.
-    let mut text = call.padded(key, end)?;
-    text[offset..end].copy_from_slice(part);
-    let len = text.len();
-    call.db.keys.rewrite_string(key, text, "setrange");
+    let len =
+        if part.is_empty() { call.string_len(key) } else { call.patch(key, &[(offset, part)], "setrange") }?;
     call.reply.number(len);
     Ok(())
 }

@@ -37,7 +37,7 @@ fn watch(call: &mut Call<'_>) -> Outcome {
     if call.session.transaction.is_some() {
         return Err("ERR WATCH inside MULTI is not allowed".into());
     }
-    call.args[1..].iter().try_for_each(|key| call.session.watched.insert(&call.db.keys, key))?;
+    call.args[1..].iter().try_for_each(|key| call.session.watched.insert(&mut call.db.keys, key))?;
     call.reply.ok();
     Ok(())
 }

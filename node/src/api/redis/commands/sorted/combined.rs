@@ -3,15 +3,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rejoin::Total;
+use rejoin::kernel::DotMap;
+use rejoin::{OrSet, Total};
 
 use super::answer;
 use super::ranges::replace;
 use crate::api::redis::commands::sets::Combined;
 use crate::api::redis::commands::{Args, Call, Outcome, SYNTAX, limit_option, whole};
 use crate::error::Error;
-use crate::keyspace::entry::Blob;
 use crate::keyspace::entry::decimal::float;
+use crate::keyspace::entry::{Blob, Field};
 use crate::keyspace::ranks::Row;
 
 #[derive(Clone, Copy, Default)]
@@ -44,17 +45,52 @@ fn keys<'a>(call: &Call<'a>, at: usize) -> Outcome<(Args<'a>, Args<'a>)> {
     Ok(rest.split_at(count))
 }
 
-type Members = BTreeMap<Blob, f64>;
+/// The value of a key, with its weight. A missing key has neither kind of set.
+#[derive(Default)]
+struct Source<'a> {
+    sorted: Option<&'a DotMap<Blob, Field>>,
+    set: Option<&'a OrSet<Blob>>,
+    weight: f64,
+}
 
-fn members(call: &Call<'_>, key: &[u8], weight: f64) -> Outcome<Members> {
-    let Some(view) = call.view(key) else { return Ok(Members::new()) };
-    // As in Redis, infinity times 0 is 0.
-    let weighted = |score: f64| Some(score * weight).filter(|score| !score.is_nan()).unwrap_or_default();
-    if let Some(members) = view.sorted() {
-        return Ok(members.iter().map(|(member, score)| (member.clone(), weighted(score.score()))).collect());
+impl<'a> Source<'a> {
+    fn of(call: &'a Call<'_>, key: &[u8], weight: f64) -> Outcome<Self> {
+        let Some(view) = call.view(key) else { return Ok(Source::default()) };
+        Ok(match view.sorted() {
+            None => Source { sorted: None, set: Some(view.set().ok_or(Error::WrongType)?), weight },
+            sorted => Source { sorted, set: None, weight },
+        })
     }
-    let set = view.set().ok_or(Error::WrongType)?;
-    Ok(set.iter().map(|member| (member.clone(), weighted(1.0))).collect())
+
+    fn len(&self) -> usize {
+        self.sorted.map_or(0, DotMap::len) + self.set.map_or(0, OrSet::len)
+    }
+
+    fn iter(&self) -> impl Iterator<Item = (&'a Blob, f64)> {
+        let sorted = self.sorted.into_iter().flatten().map(|(member, score)| (member, score.score()));
+        let all = sorted.chain(self.set.into_iter().flatten().map(|member| (member, 1.0)));
+        all.map(|(member, score)| (member, self.weighted(score)))
+    }
+
+    fn score(&self, member: &Blob) -> Option<f64> {
+        let score = self.sorted.and_then(|sorted| sorted.get(member)).map(Field::score);
+        score.or_else(|| self.set?.contains(member).then_some(1.0)).map(|score| self.weighted(score))
+    }
+
+    fn weighted(&self, score: f64) -> f64 {
+        // As in Redis, infinity times 0 is 0.
+        Some(score * self.weight).filter(|score| !score.is_nan()).unwrap_or_default()
+    }
+}
+
+/// Returns the members that all sets have. The smallest set bounds the number of lookups.
+fn common<'a>(sets: &[Source<'a>], aggregate: Aggregate) -> impl Iterator<Item = (&'a Blob, f64)> {
+    let smallest = sets.iter().min_by_key(|set| set.len());
+    smallest.into_iter().flat_map(Source::iter).filter_map(move |(member, _)| {
+        let mut scores = sets.iter().map(|set| set.score(member));
+        let first = scores.next()??;
+        Some((member, scores.try_fold(first, |sum, score| Some(aggregate.of(sum, score?)))?))
+    })
 }
 
 /// Combines the sets of some keys. Returns the members by score, and whether the scores are wanted.
@@ -84,25 +120,24 @@ fn combine(call: &Call<'_>, at: usize, how: Combined) -> Outcome<(Vec<Row>, bool
             _ => return Err(SYNTAX.into()),
         }
     }
-    let mut sets = keys.iter().zip(&weights).map(|(key, weight)| members(call, key, *weight));
-    let mut all = sets.next().transpose()?.unwrap_or_default();
-    for set in sets {
-        let set = set?;
-        match how {
-            Combined::Union => {
-                for (member, score) in set {
-                    all.entry(member).and_modify(|sum| *sum = aggregate.of(*sum, score)).or_insert(score);
-                }
+    let sets = keys.iter().zip(weights).map(|(key, weight)| Source::of(call, key, weight));
+    let sets: Vec<Source<'_>> = sets.collect::<Outcome<_>>()?;
+    let row = |(member, score): (&Blob, f64)| (Total::new(score), member.clone());
+    let mut rows: Vec<Row> = match how {
+        Combined::Union => {
+            let mut all = BTreeMap::new();
+            for (member, score) in sets.iter().flat_map(Source::iter) {
+                all.entry(member).and_modify(|sum| *sum = aggregate.of(*sum, score)).or_insert(score);
             }
-            Combined::Intersection => all.retain(|member, sum| {
-                let score = set.get(member);
-                score.into_iter().for_each(|score| *sum = aggregate.of(*sum, *score));
-                score.is_some()
-            }),
-            Combined::Difference => all.retain(|member, _| !set.contains_key(member)),
+            all.into_iter().map(row).collect()
         }
-    }
-    let mut rows: Vec<Row> = all.into_iter().map(|(member, score)| (Total::new(score), member)).collect();
+        Combined::Intersection => common(&sets, aggregate).map(row).collect(),
+        Combined::Difference => {
+            let is_left =
+                |(member, _): &(&Blob, f64)| sets[1..].iter().all(|set| set.score(member).is_none());
+            sets[0].iter().filter(is_left).map(row).collect()
+        }
+    };
     rows.sort_unstable();
     Ok((rows, with_scores))
 }
@@ -123,12 +158,10 @@ pub(super) fn store(call: &mut Call<'_>, how: Combined, event: &'static str) -> 
 pub(super) fn count(call: &mut Call<'_>) -> Outcome {
     let (keys, options) = keys(call, 1)?;
     let max = limit_option(options)?;
-    // Only two sets are copied at a time, since a request can name a large one many times.
-    let mut common = members(call, keys[0], 1.0)?;
-    for key in keys[1..].iter().collect::<BTreeSet<_>>() {
-        let set = members(call, key, 1.0)?;
-        common.retain(|member, _| set.contains_key(member));
-    }
-    call.reply.number(common.len().min(max));
+    // A request can name a large set many times.
+    let sets = BTreeSet::from_iter(keys).into_iter().map(|key| Source::of(call, key, 1.0));
+    let sets: Vec<Source<'_>> = sets.collect::<Outcome<_>>()?;
+    let count = common(&sets, Aggregate::Sum).take(max).count();
+    call.reply.number(count);
     Ok(())
 }

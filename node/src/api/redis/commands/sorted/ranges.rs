@@ -171,7 +171,7 @@ pub(super) fn range(call: &mut Call<'_>, fixed: Option<(By, bool)>) -> Outcome {
         call.reply.list(0);
         return Ok(());
     };
-    let range = wanted.find(&ends, ranks);
+    let range = wanted.find(&ends, &ranks);
     let len = range.len();
     if wanted.is_backwards {
         answer(call.reply, len, ranks.rows(range).rev(), wanted.with_scores);
@@ -191,7 +191,7 @@ pub(super) fn store(call: &mut Call<'_>) -> Outcome {
     let ends = wanted.ends(call.args[3], call.args[4])?;
     call.db.keys.sorted(from)?;
     let rows: Vec<Row> = call.db.keys.ranks(from).map_or_else(Vec::new, |ranks| {
-        let range = wanted.find(&ends, ranks);
+        let range = wanted.find(&ends, &ranks);
         ranks.rows(range).cloned().collect()
     });
     replace(call, to, &rows, "zrangestore")?;
@@ -209,7 +209,7 @@ pub(super) fn replace(call: &mut Call<'_>, key: &[u8], rows: &[Row], event: &'st
 pub(super) fn count(call: &mut Call<'_>, by: By) -> Outcome {
     let (key, ends) = (call.args[1], Ends::read(by, call.args[2], call.args[3])?);
     call.db.keys.sorted(key)?;
-    let count = call.db.keys.ranks(key).map_or(0, |ranks| ends.find(ranks).len());
+    let count = call.db.keys.ranks(key).map_or(0, |ranks| ends.find(&ranks).len());
     call.reply.number(count);
     Ok(())
 }
@@ -221,7 +221,7 @@ pub(super) fn remove(call: &mut Call<'_>, by: By, event: &'static str) -> Outcom
         .db
         .keys
         .ranks(key)
-        .map_or_else(Vec::new, |ranks| ranks.rows(ends.find(ranks)).cloned().collect());
+        .map_or_else(Vec::new, |ranks| ranks.rows(ends.find(&ranks)).cloned().collect());
     let members: Vec<&[u8]> = rows.iter().map(|(_, member)| &**member).collect();
     call.db.keys.remove_scores(key, &members, event)?;
     call.reply.number(members.len());

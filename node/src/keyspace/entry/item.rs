@@ -1,0 +1,97 @@
+//! The items of a list.
+
+use rejoin::Edit;
+use rejoin::codec::{DecodeError, Element, Input, Output, Shape};
+use rejoin::kernel::{Dots, Newtype};
+use rejoin::observe::{Comparison, Diff, Observe};
+
+use super::Blob;
+
+/// A register in which the latest write wins. Unlike an `LwwRegister`, it stores no time for its first
+/// value: nothing is concurrent with that, and most items never get another one.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Item(Dots<Written>);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Written {
+    First(Blob),
+    /// The time in milliseconds since the Unix epoch, which is not 0, and the value.
+    Later(Box<(u64, Blob)>),
+}
+
+impl Written {
+    fn new(time: u64, bytes: Blob) -> Self {
+        if time == 0 { Written::First(bytes) } else { Written::Later(Box::new((time, bytes))) }
+    }
+
+    fn parts(&self) -> (u64, &Blob) {
+        match self {
+            Written::First(bytes) => (0, bytes),
+            Written::Later(later) => (later.0, &later.1),
+        }
+    }
+}
+
+impl Item {
+    pub(crate) fn get(&self) -> Option<&Blob> {
+        self.latest().map(|(_, bytes)| bytes)
+    }
+
+    /// Returns the write with the greatest time; of equal ones, that with the greatest dot.
+    fn latest(&self) -> Option<(u64, &Blob)> {
+        self.0.values().map(Written::parts).max_by_key(|(time, _)| *time)
+    }
+
+    /// Sets the value of a new item.
+    pub(crate) fn create(mut item: Edit<'_, Item>, bytes: Blob) {
+        item.inner().write(Written::First(bytes));
+    }
+
+    /// Sets the value of any item.
+    pub(crate) fn set(mut item: Edit<'_, Item>, bytes: Blob, now: u64) {
+        let time = item.latest().map_or(0, |(time, _)| time.max(now));
+        item.inner().write(Written::new(time, bytes));
+    }
+}
+
+impl Newtype for Item {
+    type Inner = Dots<Written>;
+
+    fn inner(&self) -> &Self::Inner {
+        &self.0
+    }
+
+    fn inner_mut(&mut self) -> &mut Self::Inner {
+        &mut self.0
+    }
+
+    fn into_inner(self) -> Self::Inner {
+        self.0
+    }
+}
+
+impl Observe for Item {
+    type Diff = Diff<Dots<Written>>;
+
+    fn diff(item: Comparison<'_, Self>) -> Self::Diff {
+        Dots::diff(item.inner())
+    }
+}
+
+impl Element for Written {
+    fn shape(shape: &mut Shape) {
+        shape.name("Item");
+    }
+
+    fn write(&self, out: &mut Output<'_>) {
+        let (time, bytes) = self.parts();
+        time.write(out);
+        bytes.write(out);
+    }
+
+    fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
+        let time = u64::read(input)?;
+        input.room::<(u64, Blob)>(usize::from(time > 0))?;
+        Ok(Written::new(time, Blob::read(input)?))
+    }
+}

@@ -1,0 +1,129 @@
+//! The members of a sorted set, with their ranks beside them.
+//!
+//! Local writes and the deltas of other nodes update the ranks member by member. Any other change, such
+//! as the join of a whole state, drops them, and the next reader sorts the members again.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use rejoin::kernel::{Applying, DotMap, EditContext, Editable, Newtype, Settling};
+use rejoin::observe::{Comparison, Diff, Observe};
+use rejoin::{DotStore, Edit, Total};
+
+use super::{Blob, Field};
+use crate::keyspace::ranks::Ranks;
+
+/// The most members of a set that has no ranks until they are read. Sorting them takes microseconds.
+const MAX_UNRANKED: usize = 64;
+
+type Scores = DotMap<Blob, Field>;
+
+#[derive(Debug, Default)]
+pub(crate) struct Sorted {
+    scores: Scores,
+    /// A row for each member, or none at all.
+    ranks: Mutex<Ranks>,
+}
+
+impl Sorted {
+    pub(crate) fn ranks(&self) -> MutexGuard<'_, Ranks> {
+        let mut ranks = self.kept();
+        if ranks.len() == 0 {
+            let rows = self.scores.iter().map(|(member, score)| (Total::new(score.score()), member.clone()));
+            *ranks = rows.collect();
+        }
+        ranks
+    }
+
+    /// Builds the ranks if there are many members, so that no reader has to wait for that.
+    pub(crate) fn prepare_ranks(&self) {
+        if self.scores.len() > MAX_UNRANKED {
+            drop(self.ranks());
+        }
+    }
+
+    /// Calls `write` with the score of the member that it may change. Returns that score, and the new one.
+    pub(crate) fn edit(
+        sorted: &mut Edit<'_, Sorted>,
+        member: &Blob,
+        write: impl FnOnce(&mut Edit<'_, Scores>, Option<f64>),
+    ) -> [Option<f64>; 2] {
+        let (mut ranks, len) = (std::mem::take(&mut *sorted.kept()), sorted.scores.len());
+        let old = sorted.score(member);
+        write(&mut sorted.inner(), old);
+        let new = sorted.score(member);
+        ranks.update(member, old, new);
+        sorted.keep(ranks, len);
+        [old, new]
+    }
+
+    /// Removes a member. Returns true if it was in the set.
+    pub(crate) fn remove(sorted: &mut Edit<'_, Sorted>, member: &Blob) -> bool {
+        Sorted::edit(sorted, member, |scores, _| _ = scores.remove(member))[0].is_some()
+    }
+
+    fn score(&self, member: &Blob) -> Option<f64> {
+        self.scores.get(member).map(Field::score)
+    }
+
+    fn kept(&self) -> MutexGuard<'_, Ranks> {
+        self.ranks.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Puts the ranks back after a change, before which the set had `len` members.
+    fn keep(&self, ranks: Ranks, len: usize) {
+        *self.kept() = ranks;
+        if len <= MAX_UNRANKED {
+            self.prepare_ranks();
+        }
+    }
+}
+
+impl Clone for Sorted {
+    fn clone(&self) -> Self {
+        Sorted { scores: self.scores.clone(), ranks: Mutex::default() }
+    }
+}
+
+impl Newtype for Sorted {
+    type Inner = Scores;
+
+    fn inner(&self) -> &Scores {
+        &self.scores
+    }
+
+    fn inner_mut(&mut self) -> &mut Scores {
+        self.ranks = Mutex::default();
+        &mut self.scores
+    }
+
+    fn into_inner(self) -> Scores {
+        self.scores
+    }
+
+    fn apply_facts(&mut self, change: <Scores as Editable>::Change, applying: &mut Applying<'_>) {
+        let (mut ranks, len) = (std::mem::take(&mut *self.kept()), self.scores.len());
+        let members = change.iter().take_while(|_| ranks.len() > 0);
+        let old: Vec<_> = members.map(|(member, _)| (member.clone(), self.score(member))).collect();
+        self.scores.apply(change, applying);
+        old.iter().for_each(|(member, old)| ranks.update(member, *old, self.score(member)));
+        self.keep(ranks, len);
+    }
+
+    // These two change no score, so the ranks stay.
+
+    fn settle_parts(&mut self, settling: &Settling) {
+        self.scores.settle(settling);
+    }
+
+    fn tidy_facts(&mut self, change: &mut <Scores as Editable>::Change, cx: &EditContext<'_>) {
+        self.scores.tidy(change, cx);
+    }
+}
+
+impl Observe for Sorted {
+    type Diff = Diff<Scores>;
+
+    fn diff(sorted: Comparison<'_, Self>) -> Self::Diff {
+        Scores::diff(sorted.inner())
+    }
+}
