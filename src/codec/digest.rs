@@ -11,17 +11,12 @@ pub(crate) struct Digest {
 impl Digest {
     /// Creates a digest with a key of zeroes.
     pub(crate) fn new() -> Self {
-        Digest::keyed(0)
-    }
-
-    /// Creates a digest with a key, of which both halves are `key`.
-    pub(crate) fn keyed(key: u64) -> Self {
         // The constants 0xEE and 0xDD belong to the variant with 128 bits.
         let state = [
-            0x736F_6D65_7073_6575 ^ key,
-            0x646F_7261_6E64_6F6D ^ 0xEE ^ key,
-            0x6C79_6765_6E65_7261 ^ key,
-            0x7465_6462_7974_6573 ^ key,
+            0x736F_6D65_7073_6575,
+            0x646F_7261_6E64_6F6D ^ 0xEE,
+            0x6C79_6765_6E65_7261,
+            0x7465_6462_7974_6573,
         ];
         Digest { state, rest: 0, len: 0 }
     }
@@ -121,14 +116,6 @@ mod tests {
             let (mut ours, mut theirs) = (Digest::new(), SipHasher24::new());
             parts.iter().for_each(|part| ours.write(part));
             theirs.write(&parts.into_iter().flatten().collect::<Vec<u8>>());
-            prop_assert_eq!(ours.finish(), theirs.finish128().as_u128());
-        }
-
-        #[test]
-        fn a_keyed_digest_equals_that_of_the_siphasher_crate(key: u64, bytes: Vec<u8>) {
-            let (mut ours, mut theirs) = (Digest::keyed(key), SipHasher24::new_with_keys(key, key));
-            ours.write(&bytes);
-            theirs.write(&bytes);
             prop_assert_eq!(ours.finish(), theirs.finish128().as_u128());
         }
     }

@@ -55,6 +55,10 @@ impl<'a> Output<'a> {
 
     /// Writes bytes as they are.
     pub fn put(&mut self, bytes: &[u8]) {
+        if bytes.len() > self.bytes.capacity() - self.bytes.len() {
+            // Without some spare room, the few bytes after a long value would move all of it.
+            self.bytes.reserve(bytes.len() + bytes.len() / 64);
+        }
         self.bytes.extend_from_slice(bytes);
         self.drain_from(ENOUGH);
     }

@@ -9,6 +9,7 @@
 //! 5.log.1766450000123  a log that is kept for the history
 //! ```
 
+mod checksum;
 mod damage;
 pub(crate) mod disk;
 mod error;

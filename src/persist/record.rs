@@ -113,29 +113,30 @@ impl<D: Replicated> Replica<D> {
             self.durable.completions = completions;
             return Some(self.whole_record(series.records));
         }
-        let (mut body, mut from) = (Vec::new(), before.moment.deltas);
+        // The names go ahead of the parts. The events have theirs since they were logged, and the
+        // horizon gets them here.
+        let mut settled = Vec::new();
+        if moment.settlings > before.moment.settlings {
+            let horizon = self.state().horizon();
+            let mut out = Output::within(settled, self.name_table());
+            out.put(&[SETTLED]);
+            horizon.write(&mut out);
+            settled = out.finish();
+        }
+        let (mut bytes, mut from) = (self.begin_record(&mut series), before.moment.deltas);
+        self.put_names(&mut series, &mut bytes);
         for completion in &completions[known..] {
-            self.put_events(from..completion.deltas, &mut series, &mut body);
-            body.push(COMPLETION);
-            body.extend_from_slice(&completion.bytes);
+            self.put_events(from..completion.deltas, &mut series, &mut bytes);
+            bytes.push(COMPLETION);
+            bytes.extend_from_slice(&completion.bytes);
             // The reader does not continue from the events before a completion either.
             series.last = None;
             from = completion.deltas;
         }
         self.durable.completions = completions;
-        self.put_events(from..moment.deltas, &mut series, &mut body);
-        if moment.settlings > before.moment.settlings {
-            let horizon = self.state().horizon();
-            let mut out = Output::within(body, self.name_table());
-            out.put(&[SETTLED]);
-            horizon.write(&mut out);
-            body = out.finish();
-        }
-        // The names go ahead of the parts, but only encoding the parts has shown which ones are
-        // new.
-        let mut bytes = self.begin_record(&mut series);
-        self.put_names(&mut series, &mut bytes);
-        bytes.extend_from_slice(&body);
+        self.put_events(from..moment.deltas, &mut series, &mut bytes);
+        bytes.extend_from_slice(&settled);
+        debug_assert_eq!(series.names as usize, self.name_table().len(), "all names are in the record");
         Some(Record { number: series.records, bytes, mark: self.mark_after(series), is_whole: false })
     }
 
@@ -220,20 +221,26 @@ impl<D: Replicated> Replica<D> {
     }
 
     fn put_events(&mut self, numbers: Range<u64>, series: &mut Series, bytes: &mut Vec<u8>) {
-        // The log has these deltas in encoded form, so their bytes are only copied.
-        let mut batch = Batch::after(series.last);
+        let entries = numbers.clone().filter_map(|number| self.log.get(number));
+        // An entry has some bytes before it: its kind, and perhaps its dot.
+        let len = entries.map(|entry| 16 + entry.bytes.len()).sum();
+        if len == 0 {
+            return;
+        }
+        // The log has these deltas in encoded form, so their bytes are copied once.
+        let (mut batch, count_at) = (Batch::after(series.last), bytes.len() + 1);
+        batch.bytes = core::mem::take(bytes);
+        batch.bytes.reserve(len);
+        batch.bytes.extend([EVENTS, 0]);
         for number in numbers {
             if let Some((entry, name_table)) = self.log.get_with_name_table(number) {
                 batch.add(entry, name_table);
             }
         }
-        if batch.deltas > 0 {
-            series.last = batch.last;
-            let mut out = Output::after(core::mem::take(bytes));
-            out.put(&[EVENTS]);
-            out.number(batch.deltas);
-            out.put(&batch.bytes);
-            *bytes = out.finish();
-        }
+        // The deltas move only if their count takes more than a byte.
+        let mut count = Output::default();
+        count.number(batch.deltas);
+        batch.bytes.splice(count_at..=count_at, count.finish());
+        (series.last, *bytes) = (batch.last, batch.bytes);
     }
 }

@@ -140,18 +140,17 @@ impl<D: PortableDelta> Log<D> {
         }
         let (names, depth) = (out.used(), out.deepest());
         let mut bytes = out.finish();
-        // The buffer is reused, so the entry gets a copy of exactly the right size.
-        let entry = Entry {
-            events: delta.events().clone(),
-            bytes: SmallVec::from_slice(&bytes),
-            is_event: event.is_some(),
-            names,
-        };
-        bytes.clear();
-        if bytes.capacity() <= MAX_SPARE {
+        let bytes = if bytes.capacity() <= MAX_SPARE {
+            // The buffer is reused, so the entry gets a copy of exactly the right size.
+            let copy = SmallVec::from_slice(&bytes);
+            bytes.clear();
             self.spare = bytes;
-        }
-        (entry, depth)
+            copy
+        } else {
+            bytes.shrink_to_fit();
+            SmallVec::from_vec(bytes)
+        };
+        (Entry { events: delta.events().clone(), bytes, is_event: event.is_some(), names }, depth)
     }
 
     /// Decodes a delta.

@@ -14,6 +14,9 @@ use super::open::read_log;
 use super::{Folder, LOG, Log, Root, SNAPSHOT};
 use crate::persist::Record;
 
+/// The length of a record beyond which a second system call costs less than a copy.
+pub(super) const MAX_COPIED_BYTES: usize = 1 << 15;
+
 impl Folder {
     /// Begins a new log, which all later records go to.
     pub(super) fn begin_log(&mut self) -> io::Result<()> {
@@ -84,7 +87,8 @@ impl Folder {
         for name in &idle {
             let mut bytes = Vec::new();
             for (file, range) in copies.remove(name).into_iter().flat_map(|root| root.found) {
-                self.put_record(name, &file[range], &mut bytes);
+                let rest = self.put_record(name, &file[range], &mut bytes);
+                bytes.extend_from_slice(rest);
             }
             self.carried += bytes.len() as u64;
             self.disk.append(&bytes)?;
@@ -102,10 +106,11 @@ impl Folder {
     pub(super) fn log(&mut self, name: &str, record: &Record) -> io::Result<()> {
         let mut bytes = Vec::new();
         self.put_time(&mut bytes);
-        self.put_record(name, &record.bytes, &mut bytes);
-        self.grown += bytes.len() as u64;
+        let rest = self.put_record(name, &record.bytes, &mut bytes);
+        self.grown += (bytes.len() + rest.len()) as u64;
         self.is_dirty = true;
-        self.disk.append(&bytes)
+        self.disk.append(&bytes)?;
+        if rest.is_empty() { Ok(()) } else { self.disk.append(rest) }
     }
 
     /// Appends the time of the following records to `bytes`, if the history is kept.
@@ -120,20 +125,23 @@ impl Folder {
     }
 
     /// Appends the frames of a record for the present log to `bytes`.
-    fn put_record(&mut self, name: &str, record: &[u8], bytes: &mut Vec<u8>) {
-        let Some(root) = self.roots.get_mut(name) else { return };
+    /// A long record is returned instead of copied, and must follow `bytes` in the file.
+    fn put_record<'r>(&mut self, name: &str, record: &'r [u8], bytes: &mut Vec<u8>) -> &'r [u8] {
+        let Some(root) = self.roots.get_mut(name) else { return &[] };
         // A log contains the name of each replica once, and its number in each record.
         let number = *root.number.get_or_insert_with(|| {
             self.writer.write(&[&[0], name.as_bytes()], bytes);
             self.names += 1;
             self.names
         });
-        self.writer.write(&[&frames::number(number), record], bytes);
+        let (copied, rest) = record.split_at(if record.len() <= MAX_COPIED_BYTES { record.len() } else { 0 });
+        self.writer.write_start(&[&frames::number(number), copied, rest], 2, bytes);
         if let Some(mut log) = self.logs.last_entry()
             && !log.get().roots.contains(name)
         {
             log.get_mut().roots.insert(name.to_owned());
         }
+        rest
     }
 
     /// Writes a snapshot, and removes what it replaces.

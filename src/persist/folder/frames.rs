@@ -1,10 +1,10 @@
 //! The format of files: a head, then frames.
 //!
 //! ```text
-//! head     "rejoin", the kind of file, the format (2), a random key (8 bytes),
+//! head     "rejoin", the kind of file, the format (3), a random key (8 bytes),
 //!          the length of the file that is durable (8 bytes), a check of all this (8 bytes)
 //! frame    length of the content, check (8 bytes), content
-//! check    a hash of the key, the position and the content, so that bytes from elsewhere are not accepted
+//! check    a checksum of the content, seeded by the key and the position, so that bytes from elsewhere are not accepted
 //! ```
 
 use alloc::vec::Vec;
@@ -12,11 +12,11 @@ use core::ops::Range;
 
 use smallvec::SmallVec;
 
-use crate::codec::digest::Digest;
+use super::checksum::checksum;
 use crate::codec::{Input, Limits, Output};
 
 const SIGNATURE: &[u8; 6] = b"rejoin";
-const FORMAT: u8 = 2;
+const FORMAT: u8 = 3;
 const HEAD: usize = 32;
 const CHECK: usize = 8;
 
@@ -65,13 +65,18 @@ impl Writer {
 
     /// Appends a frame with the given content, in parts, to `out`.
     pub(super) fn write(&mut self, parts: &[&[u8]], out: &mut Vec<u8>) {
-        let (before, len) = (out.len(), parts.iter().map(|part| part.len()).sum::<usize>());
-        // A length takes ten bytes at most.
-        out.reserve(len + CHECK + 10);
-        out.extend_from_slice(&number(len as u64));
+        self.write_start(parts, parts.len(), out);
+    }
+
+    /// Appends a frame up to the first `count` parts of its content. The others must follow in the file.
+    pub(super) fn write_start(&mut self, parts: &[&[u8]], count: usize, out: &mut Vec<u8>) {
+        let len = |parts: &[&[u8]]| parts.iter().map(|part| part.len()).sum::<usize>();
+        let length = number(len(parts) as u64);
+        out.reserve(length.len() + CHECK + len(&parts[..count]));
+        out.extend_from_slice(&length);
         out.extend_from_slice(&check(self.key, self.len, parts));
-        parts.iter().for_each(|part| out.extend_from_slice(part));
-        self.len += (out.len() - before) as u64;
+        parts[..count].iter().for_each(|part| out.extend_from_slice(part));
+        self.len += (length.len() + CHECK + len(parts)) as u64;
     }
 }
 
@@ -115,11 +120,7 @@ pub(super) fn split_number(file: &[u8], range: Range<usize>) -> Option<(u64, Ran
 }
 
 fn check(key: u64, at: u64, parts: &[&[u8]]) -> [u8; CHECK] {
-    let mut digest = Digest::keyed(key);
-    digest.write(&at.to_le_bytes());
-    parts.iter().for_each(|part| digest.write(part));
-    let bytes = digest.finish().to_le_bytes();
-    core::array::from_fn(|at| bytes[at])
+    checksum(key ^ at, parts).to_le_bytes()
 }
 
 /// The end of the intact part of a file.

@@ -462,6 +462,24 @@ fn a_disk_failure_in_the_write_of_one_replica_is_reported_for_all() {
     shop.check();
 }
 
+/// Such a record is written apart from the start of its frame.
+#[test]
+fn a_long_record_is_recovered_whole_or_not_at_all() {
+    let mut shop = Shop::new(1, 1 << 20);
+    shop.books.edit_at(0, |books| books.insert(0, 0));
+    shop.store().unwrap();
+    shop.books.edit_at(1, |books| books.extend((1..9_000).map(|key| (key, u32::from(key) << 18))));
+    shop.folder.append("books", &mut shop.books).unwrap();
+    shop.visits.edit_at(0, |visits| visits.add(1));
+    shop.folder.append("visits", &mut shop.visits).unwrap();
+    let all = shop.disk.unsynced();
+    assert!(all > super::files::MAX_COPIED_BYTES + 100);
+    for (len, expected) in [(12, (1, 0)), (all / 2, (1, 0)), (all, (9_000, 1))] {
+        let (_, books, visits) = start(&shop.disk.crash(|_| len), 100 + len as u64, 1 << 20);
+        assert_eq!((books.len(), visits.get()), expected);
+    }
+}
+
 #[test]
 fn a_snapshot_that_was_not_finished_is_removed() {
     let mut disk = SimulatedDisk::default();
