@@ -164,6 +164,22 @@ impl<V> DotsChange<V> {
         }
     }
 
+    /// Returns true if there is no event, and no killed fact.
+    #[inline]
+    pub(super) fn is_unused(&self) -> bool {
+        self.events.is_empty() && self.lost.is_empty()
+    }
+
+    /// Fills an [unused](Self::is_unused) change with an event, and the facts of earlier transactions
+    /// that it has killed.
+    #[inline]
+    pub(super) fn begin(&mut self, event: Event<V>, killed: Blocks<(Tag, V)>, cx: &EditContext<'_>) {
+        if !killed.is_empty() {
+            cx.note_kill();
+        }
+        *self = DotsChange { events: Blocks::one(event), lost: killed };
+    }
+
     /// Removes and returns an event.
     pub(crate) fn remove(&mut self, dot: Dot) -> Option<Event<V>> {
         self.events.remove(self.events.find(|other| other.dot.cmp(&dot)).ok()?)

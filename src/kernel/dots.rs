@@ -380,6 +380,19 @@ impl<V: Clone + Eq> Dots<V> {
     #[inline]
     fn replace(&mut self, value: Option<V>, change: &mut DotsChange<V>, cx: &EditContext<'_>) -> Tag {
         let (tag, add) = (cx.mint(), value.clone());
+        // The short path: most writes find no fact, or one of an earlier transaction.
+        if change.is_unused() && !cx.has_token() {
+            let dot = cx.dot(tag);
+            let kills = match self.facts.only() {
+                Some((old, _)) if !cx.has_minted(*old) => Some(SmallVec::from_buf([cx.names().dot(*old)])),
+                _ => self.facts.is_empty().then(SmallVec::new),
+            };
+            if let Some(kills) = kills {
+                let new = value.map_or_else(Blocks::default, |value| Blocks::one((tag, value)));
+                change.begin(Event { dot, add, kills }, core::mem::replace(&mut self.facts, new), cx);
+                return tag;
+            }
+        }
         let mut killed = core::mem::take(&mut self.facts);
         if cx.has_token() {
             self.facts = killed.take_out(|(tag, _)| !cx.replaces(*tag)).into();

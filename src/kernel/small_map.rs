@@ -138,7 +138,8 @@ impl<K: Ord + Clone, V: Change> SmallMap<K, V> {
         let (SmallMap::Sorted(pairs) | SmallMap::Loose(pairs)) = self else {
             unreachable!("trees are loosened")
         };
-        pairs.push((key, V::default()));
+        // Unlike `push`, this makes room first. So the change of a large record is built in its place.
+        pairs.extend(core::iter::once_with(|| (key, V::default())));
         &mut pairs.last_mut().expect("it was pushed").1
     }
 
