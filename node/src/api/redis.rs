@@ -43,6 +43,8 @@ use crate::tls::Tls;
 
 /// The maximum number of bytes that are read from a client in one iteration.
 const MAX_INPUT_BYTES: usize = 1 << 20;
+/// The maximum number of bytes of one read. After each read, the input of a client may move as it grows.
+const BUFFER_BYTES: usize = 1 << 18;
 /// The size of an unsent reply, in bytes, from which on the client's next requests wait.
 const MAX_OUTPUT_BYTES: usize = 1 << 20;
 /// The same two limits for a client that has not sent the password.
@@ -99,7 +101,7 @@ impl Connections {
             has_backlog: false,
             first,
             next_id: 1,
-            buffer: vec![0; 1 << 16],
+            buffer: vec![0; BUFFER_BYTES],
             begun: None,
         })
     }

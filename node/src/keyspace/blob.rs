@@ -1,7 +1,7 @@
 //! Byte strings without an allocation for short contents.
 //!
 //! ```text
-//! Blob       24 bytes   short: length (1), 22 bytes     long: a pointer and a length
+//! Blob       24 bytes   short: length (1), 22 bytes     long: a pointer and a length     large: a shared pointer
 //! LongBlob   48 bytes   short: length (1), 46 bytes     long: the same
 //! ```
 
@@ -10,6 +10,7 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::ops::Deref;
+use std::sync::Arc;
 
 use rejoin::codec::{DecodeError, Element, Input, Output, Shape};
 
@@ -25,9 +26,18 @@ pub(crate) type LongBlob = Bytes<46>;
 
 #[derive(Clone)]
 enum Form<const SHORT: usize> {
-    Short { len: u8, bytes: [u8; SHORT] },
+    Short {
+        len: u8,
+        bytes: [u8; SHORT],
+    },
     Long(Box<[u8]>),
+    /// A write clones its value for the delta. The box lets a vector become a blob without a copy, and
+    /// keeps the counts from pushing a value of 2ⁿ bytes into the allocator's next size.
+    Shared(Arc<Box<[u8]>>),
 }
+
+/// The length from which on clones share their bytes. That takes 32 bytes, and a second allocation.
+const MIN_SHARED_BYTES: usize = 512;
 
 impl<const SHORT: usize> Bytes<SHORT> {
     /// The empty string, which is also the least one.
@@ -39,6 +49,10 @@ impl<const SHORT: usize> Bytes<SHORT> {
         bytes.get_mut(..text.len())?.copy_from_slice(text);
         u8::try_from(text.len()).ok().map(|len| Bytes(Form::Short { len, bytes }))
     }
+
+    fn long(text: Box<[u8]>) -> Self {
+        Bytes(if text.len() < MIN_SHARED_BYTES { Form::Long(text) } else { Form::Shared(Arc::new(text)) })
+    }
 }
 
 impl<const SHORT: usize> Deref for Bytes<SHORT> {
@@ -48,19 +62,20 @@ impl<const SHORT: usize> Deref for Bytes<SHORT> {
         match &self.0 {
             Form::Short { len, bytes } => &bytes[..usize::from(*len)],
             Form::Long(bytes) => bytes,
+            Form::Shared(bytes) => bytes,
         }
     }
 }
 
 impl<const SHORT: usize> From<&[u8]> for Bytes<SHORT> {
     fn from(text: &[u8]) -> Self {
-        Bytes::short(text).unwrap_or_else(|| Bytes(Form::Long(text.into())))
+        Bytes::short(text).unwrap_or_else(|| Bytes::long(text.into()))
     }
 }
 
 impl<const SHORT: usize> From<Vec<u8>> for Bytes<SHORT> {
     fn from(text: Vec<u8>) -> Self {
-        Bytes::short(&text).unwrap_or_else(|| Bytes(Form::Long(text.into())))
+        Bytes::short(&text).unwrap_or_else(|| Bytes::long(text.into()))
     }
 }
 
@@ -142,6 +157,14 @@ impl<const SHORT: usize> Element for Bytes<SHORT> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_large_one_is_never_copied() {
+        let text = vec![7; MIN_SHARED_BYTES];
+        let place = text.as_ptr();
+        let blob = Blob::from(text);
+        assert_eq!([blob.clone().as_ptr(), blob.as_ptr()], [place; 2]);
+    }
 
     #[test]
     fn short_ones_are_in_place() {

@@ -75,11 +75,15 @@ impl Reader {
         if self.missing == 0 {
             self.parts.clear();
             self.size = 0;
-            let Some(line) = self.line(ProtocolError::LongLine)? else { return Ok(None) };
-            let Some(count) = self.input[line.clone()].strip_prefix(b"*") else {
-                return self.words(line).map(Some);
+            let count = if let Some(count) = self.short_line(b'*') {
+                count.into()
+            } else {
+                let Some(line) = self.line(ProtocolError::LongLine)? else { return Ok(None) };
+                let Some(count) = self.input[line.clone()].strip_prefix(b"*") else {
+                    return self.words(line).map(Some);
+                };
+                number(count).ok_or(ProtocolError::Count)?
             };
-            let count = number(count).ok_or(ProtocolError::Count)?;
             if count > max_parts {
                 return Err(if is_unauthenticated {
                     ProtocolError::UnauthenticatedCount
@@ -93,6 +97,12 @@ impl Reader {
         while self.missing > 0 {
             let len = if let Some(len) = self.len {
                 len
+            } else if let Some(len) = self.short_line(b'$').map(usize::from) {
+                if len > MAX_REQUEST_BYTES - self.size {
+                    return Err(ProtocolError::Length);
+                }
+                self.size += len;
+                *self.len.insert(len)
             } else {
                 let Some(line) = self.line(ProtocolError::LongCount)? else { return Ok(None) };
                 let line = &self.input[line];
@@ -142,6 +152,18 @@ impl Reader {
         self.parts
             .iter_mut()
             .for_each(|part| *part = part.start.saturating_sub(done)..part.end.saturating_sub(done));
+    }
+
+    /// Reads the next line if it consists of `kind` and one or two digits, as nearly all do.
+    #[inline]
+    fn short_line(&mut self, kind: u8) -> Option<u8> {
+        let (number, len) = match *self.input[self.at..].strip_prefix(&[kind])? {
+            [one @ b'0'..=b'9', b'\r', b'\n', ..] => (one - b'0', 4),
+            [ten @ b'0'..=b'9', one @ b'0'..=b'9', b'\r', b'\n', ..] => (10 * (ten - b'0') + (one - b'0'), 5),
+            _ => return None,
+        };
+        (self.at, self.searched) = (self.at + len, 0);
+        Some(number)
     }
 
     /// Returns the position of the next line without its end; `None` if it is incomplete.
@@ -211,13 +233,7 @@ impl Reader {
 }
 
 fn number(digits: &[u8]) -> Option<i64> {
-    let value = |digit: &u8| i64::from(digit - b'0');
-    match digits {
-        // Nearly all lengths have one or two digits.
-        [one @ b'0'..=b'9'] => Some(value(one)),
-        [ten @ b'0'..=b'9', one @ b'0'..=b'9'] => Some(10 * value(ten) + value(one)),
-        _ => str::from_utf8(digits).ok()?.parse().ok(),
-    }
+    str::from_utf8(digits).ok()?.parse().ok()
 }
 
 pub(super) fn borrowed(request: &[Vec<u8>]) -> Parts<'_> {
