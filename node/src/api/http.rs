@@ -51,8 +51,8 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use axum::Router;
 use axum::extract::{Extension, Request, State};
-use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, CONNECTION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, UPGRADE};
+use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -135,7 +135,7 @@ impl Node {
     }
 
     pub(crate) fn handle(&self) -> Handle {
-        self.peers().handle
+        self.peers.read().unwrap_or_else(PoisonError::into_inner).handle.clone()
     }
 
     /// Returns the shard of a key.
@@ -196,16 +196,39 @@ pub(crate) fn routes(node: Node) -> Router {
     router
         .fallback(async || ApiError::no_such_address())
         .method_not_allowed_fallback(async || ApiError::wrong_method("a method that /openapi.json lists"))
-        .layer(from_fn_with_state(node.clone(), shed))
-        .layer(from_fn_with_state(node.clone(), guard::guard))
-        // The last layer runs first, so refused requests are counted as well.
-        .layer(from_fn_with_state(node.clone(), count))
+        .layer(from_fn_with_state(node.clone(), admit))
         .with_state(node)
+}
+
+/// Checks a request, runs it and counts its answer. This is one layer, since each one copies the request
+/// and allocates several times.
+async fn admit(
+    State(node): State<Node>,
+    Extension(visitor): Extension<Visitor>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let begun = Instant::now();
+    let mut answer = match guard::guard(&node, &visitor, &request).and_then(|()| shed(&node, &request)) {
+        Ok(()) => next.run(request).await,
+        Err(error) => error.into_response(),
+    };
+    // Otherwise the timeout for strangers could cut off a later health check. A link has set the
+    // header itself.
+    if !visitor.is_authenticated() {
+        answer.headers_mut().entry(CONNECTION).or_insert(HeaderValue::from_static("close"));
+    }
+    node.latency.observe(begun.elapsed(), 1);
+    // A status can be as high as 999, and only the first five digits are counted.
+    if let Some(count) = node.answers.get(usize::from(answer.status().as_u16() / 100) - 1) {
+        count.fetch_add(1, Ordering::Relaxed);
+    }
+    answer
 }
 
 /// Refuses a request at once if the lane of its class is full, or if it is from a client and has taken
 /// a spare connection.
-async fn shed(State(node): State<Node>, request: Request, next: Next) -> Answer {
+fn shed(node: &Node, request: &Request) -> Result<(), ApiError> {
     let class = match request.uri().path() {
         // A supervisor must not restart a node because it is busy.
         "/health/live" => None,
@@ -219,18 +242,7 @@ async fn shed(State(node): State<Node>, request: Request, next: Next) -> Answer 
     if class.is_some_and(|class| node.handle().of(class).is_full()) {
         return Err(ApiError::busy("too many requests wait for this node"));
     }
-    Ok(next.run(request).await)
-}
-
-async fn count(State(node): State<Node>, request: Request, next: Next) -> Response {
-    let begun = Instant::now();
-    let answer = next.run(request).await;
-    node.latency.observe(begun.elapsed(), 1);
-    // A status can be as high as 999, and only the first five digits are counted.
-    if let Some(count) = node.answers.get(usize::from(answer.status().as_u16() / 100) - 1) {
-        count.fetch_add(1, Ordering::Relaxed);
-    }
-    answer
+    Ok(())
 }
 
 fn json(status: StatusCode, mut body: String) -> Response {
@@ -248,7 +260,7 @@ async fn page() -> Response {
     const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
         base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
     let mut page = file("text/html", include_str!("http/page/index.html"));
-    page.headers_mut().insert(CONTENT_SECURITY_POLICY, axum::http::HeaderValue::from_static(POLICY));
+    page.headers_mut().insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
     page
 }
 

@@ -1,6 +1,7 @@
 //! The handle through which other threads reach the event loop.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use mio::Waker;
@@ -39,10 +40,26 @@ pub(crate) struct Handle {
     /// The lane of this handle, and those of all classes.
     messages: mpsc::Sender<Message>,
     classes: Arc<[mpsc::Sender<Message>; 4]>,
-    waker: Arc<Waker>,
+    alarm: Arc<Alarm>,
     pub(crate) sharding: Sharding,
     /// True if shards must be [opened](Self::open) before they are used.
     is_lazy: bool,
+}
+
+struct Alarm {
+    waker: Waker,
+    /// True if a task is about to wake the event loop, so that others need not.
+    is_set: AtomicBool,
+}
+
+/// Wakes the event loop when it is dropped, also if its task is cancelled.
+struct Waking<'a>(&'a Alarm);
+
+impl Drop for Waking<'_> {
+    fn drop(&mut self) {
+        self.0.is_set.swap(false, Ordering::AcqRel);
+        _ = self.0.waker.wake();
+    }
 }
 
 /// A closure that runs on the data. It returns the answer, which is sent once the writes of the
@@ -84,7 +101,7 @@ impl Handle {
         Handle {
             messages,
             classes,
-            waker: Arc::new(waker),
+            alarm: Arc::new(Alarm { waker, is_set: AtomicBool::new(false) }),
             sharding: db.keys.sharding(),
             is_lazy: db.is_lazy(),
         }
@@ -133,19 +150,9 @@ impl Handle {
         message: impl FnOnce(Work) -> Message,
         work: impl FnOnce(&mut Db) -> R + Send + 'static,
     ) -> Result<R, Error> {
-        let (answer, result) = oneshot::channel();
-        let work: Work = Box::new(move |db| {
-            let before = db.keys.writes();
-            let value = work(db);
-            let has_written = db.keys.writes() != before;
-            Box::new(move |disk_error| {
-                // A failing disk does not prevent reads.
-                let error = disk_error.filter(|_| has_written).map(|cause| Error::NotStored(cause.clone()));
-                drop(answer.send(error.map_or(Ok(value), Err)));
-            })
-        });
+        let (work, result) = with_result(work);
         self.send(message(work)).await;
-        result.await.unwrap_or(Err(Error::Stopped))
+        result.await
     }
 
     /// Runs `work` on the data, without waiting for it.
@@ -174,8 +181,10 @@ impl Handle {
                     (progress == Progress::Waiting).then(|| db.subscribe(ticket)),
                 ))
             };
+            let (work, result) = with_result(advance);
+            self.send_in_batch(Message::Work(work)).await;
             let woken;
-            (request, operation, woken) = self.run(advance).await??;
+            (request, operation, woken) = result.await??;
             let Some(woken) = woken else { return Ok(operation) };
             wake = woken.await.map_err(|_| Error::Stopped)?;
         }
@@ -246,7 +255,34 @@ impl Handle {
     /// caller sees that as an error.
     pub(crate) async fn send(&self, message: Message) {
         if self.messages.send(message).await.is_ok() {
-            _ = self.waker.wake();
+            _ = self.alarm.waker.wake();
         }
     }
+
+    /// Sends a message, and wakes the event loop once the other tasks that are ready have sent theirs.
+    /// They then share a system call, and an iteration with its fsync.
+    async fn send_in_batch(&self, message: Message) {
+        if self.messages.send(message).await.is_ok() && !self.alarm.is_set.swap(true, Ordering::AcqRel) {
+            let _waking = Waking(&self.alarm);
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
+/// Returns the work for a closure, and its future result.
+fn with_result<R: Send + 'static>(
+    work: impl FnOnce(&mut Db) -> R + Send + 'static,
+) -> (Work, impl Future<Output = Result<R, Error>>) {
+    let (answer, result) = oneshot::channel();
+    let work: Work = Box::new(move |db| {
+        let before = db.keys.writes();
+        let value = work(db);
+        let has_written = db.keys.writes() != before;
+        Box::new(move |disk_error| {
+            // A failing disk does not prevent reads.
+            let error = disk_error.filter(|_| has_written).map(|cause| Error::NotStored(cause.clone()));
+            drop(answer.send(error.map_or(Ok(value), Err)));
+        })
+    });
+    (work, async { result.await.unwrap_or(Err(Error::Stopped)) })
 }

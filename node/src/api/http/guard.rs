@@ -1,11 +1,9 @@
 //! The check of each request: it must have the password. On a node without one, it must come from a
 //! program on this machine.
 
-use axum::extract::{Extension, Request, State};
-use axum::http::header::{AUTHORIZATION, CONNECTION, HOST, ORIGIN};
+use axum::extract::Request;
+use axum::http::header::{AUTHORIZATION, HOST, ORIGIN};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use subtle::ConstantTimeEq;
@@ -20,26 +18,12 @@ pub(crate) fn is_this_machine(host: &str) -> bool {
     ["localhost", "127.0.0.1", "[::1]"].contains(&host)
 }
 
-pub(super) async fn guard(
-    State(node): State<Node>,
-    Extension(visitor): Extension<Visitor>,
-    request: Request,
-    next: Next,
-) -> Response {
+pub(super) fn guard(node: &Node, visitor: &Visitor, request: &Request) -> Result<(), ApiError> {
     let password = node.password.as_deref();
     if !visitor.is_authenticated() && password.is_some_and(|password| knows(request.headers(), password)) {
         visitor.authenticate();
     }
-    let mut answer = match check(request.headers(), request.uri().path(), password) {
-        Ok(()) => next.run(request).await,
-        Err(error) => error.into_response(),
-    };
-    // Otherwise the timeout for strangers could cut off a later health check. A link has set the
-    // header itself.
-    if !visitor.is_authenticated() {
-        answer.headers_mut().entry(CONNECTION).or_insert(HeaderValue::from_static("close"));
-    }
-    answer
+    check(request.headers(), request.uri().path(), password)
 }
 
 fn check(headers: &HeaderMap, path: &str, password: Option<&str>) -> Result<(), ApiError> {
@@ -98,6 +82,8 @@ fn knows(headers: &HeaderMap, password: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use axum::response::IntoResponse;
+
     use super::*;
 
     fn status(path: &str, password: Option<&str>, headers: &[(HeaderName, &'static str)]) -> u16 {

@@ -2,8 +2,8 @@
 
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::header::{ACCEPT, CONTENT_TYPE, ETAG};
-use axum::http::{HeaderMap, Method, StatusCode};
+use axum::http::header::{ACCEPT, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, X_CONTENT_TYPE_OPTIONS};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use axum::response::IntoResponse;
 use rejoin::Replica;
 use rejoin::kernel::Newtype;
@@ -40,8 +40,10 @@ const MAX_BATCH_REQUESTS: usize = 10_000;
 
 /// The headers of a value. Anyone with the password may have stored it, so a browser must neither
 /// guess another type for it, nor run it as a page of this node.
-pub(super) const INERT: [(&str, &str); 2] =
-    [("x-content-type-options", "nosniff"), ("content-security-policy", "default-src 'none'; sandbox")];
+pub(super) const INERT: [(HeaderName, HeaderValue); 2] = [
+    (X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
+    (CONTENT_SECURITY_POLICY, HeaderValue::from_static("default-src 'none'; sandbox")),
+];
 
 #[derive(Deserialize, ToSchema)]
 pub(super) struct Write {
@@ -264,7 +266,8 @@ pub(super) async fn read(State(node): State<Node>, parts: RequestParts, headers:
         value => ("application/json", (value.json(&mut lease)? + "\n").into_bytes()),
     };
     let (length, body) = answer(value);
-    Ok((token, [(ETAG, tag)], [(CONTENT_TYPE, kind)], length, INERT, body).into_response())
+    Ok((token, [(ETAG, tag), (CONTENT_TYPE, HeaderValue::from_static(kind))], length, INERT, body)
+        .into_response())
 }
 
 /// Executes a request for a key or a part of it.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::http::Method;
 use tokio::sync::oneshot;
 
 use super::request::Request;
@@ -26,7 +27,7 @@ struct Work {
     requests: Arc<[Request]>,
     is_write: bool,
     /// The method and the path for monitors, unless an earlier part of the request has shown them.
-    line: Option<[String; 2]>,
+    line: Option<(Method, String)>,
 }
 
 impl Operation for Work {
@@ -41,7 +42,9 @@ impl Operation for Work {
     fn run(&mut self, db: &mut Db, shards: &[usize]) -> bool {
         let writes = db.keys.writes();
         let is_ok = self.run.take().is_some_and(|run| run(db));
-        self.line.iter().for_each(|line| db.observe("http", &line.each_ref().map(String::as_bytes)));
+        if let Some((method, path)) = &self.line {
+            db.observe("http", &[method.as_str().as_bytes(), path.as_bytes()]);
+        }
         // The token must include the events that were just added.
         self.token.touch(db, shards);
         // A write that has changed nothing may repeat one that only this node has. An error confirms
@@ -70,7 +73,7 @@ impl Node {
             token: parts.token.clone(),
             requests: parts.requests.clone(),
             is_write: !parts.method.is_safe(),
-            line: parts.observed.set(()).ok().map(|()| [parts.method.to_string(), parts.path().into()]),
+            line: parts.observed.set(()).ok().map(|()| (parts.method.clone(), parts.path().into())),
         };
         let mut request =
             request::Request::new(shards.into(), parts.level, parts.max_wait.as_millis() as u64);

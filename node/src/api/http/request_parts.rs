@@ -85,12 +85,15 @@ impl RequestParts {
 pub(super) fn tag(token: &Version) -> HeaderValue {
     // An `ETag` is quoted, and its characters are restricted. So the version is written in
     // hexadecimal digits.
-    let tag = HeaderValue::try_from(format!("\"{}\"", hex(&token.encode())));
+    let tag = HeaderValue::try_from(["\"", &hex(&token.encode()), "\""].concat());
     tag.unwrap_or_else(|_| HeaderValue::from_static(""))
 }
 
 pub(super) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
+    let digit = |half: u8| char::from(b"0123456789abcdef"[usize::from(half)]);
+    let mut digits = String::with_capacity(2 * bytes.len());
+    bytes.iter().for_each(|byte| digits.extend([digit(byte >> 4), digit(byte & 15)]));
+    digits
 }
 
 pub(super) fn unhex(digits: &[u8]) -> Option<Vec<u8>> {
