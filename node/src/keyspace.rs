@@ -26,8 +26,8 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::ops::{Bound, Range};
 
+use rejoin::kernel::DotMap;
 use rejoin::kernel::Handle;
-use rejoin::kernel::{Boxed, DotMap};
 use rejoin::replica::LogBudget;
 use rejoin::{EditError, OrSet, Replica, Version};
 
@@ -177,7 +177,7 @@ impl Keyspace {
         write: impl FnOnce(&mut Handle<'_, Entry>) -> R,
     ) -> R {
         self.changed(CLUSTER);
-        self.cluster.edit_at(self.now, |keys| keys.entry(name.into()).edit(write)).value
+        self.cluster.edit_at(self.now, |keys| write(&mut keys.entry(name.into()))).value
     }
 
     /// Returns a shard, to write to it.
@@ -233,7 +233,7 @@ impl Keyspace {
         let shard = &self.all[self.of(key)];
         // Short keys are compared faster than slices.
         let entry = Blob::short(key).map_or_else(|| shard.get(key), |key| shard.get(&key));
-        entry.and_then(Boxed::get).filter(|entry| self.shows(key, entry))
+        entry.filter(|entry| self.shows(key, entry))
     }
 
     /// Returns true if readers see an entry: it has not expired, and is not being removed.
@@ -293,24 +293,23 @@ impl Keyspace {
         let was_absent = self.events.is_enabled(b'n') && !self.has(key);
         let is_hidden = !self.hidden.is_empty() && self.hidden.remove(key) || self.is_flushed(key);
         let written = self.writer_of(shard).try_edit_at(now, |keys| {
-            keys.entry(key.into()).edit(|entry| {
-                let before = deadline_of(view(entry));
-                let is_expired = before.is_some_and(|deadline| deadline <= now);
-                let is_new = replaces || is_hidden || is_expired || view(entry).kind().is_none();
-                // Readers do not see what is left of the old value, so this write must not bring it
-                // back.
-                if is_new {
-                    clear(entry);
-                }
-                let value = write(entry);
-                match view(entry).kind() {
-                    // The write has created nothing. Clearing alone would be a purge without a round.
-                    None if is_expired && !is_hidden => return Err(value),
-                    Some(_) if is_new => begin(entry, now),
-                    _ => {}
-                }
-                Ok((value, before, deadline_of(view(entry))))
-            })
+            let entry = &mut keys.entry(key.into());
+            let before = deadline_of(view(entry));
+            let is_expired = before.is_some_and(|deadline| deadline <= now);
+            let is_new = replaces || is_hidden || is_expired || view(entry).kind().is_none();
+            // Readers do not see what is left of the old value, so this write must not bring it
+            // back.
+            if is_new {
+                clear(entry);
+            }
+            let value = write(entry);
+            match view(entry).kind() {
+                // The write has created nothing. Clearing alone would be a purge without a round.
+                None if is_expired && !is_hidden => return Err(value),
+                Some(_) if is_new => begin(entry, now),
+                _ => {}
+            }
+            Ok((value, before, deadline_of(view(entry))))
         });
         // A request that has changed nothing must not abort the transactions that watch the key.
         if written.as_ref().is_ok_and(|commit| !commit.events().is_empty()) {
@@ -371,7 +370,7 @@ impl Keyspace {
         self.record_write(key);
         let now = self.now;
         let written = self.writer_of(shard).try_edit_at(now, |keys| {
-            keys.replacing(token, |keys| keys.entry(key.into()).edit(write));
+            keys.replacing(token, |keys| write(&mut keys.entry(key.into())));
             Ok::<(), Infallible>(())
         });
         self.index(shard, key);
@@ -395,14 +394,13 @@ impl Keyspace {
         let (shard, now) = (self.of(key), self.now);
         self.hidden.remove(key);
         self.changes.add(key);
-        self.writer_of(shard).edit_at(now, |keys| keys.entry(key.into()).edit(delete));
+        self.writer_of(shard).edit_at(now, |keys| delete(&mut keys.entry(key.into())));
         self.index(shard, key);
     }
 
     /// Returns the keys that have not expired, shard by shard, and in order within each.
     pub(crate) fn iter(&self, shards: Range<usize>) -> impl Iterator<Item = (&Blob, &Entry)> {
         let entries = self.all[shards].iter().flat_map(|shard| shard.iter());
-        let entries = entries.filter_map(|(key, entry)| Some((key, entry.get()?)));
         entries.filter(|(key, entry)| self.shows(key, entry))
     }
 
@@ -444,7 +442,7 @@ impl Keyspace {
 
     /// Returns an entry, whether it is visible or not.
     fn view(&self, key: &[u8]) -> Option<View<'_>> {
-        self.all[self.of(key)].get(key).and_then(Boxed::get).map(Entry::view)
+        self.all[self.of(key)].get(key).map(Entry::view)
     }
 
     /// Returns at most `max` keys after a position, and the position of the next page.
@@ -453,7 +451,7 @@ impl Keyspace {
         let (mut found, mut seen) = (Vec::new(), None);
         for (key, entry) in keys.by_ref().take(max) {
             seen = Some(key);
-            if entry.get().is_some_and(|entry| self.shows(key, entry)) {
+            if self.shows(key, entry) {
                 found.push(key);
             }
         }
@@ -475,7 +473,7 @@ impl Keyspace {
                 is_here
             })?;
             let (key, entry) = random(shard)?;
-            if entry.get().is_some_and(|entry| self.shows(key, entry)) {
+            if self.shows(key, entry) {
                 return Some(key);
             }
         }
@@ -522,7 +520,7 @@ impl Keyspace {
 
     /// Updates the index for a key. Returns its former deadline there.
     fn index(&mut self, shard: usize, key: &[u8]) -> Option<u64> {
-        let entry = self.all[shard].get(key).and_then(Boxed::get);
+        let entry = self.all[shard].get(key);
         self.indexes[shard].set(key, entry.and_then(|entry| deadline_of(entry.view())))
     }
 
@@ -593,7 +591,7 @@ impl Keyspace {
         if !due.is_empty() {
             let (now, remove) = (self.now, if permit.keeps_deadlines { delete } else { clear });
             self.writer_of(shard).edit_at(now, |keys| {
-                due.iter().for_each(|(_, key)| keys.entry(key.clone()).edit(remove));
+                due.iter().for_each(|(_, key)| remove(&mut keys.entry(key.clone())));
             });
         }
         for (deadline, key) in &due {

@@ -82,11 +82,7 @@ pub(super) fn search<K, V>(
 
 /// Returns the capacity for some elements: exact for few, and in steps of eight for more.
 fn capacity(len: usize) -> usize {
-    match len {
-        ..=4 => len,
-        5..=6 => 6,
-        _ => len.next_multiple_of(8),
-    }
+    if len <= 8 { len } else { len.next_multiple_of(8) }
 }
 
 #[inline]

@@ -52,7 +52,7 @@ impl Slice {
         let mut slice = Slice::default();
         for (key, entry) in after(keys, before) {
             slice.add(key);
-            entry.get().into_iter().for_each(|entry| slice.add_value(entry.view()));
+            slice.add_value(entry.view());
             if slice.items >= 2 * MAX_ITEMS {
                 slice.last = Some(key.clone());
                 break;

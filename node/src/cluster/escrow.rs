@@ -23,7 +23,6 @@ mod heirs;
 
 use std::collections::BTreeMap;
 
-use rejoin::kernel::Boxed;
 use rejoin::{ReplicaId, Version};
 
 pub(super) use self::heirs::Claim;
@@ -59,8 +58,7 @@ fn place(key: &[u8]) -> Vec<u8> {
 impl Keyspace {
     /// Returns the accounts of a counter, with their totals.
     fn accounts(&self, key: &[u8]) -> BTreeMap<[ReplicaId; 2], i64> {
-        let hash =
-            self.cluster().get(&*place(key)).and_then(Boxed::get).and_then(|entry| entry.view().hash());
+        let hash = self.cluster().get(&*place(key)).and_then(|entry| entry.view().hash());
         let fields = hash.into_iter().flat_map(rejoin::kernel::DotMap::iter).filter_map(|(name, total)| {
             let ([from, to, ..], _) = name.as_chunks() else { return None };
             Some((

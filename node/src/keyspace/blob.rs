@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Blob       24 bytes   short: length (1), 22 bytes     long: a pointer and a length     large: a shared pointer
-//! LongBlob   48 bytes   short: length (1), 46 bytes     long: the same
+//! LongBlob   40 bytes   short: length (1), 38 bytes     long: the same
 //! ```
 
 use std::borrow::Borrow;
@@ -21,8 +21,8 @@ pub(crate) struct Bytes<const SHORT: usize>(Form<SHORT>);
 /// A byte string that takes 24 bytes.
 pub(crate) type Blob = Bytes<22>;
 
-/// A byte string that takes 48 bytes, for values that are behind a pointer anyway.
-pub(crate) type LongBlob = Bytes<46>;
+/// A byte string that takes 40 bytes, for values that are behind a pointer anyway.
+pub(crate) type LongBlob = Bytes<38>;
 
 #[derive(Clone)]
 enum Form<const SHORT: usize> {
@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     fn short_ones_are_in_place() {
-        assert_eq!((size_of::<Blob>(), size_of::<LongBlob>()), (24, 48));
+        assert_eq!((size_of::<Blob>(), size_of::<LongBlob>()), (24, 40));
         for len in 0..50 {
             let text: Vec<u8> = (0..len).collect();
             let blob = Blob::from(&text[..]);

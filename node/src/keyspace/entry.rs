@@ -1,10 +1,10 @@
 //! The value of a key.
 //!
 //! ```text
-//! Keys    key -> Entry, behind a pointer
-//! Entry   text   the latest SET, with its expiry
-//!         more   everything else, behind a pointer: numbers that were added, the expiry that EXPIRE has set, the changed
-//!                pages of a large text, and the members of a set, a hash, a list or a sorted set
+//! Entry   three pointers, in the tree of the keys. A part takes memory only if it is used:
+//!   text     64 bytes   the latest SET, with its expiry
+//!   extras   48 bytes   numbers that were added, and the expiry that EXPIRE has set or the time of creation
+//!   more     96 bytes   the members of a set, a hash, a list or a sorted set, or the changed pages of a large text
 //! ```
 //!
 //! | one node | another node, concurrently | both read |
@@ -39,25 +39,30 @@ pub(crate) use self::sorted::Sorted;
 pub(crate) use super::blob::{Blob, LongBlob};
 use super::members::Members;
 
-/// All keys of a shard. Entries are behind pointers, since the nodes of the tree have spare room. An
-/// entry takes 80 bytes.
-pub(crate) type Keys = DotMap<Blob, Boxed<Entry>>;
+/// All keys of a shard.
+pub(crate) type Keys = DotMap<Blob, Entry>;
 
 record! {
     /// The value of a key.
     #[derive(Clone, Debug, Codec, Observe)]
     pub(crate) struct Entry {
-        pub(crate) text: LwwRegister<StringValue>,
+        pub(crate) text: Boxed<LwwRegister<StringValue>>,
+        pub(crate) extras: Boxed<Extras>,
         pub(crate) more: Boxed<Collections>,
     }
 
-    /// The parts that few keys have.
+    /// The small parts beside a text. A counter has no others.
     #[derive(Clone, Debug, Codec, Observe)]
-    pub(crate) struct Collections {
+    pub(crate) struct Extras {
         pub(crate) added: Added,
         /// The expiry, if it was set without a text. The latest of several concurrent ones applies.
         #[serde(rename = "until")]
         pub(crate) expires_at: MvRegister<Deadline>,
+    }
+
+    /// The parts with keys of their own.
+    #[derive(Clone, Debug, Codec, Observe)]
+    pub(crate) struct Collections {
         pub(crate) set: OrSet<Blob>,
         pub(crate) hash: DotMap<Blob, Field>,
         pub(crate) list: DotMap<ListPosition, Item>,
@@ -79,7 +84,7 @@ record! {
     /// A value in a hash, or the score of a member.
     #[derive(Clone, Debug, Codec, Observe)]
     pub(crate) struct Field {
-        pub(crate) text: LwwRegister<FieldText>,
+        pub(crate) text: LwwRegister<Blob>,
         pub(crate) added: Boxed<Added>,
     }
 }
@@ -91,13 +96,6 @@ element! {
         pub(crate) bytes: LongBlob,
         /// The expiry in milliseconds since the Unix epoch, shifted left by one bit; 0 if there is
         /// none. The lowest bit marks a JSON value other than a string, and the highest one a file.
-        terms: u64,
-    }
-
-    /// The text of a field. Its stored form is that of a [`StringValue`] without an expiry.
-    #[derive(Clone, Debug, PartialEq, Eq)]
-    pub(crate) struct FieldText {
-        bytes: Blob,
         terms: u64,
     }
 
@@ -203,12 +201,12 @@ fn read<'a>(text: Option<&'a [u8]>, added: Option<&Added>) -> Option<Cow<'a, [u8
 
 impl Field {
     pub(crate) fn read(&self) -> Cow<'_, [u8]> {
-        read(self.text.get().map(|text| &*text.bytes), self.added.get()).unwrap_or_default()
+        read(self.text.get().map(|text| &**text), self.added.get()).unwrap_or_default()
     }
 
     /// Returns the score of a member.
     pub(crate) fn score(&self) -> f64 {
-        let text = self.text.get().map_or(&b"0"[..], |text| &text.bytes);
+        let text = self.text.get().map_or(&b"0"[..], |text| text);
         match self.added.get().and_then(|added| added.to_integer(text)) {
             Some(sum) => sum as f64,
             None => float(&self.read()).unwrap_or_default(),
@@ -242,26 +240,27 @@ impl Kind {
 /// A view of an entry, in the state or in a transaction.
 #[derive(Clone, Copy)]
 pub(crate) struct View<'a> {
-    text: &'a LwwRegister<StringValue>,
+    text: Option<&'a LwwRegister<StringValue>>,
+    extras: Option<&'a Extras>,
     more: Option<&'a Collections>,
 }
 
 impl Entry {
     pub(crate) fn view(&self) -> View<'_> {
-        View { text: &self.text, more: self.more.get() }
+        View { text: self.text.get(), extras: self.extras.get(), more: self.more.get() }
     }
 }
 
 /// Returns a view of an entry that is being written.
 pub(crate) fn view<'a>(entry: &'a Handle<'_, Entry>) -> View<'a> {
-    View { text: &entry.text, more: entry.more.get() }
+    View { text: entry.text.get(), extras: entry.extras.get(), more: entry.more.get() }
 }
 
 impl<'a> View<'a> {
     /// Returns the text or number. One with changed pages is copied: see [`text`](Self::text).
     pub(crate) fn read(self) -> Option<Cow<'a, [u8]>> {
         let Some(text) = self.paged().map(Text::into_bytes) else {
-            return read(self.text.get().map(|text| &*text.bytes), self.added());
+            return read(self.written().map(|text| &*text.bytes), self.added());
         };
         let sum = self.added().filter(|added| !added.is_empty()).and_then(|added| added.to(&text));
         Some(sum.map_or(text, |sum| sum.into_bytes().into()))
@@ -272,8 +271,18 @@ impl<'a> View<'a> {
         self.paged().filter(|_| !self.has_increments()).or_else(|| self.read().map(Text::plain))
     }
 
+    /// Returns the text that was set.
+    pub(crate) fn written(self) -> Option<&'a StringValue> {
+        self.text?.get()
+    }
+
+    /// Returns true if there is nothing beside a text that was set.
+    pub(crate) fn is_plain(self) -> bool {
+        self.extras.is_none() && self.more.is_none()
+    }
+
     fn paged(self) -> Option<Text<'a>> {
-        Text::paged(self.text, self.more?.pages.get()?)
+        Text::paged(self.text?, self.more?.pages.get()?)
     }
 
     /// Returns true if there are changed pages, of this text or of a former one.
@@ -292,18 +301,18 @@ impl<'a> View<'a> {
         if added.is_some_and(|added| added.has_parts()) || self.has_pages() {
             return integer(&self.read()?);
         }
-        let text = self.text.get().map_or(Some(0), |text| integer(&text.bytes))?;
+        let text = self.written().map_or(Some(0), |text| integer(&text.bytes))?;
         i64::try_from(i128::from(text) + added.map_or(0, |added| added.whole.get())).ok()
     }
 
     /// Returns true if the text is a JSON value other than a string.
     pub(crate) fn is_json(self) -> bool {
-        self.text.get().is_some_and(StringValue::is_json) && self.paged().is_none()
+        self.written().is_some_and(StringValue::is_json) && self.paged().is_none()
     }
 
     /// Returns true if the text is a file.
     pub(crate) fn is_file(self) -> bool {
-        self.text.get().is_some_and(StringValue::is_file) && self.paged().is_none()
+        self.written().is_some_and(StringValue::is_file) && self.paged().is_none()
     }
 
     pub(crate) fn set(self) -> Option<&'a OrSet<Blob>> {
@@ -335,12 +344,11 @@ impl<'a> View<'a> {
 
     /// Returns the type; `None` if there is no value.
     pub(crate) fn kind(self) -> Option<Kind> {
-        if !self.text.is_empty() {
+        if self.text.is_some_and(|text| !text.is_empty()) || self.has_increments() {
             return Some(Kind::Text);
         }
         let more = self.more?;
         match () {
-            () if !more.added.is_empty() => Some(Kind::Text),
             () if !more.set.is_empty() => Some(Kind::Set),
             () if !more.hash.is_empty() => Some(Kind::Hash),
             () if !more.list.is_empty() => Some(Kind::List),
@@ -351,42 +359,53 @@ impl<'a> View<'a> {
 
     /// Returns the expiry, or [`NEVER`].
     pub(crate) fn expires_at(self) -> u64 {
-        let text = self.text.get().map_or(NEVER, StringValue::expires_at);
-        // Two nodes may have set an expiry concurrently. The longer one counts.
-        let deadline =
-            self.deadlines().map(|deadline| deadline.at).filter(|at| *at != BIRTH).max().unwrap_or(text);
-        // A deadline that had passed when the value began was that of an earlier value.
-        if self.deadlines().any(|birth| birth.at == BIRTH && birth.seen >= deadline) {
-            NEVER
-        } else {
-            deadline
+        let text = self.written().map_or(NEVER, StringValue::expires_at);
+        let Some(extras) = self.extras else { return text };
+        let (since, mut longest, mut birth) = (self.deadlines_since(), None, None);
+        for deadline in extras.expires_at.values().filter(|deadline| deadline.seen >= since) {
+            match deadline.at {
+                BIRTH => birth = birth.max(Some(deadline.seen)),
+                // Two nodes may have set an expiry concurrently. The longer one counts.
+                at => longest = longest.max(Some(at)),
+            }
         }
+        let deadline = longest.unwrap_or(text);
+        // A deadline that had passed when the value began was that of an earlier value.
+        if birth.is_some_and(|birth| birth >= deadline) { NEVER } else { deadline }
     }
 
-    /// Returns the expiries that apply to the text, if there is one. A later SET has an expiry of its
-    /// own, or none, so an EXPIRE before it no longer applies.
+    /// Returns the expiries that apply to the value.
     fn deadlines(self) -> impl Iterator<Item = &'a Deadline> {
-        let all = self.more.into_iter().flat_map(|more| more.expires_at.values());
-        all.filter(move |deadline| self.text.is_empty() || deadline.seen >= self.began())
+        let since = self.deadlines_since();
+        let all = self.extras.into_iter().flat_map(|extras| extras.expires_at.values());
+        all.filter(move |deadline| deadline.seen >= since)
+    }
+
+    /// Returns the earliest beginning that the writer of an expiry may have seen. A later SET has an
+    /// expiry of its own, or none, so an EXPIRE before it no longer applies.
+    fn deadlines_since(self) -> u64 {
+        self.text.map_or(0, |_| self.began())
     }
 
     /// Returns the time at which the value began.
     pub(crate) fn began(self) -> u64 {
-        match self.text.get() {
-            Some(text) if text.terms != CONTINUED => self.text.written_at(),
-            _ => self.more.and_then(|more| more.expires_at.values().map(|deadline| deadline.seen).max()),
+        match self.written() {
+            Some(text) if text.terms != CONTINUED => self.text.and_then(LwwRegister::written_at),
+            _ => {
+                self.extras.and_then(|extras| extras.expires_at.values().map(|deadline| deadline.seen).max())
+            }
         }
         .unwrap_or_default()
     }
 
     /// Returns true if there is an expiry or a time of creation beside the value.
     pub(crate) fn has_deadline(self) -> bool {
-        self.more.is_some_and(|more| !more.expires_at.is_empty())
+        self.extras.is_some_and(|extras| !extras.expires_at.is_empty())
     }
 
     /// Returns the numbers that were added to the text.
     pub(crate) fn added(self) -> Option<&'a Added> {
-        self.more.map(|more| &more.added)
+        self.extras.map(|extras| &extras.added)
     }
 
     /// Returns the increments of the value, or those of one of its members.
@@ -413,10 +432,8 @@ impl<'a> View<'a> {
 /// Removes everything.
 pub(crate) fn clear(entry: &mut Handle<'_, Entry>) {
     entry.text.clear();
-    // Most keys have only a text, and a write must not allocate the other parts.
-    if entry.more.get().is_some() {
-        entry.more.clear();
-    }
+    entry.extras.clear();
+    entry.more.clear();
 }
 
 /// Removes the value. A deadline that was set beside it stays as a tombstone, so that it applies to
@@ -438,9 +455,9 @@ pub(crate) fn rewrite(entry: &mut Handle<'_, Entry>, bytes: impl Into<LongBlob>)
     }
     let is_set = old.expires_at() != NEVER || old.deadlines().any(|deadline| deadline.at == NEVER);
     let deadline = old.expiry(if is_set { old.expires_at() } else { BIRTH });
-    entry.text.set(StringValue { bytes: bytes.into(), terms: CONTINUED });
+    entry.text.edit(|text| text.set(StringValue { bytes: bytes.into(), terms: CONTINUED }));
     clear_all_but_text_and_expiry(entry);
-    entry.more.edit(|more| more.expires_at.set(deadline));
+    entry.extras.edit(|extras| extras.expires_at.set(deadline));
 }
 
 /// Writes bytes into a text, which zeros lengthen as far as needed. The expiry stays.
@@ -451,14 +468,14 @@ pub(crate) fn patch(entry: &mut Handle<'_, Entry>, patches: &[Patch<'_>]) {
         return rewrite(entry, text.patched(patches));
     }
     let (pages, expires_at) = (text.patched_pages(patches), old.expires_at());
-    if old.text.is_empty() || old.has_increments() {
+    if old.written().is_none() || old.has_increments() {
         // Pages apply to a text that was set, and not to a sum.
         rewrite(entry, text.into_bytes().into_owned());
     } else if expires_at != NEVER {
         // Like each write that keeps a deadline, this one writes it again.
         expire(entry, expires_at);
     }
-    if let Some(base) = base_of(&entry.text) {
+    if let Some(base) = entry.text.get().and_then(base_of) {
         entry.more.edit(|more| {
             more.pages.edit(|all| pages.for_each(|(index, page)| all.entry((base, index)).set(page)))
         });
@@ -466,14 +483,15 @@ pub(crate) fn patch(entry: &mut Handle<'_, Entry>, patches: &[Patch<'_>]) {
 }
 
 fn clear_all_but_text_and_expiry(entry: &mut Handle<'_, Entry>) {
-    entry.more.edit(|more| {
-        more.added.whole.reset();
-        more.added.parts.clear();
-        more.set.clear();
-        more.hash.clear();
-        more.list.clear();
-        more.sorted.clear();
-        more.pages.clear();
+    clear_increments(entry);
+    entry.more.clear();
+}
+
+/// Removes the numbers that were added to the text.
+pub(crate) fn clear_increments(entry: &mut Handle<'_, Entry>) {
+    entry.extras.edit(|extras| {
+        extras.added.whole.reset();
+        extras.added.parts.clear();
     });
 }
 
@@ -481,16 +499,15 @@ fn clear_all_but_text_and_expiry(entry: &mut Handle<'_, Entry>) {
 pub(crate) fn begin(entry: &mut Handle<'_, Entry>, now: u64) {
     if entry.text.is_empty() {
         let at = Some(view(entry).expires_at()).filter(|expires_at| *expires_at != NEVER).unwrap_or(BIRTH);
-        entry.more.edit(|more| more.expires_at.set(Deadline { at, seen: now }));
+        entry.extras.edit(|extras| extras.expires_at.set(Deadline { at, seen: now }));
     }
 }
 
 /// Replaces everything by a text.
 pub(crate) fn set(entry: &mut Handle<'_, Entry>, text: StringValue) {
-    entry.text.set(text);
-    if entry.more.get().is_some() {
-        entry.more.clear();
-    }
+    entry.text.edit(|register| register.set(text));
+    entry.extras.clear();
+    entry.more.clear();
 }
 
 /// Fills an empty entry with what another one holds now.
@@ -501,7 +518,7 @@ pub(crate) fn copy(entry: &mut Handle<'_, Entry>, from: &Entry) {
         // The copy is a new value: its increments are part of the text.
         let text = StringValue::new(&*text, from.expires_at());
         let text = if from.is_json() { text.json() } else { text };
-        entry.text.set(if from.is_file() { text.file() } else { text });
+        set(entry, if from.is_file() { text.file() } else { text });
     }
     if from.kind().is_some_and(|kind| kind != Kind::Text) {
         entry.more.edit(|more| {
@@ -529,7 +546,7 @@ pub(crate) fn copy(entry: &mut Handle<'_, Entry>, from: &Entry) {
 /// Sets the expiry, or removes it with [`NEVER`].
 pub(crate) fn expire(entry: &mut Handle<'_, Entry>, at: u64) {
     let deadline = view(entry).expiry(at);
-    entry.more.edit(|more| more.expires_at.set(deadline));
+    entry.extras.edit(|extras| extras.expires_at.set(deadline));
 }
 
 /// Adds an integer or a decimal number. The other one is 0.
@@ -545,7 +562,7 @@ pub(crate) fn add(added: &mut Handle<'_, Added>, whole: i64, part: f64) {
 /// Sets a value in a hash, or a score.
 pub(crate) fn set_field(fields: &mut Edit<'_, DotMap<Blob, Field>>, key: &[u8], value: impl Into<Blob>) {
     let mut field = fields.entry(key.into());
-    field.text.set(FieldText { bytes: value.into(), terms: 0 });
+    field.text.set(value.into());
     // The new value replaces what was added before.
     if field.added.get().is_some() {
         field.added.clear();
@@ -563,12 +580,12 @@ mod tests {
     }
 
     fn get(keys: &Replica<Keys>, key: &[u8]) -> String {
-        let text = keys.get(key).and_then(|entry| entry.get()?.view().read()).unwrap_or_default();
+        let text = keys.get(key).and_then(|entry| entry.view().read()).unwrap_or_default();
         String::from_utf8(text.into_owned()).unwrap()
     }
 
     fn write(keys: &mut Handle<'_, Keys>, key: &[u8], write: impl FnOnce(&mut Handle<'_, Entry>)) {
-        keys.entry(key.into()).edit(write);
+        write(&mut keys.entry(key.into()));
     }
 
     fn merge(keys: &mut [Replica<Keys>; 2]) {
@@ -579,7 +596,9 @@ mod tests {
 
     #[test]
     fn an_entry_takes_no_more_than_an_allocator_gives() {
-        assert_eq!((size_of::<Entry>(), size_of::<Field>()), (80, 56));
+        assert_eq!((size_of::<(Blob, Entry)>(), size_of::<(Blob, Field)>()), (48, 72));
+        let parts = [size_of::<LwwRegister<StringValue>>(), size_of::<Extras>(), size_of::<Collections>()];
+        assert_eq!(parts, [64, 48, 96]);
         assert_eq!(size_of::<(ListPosition, Item)>(), 48);
     }
 
@@ -600,13 +619,13 @@ mod tests {
     fn a_number_that_is_set_while_another_node_adds_counts_both() {
         let mut keys = two();
         keys[0].edit_at(1, |keys| {
-            write(keys, b"n", |entry| entry.more.edit(|more| add(&mut more.added, 1, 0.0)))
+            write(keys, b"n", |entry| entry.extras.edit(|extras| add(&mut extras.added, 1, 0.0)))
         });
         merge(&mut keys);
         keys[0]
             .edit_at(2, |keys| write(keys, b"n", |entry| set(entry, StringValue::new(&b"100"[..], NEVER))));
         keys[1].edit_at(2, |keys| {
-            write(keys, b"n", |entry| entry.more.edit(|more| add(&mut more.added, 5, 0.5)))
+            write(keys, b"n", |entry| entry.extras.edit(|extras| add(&mut extras.added, 5, 0.5)))
         });
         merge(&mut keys);
         assert_eq!(keys.each_ref().map(|keys| get(keys, b"n")), ["105.5", "105.5"]);
@@ -623,7 +642,7 @@ mod tests {
             keys[0].edit_at(2_000, |keys| write(keys, b"k", |entry| expire(entry, concurrent)));
             keys[1].edit_at(3_000, |keys| write(keys, b"k", |entry| rewrite(entry, &b"ab"[..])));
             merge(&mut keys);
-            let view = keys[0].get(&b"k"[..]).unwrap().get().unwrap().view();
+            let view = keys[0].get(&b"k"[..]).unwrap().view();
             assert_eq!((&*get(&keys[0], b"k"), view.expires_at()), ("ab", concurrent));
             assert!(!view.is_file() && !view.is_json());
         }
@@ -635,8 +654,7 @@ mod tests {
         keys[0]
             .edit_at(1_000, |keys| write(keys, b"k", |entry| set(entry, StringValue::new(&b"a"[..], 9_000))));
         merge(&mut keys);
-        let expires_at =
-            |keys: &Replica<Keys>| keys.get(&b"k"[..]).unwrap().get().unwrap().view().expires_at();
+        let expires_at = |keys: &Replica<Keys>| keys.get(&b"k"[..]).unwrap().view().expires_at();
         assert_eq!(expires_at(&keys[1]), 9_000);
 
         keys[0].edit_at(2_000, |keys| write(keys, b"k", |entry| expire(entry, 3_000)));

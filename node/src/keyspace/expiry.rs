@@ -50,8 +50,7 @@ pub(crate) fn deadline_of(entry: View<'_>) -> Option<u64> {
 impl Index {
     /// Indexes all entries of a shard. `O(n)`.
     pub(crate) fn of(keys: &Keys) -> Self {
-        let slots =
-            keys.iter().filter_map(|(key, entry)| Some((deadline_of(entry.get()?.view())?, key.clone())));
+        let slots = keys.iter().filter_map(|(key, entry)| Some((deadline_of(entry.view())?, key.clone())));
         let order: BTreeSet<Slot> = slots.collect();
         let deadlines = order.iter().map(|(deadline, key)| (key.clone(), *deadline)).collect();
         let tombstones = order.iter().take_while(|(deadline, _)| *deadline == TOMBSTONE).count();

@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use std::ops::{Bound, Range};
 
 use rejoin::Version;
-use rejoin::kernel::{Boxed, DotMap, Handle, Newtype};
+use rejoin::kernel::{DotMap, Handle, Newtype};
 
-use super::entry::{Added, Blob, Collections, ListPosition, NEVER, Sorted, delete};
+use super::entry::{Added, Blob, Collections, ListPosition, NEVER, Sorted, clear_increments, delete};
 use super::expiry::deadline_of;
 use super::{Keyspace, Position, after};
 
@@ -72,10 +72,7 @@ impl Keyspace {
             }
             if !keeps_number {
                 entry.text.clear();
-                entry.more.edit(|more| {
-                    more.added.whole.reset();
-                    more.added.parts.clear();
-                });
+                clear_increments(entry);
             }
             entry.more.edit(|more| {
                 more.set.clear();
@@ -107,7 +104,7 @@ impl Keyspace {
             return true;
         }
         let (shard, now) = (self.of(key), self.now);
-        let entry = self.all[shard].get(key).and_then(Boxed::get);
+        let entry = self.all[shard].get(key);
         let large = entry.filter(|entry| entry.view().len() > MAX_REMOVED_MEMBERS);
         let Some(more) = large.and_then(|entry| entry.more.get()) else {
             self.erase(key);
@@ -128,7 +125,7 @@ impl Keyspace {
                     .edit(|sorted| ranked.iter().for_each(|member| _ = Sorted::remove(sorted, member)));
                 places.iter().for_each(|place| _ = more.list.remove(place));
             };
-            keys.entry(key.clone()).edit(|entry| entry.more.edit(write));
+            keys.entry(key.clone()).more.edit(write);
         });
         self.index(shard, key);
         false
@@ -145,8 +142,8 @@ impl Keyspace {
             let dated: Vec<Blob> =
                 self.indexes[shard].due(Bound::Unbounded, NEVER).map(|(_, key)| key.clone()).collect();
             self.writer_of(shard).edit_at(now, |keys| {
-                keys.retain(|_, entry| entry.get().is_some_and(|entry| deadline_of(entry.view()).is_some()));
-                dated.into_iter().for_each(|key| keys.entry(key).edit(delete));
+                keys.retain(|_, entry| deadline_of(entry.view()).is_some());
+                dated.into_iter().for_each(|key| delete(&mut keys.entry(key)));
             });
             self.reindex(shard);
         }
@@ -174,7 +171,7 @@ impl Keyspace {
         let now = self.now;
         if !old.is_empty() {
             self.writer_of(shard)
-                .edit_at(now, |keys| old.iter().for_each(|key| keys.entry((*key).clone()).edit(delete)));
+                .edit_at(now, |keys| old.iter().for_each(|key| delete(&mut keys.entry((*key).clone()))));
             old.iter().for_each(|key| _ = self.index(shard, key));
         }
         // The writes since the flush began stay, and the older parts of their keys are removed.

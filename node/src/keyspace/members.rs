@@ -12,7 +12,7 @@
 
 use std::sync::LazyLock;
 
-use rejoin::kernel::{Boxed, Handle};
+use rejoin::kernel::Handle;
 use rejoin::{Codec, EwFlag, Highest, Map, OrSet, ReplicaId, element, record};
 use serde::{Deserialize, Serialize};
 
@@ -89,7 +89,7 @@ impl std::fmt::Display for NodeId {
 impl Keyspace {
     pub(crate) fn members(&self) -> &Members {
         static EMPTY: LazyLock<Members> = LazyLock::new(Members::default);
-        let more = self.cluster.get(KEY).and_then(Boxed::get).and_then(|entry| entry.more.get());
+        let more = self.cluster.get(KEY).and_then(|entry| entry.more.get());
         more.and_then(|more| more.members.get()?.get(&())).unwrap_or(&EMPTY)
     }
 

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use rejoin::kernel::{Boxed, Newtype};
+use rejoin::kernel::Newtype;
 use rejoin::observe::{self, Diff};
 use rejoin::persist::History;
 use rejoin::persist::folder::{Folder, FolderError};
@@ -52,7 +52,7 @@ pub(crate) fn log(data: &Path, key: Option<&str>) -> Result<Vec<String>, Storage
             for (changed, diff) in
                 diff.iter().filter(|(changed, _)| key.is_none_or(|key| **changed == *key.as_bytes()))
             {
-                let entry = keys.get(changed).and_then(Boxed::get);
+                let entry = keys.get(changed);
                 for what in describe(changed, diff, entry) {
                     all.push(Written { at: change.at, by: by.join(", "), what });
                 }
@@ -78,18 +78,15 @@ pub(crate) fn blame(data: &Path, key: &str) -> Result<Option<Vec<String>>, Stora
         let by = last.map_or_else(String::new, |event| writer(&history, event.replica()));
         all.push(Written { at: last.and_then(|event| time(&event)), by, what });
     };
-    if let Some(text) = value.text.get() {
-        let event = keys.writer(|keys| entry(keys, key).map(|entry| &entry.text));
+    if let Some(text) = value.view().written() {
+        let event = keys.writer(|keys| entry(keys, key)?.text.get());
         add(event.into_iter().collect(), shown(&text.bytes));
+    }
+    for (event, _) in history.blame(|keys| entry(keys, key)?.view().added()) {
+        add(vec![event], "added to the number".into());
     }
     // Members, fields and items are places of their own, each with its own events.
     let Some(parts) = value.more.get() else { return Ok(Some(all.iter().map(Written::line).collect())) };
-    if !parts.added.is_empty() {
-        let events = history.blame(|keys| more(keys, key).map(|more| &more.added));
-        for (event, _) in events {
-            add(vec![event], "added to the number".into());
-        }
-    }
     if !parts.pages.is_empty() {
         add(dots(history.blame(|keys| more(keys, key)?.pages.get())), "changed a part of the text".into());
     }
@@ -113,7 +110,7 @@ pub(crate) fn blame(data: &Path, key: &str) -> Result<Option<Vec<String>>, Stora
 }
 
 fn entry<'a>(keys: &'a Keys, key: &str) -> Option<&'a Entry> {
-    keys.get(key.as_bytes()).and_then(Boxed::get)
+    keys.get(key.as_bytes())
 }
 
 fn more<'a>(keys: &'a Keys, key: &str) -> Option<&'a Collections> {
@@ -151,7 +148,7 @@ fn describe(key: &[u8], diff: &observe::Entry<Diff<Entry>>, value: Option<&Entry
     };
     let (mut all, more, view) = (Vec::new(), &diff.more, value.view());
     let mut add = |what: String| all.push(format!("{key} {what}"));
-    if diff.text.is_some() || !more.pages.is_empty() || more.added != Diff::<Added>::default() {
+    if diff.text.is_some() || !more.pages.is_empty() || diff.extras.added != Diff::<Added>::default() {
         add(view.read().map_or_else(|| "has no text any more".into(), |text| format!("= {}", shown(&text))));
     }
     more.set.added.iter().for_each(|member| add(format!("+ {}", shown(member))));
@@ -168,7 +165,7 @@ fn describe(key: &[u8], diff: &observe::Entry<Diff<Entry>>, value: Option<&Entry
         add(item.map_or_else(|| "- an item".into(), |item| format!("+ {}", shown(item))));
     }
     // A new value records its time of creation in the same place.
-    if more.expires_at.is_some() && (is_old || view.expires_at() != NEVER) {
+    if diff.extras.expires_at.is_some() && (is_old || view.expires_at() != NEVER) {
         add(if view.expires_at() == NEVER {
             "does not expire".into()
         } else {

@@ -175,7 +175,6 @@ pub(super) fn page<'a>(
         after.filter(|after| &***after >= prefix).map_or(Included(prefix), |after| Excluded(&**after));
     let of_shard = |shard: &'a Replica<Keys>| {
         let keys = shard.range::<[u8]>((first, Unbounded)).take_while(|(key, _)| key.starts_with(prefix));
-        let keys = keys.filter_map(|(key, entry)| Some((key, entry.get()?)));
         keys.filter(|(key, entry)| db.keys.shows(key, entry)).peekable()
     };
     // Each shard is sorted, so the next key is the least of their first ones.
@@ -401,7 +400,7 @@ pub(super) async fn siblings(State(node): State<Node>, parts: RequestParts) -> A
     let [key] = parts.names()?;
     let shard = node.shard_of(&key);
     let work = move |db: &mut Db| {
-        let texts = db.keys.replica(shard).facts(|keys| Some(keys.get(&key[..])?.get()?.text.inner()));
+        let texts = db.keys.replica(shard).facts(|keys| Some(keys.get(&key[..])?.text.get()?.inner()));
         let mut lease = Lease::default();
         lease.add(texts.map(|(_, (_, text))| quoted_len(&text.bytes)).sum())?;
         Ok((Sibling::all(db, &key, usize::MAX), lease))

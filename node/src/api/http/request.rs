@@ -280,7 +280,7 @@ impl Checked<'_> {
     fn check_token(&self, key: &[u8], over: Option<&Version>) -> Result<(), ApiError> {
         let Some(over) = over else { return Ok(()) };
         // Plain texts can always be replaced in part: a later text stays as a sibling.
-        let is_plain = self.db.keys.get(key).is_none_or(|entry| entry.more.get().is_none());
+        let is_plain = self.db.keys.get(key).is_none_or(|entry| entry.view().is_plain());
         if !self.written.contains(key) && (is_plain || over.covers(&self.db.keys.token(key))) {
             return Ok(());
         }

@@ -22,7 +22,6 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use axum::response::{IntoResponseParts, ResponseParts};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use rejoin::kernel::Boxed;
 use rejoin::{Codec, ReplicaId, Version};
 
 use super::ApiError;
@@ -165,7 +164,7 @@ fn find(version: &Version, (writer, last): (&u32, &u64)) -> Option<ReplicaId> {
 }
 
 fn checkpoint(db: &Db, writer: ReplicaId, shard: usize) -> Option<Version> {
-    let hash = db.keys.cluster().get(&*place(writer)).and_then(Boxed::get)?.view().hash()?;
+    let hash = db.keys.cluster().get(&*place(writer))?.view().hash()?;
     Version::decode(&hash.get(&field(shard)[..])?.read()).ok()
 }
 

@@ -117,11 +117,11 @@ impl Shard {
         let (now, text) = (self.servers.state().now(), StringValue::new(text, NEVER));
         self.wake.borrow().iter().for_each(|wake| wake.send_modify(|_| {}));
         let mut replica = self.replica.borrow_mut();
-        replica.edit_at(now, |keys| keys.entry(key.as_bytes().into()).edit(|entry| set(entry, text))).delta
+        replica.edit_at(now, |keys| set(&mut keys.entry(key.as_bytes().into()), text)).delta
     }
 
     pub(crate) fn read(&self, key: &str) -> Option<Vec<u8>> {
-        Some(self.replica.borrow().get(key.as_bytes())?.get()?.view().read()?.into_owned())
+        Some(self.replica.borrow().get(key.as_bytes())?.view().read()?.into_owned())
     }
 
     pub(crate) fn has(&self, events: &Version) -> bool {

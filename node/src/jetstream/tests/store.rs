@@ -196,9 +196,7 @@ async fn events_from_the_stream_never_keep_a_shard_from_closing() {
     until(async || node.run(is_clean).await).await;
     let merge = move |db: &mut Db| {
         let mut other = Replica::<Keys>::new();
-        other.edit(|keys| {
-            keys.entry(b"a"[..].into()).edit(|entry| set(entry, StringValue::new(&b"x"[..], NEVER)))
-        });
+        other.edit(|keys| set(&mut keys.entry(b"a"[..].into()), StringValue::new(&b"x"[..], NEVER)));
         db.cache.as_mut().unwrap().merge(&mut db.keys, 0, |replica| replica.join_ref(other.state())).unwrap();
         is_clean(db)
     };

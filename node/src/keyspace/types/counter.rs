@@ -41,7 +41,7 @@ impl Keyspace {
     fn add_to_string(&mut self, key: &[u8], (whole, part): (i64, f64), is_new: bool) {
         self.update(key, |entry| {
             if whole != 0 || part != 0.0 {
-                entry.more.edit(|more| add(&mut more.added, whole, part));
+                entry.extras.edit(|extras| add(&mut extras.added, whole, part));
             } else if is_new {
                 // Adding 0 creates no event, but must create the key.
                 set(entry, StringValue::new(&b"0"[..], NEVER));
