@@ -29,7 +29,7 @@ const CATALOGUE: TableDefinition<&str, &[u8]> = TableDefinition::new("catalogue"
 const SUMMARY: TableDefinition<(), (u64, u128)> = TableDefinition::new("summary");
 
 /// The cache of the database. Open documents are in memory anyway, and the system caches the file.
-const CACHE_BYTES: usize = 8 << 20;
+const CACHE_BYTES: usize = 2 << 20;
 /// The bytes that a record takes beside its content, and the least that the records after a snapshot may take.
 const RECORD_OVERHEAD: u64 = 48;
 const MIN_LOG_BYTES: u64 = 8 << 10;
