@@ -44,17 +44,21 @@ function board(cards) {
   return document;
 }
 
-async function measure() {
-  const server = spawn(process.execPath, [process.argv[1], "serve"]);
-  process.on("exit", () => server.kill("SIGKILL"));
-  await once(server.stdout, "data");
+function row(name, figure) {
+  console.log(`${name}\t${figure}`);
+}
+
+async function opening(server) {
   const memory = () => 1024 * readFileSync(`/proc/${server.pid}/status`, "utf8").match(/RssAnon:\s*(\d+)/)[1];
-  const row = (name, figure) => console.log(`${name}\t${figure}`);
 
   await open([["warm", board(1)]]);
-  const [small, before] = [Array.from({ length: 2000 }, (_, n) => [`small/${n}`, board(1)]), memory()];
+  const from = (first) => Array.from({ length: 2000 }, (_, n) => [`small/${first + n}`, board(1)]);
+  const [small, before] = [from(0), memory()];
   const [socket, first] = await traffic(small);
   row("open", Math.round((memory() - before) / 2000));
+  const [between, others] = [memory(), []];
+  for (let first = 2000; first < 10000; first += 2000) others.push(await open(from(first)));
+  row("more", Math.round((memory() - between) / 8000));
   row("first", first);
   // The documents stay loaded, as they would with storage.
   const [again, second] = await traffic(small);
@@ -67,8 +71,10 @@ async function measure() {
   writer.getText("note").insert(7, "x");
   await sleep(500);
   row("missed", (await traffic([["large", reader]]))[1]);
-  [socket, again].forEach((it) => it.destroy());
+  [socket, again, ...others].forEach((it) => it.destroy());
+}
 
+async function latency() {
   const [clients, latencies] = [[], []];
   for (let n = 0; n < 1000; n++) {
     const [own, other] = [new Y.Doc(), new Y.Doc()];
@@ -81,11 +87,20 @@ async function measure() {
     for (let round = 0; round < 10; round++, await sleep(1000)) own.getMap("clock").set("sent", performance.now());
   };
   await Promise.all((await Promise.all(clients)).map(edit));
+  for (const end = Date.now() + 60000; latencies.length < 10000 && Date.now() < end; ) await sleep(100);
   latencies.sort((a, b) => a - b);
   row("median", latencies[latencies.length >> 1].toFixed(1));
   row("p99", latencies[Math.floor(latencies.length * 0.99)].toFixed(1));
+}
+
+/** Runs a part against a server of its own. */
+async function measure(part) {
+  const server = spawn(process.execPath, [process.argv[1], "serve"]);
+  process.on("exit", () => server.kill("SIGKILL"));
+  await once(server.stdout, "data");
+  await part(server);
   process.exit();
 }
 
 if (process.argv[2] == "serve") await new Server({ port: PORT, address: "127.0.0.1", quiet: true, onListen: async () => console.log("up") }).listen();
-else await measure();
+else await measure(process.argv[2] == "latency" ? latency : opening);

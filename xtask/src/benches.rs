@@ -21,7 +21,7 @@ usage: cargo xtask bench NAME. The first build of the other libraries takes some
   sync                             up to a million elements; updates docs/sync.md and its plots
   sync quick                       up to 100,000 elements; updates nothing
   sync links [keep]          30 s  open links; `keep` adds other libraries, and updates docs/sync.md
-  hub                       5 min  the hub of a node beside Hocuspocus; needs npm
+  hub [latency]             5 min  the hub of a node beside Hocuspocus; needs npm. The latency alone takes 1 min
   node [PICTURES] [PART]...        the node beside redis-server, in a few minutes. The parts are rates,
                                    memory, counter, large, replication and consistency; --quick takes a tenth
   cluster [PICTURES] [PART]...     nodes with NATS, in eight minutes. The parts are opening, throughput,
@@ -42,7 +42,7 @@ pub(crate) fn run(args: &[&str]) -> Result {
         // Building the other libraries takes longer than these measurements.
         ["sync", "links"] => bin("sync --no-default-features").arg(draft("sync.md")?).arg("links").run(),
         ["sync", "links", "keep"] => bin("sync").arg(docs).arg("links").run(),
-        ["hub"] => hub(),
+        ["hub", ref part @ ..] if matches!(part, [] | ["latency"]) => hub(part),
         [name @ ("node" | "cluster"), ref rest @ ..] => {
             require(&[if name == "node" { "redis-server" } else { "nats-server" }, "redis-benchmark"])?;
             let pictures = rest.first().map_or_else(|| target(&format!("{name}-figures")), PathBuf::from);
@@ -71,7 +71,7 @@ fn draft(page: &str) -> Result<PathBuf> {
     Ok(directory)
 }
 
-fn hub() -> Result {
+fn hub(part: &[&str]) -> Result {
     require(&["npm"])?;
     let work = empty_directory("benches/hub-run")?;
     for file in ["package.json", "hocuspocus.mjs"] {
@@ -81,6 +81,7 @@ fn hub() -> Result {
     cargo("run --quiet --package rejoin-hub-bench --profile hub --")
         .arg(node::build("release")?)
         .arg(work)
+        .args(part)
         .run()
 }
 
