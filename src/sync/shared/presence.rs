@@ -24,6 +24,8 @@ const TIMEOUT: u64 = 30_000;
 const MAX_BYTES: usize = 1_024;
 /// The maximum number of replicas whose announcements are kept.
 const MAX_REPLICAS: usize = 1_000;
+/// The session of announcements that come from a broadcast. No link has this number.
+const BROADCAST: u32 = 0;
 
 /// The latest announcements of all replicas.
 #[derive(Debug, Default)]
@@ -108,13 +110,16 @@ impl Presence {
         let before = self.changes;
         for Notice { replica, number, age, value } in notices {
             let known = self.present.get(&replica);
+            // A withdrawal wins a tie. Otherwise none could follow the highest number.
+            let is_newer =
+                known.is_none_or(|known| (known.number, known.value.is_empty()) < (number, value.is_empty()));
             if replica == me {
                 // It was announced before a restart, and would pass for the latest one.
                 if let Some(mine) = known.filter(|mine| mine.number <= number) {
                     let (made_at, value) = (mine.made_at, mine.value.clone());
                     self.insert(me, number.saturating_add(1), made_at, value, None);
                 }
-            } else if age < TIMEOUT && known.is_none_or(|known| known.number < number) {
+            } else if age < TIMEOUT && is_newer {
                 // A peer can make up any number of replicas, so only the first ones are kept.
                 if known.is_none() && self.present.len() >= MAX_REPLICAS {
                     self.forget_old(now);
@@ -205,6 +210,40 @@ impl<D: Data> Replica<D> {
             // An empty value replaces the last one at all peers, before that times out.
             self.announce_bytes(Vec::new(), now);
         }
+    }
+
+    /// Returns the announcements that have changed since `cursor`, for a broadcast to replicas that
+    /// have no link with this one. The cursor begins at 0, and is advanced. Announcements that came
+    /// from a broadcast are left out. `O(n)` for `n` replicas if any has changed.
+    ///
+    /// ```
+    /// use rejoin::{Replica, Text};
+    ///
+    /// let (mut ada, mut ben, mut cursor) = (Replica::<Text>::new(), Replica::<Text>::new(), 0);
+    /// ada.announce(&7_u32, 0);
+    /// let bytes = ada.poll_announcements(&mut cursor, 0).expect("there is one");
+    /// assert!(ben.handle_announcements(&bytes, 0)?);
+    /// assert_eq!(ben.present::<u32>(0).collect::<Vec<_>>(), [(ada.id(), 7)]);
+    /// assert_eq!(ada.poll_announcements(&mut cursor, 0), None);
+    /// assert_eq!(ben.poll_announcements(&mut 0, 0), None);
+    /// # Ok::<(), rejoin::codec::DecodeError>(())
+    /// ```
+    pub fn poll_announcements(&self, cursor: &mut u64, now: u64) -> Option<Vec<u8>> {
+        let presence = &self.shared.presence;
+        let change = core::mem::replace(cursor, presence.changes);
+        let notices = (change != presence.changes).then(|| presence.since(change, BROADCAST, now))?;
+        (!notices.is_empty()).then(|| Notice::write_all(&notices))
+    }
+
+    /// Handles the result of a trusted replica's [`poll_announcements`](Self::poll_announcements).
+    /// Returns true if any announcement is new. `O(log n)` for each.
+    ///
+    /// # Errors
+    ///
+    /// [`DecodeError`] if the bytes are malformed. Nothing has changed then.
+    pub fn handle_announcements(&mut self, bytes: &[u8], now: u64) -> Result<bool, DecodeError> {
+        let me = self.id();
+        Ok(self.shared.presence.handle_notices(Notice::read_all(bytes)?, me, BROADCAST, now))
     }
 
     fn announce_bytes(&mut self, value: Vec<u8>, now: u64) {

@@ -120,4 +120,11 @@ pub const ROWS: &[Row] = &[
             (was_short, replica.present::<u64>(n).count())
         });
     }),
+    each("Replica::poll_announcements handle_announcements", "n times", |order| {
+        let ([mut ada, mut ben], mut cursor) = ([0, 1].map(|n| Replica::<Counter>::with_id(id(n))), 0);
+        times(order, |n| {
+            ada.announce(&n, n);
+            ada.poll_announcements(&mut cursor, n).map(|bytes| ben.handle_announcements(&bytes, n))
+        });
+    }),
 ];
