@@ -5,6 +5,10 @@ use alloc::vec::Vec;
 use super::facts::{FactReader, FactWriter};
 use super::{DecodeError, DecodeErrorKind, Input, Output, Shape};
 
+/// The number of fields up to which the column of each has all records. With more, a column has only
+/// the records that use its field. Otherwise each field would cost a step for each record.
+const MAX_DENSE_FIELDS: usize = 64;
+
 /// A field of a record, or of a record's change. `record!` creates one for each.
 #[allow(missing_debug_implementations, reason = "never seen but by what `record!` writes")]
 pub struct Field<T> {
@@ -18,6 +22,72 @@ pub struct Field<T> {
     pub write: fn(&[&T], &mut FactWriter<'_, '_>),
     /// Reads the field of many records.
     pub read: fn(&mut [T], &mut FactReader<'_, '_>) -> Result<(), DecodeError>,
+}
+
+impl<T> Field<T> {
+    /// Writes the column of the field, which some of the records use.
+    pub(crate) fn write_column(&self, records: &[&T], is_sparse: bool, writer: &mut FactWriter<'_, '_>) {
+        if !is_sparse {
+            return (self.write)(records, writer);
+        }
+        let (rows, used): (Vec<_>, Vec<_>) =
+            records.iter().copied().enumerate().filter(|(_, record)| !(self.is_empty)(record)).unzip();
+        write_rows(&rows, writer.out);
+        (self.write)(&used, writer);
+    }
+
+    /// Reads the column of the field. An empty field is left out, so that a record has one form.
+    pub(crate) fn read_column(
+        &self,
+        records: &mut [T],
+        is_sparse: bool,
+        reader: &mut FactReader<'_, '_>,
+    ) -> Result<(), DecodeError> {
+        if !is_sparse {
+            (self.read)(records, reader)?;
+            return reader.input.check(!records.iter().all(self.is_empty), DecodeErrorKind::Empty);
+        }
+        let rows = read_rows(records.len(), reader.input)?;
+        with_rows(records, &rows, |used| {
+            (self.read)(used, reader)?;
+            reader.input.check(!used.iter().any(self.is_empty), DecodeErrorKind::Empty)
+        })
+    }
+}
+
+/// Returns true if the columns of so many fields have only the records that use them.
+pub(crate) fn is_sparse(records: usize, fields: usize) -> bool {
+    records > 1 && fields > MAX_DENSE_FIELDS
+}
+
+/// Writes the ascending indices of the records in a sparse column.
+pub(crate) fn write_rows(rows: &[usize], out: &mut Output<'_>) {
+    out.count(rows.len());
+    let mut next = 0;
+    for row in rows {
+        out.number((row - core::mem::replace(&mut next, row + 1)) as u64);
+    }
+}
+
+/// Reads the indices of some of `n` records.
+pub(crate) fn read_rows(n: usize, input: &mut Input<'_>) -> Result<Vec<usize>, DecodeError> {
+    let (mut rows, mut next) = (Vec::new(), 0);
+    for _ in 0..input.count()? {
+        let gap: u64 = input.number()?;
+        let row = usize::try_from(gap).map_or(n, |gap| gap.saturating_add(next));
+        input.check(row < n, DecodeErrorKind::Order)?;
+        rows.push(row);
+        next = row + 1;
+    }
+    input.check(!rows.is_empty(), DecodeErrorKind::Empty).map(|()| rows)
+}
+
+/// Calls `work` with the records at these ascending indices side by side.
+pub(crate) fn with_rows<T, R>(records: &mut [T], rows: &[usize], work: impl FnOnce(&mut [T]) -> R) -> R {
+    rows.iter().enumerate().for_each(|(at, row)| records.swap(at, *row));
+    let result = work(&mut records[..rows.len()]);
+    rows.iter().enumerate().rev().for_each(|(at, row)| records.swap(at, *row));
+    result
 }
 
 /// Returns the encoded name of a field: `type` for `r#type`.
@@ -84,9 +154,10 @@ pub fn write<T>(records: &[&T], fields: &[Field<T>], writer: &mut FactWriter<'_,
     // The order of names does not change when fields are declared in another order.
     used.sort_unstable();
     writer.out.count(used.len());
+    let is_sparse = is_sparse(records.len(), used.len());
     for (name, at) in used {
         write_field(name, fields[at].shape, writer.out);
-        (fields[at].write)(records, writer);
+        fields[at].write_column(records, is_sparse, writer);
     }
     writer.out.leave();
 }
@@ -110,9 +181,7 @@ pub fn read<T: Default>(
         previous = Some(name);
         // `read_field` only returns names of these fields.
         let Some(field) = fields.iter().find(|field| field.name == name) else { continue };
-        (field.read)(&mut records, reader)?;
-        // An empty field is left out, so that a record has one form.
-        reader.input.check(!records.iter().all(field.is_empty), DecodeErrorKind::Empty)?;
+        field.read_column(&mut records, is_sparse(n, used), reader)?;
     }
     reader.input.leave();
     reader.input.release::<T>(n);

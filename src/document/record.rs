@@ -2,7 +2,7 @@
 //! in one order. A [`Document`] knows no field.
 #![allow(clippy::missing_errors_doc, reason = "only called by what `record!` writes")]
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use super::columns::{self, enter_field, leave_field};
@@ -11,7 +11,7 @@ use super::store::{Store, StoreChange};
 use super::{Document, DocumentChange};
 use crate::causality::Dot;
 use crate::codec::described::Field;
-use crate::codec::record::Field as Known;
+use crate::codec::record::{Field as Known, is_sparse, read_rows, with_rows, write_rows};
 use crate::codec::{Columns, DecodeError, DecodeErrorKind, FactReader, FactWriter, Input, Output, Shape};
 
 type Result<T = ()> = core::result::Result<T, DecodeError>;
@@ -79,8 +79,16 @@ pub fn write<T, U: Record>(
     writer.out.enter();
     writer.out.count(known.len() + others.len());
 
+    let (is_sparse, mut sparse) = (is_sparse(records.len(), known.len() + others.len()), BTreeMap::new());
     let (mut known, mut rests, nothing) = (known.iter().peekable(), Vec::new(), U::Part::default());
-    if !others.is_empty() {
+    if is_sparse {
+        for (row, record) in records.iter().enumerate() {
+            for (field, part) in unknown(record).into_iter().flat_map(U::fields) {
+                let column: &mut (Vec<_>, Vec<_>) = sparse.entry(field).or_default();
+                column.extend([(row, part)]);
+            }
+        }
+    } else if !others.is_empty() {
         rests.extend(records.iter().map(|record| unknown(record).map(|record| record.fields().peekable())));
     }
     for other in others.into_iter().map(Some).chain([None]) {
@@ -89,13 +97,18 @@ pub fn write<T, U: Record>(
         };
         while let Some((field, shape)) = known.next_if(is_before) {
             writer.out.field(field.name, shape.bytes());
-            (field.write)(records, writer);
+            field.write_column(records, is_sparse, writer);
         }
         let Some(other) = other else { break };
+        writer.out.field(other.name(), other.types().codes());
+        if let Some((rows, column)) = sparse.get(other) {
+            write_rows(rows, writer.out);
+            U::Part::write(column, writer);
+            continue;
+        }
         // The fields of each record are in order too, so this one is its next one or missing.
         let parts = rests.iter_mut().map(|rest| rest.as_mut()?.next_if(|(field, _)| *field == other));
         let column: Vec<_> = parts.map(|part| part.map_or(&nothing, |(_, part)| part)).collect();
-        writer.out.field(other.name(), other.types().codes());
         U::Part::write(&column, writer);
     }
     writer.out.leave();
@@ -126,15 +139,22 @@ pub fn read<T: Default, U: Record>(
     reader.input.room::<(T, Vec<()>)>(n)?;
     let mut records: Vec<T> = (0..n).map(|_| T::default()).collect();
     let (mut others, mut previous) = (Vec::new(), None);
-    for left in (1..=reader.input.count()?).rev() {
+    let count = reader.input.count()?;
+    for left in (1..=count).rev() {
         let field = reader.input.any_field()?;
         reader.input.check(previous.as_ref() < Some(&field), DecodeErrorKind::Order)?;
         if let Some(known) = known.iter().find(|known| is_field(&field, known.name, known.shape)) {
-            (known.read)(&mut records, reader)?;
-            reader.input.check(!records.iter().all(known.is_empty), DecodeErrorKind::Empty)?;
+            known.read_column(&mut records, is_sparse(n, count), reader)?;
         } else {
             others.resize_with(n, Vec::new);
-            read_other(&field, left, &mut others, reader)?;
+            // An empty field is left out, so that a record has one form.
+            let is_used = if is_sparse(n, count) {
+                let rows = read_rows(n, reader.input)?;
+                with_rows(&mut others, &rows, |used| read_other(&field, left, used, reader))? == rows.len()
+            } else {
+                read_other(&field, left, &mut others, reader)? > 0
+            };
+            reader.input.check(is_used, DecodeErrorKind::Empty)?;
         }
         previous = Some(field);
     }
@@ -152,12 +172,13 @@ pub fn read<T: Default, U: Record>(
 }
 
 /// Reads the column of an unknown field, which is the first of `left` fields, into the records.
+/// Returns the number of those that use it.
 fn read_other<P: Part>(
     field: &Field,
     left: usize,
     records: &mut [Vec<(Field, P)>],
     reader: &mut FactReader<'_, '_>,
-) -> Result {
+) -> Result<usize> {
     // Most records have few fields and use all of them, and so are allocated once.
     let growth =
         |fields: &Vec<_>| if fields.len() < fields.capacity() { 0 } else { left.min(fields.len().max(4)) };
@@ -165,18 +186,17 @@ fn read_other<P: Part>(
     let mut spare = records.iter().map(growth).sum();
     reader.input.room::<(Field, P)>(spare)?;
     let outer = enter_field(field, reader.input)?;
-    let (n, mut records, mut is_used) = (records.len(), records.iter_mut(), false);
+    let (n, mut records, mut used) = (records.len(), records.iter_mut(), 0);
     P::read(n, reader, &mut |part| {
         let Some(fields) = records.next().filter(|_| !part.is_nothing()) else { return };
         spare -= growth(fields);
         fields.reserve_exact(growth(fields));
         fields.push((field.clone(), part));
-        is_used = true;
+        used += 1;
     })?;
     leave_field(field, outer, reader.input);
     reader.input.release::<(Field, P)>(spare);
-    // An empty field is left out, so that a record has one form.
-    reader.input.check(is_used, DecodeErrorKind::Empty)
+    Ok(used)
 }
 
 fn is_field(field: &Field, name: &str, shape: fn(&mut Shape)) -> bool {

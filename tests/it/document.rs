@@ -8,6 +8,8 @@ mod hostile;
 mod json;
 #[path = "document/versions.rs"]
 mod versions;
+#[path = "document/wide.rs"]
+mod wide;
 
 use everything::{Everything, write};
 use rejoin::persist::Recovery;
