@@ -37,7 +37,7 @@ impl<T: Shared<Change: Send + Sync> + Send + Sync> Data for T {}
 ///
 /// The client connects in the background, and reconnects with exponential backoff. Clones share the folder
 /// and the connection. Both are closed when the last clone and the last [`Doc`] are dropped; edits that the
-/// hub lacks then are sent when their document is next opened.
+/// hub lacks then are sent after the next start, even if their documents are not opened again.
 #[derive(Clone, Debug)]
 pub struct Client(Arc<Inner>);
 
@@ -84,7 +84,9 @@ impl Client {
         let connection = Arc::new(Connection::default());
         connection.set_token(token)?;
         let (disk, device, thread) = Disk::open(folder)?;
-        let task = runtime.spawn(connection.clone().run(endpoint, device)).abort_handle();
+        let (run, resend) =
+            (connection.clone().run(endpoint, device), open::resend(connection.clone(), disk.clone()));
+        let task = runtime.spawn(futures_util::future::join(run, resend)).abort_handle();
         Ok(Client(Arc::new(Inner { runtime, connection, task, disk, thread: Some(thread) })))
     }
 
@@ -107,9 +109,10 @@ impl Client {
         Ok(Doc::new(self.clone(), open, updates))
     }
 
-    /// Gives new replica ids to the documents that are opened from now on. Call it first after the files of
-    /// the folder were replaced with older ones: otherwise an edit may reuse the event of a forgotten one,
-    /// and the document then differs from the hub's. A folder that was copied as a whole notices by itself.
+    /// Gives new replica ids to the documents that are opened from now on. Call it first after the whole disk
+    /// was reset to a snapshot: otherwise an edit may reuse the event of a forgotten one, and the document
+    /// then differs from the hub's. A folder that was copied notices by itself, and so does one whose files
+    /// were restored in place, except on Windows.
     ///
     /// # Errors
     ///

@@ -1,16 +1,18 @@
 //! An open document, and the task that stores it and exchanges its messages.
 
+use std::any::Any;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use rejoin::{Replica, UndoLog};
+use futures_util::StreamExt;
+use rejoin::{Replica, UndoLog, record};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{self, OwnedPermit};
 use tokio::sync::{Notify, watch};
 use tokio_tungstenite::tungstenite::Bytes;
 
-use super::Data;
 use super::connection::{Connection, Session};
-use super::disk::{self, Disk, Files};
+use super::disk::{self, Disk, Files, Opened};
+use super::{Data, Status};
 use crate::protocol::{Channel, Message};
 use crate::runtime::{lock, now, sleep_until};
 use crate::{Error, Refusal};
@@ -21,6 +23,38 @@ const ANNOUNCE_INTERVAL: u64 = 10_000;
 const PRESENCE_TIMEOUT: u64 = 30_000;
 /// The wait after the disk has failed, in milliseconds.
 const DISK_RETRY: u64 = 1_000;
+/// The maximum number of documents of an earlier run that are sent at a time.
+const MAX_RESENT: usize = 8;
+
+record! {
+    /// A document that the application has not opened. All its fields are unknown, and so are kept.
+    #[derive(Shared)]
+    struct Untyped {}
+}
+
+/// Sends the unconfirmed edits of earlier runs, once the client is online.
+pub(super) async fn resend(connection: Arc<Connection>, disk: Disk) {
+    _ = connection.status.subscribe().wait_for(|status| *status == Status::Online).await;
+    let names = disk.run(|files| files.unconfirmed.iter().cloned().collect::<Vec<_>>()).await;
+    let send = |name: String| {
+        let (runtime, connection, own_disk) = (Handle::current(), connection.clone(), disk.clone());
+        let opened = disk.run(move |files| {
+            let is_due = files.unconfirmed.contains(&name) && !files.open.contains_key(&name);
+            is_due.then(|| Open::<Untyped>::find_or_load(files, &name, &runtime, connection, own_disk))
+        });
+        async {
+            let Ok((Some(Ok((open, mut updates))), _)) = opened.await else { return };
+            // A document that is refused keeps trying, like one whose handles were dropped.
+            let is_waiting = || {
+                let State { channel, is_stopped, .. } = &*open.state();
+                !is_stopped && channel.poll_synced(channel.unconfirmed()).is_none()
+            };
+            while is_waiting() && updates.changed().await.is_ok() {}
+        }
+    };
+    let names = names.map(|(names, _)| names).unwrap_or_default();
+    futures_util::stream::iter(names).for_each_concurrent(MAX_RESENT, send).await;
+}
 
 /// The part of a document that its handles and its task share.
 pub(super) struct Open<T: Data> {
@@ -63,8 +97,13 @@ impl<T: Data> Open<T> {
         connection: Arc<Connection>,
         disk: Disk,
     ) -> Result<(Arc<Self>, watch::Receiver<()>), Error> {
-        if let Some(open) = files.open.get(name) {
-            let open = open.clone().downcast::<Self>().map_err(|_| Error::OtherType)?;
+        let open = files.open.get(name).map(|open| open.clone() as Arc<dyn Any + Send + Sync>);
+        if let Some(untyped) = open.as_ref().and_then(|open| open.downcast_ref::<Open<Untyped>>()) {
+            // The application takes the document over.
+            untyped.release(files)?;
+            untyped.wake.notify_one();
+        } else if let Some(open) = open {
+            let open = open.downcast::<Self>().map_err(|_| Error::OtherType)?;
             let updates = open.updates.subscribe();
             open.wake.notify_one();
             return Ok((open, updates));
@@ -91,6 +130,23 @@ impl<T: Data> Open<T> {
         Ok((open, receiver))
     }
 
+    /// Returns true if the hub has all edits, or the document was deleted. Any other refusal may end.
+    fn is_done(&self) -> bool {
+        let channel = &self.state().channel;
+        channel.unconfirmed().is_empty() || matches!(channel.error(), Some(Error::Refused(Refusal::Deleted)))
+    }
+
+    /// Returns the replica to the folder. After an error it is still whole, and the document stays open.
+    fn release(&self, files: &mut Files) -> Result<(), Error> {
+        let (root, state) = (disk::root(&self.name), &mut *self.state());
+        files.folder.compact(&root, &mut state.replica).map_err(Error::storage)?;
+        files.open.remove(&self.name);
+        _ = files.folder.release(&root, std::mem::replace(&mut state.replica, Replica::new()));
+        state.channel.handle_disconnect();
+        state.is_stopped = true;
+        Ok(())
+    }
+
     /// Locks the state. Its channel is reset first if the session has changed.
     pub(super) fn state(&self) -> MutexGuard<'_, State<T>> {
         let (mut state, session) = (lock(&self.state), self.connection.session.borrow().number);
@@ -98,6 +154,12 @@ impl<T: Data> Open<T> {
             state.channel.handle_disconnect();
         }
         state
+    }
+}
+
+impl<T: Data> Opened for Open<T> {
+    fn is_confirmed(&self) -> bool {
+        self.state().channel.unconfirmed().is_empty()
     }
 }
 
@@ -133,7 +195,8 @@ impl<T: Data> Task<T> {
             drop(gate);
             open.updates.send_replace(());
 
-            if !has_handles && is_stored && self.is_done() && self.close(&session).await {
+            let is_released = open.state().is_stopped;
+            if (is_released || !has_handles && is_stored && open.is_done()) && self.close(&session).await {
                 return;
             }
             let announce_at = open.state().announcement.as_ref().map(|(_, at)| *at);
@@ -175,7 +238,11 @@ impl<T: Data> Task<T> {
             Ok(None)
         } else {
             let append = move |files: &mut Files| {
-                let mark = files.folder.append(&disk::root(&open.name), &mut open.state().replica);
+                let State { replica, channel, .. } = &mut *open.state();
+                if !channel.unconfirmed().is_empty() {
+                    files.set_unconfirmed(&open.name, true)?;
+                }
+                let mark = files.folder.append(&disk::root(&open.name), replica);
                 mark.map(Some).map_err(Error::storage)
             };
             self.disk.write(append).await
@@ -190,7 +257,7 @@ impl<T: Data> Task<T> {
     fn send(&self, session: &Session, room: OwnedPermit<Vec<Vec<u8>>>) -> Option<u64> {
         let (state, now) = (&mut *self.open.state(), now());
         // The messages of a channel that was reset meanwhile belong to the next connection.
-        if state.session != session.number {
+        if state.session != session.number || state.is_stopped {
             return None;
         }
         let batch: Vec<_> =
@@ -201,24 +268,15 @@ impl<T: Data> Task<T> {
         state.channel.poll_timeout().map(|at| at.max(now + 1))
     }
 
-    /// Returns true if the hub has all edits, or the document was deleted. Any other refusal may end.
-    fn is_done(&self) -> bool {
-        let channel = &self.open.state().channel;
-        channel.unconfirmed().is_empty() || matches!(channel.error(), Some(Error::Refused(Refusal::Deleted)))
-    }
-
     /// Closes the document, unless it was opened again meanwhile.
     async fn close(&self, session: &Session) -> bool {
         let open = self.open.clone();
         // New handles are created on the same thread, so none appears after the check.
         let release = move |files: &mut Files| {
-            if open.updates.is_closed() {
-                let (root, state) = (disk::root(&open.name), &mut *open.state());
-                // After an error here the replica is still whole, and the document stays open.
-                files.folder.compact(&root, &mut state.replica).map_err(Error::storage)?;
-                files.open.remove(&open.name);
-                _ = files.folder.release(&root, std::mem::replace(&mut state.replica, Replica::new()));
-                state.is_stopped = true;
+            // A handle may also have come and gone, and left an edit.
+            if open.updates.is_closed() && !open.state().is_stopped && open.is_done() {
+                open.release(files)?;
+                files.set_unconfirmed(&open.name, false)?;
             }
             Ok(())
         };

@@ -1,5 +1,6 @@
 //! The features of a client.
 
+use std::fs;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,6 +57,55 @@ async fn dropped_documents_are_sent_and_then_leave_memory() {
     assert_eq!(client.document::<Cart>(&name(49)).await.unwrap().read(|cart| cart.visits.get()), 1);
     assert_eq!(server.hub.list("Carts/4", &name(40), 2).await.unwrap(), [name(41), name(42)]);
     assert!(matches!(client.document::<Cart>("").await, Err(Error::Name)));
+}
+
+#[tokio::test]
+async fn a_restarted_client_sends_the_edits_of_documents_that_it_does_not_open() {
+    let server = Server::start().await;
+    let client = server.client("phone", "none");
+    for n in 0..20 {
+        let cart = client.document::<Cart>(&format!("carts/{n}")).await.unwrap();
+        cart.edit(|cart| cart.items.insert("tea".into())).await.unwrap();
+    }
+    drop(client);
+    // The application opens a document while it is being sent, and refused.
+    let refusals = server.hub.stats().refusals;
+    let client = server.client("phone", "none");
+    until(|| server.hub.stats().refusals >= refusals + 60).await;
+    let cart = client.document::<Cart>("carts/0").await.unwrap();
+    client.set_token("write").unwrap();
+    add(&cart, "milk").await;
+    until(|| server.hub.stats().documents == 20).await;
+    let laptop = server.client("laptop", "read");
+    for (name, expected) in [("carts/0", &["milk", "tea"][..]), ("carts/9", &["tea"])] {
+        for client in [&laptop, &client] {
+            let cart = client.document::<Cart>(name).await.unwrap();
+            soon(cart.synced()).await.unwrap();
+            assert_eq!(items(&cart), expected);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_folder_that_is_restored_in_place_uses_no_event_again() {
+    let server = Server::start().await;
+    let folder = server.directory.path().join("phone");
+    let files = || fs::read_dir(&folder).unwrap().map(|file| file.unwrap().path());
+    let session = async |item| {
+        let cart = server.cart("phone", "write").await;
+        add(&cart, item).await;
+        cart.read(|cart| cart.id())
+    };
+    let id = session("tea").await;
+    let copy: Vec<_> = files().map(|file| (fs::read(&file).unwrap(), file)).collect();
+    assert_eq!(session("milk").await, id, "a restart needs no new id");
+    files()
+        .filter(|file| copy.iter().all(|(_, old)| old != file))
+        .for_each(|it| fs::remove_file(it).unwrap());
+    copy.iter().for_each(|(bytes, file)| fs::write(file, bytes).unwrap());
+    server.cart("phone", "none").await.edit(|cart| cart.items.insert("rum".into())).await.unwrap();
+    let (_phone, laptop) = (server.cart("phone", "write").await, server.cart("laptop", "read").await);
+    until(|| items(&laptop) == ["milk", "rum", "tea"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
