@@ -88,6 +88,10 @@ pub enum Refusal {
     /// The hub cannot read the client's data: it is damaged, or in a format of another version.
     #[error("the hub cannot read this client's data: one of them needs an update")]
     Unreadable = 8,
+    /// The device has exceeded the hub's rate for some time. The client pauses, and then sends the result
+    /// of its edits.
+    #[error("this device sends edits faster than the hub permits")]
+    TooFast = 9,
 }
 
 impl Refusal {
@@ -100,6 +104,10 @@ impl Refusal {
         use Refusal::{Behind, Deleted, Denied, Expired, ReadOnly, TooLarge, TooManyDocuments, Unavailable};
         let known = [Denied, Expired, ReadOnly, Deleted, TooLarge, TooManyDocuments, Behind, Unavailable];
         // A newer hub may have more reasons.
-        known.into_iter().find(|refusal| *refusal as u8 == code).unwrap_or(Refusal::Unreadable)
+        known
+            .into_iter()
+            .chain([Refusal::TooFast])
+            .find(|refusal| *refusal as u8 == code)
+            .unwrap_or(Refusal::Unreadable)
     }
 }

@@ -10,7 +10,10 @@
 //! are stored, and only then sends and confirms them. No task waits for a socket of another connection.
 
 mod connection;
+mod disk;
+mod mirror;
 mod peer;
+mod rate;
 mod room;
 mod session;
 mod size;
@@ -21,7 +24,7 @@ mod tests;
 use std::collections::{HashMap, VecDeque};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::{Duration, SystemTime};
 use std::{fmt, io};
 
@@ -36,6 +39,8 @@ use tokio::sync::{Notify, Semaphore, oneshot, watch};
 use tokio::time::timeout;
 
 use self::connection::Connection;
+pub use self::mirror::Mirror;
+use self::rate::Rates;
 use self::room::{Input, Mailbox};
 use self::store::{Store, Summary};
 use crate::protocol::{MAX_MESSAGE_BYTES, is_name};
@@ -83,10 +88,12 @@ pub struct Options {
     pub max_document_bytes: u64,
     /// The maximum number of open documents on one connection. Default: 1,000.
     pub max_documents: usize,
-    /// The bytes per second that the hub reads from one client. A faster client is slowed down, and so is one
-    /// that takes more than a fifth of a core. Default: 4 MiB.
+    /// The bytes per second that the hub reads from one device, over all its connections. A faster one is
+    /// slowed down, and so is one that takes more than a fifth of a core. If that lasts for five seconds, and
+    /// for twice the bytes of the largest document, it is refused with [`TooFast`](crate::Refusal::TooFast).
+    /// Default: 4 MiB.
     pub max_bytes_per_second: u64,
-    /// The maximum number of connections that have shown no valid token. The oldest one is closed for a new
+    /// The maximum number of connections without a valid token. The oldest one is closed for a new
     /// one. Default: 4,096.
     pub max_strangers: usize,
     /// The time for which a document without clients stays in memory. Default: 30 seconds.
@@ -144,7 +151,9 @@ struct Inner {
     /// The number of rooms that have clients.
     rooms_in_use: AtomicUsize,
     peers: Mutex<Vec<Arc<Connection>>>,
-    /// The latest connections of clients. One that has shown no valid token is closed when it drops out.
+    mirror: OnceLock<Arc<dyn Mirror>>,
+    rates: Rates,
+    /// The latest connections of clients. One that has no valid token is closed when it drops out.
     newcomers: Mutex<VecDeque<Weak<Connection>>>,
     is_closed: watch::Sender<bool>,
     /// Ends the connections of the present clients.
@@ -203,6 +212,8 @@ impl Hub {
             rooms: Mutex::default(),
             rooms_in_use: AtomicUsize::new(0),
             peers: Mutex::default(),
+            mirror: OnceLock::new(),
+            rates: Rates::default(),
             newcomers: Mutex::default(),
             is_closed: watch::Sender::new(false),
             dismissed: Notify::new(),
@@ -235,8 +246,8 @@ impl Hub {
     ///
     /// The connection carries whole messages of up to 32 KiB, in order. The other hub can read and write
     /// everything, so authenticate it. Both send their catalogues once, some 45 bytes and the name for each
-    /// document. Afterwards only documents that change or are in use cause traffic. Edits also pass through a third hub,
-    /// but presence reliably passes only between hubs that are linked directly.
+    /// document. Afterwards only documents that change or are in use cause traffic. Edits and presence also
+    /// pass through a third hub.
     pub async fn link(
         &self,
         is_dialer: bool,
@@ -302,6 +313,15 @@ impl Hub {
         let restored = store.restore(backup);
         store.close();
         restored
+    }
+
+    /// Reads all documents in the directory of a closed hub, and returns their number. Nothing is changed.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Storage`] if the data is damaged, or open elsewhere.
+    pub fn check(directory: impl AsRef<Path>) -> Result<u64, Error> {
+        store::check(directory.as_ref())
     }
 
     /// Returns the figures of the hub.

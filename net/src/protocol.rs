@@ -170,7 +170,7 @@ mod tests {
     #[test]
     fn messages_are_decoded_as_they_were_encoded() {
         for channel in [0, 127, 128, u32::MAX] {
-            let refusals = (0..=8).map(|code| Message::Refused(channel, Refusal::from_code(code)));
+            let refusals = (0..=9).map(|code| Message::Refused(channel, Refusal::from_code(code)));
             let others = [
                 Message::Hello(Device::random(), "token"),
                 Message::Open(channel, "carts/ädä"),

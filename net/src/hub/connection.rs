@@ -38,7 +38,7 @@ pub(super) struct Connection {
     pub(super) work: AtomicU64,
     /// The bytes that the links of the connection hold.
     pub(super) buffered: AtomicUsize,
-    /// True once the connection was given access to a document.
+    /// True while the connection has access to a document.
     pub(super) is_trusted: AtomicBool,
     pub(super) aborted: Notify,
 }
@@ -125,6 +125,14 @@ impl Connection {
         let permit = self.reserve(len).await;
         if let Some(room) = lock(&self.channels).get(&channel) {
             room.push(input, permit);
+        }
+    }
+
+    /// Lets the room of a channel close it.
+    pub(super) async fn refuse(self: &Arc<Self>, channel: u32, refusal: Refusal) {
+        let permit = self.reserve(0).await;
+        if let Some(room) = lock(&self.channels).get(&channel) {
+            room.push(Input::Refuse(self.clone(), channel, refusal), permit);
         }
     }
 

@@ -15,10 +15,11 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot};
 use tracing::error;
 
 use super::connection::Connection;
+use super::mirror::{Merge, Reply};
 use super::size::Size;
 use super::store::{Entry, Stored};
 use super::{Inner, peer};
-use crate::protocol::{Device, Message, link_config};
+use crate::protocol::{Device, MAX_MESSAGE_BYTES, Message, link_config};
 use crate::runtime::{lock, millis, now, sleep_until};
 use crate::{Access, Error, Refusal};
 
@@ -32,6 +33,8 @@ const DISK_RETRY: Duration = Duration::from_secs(1);
 const MAX_TURN: u64 = 10_000;
 /// The size of a document with its input up to which it is handled on the threads of the runtime.
 const MAX_INLINE_BYTES: u64 = 2 << 10;
+/// The number of waiting inputs beyond which announcements from a mirror are dropped.
+const MAX_OFFERED: usize = 256;
 
 /// A share of a budget, which returns when its input has been handled.
 pub(super) type Permit = OwnedSemaphorePermit;
@@ -44,11 +47,18 @@ pub(super) enum Input {
     Frame(Arc<Connection>, u32, Box<[u8]>),
     Confirm(Arc<Connection>, u32),
     Close(Arc<Connection>, u32),
+    /// The session of a client closes a channel.
+    Refuse(Arc<Connection>, u32, Refusal),
     /// Another hub was linked.
     Linked,
     /// A linked hub has another version.
     CatchUp(Arc<Connection>, Option<Permit>),
     Delete(Done),
+    Merge(Merge),
+    /// The presence on another hub. Without bytes, that hub asks for the presence here.
+    Announced(Vec<u8>),
+    /// A write has failed, and may be on the disk all the same.
+    Unreported,
 }
 
 pub(super) enum Role {
@@ -77,6 +87,13 @@ impl Mailbox {
     pub(super) fn push(&self, input: Input, permit: Option<Permit>) {
         lock(&self.inputs).push((input, permit));
         self.wake();
+    }
+
+    /// Adds an input that may be lost, unless the room is busy.
+    pub(super) fn offer(&self, input: Input) {
+        if lock(&self.inputs).len() < MAX_OFFERED {
+            self.push(input, None);
+        }
     }
 
     pub(super) fn wake(&self) {
@@ -127,6 +144,7 @@ async fn fail(hub: &Inner, mailbox: &Mailbox, error: Error) {
             Input::CatchUp(connection, _) if !is_stopped && !connection.is_closed() => {
                 mailbox.push(Input::CatchUp(connection, None), None);
             }
+            Input::Unreported if !is_stopped => mailbox.push(Input::Unreported, None),
             // A document that cannot be loaded can still be deleted.
             Input::Delete(done) => _ = delete(hub, mailbox, done).await,
             _ => {}
@@ -136,8 +154,9 @@ async fn fail(hub: &Inner, mailbox: &Mailbox, error: Error) {
 
 /// Deletes a document, and reports the result. If nobody waits for that, a failure is tried again.
 async fn delete(hub: &Inner, mailbox: &Mailbox, done: Done) -> Result<(), Error> {
-    let result = hub.store.write(mailbox.name.clone(), Entry::Deleted, None).await;
+    let result = write(hub, mailbox, Entry::Deleted, None).await;
     if result.is_ok() {
+        hub.mirror.get().into_iter().for_each(|mirror| mirror.deleted(&mailbox.name));
         let entries = vec![(mailbox.name.to_string(), Entry::Deleted)];
         hub.peers().iter().for_each(|peer| peer::send_entries(peer, &entries));
     }
@@ -145,6 +164,12 @@ async fn delete(hub: &Inner, mailbox: &Mailbox, done: Done) -> Result<(), Error>
         mailbox.push(Input::Delete(oneshot::channel().0), None);
     }
     result
+}
+
+/// Stores a change. After a failure the document is loaded again, and reported as the disk has it.
+async fn write(hub: &Inner, mailbox: &Mailbox, entry: Entry, record: Option<Record>) -> Result<(), Error> {
+    let result = hub.store.write(mailbox.name.clone(), entry, record).await;
+    result.inspect_err(|_| mailbox.push(Input::Unreported, None))
 }
 
 /// The other end of a channel.
@@ -165,6 +190,7 @@ impl Drop for Guest {
     }
 }
 
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 struct Room {
     hub: Arc<Inner>,
     mailbox: Arc<Mailbox>,
@@ -177,11 +203,17 @@ struct Room {
     active_at: u64,
     /// True if linked hubs without a channel must be sent the entry.
     must_announce: bool,
+    /// True if all linked hubs need a channel.
+    must_call: bool,
+    /// True if the mirror must be told of a change.
+    must_mirror: bool,
+    /// The last change of the presence that the mirror knows.
+    announced: u64,
 }
 
 /// The next step after a batch of inputs.
 enum Step {
-    Store(Option<Record>),
+    Store(Option<Record>, Vec<Reply>),
     Delete(Done),
     /// The replica has changes that must not be stored.
     Reload,
@@ -203,6 +235,9 @@ impl Room {
             is_in_use: false,
             active_at: now(),
             must_announce: false,
+            must_call: false,
+            must_mirror: false,
+            announced: 0,
         }))
     }
 
@@ -211,13 +246,19 @@ impl Room {
         loop {
             let (step, due);
             let inputs = self.mailbox.take();
-            let frames = inputs
-                .iter()
-                .map(|(input, _)| if let Input::Frame(.., frame) = input { frame.len() } else { 0 });
+            let frames = inputs.iter().map(|(input, _)| match input {
+                Input::Frame(.., frame) => frame.len(),
+                // A closure may bring any amount of data.
+                Input::Merge(_) => MAX_MESSAGE_BYTES,
+                _ => 0,
+            });
             let input_bytes = frames.sum();
             (self, step) = self.work(input_bytes, |room| room.apply(inputs)).await?;
             match step {
-                Step::Store(record) => Box::pin(self.store(record)).await?,
+                Step::Store(record, replies) => {
+                    Box::pin(self.store(record)).await?;
+                    replies.into_iter().for_each(|reply| reply());
+                }
                 Step::Delete(done) => {
                     self.dismiss(Some(Refusal::Deleted));
                     return Box::pin(delete(&self.hub, &self.mailbox, done)).await;
@@ -256,10 +297,16 @@ impl Room {
     }
 
     fn apply(&mut self, inputs: Vec<(Input, Option<Permit>)>) -> Step {
-        let mut inputs = inputs.into_iter();
+        let (mut inputs, mut replies, mut has_merged) = (inputs.into_iter(), Vec::new(), false);
         while let Some((input, _permit)) = inputs.next() {
             let end = match input {
                 Input::Delete(done) => Some(Step::Delete(done)),
+                Input::Merge(merge) if self.stored.entry != Some(Entry::Deleted) => {
+                    let before = self.stored.replica.mark();
+                    replies.push(merge(&mut self.stored.replica));
+                    has_merged |= self.stored.replica.mark() != before;
+                    None
+                }
                 input => (!self.handle(input)).then_some(Step::Reload),
             };
             if let Some(end) = end {
@@ -268,7 +315,12 @@ impl Room {
                 return end;
             }
         }
-        Step::Store(self.stored.next_record())
+        let record = self.stored.next_record();
+        if let Some(record) = record.as_ref().filter(|_| has_merged) {
+            self.size.add(record.bytes.len() as u64, 0);
+            self.active_at = now();
+        }
+        Step::Store(record, replies)
     }
 
     /// Handles an input. Returns false if the replica has changes that must not be stored.
@@ -291,11 +343,17 @@ impl Room {
                     self.must_announce |= connection.is_peer();
                 }
             }
+            Input::Refuse(connection, channel, refusal) => {
+                self.find(&connection, channel).into_iter().for_each(|at| self.remove(at, Some(refusal)));
+            }
+            Input::Announced(bytes) if bytes.is_empty() => self.announced = 0,
+            Input::Announced(bytes) => _ = self.stored.replica.handle_announcements(&bytes, now()),
+            Input::Unreported => (self.must_announce, self.must_mirror) = (true, true),
             Input::Linked if self.guests.iter().any(|guest| !guest.connection.is_peer()) => self.call_peers(),
             Input::CatchUp(connection, turn) => {
                 self.call(connection, turn.map(|turn| (turn, now() + MAX_TURN)))
             }
-            Input::Linked | Input::Delete(_) => {}
+            Input::Linked | Input::Delete(_) | Input::Merge(_) => {}
         }
         true
     }
@@ -323,6 +381,9 @@ impl Room {
         if let Role::Client { access, .. } = role {
             connection.send(Message::Opened(channel, access));
             self.call_peers();
+            if let Some(mirror) = self.hub.mirror.get().filter(|_| !self.is_in_use) {
+                mirror.announced(&self.mailbox.name, Vec::new());
+            }
         }
         self.add(connection, channel, role);
     }
@@ -371,10 +432,13 @@ impl Room {
         let has_grown = replica.mark() != before;
         if has_grown {
             self.size.add(std::mem::take(&mut guest.received), guest.link.stats().decoded - decoded);
+            self.must_mirror = true;
         }
         if has_grown || result == Ok(true) {
             self.active_at = now;
         }
+        // Edits reach other hubs by the catalogue. Presence needs a channel, also on a hub without clients.
+        self.must_call |= !has_grown && result == Ok(true);
         if connection.is_peer() {
             // The link tries again with backoff. A refusal would make the other hub call again at once.
             if let Err(error) = result {
@@ -402,7 +466,7 @@ impl Room {
     async fn store(&mut self, record: Option<Record>) -> Result<(), Error> {
         let Some(record) = record else { return Ok(()) };
         let (mark, entry) = (record.mark, Entry::Live(self.stored.replica.version().digest(), None));
-        self.hub.store.write(self.mailbox.name.clone(), entry, Some(record)).await?;
+        write(&self.hub, &self.mailbox, entry, Some(record)).await?;
         self.stored.replica.stored(mark);
         (self.stored.entry, self.must_announce) = (Some(entry), true);
         Ok(())
@@ -416,6 +480,10 @@ impl Room {
         {
             self.remove(at, Some(Refusal::Expired));
         }
+        if std::mem::take(&mut self.must_call) {
+            self.call_peers();
+        }
+        self.tell_mirror(now);
         for guest in &mut self.guests {
             let (Guest { connection, channel, link, role, .. }, begun) = (guest, Instant::now());
             let mut timeout = None;
@@ -440,6 +508,18 @@ impl Room {
             self.announce();
         }
         due.map(|at| at.max(now + 1))
+    }
+
+    fn tell_mirror(&mut self, now: u64) {
+        let (Some(mirror), name) = (self.hub.mirror.get(), &self.mailbox.name) else { return };
+        match (std::mem::take(&mut self.must_mirror), self.stored.entry) {
+            (false, _) => {}
+            (true, Some(Entry::Deleted)) => mirror.deleted(name),
+            (true, _) => mirror.changed(name, self.stored.replica.version()),
+        }
+        if let Some(bytes) = self.stored.replica.poll_announcements(&mut self.announced, now) {
+            mirror.announced(name, bytes);
+        }
     }
 
     /// Sends the entry to the linked hubs that have no channel.
@@ -488,9 +568,11 @@ impl Room {
             (self, entry) = self
                 .work(0, move |room| Entry::Live(version, Some(room.stored.replica.state().digest())))
                 .await?;
-            self.hub.store.write(self.mailbox.name.clone(), entry, None).await?;
-            self.stored.entry = Some(entry);
-            self.announce();
+            // After a failure the next release records it. The next reader need not wait for that.
+            if self.hub.store.write(self.mailbox.name.clone(), entry, None).await.is_ok() {
+                self.stored.entry = Some(entry);
+                self.announce();
+            }
         }
         Ok(())
     }

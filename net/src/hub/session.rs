@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use axum::body::Bytes;
 use axum::extract::ws::{self, CloseFrame, WebSocket, close_code};
@@ -16,20 +16,16 @@ use super::room::{Input, Role};
 use super::{Grant, Inner};
 use crate::Refusal;
 use crate::protocol::{Device, Message, TIMEOUT};
-use crate::runtime::{lock, millis, now};
+use crate::runtime::{lock, millis, now, sleep_until};
 
 /// The time within which a client must send `Hello`.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of a connection's lookups of access, and of the bytes that wait for them.
 const MAX_LOOKUPS: usize = 64;
 const MAX_WAITING_BYTES: usize = 256 << 10;
-/// The time for which a client may exceed its rate.
-const BURST: Duration = Duration::from_secs(2);
 /// The bytes that a message counts for at least, and those that an `Open` counts for.
 const MIN_MESSAGE_BYTES: usize = 256;
 const OPEN_BYTES: usize = 4 << 10;
-/// A client waits for this many times the CPU time that it has taken.
-const WORK_FACTOR: u32 = 5;
 
 /// The reason that is sent to a client that does not follow the protocol.
 const OTHER_PROTOCOL: &str = "the hub speaks another version of the protocol";
@@ -60,17 +56,23 @@ struct Session {
 
 impl Session {
     fn new(hub: Arc<Inner>) -> Self {
-        let connection = Connection::new(None);
+        hub.clients.fetch_add(1, Relaxed);
+        let session = Session { hub, connection: Connection::new(None) };
+        session.distrust();
+        session
+    }
+
+    /// Makes the connection the latest stranger, which may close the oldest one.
+    fn distrust(&self) {
+        self.connection.is_trusted.store(false, Relaxed);
         let oldest = {
-            let mut newcomers = lock(&hub.newcomers);
-            newcomers.push_back(Arc::downgrade(&connection));
-            if newcomers.len() > hub.options.max_strangers { newcomers.pop_front() } else { None }
+            let mut newcomers = lock(&self.hub.newcomers);
+            newcomers.push_back(Arc::downgrade(&self.connection));
+            if newcomers.len() > self.hub.options.max_strangers { newcomers.pop_front() } else { None }
         };
         if let Some(oldest) = oldest.and_then(|it| it.upgrade()).filter(|it| !it.is_trusted.load(Relaxed)) {
             oldest.aborted.notify_one();
         }
-        hub.clients.fetch_add(1, Relaxed);
-        Session { hub, connection }
     }
 
     /// Handles messages until the connection ends. Returns the reason if the client has broken the protocol.
@@ -79,18 +81,25 @@ impl Session {
         let Some(Message::Hello(device, token)) = Message::decode(&hello) else {
             return Some(OTHER_PROTOCOL);
         };
-        let (token, mut free_at) = (token.to_owned(), Instant::now());
+        let (token, bucket, options) = (token.to_owned(), self.hub.rates.of(device), &self.hub.options);
         drop(hello);
         // Access is looked up for several channels at once. Their messages wait here meanwhile.
         let (mut lookups, mut waiting) = (FuturesUnordered::new(), HashMap::<u32, Vec<Bytes>>::new());
         let mut waiting_bytes = 0;
+        // The time at which the last access of the connection ends.
+        let mut trusted_until = None::<u64>;
         loop {
             let has_room = lookups.len() < MAX_LOOKUPS && waiting_bytes < MAX_WAITING_BYTES;
             let next = tokio::select! {
                 biased;
+                () = sleep_until(trusted_until.filter(|at| *at < u64::MAX)) => {
+                    trusted_until = None;
+                    self.distrust();
+                    continue;
+                }
                 Some((channel, name, grant)) = lookups.next() => {
                     let name: String = name;
-                    self.open(channel, &name, device, grant).await;
+                    trusted_until = trusted_until.max(self.open(channel, &name, device, grant).await);
                     for bytes in waiting.remove(&channel).unwrap_or_default() {
                         waiting_bytes -= bytes.len().max(MIN_MESSAGE_BYTES);
                         self.connection.route(Message::decode(&bytes)?).await;
@@ -106,7 +115,11 @@ impl Session {
                 ws::Message::Ping(_) | ws::Message::Pong(_) => Message::Ping.encode().into(),
             };
             let mut cost = bytes.len().max(MIN_MESSAGE_BYTES);
+            let is_too_fast = lock(&bucket).is_exceeded(options);
             match Message::decode(&bytes) {
+                Some(Message::Frame(channel, _)) if is_too_fast && self.connection.is_open(channel) => {
+                    self.connection.refuse(channel, Refusal::TooFast).await;
+                }
                 Some(Message::Open(channel, name)) => {
                     if self.connection.is_open(channel) || waiting.insert(channel, Vec::new()).is_some() {
                         return Some("a channel was opened twice");
@@ -124,12 +137,16 @@ impl Session {
                     None => self.connection.route(message).await,
                 },
             }
-            self.throttle(&mut free_at, cost).await;
+            let work = Duration::from_micros(self.connection.work.swap(0, Relaxed));
+            let wait = lock(&bucket).add(cost as u64, work, options);
+            if !wait.is_zero() {
+                tokio::time::sleep(wait).await;
+            }
         }
     }
 
-    /// Opens or refuses a channel that is not open.
-    async fn open(&self, channel: u32, name: &str, device: Device, grant: Option<Grant>) {
+    /// Opens or refuses a channel that is not open. Returns the time at which its access ends.
+    async fn open(&self, channel: u32, name: &str, device: Device, grant: Option<Grant>) -> Option<u64> {
         let Session { hub, connection } = self;
         let left = grant.and_then(|grant| grant.expires_at).map(|at| at.duration_since(SystemTime::now()));
         let refusal = match (grant, left.transpose()) {
@@ -143,21 +160,11 @@ impl Session {
                     Input::Open(connection.clone(), channel, Role::Client { device, access, expires_at });
                 let permit = connection.reserve(name.len()).await;
                 connection.accept(channel, || hub.send(name, input, permit));
-                return;
+                return Some(expires_at.unwrap_or(u64::MAX));
             }
         };
         connection.close_channel(hub, channel, Some(refusal));
-    }
-
-    /// Waits if the client exceeds its rate (a leaky bucket). `free_at` is the time at which it is empty.
-    async fn throttle(&self, free_at: &mut Instant, bytes: usize) {
-        let nanos = bytes as u64 * 1_000_000_000 / self.hub.options.max_bytes_per_second.max(1);
-        let work = Duration::from_micros(self.connection.work.swap(0, Relaxed));
-        let now = Instant::now();
-        *free_at = now.max(*free_at) + Duration::from_nanos(nanos) + work * WORK_FACTOR;
-        if let Some(excess) = free_at.checked_duration_since(now + BURST) {
-            tokio::time::sleep(excess).await;
-        }
+        None
     }
 }
 

@@ -6,20 +6,24 @@
 //! summary                                the number of documents, and a digest of the catalogue
 //! ```
 
+use std::collections::HashMap;
 use std::io::{Read, Write};
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Mutex, PoisonError, RwLock, mpsc};
 use std::{fs, thread};
 
+use redb::backends::{FileBackend, InMemoryBackend};
 use redb::{
     Database, ReadOnlyTable, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition,
     WriteTransaction,
 };
 use rejoin::persist::{Record, Recovery};
 use rejoin::{Codec, Document, Replica, element};
-use tokio::sync::oneshot;
+use tokio::sync::oneshot::{self, error::TryRecvError};
 
+use super::disk::{Disk, Health};
 use crate::Error;
 use crate::runtime::lock;
 
@@ -36,6 +40,7 @@ const MIN_LOG_BYTES: u64 = 8 << 10;
 const BACKUP_SIGNATURE: &[u8; 16] = b"rejoin hub 1\0\0\0\0";
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
+type Outcome = oneshot::Receiver<Result<(), Error>>;
 
 element! {
     /// The entry of a document in the catalogue.
@@ -117,6 +122,8 @@ struct Pending {
 pub(super) struct Store {
     file: Arc<File>,
     writes: mpsc::Sender<Pending>,
+    /// The documents with a write that waits for a failing disk. They cannot be loaded before its result.
+    in_doubt: Mutex<HashMap<Arc<str>, Outcome>>,
 }
 
 /// The part of the store that its thread shares.
@@ -124,6 +131,7 @@ struct File {
     path: Option<PathBuf>,
     database: RwLock<State>,
     summary: Mutex<Summary>,
+    health: Arc<Health>,
 }
 
 enum State {
@@ -137,19 +145,28 @@ impl Store {
     pub(super) fn open(directory: Option<&Path>) -> Result<Self, Error> {
         directory.map(fs::create_dir_all).transpose().map_err(Error::storage)?;
         let path = directory.map(|directory| directory.join(FILE));
-        let database = open(path.as_deref()).map_err(Error::storage)?;
-        Store::start(path, database)
+        let health = Arc::default();
+        let database = open(path.as_deref(), &health).map_err(Error::storage)?;
+        Store::start(path, database, health)
     }
 
-    pub(super) fn start(path: Option<PathBuf>, database: Database) -> Result<Self, Error> {
-        let file =
-            Arc::new(File { path, database: RwLock::new(State::Open(database)), summary: Mutex::default() });
+    pub(super) fn start(
+        path: Option<PathBuf>,
+        database: Database,
+        health: Arc<Health>,
+    ) -> Result<Self, Error> {
+        let file = Arc::new(File {
+            path,
+            database: RwLock::new(State::Open(database)),
+            summary: Mutex::default(),
+            health,
+        });
         // This creates the tables.
         file.commit(&[])?;
         let ((writes, pending), shared) = (mpsc::channel(), file.clone());
         let thread = thread::Builder::new().name("rejoin-store".into()).spawn(move || shared.run(&pending));
         thread.map_err(Error::storage)?;
-        Ok(Store { file, writes })
+        Ok(Store { file, writes, in_doubt: Mutex::default() })
     }
 
     pub(super) fn summary(&self) -> Summary {
@@ -157,22 +174,42 @@ impl Store {
     }
 
     pub(super) fn close(&self) {
+        self.file.health.is_closing.store(true, SeqCst);
         *self.file.database.write().unwrap_or_else(PoisonError::into_inner) = State::Closed;
     }
 
-    /// Writes an entry and a record, and returns once they are durable.
+    /// Writes an entry and a record, and returns once they are durable. After an error they may still be written.
     pub(super) async fn write(
         &self,
         name: Arc<str>,
         entry: Entry,
         record: Option<Record>,
     ) -> Result<(), Error> {
-        let (done, result) = oneshot::channel();
+        let ((done, mut result), mut failures) = (oneshot::channel(), self.file.health.failure.subscribe());
+        failures.borrow().clone().map_or(Ok(()), Err)?;
+        let changed = (record.is_some() || entry == Entry::Deleted).then(|| name.clone());
         _ = self.writes.send(Pending { name, entry, record, done });
-        result.await.unwrap_or(Err(Error::Stopped))
+        let failure = tokio::select! {
+            biased;
+            result = &mut result => return result.unwrap_or(Err(Error::Stopped)),
+            failure = failures.wait_for(Option::is_some) => failure.ok().and_then(|it| it.clone()),
+        };
+        lock(&self.in_doubt).extend(changed.map(|name| (name, result)));
+        Err(failure.unwrap_or(Error::Stopped))
     }
 
     pub(super) fn load(&self, name: &str) -> Result<Stored, Error> {
+        {
+            let mut in_doubt = lock(&self.in_doubt);
+            if in_doubt
+                .get_mut(name)
+                .is_some_and(|write| matches!(write.try_recv(), Err(TryRecvError::Empty)))
+            {
+                let failure = self.file.health.failure.borrow().clone();
+                return Err(failure.unwrap_or_else(|| Error::storage("a write still waits for the disk")));
+            }
+            in_doubt.remove(name);
+        }
         self.file.with(|database| {
             let (reading, mut recovery, mut sizes) =
                 (database.begin_read()?, Recovery::trusting(), Vec::new());
@@ -186,6 +223,10 @@ impl Store {
             sizes.into_iter().enumerate().for_each(|(at, len)| stored.count(at == 0, len));
             Ok(stored)
         })
+    }
+
+    pub(super) fn entry(&self, name: &str) -> Result<Option<Entry>, Error> {
+        self.file.with(|database| entry(&database.begin_read()?.open_table(CATALOGUE)?, name))
     }
 
     /// Returns each of another hub's entries with the one that is stored here.
@@ -283,7 +324,10 @@ impl File {
     fn run(&self, pending: &mpsc::Receiver<Pending>) {
         while let Ok(first) = pending.recv() {
             let batch: Vec<Pending> = [first].into_iter().chain(pending.try_iter()).collect();
+            self.health.is_patient.store(true, SeqCst);
             let result = self.commit(&batch);
+            self.health.is_patient.store(false, SeqCst);
+            self.health.failure.send_if_modified(|failure| failure.take().is_some());
             // A failed transaction may be on the disk all the same. Rooms load their documents again, and
             // must see what the next start would see.
             let is_open = result.is_ok() || self.reopen();
@@ -294,14 +338,14 @@ impl File {
         }
     }
 
-    /// Opens the database again, since it refuses all work after an error of the disk. Returns false if
+    /// Opens the database again, since it refuses all work after a failed read. Returns false if
     /// that must be repeated.
     fn reopen(&self) -> bool {
         let mut state = self.database.write().unwrap_or_else(PoisonError::into_inner);
         if self.path.is_some() && !matches!(*state, State::Closed) {
             // The former database must release the file first.
             *state = State::Closed;
-            *state = open(self.path.as_deref())
+            *state = open(self.path.as_deref(), &self.health)
                 .map_or_else(|error| State::Failed(Error::storage(error)), State::Open);
         }
         !matches!(*state, State::Failed(_))
@@ -333,13 +377,36 @@ impl File {
     }
 }
 
-fn open(path: Option<&Path>) -> Result<Database, Failure> {
+/// Verifies the checksum of each page, and loads each document. Returns their number.
+pub(super) fn check(directory: &Path) -> Result<u64, Error> {
+    let file = FileBackend::new(fs::File::open(directory.join(FILE)).map_err(Error::storage)?);
+    let mut builder = Database::builder();
+    builder.set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true);
+    let database = builder.create_with_backend(Disk::read_only(file)).map_err(Error::storage)?;
+    let (store, mut after) = (Store::start(None, database, Arc::default())?, String::new());
+    let mut load_all = || {
+        while let Some((name, entry)) = store.page(&after, 1)?.pop() {
+            let version = store.load(&name).map(|stored| stored.replica.version().digest());
+            if matches!(entry, Entry::Live(expected, _) if version.ok() != Some(expected)) {
+                return Err(Error::storage(format!("the document {name:?} cannot be loaded")));
+            }
+            after = name;
+        }
+        Ok(store.summary().documents)
+    };
+    let result = load_all();
+    store.close();
+    result
+}
+
+fn open(path: Option<&Path>, health: &Arc<Health>) -> Result<Database, Failure> {
     let mut builder = Database::builder();
     builder.set_cache_size(CACHE_BYTES);
     let Some(path) = path else {
-        return Ok(builder.create_with_backend(redb::backends::InMemoryBackend::new())?);
+        return Ok(builder.create_with_backend(InMemoryBackend::new())?);
     };
-    let database = builder.create(path)?;
+    let file = fs::File::options().read(true).write(true).create(true).truncate(false).open(path)?;
+    let database = builder.create_with_backend(Disk::new(FileBackend::new(file), health.clone()))?;
     // A new file, and a new directory, survive a crash only once the directory above has been synced.
     #[cfg(unix)]
     for directory in fs::canonicalize(path)?.ancestors().skip(1).take(2) {

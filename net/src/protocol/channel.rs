@@ -122,8 +122,13 @@ impl<T: Replicated> Channel<T> {
             Message::Frame(_, frame) => return self.handle_frame(replica, now, frame),
             Message::Refused(_, refusal) => {
                 (self.link, self.is_caught_up) = (None, false);
-                // Only an edit makes a document smaller, and each attempt disturbs its other clients.
-                let doublings = if refusal == Refusal::TooLarge { 16 } else { self.failures.min(16) };
+                let doublings = match refusal {
+                    // Only an edit makes a document smaller, and each attempt disturbs its other clients.
+                    Refusal::TooLarge => 16,
+                    // The hub needs some seconds to forget the excess.
+                    Refusal::TooFast => self.failures.clamp(5, 16),
+                    _ => self.failures.min(16),
+                };
                 self.retry_at = now + (MIN_BACKOFF << doublings).min(MAX_BACKOFF);
                 self.fail(refusal.into(), refusal.is_temporary());
             }

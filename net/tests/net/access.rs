@@ -80,3 +80,20 @@ async fn a_connection_has_few_documents_and_a_rate() {
     until(|| second.access().is_some()).await;
     add(&second, "tea").await;
 }
+
+#[tokio::test]
+async fn a_sustained_excess_is_refused_and_its_result_arrives_after_a_pause() {
+    let server =
+        Server::with(|options| (options.max_document_bytes, options.max_bytes_per_second) = (50_000, 50_000))
+            .await;
+    let cart = server.cart("phone", "write").await;
+    let flood = async {
+        loop {
+            cart.edit(|cart| (cart.items.clear(), cart.items.insert(noise(20_000)))).await?;
+            cart.synced().await?;
+        }
+    };
+    assert_eq!(refusal::<()>(soon(flood).await), Refusal::TooFast);
+    let other = server.cart("laptop", "read").await;
+    until(|| items(&other) == items(&cart)).await;
+}

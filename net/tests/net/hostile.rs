@@ -1,5 +1,7 @@
 //! Clients that break the rules hurt nobody else.
 
+use std::time::{Duration, Instant};
+
 use futures_util::{SinkExt, StreamExt};
 use rejoin::kernel::Handle;
 use rejoin::{Causal, Codec, EwFlag, Map, Replica, ReplicaId, record};
@@ -27,14 +29,14 @@ async fn converse(socket: &mut Socket, device: Device, replica: &mut Replica<Car
         while let Some(message) = channel.poll_message(replica, 0) {
             socket.send(message.into()).await.unwrap();
         }
+        if let Some(result) = channel.poll_synced(&edits) {
+            return result;
+        }
         let bytes = soon(socket.next()).await.unwrap().unwrap().into_data();
         match Message::decode(&bytes).unwrap() {
             Message::Refused(_, refusal) => return Err(refusal.into()),
             message => channel.handle_message(replica, 0, message),
         };
-        if let Some(result) = channel.poll_synced(&edits) {
-            return result;
-        }
     }
 }
 
@@ -98,6 +100,56 @@ async fn a_client_that_never_reads_stalls_nobody() {
         add(&ada, &format!("{n} {large}")).await;
     }
     until(|| items(&ben).iter().any(|item| item.starts_with("29 "))).await;
+}
+
+#[tokio::test]
+async fn more_connections_do_not_multiply_the_rate_of_a_device() {
+    let server = Server::with(|options| options.max_bytes_per_second = 100_000).await;
+    let (device, begun) = (Device::random(), Instant::now());
+    // Each connection stays within the burst of two seconds.
+    for _ in 0..3 {
+        let mut socket = connect(&server, device, "read").await;
+        for _ in 0..4 {
+            socket.send(Message::Frame(9, &vec![0; 30_000]).encode().into()).await.unwrap();
+        }
+        converse(&mut socket, device, &mut Replica::with_id(device.new_id())).await.unwrap();
+    }
+    assert!(begun.elapsed() > Duration::from_millis(1_500));
+}
+
+#[tokio::test]
+async fn a_connection_is_a_stranger_again_when_its_access_has_expired() {
+    let (server, device) = (Server::with(|options| options.max_strangers = 1).await, Device::random());
+    let mut socket = connect(&server, device, "brief").await;
+    converse(&mut socket, device, &mut Replica::with_id(device.new_id())).await.unwrap();
+    // This takes its place among the latest connections.
+    let ada = server.cart("ada", "write").await;
+    soon(ada.synced()).await.unwrap();
+    while Message::decode(&soon(socket.next()).await.unwrap().unwrap().into_data())
+        != Some(Message::Refused(1, Refusal::Expired))
+    {}
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    let _stranger = connect(&server, Device::random(), "none").await;
+    assert!(!matches!(soon(socket.next()).await, Some(Ok(_))));
+    add(&ada, "tea").await;
+}
+
+#[tokio::test]
+async fn an_announcement_with_the_highest_number_ends_with_its_connection() {
+    let (server, device) = (Server::start().await, Device::random());
+    let (ada, mut eve) = (server.cart("ada", "write").await, Replica::<Cart>::with_id(device.new_id()));
+    // A replica outbids an announcement under its own id. This one has the number `u64::MAX`.
+    let forged = [&eve.id().as_u128().to_be_bytes()[..], &[0xFF; 9], &[1, 0, 0]].concat();
+    eve.announce(&7_u32, 0);
+    assert_eq!(eve.handle_announcements(&forged, 0), Ok(true));
+    assert!(eve.poll_announcements(&mut 0, 0).unwrap().starts_with(&forged[..26]));
+    let mut socket = connect(&server, device, "read").await;
+    converse(&mut socket, device, &mut eve).await.unwrap();
+    until(|| ada.present::<u32>().len() == 1).await;
+    let begun = Instant::now();
+    drop(socket);
+    until(|| ada.present::<u32>().is_empty()).await;
+    assert!(begun.elapsed() < Duration::from_secs(20));
 }
 
 record! {

@@ -40,6 +40,11 @@ async fn edits_and_presence_pass_between_hubs_and_partitions_heal() {
     // The hub in the middle has no client.
     let (near, _far) = (link(&a, &b), link(&c, &b));
     let (ada, cy) = (a.cart("ada", "write").await, c.cart("cy", "write").await);
+    soon(cy.synced()).await.unwrap();
+    // It has released the document by then, and closed its channels.
+    until(|| b.hub.stats().open_documents == 0).await;
+    ada.announce(6_u32);
+    until(|| cy.present::<u32>().len() == 1).await;
     add(&ada, "tea").await;
     until(|| items(&cy) == ["tea"]).await;
 
