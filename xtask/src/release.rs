@@ -9,7 +9,7 @@ use crate::shell::{Run, command, program, require, search_path, target};
 const MSRV: &str = env!("CARGO_PKG_RUST_VERSION");
 
 pub(crate) fn package(_: &[&str]) -> Result {
-    command("cargo publish --dry-run --allow-dirty --package rejoin").run()
+    command("cargo publish --dry-run --allow-dirty --package rejoin --package rejoin-net").run()
 }
 
 pub(crate) fn deny(_: &[&str]) -> Result {
