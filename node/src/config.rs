@@ -112,7 +112,7 @@ pub(crate) struct Serve {
     /// How many documents a client may have open [default: 1000]
     #[arg(long, value_name = "NUMBER")]
     pub(crate) hub_open_documents: Option<usize>,
-    /// The bytes per second that the hub reads from one client [default: 4M]
+    /// The bytes per second that the hub reads from one device [default: 4M]
     #[arg(long, value_name = "BYTES", value_parser = bytes)]
     #[serde(deserialize_with = "file::memory")]
     pub(crate) hub_rate: Option<u64>,
@@ -162,10 +162,6 @@ impl Serve {
             _ if self.keep_history.is_some() && !has_disk => ConfigError::HistoryWithoutDisk,
             // The disks of the nodes repair the engine, and have the shards that leave the memory.
             _ if self.nats.is_some() && !has_disk => ConfigError::NatsWithoutDisk,
-            // Documents spread only over links, so each node would have its own.
-            _ if self.access_key.is_some() && self.nats.is_some() && self.peers.is_empty() => {
-                ConfigError::HubWithoutLinks
-            }
             _ if self.tls_cert.is_some() != self.tls_key.is_some() => ConfigError::IncompleteTls,
             // Other nodes would speak plain HTTP to a port with TLS.
             Some(address) if !address.is_https && self.tls_cert.is_some() => {
@@ -198,11 +194,6 @@ pub(crate) enum ConfigError {
     HistoryWithoutDisk,
     #[error("--nats needs a disk: leave `--durability none` out")]
     NatsWithoutDisk,
-    #[error(
-        "--access-key: documents are not stored in NATS, and spread only among linked nodes. Add the addresses \
-         of the other nodes, or run the hub on nodes without --nats"
-    )]
-    HubWithoutLinks,
     #[error("--tls-cert and --tls-key: these options are needed together")]
     IncompleteTls,
     #[error("--advertise {0}: with --tls-cert, it begins with https://")]

@@ -3,20 +3,24 @@
 //! Documents are apart from the keys. They have a database of their own in the data directory, and threads
 //! of their own, so a large merge delays neither HTTP nor the event loop.
 
+#[cfg_attr(not(feature = "nats"), allow(dead_code, reason = "no other engine uses these parts"))]
+mod engine;
 pub(crate) mod token;
 
-use std::future::ready;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use rejoin_net::protocol::is_name;
 use rejoin_net::{Hub, Options};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Semaphore;
 
+use self::engine::Engine;
 use self::token::AccessKey;
 use crate::config::{Durability, Origin, Serve};
+use crate::error::Error;
 use crate::storage::files::DOCUMENTS;
 use crate::system::raise_file_limit;
 
@@ -31,8 +35,8 @@ const MAX_READINGS: usize = 2;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum OpenError {
     #[error(
-        "the documents in {} cannot be used: {}. If they are damaged, move that directory away: linked nodes \
-         send them again",
+        "the documents in {} cannot be used: {}. If they are damaged, move that directory away: linked nodes, \
+         or NATS, send them again",
         .0.display(),
         .1
     )]
@@ -47,6 +51,8 @@ pub(crate) struct Documents {
     pub(crate) runtime: Handle,
     /// The owner of that runtime, until the drop.
     threads: Option<Runtime>,
+    /// The link with the stream of the documents, with `--nats`.
+    pub(crate) engine: Option<Arc<Engine>>,
     pub(crate) origins: Vec<Origin>,
     max_clients: usize,
     readings: Arc<Semaphore>,
@@ -59,13 +65,24 @@ impl Documents {
         let (runtime, directory) = (threads.handle().clone(), data.join(DOCUMENTS));
         // The disk and the other connections need file descriptors too.
         let max_clients = MAX_CLIENTS.min(raise_file_limit() / 2) as usize;
+        let (engine, queues) = options.nats.is_some().then(Engine::new).unzip();
         let opened = {
+            let engine = engine.clone();
             let _entered = runtime.enter();
             let directory = (options.durability != Durability::None).then_some(&*directory);
             Hub::open_with(directory, limits(options, max_clients), move |token, name| {
-                ready(key.check(&token, &name))
+                let grant = key.check(&token, &name);
+                let engine = engine.clone().filter(|_| grant.is_some());
+                async move {
+                    if let Some(engine) = engine {
+                        Box::pin(engine.fetch(&name)).await;
+                    }
+                    grant
+                }
             })
         };
+        let opened = opened
+            .and_then(|hub| engine.iter().try_for_each(|engine| hub.mirror_to(engine.clone())).map(|()| hub));
         let hub = match opened {
             Ok(hub) => hub,
             Err(error) => {
@@ -73,14 +90,30 @@ impl Documents {
                 return Err(OpenError::Storage(directory, error));
             }
         };
-        Ok(Documents {
+        let documents = Documents {
             hub,
             runtime,
             threads: Some(threads),
+            engine,
             origins: options.hub_origins.clone(),
             max_clients,
             readings: Arc::new(Semaphore::new(MAX_READINGS)),
-        })
+        };
+        #[cfg(feature = "nats")]
+        if let Some((engine, queues)) = documents.engine.clone().zip(queues) {
+            engine::tasks::spawn(options, documents.hub.clone(), engine, queues)?;
+        }
+        #[cfg(not(feature = "nats"))]
+        drop(queues);
+        Ok(documents)
+    }
+
+    /// Fails if the node has not yet read all documents from NATS, so a list or a backup would lack some.
+    pub(crate) async fn check_complete(&self) -> Result<(), Error> {
+        match &self.engine {
+            Some(engine) if !engine.has_all().await => Err(Error::Behind),
+            _ => Ok(()),
+        }
     }
 
     /// Returns true if no further client may connect.
@@ -95,6 +128,9 @@ impl Documents {
         name: String,
         convert: impl FnOnce(&rejoin::Document) -> R + Send + 'static,
     ) -> Result<Option<R>, rejoin_net::Error> {
+        if let Some(engine) = self.engine.as_ref().filter(|_| is_name(&name)) {
+            engine.fetch(&name).await;
+        }
         let (hub, turn) = (self.hub.clone(), self.readings.clone().acquire_owned().await);
         // The task keeps the turn even if the client leaves, since the work cannot be cancelled.
         let task = self.runtime.spawn(async move {

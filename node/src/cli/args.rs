@@ -152,7 +152,6 @@ pub(super) mod tests {
             ("--keep-history 3 --durability none", "nothing is stored"),
             ("--durability never", "always, relaxed, none"),
             ("--nats here --durability none", "needs a disk"),
-            ("--nats here --access-key k", "only among linked nodes"),
             ("--hub-origins https://a,app.example", "\"app.example\" is not an origin"),
             ("--hub-origins https://a/page", "not an origin"),
             ("--nats-audit 0", "'0' for '--nats-audit"),

@@ -100,6 +100,7 @@ impl<S: Stream> Breaker<S> {
     async fn watch(&self, session: &Session<S>, mut before: Info) {
         loop {
             session.observe(before.time);
+            session.last.set(before.last);
             sleep(FIRST_PAUSE).await;
             _ = timeout(jittered(self.times.probe), self.probe_now.notified()).await;
             match session.stream.info().await {
@@ -115,17 +116,24 @@ pub(crate) struct Session<S> {
     pub(crate) stream: S,
     /// Sync tasks take turns at gentle work, unless that makes them wait for long.
     pub(crate) turn: Mutex<()>,
+    /// The sequence number of the stream's last message at the latest probe.
+    pub(crate) last: Cell<u64>,
     sync: Duration,
     /// A time that the clock of JetStream has shown, and a moment after that.
-    clock: Cell<(u64, Instant)>,
+    clock: Rc<Cell<(u64, Instant)>>,
     /// For each shard, the sequence number up to which this node has purged it.
     purged: RefCell<BTreeMap<usize, u64>>,
 }
 
 impl<S: Stream> Session<S> {
     fn new(stream: S, sync: Duration) -> Self {
-        let (turn, clock) = (Mutex::new(()), Cell::new((0, Instant::now())));
-        Session { stream, turn, sync, clock, purged: RefCell::default() }
+        let (turn, clock) = (Mutex::new(()), Rc::new(Cell::new((0, Instant::now()))));
+        Session { stream, turn, last: Cell::new(0), sync, clock, purged: RefCell::default() }
+    }
+
+    /// Returns a session for a part of the stream, with the same clock.
+    pub(crate) fn narrowed(&self, stream: S) -> Self {
+        Session { clock: self.clock.clone(), ..Session::new(stream, self.sync) }
     }
 
     fn observe(&self, time: u64) {

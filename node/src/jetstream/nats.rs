@@ -12,8 +12,10 @@
 //! JetStream refuses a second stream with the same subjects, so nodes that start at the same moment
 //! end up with one.
 
+pub(crate) mod documents;
 mod tail;
 
+use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -36,6 +38,7 @@ use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+use self::documents::DOCUMENTS;
 use super::stream::{
     Delivery, Info, JetStream, MAX_MESSAGE_BYTES, Message, Pace, Result, Stream, StreamError, Subject,
 };
@@ -139,18 +142,23 @@ impl Nats {
     }
 
     async fn find(&self, number: usize) -> Result<Option<stream::Stream>> {
-        match timely(self.context.stream_by_subject(format!("rejoin.shards.{number}.>"))).await? {
+        match timely(self.context.stream_by_subject(format!("rejoin.shards.{}.>", label(number)))).await? {
             Ok(name) => Ok(Some(timely(self.context.get_stream(name)).await?.map_err(failed)?)),
             Err(error) if error.kind() == GetStreamByNameErrorKind::NotFound => Ok(None),
             Err(error) => Err(failed(error)),
         }
     }
 
+    fn description(&self, number: usize) -> String {
+        if number == DOCUMENTS { label(number) } else { format!("{} shards", self.sharding) }
+    }
+
     async fn create(&self, number: usize) -> Result {
+        let (description, number) = (self.description(number), label(number));
         let config = Config {
             // Rule 11: under the name of a deleted stream, JetStream 2.9 may never elect a leader.
             name: format!("rejoin-{}-{number}", clock()),
-            description: Some(format!("{} shards", self.sharding)),
+            description: Some(description),
             subjects: vec![format!("rejoin.shards.{number}.>")],
             // Parts have longer subjects, and are left out.
             republish: Some(Republish {
@@ -194,7 +202,7 @@ impl Nats {
         }
         let (name, ours) = (&stream.cached_info().config.name, self.sharding);
         match sharding_of(&stream) {
-            Some(theirs) if theirs == ours => Ok(stream),
+            _ if stream.cached_info().config.description == Some(self.description(number)) => Ok(stream),
             // After a loss of all streams, a new node may have been first, and this one has the data.
             Some(theirs) => Err(StreamError::OtherSharding { stream: name.clone(), theirs, ours }),
             None => Err(StreamError::Foreign(name.clone())),
@@ -207,7 +215,7 @@ impl JetStream for Nats {
 
     async fn stream(&self, number: usize) -> Result<Log> {
         // A node with too many shards would otherwise create streams that no other node reads.
-        if number > 0 {
+        if number > 0 && number != DOCUMENTS {
             self.checked(0).await?;
         }
         let stream = self.checked(number).await?;
@@ -215,9 +223,10 @@ impl JetStream for Nats {
             client: self.client.clone(),
             context: self.context.clone(),
             events: self.events.clone(),
-            stream,
+            stream: stream.into(),
             number,
-            reading: Semaphore::new(MAX_READS),
+            document: None,
+            reading: Semaphore::new(MAX_READS).into(),
         })
     }
 
@@ -236,21 +245,28 @@ impl JetStream for Nats {
     }
 }
 
-/// A stream of JetStream.
+/// A stream of JetStream, or the subjects of one document in it.
+#[derive(Clone)]
 pub(crate) struct Log {
     client: Client,
     context: Context,
     events: Events,
-    stream: stream::Stream,
+    stream: Rc<stream::Stream>,
     number: usize,
-    reading: Semaphore,
+    /// The token that stands for the document in subjects, instead of the number of a shard.
+    document: Option<String>,
+    reading: Rc<Semaphore>,
 }
 
 impl Log {
     /// Returns the beginning of the subjects of a shard.
     fn prefix(&self, kind: &str, shard: usize) -> String {
-        let name = if shard == CLUSTER { "cluster".into() } else { shard.to_string() };
-        format!("rejoin.{kind}.{}.{name}", self.number)
+        let name = match &self.document {
+            Some(token) => token.clone(),
+            None if shard == CLUSTER => "cluster".into(),
+            None => shard.to_string(),
+        };
+        format!("rejoin.{kind}.{}.{name}", label(self.number))
     }
 
     fn subject(&self, shard: usize, subject: Subject) -> String {
@@ -272,9 +288,17 @@ impl Log {
         self.get(json!({ "last_by_subj": subject })).await
     }
 
+    async fn get(&self, request: Value) -> Result<Option<Message>> {
+        let Some(RawMessage { sequence, time, payload, .. }) = self.get_raw(request).await? else {
+            return Ok(None);
+        };
+        let payload = STANDARD.decode(payload).map_err(failed)?;
+        Ok(Some(Message { sequence, time: millis(time.unix_timestamp_nanos()), payload }))
+    }
+
     /// Asks the leader for a message. The methods of the client fail if its headers are malformed, so a
     /// single such message would make a shard unreadable.
-    async fn get(&self, request: Value) -> Result<Option<Message>> {
+    async fn get_raw(&self, request: Value) -> Result<Option<RawMessage>> {
         #[derive(Deserialize)]
         struct Found {
             message: RawMessage,
@@ -282,10 +306,7 @@ impl Log {
 
         let subject = format!("STREAM.MSG.GET.{}", self.stream.cached_info().config.name);
         match timely(self.context.request(subject, &request)).await?.map_err(failed)? {
-            Response::Ok(Found { message: RawMessage { sequence, time, payload, .. } }) => {
-                let payload = STANDARD.decode(payload).map_err(failed)?;
-                Ok(Some(Message { sequence, time: millis(time.unix_timestamp_nanos()), payload }))
-            }
+            Response::Ok(Found { message }) => Ok(Some(message)),
             Response::Err { error } if error.error_code() == ErrorCode::NO_MESSAGE_FOUND => Ok(None),
             Response::Err { error } => Err(failed(error)),
         }
@@ -381,10 +402,19 @@ impl Stream for Log {
     }
 
     async fn purge(&self, shard: usize, last: u64) -> Result {
+        // A purge visits all subjects of the stream, which are many if it has documents.
+        if self.document.is_some() && !self.has_message_up_to(last).await? {
+            return Ok(());
+        }
         // JetStream takes the first message that stays.
         let purge = self.stream.purge().filter(self.prefix("shards", shard) + ".>").sequence(last + 1);
         timely(purge).await?.map(drop).map_err(failed)
     }
+}
+
+/// Returns the token that stands for a stream in its name and subjects.
+fn label(number: usize) -> String {
+    if number == DOCUMENTS { "documents".into() } else { number.to_string() }
 }
 
 /// Waits for a request. The timeout of the client does not include the wait for room in its queue.

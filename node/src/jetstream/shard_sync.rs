@@ -21,7 +21,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::{FutureExt, StreamExt};
-use rejoin::codec::Codec;
+use rejoin::codec::{Codec, Columns, Limits};
 use rejoin::{Causal, Delta, Replica, Version};
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
@@ -46,22 +46,40 @@ const SUBSCRIBING: Duration = Duration::from_millis(500);
 const QUEUEING: Duration = Duration::from_secs(5);
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
 
+/// The data of a shard: keys, or one document.
+pub(crate) trait Content: Columns<Change: Send> + Send + 'static {
+    fn parse<T: Codec>(bytes: &[u8]) -> Option<T> {
+        T::decode_within(bytes, &Self::limits()).ok()
+    }
+
+    fn limits() -> Limits {
+        Limits::default()
+    }
+}
+
+impl Content for Keys {}
+
 /// The copy of a shard on a node.
 pub(crate) trait Local {
+    type Data: Content;
+
     /// Lets a closure add events of other nodes.
     async fn merge<R: Send + 'static>(
         &self,
-        merge: impl FnOnce(&mut Replica<Keys>) -> R + Send + 'static,
+        merge: impl FnOnce(&mut Replica<Self::Data>) -> R + Send + 'static,
     ) -> Result<R>;
 
     /// Returns the result of a closure once everything that it has seen is on the disk (rule 1).
     /// Otherwise the node could forget a published event in a crash, and use its dot again.
     async fn stored<R: Send + 'static>(
         &self,
-        read: impl FnOnce(&mut Replica<Keys>) -> R + Send + 'static,
+        read: impl FnOnce(&mut Replica<Self::Data>) -> R + Send + 'static,
     ) -> Result<R>;
 
     async fn report(&self, report: Report);
+
+    /// Notes that this node has written a snapshot of so many bytes.
+    fn saved(&self, _bytes: u64) {}
 }
 
 /// A message from a sync task to its node.
@@ -138,6 +156,33 @@ async fn keep_in<S: Stream>(
     }
 }
 
+/// Audits and follows a shard in turns, until a round has no messages.
+pub(crate) async fn follow_until_idle<S: Stream>(
+    session: &Session<S>,
+    shard: usize,
+    local: &impl Local,
+    wake: &mut watch::Receiver<u64>,
+    audit: Duration,
+) -> Result {
+    let mut sync = ShardSync::begin(session, shard, local).await?;
+    while !sync.is_idle {
+        let delivered = session.stream.subscribe(shard).await?;
+        sync.audit(wake).await?;
+        sync = sync.follow(delivered, wake, audit).await?;
+    }
+    Ok(())
+}
+
+/// Audits an idle shard once. That replaces its tail with a snapshot (rule 9).
+pub(crate) async fn audit_idle<S: Stream>(
+    session: &Session<S>,
+    shard: usize,
+    local: &impl Local,
+    wake: &mut watch::Receiver<u64>,
+) -> Result {
+    ShardSync { is_idle: true, ..ShardSync::begin(session, shard, local).await? }.audit(wake).await
+}
+
 /// Audits a closed shard without reading its snapshot. Returns true if the stream has a version.
 pub(crate) async fn is_held<S: Stream>(
     session: &Session<S>,
@@ -148,7 +193,7 @@ pub(crate) async fn is_held<S: Stream>(
     let Some(mut pointer) = message.as_ref().map_or(Some(Pointer::default()), Pointer::decode) else {
         return Ok(false);
     };
-    if message.is_some() && !is_intact(&session.stream, shard, &pointer).await? {
+    if message.is_some() && !is_intact::<Keys>(&session.stream, shard, &pointer).await? {
         return Ok(false);
     }
     session.purge(shard, &mut pointer, Pace::Quick).await?;
@@ -163,9 +208,13 @@ pub(crate) async fn is_held<S: Stream>(
 
 /// Checks a snapshot as far as that is possible without reading parts. Only nodes that do not need
 /// the snapshot can replace it, so they must notice damage.
-async fn is_intact(stream: &impl Stream, shard: usize, pointer: &Pointer) -> Result<bool> {
+pub(crate) async fn is_intact<D: Content>(
+    stream: &impl Stream,
+    shard: usize,
+    pointer: &Pointer,
+) -> Result<bool> {
     Ok(match pointer.parts() as usize {
-        0 => Causal::<Keys>::decode(&pointer.inline).is_ok_and(|state| *state.version() == pointer.version),
+        0 => D::parse::<Causal<D>>(&pointer.inline).is_some_and(|state| *state.version() == pointer.version),
         parts => stream.count_parts(shard, pointer.snapshot).await? == parts,
     })
 }
@@ -383,7 +432,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
             self.cursor = sequence;
             self.tail += MESSAGE + payload.len() as u64;
             if !self.own.remove(&sequence) {
-                match Delta::<Keys>::decode(&payload).ok() {
+                match L::Data::parse::<Delta<L::Data>>(&payload) {
                     // An audit finds little else, and need not burden the event loop.
                     Some(delta) if self.known.covers(delta.events()) => _ = self.held.union(delta.events()),
                     delta => deltas.push(delta),
@@ -395,7 +444,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
             return Ok(0);
         }
         let applied = self.local.merge(move |replica| {
-            let mut apply = |delta: Delta<Keys>| {
+            let mut apply = |delta: Delta<L::Data>| {
                 let events = delta.events().clone();
                 replica.try_apply(delta).ok().map(|_| events)
             };
@@ -421,7 +470,8 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
                 return Ok(());
             }
             // Nodes with a copy only count the parts. One part too many shows them the damage.
-            if pointer.parts() > 0 && is_intact(&self.session.stream, self.shard, &pointer).await? {
+            if pointer.parts() > 0 && is_intact::<L::Data>(&self.session.stream, self.shard, &pointer).await?
+            {
                 let (snapshot, number) = (pointer.snapshot, fastrand::u32(pointer.parts()..));
                 self.session
                     .stream
@@ -440,7 +490,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
     async fn read_snapshot(&self, pointer: &Pointer) -> Result<bool> {
         let (stream, version) = (&self.session.stream, pointer.version.clone());
         if self.local.merge(move |replica| replica.has(&version)).await? {
-            return is_intact(stream, self.shard, pointer).await;
+            return is_intact::<L::Data>(stream, self.shard, pointer).await;
         }
         let mut bytes = pointer.inline.clone();
         let parts = (0..pointer.parts()).map(|number| stream.part(self.shard, pointer.snapshot, number));
@@ -450,8 +500,8 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
             bytes.extend(part);
         }
         // Decoding takes some milliseconds, so it is not left to the event loop.
-        match Causal::<Keys>::decode(&bytes) {
-            Ok(state) if *state.version() == pointer.version => {
+        match L::Data::parse::<Causal<L::Data>>(&bytes) {
+            Some(state) if *state.version() == pointer.version => {
                 self.local.merge(|replica| replica.try_join(Cow::Owned(state)).is_ok()).await
             }
             _ => Ok(false),
@@ -466,7 +516,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         self.append(delta).await
     }
 
-    async fn append(&mut self, delta: Option<Delta<Keys>>) -> Result<bool> {
+    async fn append(&mut self, delta: Option<Delta<L::Data>>) -> Result<bool> {
         let Some(delta) = delta else { return Ok(false) };
         if delta.events().is_empty() {
             return Ok(true);
@@ -513,7 +563,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         if self.latest == before || self.pointer.is_none() {
             return Err(StreamError::LostSnapshot(shard));
         }
-        tracing::info!(shard, bytes = size, "snapshot written to the engine");
+        self.local.saved(size);
         Ok(())
     }
 }

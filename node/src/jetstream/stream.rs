@@ -66,6 +66,8 @@ pub(crate) enum StreamError {
     DamagedSnapshot(usize),
     #[error("the stream does not keep the snapshot of shard {0}")]
     LostSnapshot(usize),
+    #[error("the hub: {0}")]
+    Hub(Cause),
     #[error("the shard is closed")]
     ShardClosed,
     #[error("the disk of this node fails: {0}")]

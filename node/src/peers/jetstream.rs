@@ -286,6 +286,8 @@ impl InEventLoop {
 }
 
 impl Local for InEventLoop {
+    type Data = Keys;
+
     async fn merge<R: Send + 'static>(
         &self,
         merge: impl FnOnce(&mut Replica<Keys>) -> R + Send + 'static,
@@ -309,5 +311,9 @@ impl Local for InEventLoop {
             db.cache.as_mut().map(|cache| cache.handle_report(&mut db.keys, &mut db.cluster, root, report))
         };
         self.handle.spawn(self.while_open(report)).await;
+    }
+
+    fn saved(&self, bytes: u64) {
+        tracing::info!(shard = self.root, bytes, "snapshot written to the engine");
     }
 }

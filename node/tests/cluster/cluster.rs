@@ -58,9 +58,9 @@ impl Layout {
         self.witness() + 1 + self.servers
     }
 
-    /// Returns the number of nodes with a hub. They are the first ones.
+    /// Returns the number of nodes with a hub.
     pub(crate) fn hubs(self) -> usize {
-        if self.has_applications && has_option("--access-key") { self.linked } else { 0 }
+        if self.has_applications && has_option("--access-key") { self.witness() } else { 0 }
     }
 
     pub(crate) fn is_evicting(self, node: usize) -> bool {
@@ -80,7 +80,7 @@ impl Layout {
             // The node discovers the others.
             args.push(url((node + 1) % self.linked));
         }
-        if node < self.hubs() {
+        if self.hubs() > 0 {
             // Documents are released and loaded again during a run.
             args.push(format!("--access-key {} --hub-linger 1", documents::KEY));
         }
@@ -199,12 +199,13 @@ impl Cluster {
                 })
             })
         });
+        let (hubs, confirmed) = (self.layout.hubs(), self.load.shared().confirmed.clone());
+        // The witness comes right after the other nodes, and has its documents from the engine alone.
+        eventually(|| documents::check(hubs + usize::from(witness.is_some()), &confirmed));
         if let Some(witness) = witness {
             self.hosts[witness].stop("KILL");
             fs::remove_dir_all(self.hosts[witness].data()).unwrap();
         }
-        let (hubs, confirmed) = (self.layout.hubs(), self.load.shared().confirmed.clone());
-        eventually(|| documents::check(hubs, &confirmed));
         self.load.shared().history.losses.iter_mut().for_each(|loss| loss.end = loss.end.min(now()));
         log("all nodes agree");
     }

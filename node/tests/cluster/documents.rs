@@ -1,4 +1,4 @@
-//! Clients of the hubs of linked nodes, and the check that no confirmed edit is lost.
+//! Clients of the hubs, and the check that no confirmed edit is lost.
 //!
 //! Each device makes a few edits, and is then discarded. So no client can repair a loss by sending its
 //! edits again.

@@ -54,6 +54,9 @@ impl Fault {
             Fault::DeleteStream => {
                 cluster.expect_loss();
                 eventually(|| Stream::find(servers.start).request("DELETE", &Value::Null));
+                if cluster.layout.hubs() > 0 {
+                    eventually(|| Stream::named("documents", servers.start).request("DELETE", &Value::Null));
+                }
             }
             Fault::DeleteMessages => {
                 cluster.expect_loss();

@@ -77,7 +77,7 @@ pub(crate) fn request(server: usize, subject: &str, body: &Value) -> Result<Valu
     if answer["error"].is_null() { Ok(answer) } else { Err(format!("{subject}: {answer}")) }
 }
 
-/// The stream with the shards.
+/// The stream with the shards, or that with the documents.
 pub(crate) struct Stream {
     pub(crate) name: String,
     pub(crate) leader: usize,
@@ -85,10 +85,15 @@ pub(crate) struct Stream {
 }
 
 impl Stream {
-    /// Waits until there is a stream with a leader.
+    /// Waits until the stream of the shards has a leader.
     pub(crate) fn find(server: usize) -> Self {
+        Stream::named("0", server)
+    }
+
+    /// Does the same for the stream with this token in its subjects.
+    pub(crate) fn named(token: &str, server: usize) -> Self {
         eventually(|| {
-            let names = request(server, "NAMES", &json!({"subject": "rejoin.shards.>"}))?;
+            let names = request(server, "NAMES", &json!({"subject": format!("rejoin.shards.{token}.>")}))?;
             let name = names["streams"][0].as_str().ok_or("there is no stream")?.to_owned();
             let info = request(server, &format!("INFO.{name}"), &Value::Null)?;
             let leader = match &info["cluster"] {

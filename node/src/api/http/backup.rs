@@ -5,14 +5,14 @@ use std::io::{self, Write};
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
-use axum::response::{IntoResponse, Response};
+use axum::response::IntoResponse;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use rejoin::Codec;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tracing::warn;
 
-use super::Node;
+use super::{Answer, Node};
 use crate::cluster::TICK;
 use crate::db::Db;
 use crate::db::budget::{self, Lease};
@@ -31,10 +31,13 @@ const CHUNK_BYTES: usize = 1 << 16;
     description = "The state of each shard and document, without the identity under which the node writes.",
     content_type = "application/octet-stream",
 )))]
-pub(super) async fn send(State(node): State<Node>) -> Response {
+pub(super) async fn send(State(node): State<Node>) -> Answer {
     // Each shard is encoded in an iteration of its own, so other clients wait for one shard at most.
     let handle = node.handle();
     let (sharding, documents) = (handle.sharding, node.peers().documents);
+    if let Some(documents) = &documents {
+        documents.check_complete().await?;
+    }
     let line = Bytes::from(Contents { sharding, has_documents: documents.is_some() }.line());
     let shards = stream::iter(0..=handle.sharding.count());
     let parts = shards.then(move |shard| encode(handle.clone(), shard));
@@ -49,7 +52,7 @@ pub(super) async fn send(State(node): State<Node>) -> Response {
     let documents = stream::iter(documents).flat_map(|documents| chunks_of(&documents).map(Ok));
     let chunks = stream::iter([Ok(line)]).chain(chunks.try_flatten()).chain(documents);
     // An error cuts the answer off, and the reader notices that the end is missing.
-    ([(CONTENT_TYPE, "application/octet-stream")], Body::from_stream(chunks)).into_response()
+    Ok(([(CONTENT_TYPE, "application/octet-stream")], Body::from_stream(chunks)).into_response())
 }
 
 /// Returns the parts of the documents. A thread writes them as fast as the client reads.

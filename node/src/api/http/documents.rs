@@ -104,6 +104,7 @@ pub(super) async fn list(State(node): State<Node>, query: Result<Query<Paging>, 
         ApiError::bad("wrong_parameter", error.body_text(), "GET /openapi.json lists the parameters")
     })?;
     let max = limit.unwrap_or(100).clamp(1, MAX_PAGE_NAMES);
+    node.documents()?.check_complete().await?;
     // One more name shows whether there is another page.
     let mut documents = node.documents()?.hub.list(&prefix, &after, max + 1).await?;
     let next = documents.get(max).map(|_| documents[max - 1].clone());

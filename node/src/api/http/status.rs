@@ -81,6 +81,10 @@ pub(crate) struct HubStatus {
     /// The number of times that a linked hub had another state at the same version. The log names the
     /// documents.
     pub(crate) splits: u64,
+    /// The number of documents with changes that the engine may lack.
+    pub(crate) unpublished: usize,
+    /// True until the documents have been compared with the engine, after a start or an outage.
+    pub(crate) behind: bool,
 }
 
 #[derive(Serialize, Deserialize, ToSchema)]
@@ -108,9 +112,20 @@ pub(crate) struct PeerStatus {
 ))]
 pub(super) async fn status(State(node): State<Node>) -> Answer {
     let hub = node.peers().documents.map(|documents| {
+        let engine = documents.engine.as_ref();
+        let (unpublished, behind) = engine.map_or((0, false), |it| (it.unpublished(), it.is_behind()));
         let Stats { documents, digest, open_documents: open, clients, peers, splits, .. } =
             documents.hub.stats();
-        HubStatus { documents, digest: format!("{digest:032x}"), open, clients, peers, splits }
+        HubStatus {
+            documents,
+            digest: format!("{digest:032x}"),
+            open,
+            clients,
+            peers,
+            splits,
+            unpublished,
+            behind,
+        }
     });
     Ok(json(StatusCode::OK, to_json(&node.admin().run(|db| status_of(db, hub)).await?)))
 }
@@ -222,6 +237,13 @@ pub(super) async fn metrics(State(node): State<Node>, headers: HeaderMap) -> Res
     all.histogram("http_request_duration_seconds", help, &node.latency);
     if let Some(documents) = node.peers().documents {
         add_hub_metrics(&mut all, documents.hub.stats());
+        if let Some(engine) = &documents.engine {
+            all.gauge(
+                "hub_unpublished_documents",
+                "The documents with changes that the engine may lack",
+                engine.unpublished(),
+            );
+        }
     }
     // Prometheus asks for OpenMetrics. A browser would download that type instead of showing it.
     let accepted = headers.get(ACCEPT).and_then(|accept| accept.to_str().ok()).unwrap_or_default();

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use clap::Args;
 use rejoin::Folder;
 use rejoin::persist::folder::{FileReport, FolderError};
+use rejoin_net::Hub;
 
 use crate::cli::output::line;
 use crate::storage::{damage, files};
@@ -48,7 +49,24 @@ pub(super) fn run(Check { data }: &Check) -> Result<ExitCode, String> {
     if !is_intact {
         line("`rejoin salvage --help` explains what to do.");
     }
-    Ok(ExitCode::from(u8::from(!is_intact)))
+    Ok(ExitCode::from(u8::from(!(check_documents(data) && is_intact))))
+}
+
+/// Reports on the documents of the hub, if there are any. Returns false if they are damaged.
+fn check_documents(data: &Path) -> bool {
+    let (name, directory) = (files::DOCUMENTS, data.join(files::DOCUMENTS));
+    let result = directory.exists().then(|| Hub::check(&directory));
+    match &result {
+        None => {}
+        Some(Ok(count)) => line(&format!("{name:<24} {count:>9} stored   intact")),
+        Some(Err(error)) => {
+            line(&format!("{name:<43} DAMAGED: {error}"));
+            line(
+                "Move that directory away. Other nodes or NATS send the documents again; otherwise restore a backup.",
+            );
+        }
+    }
+    !matches!(result, Some(Err(_)))
 }
 
 /// Reads the files of a data directory, which must have some. `advice` is for the case that a node

@@ -85,7 +85,13 @@ impl NodeStatus {
                 format!("cannot use the engine: {problem}")
             }
             (.., Some(EngineStatus { unpublished: 1.., .. })) => "has writes that the engine lacks".into(),
-            _ => return None,
+            _ => match self.hub {
+                Some(HubStatus { behind: true, .. }) => {
+                    "has not compared its documents with the engine yet".into()
+                }
+                Some(HubStatus { unpublished: 1.., .. }) => "has documents that the engine lacks".into(),
+                _ => return None,
+            },
         })
     }
 }

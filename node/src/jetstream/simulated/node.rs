@@ -166,6 +166,8 @@ impl Shard {
 }
 
 impl Local for Shard {
+    type Data = Keys;
+
     async fn merge<R>(&self, merge: impl FnOnce(&mut Replica<Keys>) -> R) -> Result<R> {
         Ok(merge(&mut self.replica.borrow_mut()))
     }

@@ -1,6 +1,9 @@
 //! The hub of a node, with real clients.
 
+#[path = "../common/mod.rs"]
 mod common;
+#[cfg(all(feature = "nats", target_os = "linux"))]
+mod jetstream;
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -211,6 +214,26 @@ async fn documents_are_apart_from_keys_and_in_backups() {
         let gone = place.client(&format!("{file}-client"), &[port]).document("lists/gone").await.unwrap();
         assert_refused(add(&gone, "tea").await, Refusal::Deleted);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_finds_damaged_documents_and_changes_nothing() {
+    let (place, [port]) = (Place::new("check"), free_ports());
+    let node = place.node(port, &[], "");
+    add(&place.list("ada", &[port]).await, "a packet of tea").await.unwrap();
+    add(&place.client("ben", &[port]).document("lists/b").await.unwrap(), "milk").await.unwrap();
+    drop(node);
+    let (file, check) =
+        (place.data.at(&format!("{port}/documents/documents.redb")), format!("check @{port}"));
+    let mut bytes = fs::read(&file).unwrap();
+    assert!(place.run(&check).contains(" 2 stored   intact"));
+    assert!(fs::read(&file).unwrap() == bytes);
+    while let Some(at) = bytes.windows(6).position(|part| part == b"packet") {
+        bytes[at] = b'j';
+    }
+    fs::write(&file, bytes).unwrap();
+    let output = Command::new(env!("CARGO_BIN_EXE_rejoin")).args(place.words(&check)).output().unwrap();
+    assert!(output.status.code() == Some(1) && String::from_utf8_lossy(&output.stdout).contains("DAMAGED"));
 }
 
 #[test]
