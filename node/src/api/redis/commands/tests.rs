@@ -240,7 +240,7 @@ fn a_large_string_reads_as_a_vector_of_bytes() {
         *byte |= mask;
         assert!(text_in(&node.run("GET k")) == model, "step {step}");
         let start = random.usize(..model.len());
-        let part = &model[start..random.usize(start..model.len()) + 1];
+        let part = &model[start..=random.usize(start..model.len())];
         let range = format!("{start} {}", start + part.len() - 1);
         assert!(text_in(&node.run(&format!("GETRANGE k {range}"))) == part, "step {step}");
         let ones: u32 = part.iter().map(|byte| byte.count_ones()).sum();
