@@ -78,6 +78,11 @@ pub(crate) trait Local {
 
     async fn report(&self, report: Report);
 
+    /// Fails if the shard must not be exchanged any more. Each round begins with this.
+    async fn check(&self) -> Result {
+        Ok(())
+    }
+
     /// Notes that this node has written a snapshot of so many bytes.
     fn saved(&self, _bytes: u64) {}
 }
@@ -250,6 +255,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
     /// Reads the pointer and the snapshot. No sequence number outlives a round (rule 6), since the
     /// stream may count anew.
     async fn begin(session: &'a Session<S>, shard: usize, local: &'a L) -> Result<Self> {
+        local.check().await?;
         let mut sync = ShardSync {
             session,
             shard,

@@ -165,6 +165,25 @@ async fn a_deleted_document_leaves_the_stream_and_does_not_return() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_deleted_document_does_not_return_while_it_is_edited() {
+    let (place, [n, p, q]) = (Place::new("nats-edited"), free_ports());
+    let (nats, one) = (Nats::start(&place, n), node(&place, p, n, ""));
+    assert_eq!(one.ask("DELETE", A, "", "").0, 204);
+    published(&one);
+    let last = nats.state("last_seq");
+    drop((one, nats));
+
+    let two = node(&place, q, n, "");
+    let ben = place.list("ben", &[q]).await;
+    add(&ben, "milk").await.unwrap();
+    let nats = Nats::start(&place, n);
+    two.expect("/v1/documents", r#"{"documents": []}"#);
+    assert_refused(add(&ben, "rum").await, Refusal::Deleted);
+    published(&two);
+    assert_eq!(nats.state("last_seq"), last, "nothing was uploaded");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_idle_document_is_one_message_and_leaves_memory() {
     let (place, [n, p, q]) = (Place::new("nats-idle"), free_ports());
     let (nats, args) = (Nats::start(&place, n), "--nats-audit 1 --hub-linger 0");

@@ -1,4 +1,4 @@
-//! The tasks that keep the documents in step with their stream. They have a thread and a connection of their
+//! The tasks that keep the documents in step with their stream. They have a thread and connections of their
 //! own, so that documents do not delay keys.
 //!
 //! ```text
@@ -65,13 +65,15 @@ pub(crate) fn spawn(options: &Serve, hub: Hub, engine: Arc<Engine>, queues: Queu
     let (connected, connection) = std::sync::mpsc::channel();
     std::thread::Builder::new().name("hub-jetstream".into()).spawn(move || {
         LocalSet::new().block_on(&runtime, async {
-            match Nats::connect(options.nats.as_deref().unwrap_or_default(), &options).await {
-                Ok(nats) => {
+            let connect = || Nats::connect(options.nats.as_deref().unwrap_or_default(), &options);
+            // A connection that drops messages ends its session, and a burst of presence must not do that.
+            match tokio::try_join!(connect(), connect()) {
+                Ok((nats, for_presence)) => {
                     _ = connected.send(Ok(()));
                     let breaker = Rc::new(Breaker::new(times));
                     tokio::join!(
                         breaker.probe(&nats, DOCUMENTS),
-                        exchange_presence(&nats, &hub, queues.announced),
+                        exchange_presence(&for_presence, &hub, queues.announced),
                         run_sessions(&breaker, &hub, &engine, queues.begun),
                     );
                 }
@@ -274,12 +276,15 @@ impl Keeper {
                 (slot.is_dirty, slot.is_active, slot.is_deleted) = (false, false, false);
                 (is_active, slot.question.subscribe())
             });
+            let question = *wake.borrow();
             // After a failure a comparison comes first, since the document may have been deleted.
             let place = self.places.try_acquire().ok().filter(|_| is_active && !has_failed);
             let result = Box::pin(copy.round(place.is_some(), &mut wake)).await;
             has_failed = result.is_err();
             match result {
                 Ok(true) => {
+                    // Later questions keep the slot, and must not delay the answer to the earlier ones.
+                    copy.slot(|slot| slot.answered.send_replace(question));
                     let mut slots = self.engine.slots();
                     if slots.get(&name).is_none_or(|slot| !slot.is_dirty) {
                         slots.remove(&name);
@@ -411,6 +416,16 @@ impl Local for InHub<'_> {
             Report::Skipped => warn!(document = self.name, "a message in the engine was skipped"),
             Report::Failed(_) => {}
         }
+    }
+
+    /// Looks for the mark of a deletion, whose notice this node may have missed.
+    async fn check(&self) -> Result {
+        let Keeper { session, hub, .. } = self.keeper;
+        if session.stream.document(self.name).is_deleted().await? {
+            hub.delete(self.name).await.map_err(in_hub)?;
+            return Err(StreamError::ShardClosed);
+        }
+        Ok(())
     }
 
     fn saved(&self, _: u64) {
