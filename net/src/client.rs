@@ -112,7 +112,8 @@ impl Client {
     /// Gives new replica ids to the documents that are opened from now on. Call it first after the whole disk
     /// was reset to a snapshot: otherwise an edit may reuse the event of a forgotten one, and the document
     /// then differs from the hub's. A folder that was copied notices by itself, and so does one whose files
-    /// were restored in place, except on Windows.
+    /// were restored in place, except on Windows. A client that was not dropped, as after a kill, cannot rule
+    /// that out, and its next start renews the ids.
     ///
     /// # Errors
     ///

@@ -18,7 +18,8 @@ use crate::protocol::Device;
 const SECRET: &str = "\0device";
 /// The replica with the names of the documents that may have unconfirmed edits.
 const UNCONFIRMED: &str = "\0unconfirmed";
-/// A file that each start and each stop writes anew, and one with the time of that change.
+/// A file that each start and each stop writes anew, and one with the time of that change. The second one
+/// exists only after a clean stop, since a backup of a running client has the same first one.
 const STAMP: [&str; 2] = ["stamp", "stamp.time"];
 /// The length up to which each name fits into the name of a file.
 const MAX_PLAIN_NAME_BYTES: usize = 66;
@@ -78,7 +79,7 @@ impl Disk {
         if folder.roots().next().is_some() && !is_stamped(path) {
             folder.renew_ids().map_err(Error::storage)?;
         }
-        stamp(path).map_err(Error::storage)?;
+        unstamp(path).map_err(Error::storage)?;
         let mut secret = folder.recover::<LwwRegister<[u8; 16]>>(SECRET).map_err(Error::storage)?;
         let device = secret.get().map_or_else(Device::random, |secret| Device::from_secret(*secret));
         if secret.get().is_none() {
@@ -134,7 +135,8 @@ fn run(mut files: Files, jobs: &mpsc::Receiver<Option<Job>>) {
     }
 }
 
-/// Returns false if files were restored in place. No program can restore the time of a file's last change.
+/// Returns false if files may have been restored in place. No program can restore the time of a file's last
+/// change.
 fn is_stamped(path: &Path) -> bool {
     changed_at(path)
         .is_ok_and(|time| fs::read_to_string(path.join(STAMP[1])).is_ok_and(|known| known == time))
@@ -142,9 +144,18 @@ fn is_stamped(path: &Path) -> bool {
 
 /// Writes the stamp. It needs no fsync: a loss only causes new ids.
 fn stamp(path: &Path) -> std::io::Result<()> {
+    unstamp(path)?;
+    fs::write(path.join(STAMP[1]), changed_at(path)?)
+}
+
+/// Makes the stamp invalid, and that of each earlier backup too.
+fn unstamp(path: &Path) -> std::io::Result<()> {
     // Some programs restore only the files that differ.
     fs::write(path.join(STAMP[0]), ReplicaId::random().as_u128().to_string())?;
-    fs::write(path.join(STAMP[1]), changed_at(path)?)
+    match fs::remove_file(path.join(STAMP[1])) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
 }
 
 fn changed_at(path: &Path) -> std::io::Result<String> {

@@ -108,6 +108,31 @@ async fn a_folder_that_is_restored_in_place_uses_no_event_again() {
     until(|| items(&laptop) == ["milk", "rum", "tea"]).await;
 }
 
+#[cfg(unix)]
+#[tokio::test]
+async fn a_backup_of_a_running_client_that_is_restored_after_a_kill_uses_no_event_again() {
+    let server = Server::start().await;
+    let [folder, away] = ["phone", "away"].map(|name| server.directory.path().join(name));
+    let files = || fs::read_dir(&folder).unwrap().map(|file| file.unwrap().path());
+    let cart = server.cart("phone", "write").await;
+    add(&cart, "tea").await;
+    let copy: Vec<_> = files().map(|file| (fs::read(&file).unwrap(), file)).collect();
+    add(&cart, "milk").await;
+    // As with a kill, the client cannot stamp its folder.
+    fs::rename(&folder, &away).unwrap();
+    drop(cart);
+    fs::rename(&away, &folder).unwrap();
+    for file in files().filter(|file| copy.iter().all(|(_, old)| old != file)) {
+        fs::remove_file(file).unwrap();
+    }
+    for (bytes, file) in copy.iter().filter(|(bytes, file)| fs::read(file).ok().as_ref() != Some(bytes)) {
+        fs::write(file, bytes).unwrap();
+    }
+    server.cart("phone", "none").await.edit(|cart| cart.items.insert("rum".into())).await.unwrap();
+    let (_phone, laptop) = (server.cart("phone", "write").await, server.cart("laptop", "read").await);
+    until(|| items(&laptop) == ["milk", "rum", "tea"]).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_view_that_follows_the_stream_stays_equal_under_concurrent_edits() {
     let server = Server::start().await;
