@@ -35,6 +35,8 @@ const MAX_TURN: u64 = 10_000;
 const MAX_INLINE_BYTES: u64 = 2 << 10;
 /// The number of waiting inputs beyond which announcements from a mirror are dropped.
 const MAX_OFFERED: usize = 256;
+/// The shortest time between two repetitions of all announcements for a mirror, in milliseconds.
+const MIN_REPEAT_INTERVAL: u64 = 1_000;
 
 /// A share of a budget, which returns when its input has been handled.
 pub(super) type Permit = OwnedSemaphorePermit;
@@ -209,6 +211,9 @@ struct Room {
     must_mirror: bool,
     /// The last change of the presence that the mirror knows.
     announced: u64,
+    /// True if another hub has asked for all announcements, and the earliest time for the answer.
+    must_repeat: bool,
+    repeat_at: u64,
 }
 
 /// The next step after a batch of inputs.
@@ -238,6 +243,8 @@ impl Room {
             must_call: false,
             must_mirror: false,
             announced: 0,
+            must_repeat: false,
+            repeat_at: 0,
         }))
     }
 
@@ -346,7 +353,7 @@ impl Room {
             Input::Refuse(connection, channel, refusal) => {
                 self.find(&connection, channel).into_iter().for_each(|at| self.remove(at, Some(refusal)));
             }
-            Input::Announced(bytes) if bytes.is_empty() => self.announced = 0,
+            Input::Announced(bytes) if bytes.is_empty() => self.must_repeat = true,
             Input::Announced(bytes) => _ = self.stored.replica.handle_announcements(&bytes, now()),
             Input::Unreported => (self.must_announce, self.must_mirror) = (true, true),
             Input::Linked if self.guests.iter().any(|guest| !guest.connection.is_peer()) => self.call_peers(),
@@ -474,7 +481,7 @@ impl Room {
 
     /// Sends the frames of all links. Returns the time of the next poll.
     fn poll(&mut self) -> Option<u64> {
-        let (now, mut due) = (now(), None::<u64>);
+        let now = now();
         while let Some(at) =
             self.guests.iter().position(|guest| guest.expires_at().is_some_and(|at| now >= at))
         {
@@ -483,6 +490,11 @@ impl Room {
         if std::mem::take(&mut self.must_call) {
             self.call_peers();
         }
+        // Any client of another hub can cause this request, and the answer may be large.
+        if self.must_repeat && now >= self.repeat_at {
+            (self.announced, self.must_repeat, self.repeat_at) = (0, false, now + MIN_REPEAT_INTERVAL);
+        }
+        let mut due = self.must_repeat.then_some(self.repeat_at);
         self.tell_mirror(now);
         for guest in &mut self.guests {
             let (Guest { connection, channel, link, role, .. }, begun) = (guest, Instant::now());

@@ -1,9 +1,11 @@
 //! Several hubs, and backups.
 
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use futures_util::{sink, stream};
-use rejoin::Codec;
+use rejoin::{Codec, Version};
+use rejoin_net::hub::Mirror;
 use rejoin_net::{Client, Doc, Hub, Refusal};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -175,4 +177,33 @@ async fn a_writer_that_tells_two_hubs_different_things_is_reported() {
     }
     let _link = link(&a, &b);
     until(|| a.hub.stats().splits + b.hub.stats().splits > 0).await;
+}
+
+#[tokio::test]
+async fn a_room_repeats_its_presence_at_most_once_a_second() {
+    struct Presence(mpsc::UnboundedSender<()>);
+
+    impl Mirror for Presence {
+        fn changed(&self, _: &str, _: &Version) {}
+
+        fn deleted(&self, _: &str) {}
+
+        fn announced(&self, _: &str, bytes: Vec<u8>) {
+            if !bytes.is_empty() {
+                _ = self.0.send(());
+            }
+        }
+    }
+
+    let (server, (sender, mut sent)) = (Server::start().await, mpsc::unbounded_channel());
+    server.hub.mirror_to(Arc::new(Presence(sender))).unwrap();
+    let ada = server.cart("ada", "write").await;
+    ada.announce(7_u32);
+    soon(sent.recv()).await;
+    let begun = Instant::now();
+    for _ in 0..3 {
+        server.hub.handle_announcements("cart", Vec::new());
+        soon(sent.recv()).await;
+    }
+    assert!(begun.elapsed() > Duration::from_millis(1_500));
 }
