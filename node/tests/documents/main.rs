@@ -153,7 +153,14 @@ async fn edits_and_deletions_spread_after_a_partition() {
 async fn a_retired_node_is_not_linked_and_sends_its_clients_away() {
     let (place, [p, q]) = (Place::new("retired"), free_ports());
     let (one, two) = (place.node(p, &[q], ""), place.node(q, &[p], ""));
-    place.run(&format!("status {} --wait 30", url(p)));
+    // A quorum needs the other node's list of members. Until that has arrived, its address stands for a
+    // placeholder, whose retirement would not affect it.
+    soon(async {
+        while one.ask("PUT", "/v1/keys/name?consistency=quorum", "", "1").0 != 204 {
+            sleep(Duration::from_millis(100)).await;
+        }
+    })
+    .await;
     drop(two);
     let retire = format!(r#"{{"retire": "{}", "yes": true}}"#, url(q));
     soon(async {
