@@ -1,13 +1,17 @@
-"""Compares the node with redis-server, on the same cores in the same run.
+"""Compares the node with Redis and Valkey, on the same cores in the same run.
 
-`cargo xtask bench node` builds the node and calls this.
+    node.py REJOIN PICTURES [PART]... [--quick]
 
-Rates depend on the machine and its load, so the CPU time of each request is printed beside them.
+`cargo xtask bench node` builds the node and calls this. If PICTURES is docs/node, the parts replace their
+tables in docs/node.md.
+
+Rates depend on the machine and its load, so the tables have the CPU time of the servers instead.
 """
 
 import hashlib
 import json
 import os
+import random
 import re
 import shutil
 import signal
@@ -21,6 +25,7 @@ import time
 import urllib.request
 
 REJOIN, OUT = sys.argv[1:3]
+PAGE = os.path.normpath(OUT) + ".md"
 QUICK = "--quick" in sys.argv
 SCALE = 10 if QUICK else 1
 ROOT = tempfile.mkdtemp(prefix="rejoin-bench-")
@@ -32,8 +37,10 @@ def free_port():
         return probe.getsockname()[1]
 
 
-PORTS = {"redis": free_port(), "rejoin": free_port()}
-rows = {}
+KINDS = ("rejoin", "redis", "valkey")
+KEYS = 1_000_000 // SCALE
+TEXT = "v" * 32
+rows, tables, processes = {}, {}, []
 
 
 def say(text):
@@ -44,22 +51,24 @@ class Server:
     """A process, its port, and the CPU time and memory that it takes."""
 
     def __init__(self, kind, name="one", port=None, durability="always", peers=(), http=None, options=()):
-        self.port = port or PORTS[kind]
+        self.port = port or free_port()
         self.dir = os.path.join(ROOT, f"{kind}-{name}")
         os.makedirs(self.dir, exist_ok=True)
-        if kind == "redis":
+        if kind != "rejoin":
             stored = {
                 "always": ["--appendonly", "yes", "--appendfsync", "always"],
                 "relaxed": ["--appendonly", "yes", "--appendfsync", "everysec"],
                 "none": ["--appendonly", "no"],
             }[durability]
-            command = ["redis-server", "--port", str(self.port), "--save", "", "--dir", self.dir, *stored]
+            command = [f"{kind}-server", "--port", str(self.port), "--save", "", "--dir", self.dir, *stored]
+            command += ["--bind", "127.0.0.1", "--repl-diskless-sync-delay", "0", *options]
         else:
             self.http = http or free_port()
             command = [REJOIN, "serve", str(self.http), *peers, "--redis", str(self.port)]
             command += ["--durability", durability, "--data", self.dir, *options]
         self.begun = time.monotonic()
-        self.process = subprocess.Popen(command, stdout=subprocess.DEVNULL)
+        self.process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        processes.append(self.process)
         while True:
             try:
                 Client(self.port).ask("PING")
@@ -70,9 +79,12 @@ class Server:
         self.ready = time.monotonic() - self.begun
 
     def cpu(self):
+        """Returns the seconds of all threads, and of the children that have ended."""
         with open(f"/proc/{self.process.pid}/stat") as stat:
             fields = stat.read().rsplit(")", 1)[1].split()
-        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+        # The clock of a process on Linux. It has nanoseconds, while the file has hundredths of a second.
+        clock = ~self.process.pid << 3 | 2
+        return time.clock_gettime(clock) + (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
 
     def memory(self):
         with open(f"/proc/{self.process.pid}/statm") as statm:
@@ -99,6 +111,11 @@ class Server:
             shutil.rmtree(self.dir, ignore_errors=True)
 
 
+def encode(*words):
+    parts = [str(word).encode() if not isinstance(word, bytes) else word for word in words]
+    return b"*%d\r\n" % len(parts) + b"".join(b"$%d\r\n%s\r\n" % (len(part), part) for part in parts)
+
+
 class Client:
     def __init__(self, port):
         self.stream = socket.create_connection(("127.0.0.1", port), timeout=60)
@@ -106,8 +123,18 @@ class Client:
         self.file = self.stream.makefile("rb")
 
     def send(self, *words):
-        parts = [str(word).encode() if not isinstance(word, bytes) else word for word in words]
-        self.stream.sendall(b"*%d\r\n" % len(parts) + b"".join(b"$%d\r\n%s\r\n" % (len(part), part) for part in parts))
+        self.stream.sendall(encode(*words))
+
+    def pipe(self, requests):
+        """Sends encoded requests at once, and skips their answers. Fails if one of them is an error."""
+        sender = threading.Thread(target=self.stream.sendall, args=(requests + encode("ECHO", "piped"),))
+        sender.start()
+        answers = b"\n"
+        while not answers.endswith(b"piped\r\n"):
+            more = self.stream.recv(1 << 20)
+            answers = answers[-10:] + more
+            assert more and not re.search(rb"\n-[A-Z]", answers), answers[:200]
+        sender.join()
 
     def answer(self):
         line = self.file.readline().rstrip()
@@ -150,28 +177,262 @@ def benchmark(server, command, pipeline, count, size=3):
     return rate, (server.cpu() - before) / count * 1e6
 
 
+def numbered(template, count):
+    """Returns a request for each number below `count`, which `#` stands for. They are not in order."""
+    parts = encode(*template.replace("#", "#" * 12).split()).split(b"#" * 12)
+    return b"".join((b"%012d" % (n * 2_654_435_761 % count)).join(parts) for n in range(count))
+
+
+def filling(command, key, words, count):
+    """Returns the requests that put the words of each number below `count` into one key."""
+    numbers = [n * 2_654_435_761 % count for n in range(count)]
+    thousands = (numbers[at : at + 1_000] for at in range(0, count, 1_000))
+    return b"".join(encode(command, key, *(word for n in some for word in words(n))) for some in thousands)
+
+
+def add_row(table, name, figures, unit, goal):
+    """Adds the node's figure, and its ratios to those of the others. A ratio above its goal is bold."""
+    ours, redis, valkey = rows[f"{table}: {name}"] = figures
+    ratio, other = (f"{float(f'{ours / theirs:.3g}'):,g}" if ours >= 10 * theirs else f"{ours / theirs:.2f}" for theirs in (redis, valkey))
+    ratio = f"**{ratio}**" if goal and round(ours / redis, 2) > goal else ratio
+    line = f"| {name} | {ours:,.{1 if ours < 100 else 0}f} {unit} | {ratio} | {other} | {goal or ''} |"
+    tables.setdefault(table, []).append(line)
+    say(line)
+
+
+class Contest:
+    """A server of each kind, or one with two replicas. They get the same requests, in turns."""
+
+    def __init__(self, table, durability="none", replicas=0):
+        self.table, self.has_background = table, durability != "none" or replicas > 0
+        self.sides = [[Server(kind, durability=durability)] for kind in KINDS]
+        for kind, side in zip(KINDS, self.sides):
+            for n in range(replicas):
+                if kind == "rejoin":
+                    link = {"peers": [f"http://localhost:{side[0].http}"]}
+                else:
+                    link = {"options": ["--replicaof", "127.0.0.1", str(side[0].port)]}
+                side.append(Server(kind, name=str(n), durability=durability, **link))
+            for server in side:
+                server.client = Client(server.port)
+            self.catch_up(side)
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        for server in sum(self.sides, []):
+            server.process.kill()
+            server.stop()
+
+    @staticmethod
+    def catch_up(side):
+        if len(side) > 1:
+            settled(side)
+
+    def load(self, requests):
+        for side in self.sides:
+            side[0].client.pipe(requests)
+            self.catch_up(side)
+
+    def cpu(self):
+        return [sum(server.cpu() for server in side) for side in self.sides]
+
+    def measure(self, name, work, goal, turns=3):
+        """Adds a row with the CPU time of a request. `work` sends some to a server, and returns their number."""
+        begun, spent, counts = self.cpu(), [0] * len(KINDS), [0] * len(KINDS)
+        for turn in range(turns):
+            for at in ((turn + n) % len(KINDS) for n in range(len(KINDS))):
+                before = self.cpu()[at]
+                counts[at] += work(self.sides[at][0])
+                self.catch_up(self.sides[at])
+                spent[at] += self.cpu()[at] - before
+        # A snapshot may go on during the turns of the others.
+        if self.has_background:
+            spent = [after - before for before, after in zip(begun, self.cpu())]
+        add_row(self.table, name, [time / count * 1e6 for time, count in zip(spent, counts)], "µs", goal)
+
+    def benchmark(self, name, command, count, pipeline, goal, keys=KEYS):
+        """Measures a command with 50 clients. `#` stands for a random number below `keys`."""
+        name += f", {pipeline} in a pipeline" if pipeline > 1 else ""
+        self.measure(name, lambda server: clients(server, command, count, pipeline, keys), goal)
+
+    def probe(self, name, request, goal=2, most=2_000):
+        """Measures requests of one client, in growing pipelines for 30 ms."""
+
+        def work(server):
+            count, size, before = 0, 2, server.cpu()
+            while count < most and server.cpu() - before < 0.03:
+                server.client.pipe(b"".join(request() for _ in range(size)))
+                count, size = count + size, min(4 * size, most // 2)
+            return count
+
+        self.measure(name, work, goal)
+
+
+def clients(server, command, count, pipeline, keys):
+    options = map(str, ["-p", server.port, "-n", count, "-P", pipeline, "-c", 50, "-r", keys, "-q"])
+    done = subprocess.run(["redis-benchmark", *options, *command.replace("#", "__rand_int__").split()], capture_output=True)
+    assert b"requests per second" in done.stdout, done
+    return count
+
+
+COMMANDS = {
+    "`GET`": "GET key:#",
+    "`SET`": f"SET key:# {TEXT}",
+    "`MSET` of 10": "MSET" + f" key:# {TEXT}" * 10,
+    "`INCR`": "INCR counter:#",
+    "`HSET`, many hashes": f"HSET user:# name {TEXT}",
+    "`HSET`, one hash": f"HSET hash field:# {TEXT}",
+    "`SADD`": "SADD set member:#",
+    "`ZADD`": "ZADD zset # member:#",
+    "`ZRANGE` of 100": "ZRANGE zset 0 99",
+    "`LPUSH`": f"LPUSH list {TEXT}",
+    "`LRANGE` of 100": "LRANGE list 0 99",
+    "`LPOP`": "LPOP list",
+}
+WRITES = ["`SET`", "`INCR`", "`HSET`, many hashes", "`LPUSH`"]
+
+
 def rates():
-    say("\nRequests: CPU per request in µs, and requests per second, of the better of two runs")
-    for durability, pipelines in (("none", (1, 16)), ("relaxed", (1,)), ("always", (1, 16))):
-        for pipeline in pipelines:
-            servers = {kind: Server(kind, durability=durability) for kind in PORTS}
-            for command in ("set", "get", "incr", "sadd", "hset"):
-                count = (300_000 if pipeline > 1 else 60_000 if durability != "always" else 30_000) // SCALE
-                best = {}
-                for _ in range(2):
-                    for kind, server in servers.items():
-                        rate, cpu = benchmark(server, command, pipeline, count)
-                        old = best.get(kind, (0, 1e9))
-                        best[kind] = max(rate, old[0]), min(cpu, old[1])
-                row = {f"{kind} {what}": value for kind, pair in best.items() for what, value in zip(("rate", "cpu"), pair)}
-                rows[f"{durability} -P {pipeline} {command}"] = row
-                say(
-                    f"  {durability:8} -P {pipeline:<3} {command:5} rejoin {row['rejoin cpu']:6.2f} µs {row['rejoin rate']:9.0f}/s"
-                    f"   redis {row['redis cpu']:6.2f} µs {row['redis rate']:9.0f}/s"
-                    f"   CPU {row['rejoin cpu'] / row['redis cpu']:.2f} ×, rate {row['rejoin rate'] / row['redis rate']:.2f} ×"
-                )
-            for server in servers.values():
-                server.stop()
+    with Contest("rates") as contest:
+        contest.load(numbered(COMMANDS["`SET`"], KEYS))
+        for name, command in COMMANDS.items():
+            share = 4 if " of " in name else 1
+            contest.benchmark(name, command, 4_000 // share, 1, 1.0)
+            contest.benchmark(name, command, 32_000 // share, 16, 1.25)
+        for size, keys, count in ((1, KEYS // 50, 4_000), (100, KEYS // 2_000, 400)):
+            command = f"SET kB{size}:# " + "v" * 1_000 * size
+            contest.load(numbered(command, keys))
+            contest.benchmark(f"`SET` of {size} kB", command, count, 1, 1.0, keys)
+            contest.benchmark(f"`GET` of {size} kB", f"GET kB{size}:#", count, 1, 1.0, keys)
+
+
+def shapes():
+    """Measures commands on large values, where a worse complexity would show."""
+    count = KEYS // 4
+
+    def any_():
+        return random.randrange(count)
+
+    with Contest("shapes") as contest:
+        probe = contest.probe
+        contest.load(filling("ZADD", "z", lambda n: (n * 7_919 % count, f"m{n}"), count))
+        contest.measure("the first `ZRANK`", lambda server: server.client.ask("ZRANK", "z", "m5") and 1, 2, turns=1)
+        probe("`ZRANK`", lambda: encode("ZRANK", "z", f"m{any_()}"))
+        probe("`ZRANGE` of 10 anywhere", lambda: encode("ZRANGE", "z", at := any_(), at + 9))
+        probe("`ZREVRANGE 0 9`", lambda: encode("ZREVRANGE", "z", 0, 9))
+        probe("`ZRANGEBYSCORE` of 10", lambda: encode("ZRANGEBYSCORE", "z", at := any_(), at + 9))
+        probe("`ZADD`", lambda: encode("ZADD", "z", any_(), f"m{any_()}"))
+        probe("`ZINCRBY`", lambda: encode("ZINCRBY", "z", 1, f"m{any_()}"))
+        probe("`ZPOPMIN`", lambda: encode("ZPOPMIN", "z"))
+        probe("`EXPIRE`, `ZREVRANGE 0 9`", lambda: encode("EXPIRE", "z", 9_999) + encode("ZREVRANGE", "z", 0, 9))
+
+        contest.load(filling("RPUSH", "l", lambda n: [f"m{n}"], count) + encode("RPUSH", "short", *range(1_000)))
+        probe("`LLEN`", lambda: encode("LLEN", "l"))
+        probe("`LINDEX` in the middle", lambda: encode("LINDEX", "l", count // 2 - random.randrange(1_000)))
+        probe("`LRANGE -10 -1`", lambda: encode("LRANGE", "l", -10, -1))
+        probe("`LPUSH`, `LTRIM`", lambda: encode("LPUSH", "l", "x") + encode("LTRIM", "l", 0, count - 1))
+        probe("`RPUSH`, `LTRIM`", lambda: encode("RPUSH", "l", "x") + encode("LTRIM", "l", -count, -1))
+        probe("`LPUSH`, `LTRIM` to 1,000", lambda: encode("LPUSH", "short", "x") + encode("LTRIM", "short", 0, 999))
+
+        contest.load(filling("SADD", "s", lambda n: [f"m{n}"], count))
+        probe("`SCARD`", lambda: encode("SCARD", "s"))
+        probe("`SISMEMBER`", lambda: encode("SISMEMBER", "s", f"m{any_()}"))
+        probe("`SRANDMEMBER`", lambda: encode("SRANDMEMBER", "s"))
+        probe("`SRANDMEMBER` of 10", lambda: encode("SRANDMEMBER", "s", 10))
+        probe("`SPOP`", lambda: encode("SPOP", "s"))
+
+        contest.load(numbered(COMMANDS["`SET`"], count) + filling("HSET", "h", lambda n: (n, n), count))
+        for command in ("HLEN h", "DBSIZE", "RANDOMKEY", "SCAN 0 COUNT 100", "INFO"):
+            probe(f"`{command}`", lambda: encode(*command.split()), most=500)
+        contest.measure("an idle second", lambda _: time.sleep(1) or 1, 2, turns=1)
+
+        contest.load(encode("SET", "text", b"v" * 1_000_000) + encode("SETBIT", "bits", 80_000_000, 1))
+        probe("`APPEND` to 1 MB", lambda: encode("APPEND", "text", TEXT), 10)
+        probe("`SETBIT` in 10 MB", lambda: encode("SETBIT", "bits", random.randrange(80_000_000), 1), 10)
+        probe("`GETBIT` in 10 MB", lambda: encode("GETBIT", "bits", random.randrange(80_000_000)), 10)
+        for command in ("INCR n", "INCRBYFLOAT f 0.5", "HINCRBY hn f 1", "ZINCRBY zn 1 m"):
+            probe(f"`{command.split()[0]}` of one key", lambda: encode(*command.split()), most=10_000)
+
+
+def memory():
+    count = KEYS // 5
+    for name, templates, goal in (
+        ("a string of 32 bytes", [f"SET key:# {TEXT}"], None),
+        ("the same after `EXPIRE`", [f"SET key:# {TEXT}", "EXPIRE key:# 9999"], None),
+        ("a counter", ["INCR key:#"], 1.5),
+        ("a hash of five", ["HSET key:# name Alice-Example email u#@example.org age 42 city Oslo plan free"], 1.5),
+        ("a set of five", ["SADD key:# red green blue yellow t#"], 1.5),
+        ("a set of five numbers", ["SADD key:# 11 222 3333 44444 55555"], 1.5),
+        ("a list of five", ["RPUSH key:# red green blue yellow t#"], 1.5),
+        ("a sorted set of five", ["ZADD key:# 1 red 2 green 3 blue 4 yellow 5 t#"], 1.5),
+        ("a member of a large set", ["SADD s member:#"], 1.2),
+        ("a field of a large hash", ["HSET h field:# #"], 1.2),
+        ("a member of a large sorted set", ["ZADD z # member:#"], 1.2),
+        ("an item of a large list", ["RPUSH l item:#"], 3),
+    ):
+        with Contest("memory") as contest:
+            before = [side[0].memory() for side in contest.sides]
+            contest.load(b"".join(numbered(template, count) for template in templates))
+            time.sleep(0.3)
+            grown = [(side[0].memory() - bytes_) / count for side, bytes_ in zip(contest.sides, before)]
+            add_row("memory", name, grown, "B", goal)
+
+
+def disk():
+    with Contest("disk", "relaxed") as contest:
+        contest.load(numbered(COMMANDS["`SET`"], KEYS // 4))
+        for name in WRITES:
+            contest.benchmark(name, COMMANDS[name], 32_000, 16, 1.2, KEYS // 4)
+        contest.benchmark("`SET`", COMMANDS["`SET`"], 4_000, 1, 1.2, KEYS // 4)
+        contest.benchmark("`SET` of 1 kB", "SET large:# " + "v" * 1_000, 32_000, 16, 1.2, KEYS // 20)
+        contest.benchmark("`SET` of 100 kB", "SET huge:# " + "v" * 100_000, 600, 1, 1.2, KEYS // 2_000)
+    with Contest("disk", "always") as contest:
+        contest.benchmark("an fsync before each reply: `SET`", COMMANDS["`SET`"], 4_000, 1, 1.2)
+
+
+def three():
+    """Compares three nodes with a primary and two replicas, by the CPU time of all three."""
+    with Contest("three", replicas=2) as contest:
+        contest.load(numbered(COMMANDS["`SET`"], KEYS // 10))
+        for name in WRITES:
+            contest.benchmark(name, COMMANDS[name], 4_000, 1, 1.5, KEYS // 10)
+            contest.benchmark(name, COMMANDS[name], 24_000, 16, 1.5, KEYS // 10)
+        contest.load(filling("ZADD", "z", lambda n: (n, f"m{n}"), KEYS // 10) + encode("SET", "bits", bytes(1_000_000)))
+
+        def read_elsewhere(server):
+            side = next(side for side in contest.sides if side[0] is server)
+            for _ in range(20):
+                server.client.ask("ZINCRBY", "z", 1, "m5")
+                server.client.ask("WAIT", 2, 60_000)
+                side[1].client.ask("ZREVRANGE", "z", 0, 9)
+            return 20
+
+        contest.measure("`ZINCRBY`, `WAIT`, the top ten on another node", read_elsewhere, 2)
+        contest.probe("`SETBIT` in 1 MB", lambda: encode("SETBIT", "bits", random.randrange(8_000_000), 1), 10)
+        contest.benchmark("`SET` of 100 kB", "SET huge:# " + "v" * 100_000, 300, 1, 2, KEYS // 2_000)
+
+
+def http():
+    """Compares the node's HTTP with the Redis protocol of the others."""
+    script = os.path.join(ROOT, "requests.lua")
+    with Contest("http") as contest:
+        contest.load(numbered(COMMANDS["`SET`"], KEYS // 4))
+        for method, command, body in (("GET", "`GET`", "nil"), ("PUT", "`SET`", repr(TEXT))):
+            path = f"string.format('/v1/keys/key:%012d', math.random(0, {KEYS // 4 - 1}))"
+            with open(script, "w") as file:
+                file.write(f"request = function() return wrk.format('{method}', {path}, nil, {body}) end")
+
+            def work(server):
+                if server is not contest.sides[0][0]:
+                    return clients(server, COMMANDS[command], 10_000, 1, KEYS // 4)
+                wrk = ["wrk", "-t1", "-c50", "-d1s", "-s", script, f"http://127.0.0.1:{server.http}"]
+                out = subprocess.run(wrk, capture_output=True, text=True).stdout
+                assert "Non-2xx" not in out, out
+                return int(re.search(r"(\d+) requests in", out)[1])
+
+            contest.measure(f"HTTP `{method}` against {command}", work, 2)
 
 
 def value(n):
@@ -179,11 +440,11 @@ def value(n):
     return hashlib.md5(b"%d" % n).hexdigest()
 
 
-def memory():
+def storage():
     keys = 1_000_000 // SCALE
     say(f"\n{keys} keys with 32 bytes each")
     for name, expiry in (("plain", ()), ("with EX", ("EX", "100000"))):
-        for kind in PORTS:
+        for kind in KINDS:
             server = Server(kind, durability="relaxed")
             before = server.memory()
             load(server.port, (("SET", f"key:{n:012}", value(n), *expiry) for n in range(keys)))
@@ -261,8 +522,9 @@ def cluster(durability="always"):
 
 
 def settled(servers):
-    Client(servers[0].port).ask("SET", "settled", time.time())
-    while Client(servers[0].port).ask("WAIT", len(servers) - 1, 60_000) != b":%d" % (len(servers) - 1):
+    client = Client(servers[0].port)
+    client.ask("SET", "settled", time.time())
+    while client.ask("WAIT", len(servers) - 1, 1_000) != b":%d" % (len(servers) - 1):
         pass
 
 
@@ -385,12 +647,8 @@ def picture(path, title, bars, unit, legend):
 
 
 def pictures():
-    bars = [
-        (f"{command}, {durability}, -P {pipeline}", row["rejoin cpu"], row["redis cpu"])
-        for durability, pipeline in (("none", 1), ("none", 16), ("always", 1))
-        for command in ("set", "get", "incr", "sadd", "hset")
-        if (row := rows.get(f"{durability} -P {pipeline} {command}"))
-    ]
+    names = [f"rates: {name}{pipeline}" for pipeline in ("", ", 16 in a pipeline") for name in ("`GET`", *WRITES)]
+    bars = [(name[7:].replace("`", ""), *rows[name][:2]) for name in names if name in rows]
     if bars:
         picture(os.path.join(OUT, "cpu.svg"), "CPU time of a request", bars, "µs", ("rejoin", "redis-server"))
     if "consistency" not in rows:
@@ -408,19 +666,37 @@ def pictures():
     picture(os.path.join(OUT, "consistency.svg"), "Median latency on three nodes", bars, "ms", ("all nodes", "one of three stopped"))
 
 
+def write_tables():
+    """Replaces the tables that were measured, if the pictures belong to a page."""
+    if QUICK or not tables or not os.path.exists(PAGE):
+        return
+    with open(PAGE) as file:
+        page = file.read()
+    for name, lines in tables.items():
+        table = ["| | rejoin | × Redis | × Valkey | goal |", "|---|--:|--:|--:|--:|", *lines, ""]
+        before, start, rest = page.partition(f"<!-- begin {name} -->\n")
+        page = before + start + "\n".join(table) + rest[rest.index(f"<!-- end {name} -->") :]
+    with open(PAGE, "w") as file:
+        file.write(page)
+
+
 def main(parts, draw):
     """Runs the parts that the arguments name, or all."""
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     try:
         for part in [part for part in parts if part.__name__ in sys.argv] or parts:
             part()
+            write_tables()
         os.makedirs(OUT, exist_ok=True)
         draw()
-        with open(os.path.join(OUT, "figures.json"), "w") as file:
-            json.dump(rows, file, indent=1)
+        if not os.path.exists(PAGE):
+            with open(os.path.join(OUT, "figures.json"), "w") as file:
+                json.dump(rows, file, indent=1)
     finally:
-        subprocess.run(["pkill", "-KILL", "-f", ROOT], check=False)
+        for process in processes:
+            process.kill()
         shutil.rmtree(ROOT, ignore_errors=True)
 
 
 if __name__ == "__main__":
-    main([rates, memory, counter, large, replication, consistency], pictures)
+    main([rates, shapes, memory, disk, three, http, storage, counter, large, replication, consistency], pictures)

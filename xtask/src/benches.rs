@@ -22,8 +22,9 @@ usage: cargo xtask bench NAME. The first build of the other libraries takes some
   sync quick                       up to 100,000 elements; updates nothing
   sync links [keep]          30 s  open links; `keep` adds other libraries, and updates docs/sync.md
   hub [latency]             5 min  the hub of a node beside Hocuspocus; needs npm. The latency alone takes 1 min
-  node [PICTURES] [PART]...        the node beside redis-server, in a few minutes. The parts are rates,
-                                   memory, counter, large, replication and consistency; --quick takes a tenth
+  node [PICTURES] [PART]...        the node beside Redis and Valkey, in a few minutes. The parts are rates, shapes,
+                                   memory, disk, three, http, storage, counter, large, replication and consistency;
+                                   --quick takes a tenth. With docs/node as PICTURES it updates docs/node.md
   cluster [PICTURES] [PART]...     nodes with NATS, in eight minutes. The parts are opening, throughput,
                                    lag, healing, budget and hanging";
 
@@ -44,7 +45,12 @@ pub(crate) fn run(args: &[&str]) -> Result {
         ["sync", "links", "keep"] => bin("sync").arg(docs).arg("links").run(),
         ["hub", ref part @ ..] if matches!(part, [] | ["latency"]) => hub(part),
         [name @ ("node" | "cluster"), ref rest @ ..] => {
-            require(&[if name == "node" { "redis-server" } else { "nats-server" }, "redis-benchmark"])?;
+            require(&["redis-benchmark"])?;
+            require(if name == "node" {
+                &["redis-server", "valkey-server", "wrk"]
+            } else {
+                &["nats-server"]
+            })?;
             let pictures = rest.first().map_or_else(|| target(&format!("{name}-figures")), PathBuf::from);
             let mut script = command(&format!("python3 -B benches/{name}.py"));
             script.arg(node::build("release")?).arg(pictures).args(rest.iter().skip(1)).run()
