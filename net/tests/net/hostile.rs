@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::{SinkExt, StreamExt};
 use rejoin::kernel::Handle;
-use rejoin::{Causal, Codec, EwFlag, Map, Replica, ReplicaId, record};
+use rejoin::{Causal, Codec, Document, EwFlag, Map, Replica, ReplicaId, record};
 use rejoin_net::protocol::{Channel, Device, Message};
 use rejoin_net::{Error, Refusal};
 use tokio::net::TcpStream;
@@ -172,10 +172,12 @@ async fn a_confirmed_document_can_be_loaded_and_one_that_takes_too_much_memory_i
         server.client(client, "write").document::<Nested>(name).await.unwrap()
     };
     let shallow = open(&server, "ada", "shallow").await;
-    shallow.edit(|nested| (0..30_000).for_each(|n| chain(&mut nested.all.entry(n), 3))).await.unwrap();
-    soon(shallow.synced()).await.unwrap();
+    for keys in [0..15_000, 15_000..30_000] {
+        shallow.edit(|nested| keys.for_each(|n| chain(&mut nested.all.entry(n), 12))).await.unwrap();
+        soon(shallow.synced()).await.unwrap();
+    }
     let bytes = shallow.read(|nested| nested.state().encode());
-    assert!(Causal::<Nested>::decode(&bytes).is_err(), "it needs more memory than a stranger's bytes get");
+    assert!(Causal::<Document>::decode(&bytes).is_err(), "it needs more memory than a stranger's bytes get");
     drop(shallow);
     server.stop().await;
     server.resume().await;
@@ -185,9 +187,12 @@ async fn a_confirmed_document_can_be_loaded_and_one_that_takes_too_much_memory_i
         assert_eq!(shallow.read(|nested| nested.all.len()), 30_000);
     }
 
+    server.stop().await;
+    server.options.max_document_bytes = 64 << 10;
+    server.resume().await;
     let (deep, mut result) = (open(&server, "eve", "deep").await, Ok(()));
     for round in 0..60 {
-        deep.edit(|nested| (0..50).for_each(|n| chain(&mut nested.all.entry(50 * round + n), 20)))
+        deep.edit(|nested| (0..200).for_each(|n| chain(&mut nested.all.entry(200 * round + n), 20)))
             .await
             .unwrap();
         result = soon(deep.synced()).await;
@@ -196,4 +201,5 @@ async fn a_confirmed_document_can_be_loaded_and_one_that_takes_too_much_memory_i
         }
     }
     assert_eq!(refusal(result), Refusal::TooLarge);
+    assert!(deep.read(|nested| nested.state().encoded_len()) < server.options.max_document_bytes);
 }
