@@ -189,6 +189,16 @@ impl<T> Blocks<T> {
         Iter { block: first.iter(), blocks: more.iter() }
     }
 
+    /// Returns the elements from a position on that [`find`](Self::find) has returned.
+    pub(crate) fn iter_from(&self, (block, at): Place) -> Iter<'_, T> {
+        let (first, more): (&[T], &[Vec<T>]) = match &self.0 {
+            Inner::One(element) => (core::slice::from_ref(element), &[]),
+            Inner::Other(Pointer(None)) => (&[], &[]),
+            Inner::Other(Pointer(Some(many))) => (&many.blocks[block], &many.blocks[block + 1..]),
+        };
+        Iter { block: first[at..].iter(), blocks: more.iter() }
+    }
+
     #[inline]
     pub(crate) fn for_each_mut(&mut self, mut act: impl FnMut(&mut T)) {
         match &mut self.0 {

@@ -56,6 +56,8 @@ mod output;
 mod pack;
 mod plain;
 #[doc(hidden)]
+pub mod range;
+#[doc(hidden)]
 pub mod record;
 mod roots;
 mod seq;

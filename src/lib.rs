@@ -137,6 +137,7 @@ pub mod persist;
 pub mod replica;
 #[cfg(feature = "sim")]
 pub mod sim;
+mod slices;
 #[cfg(feature = "serde")]
 mod sorted;
 mod sorted_map;

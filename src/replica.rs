@@ -14,6 +14,7 @@ pub(crate) mod identity;
 pub(crate) mod log;
 mod logged;
 mod replicated;
+pub(crate) mod slicer;
 mod undo;
 pub(crate) mod watcher;
 
@@ -34,6 +35,7 @@ pub use self::log::LogBounds;
 pub use self::replicated::Replicated;
 #[doc(hidden)]
 pub use self::replicated::{Portable, PortableDelta};
+use self::slicer::Slicer;
 pub use self::undo::{UndoLog, Undone};
 use self::watcher::Observer;
 use crate::causality::{HybridClock, ReplicaId, Version};
@@ -100,12 +102,16 @@ pub struct Replica<D: Data> {
     pub(crate) log: Log<DeltaOf<D>>,
     /// The number of changes that are not in the log, such as joined states.
     pub(crate) jumps: u64,
+    /// The number of records about slices that were staged.
+    pub(crate) staged: u64,
     /// The number of settlings.
     pub(crate) settled: u64,
     pub(crate) durable: Durable,
     on_change: Option<Arc<dyn Fn() + Send + Sync>>,
     /// Records changes while there are watchers.
     pub(crate) observer: Option<Box<dyn Observer<D::State>>>,
+    /// The work on slices, if the replica uses them.
+    pub(crate) slicer: Option<Box<dyn Slicer<D::State>>>,
     /// The data of its links and of its group.
     #[cfg(feature = "sync")]
     pub(crate) shared: Shared<D>,
@@ -178,9 +184,11 @@ impl<D: Data> Replica<D> {
             writer,
             log: Log::default(),
             jumps: 0,
+            staged: 0,
             settled: 0,
             on_change: None,
             observer: None,
+            slicer: None,
             #[cfg(feature = "sync")]
             shared: Shared::default(),
         }
@@ -219,7 +227,15 @@ impl<D: Data> Replica<D> {
     /// If this replica has changes that are not [stored](Self::stored) yet, the fork's links send
     /// nothing until they are. If this replica crashes before that, discard the fork: it has events
     /// whose ids may be used again.
+    ///
+    /// # Panics
+    ///
+    /// While the replica is merging or settling [in slices](Self::use_slices).
     pub fn fork(&self) -> Self {
+        assert!(
+            self.slicer.as_ref().is_none_or(|slicer| slicer.is_finished()),
+            "the replica has slices to merge"
+        );
         let mut fork = Self::of(self.writer.fork());
         fork.log = self.log.new_like();
         // The links of the fork wait until this replica has stored its present state.
@@ -267,12 +283,13 @@ impl<D: Data> Replica<D> {
     /// The id is never used again. To continue under it later, store the
     /// [`identity`](Self::identity).
     pub fn into_state(self) -> D::State {
-        self.writer.into_parts().1
+        self.suspend().1
     }
 
     /// Consumes the replica, and returns the identity and the state, to [resume](Self::resume) both
     /// together, once.
-    pub fn suspend(self) -> (Identity, D::State) {
+    pub fn suspend(mut self) -> (Identity, D::State) {
+        self.finish_slices();
         self.writer.into_parts()
     }
 
@@ -413,6 +430,7 @@ impl<D: Data> Replica<D> {
             (Err(EditError::Full), _) => Err(EditError::Full),
             (Err(EditError::Stale), _) => Err(EditError::Stale),
             (Err(EditError::NotMillis), _) => Err(EditError::NotMillis),
+            (Err(EditError::Unmerged), _) => Err(EditError::Unmerged),
             (Ok(_) | Err(EditError::Failed(())), _) => unreachable!("the closure has run"),
         }
     }
@@ -426,10 +444,11 @@ impl<D: Data> Replica<D> {
     ) -> Result<Commit<R, DeltaOf<D>>, EditError<E>> {
         self.stop_observing_for_nobody();
         let mut growing = Growing { replica: self, is_unlogged: false };
-        let Replica { writer, log, observer, .. } = &mut *growing.replica;
+        let Replica { writer, log, observer, slicer, .. } = &mut *growing.replica;
         // Watchers compare the readings before and after, which takes the replaced facts.
         let keeps_lost = undoable_on.is_some();
-        writer.author.keeps_lost = keeps_lost || observer.is_some();
+        let is_capturing = slicer.as_ref().is_some_and(|slicer| slicer.is_capturing());
+        writer.author.keeps_lost = keeps_lost || observer.is_some() || is_capturing;
         writer.author.undoable_on = undoable_on;
         if !log.is_on() {
             let mut commit = writer.transact(now, write, |_| true)?;
@@ -440,11 +459,15 @@ impl<D: Data> Replica<D> {
             }
             return Ok(commit);
         }
-        let (names, mut entry) = (log.name_table().len(), None);
+        let (names, mut entry, mut is_unmerged) = (log.name_table().len(), None, false);
         let result = writer.transact(now, write, |delta| {
             // A transaction without events has nothing to send.
             if delta.events().is_empty() {
                 return true;
+            }
+            if slicer.as_ref().is_some_and(|slicer| !slicer.is_merged(delta)) {
+                is_unmerged = true;
+                return false;
             }
             let encoded = log.encode(delta);
             // A reader refuses data that is nested more deeply, so such a write must fail here.
@@ -457,9 +480,12 @@ impl<D: Data> Replica<D> {
             Err(error) => {
                 // No bytes use the names that the refused delta has added to the name table.
                 log.refused(names);
-                return Err(error);
+                return Err(if is_unmerged { EditError::Unmerged } else { error });
             }
         };
+        if let Some(slicer) = slicer.as_mut().filter(|_| is_capturing) {
+            slicer.written(writer.state(), &mut commit.delta, keeps_lost || observer.is_some());
+        }
         if let Some(entry) = entry {
             let size = entry.bytes.len();
             log.push(entry);
@@ -514,6 +540,9 @@ impl<D: Data> Replica<D> {
         if !self.admits(&new_events) {
             return Err(ApplyError::Behind);
         }
+        if let Some(slicer) = &mut self.slicer {
+            slicer.prepare(self.writer.state_mut(), &new_events);
+        }
         let names = self.log.name_table().len();
         let entry = self.log.encode(&new_events);
         let mut growing = Growing { replica: self, is_unlogged: true };
@@ -543,7 +572,7 @@ impl<D: Data> Replica<D> {
     }
 
     /// Changes the state in any place, and notifies watchers.
-    fn observed<R>(&mut self, work: impl FnOnce(&mut D::State) -> R) -> R {
+    pub(crate) fn observed<R>(&mut self, work: impl FnOnce(&mut D::State) -> R) -> R {
         self.stop_observing_for_nobody();
         let Some(observer) = &mut self.observer else { return work(self.writer.state_mut()) };
         let (mut work, mut value) = (Some(work), None);
@@ -587,6 +616,7 @@ impl<D: Data> Replica<D> {
     ///
     /// [`Full`] if the state cannot name the replicas of both; nothing has changed.
     pub fn try_join(&mut self, other: Cow<'_, D::State>) -> Result<bool, Full> {
+        self.interrupt_slices();
         let mut growing = Growing { replica: self, is_unlogged: true };
         // The log has no delta for a joined state, so this counts as a jump.
         let grew = growing.replica.observed(|state| state.try_join(other));
@@ -597,11 +627,18 @@ impl<D: Data> Replica<D> {
     /// Settles stable events: see [`Causal::settle`](crate::Causal::settle) for what that means. It
     /// loses data if the events are not stable. Returns true if anything was settled.
     /// [Groups](crate::sync::Group) know which events are stable.
+    ///
+    /// A replica that [uses slices](Self::use_slices) only advances its horizon here, and leaves the
+    /// facts to [`work`](Self::work). It settles nothing while it has other work on slices.
     pub fn settle(&mut self, stable: &Version) -> bool {
         let mut growing = Growing { replica: self, is_unlogged: true };
         // Settlings have a count of their own: unlike a joined state, a record can store them
         // without the whole state.
-        let is_new = growing.replica.writer.state_mut().settle(stable);
+        let Replica { writer, slicer, .. } = &mut *growing.replica;
+        let is_new = match slicer {
+            Some(slicer) => slicer.settle(writer.state_mut(), stable),
+            None => writer.state_mut().settle(stable),
+        };
         growing.is_unlogged = false;
         drop(growing);
         self.settled += u64::from(is_new);
@@ -614,7 +651,17 @@ impl<D: Data> Replica<D> {
         self.on_change = Some(Arc::new(call));
     }
 
-    fn changed(&self) {
+    /// Merges and settles the facts that are still to be, so that the whole state can be read.
+    pub(crate) fn finish_slices(&mut self) {
+        self.slicer.iter_mut().for_each(|slicer| slicer.finish(self.writer.state_mut()));
+    }
+
+    /// Does the same before the state changes or is stored as a whole, and gives up all transfers.
+    pub(crate) fn interrupt_slices(&mut self) {
+        self.slicer.iter_mut().for_each(|slicer| slicer.interrupt(self.writer.state_mut()));
+    }
+
+    pub(crate) fn changed(&self) {
         if let Some(on_change) = &self.on_change {
             on_change();
         }
@@ -623,7 +670,7 @@ impl<D: Data> Replica<D> {
     /// Returns the number of changes of the state, of each sort.
     #[inline]
     pub(crate) fn moment(&self) -> Moment {
-        Moment { deltas: self.log.span().1, jumps: self.jumps, settlings: self.settled }
+        Moment { deltas: self.log.span().1, jumps: self.jumps + self.staged, settlings: self.settled }
     }
 
     /// Returns the number of changes of the state.
@@ -639,6 +686,7 @@ impl<D: Data> Replica<D> {
         D::State: Portable,
     {
         self.stop_observing_for_nobody();
+        self.interrupt_slices();
         let before = self.version().clone();
         let mut growing = Growing { replica: self, is_unlogged: true };
         let Replica { writer, observer, .. } = &mut *growing.replica;

@@ -21,7 +21,7 @@ use alloc::vec::Vec;
 use core::borrow::Borrow;
 use core::cmp::Ordering;
 use core::fmt;
-use core::ops::{Bound, RangeBounds};
+use core::ops::{Bound, Range, RangeBounds};
 
 pub use self::iter::Entries;
 use self::iter::IntoEntries;
@@ -91,6 +91,16 @@ impl<K, V> SortedMap<K, V> {
     /// Calls `visit` for each entry, in order.
     pub(crate) fn for_each_mut(&mut self, mut visit: impl FnMut(&K, &mut V)) {
         self.root.for_each_mut(&mut visit);
+    }
+
+    /// Calls `visit` for the entries at some indices, in order.
+    pub(crate) fn for_each_mut_at(&mut self, mut indices: Range<usize>, mut visit: impl FnMut(&K, &mut V)) {
+        while !indices.is_empty() {
+            let run = self.root.run_mut(self.root.path_to(indices.start));
+            let len = run.len().min(indices.len());
+            run[..len].iter_mut().for_each(|(key, value)| visit(key, value));
+            indices.start += len;
+        }
     }
 
     /// Removes the entries for which `keep` returns false, each before the next one is visited.

@@ -267,8 +267,11 @@ impl Cluster {
     /// Continues the work that earlier iterations have begun.
     pub(crate) fn resume(&mut self, keys: &mut Keyspace) {
         self.survey(keys);
+        self.handle_held(keys);
         self.end_quorum_waits(keys);
-        self.purge(keys);
+        if !keys.is_merging() {
+            self.purge(keys);
+        }
     }
 
     /// Handles the moment at which all events are on the disk.

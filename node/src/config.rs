@@ -63,7 +63,7 @@ pub(crate) struct Serve {
     /// grace applies
     #[arg(long, value_name = "SECONDS", default_value = "3600")]
     pub(crate) expiry_retention: u32,
-    /// The number of shards of a new store. All nodes need the same [default: 16; with --nats, that
+    /// The number of shards of a new store. All nodes need the same [default: 1; with --nats, that
     /// of the store there, or 64]
     #[arg(long, value_name = "NUMBER")]
     pub(crate) shards: Option<Sharding>,
@@ -251,6 +251,8 @@ impl Sharding {
     /// The number for a new store in an engine. With a million keys, each shard has 16,000.
     #[cfg(feature = "nats")]
     pub(crate) const IN_ENGINE: Self = Sharding(64);
+    #[cfg(test)]
+    pub(crate) const SIXTEEN: Self = Sharding(16);
 
     pub(crate) fn count(self) -> usize {
         self.0 as usize
@@ -259,7 +261,7 @@ impl Sharding {
 
 impl Default for Sharding {
     fn default() -> Self {
-        Sharding(16)
+        Sharding(1)
     }
 }
 

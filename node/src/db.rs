@@ -92,6 +92,9 @@ impl Db {
             Some(cache) if cache.holds_all => Mode::Both,
             Some(_) => Mode::JetStream,
         };
+        if mode == Mode::Links {
+            keys.use_slices();
+        }
         let mut cluster = Cluster::new(&keys, settings, mode);
         cluster.begin_catching_up(&mut keys);
         let (pubsub, blocking, waits, memory, stats) = Default::default();
@@ -122,6 +125,8 @@ impl Db {
         let now = self.keys.now();
         self.keys.changes_mut().rest(now, self.pubsub.changed.receiver_count() > 0);
         self.limit_memory(self.memory.limit());
+        self.keys.bound_log(self.memory.limit());
+        self.keys.work(after, true);
         self.waits.wake_held();
         self.waits.wake_behind();
     }
@@ -130,20 +135,32 @@ impl Db {
     /// writes are stored with theirs.
     pub(crate) fn resume(&mut self) {
         self.load_shards(false);
+        self.keys.work(self.cluster.uptime(), false);
         self.cluster.resume(&mut self.keys);
-        self.free_some();
+        // A removal must see all members of its keys.
+        if !self.keys.is_merging() {
+            self.free_some();
+        }
+        self.waits.wake_unready();
+        if !self.keys.is_backlogged() {
+            self.waits.wake_writers();
+        }
         self.handle_events();
     }
 
     /// Stores the writes of this iteration with one fsync (group commit). Afterwards
     /// [`Keyspace::disk_error`] says whether they may be confirmed.
     pub(crate) fn commit(&mut self) {
+        self.keys.end_request();
         if !self.keys.unstored().is_empty() {
             // One notification stands for all writes of the iteration.
             self.pubsub.changed.send_replace(());
             self.waits.wake_behind();
         }
         self.cache.iter_mut().for_each(|cache| cache.wake(&self.keys));
+        if self.disk.is_pausing(self.cluster.uptime()) {
+            return;
+        }
         let stored = self.disk.store(&mut self.keys, self.cluster.uptime());
         match (self.keys.disk_error(), &stored) {
             (None, Err(error)) => error!("writes are refused: {error}"),
@@ -172,7 +189,10 @@ impl Db {
 
     /// Returns the time after which there is work, if nothing happens before.
     pub(crate) fn timeout(&self, outbox: &impl Outbox, uptime: u64) -> Option<Duration> {
-        if self.waits.has_work() {
+        let has_slices = self.keys.is_merging()
+            || self.keys.is_removing()
+            || self.keys.disk_error().is_none() && (self.keys.has_work() || self.disk.is_saving());
+        if self.waits.has_work() || has_slices || self.waits.has_writers() && !self.keys.is_backlogged() {
             return Some(Duration::ZERO);
         }
         let at = self.disk.timeout().into_iter().chain(self.cluster.poll_timeout(outbox));

@@ -1,5 +1,5 @@
-//! The keys of a node, in shards. Each shard is a replica of its own, so its snapshot takes little
-//! time.
+//! The keys of a node. Linked nodes have them in one replica, which is sent and stored in [`slices`].
+//! With JetStream they are in shards, each a replica of its own that can leave the memory.
 //!
 //! ```text
 //! keys -> hash -> all[0], all[1], ..    one replica for each shard
@@ -18,11 +18,12 @@ mod lazy_free;
 pub(crate) mod members;
 pub(crate) mod ranks;
 pub(crate) mod sharding;
+pub(crate) mod slices;
 pub(crate) mod types;
 mod unstored;
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::ops::{Bound, Range};
 
@@ -30,6 +31,7 @@ use rejoin::kernel::DotMap;
 use rejoin::kernel::Handle;
 use rejoin::replica::LogBudget;
 use rejoin::{EditError, OrSet, Replica, Version};
+use smallvec::SmallVec;
 
 use crate::error::{Cause, Error};
 use crate::keyspace::changes::Changes;
@@ -39,12 +41,13 @@ use crate::keyspace::entry::{
 };
 use crate::keyspace::events::{Events, Stats};
 use crate::keyspace::expiry::{Index, Permit, Slot, TOMBSTONE, deadline_of};
-use crate::keyspace::lazy_free::Flush;
+use crate::keyspace::lazy_free::{Flush, MAX_REMOVED_MEMBERS, Removal};
 use crate::keyspace::sharding::{CLUSTER, Roots, Sharding};
+use crate::keyspace::slices::Merging;
 use crate::system::clock;
 
-/// The size of the log of recent writes, in bytes. In memory they take about four times as much. A
-/// node that has missed more than the log holds is brought up to date by a comparison of all facts.
+/// The size of the logs of recent writes of several shards, in bytes. In memory they take about four times
+/// as much. A node that has missed more than they hold is brought up to date by a comparison of all facts.
 const LOG: usize = 3 << 20;
 
 /// The maximum number of entries that one iteration of the event loop purges.
@@ -70,7 +73,7 @@ pub(crate) struct Keyspace {
     /// The budget that the logs of the shards share; `None` while there are no logs.
     logs: Option<LogBudget>,
     /// Keys that are being removed, and that readers no longer see.
-    hidden: BTreeSet<Blob>,
+    hidden: BTreeMap<Blob, Removal>,
     /// The removal of all keys, until it is complete.
     flush: Option<Flush>,
     /// The shards that have events of an earlier run, and whose version no other node has reported
@@ -81,6 +84,10 @@ pub(crate) struct Keyspace {
     changes: Changes,
     /// An index for each shard. Every change of an entry updates it.
     indexes: Vec<Index>,
+    /// The state of the work on slices; `None` if the node does not use them.
+    merging: Option<Merging>,
+    /// The shards to which the present request has written, with the positions of their logs before.
+    written: SmallVec<[(usize, u64); 2]>,
 }
 
 impl Keyspace {
@@ -97,13 +104,15 @@ impl Keyspace {
             loaded: sharding.all().chain([CLUSTER]).collect(),
             now: clock(),
             logs: None,
-            hidden: BTreeSet::new(),
+            hidden: BTreeMap::new(),
             flush: None,
             unconfirmed: Roots::default(),
             events: Events::default(),
             stats: Stats::default(),
             changes: Changes::default(),
             indexes: sharding.all().map(|_| Index::default()).collect(),
+            merging: None,
+            written: SmallVec::new(),
         }
     }
 
@@ -187,7 +196,17 @@ impl Keyspace {
         if self.unconfirmed.remove(shard) {
             self.all[shard].renew_at_next_write();
         }
+        if self.written.last().is_none_or(|(last, _)| *last != shard) {
+            self.written.push((shard, self.all[shard].log_position()));
+        }
         &mut self.all[shard]
+    }
+
+    /// Ends a request. Other nodes see all of its writes to a shard, or none.
+    pub(crate) fn end_request(&mut self) {
+        while let Some((shard, position)) = self.written.pop() {
+            self.all[shard].combine_since(position);
+        }
     }
 
     /// Keeps recent writes in a log from now on. The links and the disk need it; a node without
@@ -195,7 +214,11 @@ impl Keyspace {
     pub(crate) fn keep_logs(&mut self) {
         if self.logs.is_none() {
             // The shards share the budget, so a busy one can use what the others leave.
-            let budget = self.logs.insert(LogBudget::new(LOG));
+            let budget = self.logs.insert(LogBudget::new(if self.all.len() == 1 {
+                slices::MAX_LOG_BYTES
+            } else {
+                LOG
+            }));
             for root in self.loaded.members() {
                 self.all.get_mut(*root).unwrap_or(&mut self.cluster).share_log(budget);
             }
@@ -239,7 +262,7 @@ impl Keyspace {
     /// Returns true if readers see an entry: it has not expired, and is not being removed.
     pub(crate) fn shows(&self, key: &[u8], entry: &Entry) -> bool {
         entry.view().is_live(self.now)
-            && (self.hidden.is_empty() || !self.hidden.contains(key))
+            && (self.hidden.is_empty() || !self.hidden.contains_key(key))
             && !self.is_flushed(key)
     }
 
@@ -289,9 +312,13 @@ impl Keyspace {
     }
 
     fn edit<R>(&mut self, key: &[u8], replaces: bool, write: impl FnOnce(&mut Handle<'_, Entry>) -> R) -> R {
+        self.finish_merging(key);
+        if !self.hidden.is_empty() {
+            self.reveal(key);
+        }
         let (shard, now) = (self.of(key), self.now);
         let was_absent = self.events.is_enabled(b'n') && !self.has(key);
-        let is_hidden = !self.hidden.is_empty() && self.hidden.remove(key) || self.is_flushed(key);
+        let is_hidden = !self.hidden.is_empty() && self.hidden.remove(key).is_some() || self.is_flushed(key);
         let written = self.writer_of(shard).try_edit_at(now, |keys| {
             let entry = &mut keys.entry(key.into());
             let before = deadline_of(view(entry));
@@ -366,6 +393,7 @@ impl Keyspace {
         token: &Version,
         write: impl FnOnce(&mut Handle<'_, Entry>),
     ) -> Result<(), Error> {
+        self.finish_merging(key);
         let shard = self.of(key);
         self.record_write(key);
         let now = self.now;
@@ -391,6 +419,7 @@ impl Keyspace {
 
     /// Removes a value, whether it is visible or not.
     fn erase(&mut self, key: &[u8]) {
+        self.finish_merging(key);
         let (shard, now) = (self.of(key), self.now);
         self.hidden.remove(key);
         self.changes.add(key);
@@ -426,9 +455,11 @@ impl Keyspace {
         let is_counted = |key: &&Blob| {
             shards.contains(&self.of(key)) && self.view(key).is_some_and(|view| view.is_live(self.now))
         };
-        let hidden = self.hidden.iter().filter(is_counted).count();
-        shards.map(|shard| self.all[shard].len() - self.indexes[shard].invisible(self.now)).sum::<usize>()
-            - hidden
+        let hidden = self.hidden.keys().filter(is_counted).count();
+        // During a merge, the index may still have a key that is gone.
+        let visible =
+            |shard: usize| self.all[shard].len().saturating_sub(self.indexes[shard].invisible(self.now));
+        shards.map(visible).sum::<usize>().saturating_sub(hidden)
     }
 
     /// Returns the number of visible keys that have a deadline.
@@ -497,25 +528,36 @@ impl Keyspace {
     /// Updates the index after events of other nodes. Returns the keys to which they have written since
     /// `before`, each with its former deadline in the index; `None` if they are not known.
     pub(crate) fn touched(&mut self, shard: usize, before: &Version) -> Option<Vec<(Blob, Option<u64>)>> {
+        // With slices, the replica has noted the keys, so the log need not be decoded.
+        let mut noted = self.all[shard].take_merged_keys();
+        if self.uses_slices() && self.all[shard].reaches(before) {
+            noted.sort_unstable();
+            noted.dedup();
+            return Some(noted.into_iter().map(|key| self.touch(shard, key, before)).collect());
+        }
         // The log may not reach back to `before`. Then any key may have changed.
         let Some(delta) = self.all[shard].since(before) else {
             self.changes.add_all();
             self.reindex(shard);
-            let hidden: Vec<Blob> = self.hidden.iter().filter(|key| self.of(key) == shard).cloned().collect();
-            hidden.iter().for_each(|key| self.reveal(key, before));
+            let hidden: Vec<Blob> = self.hidden.keys().filter(|key| self.of(key) == shard).cloned().collect();
+            hidden.iter().for_each(|key| self.spare(key, before));
             if self.flush.is_some() {
-                let visible: Vec<Blob> = self.iter(shard..shard + 1).map(|(key, _)| key.clone()).collect();
-                visible.iter().for_each(|key| self.record_write(key));
+                let is_new = |key: &&Blob| !before.covers(&self.token(key));
+                let written: Vec<Blob> =
+                    self.all[shard].iter().map(|(key, _)| key).filter(is_new).cloned().collect();
+                written.iter().for_each(|key| self.record_write(key));
             }
             return None;
         };
-        let touch = |(key, _): (&Blob, _)| {
-            self.record_write(key);
-            let deadline = self.index(shard, key);
-            self.reveal(key, before);
-            (key.clone(), deadline)
-        };
-        Some(delta.change().iter().map(touch).collect())
+        Some(delta.change().iter().map(|(key, _)| self.touch(shard, key.clone(), before)).collect())
+    }
+
+    /// Does the same for one key.
+    fn touch(&mut self, shard: usize, key: Blob, before: &Version) -> (Blob, Option<u64>) {
+        self.record_write(&key);
+        let deadline = self.index(shard, &key);
+        self.spare(&key, before);
+        (key, deadline)
     }
 
     /// Updates the index for a key. Returns its former deadline there.
@@ -581,11 +623,25 @@ impl Keyspace {
         // The time may have gone back since the round.
         let due = self.indexes[shard].due(from, permit.time.min(self.now));
         let mut due: Vec<Slot> = due.take(MAX_PURGED).cloned().collect();
-        let next = due.get(MAX_PURGED - 1).cloned();
+        let (mut room, len) = (MAX_REMOVED_MEMBERS, due.len());
+        let fit = due
+            .iter()
+            .take_while(|(_, key)| room.checked_sub(self.members_of(key)).map(|left| room = left).is_some())
+            .count();
+        if fit == 0
+            && let Some(large) = due.first()
+        {
+            let is_purged =
+                own.is_none() && !self.hidden.contains_key(&large.1) && self.purge_members(permit, &large.1);
+            // The same key follows.
+            return Some(if is_purged { (large.0.saturating_sub(1), Blob::EMPTY) } else { large.clone() });
+        }
+        due.truncate(fit);
+        let next = due.last().filter(|_| fit < len || len == MAX_PURGED).cloned();
         // The members that have answered may not know a later write, and may prolong the key yet.
         due.retain(|(_, key)| {
             permit.version.covers(&self.token(key))
-                && !self.hidden.contains(key)
+                && !self.hidden.contains_key(key)
                 && own.is_none_or(|own| !self.has_foreign_increments(key, None, own))
         });
         if !due.is_empty() {
@@ -602,6 +658,21 @@ impl Keyspace {
             }
         }
         next
+    }
+
+    /// Removes some members of a large key that has expired. Returns false if the permit does not cover it.
+    fn purge_members(&mut self, permit: &Permit, key: &Blob) -> bool {
+        let shard = &self.all[self.of(key)];
+        // Each write that has seen the deadline writes it again, so the members need not be visited.
+        let is_covered = shard.get(key).is_some_and(|entry| {
+            [shard.token_of(&entry.text), shard.token_of(&entry.extras)]
+                .iter()
+                .all(|token| permit.version.covers(token))
+        });
+        if is_covered {
+            self.remove_part(key, 0, None);
+        }
+        is_covered
     }
 
     #[cfg(test)]
@@ -634,7 +705,7 @@ mod tests {
     use crate::keyspace::entry::StringValue;
 
     fn shards() -> Keyspace {
-        Keyspace::new(Sharding::default())
+        Keyspace::new(Sharding::SIXTEEN)
     }
 
     #[test]

@@ -447,8 +447,7 @@ fn a_quorum_sees_what_another_quorum_has_written() {
         assert_eq!(third.ask("INCR count"), format!(":{}", 2 * round + 2));
     }
     assert_eq!(first.ask("WAIT 2 20000"), ":2");
-    // The other nodes were asked about one shard, so the page ends there.
-    assert!(first.ask("SCAN 0 COUNT 1000").starts_with("[1 ["));
+    assert_eq!(first.ask("SCAN 0 COUNT 1000"), "[0 [count name]]");
 
     // Two of three nodes are enough for `quorum`, but not for `all`.
     two.kill();

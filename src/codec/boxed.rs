@@ -2,11 +2,24 @@
 
 use alloc::boxed::Box;
 
+use super::range::{self, Changing, Copying, Range};
 use super::{Columns, DecodeError, FactList, FactReader, FactWriter, Input, Output, Shape, few};
 use crate::causality::Dot;
 use crate::kernel::Boxed;
 
 impl<S: Columns> Columns for Boxed<S> {
+    fn has_ranges(depth: u32) -> bool {
+        S::has_ranges(depth)
+    }
+
+    fn copy_range(&self, range: Range<'_>, walk: &mut Copying<'_>) -> Self {
+        range::copy_boxed(self, range, walk)
+    }
+
+    fn merge_range(&mut self, other: Self, range: Range<'_>, walk: &mut Changing<'_>) {
+        range::merge_boxed(self, other, range, walk);
+    }
+
     fn list_facts(&self, list: &mut FactList) {
         self.get().into_iter().for_each(|content| content.list_facts(list));
     }

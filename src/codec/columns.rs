@@ -15,6 +15,7 @@ use smallvec::SmallVec;
 
 use super::collection::read_few;
 use super::facts::{FactReader, FactWriter, read_runs, runs};
+use super::range::{self, Changing, Copying, Range};
 use super::{
     BLOCK, DecodeError, DecodeErrorKind, Element, FactList, Few, Input, Output, Shape, event, few, shape,
 };
@@ -91,6 +92,25 @@ pub trait Columns: DotStore {
     /// Adds all live facts to a list.
     #[doc(hidden)]
     fn list_facts(&self, list: &mut FactList);
+
+    /// Returns true if the store can be cut into ranges: it has no sequences, trees or unknown
+    /// fields, and at most `depth` levels of records. The next two functions require that.
+    #[doc(hidden)]
+    fn has_ranges(_depth: u32) -> bool {
+        false
+    }
+
+    /// Returns a copy of the selected facts in a range.
+    #[doc(hidden)]
+    fn copy_range(&self, _: Range<'_>, _: &mut Copying<'_>) -> Self {
+        unreachable!("the store has no ranges")
+    }
+
+    /// Changes the facts in a range. `other` has no facts outside of it.
+    #[doc(hidden)]
+    fn merge_range(&mut self, _other: Self, _: Range<'_>, _: &mut Changing<'_>) {
+        unreachable!("the store has no ranges")
+    }
 }
 
 /// Writes the number of parts of each whole, and then all parts, block by block.
@@ -281,6 +301,18 @@ fn read_entries<K: Element + Ord + Clone, C>(
 }
 
 impl<V: Element + Clone + Eq> Columns for Dots<V> {
+    fn has_ranges(_: u32) -> bool {
+        true
+    }
+
+    fn copy_range(&self, range: Range<'_>, walk: &mut Copying<'_>) -> Self {
+        range::copy_dots(self, range, walk)
+    }
+
+    fn merge_range(&mut self, other: Self, range: Range<'_>, walk: &mut Changing<'_>) {
+        range::merge_dots(self, other, range, walk);
+    }
+
     fn list_facts(&self, list: &mut FactList) {
         self.facts.iter().for_each(|(tag, value)| list.push(*tag, |out| value.write(out)));
     }
@@ -404,6 +436,18 @@ fn read_kills<V>(events: &mut [Event<V>], reader: &mut FactReader<'_, '_>) -> Re
 }
 
 impl<K: Element + Ord + Clone, S: Columns> Columns for DotMap<K, S> {
+    fn has_ranges(depth: u32) -> bool {
+        S::has_ranges(depth)
+    }
+
+    fn copy_range(&self, range: Range<'_>, walk: &mut Copying<'_>) -> Self {
+        range::copy_map(self, range, walk)
+    }
+
+    fn merge_range(&mut self, other: Self, range: Range<'_>, walk: &mut Changing<'_>) {
+        range::merge_map(self, other, range, walk);
+    }
+
     fn list_facts(&self, list: &mut FactList) {
         self.children.values().for_each(|child| child.list_facts(list));
     }
@@ -468,6 +512,18 @@ impl<K: Element + Ord + Clone, S: Columns> Columns for DotMap<K, S> {
 
 #[diagnostic::do_not_recommend]
 impl<T: Newtype<Inner: Columns>> Columns for T {
+    fn has_ranges(depth: u32) -> bool {
+        T::Inner::has_ranges(depth)
+    }
+
+    fn copy_range(&self, range: Range<'_>, walk: &mut Copying<'_>) -> Self {
+        range::copy_newtype(self, range, walk)
+    }
+
+    fn merge_range(&mut self, other: Self, range: Range<'_>, walk: &mut Changing<'_>) {
+        range::merge_newtype(self, other, range, walk);
+    }
+
     fn list_facts(&self, list: &mut FactList) {
         match T::SETTLED {
             Settled::Kept => self.inner().list_facts(list),

@@ -122,6 +122,11 @@ impl<'a> Input<'a> {
         self.before + self.read as u64
     }
 
+    /// Reads the next byte if it is the expected one. Returns true if it is.
+    pub(crate) fn skips(&mut self, expected: u8) -> bool {
+        !self.is_at_end() && self.at_hand().get(self.read) == Some(&expected) && self.byte().is_ok()
+    }
+
     /// Makes `n` bytes available, which must be few.
     pub(crate) fn fetch(&mut self, n: usize) -> Result<&[u8], DecodeError> {
         debug_assert!(n <= CHUNK);

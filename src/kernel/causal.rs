@@ -279,6 +279,16 @@ impl<S: DotStore> Causal<S> {
     /// `O(n)` if there is anything to settle, otherwise `O(replicas)`. So settle periodically, not
     /// after each delta.
     pub fn settle(&mut self, horizon: &Version) -> bool {
+        let Some(before) = self.advance_horizon(horizon) else { return false };
+        let settling = Settling::new(&self.context.names, &before, &self.context.horizon);
+        bury(&mut self.store, |store| settling.settle(store));
+        self.context.assert_invariants();
+        true
+    }
+
+    /// Advances the horizon, and returns the former one unless it stays. The facts must be settled
+    /// next.
+    pub(crate) fn advance_horizon(&mut self, horizon: &Version) -> Option<Arc<Version>> {
         let mut newly_settled = Version::new();
         for replica in horizon.replicas() {
             // Without gaps, one counter for each replica decides whether a fact is settled.
@@ -288,14 +298,11 @@ impl<S: DotStore> Causal<S> {
             }
         }
         if newly_settled.is_empty() || !S::CAN_SETTLE {
-            return false;
+            return None;
         }
         let before = Arc::clone(&self.context.horizon);
         Arc::make_mut(&mut self.context.horizon).union(&newly_settled);
-        let settling = Settling::new(&self.context.names, &before, &self.context.horizon);
-        bury(&mut self.store, |store| settling.settle(store));
-        self.context.assert_invariants();
-        true
+        Some(before)
     }
 
     /// Applies a delta, or refuses it as a whole.

@@ -134,12 +134,14 @@ pub struct Earlier<'a> {
     pub(super) written: &'a Version,
     /// True if some events of the change that is still to be applied sweep.
     pub(super) has_sweeps: bool,
+    /// True if only the facts that the change kills are wanted, and not a reading.
+    pub(super) is_for_kills: bool,
 }
 
 impl<'a> Earlier<'a> {
     /// Returns the present moment of a state with these names.
     pub(super) fn of_state(names: &'a Names) -> Self {
-        Earlier { names, written: Version::EMPTY, has_sweeps: false }
+        Earlier { names, written: Version::EMPTY, has_sweeps: false, is_for_kills: false }
     }
 
     pub(crate) fn names(&self) -> &'a Names {
@@ -338,24 +340,24 @@ impl<'a> Merging<'a> {
     /// If the fact is not in their version, which cannot happen in a state that was built or
     /// decoded.
     #[inline]
-    pub(super) fn translate(&self, theirs: Tag) -> Tag {
+    pub(crate) fn translate(&self, theirs: Tag) -> Tag {
         self.naming.translate(theirs).expect("a state's version covers its facts")
     }
 
     /// Returns true if a common fact gets the other state's value, which may combine more facts.
-    pub(super) fn prefers_theirs(&self, tag: Tag) -> bool {
+    pub(crate) fn prefers_theirs(&self, tag: Tag) -> bool {
         self.settled_there.as_ref().is_some_and(|further| further[tag.slot() as usize])
     }
 
     /// Returns true if the other state has seen or killed this state's fact. If the fact is not
     /// there, it is dead.
-    pub(super) fn known_there(&self, tag: Tag) -> bool {
+    pub(crate) fn known_there(&self, tag: Tag) -> bool {
         self.knows(&self.seen_there, self.ahead_there, tag)
     }
 
     /// Returns true if this state has seen or killed a fact of the other one, given its translated
     /// tag.
-    pub(super) fn known_here(&self, tag: Tag) -> bool {
+    pub(crate) fn known_here(&self, tag: Tag) -> bool {
         self.knows(&self.seen_here, self.ahead_here, tag)
     }
 

@@ -100,11 +100,11 @@ impl<V> Dots<V> {
         self.facts.get(place).map(|(_, value)| value)
     }
 
-    fn find(&self, names: &Names, tag: Tag) -> Result<Place, Place> {
+    pub(crate) fn find(&self, names: &Names, tag: Tag) -> Result<Place, Place> {
         self.facts.find(|(fact, _)| by_dot(names, *fact, tag))
     }
 
-    fn insert(&mut self, names: &Names, tag: Tag, value: V) {
+    pub(crate) fn insert(&mut self, names: &Names, tag: Tag, value: V) {
         if self.facts.is_empty() {
             self.facts = Blocks::one((tag, value));
         } else if let Err(place) = self.find(names, tag) {
@@ -112,7 +112,7 @@ impl<V> Dots<V> {
         }
     }
 
-    fn remove(&mut self, names: &Names, tag: Tag) -> Option<(Tag, V)> {
+    pub(crate) fn remove(&mut self, names: &Names, tag: Tag) -> Option<(Tag, V)> {
         let place = self.find(names, tag).ok()?;
         self.facts.remove(place)
     }
@@ -514,6 +514,9 @@ impl<V: Clone + Eq> DotStore for Dots<V> {
     fn before(&self, change: &Self::Change, earlier: &Earlier<'_>) -> Self {
         if change.events.is_empty() {
             return Dots::default();
+        }
+        if earlier.is_for_kills && !earlier.has_sweeps {
+            return self.named_by(change, earlier);
         }
         let facts = self.facts.iter().filter(|(tag, _)| !earlier.has_written(*tag));
         let mut before = Dots { facts: facts.cloned().collect() };

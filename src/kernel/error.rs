@@ -35,6 +35,9 @@ pub enum EditError<E> {
     /// The time is after the [year 9999](crate::causality::Ticks::LAST_MILLIS), so it is not in
     /// milliseconds since the Unix epoch.
     NotMillis,
+    /// The transaction writes to a key into which a peer's [slices](crate::Replica::use_slices) are
+    /// still to be merged. Call [`merge_key`](crate::Replica::merge_key) first.
+    Unmerged,
 }
 
 impl<E> EditError<E> {
@@ -42,7 +45,7 @@ impl<E> EditError<E> {
     pub fn failed(self) -> Option<E> {
         match self {
             EditError::Failed(error) => Some(error),
-            EditError::TooDeep | EditError::Full | EditError::Stale | EditError::NotMillis => None,
+            _ => None,
         }
     }
 }
@@ -63,6 +66,7 @@ impl<E: fmt::Display> fmt::Display for EditError<E> {
             EditError::Full => "the state names too many replicas to name the writer",
             EditError::Stale => "the token lacks some of the facts to be replaced",
             EditError::NotMillis => "the time is not in milliseconds since the Unix epoch",
+            EditError::Unmerged => "a key is still to be merged with a peer's state",
         };
         write!(f, "{reason}; nothing was written")
     }
@@ -72,7 +76,7 @@ impl<E: core::error::Error + 'static> core::error::Error for EditError<E> {
     fn source(&self) -> Option<&(dyn core::error::Error + 'static)> {
         match self {
             EditError::Failed(error) => error.source(),
-            EditError::TooDeep | EditError::Full | EditError::Stale | EditError::NotMillis => None,
+            _ => None,
         }
     }
 }

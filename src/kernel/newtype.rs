@@ -70,6 +70,13 @@ pub trait Newtype: Default + Clone {
         self.inner_mut().settle(settling);
     }
 
+    /// Returns the inner store, and keeps the data beside the facts. If a reading then changes,
+    /// [`inner_mut`](Self::inner_mut) is called.
+    #[doc(hidden)]
+    fn inner_keeping_caches(&mut self) -> &mut Self::Inner {
+        self.inner_mut()
+    }
+
     /// Updates the data that the type keeps beside its facts, after events of other replicas were
     /// applied here.
     #[doc(hidden)]
@@ -232,7 +239,13 @@ impl<T: Newtype> DotStore for T {
     }
 
     fn before(&self, change: &Self::Change, earlier: &Earlier<'_>) -> Self {
-        self.copy_before(change, earlier)
+        if !earlier.is_for_kills {
+            return self.copy_before(change, earlier);
+        }
+        // The copy for a watcher may have other facts with the same reading.
+        let mut before = T::default();
+        *before.inner_mut() = self.inner().before(change, earlier);
+        before
     }
 
     fn note_presence(&self, change: &mut Self::Change) {

@@ -1,12 +1,14 @@
-//! Parts of states, for two replicas that have compared their states and know the exact difference.
+//! Parts of states: the exact difference that two replicas have found, and the steps of a join in
+//! slices.
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use smallvec::SmallVec;
 
 use super::context::{AppliedRuns, Selection};
 use super::unwinding::guarded;
-use super::{Applying, Change, Delta, DotStore, Full};
+use super::{Applying, Change, Delta, DotStore, Earlier, Full, Merging, Settling};
 use crate::causality::{Names, Version};
 use crate::kernel::Causal;
 
@@ -82,5 +84,63 @@ impl<S: DotStore> Causal<S> {
         // As in a join, a place that was settled here since may have become empty for a reader.
         self.bury(&gone, None, *self.context.horizon != horizon);
         Ok(())
+    }
+}
+
+impl<S: DotStore> Causal<S> {
+    /// Returns a state with this context and other facts, whose tags are those of this state.
+    pub(crate) fn with_store(&self, store: S) -> Self {
+        Causal { context: self.context.clone(), store }
+    }
+
+    pub(crate) fn into_store(self) -> S {
+        self.store
+    }
+
+    pub(crate) fn store_mut(&mut self) -> (&mut S, &Names) {
+        (&mut self.store, &self.context.names)
+    }
+
+    /// Returns true if both have the same context, and give dots the same tags.
+    pub(crate) fn same_context(&self, other: &Self) -> bool {
+        self.context == other.context && self.names().ids() == other.names().ids()
+    }
+
+    /// Returns copies of the facts that a delta is about to kill, and perhaps of others. If
+    /// `is_written` is true, it is the last transaction, and still has the facts that it has killed.
+    pub(crate) fn killed_by(&self, delta: &Delta<S>, is_written: bool) -> S {
+        let written = if is_written { delta.events() } else { Version::EMPTY };
+        let has_sweeps = !is_written && !delta.sweeps.is_empty();
+        let earlier = Earlier { names: self.names(), written, has_sweeps, is_for_kills: true };
+        self.store.before(&delta.change, &earlier)
+    }
+
+    /// Joins the context with that of another state, and returns it as it was before, without
+    /// facts. The facts must be [merged](Self::merging) next.
+    ///
+    /// # Errors
+    ///
+    /// [`Full`] if the state has no room for the replica ids of both; nothing has changed.
+    pub(crate) fn join_context(&mut self, other: &Self) -> Result<Self, Full> {
+        if self.context.seen.is_empty() && other.names().len() <= Names::FOR_OTHERS as usize {
+            // The facts can then move in with the tags that they have.
+            self.context.names = other.names().clone();
+        }
+        self.context.name_all(other.version(), Names::FOR_OTHERS)?;
+        let before = self.with_store(S::default());
+        self.context.see(other.version(), other.ahead());
+        Arc::make_mut(&mut self.context.horizon).union(other.horizon());
+        self.context.assert_invariants();
+        Ok(before)
+    }
+
+    /// Returns the context for merging the facts of another state, whose replicas have names here.
+    pub(crate) fn merging<'a>(&'a self, other: &'a Self) -> Merging<'a> {
+        Merging::new(&self.context, &other.context)
+    }
+
+    /// Returns the context for settling the facts between an earlier horizon and the present one.
+    pub(crate) fn settling_since(&self, before: &Version) -> Settling {
+        Settling::new(self.names(), before, &self.context.horizon)
     }
 }

@@ -18,6 +18,7 @@ mod frames;
 mod history;
 mod names;
 mod open;
+mod snapshot;
 #[cfg(test)]
 mod tests;
 
@@ -40,6 +41,7 @@ pub use self::error::FolderError;
 use self::frames::{End, Writer};
 pub use self::history::Keep;
 use self::history::Past;
+use self::snapshot::Saving;
 use crate::persist::Record;
 use crate::replica::{Mark, Replica, Replicated};
 
@@ -101,6 +103,9 @@ use crate::replica::{Mark, Replica, Replicated};
 /// Beyond that, each replica's next call of [`append`](Self::append) writes a snapshot, which takes
 /// as long as encoding the state. So everything is written about twice. The records of idle
 /// replicas are copied into a later log.
+///
+/// The snapshot of a replica that [uses slices](Replica::use_slices) is spread over many calls: see
+/// [`is_saving`](Self::is_saving).
 pub struct Folder {
     disk: Box<dyn Disk>,
     durability: Durability,
@@ -119,6 +124,8 @@ pub struct Folder {
     snapshots: u64,
     /// The size below which the log calls for no snapshots.
     least: u64,
+    /// The replicas with slices whose snapshots are due, each with its snapshot once that has begun.
+    due: BTreeMap<String, Option<Saving>>,
     /// True if records were written since the last fsync.
     is_dirty: bool,
     /// True after an error, until a new log has begun.
@@ -185,6 +192,8 @@ struct Root {
     has_lost: bool,
     /// True if the next write must be a snapshot.
     must_save: bool,
+    /// True if the replica uses slices. A full log then only makes its snapshot due.
+    uses_slices: bool,
 }
 
 /// The default of [`Folder::least`].
@@ -293,37 +302,46 @@ impl Folder {
         replica: &mut Replica<D>,
     ) -> Result<Mark, FolderError> {
         let before = self.mark_of(name, replica)?;
+        self.roots.get_mut(name).into_iter().for_each(|root| root.uses_slices = replica.slicer.is_some());
         self.rotate(name)?;
-        let must_save = self.roots.get(name).is_some_and(|root| root.must_save);
+        let grown = self.grown;
+        let has_changes = replica.has_changes_since(before);
+        let must_save = !has_changes || self.roots.get(name).is_some_and(|root| root.must_save);
         let mut mark = before;
         // The history has each change as a record, also those right before a snapshot.
-        if (!must_save || self.past.is_some())
+        if (!must_save || has_changes && self.past.is_some())
             && let Some(record) = replica.record_since(before)
         {
             mark = self.write(name, &record)?;
-            // If the replica no longer has the single changes, this record is a snapshot already.
-            if record.is_whole {
-                return Ok(mark);
-            }
         }
-        if must_save { self.write(name, &replica.whole_record(mark.series.records)) } else { Ok(mark) }
+        if must_save {
+            return self.save_all(name, replica, mark);
+        }
+        // The snapshot must grow faster than the log.
+        self.save_some(name, replica, mark, 2 * (self.grown - grown))
     }
 
     /// Begins another log if the present one is full or has failed. `name` is about to be written.
     fn rotate(&mut self, name: &str) -> Result<(), FolderError> {
         // Snapshots are due when the log has grown as large as they are: then everything is written
         // about twice, however long the folder is in use.
-        let is_full = self.grown > (self.snapshots + self.carried).max(self.least);
+        let is_full = self.grown > (self.snapshots + self.carried).max(self.least) && !self.is_saving();
         if self.has_failed || is_full {
+            let has_failed = self.has_failed;
             self.begin_log()?;
             if is_full {
                 self.carry_over(name)?;
+                // A replica that receives a large state writes no snapshot meanwhile, so the logs double.
+                self.carried += if self.due.is_empty() { 0 } else { self.grown.min(u64::MAX >> 8) * 2 };
             }
             self.grown = 0;
             // A log stays until no replica has records in it that no snapshot has.
-            for root in self.logs.values().flat_map(|log| &log.roots) {
-                if let Some(root) = self.roots.get_mut(root) {
-                    root.must_save = true;
+            for name in self.logs.values().flat_map(|log| &log.roots) {
+                match self.roots.get_mut(name) {
+                    Some(root) if root.uses_slices && !has_failed => {
+                        _ = self.due.entry(name.clone()).or_default()
+                    }
+                    root => root.into_iter().for_each(|root| root.must_save = true),
                 }
             }
         }
@@ -333,13 +351,17 @@ impl Folder {
     /// Writes a record, and returns its mark.
     fn write(&mut self, name: &str, record: &Record) -> Result<Mark, FolderError> {
         let written = if record.is_whole { self.save(name, record) } else { self.log(name, record) };
+        self.note_written(name, record.mark, written)
+    }
+
+    fn note_written(&mut self, name: &str, mark: Mark, written: io::Result<()>) -> Result<Mark, FolderError> {
         let root = self.roots.entry(name.to_owned()).or_default();
         // A part of the record may be on the disk, so its number is taken.
-        root.mark = Some(record.mark);
+        root.mark = Some(mark);
         root.must_save = written.is_err();
         self.has_failed |= written.is_err();
         written?;
-        Ok(record.mark)
+        Ok(mark)
     }
 
     /// Returns the mark up to which a replica is written.
@@ -378,7 +400,7 @@ impl Folder {
     pub fn release<D: Replicated>(&mut self, name: &str, mut replica: Replica<D>) -> Result<(), FolderError> {
         self.compact(name, &mut replica)?;
         if let Some(root) = self.roots.get_mut(name) {
-            (root.mark, root.number) = (None, None);
+            (root.mark, root.number, root.uses_slices) = (None, None, false);
             self.snapshots -= root.snapshot.as_ref().map_or(0, |(.., len)| *len);
         }
         Ok(())
@@ -403,7 +425,7 @@ impl Folder {
         // The next `recover` reads the snapshot, and not the records that were written since the
         // start.
         if self.logs.values().any(|log| log.roots.contains(name)) {
-            mark = self.write(name, &replica.whole_record(mark.series.records))?;
+            mark = self.save_all(name, replica, mark)?;
         }
         // Forks wait until the state that they began with is stored.
         replica.stored(mark);
@@ -434,6 +456,12 @@ impl Folder {
     /// An error of the disk.
     pub fn close(mut self) -> Result<(), FolderError> {
         self.finish()
+    }
+
+    /// Makes snapshots due early.
+    #[cfg(all(test, feature = "sim"))]
+    pub(crate) fn set_least(&mut self, bytes: u64) {
+        self.least = bytes;
     }
 
     fn finish(&mut self) -> Result<(), FolderError> {

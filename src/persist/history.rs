@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use super::RecordError;
-use super::recovery::{Checkpoint, Part, Recovery, complete, is_whole};
+use super::recovery::{Checkpoint, Part, Recovery, complete, is_whole, join};
 use crate::causality::{Dot, ReplicaId, Version};
 use crate::codec::Columns;
 use crate::kernel::observe::{Diff, Observe};
@@ -197,7 +197,7 @@ impl<D: Replicated> History<D> {
         *later += record.len();
         // So checkpoints take no more memory than the records, and writing them no more time than
         // applying these.
-        if *later <= MIN_CHECKPOINT_BYTES.max(*state) {
+        if *later <= MIN_CHECKPOINT_BYTES.max(*state) || self.latest.staged.is_some() {
             return None;
         }
         let checkpoint = self.latest.checkpoint();
@@ -280,6 +280,9 @@ fn replay<D: Replicated>(
                 Part::Whole(whole) if version.covers(whole.version()) => (state, has_all) = (whole, true),
                 Part::Completion(rest) if has_all && version.covers(&rest.seen) => {
                     complete(&mut state, rest).ok()?;
+                }
+                Part::Join(after, staged) if has_all && version.covers(&after) => {
+                    join(&mut state, &after, staged).ok()?;
                 }
                 Part::Settled(horizon) if has_all => drop(state.settle(&horizon)),
                 Part::Events(delta) if version.covers(delta.events()) => drop(state.try_apply(delta).ok()?),
@@ -374,6 +377,7 @@ impl<S: Observe + Columns> History<S> {
                         _ => continue,
                     },
                     Part::Completion(rest) => state.observe(|state| _ = complete(state, rest)),
+                    Part::Join(after, staged) => state.observe(|state| _ = join(state, &after, staged)),
                     Part::Settled(horizon) => {
                         state.settle(&horizon);
                         continue;

@@ -10,6 +10,9 @@
 //! COMPLETION  what a reconciliation with a peer has added
 //! SETTLED     the settled events
 //! WHOLE       the state, up to the end of the record
+//! BASE        the version and the horizon for which a peer was asked for slices
+//! SLICE       the number of one of these, and the slice
+//! JOIN        the version after their join
 //! REPEATED    how many records before this one may be missing, because it has their changes too
 //! ```
 
@@ -17,7 +20,7 @@ use alloc::vec::Vec;
 use core::ops::Range;
 
 use crate::codec::{Codec, Element, Output};
-use crate::replica::durability::Series;
+use crate::replica::durability::{Series, Unlogged};
 use crate::replica::{Mark, Portable, Replica, Replicated};
 use crate::sync::message;
 use crate::sync::shared::batch::Batch;
@@ -31,6 +34,9 @@ pub(crate) const COMPLETION: u8 = 6;
 pub(crate) const SETTLED: u8 = 7;
 pub(crate) const WHOLE: u8 = 8;
 pub(crate) const REPEATED: u8 = 9;
+pub(crate) const BASE: u8 = 10;
+pub(crate) const SLICE: u8 = 11;
+pub(crate) const JOIN: u8 = 12;
 
 /// A part of what a replica has to store: see [`Replica::unstored`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,34 +91,34 @@ impl<D: Replicated> Replica<D> {
     /// ```
     pub fn unstored(&mut self) -> Option<Record> {
         match self.durable.mark() {
-            Some(mark) => self.record_since(mark),
+            Some(mark) if self.has_changes_since(mark) => self.record_since(mark),
+            Some(mark) => Some(self.whole_record(mark.series.records)),
             None => (self.durable.is_tracked() || !self.version().is_empty()).then(|| self.save()),
         }
     }
 
-    /// Returns what has changed since a mark, which is not older than the last stored one.
+    /// Returns true if the replica still has the single changes since a mark. The log forgets them if
+    /// the replica is stored elsewhere too, and a joined state is in no log.
+    pub(crate) fn has_changes_since(&self, before: Mark) -> bool {
+        // The bytes of reconciliations and slices are kept until they are stored.
+        let kept = self.durable.completions.iter().filter(|completion| completion.jump > before.moment.jumps);
+        self.log.span().0 <= before.moment.deltas
+            && kept.count() as u64 == self.moment().jumps - before.moment.jumps
+    }
+
+    /// Returns those changes, after a mark that is not older than the last stored one.
     pub(crate) fn record_since(&mut self, before: Mark) -> Option<Record> {
         self.need_log();
         let (moment, mut series) = (self.moment(), before.series);
         if moment == before.moment && series.id == Some(self.id()) {
             return None;
         }
-        if self.log.span().0 > before.moment.deltas {
-            // The log has forgotten changes, because the replica was stored elsewhere too.
-            return Some(self.whole_record(series.records));
-        }
         if self.durable.issued > series.records {
             // Others were handed out since, and may be read before this one.
             series = Series::anew(series.records, series.id);
         }
-        // The bytes of reconciliations are kept until they are stored. For other changes outside
-        // the log, such as joined states, the record must have everything.
         let completions = core::mem::take(&mut self.durable.completions);
         let known = completions.partition_point(|completion| completion.jump <= before.moment.jumps);
-        if (completions.len() - known) as u64 != moment.jumps - before.moment.jumps {
-            self.durable.completions = completions;
-            return Some(self.whole_record(series.records));
-        }
         // The names go ahead of the parts. The events have theirs since they were logged, and the
         // horizon gets them here.
         let mut settled = Vec::new();
@@ -127,7 +133,12 @@ impl<D: Replicated> Replica<D> {
         self.put_names(&mut series, &mut bytes);
         for completion in &completions[known..] {
             self.put_events(from..completion.deltas, &mut series, &mut bytes);
-            bytes.push(COMPLETION);
+            bytes.push(match completion.kind {
+                Unlogged::Rest => COMPLETION,
+                Unlogged::Base => BASE,
+                Unlogged::Slice => SLICE,
+                Unlogged::Join => JOIN,
+            });
             bytes.extend_from_slice(&completion.bytes);
             // The reader does not continue from the events before a completion either.
             series.last = None;
@@ -165,11 +176,19 @@ impl<D: Replicated> Replica<D> {
 
     /// Returns the whole replica as the record after `records` others.
     pub(crate) fn whole_record(&mut self, records: u64) -> Record {
+        // The records with the slices that are staged are no longer read.
+        self.interrupt_slices();
+        let mut record = self.empty_record(records);
+        record.bytes.push(WHOLE);
+        self.state().encode_into(&mut record.bytes);
+        Record { is_whole: true, ..record }
+    }
+
+    /// Returns a record without changes that begins a series, after `records` others.
+    pub(crate) fn empty_record(&mut self, records: u64) -> Record {
         let mut series = Series::anew(records.max(self.durable.issued), None);
-        let mut bytes = self.begin_record(&mut series);
-        bytes.push(WHOLE);
-        self.state().encode_into(&mut bytes);
-        Record { number: series.records, bytes, mark: self.mark_after(series), is_whole: true }
+        let bytes = self.begin_record(&mut series);
+        Record { number: series.records, bytes, mark: self.mark_after(series), is_whole: false }
     }
 
     /// Returns the beginning of a record.

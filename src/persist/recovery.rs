@@ -3,7 +3,9 @@
 use alloc::vec::Vec;
 use core::fmt;
 
-use super::record::{CLOCK, COMPLETION, EVENTS, ID, NAMES, REPEATED, SETTLED, TYPE, WHOLE};
+use super::record::{
+    BASE, CLOCK, COMPLETION, EVENTS, ID, JOIN, NAMES, REPEATED, SETTLED, SLICE, TYPE, WHOLE,
+};
 use crate::causality::{ReplicaId, Ticks, Version};
 use crate::codec::name_table::Directory;
 use crate::codec::{Codec, DecodeError, DecodeErrorKind, Element, Input, Limits};
@@ -12,6 +14,7 @@ use crate::replica::durability::Series;
 use crate::replica::identity::Identity;
 use crate::replica::log::Log;
 use crate::replica::{Portable, PortableDelta, Replica, Replicated};
+use crate::slices::{Base, Slice};
 use crate::sync::message::{self, Message};
 
 /// Builds a replica from its [records](Replica::unstored).
@@ -31,6 +34,8 @@ pub struct Recovery<D: Replicated> {
     pub(crate) series: Series,
     names: Directory,
     limits: Limits,
+    /// The slices of a peer's state that are not joined yet.
+    pub(crate) staged: Option<(Base, Vec<Slice>)>,
 }
 
 /// A [`Recovery`] between two records, with the state in the form in which it is saved.
@@ -55,6 +60,8 @@ pub(crate) enum Part<D: Replicated> {
     Completion(Rest<DeltaOf<D>>),
     Settled(Version),
     Whole(D::State),
+    /// The version after a join, and its slices, unless an earlier record has had them or is missing.
+    Join(Version, Option<(Base, Vec<Slice>)>),
 }
 
 /// The parts of a record, and the definitions after it.
@@ -69,6 +76,7 @@ impl<D: Replicated> Default for Recovery<D> {
             series: Series::default(),
             names: Directory::default(),
             limits: Limits::default(),
+            staged: None,
         }
     }
 }
@@ -122,6 +130,11 @@ impl<D: Replicated> Recovery<D> {
         Ok(true)
     }
 
+    /// Adds a later slice of the snapshot whose first one was in the last record.
+    pub(crate) fn add_slice(&mut self, facts: &[u8]) -> Result<(), RecordError> {
+        Ok(self.state.add_slice(facts)?)
+    }
+
     /// Applies a decoded record.
     pub(crate) fn apply(&mut self, series: Series, parts: Vec<Part<D>>) -> Result<(), RecordError> {
         for part in parts {
@@ -129,6 +142,7 @@ impl<D: Replicated> Recovery<D> {
                 Part::Events(delta) => self.apply_delta(delta)?,
                 Part::Completion(rest) => complete(&mut self.state, rest)?,
                 Part::Settled(horizon) => drop(self.state.settle(&horizon)),
+                Part::Join(version, staged) => join(&mut self.state, &version, staged)?,
                 Part::Whole(state) => {
                     // The log must have no event that the state lacks.
                     if !state.version().covers(self.log.events()) {
@@ -181,7 +195,7 @@ impl<D: Replicated> Recovery<D> {
     pub(crate) fn skip_to(&mut self, record: &[u8]) -> Result<(), RecordError> {
         let number: u64 = Input::of(record, &Limits::default()).number()?;
         self.series = Series::anew(number.saturating_sub(1), None);
-        self.names = Directory::default();
+        (self.names, self.staged) = (Directory::default(), None);
         match self.replay(record) {
             Err(RecordError::Malformed(_) | RecordError::Refused(_)) => {
                 self.series = Series::anew(number, None);
@@ -238,8 +252,26 @@ impl<D: Replicated> Recovery<D> {
                     series.last = None;
                     parts.push(Part::Completion(read_rest(&mut input)?));
                 }
+                BASE => {
+                    series.last = None;
+                    let base =
+                        Base { version: Version::read(&mut input)?, horizon: Version::read(&mut input)? };
+                    self.staged = Some((base, Vec::new()));
+                }
+                SLICE => {
+                    series.last = None;
+                    let (number, slice): (usize, _) = (input.number()?, Slice::read(&mut input)?);
+                    // A record may repeat slices.
+                    let next = self.staged.iter_mut().find(|(_, slices)| number == slices.len() + 1);
+                    next.into_iter().zip([slice]).for_each(|((_, slices), slice)| slices.push(slice));
+                }
+                JOIN => {
+                    series.last = None;
+                    parts.push(Part::Join(Version::read(&mut input)?, self.staged.take()));
+                }
                 SETTLED => parts.push(Part::Settled(Version::read(&mut input)?)),
                 WHOLE => {
+                    self.staged = None;
                     // A whole state has a head of its own, and extends to the end of the record.
                     parts.push(Part::Whole(D::State::decode_within(&record[input.position()..], limits)?));
                     break;
@@ -364,6 +396,20 @@ pub(crate) fn complete<S: Portable>(state: &mut S, rest: Rest<S::Delta>) -> Resu
     // The state had this horizon when it was compared.
     state.settle(&rest.horizon);
     Ok(state.complete(rest)?)
+}
+
+/// Joins the slices of a peer's state, which must lead to a version.
+pub(crate) fn join<S: Portable>(
+    state: &mut S,
+    version: &Version,
+    staged: Option<(Base, Vec<Slice>)>,
+) -> Result<(), RecordError> {
+    match staged {
+        // If an earlier record is missing, so are facts that the peer has omitted.
+        Some((base, slices)) if state.version().covers(&base.version) => Ok(state.join_slices(base, slices)?),
+        None if state.version().covers(version) => Ok(()),
+        _ => Err(ApplyError::Behind.into()),
+    }
 }
 
 fn read_rest<D: PortableDelta>(input: &mut Input<'_>) -> Result<Rest<D>, DecodeError> {

@@ -30,7 +30,7 @@ pub struct Mark {
 pub(crate) struct Moment {
     /// The number of deltas that were ever in the log.
     pub(crate) deltas: u64,
-    /// The number of changes that are not in the log, such as joined states.
+    /// The number of changes that are not in the log, such as joined states and staged slices.
     pub(crate) jumps: u64,
     /// The number of settlings.
     pub(crate) settlings: u64,
@@ -67,11 +67,23 @@ impl Series {
     }
 }
 
-/// The encoded result of a reconciliation.
+/// The kind of a change that is not in the log, and that a record can have without the whole state.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Unlogged {
+    /// The result of a reconciliation.
+    Rest,
+    /// The version for which a peer was asked for slices, one of those, and their join.
+    Base,
+    Slice,
+    Join,
+}
+
+/// An encoded change that is not in the log.
 #[derive(Debug)]
 pub(crate) struct Completion {
     /// The number of the jump that it has caused.
     pub(crate) jump: u64,
+    pub(crate) kind: Unlogged,
     /// The number of deltas before it.
     pub(crate) deltas: u64,
     pub(crate) bytes: Vec<u8>,
@@ -255,12 +267,29 @@ impl<D: Replicated> Replica<D> {
             write_rest(&rest, &mut out);
             bytes = out.finish();
         }
-        let deltas = self.moment().deltas;
         let has_grown = self.jump(rest)?;
-        if has_grown && self.durable.is_tracked() {
-            self.durable.completions.push(Completion { jump: self.jumps, deltas, bytes });
+        if has_grown {
+            self.keep_for_record(Unlogged::Rest, bytes);
         }
         Ok(has_grown)
+    }
+
+    /// Counts a step of a transfer in slices as a change, which the next record gets from `write`.
+    pub(crate) fn record_step(&mut self, kind: Unlogged, write: impl FnOnce(&mut Output<'_>)) {
+        *(if matches!(kind, Unlogged::Join) { &mut self.jumps } else { &mut self.staged }) += 1;
+        if self.durable.is_tracked() {
+            let mut out = Output::within(Vec::new(), self.name_table());
+            write(&mut out);
+            let bytes = out.finish();
+            self.keep_for_record(kind, bytes);
+        }
+    }
+
+    fn keep_for_record(&mut self, kind: Unlogged, bytes: Vec<u8>) {
+        let Moment { deltas, jumps: jump, .. } = self.moment();
+        if self.durable.is_tracked() {
+            self.durable.completions.push(Completion { jump, kind, deltas, bytes });
+        }
     }
 }
 

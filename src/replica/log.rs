@@ -61,6 +61,8 @@ pub(crate) struct Entry {
     pub(crate) bytes: SmallVec<[u8; 32]>,
     /// True if the bytes are the change of a single event, and not a whole delta.
     is_event: bool,
+    /// True if peers must apply it together with the entry before.
+    pub(crate) is_combined: bool,
     /// The numbers of the name table that the bytes and the event's dot use.
     pub(crate) names: Numbers,
 }
@@ -70,7 +72,7 @@ impl Entry {
     /// delta that takes several frames is a message of its own, which links share.
     #[inline]
     pub(crate) fn fits(&self, len: usize, max_bytes: usize) -> bool {
-        len == 0 || len < max_bytes && self.bytes.len() <= max_bytes
+        len == 0 || self.is_combined || len < max_bytes && self.bytes.len() <= max_bytes
     }
 
     /// Returns the number of events.
@@ -150,7 +152,16 @@ impl<D: PortableDelta> Log<D> {
             bytes.shrink_to_fit();
             SmallVec::from_vec(bytes)
         };
-        (Entry { events: delta.events().clone(), bytes, is_event: event.is_some(), names }, depth)
+        (
+            Entry {
+                events: delta.events().clone(),
+                bytes,
+                is_event: event.is_some(),
+                is_combined: false,
+                names,
+            },
+            depth,
+        )
     }
 
     /// Decodes a delta.
@@ -220,6 +231,12 @@ impl<D> Log<D> {
         // Links must not send events that a crash could lose here.
         self.sendable_end = self.span().1.min(self.stored);
         self.trim();
+    }
+
+    /// Combines the entries from a number on.
+    pub(crate) fn combine_from(&mut self, number: u64) {
+        let later = usize::try_from((number + 1).saturating_sub(self.first)).unwrap_or(usize::MAX);
+        self.entries.range_mut(later.min(self.entries.len())..).for_each(|entry| entry.is_combined = true);
     }
 
     pub(crate) fn set_bounds(&mut self, bounds: LogBounds) {

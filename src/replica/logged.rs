@@ -74,6 +74,30 @@ impl<D: Replicated> Replica<D> {
         (self.log.len(), self.log.bytes())
     }
 
+    /// Returns the number of deltas that were ever appended to the log.
+    pub fn log_position(&self) -> u64 {
+        self.log.span().1
+    }
+
+    /// Combines the deltas since a [position](Self::log_position) of the log, so that every peer
+    /// applies all of them or none, as if they were one transaction. Call it before the replica is
+    /// stored or its links are polled. `O(1)` for each delta.
+    ///
+    /// ```
+    /// use rejoin::replica::LogBounds;
+    /// use rejoin::{Counter, Map, Replica};
+    ///
+    /// let mut bank = Replica::<Map<String, Counter>>::new();
+    /// bank.keep_log(LogBounds::default());
+    /// let start = bank.log_position();
+    /// bank.edit(|accounts| accounts.entry("ada".into()).add(-5));
+    /// bank.edit(|accounts| accounts.entry("ben".into()).add(5));
+    /// bank.combine_since(start);
+    /// ```
+    pub fn combine_since(&mut self, position: u64) {
+        self.log.combine_from(position);
+    }
+
     /// Removes the oldest deltas from the log, as long as all their events are in `known`: those
     /// that no peer lacks. `O(log replicas)` for each.
     pub fn forget(&mut self, known: &Version) {

@@ -1,5 +1,7 @@
 //! The data that links can carry: its state is encoded, and its facts can be listed and compared.
 
+use alloc::vec::Vec;
+
 use crate::causality::{Dot, Version};
 use crate::codec::{
     Codec, Columns, DecodeError, DecodeErrorKind, Element, FactList, Input, Kind, Output, Shape,
@@ -8,6 +10,7 @@ use crate::kernel::{
     Causal, Change, Data, Delta, Events, Full, Plain, Rest, Root, Versioned, VersionedDelta,
 };
 use crate::lattice::Crdt;
+use crate::slices::{self, Base, Slice, Staged};
 
 /// Data that [links](crate::sync::Link) can carry: its keys and values have a [`Codec`]. Functions
 /// that are generic over such data need it as a bound; no type implements it by hand.
@@ -53,7 +56,27 @@ pub trait Portable: Root<Delta: PortableDelta> + Codec {
     ///
     /// [`Full`], as for [`try_join`](Root::try_join).
     fn complete(&mut self, rest: Rest<Self::Delta>) -> Result<(), Full>;
+
+    /// Adds the facts of a later slice of the snapshot that this state was decoded from.
+    ///
+    /// # Errors
+    ///
+    /// [`DecodeError`] if the bytes are no such slice.
+    fn add_slice(&mut self, _facts: &[u8]) -> Result<(), DecodeError> {
+        Err(NO_SLICES)
+    }
+
+    /// Joins with a state of which all slices were sent to this one at `base`.
+    ///
+    /// # Errors
+    ///
+    /// [`DecodeError`] if the slices are not those of a state.
+    fn join_slices(&mut self, _base: Base, _slices: Vec<Slice>) -> Result<(), DecodeError> {
+        Err(NO_SLICES)
+    }
 }
+
+const NO_SLICES: DecodeError = DecodeError { at: 0, kind: DecodeErrorKind::Value("the slices of a state") };
 
 /// A delta that can be sent.
 pub trait PortableDelta: Events + Codec {
@@ -93,6 +116,23 @@ impl<S: Columns + 'static> Portable for Causal<S> {
 
     fn complete(&mut self, rest: Rest<Delta<S>>) -> Result<(), Full> {
         self.complete(rest)
+    }
+
+    fn add_slice(&mut self, facts: &[u8]) -> Result<(), DecodeError> {
+        slices::add_slice(self, facts)
+    }
+
+    fn join_slices(&mut self, base: Base, slices: Vec<Slice>) -> Result<(), DecodeError> {
+        // The sender has left out the facts that were combined here at that time.
+        self.settle(&base.horizon);
+        let mut staged = Staged::new(base);
+        slices.into_iter().try_for_each(|slice| staged.add(slice, false))?;
+        let mut merge = staged.is_complete().then(|| staged.join(self).ok()).flatten().ok_or(NO_SLICES)?;
+        while !merge.is_done() {
+            merge.step(self, 0, usize::MAX / 2, None);
+        }
+        merge.settlement(self).into_iter().for_each(|mut settlement| _ = settlement.step(self, usize::MAX));
+        Ok(())
     }
 }
 

@@ -117,6 +117,22 @@ impl Disk for SimulatedDisk {
         files.files.get(name).map(|(content, _)| content.clone()).ok_or(io::ErrorKind::NotFound.into())
     }
 
+    fn read_at(&self, name: &str, at: u64, len: u64) -> io::Result<Vec<u8>> {
+        let (files, fit) = (self.lock(), |n| usize::try_from(n).unwrap_or(usize::MAX));
+        let (content, _) = files.files.get(name).ok_or(io::ErrorKind::NotFound)?;
+        let rest = content.get(fit(at)..).unwrap_or_default();
+        Ok(rest[..fit(len).min(rest.len())].to_vec())
+    }
+
+    fn write_at(&mut self, name: &str, at: u64, bytes: &[u8], syncs: bool) -> io::Result<()> {
+        let (mut files, at) = (self.step()?, usize::try_from(at).map_err(io::Error::other)?);
+        let (content, synced) = files.files.get_mut(name).ok_or(io::ErrorKind::NotFound)?;
+        content.resize(content.len().max(at + bytes.len()), 0);
+        content[at..at + bytes.len()].copy_from_slice(bytes);
+        *synced = if syncs { content.len() } else { at.min(*synced) };
+        Ok(())
+    }
+
     fn read_synced(&self, name: &str) -> io::Result<Vec<u8>> {
         if let Some((content, synced)) = self.step()?.files.get_mut(name) {
             *synced = content.len();

@@ -8,6 +8,7 @@
 //! known         the events that each side is known to have
 //! push          the events of the log that the peer lacks
 //! exchange      what a log no longer has: set reconciliation, and state transfer
+//! transfer      the same in slices, for large states
 //! names         small numbers in place of replica ids
 //! rate_limit    how much work a peer may ask for
 //! outdated      one-way links, to peers that run newer code
@@ -25,6 +26,7 @@ mod poll;
 mod push;
 mod rate_limit;
 mod stats;
+mod transfer;
 
 use alloc::sync::Arc;
 use core::fmt;

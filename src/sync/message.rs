@@ -15,11 +15,13 @@ use super::link::Report;
 use super::peer::{Name, Outside};
 use super::reconcile;
 use super::shared::presence::Notice;
+use super::shared::transfers;
 use crate::causality::{Dot, Version};
 use crate::codec::digest::Digest;
 use crate::codec::name_table::NameTable;
 use crate::codec::{Codec, DecodeError, DecodeErrorKind, Element, Input, Kind, Output, Shape};
 use crate::kernel::{DeltaOf, Events};
+use crate::lattice::Lattice;
 use crate::replica::{PortableDelta, Replicated};
 
 /// One message. A message of the stream consists of about one frame of them.
@@ -51,6 +53,8 @@ pub(crate) enum Message<T: Replicated> {
     Outdated,
     /// The announcements of replicas. Older code ignores them.
     Present(Vec<Notice>),
+    /// A part of a transfer in slices.
+    Transfer(transfers::Message),
 }
 
 /// The numbers of the messages. The link writes `NAMES`, `NEXT` and `STATE` itself: names go ahead
@@ -69,6 +73,9 @@ const SETTLED: u8 = 10;
 pub(crate) const NAMES: u8 = 11;
 const NEXT: u8 = 12;
 const OUTDATED: u8 = 13;
+/// Stands between two deltas that are read as one.
+pub(super) const AND: u8 = 30;
+const TRANSFER: u8 = 31;
 /// Messages of later versions that older ones can ignore have numbers from here on, followed by
 /// their length.
 const OPTIONAL: u8 = 32;
@@ -110,6 +117,10 @@ impl<T: Replicated> Message<T> {
                 horizon.write(out);
             }
             Message::Outdated => out.put(&[OUTDATED]),
+            Message::Transfer(message) => {
+                out.put(&[TRANSFER]);
+                message.write(out);
+            }
             Message::Present(notices) => {
                 let notices = Notice::write_all(notices);
                 out.put(&[PRESENT]);
@@ -123,6 +134,19 @@ impl<T: Replicated> Message<T> {
     /// Returns the next message, if there is one, after recording the names before it. `last` is
     /// the event of the previous message, and then that of this one, if it is a single event.
     pub(crate) fn read(input: &mut Input<'_>, last: &mut Option<Dot>) -> Result<Option<Self>, DecodeError> {
+        let mut message = Self::read_one(input, last)?;
+        while let Some(Message::Events(delta)) = &mut message
+            && input.skips(AND)
+        {
+            let Some(Message::<T>::Events(more)) = Message::read_one(input, last)? else {
+                return Err(input.error(DecodeErrorKind::Value("a delta")));
+            };
+            delta.join(more);
+        }
+        Ok(message)
+    }
+
+    fn read_one(input: &mut Input<'_>, last: &mut Option<Dot>) -> Result<Option<Self>, DecodeError> {
         while !input.is_at_end() {
             let message: Message<T> = match (input.byte()?, last.take()) {
                 // Names are defined ahead of the message that uses them.
@@ -176,6 +200,7 @@ impl<T: Replicated> Message<T> {
             OUTSIDE => Message::Outside(Outside { has_left: bool::read(input)? }),
             SETTLED => Message::Settled(Version::read(input)?),
             OUTDATED => Message::Outdated,
+            TRANSFER => Message::Transfer(transfers::Message::read(input)?),
             _ => return Err(input.error(DecodeErrorKind::Value("a message"))),
         })
     }

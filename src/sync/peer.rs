@@ -182,6 +182,11 @@ pub(super) enum Delivery {
 }
 
 impl Peer {
+    /// Returns the name of the peer if it is authenticated, and may bring any events.
+    pub(super) fn unrestricted(&self) -> Option<PeerName> {
+        self.authenticated.filter(|_| self.permissions.ids.is_none())
+    }
+
     /// Creates a peer that has not sent anything yet. `authenticated` is its name if the transport
     /// has authenticated it.
     pub(super) fn new(authenticated: Option<PeerName>) -> Self {

@@ -5,6 +5,7 @@ pub(crate) mod batch;
 pub(super) mod cache;
 pub(super) mod id_quota;
 pub(super) mod presence;
+pub(super) mod transfers;
 pub(super) mod turn;
 
 use alloc::boxed::Box;
@@ -15,6 +16,7 @@ use self::batch::Batch;
 use self::cache::Cache;
 use self::id_quota::IdQuota;
 use self::presence::Presence;
+use self::transfers::Transfers;
 use self::turn::Turn;
 use super::group::identity::GroupData;
 use super::reconcile::Scan;
@@ -36,6 +38,7 @@ pub(crate) struct Shared<D: Data> {
     batch: Batch,
     /// The turns of the links that pull a state.
     pub(super) turn: Turn,
+    pub(super) transfers: Transfers,
 }
 
 impl<D: Data> Shared<D> {
@@ -84,11 +87,13 @@ impl<D: Replicated> Replica<D> {
     /// Returns the facts of the present state, shared by all links that compare them with peers at
     /// the horizon `peer_horizon`.
     pub(super) fn scan(&mut self, peer_horizon: &Version) -> Arc<Scan> {
+        self.finish_slices();
         self.shared.cache.scan(self.writer.state(), peer_horizon)
     }
 
     /// Returns the present state as a message, shared by all links that send it.
     pub(super) fn state_message(&mut self) -> Arc<Vec<u8>> {
+        self.finish_slices();
         self.shared.cache.state_message(self.writer.state())
     }
 

@@ -12,6 +12,8 @@ mod memory;
 mod newer;
 mod reconciling;
 mod silent;
+#[cfg(feature = "sim")]
+mod slices;
 mod starving;
 mod strangers;
 mod transport;

@@ -100,7 +100,7 @@ impl Digests {
     /// Returns the probes of this second.
     pub(super) fn poll_probes(&mut self, keys: &Keyspace, uptime: u64) -> Vec<Probe> {
         let (Digests { next, pass_at, .. }, mut probes, mut items) = (self, Vec::new(), 0);
-        while items < MAX_ITEMS && uptime >= *pass_at {
+        while items < MAX_ITEMS && uptime >= *pass_at && !keys.is_merging() {
             let (shard, before) = std::mem::take(next);
             let replica = &keys.replica(shard);
             let slice = Slice::of(replica, before.as_ref());
@@ -126,7 +126,10 @@ impl Digests {
         (shard, version, before, digest): Probe,
     ) {
         let shard = usize::from(shard);
-        let Some(replica) = keys.shards().get(shard).filter(|replica| replica.version().digest() == version)
+        let Some(replica) = keys
+            .shards()
+            .get(shard)
+            .filter(|replica| replica.version().digest() == version && !replica.is_merging())
         else {
             return;
         };

@@ -32,6 +32,12 @@ const MAX_URGENT_FRAMES: usize = 1_024;
 /// so that a peer cannot fill the memory.
 const MAX_QUESTIONS: usize = 10_000;
 
+/// The maximum number of frames that are held back during a merge. A link sends far fewer without an
+/// acknowledgement.
+const MAX_HELD_FRAMES: usize = 1_024;
+/// The time between two lines in the log about a transfer, in milliseconds.
+const PROGRESS_INTERVAL: u64 = 5_000;
+
 /// The queues of outgoing frames, by the numbers of their connections.
 pub(crate) trait Outbox {
     fn has_room(&self, connection: u64) -> bool;
@@ -77,6 +83,19 @@ pub(super) struct Links {
     pub(super) is_surveyed: bool,
     /// The monotonic time of the next requests for clocks.
     ping_at: u64,
+    /// The version that was last reported early, and the monotonic time of the next such report.
+    reported: (Version, u64),
+    /// The peers and directions of the running transfers, each with the time of its next line in the log.
+    transfers: BTreeMap<(String, bool), u64>,
+}
+
+/// The progress of a transfer of the keys.
+pub(crate) struct Progress {
+    pub(crate) node: String,
+    pub(crate) is_incoming: bool,
+    /// The part of the keys that was sent or compared.
+    pub(crate) percent: u64,
+    pub(crate) bytes: u64,
 }
 
 /// An open connection, with the state of its links.
@@ -94,6 +113,8 @@ pub(super) struct Open {
     /// here.
     owed: Vec<Question>,
     owed_rounds: Vec<Question>,
+    /// The frames for the keys that have arrived during a merge. Each could complete it at once.
+    held: VecDeque<Vec<u8>>,
     /// The shard with which the next iteration begins.
     next: usize,
     /// The number of the first request whose questions were not sent yet.
@@ -116,21 +137,21 @@ pub(super) struct Report {
 }
 
 impl Open {
-    fn new(peer: Handshake, shards: usize) -> Self {
-        let mut config = Config::default();
+    fn new(peer: Handshake, keys: &Keyspace) -> Self {
+        let (mut config, shards) = (Config::default(), keys.shards().len());
         // TCP loses nothing, so links need no retransmission while the connection lasts.
         config.transport = Transport::Ordered;
         // A whole shard is one message, and the peer has authenticated itself.
         config.limits.bytes = u64::MAX;
-        // FNV-1a with 128 bits. The links identify a peer by a number.
-        let name = peer.name.bytes().fold(0xcbf2_9ce4_8422_2325, |hash: u128, byte| {
-            (hash ^ u128::from(byte)).wrapping_mul(0x0100_0000_0000_0000_0000_013b)
-        });
-        let link =
-            |_| Link::new(fastrand::u32(..), config.clone()).authenticated_as(PeerName::from_u128(name));
+        if keys.uses_slices() {
+            // One link carries all writes, and no request of the peer makes it visit all keys at once.
+            (config.window, config.max_work_rate) = (1 << 20, 1 << 40);
+        }
+        let link = |_| Link::new(fastrand::u32(..), config.clone()).authenticated_as(peer_name(&peer.name));
         Open {
-            peer,
             links: (0..=shards).map(link).collect(),
+            peer,
+            held: VecDeque::new(),
             reports: vec![None; shards],
             has_sent_reports: false,
             urgent: VecDeque::new(),
@@ -156,6 +177,13 @@ impl Open {
         // The verdict of SWIM may come from a node that is cut off, so a recent frame overrules it.
         self.silence < GRACE || liveness.answers(self.peer.id)
     }
+}
+
+/// Returns the number by which links identify a node: FNV-1a of its address, with 128 bits.
+fn peer_name(address: &str) -> PeerName {
+    PeerName::from_u128(address.bytes().fold(0xcbf2_9ce4_8422_2325, |hash: u128, byte| {
+        (hash ^ u128::from(byte)).wrapping_mul(0x0100_0000_0000_0000_0000_013b)
+    }))
 }
 
 impl Cluster {
@@ -184,7 +212,7 @@ impl Cluster {
             all.remove(&number);
         }
         self.links.last += 1;
-        all.insert(self.links.last, Open::new(peer, keys.shards().len()));
+        all.insert(self.links.last, Open::new(peer, keys));
         self.links.is_surveyed = false;
         Ok(Some(self.links.last))
     }
@@ -206,6 +234,10 @@ impl Cluster {
         let Some(frame) = Frame::decode(frame, keys.shards().len()) else { return };
         let Handshake { id, name, .. } = &open.peer;
         match frame {
+            Frame::Link(0, _) if open.held.len() >= MAX_HELD_FRAMES => self.disconnect(connection),
+            Frame::Link(0, bytes) if keys.is_merging() || !open.held.is_empty() => {
+                open.held.push_back(bytes.into())
+            }
             Frame::Link(link, bytes) => self.handle_link_frame(keys, connection, link.into(), bytes),
             Frame::Probe(probe) => self.digests.handle_probe(keys, *id, name, probe),
             Frame::FirstReport(Question { shard, version, .. }) => {
@@ -241,6 +273,14 @@ impl Cluster {
         }
     }
 
+    /// Handles the next frame of each connection that was held back, once the merge is done.
+    pub(super) fn handle_held(&mut self, keys: &mut Keyspace) {
+        let all = self.links.all.iter_mut().filter(|_| !keys.is_merging());
+        let held: Vec<_> =
+            all.filter_map(|(connection, open)| Some((*connection, open.held.pop_front()?))).collect();
+        held.into_iter().for_each(|(connection, frame)| self.handle_link_frame(keys, connection, 0, &frame));
+    }
+
     /// While the disk fails, the connection is closed instead: the events could not be stored.
     fn handle_link_frame(&mut self, keys: &mut Keyspace, connection: u64, link: usize, frame: &[u8]) {
         let Some(open) = self.links.all.get_mut(&connection) else { return };
@@ -274,6 +314,7 @@ impl Cluster {
         let (broadcasts, asks_peers) = (std::mem::take(&mut self.broadcasts), !self.has_jetstream());
         let rounds: Vec<_> = self.expiry.questions.drain(..).map(Frame::Round).collect();
         self.links.is_late = false;
+        self.shorten_logs(keys);
         for (&connection, open) in &mut self.links.all {
             // Without the list, a new node would take itself and this peer for all members, or for a
             // quorum.
@@ -317,9 +358,60 @@ impl Cluster {
         }
     }
 
+    /// Drops the writes from the log that all members have, and lets the members do the same.
+    fn shorten_logs(&mut self, keys: &mut Keyspace) {
+        let (Links { all, reported: (reported, report_at), .. }, replica) =
+            (&mut self.links, keys.replica(0));
+        let is_alone = all.is_empty() && self.members.is_empty();
+        // A report that waits for the disk would arrive late, and the peer would send events twice.
+        if !keys.uses_slices() || !is_alone && (self.uptime < *report_at || !replica.is_stored()) {
+            return;
+        }
+        *report_at = self.uptime + TICK.as_millis() as u64;
+        if reported != replica.version() {
+            reported.clone_from(replica.version());
+            all.values_mut().for_each(|open| open.links[0].report_version());
+        }
+        if self.members.keys().all(|id| all.values().any(|open| open.peer.id == *id)) {
+            let known = all.values().map(|open| open.links[0].peer_version());
+            keys.forget(&known.fold(reported.clone(), |all, version| all.intersection(version)));
+        }
+    }
+
+    /// Returns the running transfers of the keys.
+    pub(crate) fn transfers(&self, keys: &Keyspace) -> Vec<Progress> {
+        let names = || self.peers.iter().map(|peer| &peer.name).chain(self.members.values());
+        let progress = keys.replica(0).transfers().filter_map(|transfer| {
+            let node = names().find(|name| peer_name(name) == transfer.peer)?.clone();
+            // Keys that were written since the start count too.
+            let percent = (100 * transfer.keys / transfer.total_keys.max(1)).min(99);
+            Some(Progress { node, is_incoming: transfer.is_incoming, percent, bytes: transfer.bytes })
+        });
+        progress.collect()
+    }
+
+    /// Logs the progress of the transfers that take longer than a tick.
+    fn log_transfers(&mut self, keys: &Keyspace) {
+        let mut ended = std::mem::take(&mut self.links.transfers);
+        for Progress { node, is_incoming, percent, bytes } in self.transfers(keys) {
+            let transfer = (node, is_incoming);
+            let mut next = ended.remove(&transfer).unwrap_or_default();
+            if self.uptime >= next {
+                let message = if is_incoming { "receiving keys" } else { "sending keys" };
+                tracing::info!(peer = %transfer.0, percent, bytes, "{message}");
+                next = self.uptime + PROGRESS_INTERVAL;
+            }
+            self.links.transfers.insert(transfer, next);
+        }
+        ended.into_keys().for_each(|(node, _)| tracing::info!(peer = %node, "transfer ended"));
+    }
+
     /// Returns the monotonic time at which there is work, if nothing happens before.
     pub(crate) fn poll_timeout(&self, outbox: &impl Outbox) -> Option<u64> {
-        if self.links.is_late || self.expiry.is_purging() {
+        if self.links.is_late
+            || self.expiry.is_purging()
+            || self.links.all.values().any(|open| !open.held.is_empty())
+        {
             return Some(0);
         }
         // A connection without room wakes the event loop itself when it has written its frames.
@@ -370,6 +462,7 @@ impl Cluster {
         self.links.is_surveyed = false;
         self.survey(keys);
         self.pass_breakers(TICK);
+        self.log_transfers(keys);
         if self.uptime >= self.links.ping_at && !self.links.all.is_empty() {
             self.links.ping_at = self.uptime + PING_INTERVAL;
             let probes = self.digests.poll_probes(keys, self.uptime).into_iter().map(Frame::Probe);

@@ -12,8 +12,13 @@ use crate::keyspace::members::NodeId;
 /// The least number of new events for which a shard is settled.
 pub(super) const MIN_EVENTS: usize = 32;
 
+/// The number of keys whose settling in slices takes a fiftieth of a millisecond.
+const KEYS_PER_PAUSE: usize = 250;
+
 #[derive(Default)]
 pub(super) struct Stability {
+    /// The earliest monotonic time for the next settling in slices.
+    next_at: u64,
     /// The shard that is examined first.
     next: usize,
     /// The retired nodes, and the version of the list at their last change.
@@ -23,7 +28,8 @@ pub(super) struct Stability {
 }
 
 impl Cluster {
-    /// Settles at most one shard, which may take tens of milliseconds. Returns true if it has.
+    /// Settles at most one shard, which may take tens of milliseconds, or begins to settle in slices.
+    /// Returns true if it has.
     pub(crate) fn settle(&mut self, keys: &mut Keyspace) -> bool {
         // Any number of nodes may write to the shards in JetStream, and no list has all of them.
         if self.store_has_jetstream(keys) || self.own_writers(keys).is_some() {
@@ -39,7 +45,7 @@ impl Cluster {
             return false;
         }
         for shard in (self.stability.next..shards).chain(0..self.stability.next) {
-            let replica = keys.replica_mut(shard);
+            let (uses_slices, replica) = (keys.uses_slices(), keys.replica_mut(shard));
             let mut stable = replica.version().clone();
             for open in links.all.values_mut() {
                 // This node covers the report now. So every event that is still to arrive was
@@ -52,9 +58,10 @@ impl Cluster {
                 stable.subtract(&missing);
             }
             // Settling visits the whole shard, which is worth it once there are as many new events as
-            // keys.
+            // keys. In slices it is done earlier, so that a hot counter stays short.
             let changed = stable.difference(replica.state().horizon()).dot_count();
-            if changed >= replica.len().max(MIN_EVENTS) as u128 {
+            let min_events = if uses_slices { replica.len() / 16 } else { replica.len() };
+            if changed >= min_events.max(MIN_EVENTS) as u128 && self.uptime >= self.stability.next_at {
                 // A peer may have received a deletion from the retired node after its report. New
                 // connections begin with new reports.
                 if std::mem::take(&mut self.stability.has_old_reports) {
@@ -62,7 +69,12 @@ impl Cluster {
                     links.is_surveyed = false;
                     return false;
                 }
-                replica.settle(&stable);
+                if !replica.settle(&stable) {
+                    return false;
+                }
+                if uses_slices {
+                    self.stability.next_at = self.uptime + (replica.len() / KEYS_PER_PAUSE) as u64;
+                }
                 keys.changed(shard);
                 self.stability.next = (shard + 1) % shards;
                 return true;

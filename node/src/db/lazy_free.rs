@@ -33,6 +33,8 @@ impl Db {
             && let Some((_, ticket)) = waits.removing.pop_front()
         {
             waits.wake(ticket, Wake::Removed);
+        } else if waits.removing.is_empty() && waits.flushing.is_empty() {
+            keys.remove_any();
         }
     }
 }

@@ -4,6 +4,7 @@
 //! admit          the node has caught up, and not too many requests wait
 //! load           the shards of the request are in memory
 //! read quorum    enough nodes have reported their versions of them, and this node has those events
+//! merge          a join or a large removal is done with its keys; a write waits while a transfer is behind
 //! run            the protocol executes the operation, once this node has what the client has seen
 //! fsync          the event loop commits all writes of the iteration before it sends any answer
 //! write quorum   enough nodes have the write on their disks
@@ -24,6 +25,7 @@ use crate::cluster::catch_up::{Effect, HOLD_TIMEOUT};
 use crate::cluster::quorum::{Consistency, MAX_WAITING, Outcome, Wanted};
 use crate::error::Error;
 use crate::jetstream::ShardPin;
+use crate::keyspace::entry::Blob;
 use crate::ticket::Ticket;
 
 pub(crate) type ShardList = SmallVec<[usize; 4]>;
@@ -35,6 +37,15 @@ pub(crate) trait Operation {
 
     /// Returns true if this node has the events that the client has seen on other nodes.
     fn has_context(&self, _db: &Db, _shards: &[usize]) -> bool {
+        true
+    }
+
+    /// Returns the keys that the operation uses; `None` if they may be any.
+    fn keys(&self) -> Option<Vec<Blob>> {
+        None
+    }
+
+    fn is_write(&self) -> bool {
         true
     }
 
@@ -99,7 +110,11 @@ impl Db {
     /// Returns true if any request at a level passes the pipeline without a wait. The protocol may then
     /// run it without finding its shards.
     pub(crate) fn runs_inline(&self, level: Consistency) -> bool {
-        level == Consistency::One && !self.is_lazy() && !self.cluster.is_starting() && self.may_reset_all()
+        level == Consistency::One
+            && !self.is_lazy()
+            && !self.cluster.is_starting()
+            && self.may_reset_all()
+            && !self.keys.may_delay()
     }
 
     /// Takes a request as far as it can go now. The first call has [`Wake::Retry`].
@@ -142,6 +157,9 @@ impl Db {
             if !operation.has_context(self, &request.shards) {
                 return self.await_context(ticket, request);
             }
+            if !request.shards.is_empty() && self.must_wait_for_keys(ticket, operation)? {
+                return Ok(Progress::Waiting);
+            }
             // The hold may have timed out, and the read quorum may have brought further increments.
             if operation.would_reset(self) {
                 request.pin = self.pin(&request.shards);
@@ -151,7 +169,9 @@ impl Db {
                     Err(Error::Behind)
                 };
             }
-            if operation.run(self, &request.shards) {
+            let has_written = operation.run(self, &request.shards);
+            self.keys.end_request();
+            if has_written {
                 return Ok(self.confirm(ticket, request));
             }
         }
@@ -208,6 +228,27 @@ impl Db {
     /// [caught up](crate::cluster::catch_up).
     pub(crate) fn would_reset(&self, key: &[u8], effect: &Effect<'_>) -> bool {
         self.cluster.would_reset(&self.keys, key, effect)
+    }
+
+    /// Merges the keys of a request as far as possible. Returns true if it was queued, since its keys are
+    /// not merged or removed yet, or since it writes while a transfer is behind.
+    fn must_wait_for_keys(&mut self, ticket: Ticket, operation: &impl Operation) -> Result<bool, Error> {
+        if !self.keys.may_delay() {
+            return Ok(false);
+        }
+        let (keys, is_write) = (&mut self.keys, operation.is_write());
+        let is_unready = match operation.keys() {
+            Some(used) => {
+                used.iter().any(|key| !keys.merge(key) || keys.must_await_removal(Some(key), is_write))
+            }
+            None => keys.is_merging() || keys.must_await_removal(None, is_write),
+        };
+        if !(is_unready || is_write && keys.is_backlogged()) {
+            return Ok(false);
+        }
+        self.waits.check_room(ticket)?;
+        (if is_unready { &mut self.waits.unready } else { &mut self.waits.writers }).push(ticket);
+        Ok(true)
     }
 
     fn must_hold(&self, request: &mut Request, operation: &impl Operation) -> Result<bool, Error> {

@@ -19,6 +19,7 @@ use crate::cluster::replication::tests::Queues;
 use crate::cluster::{Settings, TICK};
 use crate::config::{Durability, Sharding};
 use crate::keyspace::Keyspace;
+use crate::keyspace::entry::Blob;
 use crate::keyspace::entry::decimal::integer;
 use crate::keyspace::members::NodeId;
 use crate::storage::disk::Disk;
@@ -26,6 +27,8 @@ use crate::storage::identity::Identity;
 
 /// The length of a step, in milliseconds.
 const STEP: u64 = 25;
+/// The time within which the nodes must be equal. It is below the timeout of a stalled transfer.
+const MAX_HEALING: u64 = 4_500;
 const HOUR: u64 = 3_600_000;
 
 /// The promises that a run has broken.
@@ -61,11 +64,21 @@ impl Operation for Client {
         false
     }
 
+    fn keys(&self) -> Option<Vec<Blob>> {
+        Some(keys_of(self.number).map(Blob::from).into())
+    }
+
+    fn is_write(&self) -> bool {
+        self.is_write
+    }
+
     fn run(&mut self, db: &mut Db, _: &[usize]) -> bool {
+        let [set, count] = keys_of(self.number);
+        let counted = db.keys.text(&count).unwrap().and_then(|text| integer(&text)?.try_into().ok());
+        assert_eq!(db.keys.set(&set).unwrap().map(|set| set.len()), counted, "a part of a request");
         if !self.is_write {
             self.is_done = has(&db.keys, self.number);
         } else if db.admit_write(true).is_ok() {
-            let [set, count] = keys_of(self.number);
             db.keys.add_members(&set, &[&self.number.to_be_bytes()]).unwrap();
             db.keys.increment(&count, 1).unwrap();
             self.is_done = true;
@@ -98,6 +111,7 @@ struct World {
     /// The machines on one side of a partition, as bits.
     side: u8,
     now: u64,
+    sharding: Sharding,
     durability: Durability,
     read_level: Consistency,
     /// The writes that a quorum has confirmed.
@@ -119,8 +133,7 @@ impl World {
     fn start(&mut self, at: usize) {
         let (seeds, machine) =
             ((0..self.machines.len()).filter(|other| *other != at), &mut self.machines[at]);
-        let (folder, sharding) =
-            (Folder::open_simulated(&machine.disk).unwrap(), Sharding::try_from(2).unwrap());
+        let (folder, sharding) = (Folder::open_simulated(&machine.disk).unwrap(), self.sharding);
         let ids = || ReplicaId::from_u128(fastrand::u128(..));
         let (disk, mut keys) = Disk::over(folder, sharding, self.durability, false, ids).unwrap();
         if !machine.acknowledged.iter().all(|number| has(&keys, *number)) {
@@ -282,9 +295,17 @@ impl World {
             }
             self.start(at);
         }
-        for _ in 0..3_000 / STEP {
+        for step in 0..MAX_HEALING / STEP {
             self.now += STEP;
             (0..self.machines.len()).for_each(|at| self.iterate(at, None, false));
+            let all: Vec<_> =
+                self.machines.iter().filter_map(|machine| Some(&machine.db.as_ref()?.keys)).collect();
+            let is_done = |keys: &&Keyspace| {
+                !keys.has_work() && keys.replica(0).version() == all[0].replica(0).version()
+            };
+            if step >= 3_000 / STEP && all.iter().all(is_done) {
+                break;
+            }
         }
     }
 
@@ -331,6 +352,8 @@ fn run(seed: u64, durability: Durability, read_level: Consistency) -> World {
         pipes,
         side: 0,
         now: 1_000 * HOUR,
+        // One shard is sent in slices, and two are sent whole.
+        sharding: Sharding::try_from(1 + u32::from(seed % 3 == 2)).unwrap(),
         durability,
         read_level,
         confirmed,

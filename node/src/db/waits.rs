@@ -33,6 +33,10 @@ pub(super) struct Waits {
     pub(super) held: Vec<Ticket>,
     /// The requests that wait for events of other nodes. They also retry after each write.
     pub(super) behind: Vec<Ticket>,
+    /// The requests that wait until their keys are merged or removed. They retry in each iteration.
+    pub(super) unready: Vec<Ticket>,
+    /// The writes that wait for a transfer or a snapshot (backpressure).
+    pub(super) writers: Vec<Ticket>,
     /// The large keys that are being removed, each with its client, and the clients that wait until all
     /// keys are removed.
     pub(super) removing: VecDeque<(Blob, Ticket)>,
@@ -57,6 +61,18 @@ impl Waits {
         std::mem::take(&mut self.behind).into_iter().for_each(|ticket| self.wake(ticket, Wake::Retry));
     }
 
+    pub(super) fn wake_unready(&mut self) {
+        std::mem::take(&mut self.unready).into_iter().for_each(|ticket| self.wake(ticket, Wake::Retry));
+    }
+
+    pub(super) fn wake_writers(&mut self) {
+        std::mem::take(&mut self.writers).into_iter().for_each(|ticket| self.wake(ticket, Wake::Retry));
+    }
+
+    pub(super) fn has_writers(&self) -> bool {
+        !self.writers.is_empty()
+    }
+
     /// Fails if too many tasks wait. A connection of the event loop has one request at a time.
     pub(super) fn check_room(&self, ticket: Ticket) -> Result<(), Error> {
         if matches!(ticket, Ticket::Task(_)) && self.tasks.len() >= MAX_WAITING {
@@ -67,7 +83,10 @@ impl Waits {
     }
 
     pub(super) fn has_work(&self) -> bool {
-        !self.woken.is_empty() || !self.removing.is_empty() || !self.flushing.is_empty()
+        !self.woken.is_empty()
+            || !self.unready.is_empty()
+            || !self.removing.is_empty()
+            || !self.flushing.is_empty()
     }
 }
 

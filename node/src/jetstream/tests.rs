@@ -37,7 +37,7 @@ async fn within(limit: Duration, is_done: impl Fn() -> bool) -> Duration {
 
 /// Starts a node that begins to open shard 0.
 fn opening(servers: &Servers, times: Times) -> (Node, Rc<Shard>) {
-    let node = Node::with_times(servers, Sharding::default(), times);
+    let node = Node::with_times(servers, Sharding::SIXTEEN, times);
     let shard = node.open(0);
     (node, shard)
 }
@@ -293,8 +293,8 @@ fn the_breaker_spares_a_hanging_engine_and_lets_requests_fail_at_once() {
     // A breaker whose probe never ends stays closed, as if there were none.
     let [with, without] = [None, Some(Operation::Info)].map(|stalled| {
         simulate(async |servers| {
-            let node = Node::with_times(servers, Sharding::default(), TIMES);
-            let shards: Vec<_> = Sharding::default().all().skip(1).map(|shard| node.open(shard)).collect();
+            let node = Node::with_times(servers, Sharding::SIXTEEN, TIMES);
+            let shards: Vec<_> = Sharding::SIXTEEN.all().skip(1).map(|shard| node.open(shard)).collect();
             sleep(SECOND).await;
             node.connection.line().stalled = stalled;
             sleep(SECOND).await;
@@ -421,7 +421,7 @@ fn a_node_without_a_copy_does_not_open_a_damaged_shard() {
 async fn random_faults() -> Traffic {
     let (servers, times) = (Servers::new(), Times { audit: 5 * SECOND, sync: 10 * SECOND, ..TIMES });
     let start = || {
-        let node = Node::with_times(&servers, Sharding::default(), times);
+        let node = Node::with_times(&servers, Sharding::SIXTEEN, times);
         ([0, 1].map(|shard| node.open(shard)), node)
     };
     let (mut nodes, mut oracles) = (vec![start(), start(), start()], [0, 1].map(|_| Replica::<Keys>::new()));

@@ -109,10 +109,19 @@ impl Keyspace {
     pub(crate) fn merged(&mut self, shard: usize, before: &Version) {
         // If the events came as a state, any key may have changed.
         let Some(touched) = self.touched(shard, before) else { return self.signal_all_ready() };
+        self.notify_merged(touched);
+    }
+
+    /// Records the notifications for keys that other nodes have written, given their former deadlines.
+    pub(super) fn notify_merged(&mut self, touched: Vec<(Blob, Option<u64>)>) {
         if !self.events.has_waiters && self.events.classes.is_empty() {
             return;
         }
         for (key, deadline) in touched {
+            // Its notification follows when the removal is complete.
+            if self.hidden.contains_key(&key) {
+                continue;
+            }
             // A value that has begun after the deadline has replaced an expired one.
             if let Some(deadline) = deadline.filter(|deadline| *deadline != TOMBSTONE)
                 && self.get(&key).is_some_and(|entry| entry.view().began() >= deadline)

@@ -5,7 +5,7 @@
 //!          tombstone   expired      now  expiring
 //! ```
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use rejoin::Version;
@@ -31,7 +31,8 @@ pub(crate) struct Permit {
 pub(crate) struct Index {
     order: BTreeSet<Slot>,
     /// The same by key. After a write of another node, the entry no longer has its former deadline.
-    deadlines: HashMap<Blob, u64>,
+    /// A hash table would pause the clients when it grows.
+    deadlines: BTreeMap<Blob, u64>,
     /// A recent time, and the number of entries that were invisible then.
     counted: (u64, usize),
     /// No deadline lies between that time and this one, so an idle node need not search.
@@ -61,7 +62,6 @@ impl Index {
     pub(crate) fn set(&mut self, key: &[u8], deadline: Option<u64>) -> Option<u64> {
         let before = match deadline {
             Some(deadline) => self.deadlines.insert(key.into(), deadline),
-            None if self.deadlines.is_empty() => None,
             None => self.deadlines.remove(key),
         };
         if before != deadline {
@@ -99,10 +99,6 @@ impl Index {
             self.counted = (now, self.invisible(now));
             let next = self.order.range((now.saturating_add(1), Blob::EMPTY)..).next();
             self.quiet_until = next.map_or(NEVER, |(deadline, _)| *deadline);
-        }
-        // A hash table keeps the memory of its largest size.
-        if self.deadlines.capacity() > 8 * self.deadlines.len() + 1_024 {
-            self.deadlines.shrink_to_fit();
         }
     }
 

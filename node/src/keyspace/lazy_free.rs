@@ -1,7 +1,8 @@
 //! Large removals, in several iterations of the event loop. Meanwhile the keys are hidden from readers.
 //!
-//! A removal kills only the facts that it has seen. A hidden key has no others: the first write to it, of
-//! this node or another, completes its removal at once. After a crash the remaining members are back, but
+//! A removal kills only the facts that it has seen. A write of this node to a hidden key waits for its end.
+//! If another node writes to one, the removal spares the later facts, and reads wait too: they must see
+//! that write, since a quorum may count on this node. After a crash the remaining members are back, but
 //! the removal was not confirmed either.
 
 use std::collections::BTreeSet;
@@ -10,13 +11,24 @@ use std::ops::{Bound, Range};
 use rejoin::Version;
 use rejoin::kernel::{DotMap, Handle, Newtype};
 
-use super::entry::{Added, Blob, Collections, ListPosition, NEVER, Sorted, clear_increments, delete};
+use super::entry::{
+    Added, Blob, Collections, Field, Keys, ListPosition, NEVER, Sorted, View, clear_increments, delete,
+};
 use super::expiry::deadline_of;
 use super::{Keyspace, Position, after};
 
 /// The maximum number of members that one iteration of the event loop removes: some milliseconds of
 /// work.
 pub(super) const MAX_REMOVED_MEMBERS: usize = 4_000;
+
+/// The removal of a hidden key.
+#[derive(Default)]
+pub(super) struct Removal {
+    /// The version before the first write of another node to the key, if there was one.
+    pub(super) seen: Option<Version>,
+    /// The number of members that were passed over because of such writes.
+    spared: usize,
+}
 
 /// A removal of all keys, which takes several iterations.
 pub(super) struct Flush {
@@ -37,23 +49,47 @@ impl Keyspace {
     /// Returns true if a removal of all keys is under way that has not reached this one, and
     /// nothing was written to the key since it began.
     pub(super) fn is_flushed(&self, key: &[u8]) -> bool {
-        self.flush.as_ref().is_some_and(|flush| flush.before[self.of(key)].covers(&self.token(key)))
+        self.flush.as_ref().is_some_and(|flush| self.is_old(flush, key))
+    }
+
+    fn is_old(&self, flush: &Flush, key: &[u8]) -> bool {
+        // A token takes as long as the key is large.
+        !flush.written.contains(key) || flush.before[self.of(key)].covers(&self.token(key))
+    }
+
+    /// Returns true if a request for a key, or for all keys, must wait for a removal.
+    pub(crate) fn must_await_removal(&self, key: Option<&[u8]>, is_write: bool) -> bool {
+        let Some(key) = key else { return self.hidden.values().any(|removal| removal.seen.is_some()) };
+        let is_large = || self.view(key).is_some_and(|view| view.len() > MAX_REMOVED_MEMBERS);
+        self.hidden.get(key).is_some_and(|removal| is_write || removal.seen.is_some())
+            || is_write && self.flush.is_some() && is_large() && self.is_flushed(key)
     }
 
     /// Completes the removal of a key, if one is under way. A write calls this before it relies on the
     /// absence of a value: otherwise it would confirm a removal that a crash can still undo.
     pub(crate) fn finish_removal(&mut self, key: &[u8]) {
+        self.reveal(key);
         let has_value = || self.view(key).is_some_and(|view| view.kind().is_some());
-        if self.hidden.contains(key) || self.is_flushed(key) && has_value() {
+        if self.hidden.contains_key(key) || self.is_flushed(key) && has_value() {
             self.erase(key);
         }
     }
 
-    /// Completes the removal of a hidden key to which another node may have written since `before`.
-    /// Readers must see that write at once, since a quorum may count on this node.
-    pub(super) fn reveal(&mut self, key: &[u8], before: &Version) {
-        if self.hidden.remove(key) {
-            self.remove_seen(key, before);
+    /// Records that another node may have written to a key since `before`.
+    pub(super) fn spare(&mut self, key: &[u8], before: &Version) {
+        if let Some(removal) = self.hidden.get_mut(key) {
+            removal.seen.get_or_insert_with(|| before.clone());
+        }
+    }
+
+    /// Completes the removal of a hidden key, if another node has written to it.
+    pub(super) fn reveal(&mut self, key: &[u8]) {
+        if let Some(seen) = self.hidden.get_mut(key).and_then(|removal| removal.seen.take()) {
+            self.hidden.remove(key);
+            self.remove_seen(key, &seen);
+            if self.has(key) {
+                self.notify_merged(vec![(key.into(), None)]);
+            }
         }
     }
 
@@ -90,45 +126,77 @@ impl Keyspace {
     pub(crate) fn hide(&mut self, key: &[u8]) -> bool {
         let is_large = self.get(key).is_some_and(|entry| entry.view().len() > MAX_REMOVED_MEMBERS);
         if is_large {
-            self.hidden.insert(key.into());
+            self.hidden.insert(key.into(), Removal::default());
             self.changes.add(key);
             self.notify(b'g', "del", key);
         }
         is_large
     }
 
-    /// Removes some members of a hidden key. Returns true if the key is gone, or was written to
-    /// again.
+    /// Removes some members of a hidden key. Returns true if its removal is complete.
     pub(crate) fn remove_some(&mut self, key: &Blob) -> bool {
-        if !self.hidden.contains(key) {
+        let Some(Removal { seen, spared }) = self.hidden.get(key) else { return true };
+        let (seen, spared, len) = (seen.clone(), *spared, self.members_of(key));
+        if len <= spared + MAX_REMOVED_MEMBERS {
+            if seen.is_some() {
+                self.reveal(key)
+            } else {
+                self.erase(key)
+            }
             return true;
         }
-        let (shard, now) = (self.of(key), self.now);
-        let entry = self.all[shard].get(key);
-        let large = entry.filter(|entry| entry.view().len() > MAX_REMOVED_MEMBERS);
-        let Some(more) = large.and_then(|entry| entry.more.get()) else {
-            self.erase(key);
-            return true;
-        };
-        let members: Vec<Blob> = more.set.iter().take(MAX_REMOVED_MEMBERS).cloned().collect();
-        let fields: Vec<Blob> =
-            more.hash.iter().take(MAX_REMOVED_MEMBERS).map(|(name, _)| name.clone()).collect();
-        let scores = more.sorted.get().into_iter().flat_map(Sorted::inner);
-        let ranked: Vec<Blob> = scores.take(MAX_REMOVED_MEMBERS).map(|(member, _)| member.clone()).collect();
-        let places: Vec<ListPosition> =
-            more.list.iter().take(MAX_REMOVED_MEMBERS).map(|(place, _)| place.clone()).collect();
-        self.writer_of(shard).edit_at(now, |keys| {
-            let write = |more: &mut Handle<'_, Collections>| {
-                members.iter().for_each(|member| _ = more.set.remove(member));
-                fields.iter().for_each(|name| _ = more.hash.remove(name));
-                more.sorted
-                    .edit(|sorted| ranked.iter().for_each(|member| _ = Sorted::remove(sorted, member)));
-                places.iter().for_each(|place| _ = more.list.remove(place));
-            };
-            keys.entry(key.clone()).more.edit(write);
-        });
-        self.index(shard, key);
+        self.remove_part(key, spared, seen.as_ref());
+        let left = MAX_REMOVED_MEMBERS.saturating_sub(len - self.members_of(key));
+        self.hidden.get_mut(key).into_iter().for_each(|removal| removal.spared += left);
         false
+    }
+
+    /// Removes some members of any hidden key. A flush leaves one behind if the key has vanished, or if
+    /// another flush has replaced it.
+    pub(crate) fn remove_any(&mut self) {
+        if let Some(key) = self.hidden.keys().next().cloned() {
+            self.remove_some(&key);
+        }
+    }
+
+    /// Returns the number of members of a key, whether it is visible or not.
+    pub(super) fn members_of(&self, key: &[u8]) -> usize {
+        self.view(key).map_or(0, View::len)
+    }
+
+    /// Removes the next members of a key from an index on. With `seen`, later facts stay.
+    pub(super) fn remove_part(&mut self, key: &Blob, first: usize, seen: Option<&Version>) {
+        let (at, now) = (self.of(key), self.now);
+        let shard = &self.all[at];
+        let Some(more) = shard.get(key).and_then(|entry| entry.more.get()) else {
+            return;
+        };
+        // A counter cannot be reset in part.
+        let is_later = |added: &Added| seen.is_some_and(|seen| !seen.covers(&shard.token_of(added)));
+        let names = |fields: &DotMap<Blob, Field>| -> Vec<Blob> {
+            let next = fields.iter().skip(first).take(MAX_REMOVED_MEMBERS);
+            next.filter(|(_, field)| !field.added.get().is_some_and(is_later))
+                .map(|(name, _)| name.clone())
+                .collect()
+        };
+        let (fields, ranked) = (names(&more.hash), more.sorted.get().map(|sorted| names(sorted.inner())));
+        let members = more.set.inner().iter().skip(first).take(MAX_REMOVED_MEMBERS);
+        let members: Vec<Blob> = members.map(|(member, _)| member.clone()).collect();
+        let places = more.list.iter().skip(first).take(MAX_REMOVED_MEMBERS);
+        let places: Vec<ListPosition> = places.map(|(place, _)| place.clone()).collect();
+        let write = |more: &mut Handle<'_, Collections>| {
+            members.iter().for_each(|member| _ = more.set.remove(member));
+            fields.iter().for_each(|name| _ = more.hash.remove(name));
+            more.sorted
+                .edit(|sorted| ranked.iter().flatten().for_each(|member| _ = Sorted::remove(sorted, member)));
+            places.iter().for_each(|place| _ = more.list.remove(place));
+        };
+        let write = |keys: &mut Handle<'_, Keys>| keys.entry(key.clone()).more.edit(write);
+        self.writer_of(at).edit_at(now, |keys| match seen {
+            Some(seen) => keys.replacing(seen, write),
+            None => write(keys),
+        });
+        self.index(at, key);
     }
 
     /// Removes all keys of some shards.
@@ -152,7 +220,9 @@ impl Keyspace {
     /// Hides all keys, so that they can be removed a part at a time. Returns false if there are
     /// few.
     pub(crate) fn hide_all(&mut self) -> bool {
-        if self.stored() <= MAX_REMOVED_MEMBERS {
+        let entries = self.all.iter().flat_map(|shard| shard.iter()).map(|(_, entry)| entry);
+        let mut sizes = entries.map(|entry| entry.view().len().max(1));
+        if sizes.try_fold(MAX_REMOVED_MEMBERS, usize::checked_sub).is_some() {
             return false;
         }
         let before = self.all.iter().map(|shard| shard.version().clone()).collect();
@@ -163,11 +233,33 @@ impl Keyspace {
 
     /// Removes some of the keys that were hidden together. Returns true if none is left.
     pub(crate) fn flush_some(&mut self) -> bool {
-        let Some(Flush { before, next: (shard, last), written }) = self.flush.take() else { return true };
-        let keys = after(&self.all[shard], last.as_ref()).take(MAX_REMOVED_MEMBERS);
-        let keys: Vec<Blob> = keys.map(|(key, _)| key.clone()).collect();
-        let is_old = |key: &&Blob| before[shard].covers(&self.token(key));
-        let (old, newer): (Vec<&Blob>, Vec<&Blob>) = keys.iter().partition(is_old);
+        let Some(flush) = &self.flush else { return true };
+        let (shard, mut room) = (flush.next.0, MAX_REMOVED_MEMBERS);
+        let mut keys = after(&self.all[shard], flush.next.1.as_ref()).peekable();
+        if let Some((key, _)) = keys.peek()
+            && (self.hidden.contains_key(*key) || self.members_of(key) > room)
+        {
+            let key = (*key).clone();
+            drop(keys);
+            let seen = flush.written.contains(&key).then(|| flush.before[shard].clone());
+            self.hidden.entry(key.clone()).or_insert(Removal { seen, spared: 0 });
+            if self.remove_some(&key) {
+                self.flush.iter_mut().for_each(|flush| flush.next.1 = Some(key.clone()));
+            }
+            return false;
+        }
+        let mut batch: Vec<Blob> = Vec::new();
+        for (key, entry) in keys {
+            let size = entry.view().len().max(1);
+            if !batch.is_empty() && (size > room || self.hidden.contains_key(key)) {
+                break;
+            }
+            batch.push(key.clone());
+            room = room.saturating_sub(size);
+        }
+        let keys = batch;
+        let (old, newer): (Vec<&Blob>, Vec<&Blob>) = keys.iter().partition(|key| self.is_old(flush, key));
+        let Some(Flush { before, written, .. }) = self.flush.take() else { return true };
         let now = self.now;
         if !old.is_empty() {
             self.writer_of(shard)
@@ -189,6 +281,7 @@ impl Keyspace {
 mod tests {
     use super::*;
     use crate::keyspace::entry::StringValue;
+    use crate::keyspace::expiry::Permit;
     use crate::keyspace::sharding::Sharding;
     use crate::keyspace::types::list::End;
     use crate::keyspace::types::zset::Condition;
@@ -215,7 +308,7 @@ mod tests {
             |keys, name| _ = keys.set_scores(KEY, &[(1.0, name)], Condition::default()).unwrap(),
         ];
         let len = |keys: &Keyspace| keys.get(KEY).map(|entry| entry.view().len());
-        let last = MAX_REMOVED_MEMBERS + 1;
+        let last = 2 * MAX_REMOVED_MEMBERS + 1;
         for (row, write) in writes.into_iter().enumerate() {
             let mut full = keyspace();
             (0..=last).for_each(|n| write(&mut full, &n.to_be_bytes()));
@@ -237,13 +330,53 @@ mod tests {
                 } else {
                     merge(&mut here, &there);
                 }
+                assert!(here.must_await_removal(Some(KEY), false) && len(&here).is_none());
+                let steps = std::iter::from_fn(|| (!here.remove_some(&KEY.into())).then_some(())).count();
+                assert!(steps == 1 && !here.is_removing(), "row {row}: {steps} steps");
                 assert_eq!(len(&here), Some(1), "row {row}, member {member}");
-                assert!(here.remove_some(&KEY.into()) && !here.is_removing());
                 merge(&mut there, &here);
                 assert_eq!([len(&here), len(&there)], [Some(1); 2], "row {row}, member {member}");
                 here.assert_invariants();
             }
         }
+    }
+
+    #[test]
+    fn a_flush_and_a_purge_remove_a_large_key_in_parts() {
+        for is_flush in [true, false] {
+            let (mut keys, names) =
+                (keyspace(), (0..3 * MAX_REMOVED_MEMBERS).map(usize::to_be_bytes).collect::<Vec<_>>());
+            keys.add_members(KEY, &names.iter().map(|name| &name[..]).collect::<Vec<_>>()).unwrap();
+            let deadline = keys.now + 1;
+            keys.write(KEY, |entry| crate::keyspace::entry::expire(entry, deadline));
+            keys.now += u64::from(!is_flush);
+            let permit =
+                Permit { version: keys.all[0].version().clone(), time: deadline, keeps_deadlines: false };
+            assert!(!is_flush || keys.hide_all() && keys.must_await_removal(Some(KEY), true));
+            let (mut sizes, mut last) = (Vec::new(), None);
+            while keys.members_of(KEY) > 0 {
+                if is_flush {
+                    _ = keys.flush_some()
+                } else {
+                    last = keys.purge(0, &permit, last.as_ref(), None)
+                }
+                sizes.push(keys.members_of(KEY) / MAX_REMOVED_MEMBERS);
+            }
+            assert_eq!(sizes, [2, 1, 0]);
+            keys.assert_invariants();
+        }
+    }
+
+    #[test]
+    fn a_key_that_vanishes_during_a_flush_does_not_stay_hidden() {
+        let (mut here, mut there) = (keyspace(), keyspace());
+        (0..3 * MAX_REMOVED_MEMBERS).for_each(|n| _ = here.add_members(KEY, &[&n.to_be_bytes()]).unwrap());
+        merge(&mut there, &here);
+        assert!(here.hide_all() && !here.flush_some() && there.delete(KEY));
+        merge(&mut here, &there);
+        while !here.flush_some() {}
+        here.remove_any();
+        assert!(!here.is_removing() && !here.must_await_removal(None, true));
     }
 
     #[test]

@@ -20,6 +20,9 @@ impl Sharding {
     /// Returns the shard of a key. Keys with the same part in braces are in the same shard, as in
     /// Redis Cluster.
     pub(crate) fn of(self, key: &[u8]) -> usize {
+        if self.count() == 1 {
+            return 0;
+        }
         let tag = key.iter().position(|byte| *byte == b'{').and_then(|start| {
             let tag = &key[start + 1..];
             tag.iter().position(|byte| *byte == b'}').filter(|len| *len > 0).map(|len| &tag[..len])
@@ -86,7 +89,7 @@ mod tests {
 
     #[test]
     fn keys_with_a_common_tag_are_in_one_shard() {
-        let sharding = Sharding::default();
+        let sharding = Sharding::SIXTEEN;
         assert_eq!(sharding.of(b"a{user}"), sharding.of(b"{user}b"));
         assert_ne!(sharding.of(b"{}a"), sharding.of(b"{}b"), "an empty tag is none");
         let all: Roots = (0..500_u32).map(|n| sharding.of(&n.to_le_bytes())).collect();

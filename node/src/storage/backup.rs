@@ -1,8 +1,9 @@
 //! Backups: the state of every shard, the bounded counters and the documents, without the identity of the node.
 //!
 //! ```text
-//! rejoin backup 2 of 16 shards\n
-//! for each shard   the length of its state (8 bytes), the digest of the state (16 bytes), and the state
+//! rejoin backup 3 of 1 shards\n
+//! a part           its length (8 bytes), its digest (16 bytes), and its content
+//! for each shard   a part for each slice of its state, and an empty part
 //! the same for the replica of the cluster, of which only the bounded counters are restored
 //! the parts of the documents, if the first line ends in "shards and documents"
 //! ```
@@ -15,7 +16,7 @@ pub(crate) mod documents;
 use std::io::{BufRead, BufReader, Read, Seek, Write};
 use std::path::Path;
 
-use rejoin::{Causal, Codec};
+use rejoin::{Causal, Codec, Replica};
 
 use super::StorageError;
 use super::disk::Disk;
@@ -25,7 +26,7 @@ use crate::keyspace::Keyspace;
 use crate::keyspace::entry::{Blob, Keys};
 use crate::keyspace::sharding::{CLUSTER, Sharding};
 
-const HEAD: &str = "rejoin backup 2";
+const HEAD: &str = "rejoin backup 3";
 const AND_DOCUMENTS: &str = " and documents";
 
 /// The content of a backup, as its first line names it.
@@ -57,8 +58,7 @@ fn part(content: &[u8]) -> Vec<u8> {
     [&head(&content.into()), content].concat()
 }
 
-/// Reads a backup. Its parts are the encoded state of each shard and of the cluster, and then those of
-/// the documents.
+/// Reads a backup. Its parts are those of each shard, of the cluster and of the documents.
 fn parts(
     input: impl Read,
 ) -> Result<(Contents, impl Iterator<Item = Result<Vec<u8>, StorageError>>), StorageError> {
@@ -71,17 +71,37 @@ fn parts(
         } else {
             StorageError::NoBackup
         })?;
-    let mut is_over = false;
-    let parts = (0..).map_while(move |at| {
-        let part = (!is_over).then(|| read_part(&mut input))?;
-        is_over = part.as_ref().map_or(true, |part| {
-            if contents.has_documents { part.is_empty() } else { at == contents.sharding.count() }
-        });
+    let mut ends = contents.sharding.count() + 1 + usize::from(contents.has_documents);
+    let parts = std::iter::from_fn(move || {
+        let part = (ends > 0).then(|| read_part(&mut input))?;
+        ends = part.as_ref().map_or(0, |part| ends - usize::from(part.is_empty()));
         // No digest covers the number of shards. If that is too small, parts are left over.
-        let has_rest = is_over && part.is_ok() && !input.fill_buf().is_ok_and(<[u8]>::is_empty);
+        let has_rest = ends == 0 && part.is_ok() && !input.fill_buf().is_ok_and(<[u8]>::is_empty);
         Some(if has_rest { Err(StorageError::DamagedBackup) } else { part })
     });
     Ok((contents, parts))
+}
+
+/// Reads the next state from the parts of a backup.
+fn read_state(
+    parts: &mut impl Iterator<Item = Result<Vec<u8>, StorageError>>,
+) -> Result<Causal<Keys>, StorageError> {
+    let mut read = Ok(());
+    let slices =
+        parts.map_while(|part| part.map_err(|error| read = Err(error)).ok().filter(|part| !part.is_empty()));
+    let state = Causal::from_slices(slices);
+    read?;
+    Ok(state?)
+}
+
+/// Writes the parts of a state.
+fn write_state(mut replica: Replica<Keys>, output: &mut impl Write) -> Result<(), StorageError> {
+    replica.use_slices(1 << 20);
+    let mut snapshot = replica.snapshot().expect("the replica has no other work");
+    while let Some(slice) = replica.next_slice(&mut snapshot) {
+        output.write_all(&part(&slice))?;
+    }
+    Ok(output.write_all(&part(&[]))?)
 }
 
 fn read_part(input: &mut impl Read) -> Result<Vec<u8>, StorageError> {
@@ -115,10 +135,9 @@ pub(crate) fn write(data: &Path, output: &mut impl Write) -> Result<(), StorageE
     let has_documents = data.join(DOCUMENTS).exists();
     output.write_all(Contents { sharding: keys.sharding(), has_documents }.line().as_bytes())?;
     for shard in keys.sharding().all() {
-        let state = disk.recover(shard).map_err(|error| files::explain(data, error))?.state().encode();
-        output.write_all(&part(&state))?;
+        write_state(disk.recover(shard).map_err(|error| files::explain(data, error))?, output)?;
     }
-    output.write_all(&part(&keys.cluster().state().encode()))?;
+    write_state(keys.cluster().fork(), output)?;
     if has_documents {
         documents::write_stopped(data, output)?;
     }
@@ -133,12 +152,10 @@ pub(crate) fn restore(
     wanted: Option<Sharding>,
     is_alone: bool,
 ) -> Result<(usize, bool), StorageError> {
-    let decoded =
-        |state: Result<Vec<u8>, StorageError>| Ok::<_, StorageError>(Causal::<Keys>::decode(&state?)?);
     // A damaged backup must leave the directory as it is, so all of it is read first.
     {
         let (contents, mut parts) = parts(&mut input)?;
-        parts.by_ref().take(contents.sharding.count() + 1).try_for_each(|state| decoded(state).map(drop))?;
+        (0..=contents.sharding.count()).try_for_each(|_| read_state(&mut parts).map(drop))?;
         parts.try_for_each(|part| part.map(drop))?;
     }
     input.rewind()?;
@@ -151,8 +168,8 @@ pub(crate) fn restore(
     files::write(data, UNFINISHED, "").map_err(|error| StorageError::At(data.into(), error.into()))?;
     let ((mut disk, mut keys), mut count) =
         (Disk::open(data, Some(sharding), Durability::Always, None, true)?, 0);
-    for (old, state) in parts.by_ref().enumerate() {
-        let state = decoded(state)?;
+    for old in 0..=found.count() {
+        let mut state = read_state(&mut parts)?;
         if old == found.count() {
             let mut backup = Keyspace::new(Sharding::default());
             backup.replica_mut(CLUSTER).join(state);
@@ -165,9 +182,10 @@ pub(crate) fn restore(
         }
         for shard in sharding.all().skip(old).step_by(found.count()) {
             let mut replica = disk.recover(shard)?;
-            replica.join_ref(&state);
-            let others = state.iter().filter(|(key, _)| sharding.of(key) != shard);
-            replica.edit(|keys| others.for_each(|(key, _)| _ = keys.remove(key)));
+            let is_last = shard + found.count() >= sharding.count();
+            replica.join(if is_last { std::mem::take(&mut state) } else { state.clone() });
+            replica.edit(|keys| keys.retain(|key, _| sharding.of(key) == shard));
+            replica.use_slices(1 << 20);
             count += replica.len();
             disk.release(shard, replica)?;
         }
@@ -188,13 +206,15 @@ mod tests {
     use crate::keyspace::entry::{NEVER, StringValue};
 
     fn backup() -> Vec<u8> {
-        let mut keys = Keyspace::new(Sharding::default());
+        let mut keys = Keyspace::new(Sharding::SIXTEEN);
         for n in 0..100_u32 {
             keys.set_string(&n.to_le_bytes(), StringValue::new(&b"x"[..], NEVER));
         }
         let line = Contents { sharding: keys.sharding(), has_documents: false }.line();
         let states = keys.shards().iter().chain([keys.cluster()]);
-        line.bytes().chain(states.flat_map(|replica| part(&replica.state().encode()))).collect()
+        line.bytes()
+            .chain(states.flat_map(|replica| [part(&replica.state().encode()), part(&[])].concat()))
+            .collect()
     }
 
     #[test]
@@ -205,7 +225,7 @@ mod tests {
         assert_eq!(restored("48").unwrap(), (100, false));
         let mut again = Vec::new();
         write(&data, &mut again).unwrap();
-        assert_eq!(parts(&again[..]).unwrap().1.flatten().count(), 49);
+        assert_eq!(parts(&again[..]).unwrap().1.flatten().filter(Vec::is_empty).count(), 49);
         let open = |sharding| Disk::open(&data, sharding, Durability::Always, None, false);
         assert!(
             open(Some(Sharding::default())).is_err_and(|error| error.to_string().contains("has 48 shards"))
@@ -219,7 +239,7 @@ mod tests {
     fn a_backup_with_documents_must_have_their_end() {
         let keys = backup();
         let states = &keys[keys.iter().position(|byte| *byte == b'\n').unwrap() + 1..];
-        let line = Contents { sharding: Sharding::default(), has_documents: true }.line();
+        let line = Contents { sharding: Sharding::SIXTEEN, has_documents: true }.line();
         let backup = [line.as_bytes(), states, &part(b"documents"), &part(&[])].concat();
         copy(&backup[..], &mut io::sink()).unwrap();
         for len in line.len() + states.len()..backup.len() {

@@ -28,6 +28,10 @@ pub(crate) struct Disk {
     marks: BTreeMap<usize, Mark>,
     /// The monotonic time of the next fsync, if anything was appended.
     sync_at: Option<u64>,
+    /// The monotonic time at which the cluster's replica is next given the chance of a snapshot.
+    cluster_at: u64,
+    /// The earliest monotonic time for the next retry.
+    retry_at: u64,
     /// For each shard, the replica id under which this node has last written.
     ids: BTreeMap<usize, ReplicaId>,
 }
@@ -129,12 +133,32 @@ impl Disk {
     }
 
     fn new(folder: Option<Folder>, durability: Durability) -> Self {
-        Disk { folder, durability, marks: BTreeMap::new(), sync_at: None, ids: BTreeMap::new() }
+        Disk {
+            folder,
+            durability,
+            marks: BTreeMap::new(),
+            sync_at: None,
+            cluster_at: 0,
+            retry_at: 0,
+            ids: BTreeMap::new(),
+        }
     }
 
     /// Stores the writes since the last call, at a monotonic time. After a failure, the next call
     /// tries again.
     pub(crate) fn store(&mut self, keys: &mut Keyspace, now: u64) -> Result<(), FolderError> {
+        let stored = self.try_store(keys, now);
+        self.retry_at = if stored.is_err() && keys.disk_error().is_some() { now + PAUSE } else { 0 };
+        stored
+    }
+
+    /// Returns true for a while after a retry has failed. Each one writes a whole snapshot.
+    pub(crate) fn is_pausing(&self, now: u64) -> bool {
+        now < self.retry_at
+    }
+
+    fn try_store(&mut self, keys: &mut Keyspace, now: u64) -> Result<(), FolderError> {
+        let is_idle = !keys.unstored().contains(&0);
         while let Some(&root) = keys.unstored().last() {
             if let Some(folder) = &mut self.folder {
                 let mark = folder.append(&name(root), keys.replica_mut(root));
@@ -148,6 +172,23 @@ impl Disk {
                 }
             }
             keys.appended(root);
+        }
+        if let Some(folder) =
+            self.folder.as_mut().filter(|_| keys.uses_slices() && keys.disk_error().is_none())
+        {
+            // Without changes these calls write only snapshots, which nothing waits for.
+            if is_idle && folder.is_saving() {
+                folder
+                    .append(&name(0), keys.replica_mut(0))
+                    .inspect_err(|_| self.sync_at = Some(now + PAUSE))?;
+            }
+            // Otherwise a large log would be read for the records of this idle replica.
+            if !is_idle && now >= self.cluster_at {
+                self.cluster_at = now + MAX_SYNC_DELAY;
+                folder
+                    .append(&name(CLUSTER), keys.replica_mut(CLUSTER))
+                    .inspect_err(|_| self.sync_at = Some(now + PAUSE))?;
+            }
         }
         let is_urgent = self.durability == Durability::Always && keys.is_awaited();
         let is_due = self.sync_at.is_some_and(|at| is_urgent || at <= now);
@@ -168,6 +209,11 @@ impl Disk {
         }
         keys.set_awaited(false);
         Ok(())
+    }
+
+    /// Returns true while each call of [`store`](Self::store) writes a part of a snapshot.
+    pub(crate) fn is_saving(&self) -> bool {
+        self.folder.as_ref().is_some_and(Folder::is_saving)
     }
 
     /// Returns the latest time for the next call of [`store`](Self::store).

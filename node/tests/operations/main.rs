@@ -14,6 +14,7 @@ mod nodes;
 mod protocols;
 mod random;
 mod strangers;
+mod transfers;
 mod writes;
 
 use std::fs;
@@ -160,7 +161,7 @@ fn errors_of_backups_name_what_is_wrong_and_change_nothing() {
     let (place, [port]) = (Data::new("errors"), free_ports());
     let file = place.at("a.backup");
     fs::write(&file, "an older backup").unwrap();
-    let other = web_server(b"HTTP/1.0 200 OK\r\n\r\nrejoin backup 2 of 16 shards\n\x05\0\0");
+    let other = web_server(b"HTTP/1.0 200 OK\r\n\r\nrejoin backup 3 of 16 shards\n\x05\0\0");
     for (args, says) in [
         (&["backup", &url(port), &file][..], "no node is running there"),
         (&["backup", &url(other), &file], "incomplete"),

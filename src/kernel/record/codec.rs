@@ -154,6 +154,45 @@ macro_rules! __record_codec {
                 $($crate::codec::Columns::list_facts(fields.$field, list);)*
                 $($crate::codec::Columns::list_facts(&self.$hidden, list);)?
             }
+
+            fn has_ranges(depth: ::core::primitive::u32) -> bool {
+                // A record that cannot settle has unknown fields.
+                depth > 0 && <Self as $crate::kernel::DotStore>::CAN_SETTLE
+                    $(&& <<Self as __Fields<'static>>::$field as $crate::codec::Columns>::has_ranges(depth - 1))*
+            }
+
+            fn copy_range(
+                &self,
+                range: $crate::codec::range::Range<'_>,
+                walk: &mut $crate::codec::range::Copying<'_>,
+            ) -> Self {
+                const NAMES: &[&::core::primitive::str] = &[$($crate::__record! { @name $field $c }),*];
+                let mut copy = <Self as ::core::default::Default>::default();
+                let (fields, copies) = (self.__fields(), copy.__fields_mut());
+                for rank in 0..NAMES.len() {
+                    $(if rank == const { $crate::codec::range::rank($crate::__record! { @name $field $c }, NAMES) } {
+                        let name = $crate::__record! { @name $field $c };
+                        $crate::codec::range::copy_field(name, fields.$field, copies.$field, range, walk);
+                    })*
+                }
+                copy
+            }
+
+            fn merge_range(
+                &mut self,
+                other: Self,
+                range: $crate::codec::range::Range<'_>,
+                walk: &mut $crate::codec::range::Changing<'_>,
+            ) {
+                let (fields, other) = (self.__fields_mut(), other.__into_fields());
+                $($crate::codec::range::merge_field(
+                    $crate::__record! { @name $field $c },
+                    fields.$field,
+                    other.$field,
+                    range,
+                    walk,
+                );)*
+            }
         }
     };
 

@@ -16,6 +16,12 @@ pub(crate) trait Disk: Send {
 
     fn read(&self, name: &str) -> io::Result<Vec<u8>>;
 
+    /// Reads `len` bytes from a position on, or fewer at the end of the file.
+    fn read_at(&self, name: &str, at: u64, len: u64) -> io::Result<Vec<u8>>;
+
+    /// Writes bytes at a position of a file that exists. With `syncs`, the file is durable afterwards.
+    fn write_at(&mut self, name: &str, at: u64, bytes: &[u8], syncs: bool) -> io::Result<()>;
+
     /// Reads a file like [`read`](Self::read), and makes sure that its content is durable: after a
     /// crash of the process, the operating system may still have it in memory only.
     fn read_synced(&self, name: &str) -> io::Result<Vec<u8>>;
@@ -55,6 +61,9 @@ pub(super) struct Directory {
 
 /// The name of the file that is locked while the folder is open.
 pub(super) const LOCK: &str = "lock";
+
+/// The size from which on a removed file is closed on a thread of its own, in bytes.
+const LARGE: u64 = 16 << 20;
 
 /// Returns the options to write a file. If it is missing, it is created for its owner alone.
 fn private() -> OpenOptions {
@@ -142,6 +151,22 @@ impl Disk for Directory {
         fs::read(self.path.join(name))
     }
 
+    fn read_at(&self, name: &str, at: u64, len: u64) -> io::Result<Vec<u8>> {
+        let mut file = File::open(self.path.join(name))?;
+        // The length may be damaged, and be any number.
+        let len = len.min(file.metadata()?.len().saturating_sub(at));
+        let mut bytes = alloc::vec![0; usize::try_from(len).map_err(io::Error::other)?];
+        file.seek(SeekFrom::Start(at))?;
+        file.read_exact(&mut bytes).map(|()| bytes)
+    }
+
+    fn write_at(&mut self, name: &str, at: u64, bytes: &[u8], syncs: bool) -> io::Result<()> {
+        let mut file = OpenOptions::new().write(true).open(self.path.join(name))?;
+        file.seek(SeekFrom::Start(at))?;
+        file.write_all(bytes)?;
+        if syncs { file.sync_data() } else { Ok(()) }
+    }
+
     fn read_synced(&self, name: &str) -> io::Result<Vec<u8>> {
         // Some systems only sync files that are open for writing.
         OpenOptions::new().write(true).open(self.path.join(name))?.sync_all()?;
@@ -189,7 +214,13 @@ impl Disk for Directory {
     }
 
     fn remove(&mut self, name: &str) -> io::Result<()> {
-        fs::remove_file(self.path.join(name))
+        let path = self.path.join(name);
+        let large =
+            File::open(&path).ok().filter(|file| file.metadata().is_ok_and(|about| about.len() > LARGE));
+        fs::remove_file(path)?;
+        // The system frees a file when it is closed, which takes some 100 ms for each gigabyte.
+        large.into_iter().for_each(|file| _ = std::thread::Builder::new().spawn(move || drop(file)));
+        Ok(())
     }
 
     fn now(&self) -> u64 {

@@ -8,6 +8,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use super::disk::Disk;
 use super::frames::{self, End, Kind, Writer};
 use super::names::escaped;
 use super::open::read_log;
@@ -75,6 +76,9 @@ impl Folder {
             copies.insert(name.clone(), Root { snapshot, ..Root::default() });
         }
         for (number, log) in self.logs.range(..last) {
+            if log.roots.is_disjoint(&idle) {
+                continue;
+            }
             let mut found = Log::default();
             read_log(&*self.disk, *number, &mut found, &mut copies)?;
             if found.end != Some(End::Clean) {
@@ -157,37 +161,51 @@ impl Folder {
         let log = self.last_log();
         let file = format!("{}.{log}{SNAPSHOT}", escaped(name));
         let bytes = frames::file(Kind::Snapshot, frames);
-        if self
-            .roots
-            .get(name)
-            .and_then(|root| root.snapshot.as_ref())
-            .is_some_and(|(name, ..)| *name == file)
+        self.install(name, &file, bytes.len() as u64, true, |disk| disk.replace(&file, &bytes))
+    }
+
+    /// Lets `put` give a snapshot of `len` bytes its name, and removes what it replaces. `is_latest` is
+    /// false if the present log has later records.
+    pub(super) fn install(
+        &mut self,
+        name: &str,
+        file: &str,
+        len: u64,
+        is_latest: bool,
+        put: impl FnOnce(&mut dyn Disk) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let log = self.last_log();
+        if self.roots.get(name).and_then(|root| root.snapshot.as_ref()).is_some_and(|(name, ..)| name == file)
         {
-            self.keep_copy(&file)?;
+            self.keep_copy(file)?;
         }
-        self.disk.replace(&file, &bytes)?;
+        put(&mut *self.disk)?;
         if let Some(call) = &mut self.on_snapshot {
-            call(name, bytes.len() as u64);
+            call(name, len);
         }
         let Some(root) = self.roots.get_mut(name) else { return Ok(()) };
         root.has_lost = false;
+        if let Some(unfinished) = self.due.remove(name) {
+            unfinished.into_iter().for_each(|unfinished| _ = self.disk.remove(&unfinished.file));
+            self.carried = 0;
+        }
         // The new snapshot is durable before anything that it replaces is removed.
-        let before = root.snapshot.replace((file.clone(), log, bytes.len() as u64));
+        let before = root.snapshot.replace((file.into(), log, len));
         if root.mark.is_some() {
-            self.snapshots += bytes.len() as u64;
+            self.snapshots += len;
             self.snapshots -= before.as_ref().map_or(0, |(.., len)| *len);
         }
-        if before.is_none() && !frames.is_empty() {
+        if before.is_none() && len > frames::EMPTY {
             // A new manifest for each new replica would take quadratic time.
             let mut note = Vec::new();
             self.writer.write(&[&frames::number(frames::SAVED), name.as_bytes()], &mut note);
             self.is_dirty = true;
             self.disk.append(&note)?;
         }
-        if let Some((before, ..)) = before.filter(|(before, ..)| *before != file) {
+        if let Some((before, ..)) = before.filter(|(before, ..)| before != file) {
             self.retire(&before)?;
         }
-        for log in self.logs.values_mut() {
+        for (_, log) in self.logs.iter_mut().filter(|(number, _)| is_latest || **number < log) {
             log.roots.remove(name);
         }
         self.drop_logs(false)

@@ -7,12 +7,15 @@
 //! check    a checksum of the content, seeded by the key and the position, so that bytes from elsewhere are not accepted
 //! ```
 
+use std::io;
+
 use alloc::vec::Vec;
 use core::ops::Range;
 
 use smallvec::SmallVec;
 
 use super::checksum::checksum;
+use super::disk::Disk;
 use crate::codec::{Input, Limits, Output};
 
 const SIGNATURE: &[u8; 6] = b"rejoin";
@@ -153,6 +156,41 @@ pub(super) fn read(kind: Kind, file: &[u8]) -> (Vec<Range<usize>>, End) {
         () => End::Damaged,
     };
     (frames, end)
+}
+
+/// A reader of a snapshot, which holds one frame at a time.
+pub(super) struct Reader<'a> {
+    disk: &'a dyn Disk,
+    name: &'a str,
+    key: u64,
+    pub(super) at: u64,
+    len: u64,
+}
+
+impl<'a> Reader<'a> {
+    /// Reads the head of a file with `len` bytes. Returns `None` if it is damaged.
+    pub(super) fn open(disk: &'a dyn Disk, name: &'a str, len: u64) -> io::Result<Option<Self>> {
+        let head = disk.read_at(name, 0, EMPTY)?;
+        let key = head.get(8..).and_then(<[u8]>::first_chunk).map_or(0, |key| u64::from_le_bytes(*key));
+        let is_intact = head == (Writer { kind: Kind::Snapshot, key, len }).head();
+        Ok(is_intact.then_some(Reader { disk, name, key, at: EMPTY, len }))
+    }
+
+    pub(super) fn is_at_end(&self) -> bool {
+        self.at == self.len
+    }
+
+    /// Returns the content of the next frame; `None` if it is damaged.
+    pub(super) fn next_frame(&mut self) -> io::Result<Option<Vec<u8>>> {
+        let start = self.disk.read_at(self.name, self.at, 10 + CHECK as u64)?;
+        let Some((len, rest)) = split_number(&start, 0..start.len()) else { return Ok(None) };
+        let (at, first) = (self.at, self.at + (rest.start + CHECK) as u64);
+        let content = self.disk.read_at(self.name, first, len)?;
+        self.at = first + content.len() as u64;
+        let is_intact =
+            content.len() as u64 == len && start[rest].starts_with(&check(self.key, at, &[&content]));
+        Ok(is_intact.then_some(content))
+    }
 }
 
 /// Returns the content of the frame at a position, if it is intact.

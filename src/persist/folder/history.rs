@@ -19,9 +19,10 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::disk::{Directory, Disk};
-use super::frames::{self, Kind};
+use super::frames::{self, End, Kind};
 use super::names::parse;
 use super::open::each_record;
+use super::snapshot::whole_record;
 use super::{Folder, FolderError, LOG, SNAPSHOT};
 use crate::persist::{History, RecordError};
 use crate::replica::Replicated;
@@ -234,7 +235,11 @@ impl Folder {
 type Records = BTreeMap<u64, (Option<u64>, Vec<u8>)>;
 
 /// Collects the records of a replica from logs and snapshots.
-fn records_of(disk: &dyn Disk, past: Option<Past>, name: &str) -> Result<Records, FolderError> {
+fn records_of<D: Replicated>(
+    disk: &dyn Disk,
+    past: Option<Past>,
+    name: &str,
+) -> Result<Records, FolderError> {
     let (mut logs, mut snapshots, mut latest) = (BTreeMap::new(), Vec::new(), 0);
     for (path, _) in disk.list()? {
         let file = former(&path).map_or(&*path, |(file, _)| file);
@@ -266,12 +271,16 @@ fn records_of(disk: &dyn Disk, past: Option<Past>, name: &str) -> Result<Records
     }
     for (_, path) in snapshots.into_iter().filter(|(log, _)| *log >= since) {
         let file = disk.read(&path)?;
-        let mut frames = frames::read(Kind::Snapshot, &file).0.into_iter();
-        if let Some(record) = frames.next()
+        let (frames, end) = frames::read(Kind::Snapshot, &file);
+        let mut frames = frames.into_iter();
+        // Without its last slices, a state would count their facts as removed.
+        if end == End::Clean
+            && let Some(record) = frames.next()
             && let Some((number, _)) = frames::split_number(&file, record.clone())
         {
             let at = frames.next().and_then(|time| frames::split_number(&file, time));
-            records.insert(number, (at.map(|(time, _)| time), file[record].to_owned()));
+            let record = whole_record::<D>(&file[record], frames.map(|slice| &file[slice]));
+            records.extend(record.map(|record| (number, (at.map(|(time, _)| time), record))));
         }
     }
     let last = records.last_key_value().map_or(0, |(number, _)| *number);
@@ -282,7 +291,7 @@ fn records_of(disk: &dyn Disk, past: Option<Past>, name: &str) -> Result<Records
 /// Reads the history of a replica.
 fn read<D: Replicated>(disk: &dyn Disk, past: Option<Past>, name: &str) -> Result<History<D>, FolderError> {
     let mut history = History::new();
-    for (at, record) in records_of(disk, past, name)?.into_values() {
+    for (at, record) in records_of::<D>(disk, past, name)?.into_values() {
         // Any other error means that an earlier record is missing. The history then lacks some
         // versions.
         if let Err(error @ RecordError::OtherType) = history.add(record, at) {

@@ -13,9 +13,10 @@ use core::ops::Range;
 
 use super::damage::verify;
 use super::disk::Disk;
-use super::frames::{self, End, Kind, Writer};
+use super::frames::{self, End, Kind, Reader, Writer};
 use super::history::{Past, SETTINGS, former};
 use super::names::{escaped, parse};
+use super::snapshot::{RECORD, TIME};
 use super::{
     Durability, Folder, FolderError, LOG, Log, MANIFEST, Progress, Root, SMALL, SNAPSHOT, TEMPORARY, UNSYNCED,
 };
@@ -106,6 +107,7 @@ impl Folder {
             carried: 0,
             snapshots: 0,
             least: SMALL,
+            due: BTreeMap::new(),
             is_dirty: false,
             // No log is selected yet.
             has_failed: true,
@@ -202,15 +204,22 @@ impl Folder {
         };
         let refused = |error| FolderError::Record { root: name.to_owned(), error };
         if let Some((file, _, len)) = &root.snapshot {
-            let bytes = self.disk.read(file)?;
-            let (frames, End::Clean) = frames::read(Kind::Snapshot, &bytes) else {
-                return Err(FolderError::Damaged { file: file.clone() });
-            };
+            let damaged = || FolderError::Damaged { file: file.clone() };
+            let mut reader = Reader::open(&*self.disk, file, *len)?.ok_or_else(damaged)?;
+            progress(reader.at);
             // The snapshot of a deleted replica has no frame.
-            if let Some(frame) = frames.into_iter().next() {
-                recovery.replay(&bytes[frame]).map_err(refused)?;
+            for number in 0.. {
+                if reader.is_at_end() {
+                    break;
+                }
+                let (at, frame) = (reader.at, reader.next_frame()?.ok_or_else(damaged)?);
+                match number {
+                    RECORD => _ = recovery.replay(&frame).map_err(refused)?,
+                    TIME => {}
+                    _ => recovery.add_slice(&frame).map_err(refused)?,
+                }
+                progress(reader.at - at);
             }
-            progress(*len);
         }
         let mut has_gap = false;
         for (file, range) in &root.found {

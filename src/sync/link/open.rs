@@ -11,6 +11,7 @@ use super::names::Names;
 use super::outdated::Outdated;
 use super::poll::Due;
 use super::push::Push;
+use super::transfer::{Outcome, Transfer};
 use super::{FREE, LinkState};
 use crate::kernel::{DeltaOf, Events, Root};
 use crate::replica::{Portable, Replica, Replicated};
@@ -25,6 +26,7 @@ pub(super) struct Open<T: Replicated> {
     pub(super) known: Known,
     push: Push,
     exchange: Exchange<T>,
+    transfer: Transfer,
     /// True if the peer's version does not match its fingerprint, so the peer must report it from
     /// the beginning.
     must_ask_again: bool,
@@ -37,6 +39,7 @@ impl<T: Replicated> Open<T> {
             known,
             push: Push::new(),
             exchange: Exchange::default(),
+            transfer: Transfer::default(),
             must_ask_again: false,
             next_probe: now.saturating_add(config.probe),
         }
@@ -44,6 +47,7 @@ impl<T: Replicated> Open<T> {
 
     pub(super) fn is_idle(&self, replica: &Replica<T>, link_state: &LinkState) -> bool {
         self.exchange.is_idle()
+            && self.transfer.is_idle()
             && (link_state.peer.is_outdated || self.known.lacking(replica.version()).is_empty())
     }
 
@@ -99,7 +103,13 @@ impl<T: Replicated> Open<T> {
             // The peer did not know yet that this side accepts nothing.
             Message::Events(_) | Message::Beyond if link_state.is_one_way() => {}
             Message::Events(delta) => return self.handle_events(replica, now, delta, link_state),
+            Message::Beyond if self.transfer.want(replica, link_state) => {}
             Message::Beyond => self.exchange.wish(),
+            Message::Transfer(message) => {
+                if self.transfer.handle(replica, message, now, link_state)? == Outcome::Refused {
+                    self.exchange.wish();
+                }
+            }
             Message::Whole => self.exchange.ask_whole(),
             Message::State(state) => return self.handle_state(replica, now, state, link_state),
             Message::Reconcile(part) => {
@@ -267,6 +277,7 @@ impl<T: Replicated> Open<T> {
             || link_state.reported.has_pending()
             || link_state.has_announcements(replica)
             || !self.exchange.is_idle()
+            || !self.transfer.is_idle()
             || !self.push.is_streaming(replica)
     }
 
@@ -303,7 +314,9 @@ impl<T: Replicated> Open<T> {
             self.exchange.wish_whole();
         }
         link_state.reported.renew(replica);
-        let is_about_to = self.exchange.is_about_to(now, link_state);
+        let with = With { known: &self.known, sessions, is_stranger: false, may_ask: true, now };
+        let pulls = self.transfer.is_about_to_pull(replica, with, link_state);
+        let is_about_to = pulls || self.exchange.is_about_to(now, link_state);
         if is_about_to || link_state.reported.is_now_due() {
             // The stream delivers these events before the report, so the report can leave them out.
             link_state.reported.sent(self.known.sent());
@@ -322,10 +335,32 @@ impl<T: Replicated> Open<T> {
         if let Some(horizon) = link_state.reported.report_settled(|| replica.state().horizon()) {
             return Some(Message::Settled(horizon));
         }
+        if pulls {
+            return self.transfer.pull(replica, with, link_state).map(Message::Transfer);
+        }
         let is_stranger = link_state.peer.is_stranger(replica, self.known.peer_version());
         let may_ask = link_state.peer.may_ask(replica, self.known.peer_version());
         let with = With { known: &self.known, sessions, is_stranger, may_ask, now };
         self.exchange.next_message(replica, with, link_state)
+    }
+
+    pub(super) fn note_progress(&self, replica: &mut Replica<T>, stream: &Stream) {
+        if !self.transfer.is_idle() {
+            self.transfer.note_progress(replica, stream.progress_at());
+        }
+    }
+
+    /// Returns the next message of a transfer in slices.
+    pub(super) fn next_slice(
+        &mut self,
+        replica: &mut Replica<T>,
+        link_state: &mut LinkState,
+    ) -> Option<Message<T>> {
+        let (message, outcome) = self.transfer.poll(replica, link_state)?;
+        if outcome == Outcome::Served {
+            self.push.forget_beyond();
+        }
+        Some(Message::Transfer(message))
     }
 
     /// Returns the whole state, if the peer has asked for it.

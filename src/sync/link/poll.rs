@@ -95,6 +95,7 @@ impl<T: Replicated> Link<T> {
         let limit = replica.durable.limit();
         self.stream.set_durable(limit);
         if let Phase::Open(open) = &mut self.phase {
+            open.note_progress(replica, &self.stream);
             let is_short = replica.shared.cache.is_short(now, &self.state.config);
             if open.poll_time(now, &self.stream, is_short, &mut self.state)
                 || self.must_try_newer(replica, now)
@@ -145,6 +146,16 @@ impl<T: Replicated> Link<T> {
         self.names.put_ahead(replica.name_table(), &mut bytes);
         if !bytes.is_empty() {
             self.send(replica, bytes, changes, now);
+        }
+        if let Phase::Open(open) = &mut self.phase
+            && let Some(message) = open.next_slice(replica, &mut self.state)
+        {
+            let mut out = Output::within(Vec::new(), replica.name_table());
+            message.write(&mut out);
+            self.names.uses(&out.used());
+            let mut bytes = out.finish();
+            self.names.put_ahead(replica.name_table(), &mut bytes);
+            self.stream.send(Bytes::Own(bytes), 0);
         }
         self.stream.poll_begun(now, &self.state.config)
     }

@@ -6,7 +6,7 @@ use crate::causality::{Dot, Version};
 use crate::codec::name_table::{NameTable, Numbers};
 use crate::replica::PortableDelta;
 use crate::replica::log::{Entry, Log};
-use crate::sync::message::{put_event, put_events, put_next};
+use crate::sync::message::{AND, put_event, put_events, put_next};
 
 /// The maximum capacity of the buffer, in bytes, that is kept for the next message.
 const MAX_SPARE: usize = 1 << 14;
@@ -73,7 +73,10 @@ impl Batch {
 
     /// Adds a delta.
     pub(crate) fn add(&mut self, entry: &Entry, name_table: &mut NameTable) {
-        let event = entry.event();
+        let (event, is_combined) = (entry.event(), entry.is_combined && self.deltas > 0);
+        if is_combined {
+            self.bytes.push(AND);
+        }
         match event {
             Some(_) if self.last.and_then(Dot::next) == event => put_next(&entry.bytes, &mut self.bytes),
             Some(dot) => put_event(dot, &entry.bytes, name_table, &mut self.bytes),
@@ -87,7 +90,7 @@ impl Batch {
             self.events.union(&entry.events);
         }
         self.count += entry.count();
-        self.deltas += 1;
+        self.deltas += u64::from(!is_combined);
         if self.names != entry.names {
             self.names.extend(entry.names.iter().copied());
             self.names.sort_unstable();

@@ -120,18 +120,22 @@ pub const TRANSACTIONS: &[Row] = &[
             });
         },
     ),
-    each("SortedMap::from_iter insert remove iter partition_point len is_empty fmt, Entries::clone fmt", "n keys", |order| {
-        measured(|| {
-            let mut map: SortedMap<u64, ()> = order.iter().map(|n| (2 * n, ())).collect();
-            for n in order {
-                map.insert(2 * n + 1, ());
-                let rank = map.partition_point(|key| *key < 2 * n);
-                assert_eq!(map.iter().clone().nth(rank), Some((&(2 * n), &())));
-                map.remove(&(2 * n));
-            }
-            (map.len(), map.is_empty(), format!("{map:?} {:?}", map.iter()))
-        });
-    }),
+    each(
+        "SortedMap::from_iter insert remove iter partition_point len is_empty fmt, Entries::clone fmt",
+        "n keys",
+        |order| {
+            measured(|| {
+                let mut map: SortedMap<u64, ()> = order.iter().map(|n| (2 * n, ())).collect();
+                for n in order {
+                    map.insert(2 * n + 1, ());
+                    let rank = map.partition_point(|key| *key < 2 * n);
+                    assert_eq!(map.iter().clone().nth(rank), Some((&(2 * n), &())));
+                    map.remove(&(2 * n));
+                }
+                (map.len(), map.is_empty(), format!("{map:?} {:?}", map.iter()))
+            });
+        },
+    ),
     row("Dots::values len is_empty eq fmt, DotMap::get iter range len is_empty eq fmt", "n facts", |order| {
         let mut keyed = writer::<DotMap<u64, Dots<u64>>>(0);
         for n in order {

@@ -1,10 +1,11 @@
 //! Replicas in records and folders.
 
+use rejoin::kernel::DotMap;
 use rejoin::persist::folder::{Durability, Folder, Keep};
 use rejoin::persist::{History, Recovery};
 use rejoin::replica::LogBudget;
-use rejoin::sync::{Config, Link, Swarm};
-use rejoin::{OrSet, Replica};
+use rejoin::sync::{Config, Link, PeerName, Swarm};
+use rejoin::{Causal, Counter, OrSet, Replica};
 
 use super::{Row, id, row, times, writer};
 use crate::cost::measured;
@@ -23,6 +24,16 @@ fn records(order: &[u64]) -> (Replica<Books>, Vec<Vec<u8>>) {
         }
     });
     (replica, records)
+}
+
+type Visits = DotMap<u64, Counter>;
+
+/// Returns a replica with slices, and a key for each number that is in no log.
+fn sliced(writer_id: u64, order: &[u64]) -> Replica<Visits> {
+    let mut replica = writer::<Visits>(writer_id);
+    replica.edit_at(0, |keys| order.iter().for_each(|n| keys.entry(*n).add(1)));
+    replica.use_slices(2_000);
+    replica
 }
 
 pub const ROWS: &[Row] = &[
@@ -61,6 +72,55 @@ pub const ROWS: &[Row] = &[
             measured(|| replica.version().dots().map(of_last).max());
             let has_all = history.changes().len() == changes && history.ids().len() == 1;
             assert!(has_all && history.state() == replica.state() && !format!("{history:?}").is_empty());
+        },
+    ),
+    row(
+        "Replica::use_slices snapshot next_slice log_position combine_since, Snapshot::is_done, Causal::from_slices",
+        "n keys, each replaced during the snapshot",
+        |order| {
+            let mut replica = sliced(0, order);
+            let (mut snapshot, mut slices) = (replica.snapshot().expect("it is idle"), Vec::new());
+            let start = replica.log_position();
+            times(order, |n| {
+                replica.edit_at(0, |keys| keys.entry(n).reset());
+                slices.extend((n % 8 == 0).then(|| replica.next_slice(&mut snapshot)).flatten());
+            });
+            measured(|| {
+                (
+                    replica.combine_since(start),
+                    slices.extend(std::iter::from_fn(|| replica.next_slice(&mut snapshot))),
+                )
+            });
+            let state = measured(|| Causal::<Visits>::from_slices(&slices).expect("a snapshot"));
+            assert!(snapshot.is_done() && state.len() == order.len());
+        },
+    ),
+    row(
+        "Replica::work has_work is_merging is_merged merge_key take_merged_keys is_backlogged transfers",
+        "n keys, to a peer with others",
+        |order| {
+            let mut replicas = [sliced(0, order), sliced(1, &order[..order.len() / 2])];
+            let mut links = [1, 2]
+                .map(|n| Link::new(n, Config::default()).authenticated_as(PeerName::from_u128(n.into())));
+            let (mut now, mut merged) = (0, 0);
+            measured(|| {
+                while merged < order.len() {
+                    for at in 0..2 {
+                        now += 1;
+                        replicas[at].work(now);
+                        while let Some(frame) = links[at].poll_frame(&mut replicas[at], now) {
+                            links[1 - at].handle_frame(&mut replicas[1 - at], now, &frame).expect("a frame");
+                        }
+                    }
+                    let (peer, key) = (&mut replicas[1], order[merged]);
+                    assert!(!peer.is_backlogged() && peer.transfers().count() <= 2);
+                    assert!(
+                        peer.merge_key(&key) == peer.is_merged(&key)
+                            && (!peer.is_merging() || peer.has_work())
+                    );
+                    merged += peer.take_merged_keys().len();
+                }
+            });
         },
     ),
     row("Replica::save load mark", "n members", |order| {

@@ -8,6 +8,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use rejoin::Codec;
+use rejoin::sync::Snapshot;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tracing::warn;
@@ -32,15 +33,13 @@ const CHUNK_BYTES: usize = 1 << 16;
     content_type = "application/octet-stream",
 )))]
 pub(super) async fn send(State(node): State<Node>) -> Answer {
-    // Each shard is encoded in an iteration of its own, so other clients wait for one shard at most.
     let handle = node.handle();
     let (sharding, documents) = (handle.sharding, node.peers().documents);
     if let Some(documents) = &documents {
         documents.check_complete().await?;
     }
     let line = Bytes::from(Contents { sharding, has_documents: documents.is_some() }.line());
-    let shards = stream::iter(0..=handle.sharding.count());
-    let parts = shards.then(move |shard| encode(handle.clone(), shard));
+    let parts = stream::iter(0..=sharding.count()).flat_map(move |shard| parts_of(handle.clone(), shard));
     let chunks = parts.map_ok(|(head, state, lease)| {
         // The stream owns the lease, and is dropped when the part is sent or the client has left.
         let rest = stream::unfold((state, lease), async |(mut rest, lease)| {
@@ -79,21 +78,62 @@ impl Write for Pipe {
     }
 }
 
-/// Returns the head and the state of a part, with their lease. A shard may be larger than the whole
-/// [budget], so it only waits until that is not scarce.
-async fn encode(handle: Handle, shard: usize) -> Result<(Vec<u8>, Bytes, Lease), Error> {
-    // The replica of the cluster follows the shards, and is always open.
-    let _pin = if shard < handle.sharding.count() { Some(handle.open_quietly(shard).await?) } else { None };
-    loop {
-        let encode = move |db: &mut Db| {
-            let state = (!budget::is_scarce()).then(|| db.keys.replica(shard).state().encode())?;
-            let mut lease = Lease::default();
-            lease.set(state.len());
-            Some((Blob::from(state), lease))
-        };
-        if let Some((state, lease)) = handle.run(encode).await? {
-            return Ok((head(&state), Bytes::from_owner(state), lease));
+/// The position of a backup in a shard.
+enum Cursor {
+    Start,
+    Within(Snapshot),
+    /// Only the empty part is still to be sent.
+    End,
+}
+
+/// Returns the head and the content of each part of a shard, with their lease. Each is encoded in an
+/// iteration of its own.
+fn parts_of(handle: Handle, shard: usize) -> impl Stream<Item = Result<(Vec<u8>, Bytes, Lease), Error>> {
+    stream::try_unfold((handle, Some(Cursor::Start)), move |(handle, cursor)| async move {
+        let Some(mut cursor) = cursor else { return Ok(None) };
+        // The replica of the cluster follows the shards, and is always open.
+        let is_open = shard == handle.sharding.count() || !matches!(cursor, Cursor::Start);
+        let _pin = if is_open { None } else { Some(handle.open_quietly(shard).await?) };
+        loop {
+            let next = move |db: &mut Db| (next_part(db, shard, &mut cursor), cursor);
+            let (content, after) = handle.run(next).await?;
+            if let Some(content) = content? {
+                let (content, mut lease) = (Blob::from(content), Lease::default());
+                lease.set(content.len());
+                let after = (!content.is_empty()).then_some(after);
+                return Ok(Some(((head(&content), Bytes::from_owner(content), lease), (handle, after))));
+            }
+            cursor = after;
+            sleep(TICK).await;
         }
-        sleep(TICK).await;
+    })
+}
+
+/// Returns the content of the next part; `None` if it must wait. A part may be larger than the whole
+/// [budget], so it only waits until that is not scarce.
+fn next_part(db: &mut Db, shard: usize, cursor: &mut Cursor) -> Result<Option<Vec<u8>>, Error> {
+    if budget::is_scarce() {
+        return Ok(None);
+    }
+    let uses_slices = shard == 0 && db.keys.uses_slices();
+    match cursor {
+        Cursor::Start if uses_slices => {
+            db.keys.keep_logs();
+            let Some(snapshot) = db.keys.replica_mut(shard).snapshot() else { return Ok(None) };
+            *cursor = Cursor::Within(snapshot);
+            next_part(db, shard, cursor)
+        }
+        Cursor::Start => {
+            *cursor = Cursor::End;
+            Ok(Some(db.keys.replica(shard).state().encode()))
+        }
+        Cursor::Within(snapshot) => match db.keys.replica_mut(shard).next_slice(snapshot) {
+            None if !snapshot.is_done() => {
+                warn!("a backup was cut off: its client has stopped reading, or the disk has failed");
+                Err(Error::Busy)
+            }
+            slice => Ok(Some(slice.unwrap_or_default())),
+        },
+        Cursor::End => Ok(Some(Vec::new())),
     }
 }

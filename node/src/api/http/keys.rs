@@ -244,7 +244,7 @@ pub(super) async fn read(State(node): State<Node>, parts: RequestParts, headers:
     // A header with several types, as browsers send it, requests none of them in particular.
     let accepts = |kind: &str| headers.get(ACCEPT).is_some_and(|accept| accept.as_bytes() == kind.as_bytes());
     let (wants_bytes, wants_json) = (accepts(BYTES), accepts("application/json"));
-    let shard = node.shard_of(&key);
+    let (shard, parts) = (node.shard_of(&key), parts.for_key(&key));
     let work = move |db: &mut Db| {
         db.stats.commands += 1;
         db.keys.count_read(db.keys.has(&key));
@@ -398,7 +398,7 @@ pub(super) async fn batch(
     responses((status = 200, description = "The values, the latest one first.", body = Vec<Sibling>)))]
 pub(super) async fn siblings(State(node): State<Node>, parts: RequestParts) -> Answer {
     let [key] = parts.names()?;
-    let shard = node.shard_of(&key);
+    let (shard, parts) = (node.shard_of(&key), parts.for_key(&key));
     let work = move |db: &mut Db| {
         let texts = db.keys.replica(shard).facts(|keys| Some(keys.get(&key[..])?.text.get()?.inner()));
         let mut lease = Lease::default();

@@ -71,6 +71,8 @@ pub(super) struct NodeView {
     redis: Option<u16>,
     /// The number of keys.
     count: usize,
+    /// The percentage of another node's keys that has arrived, during a transfer.
+    received: Option<u64>,
     /// The nodes that are connected.
     peers: Vec<String>,
     /// For each shard, the id under which the node writes, and the version in hexadecimal digits.
@@ -104,6 +106,7 @@ struct Column {
     lacks: Option<u64>,
     redis: Option<u16>,
     count: Option<usize>,
+    received: Option<u64>,
     peers: Option<Vec<String>>,
 }
 
@@ -147,6 +150,7 @@ async fn look(node: &Node, parts: &RequestParts) -> Result<(NodeView, Lease), Ap
             member_state: db.cluster.member_state().name().into(),
             redis: db.node.redis,
             count: db.keys.len(),
+            received: db.cluster.transfers(&db.keys).iter().find(|it| it.is_incoming).map(|it| it.percent),
             peers: db.cluster.peers().iter().map(|peer| short(&peer.name).into()).collect(),
             shards: shards.collect(),
             keys: page.iter().take(max).map(key).collect(),
@@ -225,6 +229,7 @@ impl Viewer {
             lacks: lacks(name),
             redis: answer.as_ref().and_then(|answer| answer.redis),
             count: answer.as_ref().map(|answer| answer.count),
+            received: answer.as_ref().and_then(|answer| answer.received),
             peers: answer.as_ref().map(|answer| answer.peers.clone()),
         };
         let nodes = names.iter().zip(&answers).map(column).collect();

@@ -14,6 +14,7 @@ use crate::db::Db;
 use crate::db::request::{self, Operation};
 use crate::error::Error;
 use crate::jetstream::ShardPin;
+use crate::keyspace::entry::Blob;
 
 /// The shortest wait for shards. Even open ones take an iteration of the event loop.
 const MIN_LOAD_TIMEOUT: Duration = Duration::from_secs(1);
@@ -25,6 +26,7 @@ struct Work {
     run: Option<Run>,
     token: SessionToken,
     requests: Arc<[Request]>,
+    key: Option<Blob>,
     is_write: bool,
     /// The method and the path for monitors, unless an earlier part of the request has shown them.
     line: Option<(Method, String)>,
@@ -37,6 +39,16 @@ impl Operation for Work {
 
     fn has_context(&self, db: &Db, shards: &[usize]) -> bool {
         self.token.is_met(db, shards)
+    }
+
+    fn keys(&self) -> Option<Vec<Blob>> {
+        let keys: Vec<Blob> =
+            self.requests.iter().map(|request| request.key().into()).chain(self.key.clone()).collect();
+        (!keys.is_empty()).then_some(keys)
+    }
+
+    fn is_write(&self) -> bool {
+        self.is_write
     }
 
     fn run(&mut self, db: &mut Db, shards: &[usize]) -> bool {
@@ -72,6 +84,7 @@ impl Node {
             })),
             token: parts.token.clone(),
             requests: parts.requests.clone(),
+            key: parts.key.clone(),
             is_write: !parts.method.is_safe(),
             line: parts.observed.set(()).ok().map(|()| (parts.method.clone(), parts.path().into())),
         };
@@ -105,7 +118,7 @@ mod tests {
         let mut db = Db::in_memory(Keyspace::new(Sharding::default()), Settings::default());
         let mut confirms = |run: Run| {
             let (token, requests) = Default::default();
-            Work { run: Some(run), token, requests, is_write: true, line: None }.run(&mut db, &[])
+            Work { run: Some(run), token, requests, key: None, is_write: true, line: None }.run(&mut db, &[])
         };
         assert!(confirms(Box::new(|_| true)));
         assert!(!confirms(Box::new(|_| false)));

@@ -14,6 +14,7 @@ use super::request::{Request, names};
 use super::session_token::SessionToken;
 use super::{ApiError, Node};
 use crate::cluster::quorum::Consistency;
+use crate::keyspace::entry::Blob;
 
 /// The longest timeout that a client can set for other nodes, and the default.
 const MAX_TIMEOUT: Duration = Duration::from_secs(60);
@@ -37,6 +38,8 @@ pub(super) struct RequestParts {
     pub(super) over: Option<Version>,
     /// The requests for keys, once the body is read.
     pub(super) requests: Arc<[Request]>,
+    /// The key of a handler without such requests. Without either, a handler may use all keys.
+    pub(super) key: Option<Blob>,
 }
 
 impl FromRequestParts<Node> for RequestParts {
@@ -56,11 +59,27 @@ impl FromRequestParts<Node> for RequestParts {
         // A request may be forwarded to another node, which needs both as they were sent.
         let (path, query) = (parts.uri.path().into(), parts.uri.query().map(Into::into));
         let (method, observed, requests) = (parts.method.clone(), OnceLock::new(), Arc::default());
-        Ok(RequestParts { path, query, params, token, max_wait, level, method, observed, over, requests })
+        Ok(RequestParts {
+            path,
+            query,
+            params,
+            token,
+            max_wait,
+            level,
+            method,
+            observed,
+            over,
+            requests,
+            key: None,
+        })
     }
 }
 
 impl RequestParts {
+    pub(super) fn for_key(self, key: &[u8]) -> Self {
+        RequestParts { key: Some(key.into()), ..self }
+    }
+
     pub(super) fn with(self, requests: impl Into<Arc<[Request]>>) -> Self {
         RequestParts { requests: requests.into(), ..self }
     }

@@ -226,7 +226,7 @@ mod tests {
     use crate::keyspace::sharding::Sharding;
 
     fn db() -> Db {
-        Db::in_memory(Keyspace::new(Sharding::default()), Settings::default())
+        Db::in_memory(Keyspace::new(Sharding::SIXTEEN), Settings::default())
     }
 
     fn write(db: &mut Db, key: u8) {
@@ -241,7 +241,7 @@ mod tests {
 
     #[test]
     fn a_token_stays_short_and_forgets_nothing_among_any_number_of_writers() {
-        let (mut here, mut there, all) = (db(), db(), Sharding::default().all());
+        let (mut here, mut there, all) = (db(), db(), Sharding::SIXTEEN.all());
         for _ in 0..30 {
             all.clone().for_each(|shard| here.keys.replica_mut(shard).renew_at_next_write());
             (0..40).for_each(|key| write(&mut here, key));
@@ -270,7 +270,7 @@ mod tests {
 
     #[test]
     fn a_token_is_exact_about_gaps() {
-        let (mut writer, shard) = (db(), Sharding::default().of(&[0]));
+        let (mut writer, shard) = (db(), Sharding::SIXTEEN.of(&[0]));
         let deltas = [0, 1, 2].map(|_| {
             let before = writer.keys.replica(shard).version().clone();
             writer.keys.keep_logs();

@@ -14,6 +14,7 @@ use utoipa::ToSchema;
 use super::values::to_json;
 use super::{Answer, ApiError, Node, json};
 use crate::cluster::TICK;
+use crate::cluster::replication::Progress;
 use crate::db::Db;
 use crate::keyspace::entry::Keys;
 use crate::keyspace::members::NodeId;
@@ -50,6 +51,10 @@ pub(crate) struct NodeStatus {
     pub(crate) member_state: String,
     /// The addresses of the members whose data differs at equal versions.
     pub(crate) differs: Vec<String>,
+    /// The running transfers of the keys, to and from nodes that the log of recent writes does not reach.
+    pub(crate) transfers: Vec<TransferStatus>,
+    /// True while the keys of a transfer are being merged. A request then waits for its own keys.
+    pub(crate) is_merging: bool,
     /// The retired nodes.
     pub(crate) former: Vec<RetiredNode>,
     /// The other members.
@@ -85,6 +90,15 @@ pub(crate) struct HubStatus {
     pub(crate) unpublished: usize,
     /// True until the documents have been compared with the engine, after a start or an outage.
     pub(crate) behind: bool,
+}
+
+#[derive(Serialize, Deserialize, ToSchema)]
+pub(crate) struct TransferStatus {
+    pub(crate) node: String,
+    pub(crate) is_incoming: bool,
+    /// The part of the keys that was sent or compared.
+    pub(crate) percent: u64,
+    pub(crate) bytes: u64,
 }
 
 #[derive(Serialize, Deserialize, ToSchema)]
@@ -141,6 +155,8 @@ fn status_of(db: &Db, hub: Option<HubStatus>) -> NodeStatus {
             lacks: peer.map(|peer| peer.lacks),
         }
     };
+    let transfer =
+        |Progress { node, is_incoming, percent, bytes }| TransferStatus { node, is_incoming, percent, bytes };
     let retired = |(id, name): (&NodeId, &String)| RetiredNode { node: name.clone(), id: id.to_string() };
     NodeStatus {
         node: db.cluster.name().to_owned(),
@@ -165,6 +181,8 @@ fn status_of(db: &Db, hub: Option<HubStatus>) -> NodeStatus {
         id: db.cluster.id().to_string(),
         member_state: db.cluster.member_state().name().into(),
         differs: db.cluster.differing().map(Into::into).collect(),
+        transfers: db.cluster.transfers(&db.keys).into_iter().map(transfer).collect(),
+        is_merging: db.keys.is_merging(),
         former: db.cluster.retired().iter().map(retired).collect(),
         peers: db.cluster.members().iter().map(member).collect(),
     }
@@ -173,7 +191,10 @@ fn status_of(db: &Db, hub: Option<HubStatus>) -> NodeStatus {
 /// Returns a digest of the versions of all shards. Nodes with equal digests have the same data.
 fn state(db: &Db) -> u128 {
     let each = db.keys.shards().iter().flat_map(|shard| shard.version().digest().to_le_bytes());
-    each.collect::<Vec<u8>>().digest()
+    // A node that is still merging has no digest that others have.
+    each.chain(db.keys.is_merging().then(|| db.cluster.id().0.to_le_bytes()).into_iter().flatten())
+        .collect::<Vec<u8>>()
+        .digest()
 }
 
 fn uptime(db: &Db) -> u64 {
@@ -275,6 +296,10 @@ fn metrics_of(db: &Db) -> Metrics {
     all.gauge("catching_up", help, !db.may_reset_all());
     let help = "The digests that differed from a peer's at equal versions";
     all.counter("digest_mismatches", help, db.cluster.digest_mismatches());
+    let transfers = db.cluster.transfers(&db.keys).into_iter().filter(|transfer| transfer.is_incoming);
+    let help = "The part of the keys that has arrived from a node";
+    all.gauges("transfer_percent", help, "node", transfers.map(|transfer| (transfer.node, transfer.percent)));
+    all.gauge("backlogged", "1 while writes wait for a transfer or a snapshot", db.keys.is_backlogged());
     all.counter("events", "The writes that the node knows", events(db));
     all.gauge(
         "unsettled_events",

@@ -61,7 +61,11 @@ impl Clients {
         let Some(mut client) = self.take_waiting(ticket) else { return };
         let (session, reply) = (&mut client.session, &mut client.reply);
         let is_due = session.blocked.as_ref().is_some_and(|Blocked { command, args, .. }| {
+            let are_merged = || {
+                command.all_keys_of(&borrowed(args)).into_iter().flatten().all(|key| db.keys.is_merged(key))
+            };
             has_members(db, command, key)
+                && (!db.keys.is_merging() || are_merged())
                 && !(command.has(Flags::AWAITS_SORTED) && would_reset(db, &borrowed(args)))
         });
         if is_due && let Some(Blocked { command, args, keys, deadline, rank, _pin }) = session.unblock(db) {
@@ -84,6 +88,7 @@ impl Clients {
                         Some(Step::Request(Box::new(Pending { request, args: Vec::new(), answer })));
                 }
             }
+            db.keys.end_request();
             session.tried = None;
             // An answer means that members were removed, and must wait for the fsync.
             session.has_written |= session.blocked.is_none();

@@ -15,6 +15,7 @@ use crate::db::Db;
 use crate::db::request::{Operation, Progress, Request, ShardList};
 use crate::db::waits::Wake;
 use crate::error::Error;
+use crate::keyspace::entry::Blob;
 use crate::keyspace::sharding::Sharding;
 use crate::ticket::Ticket;
 
@@ -32,6 +33,24 @@ impl Operation for Execution<'_> {
             Some(transaction) => commands::would_any_reset(db, &transaction.requests),
             None => commands::would_reset(db, self.args),
         }
+    }
+
+    fn keys(&self) -> Option<Vec<Blob>> {
+        let mut keys: Vec<Blob> = Vec::new();
+        let mut add = |args: &[&[u8]]| {
+            keys.extend(find(args[0])?.all_keys_of(args)?.into_iter().map(Blob::from));
+            Some(())
+        };
+        let Some(transaction) = &self.session.transaction else { return add(self.args).map(|()| keys) };
+        transaction.requests.iter().try_for_each(|request| add(&borrowed(request)))?;
+        keys.extend(self.session.watched.keys().map(|key| Blob::from(&key[..])));
+        Some(keys)
+    }
+
+    fn is_write(&self) -> bool {
+        let writes = |name: &[u8]| find(name).is_some_and(|command| command.is_write());
+        let transaction = self.session.transaction.as_ref();
+        transaction.map_or(writes(self.args[0]), |all| all.requests.iter().any(|request| writes(&request[0])))
     }
 
     fn run(&mut self, db: &mut Db, _: &[usize]) -> bool {
@@ -69,6 +88,7 @@ impl Execution<'_> {
     fn execute(&mut self, db: &mut Db) {
         let Execution { clients, session, reply, args } = self;
         commands::run(&mut Call { db, clients, session, reply, args });
+        db.keys.end_request();
     }
 
     /// Returns the shards of the request; `None` if it uses no data now.
@@ -234,7 +254,7 @@ mod tests {
 
     #[test]
     fn a_request_for_many_shards_is_refused_before_its_first_part_or_not_at_all() {
-        let mut db = Db::in_memory(Keyspace::new(Sharding::default()), Settings::default());
+        let mut db = Db::in_memory(Keyspace::new(Sharding::SIXTEEN), Settings::default());
         assert_eq!(count_in_parts(&mut db), ":0\r\n");
         assert!(count_in_parts(&mut db).starts_with("-BUSY"));
     }

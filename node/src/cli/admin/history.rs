@@ -15,7 +15,7 @@ use crate::storage::history;
 /// must be stopped. Nothing is changed. The node must have run with `--keep-history DAYS`.
 ///
 /// Each line has a time (UTC), the writer, and the change. The writer is `this node`, or the
-/// beginning of another node's id. A node has a separate id for each of the 16 parts of the store.
+/// beginning of another node's id. With several shards, a node has a separate id for each.
 /// So the writes of one node to one key always have the same id, and those to different keys may
 /// have different ids.
 ///

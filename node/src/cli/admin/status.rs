@@ -198,11 +198,18 @@ fn apart(found: &Found) -> Option<(&str, &str)> {
     })
 }
 
-/// Returns sentences about engines, hubs, open breakers and retired nodes.
+/// Returns sentences about transfers, engines, hubs, open breakers and retired nodes.
 fn notes(found: &Found) -> BTreeSet<String> {
     let mut notes = BTreeSet::new();
     for (node, report) in found {
-        let Ok(NodeStatus { engine, hub, peers, former, .. }) = report else { continue };
+        let Ok(NodeStatus { engine, hub, peers, former, transfers, is_merging, .. }) = report else {
+            continue;
+        };
+        for transfer in transfers.iter().filter(|transfer| transfer.is_incoming) {
+            let (from, percent, bytes) = (&transfer.node, transfer.percent, bytes(transfer.bytes));
+            notes.insert(format!("{node} is receiving keys from {from}: {percent} %, {bytes}."));
+        }
+        notes.extend(is_merging.then(|| format!("{node} is merging the keys that it has received.")));
         if let Some(EngineStatus { shards, open, unpublished, .. }) = engine {
             notes.insert(format!(
                 "{node} has an engine: {open} of {shards} shards open, {unpublished} unpublished."

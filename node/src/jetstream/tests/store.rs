@@ -49,7 +49,7 @@ impl Node {
             (servers.connect(), Serve { nats_audit: NonZeroU32::MIN, ..Serve::default() });
         connection.line().stalled = stalled;
         let jetstream = connection.clone();
-        let thread = Thread::spawn(&options, async move || Ok((jetstream, Sharding::default()))).unwrap();
+        let thread = Thread::spawn(&options, async move || Ok((jetstream, Sharding::SIXTEEN))).unwrap();
         let (folder, mut keys) = recover(&disk, is_lazy);
         let cache = ShardCache::new(thread.orders, &keys, folder.shards());
         keys.expect_nodes();
@@ -101,7 +101,7 @@ impl Node {
 fn recover(disk: &SimulatedDisk, is_lazy: bool) -> (Disk, Keyspace) {
     Disk::over(
         Folder::open_simulated(disk).unwrap(),
-        Sharding::default(),
+        Sharding::SIXTEEN,
         Durability::Relaxed,
         is_lazy,
         ReplicaId::random,
@@ -222,7 +222,7 @@ async fn too_many_waits_for_shards_are_refused_at_once_and_open_shards_are_serve
 
 #[tokio::test]
 async fn the_bulkhead_lets_few_shards_wait_for_a_slow_engine() {
-    let all: Vec<usize> = Sharding::default().all().collect();
+    let all: Vec<usize> = Sharding::SIXTEEN.all().collect();
     // A node that holds all shards does not pass the bulkhead.
     for (is_lazy, expected) in [(true, 1 + MAX_OPENING[1]), (false, all.len())] {
         let node = Node::start(is_lazy, None);

@@ -1,7 +1,7 @@
 //! The members of a sorted set, with their ranks beside them.
 //!
 //! Local writes and the deltas of other nodes update the ranks member by member. Any other change, such
-//! as the join of a whole state, drops them, and the next reader sorts the members again.
+//! as the join of a state, drops them, and the next reader sorts the members again.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -109,8 +109,11 @@ impl Newtype for Sorted {
         self.keep(ranks, len);
     }
 
-    // These two change no score, so the ranks stay.
+    fn inner_keeping_caches(&mut self) -> &mut Scores {
+        &mut self.scores
+    }
 
+    // These two change no score, so the ranks stay.
     fn settle_parts(&mut self, settling: &Settling) {
         self.scores.settle(settling);
     }

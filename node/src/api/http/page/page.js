@@ -95,7 +95,8 @@ function showHeads() {
     count(head.circle, node.is_up || isBehind ? node.lacks : "");
     circleLabel(head.circle, node);
     say(head.label, short(node.name));
-    say(head.count, node.is_up ? `${node.count} ${node.count === 1 ? "key" : "keys"}` : stopped.includes(node.name) ? "stopped" : "no answer");
+    const receiving = node.received == null ? "" : `, receiving ${node.received} %`;
+    say(head.count, node.is_up ? `${node.count} ${node.count === 1 ? "key" : "keys"}${receiving}` : stopped.includes(node.name) ? "stopped" : "no answer");
     head.power.hidden = !seen.demo;
     head.power.dataset.act = stopped.includes(node.name) ? "start" : "stop";
     say(head.power, stopped.includes(node.name) ? "Start" : "Stop");

@@ -227,6 +227,15 @@ impl Command {
         keys
     }
 
+    /// Returns the keys of a request; `None` if it may use others too.
+    pub(crate) fn all_keys_of<'a>(&self, args: &[&'a [u8]]) -> Option<SmallVec<[&'a [u8]; 8]>> {
+        self.shards.is_none().then(|| self.keys_of(args))
+    }
+
+    pub(crate) fn is_write(&self) -> bool {
+        self.kind == Kind::Write
+    }
+
     pub(crate) fn shards_of(&self, sharding: Sharding, args: Args<'_>) -> ShardList {
         match self.shards {
             Some(find) => find(sharding, args),

@@ -1,0 +1,197 @@
+//! The snapshots of replicas that use [slices](crate::slices). They are written a few slices at a time,
+//! while the replica goes on writing to the log.
+//!
+//! ```text
+//! log        .. 41  42 (empty)  43  44 ..                      recovery passes over the records up to 42
+//! snapshot          42 (a state without facts)  time  slice  slice ..
+//! ```
+//!
+//! The empty record keeps the log complete in case the snapshot is never finished.
+
+use std::io;
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use super::frames::{self, Kind, Writer};
+use super::names::escaped;
+use super::{Folder, FolderError, SNAPSHOT, TEMPORARY};
+use crate::codec::Codec;
+use crate::persist::record::WHOLE;
+use crate::persist::{Record, Recovery};
+use crate::replica::slicer::Claim;
+use crate::replica::{Mark, Replica, Replicated};
+use crate::slices::Base;
+
+/// The positions of the frames with a snapshot's record and its time. Later frames are slices.
+pub(super) const RECORD: usize = 0;
+pub(super) const TIME: usize = 1;
+
+/// The number of bytes after which a snapshot gets an fsync, so that the last one is short.
+const SYNC_BYTES: u64 = 4 << 20;
+
+/// The number of bytes that a slice without facts counts for. Passing over newer facts takes time too.
+const EMPTY_SLICE_BYTES: u64 = 256 << 10;
+
+/// A snapshot that is being written.
+pub(super) struct Saving {
+    claim: Claim,
+    /// The log that was written to when it began.
+    log: u64,
+    /// The name of its temporary file.
+    pub(super) file: String,
+    writer: Writer,
+    /// The record that begins it, until the first slice is written.
+    record: Option<Vec<u8>>,
+    /// The length of the file at its last fsync.
+    synced: u64,
+}
+
+impl Folder {
+    /// Returns true while a snapshot [in slices](Replica::use_slices) is being written. Each
+    /// [`append`](Self::append) of its replica writes some of them, so call that even without changes.
+    pub fn is_saving(&self) -> bool {
+        self.due.values().any(Option::is_some)
+    }
+
+    /// Begins a snapshot that is due, if the replica is ready, and writes slices with at least
+    /// `min_bytes`. Returns the mark up to which the replica is written.
+    pub(super) fn save_some<D: Replicated>(
+        &mut self,
+        name: &str,
+        replica: &mut Replica<D>,
+        mut mark: Mark,
+        min_bytes: u64,
+    ) -> Result<Mark, FolderError> {
+        let Some(saving) = self.due.get_mut(name).map(Option::take) else { return Ok(mark) };
+        let saving = match saving {
+            Some(saving) if saving.claim.is_valid() && saving.log == self.last_log() => saving,
+            Some(saving) => return Ok(self.disk.remove(&saving.file).map(|()| mark)?),
+            None => {
+                // A snapshot makes the earlier records void, also those with staged slices.
+                let slicer = replica.slicer.as_mut().filter(|slicer| !slicer.is_staging());
+                let Some(claim) =
+                    slicer.and_then(|slicer| slicer.capture(replica.writer.state(), &Base::default()))
+                else {
+                    return Ok(mark);
+                };
+                let record = replica.empty_record(mark.series.records);
+                mark = self.write(name, &record)?;
+                self.begin_saving(name, claim, record)?
+            }
+        };
+        self.write_slices(name, replica, saving, min_bytes)?;
+        Ok(mark)
+    }
+
+    /// Writes a whole snapshot now, without a copy of the state in memory.
+    pub(super) fn save_all<D: Replicated>(
+        &mut self,
+        name: &str,
+        replica: &mut Replica<D>,
+        mark: Mark,
+    ) -> Result<Mark, FolderError> {
+        if let Some(saving) = self.due.get_mut(name).and_then(Option::take) {
+            _ = self.disk.remove(&saving.file);
+        }
+        replica.interrupt_slices();
+        let Some(claim) = replica
+            .slicer
+            .as_mut()
+            .and_then(|slicer| slicer.capture(replica.writer.state(), &Base::default()))
+        else {
+            return self.write(name, &replica.whole_record(mark.series.records));
+        };
+        let record = replica.empty_record(mark.series.records);
+        let mark = record.mark;
+        let written = self
+            .begin_saving(name, claim, record)
+            .and_then(|saving| self.write_slices(name, replica, saving, u64::MAX));
+        self.note_written(name, mark, written)
+    }
+
+    fn begin_saving(&mut self, name: &str, claim: Claim, record: Record) -> io::Result<Saving> {
+        let (log, writer) = (self.last_log(), Writer::new(Kind::Snapshot));
+        let file = format!("{}.{log}{TEMPORARY}", escaped(name));
+        self.disk.replace(&file, &writer.head())?;
+        Ok(Saving { claim, log, file, writer, record: Some(record.bytes), synced: 0 })
+    }
+
+    /// Writes slices. After an error the temporary file is gone, and the snapshot is still due.
+    fn write_slices<D: Replicated>(
+        &mut self,
+        name: &str,
+        replica: &mut Replica<D>,
+        mut saving: Saving,
+        min_bytes: u64,
+    ) -> io::Result<()> {
+        let is_whole = min_bytes == u64::MAX;
+        match self.try_write_slices(replica, &mut saving, min_bytes) {
+            Ok(true) => {
+                let file = format!("{}.{}{SNAPSHOT}", escaped(name), saving.log);
+                self.install(name, &file, saving.writer.len, is_whole, |disk| {
+                    disk.rename(&saving.file, &file)
+                })
+            }
+            Ok(false) => {
+                self.due.insert(name.into(), Some(saving));
+                Ok(())
+            }
+            Err(error) => {
+                // On a full disk, the log needs the room.
+                _ = self.disk.remove(&saving.file);
+                Err(error)
+            }
+        }
+    }
+
+    /// Returns true once the file is complete and durable.
+    fn try_write_slices<D: Replicated>(
+        &mut self,
+        replica: &mut Replica<D>,
+        saving: &mut Saving,
+        min_bytes: u64,
+    ) -> io::Result<bool> {
+        let (mut done, Replica { slicer, writer, .. }) = (0, replica);
+        while let Some(captured) =
+            slicer.as_mut().and_then(|slicer| slicer.next_slice(writer.state(), &saving.claim))
+        {
+            let (at, mut bytes, facts) = (saving.writer.len, Vec::new(), &captured.slice.facts);
+            if let Some(record) = saving.record.take() {
+                saving.writer.write(&[&record, &[WHOLE], facts], &mut bytes);
+                saving.writer.write(&[&frames::number(self.disk.now())], &mut bytes);
+            } else if !facts.is_empty() {
+                saving.writer.write(&[facts], &mut bytes);
+            }
+            let syncs = saving.writer.len - saving.synced > SYNC_BYTES;
+            self.disk.write_at(&saving.file, at, &bytes, syncs)?;
+            saving.synced = if syncs { saving.writer.len } else { saving.synced };
+            if captured.slice.is_last() {
+                return self.disk.write_at(&saving.file, 0, &saving.writer.head(), true).map(|()| true);
+            }
+            done += if bytes.is_empty() { EMPTY_SLICE_BYTES } else { bytes.len() as u64 };
+            // The first slice has no facts. A small state is written with the second.
+            if at > frames::EMPTY && done >= min_bytes && !captured.is_behind {
+                break;
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// Returns the record of a snapshot with the facts of its slices; `None` if one is malformed.
+pub(super) fn whole_record<'a, D: Replicated>(
+    record: &[u8],
+    mut slices: impl ExactSizeIterator<Item = &'a [u8]>,
+) -> Option<Vec<u8>> {
+    let mut recovery = Recovery::<D>::trusting();
+    // The caller reports a record that cannot be read.
+    if slices.len() == 0 || recovery.replay(record).is_err() {
+        return Some(record.into());
+    }
+    let mut bytes = record.strip_suffix(&*recovery.state().encode())?.to_vec();
+    slices.try_for_each(|slice| recovery.add_slice(slice)).ok()?;
+    recovery.state().encode_into(&mut bytes);
+    Some(bytes)
+}

@@ -1,0 +1,272 @@
+//! The work of a replica on [slices](crate::slices), and the order in which it may be done.
+//!
+//! | to begin | there must be no |
+//! |---|---|
+//! | a capture | merge or settlement, and no complete state that waits for its join |
+//! | staging | other staging, merge or settlement |
+//! | a join | capture |
+//! | a settlement | other work |
+//!
+//! A capture waits for nothing once it has begun, so two replicas that send to each other both finish.
+
+use alloc::sync::{Arc, Weak};
+use alloc::vec::Vec;
+use core::any::Any;
+
+use crate::causality::{Dot, Version};
+use crate::codec::{Codec, Columns, Element};
+use crate::kernel::{Causal, Change, Delta, DotMap, Root};
+use crate::slices::{Base, Capture, Merge, Settlement, Slice, Staged};
+
+/// The backlog of a capture, in slices, from which on writers should wait.
+const MAX_BACKLOG_SLICES: usize = 128;
+/// The time without progress after which a capture or a transfer is given up, in milliseconds; and
+/// the same while other work waits for it.
+pub(crate) const IDLE_TIMEOUT: u64 = 30_000;
+pub(crate) const BLOCKING_TIMEOUT: u64 = 5_000;
+
+/// The right to continue a capture or a staging. The work is dropped with its claim.
+#[derive(Debug)]
+pub(crate) struct Claim(Arc<()>);
+
+impl Claim {
+    fn new() -> (Self, Weak<()>) {
+        let claim = Claim(Arc::new(()));
+        let weak = Arc::downgrade(&claim.0);
+        (claim, weak)
+    }
+
+    /// Returns false once the replica has finished the work, or given it up.
+    pub(crate) fn is_valid(&self) -> bool {
+        Arc::weak_count(&self.0) > 0
+    }
+}
+
+/// The next slice of a capture.
+#[derive(Debug)]
+pub(crate) struct Captured {
+    pub(crate) slice: Slice,
+    /// The live facts that it omits.
+    pub(crate) omitted: Vec<Dot>,
+    /// The number of keys before its end.
+    pub(crate) keys: u64,
+    /// True if more saved facts wait than the next slices can take along.
+    pub(crate) is_behind: bool,
+}
+
+/// The part of [`Slices`] that code for any data calls.
+pub(crate) trait Slicer<T: Root>: Any + Send + Sync {
+    fn is_capturing(&self) -> bool;
+
+    /// Saves the facts that the last transaction has killed, for the captures. Its delta loses them unless
+    /// `keeps_lost` is true.
+    fn written(&mut self, state: &T, delta: &mut T::Delta, keeps_lost: bool);
+
+    /// Prepares for a delta of another replica: merges its places, saves what it kills, and notes its keys.
+    fn prepare(&mut self, state: &mut T, delta: &T::Delta);
+
+    /// Returns true if the places of a delta are merged.
+    fn is_merged(&self, delta: &T::Delta) -> bool;
+
+    /// Returns true if all facts are merged and settled.
+    fn is_finished(&self) -> bool;
+
+    /// Merges and settles all facts.
+    fn finish(&mut self, state: &mut T);
+
+    /// Finishes, and gives up captures and staged slices.
+    fn interrupt(&mut self, state: &mut T);
+
+    /// Begins a settlement. Returns true if it has.
+    fn settle(&mut self, state: &mut T, stable: &Version) -> bool;
+
+    /// Begins to stage slices.
+    fn stage(&mut self, base: &Base) -> Option<Claim>;
+
+    fn is_staging(&self) -> bool;
+
+    /// Begins a capture for a receiver.
+    fn capture(&mut self, state: &T, base: &Base) -> Option<Claim>;
+
+    /// Returns the next slice, unless the capture is over.
+    fn next_slice(&mut self, state: &T, claim: &Claim) -> Option<Captured>;
+}
+
+pub(crate) struct Slices<K, S> {
+    /// The cost of a step.
+    pub(crate) budget: usize,
+    captures: Vec<Running<DotMap<K, S>>>,
+    pub(crate) staged: Option<Claimed<Staged<DotMap<K, S>>>>,
+    pub(crate) merge: Option<Merge<DotMap<K, S>>>,
+    pub(crate) settlement: Option<Settlement>,
+    /// The keys that other replicas have changed, and that are completely merged.
+    pub(crate) merged_keys: Vec<K>,
+    /// Those that still have parts to merge.
+    unfinished_keys: Vec<K>,
+}
+
+type Claimed<T> = (Weak<()>, T);
+
+struct Running<S> {
+    claim: Weak<()>,
+    capture: Capture<S>,
+    /// The time of the first check after the last slice.
+    idle_since: Option<u64>,
+    /// The backlog halfway through the last slice. Writers may fill it again up to there.
+    refill: usize,
+}
+
+impl<K: Element + Ord + Clone, S: Columns> Slices<K, S> {
+    pub(crate) fn new(budget: usize) -> Self {
+        let (captures, merged_keys, unfinished_keys) = Default::default();
+        Slices { budget, captures, staged: None, merge: None, settlement: None, merged_keys, unfinished_keys }
+    }
+
+    /// Returns true if all slices of a state have arrived.
+    pub(crate) fn is_join_due(&self) -> bool {
+        self.staged.as_ref().is_some_and(|(_, staged)| staged.is_complete())
+    }
+
+    pub(crate) fn is_backlogged(&self) -> bool {
+        let max = MAX_BACKLOG_SLICES * self.budget;
+        self.captures.iter().any(|running| running.capture.backlog > running.refill.max(max))
+    }
+
+    /// Records that the receiver of a capture was busy with earlier slices at a time.
+    pub(crate) fn keep_alive(&mut self, claim: &Claim, at: u64) {
+        let running =
+            self.captures.iter_mut().filter(|running| running.claim.as_ptr() == Arc::as_ptr(&claim.0));
+        running.filter_map(|running| running.idle_since.as_mut()).for_each(|since| *since = at.max(*since));
+    }
+
+    /// Drops the work that was abandoned, and the captures whose slices nobody takes.
+    pub(crate) fn expire(&mut self, now: u64) {
+        let timeout =
+            if self.is_backlogged() || self.is_join_due() { BLOCKING_TIMEOUT } else { IDLE_TIMEOUT };
+        self.captures.retain_mut(|Running { claim, idle_since, .. }| {
+            claim.strong_count() > 0 && now.saturating_sub(*idle_since.get_or_insert(now)) < timeout
+        });
+        self.staged.take_if(|(claim, _)| claim.strong_count() == 0);
+    }
+
+    pub(crate) fn finish_merge(&mut self, state: &mut Causal<DotMap<K, S>>) {
+        while self.merge.is_some() {
+            self.merge_part(state, 0);
+        }
+    }
+
+    /// Merges a part of the state that was joined, or the beginning of that part.
+    pub(crate) fn merge_part(&mut self, state: &mut Causal<DotMap<K, S>>, at: usize) {
+        let Some(merge) = &mut self.merge else { return };
+        let mut encoded = Vec::new();
+        merge.step(state, at, self.budget, Some(&mut encoded));
+        let mut keys: Vec<K> = encoded.iter().filter_map(|key| K::decode(key).ok()).collect();
+        // Only the keys at the ends of the range can have facts in other parts.
+        let ends = [keys.pop(), (!keys.is_empty()).then(|| keys.remove(0))];
+        for key in ends.into_iter().flatten() {
+            if !self.unfinished_keys.contains(&key) {
+                self.unfinished_keys.push(key);
+            }
+        }
+        self.merged_keys.extend(self.unfinished_keys.extract_if(.., |key| merge.part_of(key).is_none()));
+        self.merged_keys.append(&mut keys);
+        if merge.is_done() {
+            self.settlement = merge.settlement(state);
+            self.merge = None;
+        }
+    }
+}
+
+impl<K, S> Slicer<Causal<DotMap<K, S>>> for Slices<K, S>
+where
+    K: Element + Ord + Clone + Send + Sync + 'static,
+    S: Columns + Send + Sync + 'static,
+{
+    fn is_capturing(&self) -> bool {
+        !self.captures.is_empty()
+    }
+
+    fn written(&mut self, state: &Causal<DotMap<K, S>>, delta: &mut Delta<DotMap<K, S>>, keeps_lost: bool) {
+        self.captures.iter_mut().for_each(|running| running.capture.save(state, delta, true));
+        if !keeps_lost {
+            delta.change.forget();
+        }
+    }
+
+    fn prepare(&mut self, state: &mut Causal<DotMap<K, S>>, delta: &Delta<DotMap<K, S>>) {
+        if !self.is_merged(delta) {
+            self.finish_merge(state);
+        }
+        self.captures.iter_mut().for_each(|running| running.capture.save(state, delta, false));
+        self.merged_keys.extend(delta.change.iter().map(|(key, _)| key.clone()));
+    }
+
+    fn is_merged(&self, delta: &Delta<DotMap<K, S>>) -> bool {
+        self.merge
+            .as_ref()
+            .is_none_or(|merge| delta.change.iter().all(|(key, _)| merge.part_of(key).is_none()))
+    }
+
+    fn is_finished(&self) -> bool {
+        self.merge.is_none() && self.settlement.is_none()
+    }
+
+    fn finish(&mut self, state: &mut Causal<DotMap<K, S>>) {
+        self.finish_merge(state);
+        self.settlement.take().into_iter().for_each(|mut settlement| _ = settlement.step(state, usize::MAX));
+    }
+
+    fn interrupt(&mut self, state: &mut Causal<DotMap<K, S>>) {
+        self.finish(state);
+        self.captures.clear();
+        self.staged = None;
+    }
+
+    fn settle(&mut self, state: &mut Causal<DotMap<K, S>>, stable: &Version) -> bool {
+        if !self.is_finished() || self.is_capturing() || self.is_staging() {
+            return false;
+        }
+        self.settlement = state.advance_horizon(stable).map(Settlement::since);
+        self.settlement.is_some()
+    }
+
+    fn stage(&mut self, base: &Base) -> Option<Claim> {
+        if !self.is_finished() || self.is_staging() {
+            return None;
+        }
+        let (claim, weak) = Claim::new();
+        self.staged = Some((weak, Staged::new(base.clone())));
+        Some(claim)
+    }
+
+    fn is_staging(&self) -> bool {
+        self.staged.as_ref().is_some_and(|(claim, _)| claim.strong_count() > 0)
+    }
+
+    fn capture(&mut self, state: &Causal<DotMap<K, S>>, base: &Base) -> Option<Claim> {
+        if !self.is_finished() || self.is_join_due() {
+            return None;
+        }
+        let (claim, weak) = Claim::new();
+        self.captures.push(Running {
+            claim: weak,
+            capture: Capture::new(state, base),
+            idle_since: None,
+            refill: 0,
+        });
+        Some(claim)
+    }
+
+    fn next_slice(&mut self, state: &Causal<DotMap<K, S>>, claim: &Claim) -> Option<Captured> {
+        let at = self.captures.iter().position(|running| running.claim.as_ptr() == Arc::as_ptr(&claim.0))?;
+        let Running { capture, idle_since, refill, .. } = &mut self.captures[at];
+        let before = capture.backlog;
+        let (slice, omitted) = capture.next_slice(state, self.budget);
+        let (keys, is_behind) = (capture.keys, capture.backlog / (MAX_BACKLOG_SLICES / 4) > self.budget);
+        (*idle_since, *refill) = (None, before.midpoint(capture.backlog));
+        if slice.is_last() {
+            self.captures.remove(at);
+        }
+        Some(Captured { slice, omitted, keys, is_behind })
+    }
+}

@@ -1,0 +1,102 @@
+//! The state at one version, slice by slice, while the replica goes on writing (copy-on-write).
+//!
+//! ```text
+//! store    a b c d | e . g . i j      facts of later events are passed over
+//! saved            |   f   h          facts that were killed ahead of the cursor
+//!               cursor
+//! ```
+//!
+//! Each fact of the version is sent once, so no writer can outrun the cursor. The replica must not
+//! settle or join meanwhile, because that changes facts without a delta.
+
+use alloc::vec::Vec;
+
+use super::{Base, Omitted, Slice, add, remove};
+use crate::causality::Dot;
+use crate::codec::range::{Copying, Path, Range};
+use crate::codec::{Codec, Columns};
+use crate::kernel::{Causal, Delta};
+
+/// The saved facts get slices of their own while they would fill more than this many.
+const MAX_SAVED_SLICES: usize = 4;
+
+pub(crate) struct Capture<S> {
+    /// The context at the start, without facts.
+    context: Causal<S>,
+    omitted: Omitted,
+    /// The start of the next range; `None` before the first slice.
+    cursor: Option<Path>,
+    saved: S,
+    /// The cost of copying the saved facts.
+    pub(crate) backlog: usize,
+    /// The number of keys of the root that the cursor has passed.
+    pub(crate) keys: u64,
+}
+
+impl<S: Columns> Capture<S> {
+    pub(crate) fn new(state: &Causal<S>, base: &Base) -> Self {
+        let (context, omitted) = (state.with_store(S::default()), Omitted::new(base, state));
+        Capture { context, omitted, cursor: None, saved: S::default(), backlog: 0, keys: 0 }
+    }
+
+    /// Saves the facts that a delta kills: see [`Causal::killed_by`].
+    pub(crate) fn save(&mut self, state: &Causal<S>, delta: &Delta<S>, is_written: bool) {
+        let killed = state.killed_by(delta, is_written);
+        if killed.is_empty() {
+            return;
+        }
+        let mut is_captured = |dot, _| self.context.version().contains(dot);
+        let ahead = Range { from: self.cursor.as_deref().unwrap_or_default(), to: &[] };
+        let mut walk = Copying::new(state.names(), usize::MAX, &mut is_captured);
+        let facts = killed.copy_range(ahead, &mut walk);
+        if !facts.is_empty() {
+            self.backlog += walk.cost;
+            add(&mut self.saved, facts, state.names());
+        }
+    }
+
+    /// Returns the next slice, and the dots of the live facts that it omits.
+    pub(crate) fn next_slice(&mut self, state: &Causal<S>, budget: usize) -> (Slice, Vec<Dot>) {
+        let Some(from) = self.cursor.replace(Path::new()) else {
+            return (Slice { facts: self.context.encode(), ..Slice::default() }, Vec::new());
+        };
+        let (names, mut all) = (state.names(), |_, _| true);
+        let mut walk = Copying::new(names, budget, &mut all);
+        let saved = self.saved.copy_range(Range::ALL, &mut walk);
+        let (mut cost, mut end) = (walk.cost, walk.into_stop().unwrap_or_default());
+        if self.backlog > MAX_SAVED_SLICES * budget {
+            self.drop_saved(state, &end, cost);
+            self.cursor = Some(from);
+            return (Slice { facts: self.encode(saved), ..Slice::default() }, Vec::new());
+        }
+        let mut omitted = Vec::new();
+        let mut select = |dot, is_combined| {
+            let is_omitted = self.omitted.has(dot, is_combined);
+            omitted.extend(is_omitted.then_some(dot));
+            !is_omitted && self.context.version().contains(dot)
+        };
+        let mut walk = Copying::new(names, budget, &mut select);
+        let mut facts = state.copy_range(Range { from: &from, to: &end }, &mut walk);
+        self.keys += walk.keys;
+        end = walk.into_stop().unwrap_or(end);
+        // The saved facts are compared with those of the receiver as if they were still in the store.
+        let mut walk = Copying::new(names, usize::MAX, &mut select);
+        add(&mut facts, saved.copy_range(Range { from: &[], to: &end }, &mut walk), names);
+        cost = walk.cost;
+        self.drop_saved(state, &end, cost);
+        self.cursor = Some(end.clone());
+        // A sweep saves facts that it may leave alive.
+        omitted.sort_unstable();
+        omitted.dedup();
+        (Slice { facts: self.encode(facts), end: Some(end), omitted: None }, omitted)
+    }
+
+    fn drop_saved(&mut self, state: &Causal<S>, end: &Path, cost: usize) {
+        remove(&mut self.saved, state.names(), Range { from: &[], to: end });
+        self.backlog = if self.saved.is_empty() { 0 } else { self.backlog.saturating_sub(cost) };
+    }
+
+    fn encode(&self, facts: S) -> Vec<u8> {
+        if facts.is_empty() { Vec::new() } else { self.context.with_store(facts).encode() }
+    }
+}

@@ -1,0 +1,195 @@
+//! The join with a state that arrives in slices.
+//!
+//! ```text
+//! stage    slices wait in encoded form; readers see nothing of them, and the replica goes on writing
+//! join     after the last slice, the two contexts are joined in one step
+//! merge    the ranges are merged in any order, with both contexts as they were before that step
+//! ```
+//!
+//! A range must be merged before it is read or written. Then readers see the whole join or none of it.
+
+use alloc::collections::VecDeque;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use super::{Base, Omitted, Settlement, Slice, add, copy, decode, end_within, hash, remove};
+use crate::causality::Version;
+use crate::codec::range::{Changing, Copying, Path, Range, Rule};
+use crate::codec::{Columns, DecodeError, DecodeErrorKind, Element};
+use crate::kernel::{Causal, DotMap, Full};
+
+/// The slices of a state that have arrived.
+pub(crate) struct Staged<S> {
+    base: Base,
+    /// The sender's context, with the facts that have no range yet; `None` before the first slice.
+    theirs: Option<Causal<S>>,
+    parts: Vec<Part>,
+    /// The end of the last range.
+    cursor: Path,
+    is_complete: bool,
+}
+
+/// A range that is to be merged.
+struct Part {
+    from: Path,
+    to: Path,
+    facts: Vec<u8>,
+    omitted: Option<Version>,
+    /// True if both sides had the same facts here when they were compared.
+    is_equal: bool,
+}
+
+/// The comparison of the omitted facts of one range with those of the receiver.
+#[derive(Debug, Default)]
+pub(crate) struct Comparison {
+    /// The position in the range; at its end, the start of the next one.
+    pub(crate) cursor: Path,
+    /// The digest of the receiver's facts that the sender would omit.
+    pub(crate) digest: u64,
+    /// True if the receiver has other facts that the sender knows.
+    pub(crate) has_others: bool,
+}
+
+impl<S: Columns> Staged<S> {
+    pub(crate) fn new(base: Base) -> Self {
+        Staged { base, theirs: None, parts: Vec::new(), cursor: Path::new(), is_complete: false }
+    }
+
+    pub(crate) fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+
+    /// Returns the start of the next range.
+    pub(crate) fn cursor(&self) -> &Path {
+        &self.cursor
+    }
+
+    /// Compares the next facts before `end`. Returns true if they were the last ones.
+    pub(crate) fn compare(
+        &self,
+        state: &Causal<S>,
+        comparison: &mut Comparison,
+        (end, salt): (&Path, u64),
+        budget: usize,
+    ) -> bool {
+        let Some(theirs) = &self.theirs else { return true };
+        let (omitted, Comparison { cursor, digest, has_others }) =
+            (Omitted::new(&self.base, theirs), comparison);
+        let mut visit = |dot, is_combined| {
+            if omitted.has(dot, is_combined) {
+                *digest = digest.wrapping_add(hash(dot, salt));
+            } else {
+                *has_others |= theirs.version().contains(dot) || theirs.ahead().contains(dot);
+            }
+            false
+        };
+        let mut walk = Copying::new(state.names(), budget, &mut visit);
+        state.copy_range(Range { from: cursor, to: end }, &mut walk);
+        let stop = walk.into_stop();
+        let is_done = stop.is_none();
+        *cursor = stop.unwrap_or_else(|| end.clone());
+        is_done
+    }
+
+    /// Adds the next slice. Its facts are decoded now, because nothing may fail after the join.
+    pub(crate) fn add(&mut self, slice: Slice, is_equal: bool) -> Result<(), DecodeError> {
+        if self.is_complete || self.theirs.is_none() && (slice.end.is_some() || slice.facts.is_empty()) {
+            return Err(DecodeError { at: 0, kind: DecodeErrorKind::Value("the next slice") });
+        }
+        let decoded =
+            (!slice.facts.is_empty()).then(|| decode(&slice.facts, self.theirs.as_ref())).transpose()?;
+        self.is_complete = slice.is_last();
+        match (slice.end, &mut self.theirs) {
+            (Some(to), _) => {
+                let from = core::mem::replace(&mut self.cursor, to.clone());
+                self.parts.push(Part { from, to, facts: slice.facts, omitted: slice.omitted, is_equal });
+            }
+            (None, None) => self.theirs = decoded,
+            (None, Some(theirs)) => {
+                let (store, names) = theirs.store_mut();
+                decoded.into_iter().for_each(|early| add(store, early.into_store(), names));
+            }
+        }
+        Ok(())
+    }
+
+    /// Joins the contexts, once the last slice was added.
+    pub(crate) fn join(self, state: &mut Causal<S>) -> Result<Merge<S>, Full> {
+        let (base, parts, theirs) = (self.base, self.parts, self.theirs.unwrap_or_default());
+        let before = state.join_context(&theirs)?;
+        // Events of the sender's version that have come by another way may be in any range.
+        let since = before.version().difference(&base.version);
+        let are_comparisons_valid =
+            theirs.is_empty() && !since.intersects(theirs.version()) && !since.intersects(theirs.ahead());
+        let parts = parts.into_iter().filter(|part| !(part.is_equal && are_comparisons_valid)).collect();
+        Ok(Merge { omitted: Omitted::new(&base, &theirs), before, theirs, parts })
+    }
+}
+
+/// A join whose contexts are joined, and whose facts are still to be merged.
+pub(crate) struct Merge<S> {
+    /// The context of this side before the join.
+    before: Causal<S>,
+    /// The sender's context, with the facts that are in no part.
+    theirs: Causal<S>,
+    omitted: Omitted,
+    parts: VecDeque<Part>,
+}
+
+impl<S: Columns> Merge<S> {
+    pub(crate) fn is_done(&self) -> bool {
+        self.parts.is_empty()
+    }
+
+    /// Merges a part, or its beginning, and appends the encoded keys of the root that have changed.
+    pub(crate) fn step(
+        &mut self,
+        state: &mut Causal<S>,
+        at: usize,
+        budget: usize,
+        keys: Option<&mut Vec<Vec<u8>>>,
+    ) {
+        let Some(part) = self.parts.get_mut(at) else { return };
+        let facts = core::mem::take(&mut part.facts);
+        let mut facts = decode::<S>(&facts, None).map(Causal::into_store).unwrap_or_default();
+        let ((store, names), (early, their_names)) = (state.store_mut(), self.theirs.store_mut());
+        // A range with few facts of the sender may have millions here.
+        let end = end_within(store, names, Range { from: &part.from, to: &part.to }, 2 * budget);
+        let end = end_within(early, their_names, Range { from: &part.from, to: &end }, 2 * budget);
+        let range = Range { from: &part.from, to: &end };
+        if end != part.to {
+            add(early, core::mem::take(&mut facts), their_names);
+        }
+        add(&mut facts, copy(early, their_names, range), their_names);
+        remove(early, their_names, range);
+        let is_omitted = |dot, is_combined| {
+            self.omitted.has(dot, is_combined) && part.omitted.as_ref().is_none_or(|live| live.contains(dot))
+        };
+        let merging = self.before.merging(&self.theirs);
+        let rule =
+            if self.before.version().is_empty() { Rule::Add } else { Rule::Join(&merging, &is_omitted) };
+        store.merge_range(facts, range, &mut Changing::new(names, rule, keys));
+        if end == part.to {
+            self.parts.remove(at);
+        } else {
+            part.from = end;
+        }
+    }
+
+    /// Returns the work that is left after the last part. Each side may have settled a part of a
+    /// remove-wins place, which can be dropped now.
+    pub(crate) fn settlement(&self, state: &Causal<S>) -> Option<Settlement> {
+        let differ = self.before.horizon() != self.theirs.horizon() && !self.before.version().is_empty();
+        differ.then(|| Settlement::since(Arc::new(state.horizon().clone())))
+    }
+}
+
+impl<K: Element + Ord, S> Merge<DotMap<K, S>> {
+    /// Returns the first part that may have facts of a key.
+    pub(crate) fn part_of(&self, key: &K) -> Option<usize> {
+        let bounds = |part: &Part| Range { from: &part.from, to: &part.to }.bounds::<K>();
+        let at = self.parts.partition_point(|part| matches!(bounds(part), [_, Some(last)] if last < *key));
+        let [first, _] = bounds(self.parts.get(at)?);
+        first.is_none_or(|first| first <= *key).then_some(at)
+    }
+}

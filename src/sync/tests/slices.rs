@@ -1,0 +1,465 @@
+//! Replicas with slices in random schedules. The oracle applies the deltas of a version to an empty
+//! state, as a plain join would have it.
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use crate::kernel::{Boxed, DotMap};
+use crate::persist::folder::Keep;
+use crate::replica::LogBounds;
+use crate::sim::SimulatedDisk;
+use crate::sync::hash::mix;
+use crate::sync::{Config, Link, PeerName, Snapshot, Transport};
+use crate::{
+    Causal, Counter, Crdt, Delta, EditError, Folder, LwwRegister, Map, OrSet, Replica, RwSet, Text, Version,
+    record,
+};
+
+record! {
+    /// The fields are not declared in the order of their names.
+    #[derive(Debug, Codec)]
+    struct Value {
+        text: LwwRegister<String>,
+        visits: Counter,
+        members: Boxed<OrSet<u8>>,
+        scores: Map<u8, Counter>,
+        banned: RwSet<u8>,
+    }
+}
+
+type Keys = DotMap<u16, Value>;
+
+type Frames = VecDeque<Vec<u8>>;
+
+const NODES: usize = 3;
+
+struct Node {
+    replica: Replica<Keys>,
+    disk: SimulatedDisk,
+    folder: Folder,
+    /// A snapshot that is being read, its slices so far, and the state at its start.
+    snapshot: Option<(Snapshot, Vec<Vec<u8>>, Causal<Keys>)>,
+}
+
+struct World {
+    seed: u64,
+    now: u64,
+    keys: u16,
+    slice_bytes: usize,
+    log: usize,
+    nodes: Vec<Node>,
+    /// The link of one node to another, and the frames that it has sent.
+    links: BTreeMap<(usize, usize), (Link<Keys>, Frames)>,
+    /// All deltas in the order of their writes, and the events of the combined ones.
+    deltas: Vec<Delta<Keys>>,
+    batches: Vec<Version>,
+    /// The number of reads during a merge, of snapshots in slices, and of the bytes of frames.
+    merging_reads: usize,
+    saves: usize,
+    bytes: usize,
+}
+
+fn connect(to: usize, session: u32) -> Link<Keys> {
+    let config =
+        Config { transport: Transport::Ordered, max_frame: 500, max_work_rate: 1 << 40, ..Config::default() };
+    Link::new(session, config).authenticated_as(PeerName::from_u128(to as u128))
+}
+
+fn reading(keys: &Keys, key: u16) -> String {
+    let Some(Value { text, visits, members, scores, banned }) = keys.get(&key) else {
+        return "(None, 0, [], [], [])".into();
+    };
+    let members: Vec<_> = members.get().into_iter().flat_map(OrSet::iter).collect();
+    let scores: Vec<_> = scores.iter().map(|(name, score)| (name, score.get())).collect();
+    alloc::format!("{:?}", (text.get(), visits.get(), members, scores, banned.iter().collect::<Vec<_>>()))
+}
+
+impl World {
+    fn new(seed: u64) -> Self {
+        let (nodes, links, deltas, batches) = Default::default();
+        let mut world = World {
+            seed,
+            now: 0,
+            keys: 0,
+            slice_bytes: 0,
+            log: 0,
+            nodes,
+            links,
+            deltas,
+            batches,
+            merging_reads: 0,
+            saves: 0,
+            bytes: 0,
+        };
+        world.keys = [3, 12, 40][world.draw(3)];
+        world.slice_bytes = [1, 200, 1_000][world.draw(3)];
+        world.log = [0, 4, 30][world.draw(3)];
+        world.nodes = (0..NODES).map(|_| world.open(SimulatedDisk::default())).collect();
+        world
+    }
+
+    fn draw(&mut self, below: usize) -> usize {
+        self.seed = mix(self.seed);
+        usize::try_from(self.seed % below as u64).unwrap()
+    }
+
+    fn byte(&mut self, below: usize) -> u8 {
+        self.draw(below).try_into().unwrap()
+    }
+
+    fn open(&mut self, disk: SimulatedDisk) -> Node {
+        let mut folder = Folder::open_simulated(&disk).unwrap();
+        folder.set_least(1_000);
+        let seed = core::sync::atomic::AtomicU64::new(self.draw(usize::MAX) as u64);
+        let ids = move || {
+            crate::ReplicaId::from_u128(mix(seed.fetch_add(1, core::sync::atomic::Ordering::Relaxed)).into())
+        };
+        let mut replica: Replica<Keys> = folder.recover_with_ids("keys", ids).unwrap();
+        replica.use_slices(self.slice_bytes);
+        replica.keep_log(LogBounds { entries: self.log, ..LogBounds::default() });
+        Node { replica, disk, folder, snapshot: None }
+    }
+
+    fn oracle(&self, of: &Causal<Keys>) -> Causal<Keys> {
+        let mut state = Causal::<Keys>::default();
+        self.deltas.iter().for_each(|delta| _ = state.apply(delta.only(of.version())));
+        state.settle(of.horizon());
+        state
+    }
+
+    /// Writes to a few keys, in transactions that are combined.
+    fn write(&mut self, at: usize) {
+        let (start, mut events) = (self.nodes[at].replica.log_position(), Version::new());
+        for _ in 0..=self.draw(3) {
+            let (key, kind, n) = (u16::from(self.byte(self.keys.into())), self.draw(12), self.byte(6));
+            let replica = &mut self.nodes[at].replica;
+            while !replica.merge_key(&key) {}
+            let commit = replica.edit_at(self.now, |keys| {
+                let mut value = keys.entry(key);
+                match kind {
+                    0 | 1 => value.text.set(n.to_string().repeat(n.into())),
+                    2 | 3 => value.visits.add(n.into()),
+                    4 => value.visits.reset(),
+                    5 => value.members.edit(|members| members.extend(n..n * 3)),
+                    6 => _ = value.members.edit(|members| members.remove(&n)),
+                    7 => value.scores.entry(n % 2).add(1),
+                    8 => _ = value.scores.remove(&(n % 2)),
+                    9 => _ = value.banned.insert(n % 2),
+                    10 => _ = value.banned.remove(n % 2),
+                    _ => _ = keys.remove(&key),
+                }
+            });
+            events.union(commit.events());
+            self.deltas.push(commit.delta);
+        }
+        self.nodes[at].replica.combine_since(start);
+        self.batches.push(events);
+    }
+
+    fn read(&mut self, at: usize) {
+        let key = u16::from(self.byte(self.keys.into()));
+        let replica = &mut self.nodes[at].replica;
+        self.merging_reads += usize::from(!replica.is_merged(&key));
+        while !replica.merge_key(&key) {}
+        let state = self.nodes[at].replica.state();
+        assert_eq!(reading(state, key), reading(&self.oracle(state), key), "key {key}");
+        let is_whole = |batch: &Version| state.version().covers(batch) || !state.version().intersects(batch);
+        assert!(self.batches.iter().all(is_whole), "a part of a batch");
+    }
+
+    fn store(&mut self, at: usize) -> bool {
+        let Node { replica, folder, .. } = &mut self.nodes[at];
+        self.saves += usize::from(folder.is_saving());
+        folder.store("keys", replica).is_ok()
+    }
+
+    fn cut(&mut self, a: usize, b: usize) {
+        [(a, b), (b, a)].iter().for_each(|pair| drop(self.links.remove(pair)));
+    }
+
+    /// Sends the frames that are due, and delivers at most `frames`.
+    fn talk(&mut self, from: usize, to: usize, frames: usize) {
+        for (a, b) in [(from, to), (to, from)] {
+            let session = u32::try_from(self.draw(1 << 30)).unwrap();
+            self.links.entry((a, b)).or_insert_with(|| (connect(b, session), VecDeque::new()));
+        }
+        let (link, sent) = self.links.get_mut(&(from, to)).unwrap();
+        sent.extend(core::iter::from_fn(|| link.poll_frame(&mut self.nodes[from].replica, self.now)));
+        // Some schedules hold back frames during a merge, and others let a delta complete it.
+        let waits = self.nodes[to].replica.is_merging() && self.log != 4;
+        let arrived: Vec<_> = sent.drain(..if waits { 0 } else { frames.min(sent.len()) }).collect();
+        for frame in arrived {
+            self.bytes += frame.len();
+            let link = &mut self.links.get_mut(&(to, from)).unwrap().0;
+            link.handle_frame(&mut self.nodes[to].replica, self.now, &frame).unwrap();
+        }
+    }
+
+    fn settle(&mut self, at: usize) {
+        let is_stored = (0..NODES).all(|at| self.store(at));
+        let versions: Vec<_> = self.nodes.iter().map(|node| node.replica.version().clone()).collect();
+        if is_stored && versions.iter().all(|version| versions[at].covers(version)) {
+            let stable = versions.iter().fold(versions[at].clone(), |all, version| all.intersection(version));
+            self.nodes[at].replica.settle(&stable);
+        }
+    }
+
+    fn crash(&mut self, at: usize) {
+        let keeps = self.draw(200);
+        let disk = self.nodes[at].disk.crash(|_| keeps * keeps);
+        self.nodes[at] = self.open(disk);
+        (0..NODES).for_each(|other| self.cut(at, other));
+        let mut known = Version::new();
+        self.nodes.iter().for_each(|node| _ = known.union(node.replica.version()));
+        self.deltas.retain(|delta| known.covers(delta.events()));
+        self.batches.retain(|batch| known.intersects(batch));
+        let state = self.nodes[at].replica.state();
+        assert_eq!(*state, self.oracle(state), "after a crash");
+    }
+
+    /// Reads the next slice of a snapshot, which must end as the state that it began with.
+    fn back_up(&mut self, at: usize) {
+        let Node { replica, snapshot, .. } = &mut self.nodes[at];
+        let Some((running, slices, state)) = snapshot else {
+            *snapshot = replica.snapshot().map(|new| (new, Vec::new(), replica.state().clone()));
+            return;
+        };
+        match replica.next_slice(running) {
+            Some(slice) => return slices.push(slice),
+            None if running.is_done() => assert_eq!(Causal::from_slices(slices).unwrap(), *state),
+            None => {}
+        }
+        *snapshot = None;
+    }
+
+    fn step(&mut self, is_apart: bool) {
+        let at = self.draw(NODES);
+        let other = (at + 1 + self.draw(NODES - 1)) % NODES;
+        self.now += 2;
+        match self.draw(1_000) {
+            0..80 => self.write(at),
+            80..100 => self.read(at),
+            100..250 => drop(self.store(at)),
+            250..550 if !(is_apart && at * other == 0) => {
+                let frames = 1 + self.draw(30);
+                self.talk(at, other, frames);
+                // Merges are short, so the other reads rarely meet one.
+                if self.nodes[other].replica.is_merging() {
+                    self.read(other);
+                }
+            }
+            550..920 => (0..=self.draw(8)).for_each(|_| self.nodes[at].replica.work(self.now)),
+            920..950 => self.settle(at),
+            950..990 if self.nodes[at].snapshot.is_some() || self.draw(20) == 0 => {
+                (0..4).for_each(|_| self.back_up(at))
+            }
+            990..996 => self.cut(at, other),
+            996 | 997 => self.crash(at),
+            998 => {
+                let operations = self.byte(6).into();
+                self.nodes[at].disk.fail_in(operations);
+            }
+            _ => {}
+        }
+    }
+
+    /// Runs without faults until all replicas are equal and idle.
+    fn converge(&mut self) {
+        self.nodes.iter_mut().for_each(|node| node.snapshot = None);
+        for _ in 0..5_000 {
+            self.now += 20;
+            for at in 0..NODES {
+                (0..50).for_each(|_| self.nodes[at].replica.work(self.now));
+                self.store(at);
+                (0..NODES).filter(|other| *other != at).for_each(|other| self.talk(at, other, usize::MAX));
+            }
+            let is_done = |node: &Node| {
+                !node.replica.has_work() && node.replica.version() == self.nodes[0].replica.version()
+            };
+            if self.nodes.iter().all(is_done) {
+                return self
+                    .nodes
+                    .iter()
+                    .for_each(|node| assert_eq!(*node.replica.state(), self.oracle(node.replica.state())));
+            }
+        }
+        panic!("the replicas do not converge");
+    }
+
+    /// Returns replicas without logs, of which the first has some keys with a text.
+    fn with_keys(keys: u16) -> Self {
+        let mut world = World::new(0);
+        (world.slice_bytes, world.log) = (4_000, 0);
+        world.nodes = (0..NODES).map(|_| world.open(SimulatedDisk::default())).collect();
+        world.fill(0..keys, "a");
+        world
+    }
+
+    fn fill(&mut self, keys: impl Iterator<Item = u16>, text: &str) {
+        let commit = self.nodes[0]
+            .replica
+            .edit_at(1, |all| keys.for_each(|key| all.entry(key).text.set(text.repeat(100))));
+        self.deltas.push(commit.delta);
+        assert!(self.store(0));
+    }
+
+    /// Lets the first two replicas talk and work once.
+    fn turn(&mut self) {
+        for at in 0..2 {
+            // The receiver needs two steps for a slice.
+            (0..=2 * at).for_each(|_| self.nodes[at].replica.work(self.now));
+            self.store(at);
+            self.talk(at, 1 - at, usize::MAX);
+        }
+    }
+}
+
+/// `REJOIN_CASES` sets the number of schedules.
+#[test]
+fn transfers_snapshots_and_settlings_in_slices_equal_the_plain_ones() {
+    let cases = std::env::var("REJOIN_CASES").map_or(4, |cases| cases.parse().unwrap());
+    let (mut merging_reads, mut saves) = (0, 0);
+    for seed in 0..cases {
+        std::println!("seed {seed}");
+        let mut world = World::new(seed);
+        for phase in 0..6 {
+            (0..500).for_each(|_| world.step(phase % 3 == 0));
+            if world.draw(3) == 0 {
+                world.converge();
+            }
+        }
+        world.converge();
+        (0..NODES).for_each(|at| world.crash(at));
+        (merging_reads, saves) = (merging_reads + world.merging_reads, saves + world.saves);
+    }
+    assert!(
+        merging_reads > 0 && saves > 0,
+        "{merging_reads} reads during merges, {saves} steps of snapshots"
+    );
+}
+
+#[test]
+fn a_transfer_resumes_after_a_cut_and_a_repair_sends_the_difference() {
+    let mut world = World::with_keys(2_000);
+    let mut progress = Vec::new();
+    while world.nodes[1].replica.len() < 2_000 {
+        world.turn();
+        progress
+            .extend(world.nodes[1].replica.transfers().map(|transfer| (transfer.keys, transfer.total_keys)));
+        if progress.len() % 20 == 19 {
+            world.cut(0, 1);
+            progress.extend(progress.last().copied());
+        }
+    }
+    assert!(progress.is_sorted() && progress.last() == Some(&(2_000, 2_000)), "{progress:?}");
+    let whole = core::mem::take(&mut world.bytes);
+    assert!((200_000..260_000).contains(&whole), "{whole}");
+
+    world.cut(0, 1);
+    world.fill([7, 1_500].into_iter(), "b");
+    while world.nodes[1].replica.state() != world.nodes[0].replica.state() {
+        world.turn();
+    }
+    assert!(world.bytes < whole / 50, "{} of {whole}", world.bytes);
+}
+
+#[test]
+fn writers_that_outrun_a_transfer_are_told_to_wait_and_a_stalled_one_is_given_up() {
+    let mut world = World::with_keys(4_000);
+    while world.nodes[1].replica.transfers().count() == 0 {
+        world.turn();
+    }
+    world.fill(0..4_000, "b");
+    assert!(world.nodes[0].replica.is_backlogged());
+    world.turn();
+    assert!(!world.nodes[0].replica.is_backlogged(), "each slice makes some room");
+    while world.nodes[1].replica.version().is_empty() {
+        world.turn();
+    }
+    let replica = &mut world.nodes[1].replica;
+    assert_eq!(
+        replica.try_edit_at(2, |keys| Ok::<_, ()>(keys.entry(3_999).banned.insert(1))).err(),
+        Some(EditError::Unmerged)
+    );
+    while !replica.merge_key(&3_999) {}
+    assert_eq!(replica.get(&3_999).unwrap().text.get(), Some(&"a".repeat(100)), "the state at the start");
+
+    let mut snapshot = world.nodes[0].replica.snapshot().unwrap();
+    world.fill(0..4_000, "c");
+    let replica = &mut world.nodes[0].replica;
+    [0, 4_999].into_iter().for_each(|now| replica.work(now));
+    assert!(replica.is_backlogged());
+    replica.work(5_000);
+    assert!(!replica.is_backlogged() && replica.next_slice(&mut snapshot).is_none() && !snapshot.is_done());
+}
+
+#[test]
+fn a_complete_transfer_is_dropped_if_its_link_closes_before_the_join() {
+    let mut world = World::with_keys(100);
+    let snapshot = world.nodes[1].replica.snapshot();
+    (0..50).for_each(|_| world.turn());
+    let replica = &world.nodes[1].replica;
+    assert!(replica.version().is_empty() && replica.transfers().all(|transfer| transfer.keys == 100));
+    world.cut(0, 1);
+    drop(snapshot);
+    let replica = &mut world.nodes[1].replica;
+    assert_eq!(replica.transfers().count(), 1);
+    replica.work(0);
+    assert!(replica.version().is_empty() && !replica.has_work());
+}
+
+#[test]
+fn a_merge_reports_each_changed_key_once_it_is_complete() {
+    let mut world = World::with_keys(300);
+    world.nodes[0].replica.edit_at(1, |keys| keys.entry(100).members.edit(|members| members.extend(0..=255)));
+    let mut merged = Vec::new();
+    while merged.len() < 300 {
+        world.turn();
+        for key in world.nodes[1].replica.take_merged_keys() {
+            assert_eq!(reading(&world.nodes[1].replica, key), reading(&world.nodes[0].replica, key));
+            merged.push(key);
+        }
+    }
+    merged.sort_unstable();
+    assert!(merged.into_iter().eq(0..300));
+}
+
+#[test]
+fn the_history_has_the_versions_around_a_transfer_and_a_snapshot() {
+    let mut world = World::with_keys(100);
+    world.nodes[1].folder.keep_history(Keep::Everything).unwrap();
+    while world.nodes[1].replica.len() < 100 {
+        world.turn();
+    }
+    let mut states = Vec::from([world.nodes[1].replica.state().clone()]);
+    for n in 0..200 {
+        world.nodes[1].replica.edit_at(2, |keys| keys.entry(n % 100).text.set("c".repeat(200)));
+        assert!(world.store(1));
+        states.extend((n % 50 == 49).then(|| world.nodes[1].replica.state().clone()));
+    }
+    let history = world.nodes[1].folder.history::<Keys>("keys").unwrap();
+    assert!(
+        world.saves > 0 && states.iter().all(|state| history.at(state.version()).as_ref() == Some(state))
+    );
+}
+
+#[test]
+fn a_peer_without_slices_exchanges_whole_states() {
+    for plain in 0..2 {
+        let mut world = World::with_keys(50);
+        world.nodes[plain].replica.slicer = None;
+        world.nodes[1].replica.edit_at(1, |keys| keys.entry(50).visits.add(1));
+        (0..100).for_each(|_| world.turn());
+        assert!(
+            world.nodes[0].replica.len() == 51
+                && world.nodes[0].replica.state() == world.nodes[1].replica.state()
+        );
+    }
+}
+
+#[test]
+#[should_panic(expected = "cannot be cut into slices")]
+fn a_text_has_no_slices() {
+    Replica::<DotMap<u8, Text>>::new().use_slices(1_000);
+}
