@@ -14,6 +14,8 @@ use super::entry::Blob;
 const SLICE_BYTES: usize = if cfg!(test) { 1 << 10 } else { 256 << 10 };
 /// The number of steps in an iteration, in the background and for waiting requests.
 const STEPS: usize = 3;
+/// The number of facts that a step visits, if it copies none.
+const FACTS_PER_STEP: u64 = SLICE_BYTES as u64 / 64;
 
 /// The maximum size of the log of the writes that a member lacks, in bytes. It has room for the largest
 /// value. A node that has missed more is brought up to date by a transfer.
@@ -28,6 +30,8 @@ pub(super) struct Merging {
     before: Version,
     /// The number of steps that requests may still take in this iteration.
     steps: usize,
+    /// The number of steps of the last settling.
+    settling_steps: u64,
 }
 
 impl Keyspace {
@@ -80,6 +84,8 @@ impl Keyspace {
                 merging.before.clone_from(keys.version());
             }
             merging.steps = STEPS;
+            let is_settling = has_work && !was_merging && keys.transfers().next().is_none();
+            merging.settling_steps += u64::from(is_settling);
             keys.work(uptime);
             if has_work {
                 // A quorum may wait for the version after a join.
@@ -91,6 +97,16 @@ impl Keyspace {
                 self.follow_merge(was_merging);
             }
         }
+    }
+
+    /// Begins to count the facts that a new settling visits.
+    pub(crate) fn count_settling(&mut self) {
+        self.merging.iter_mut().for_each(|merging| merging.settling_steps = 0);
+    }
+
+    /// Estimates how many facts the last settling in slices has visited. One key may have millions.
+    pub(crate) fn settled_facts(&self) -> u64 {
+        self.merging.as_ref().map_or(0, |merging| merging.settling_steps * FACTS_PER_STEP)
     }
 
     /// Merges a key as far as this iteration allows. Returns true if it is merged.

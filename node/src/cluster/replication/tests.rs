@@ -339,6 +339,28 @@ fn the_reports_of_an_older_copy_settle_nothing() {
 }
 
 #[test]
+fn settling_pauses_after_it_has_visited_one_large_key() {
+    let mut side = Side::new("alone", &[]);
+    let members: Vec<_> = (0..10_000_u16).map(u16::to_be_bytes).collect();
+    side.db.keys.add_members(b"set", &members.iter().map(|member| &member[..]).collect::<Vec<_>>()).unwrap();
+    let settles = |side: &mut Side| {
+        (0..MIN_EVENTS).for_each(|_| increment(side, b"n"));
+        let has_begun = side.db.cluster.settle(&mut side.db.keys);
+        while side.db.keys.has_work() {
+            side.db.keys.work(0, false);
+        }
+        has_begun
+    };
+    side.pass_second();
+    assert!(settles(&mut side));
+    side.pass_second();
+    assert!(settles(&mut side));
+    assert!(!settles(&mut side));
+    side.pass_second();
+    assert!(settles(&mut side));
+}
+
+#[test]
 fn different_data_at_equal_versions_is_noticed_until_it_is_overwritten() {
     let mut sides = [Side::new("a", &["b"]), Side::new("b", &["a"])];
     let write = |side: &mut Side, text: &[u8]| side.db.keys.set_string(b"k", StringValue::new(text, NEVER));
