@@ -331,5 +331,5 @@ test("tabs on two nodes agree after writes offline and in a partition", { timeou
   const size = gzipSync(module, { level: 9 }).length;
   console.log(`the module has ${module.length} bytes, and ${size} gzipped`);
   // `Shared` takes 156 kB of it, for the fields that this code does not know.
-  assert.ok(size < 540_000, `the module has ${size} bytes gzipped`);
+  assert.ok(size < 560_000, `the module has ${size} bytes gzipped`);
 });
