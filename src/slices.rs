@@ -17,7 +17,9 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 pub(crate) use self::capture::Capture;
-pub(crate) use self::join::{Comparison, Merge, Staged};
+#[cfg(feature = "sync")]
+pub(crate) use self::join::Comparison;
+pub(crate) use self::join::{Merge, Staged};
 use crate::causality::{Dot, Names, Version};
 use crate::codec::digest::mix;
 use crate::codec::range::{Changing, Copying, Path, Range, Rule};

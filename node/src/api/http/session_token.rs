@@ -286,7 +286,7 @@ mod tests {
         seen.touch(&mut one, &[shard]);
         send(&mut one, &mut other, [CLUSTER]);
         send(&mut one, &mut writer, [CLUSTER]);
-        assert_eq!([one, other, writer].map(|db| seen.is_met(&db, &[shard])), [true, false, true]);
+        assert_eq!([&one, &other, &writer].map(|db| seen.is_met(db, &[shard])), [true, false, true]);
     }
 
     #[test]

@@ -35,7 +35,7 @@ impl Outbox for Queues {
 }
 
 struct Side {
-    db: Db,
+    db: Box<Db>,
     sent: Queues,
 }
 
@@ -59,7 +59,7 @@ impl Side {
         settings.identity.copy_writers = None;
         let mut db = Db::in_memory(Keyspace::new(Sharding::default()), settings);
         db.cluster.register(&mut db.keys);
-        Side { db, sent: Queues::default() }
+        Side { db: Box::new(db), sent: Queues::default() }
     }
 
     fn connect(&mut self, id: NodeId, name: &str, is_incoming: bool) -> Result<Option<End>, Refusal> {
@@ -449,7 +449,7 @@ fn a_restart_does_not_end_a_join() {
             seeds: seeds.clone(),
             periods: *periods,
         };
-        *side = Side { db: Db::in_memory(keys, settings), sent: Queues::default() };
+        *side = Side { db: Box::new(Db::in_memory(keys, settings)), sent: Queues::default() };
         // The breaker of the absent member opens.
         (0..50).for_each(|_| side.iterate());
         side.db.cluster.is_ready()
