@@ -269,7 +269,7 @@ impl<K, V> Default for SortedMap<K, V> {
     }
 }
 
-/// Of equal keys, the first one stays with its value.
+/// The map keeps the first entry of each duplicate key.
 impl<K: Ord, V> FromIterator<(K, V)> for SortedMap<K, V> {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(entries: I) -> Self {
         let mut entries: Vec<_> = entries.into_iter().collect();

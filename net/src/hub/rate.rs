@@ -11,7 +11,7 @@ use crate::runtime::lock;
 /// The time for which a device may exceed its rate without waiting.
 const BURST: Duration = Duration::from_secs(2);
 /// The seconds for which a device is only slowed down, at least.
-const PATIENCE: u64 = 5;
+const GRACE_SECONDS: u64 = 5;
 /// A device waits for this many times the CPU time that it has taken.
 const WORK_FACTOR: u32 = 5;
 
@@ -49,8 +49,8 @@ impl Bucket {
         if self.empty_at < Instant::now() + BURST / 2 {
             self.excess = 0;
         }
-        let patience = options.max_bytes_per_second.saturating_mul(PATIENCE);
-        self.excess > patience.max(options.max_document_bytes.saturating_mul(2))
+        let grace_bytes = options.max_bytes_per_second.saturating_mul(GRACE_SECONDS);
+        self.excess > grace_bytes.max(options.max_document_bytes.saturating_mul(2))
     }
 
     /// Adds a message, and the work for earlier ones. Returns the time to wait before the next message.

@@ -206,7 +206,7 @@ impl Store {
                 .is_some_and(|write| matches!(write.try_recv(), Err(TryRecvError::Empty)))
             {
                 let failure = self.file.health.failure.borrow().clone();
-                return Err(failure.unwrap_or_else(|| Error::storage("a write still waits for the disk")));
+                return Err(failure.unwrap_or_else(|| Error::storage("a write is still pending")));
             }
             in_doubt.remove(name);
         }

@@ -363,7 +363,7 @@ impl Cluster {
         let (Links { all, reported: (reported, report_at), .. }, replica) =
             (&mut self.links, keys.replica(0));
         let is_alone = all.is_empty() && self.members.is_empty();
-        // A report that waits for the disk would arrive late, and the peer would send events twice.
+        // A report that is delayed until the fsync would arrive late, and the peer would send events twice.
         if !keys.uses_slices() || !is_alone && (self.uptime < *report_at || !replica.is_stored()) {
             return;
         }

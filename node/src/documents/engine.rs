@@ -23,7 +23,7 @@ use tokio::time::timeout;
 /// The maximum number of announcements that wait for NATS.
 const MAX_ANNOUNCEMENTS: usize = 1_024;
 /// The longest wait of a request for the stream.
-const PATIENCE: Duration = Duration::from_secs(5);
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) struct Engine {
     slots: Mutex<HashMap<Arc<str>, Slot>>,
@@ -89,13 +89,13 @@ impl Engine {
                 () = self.read(name) => {}
             }
         };
-        _ = timeout(PATIENCE, read).await;
+        _ = timeout(READ_TIMEOUT, read).await;
     }
 
     /// Returns false if the node is still reading the stream's documents for the first time.
     pub(crate) async fn has_all(&self) -> bool {
         let mut states = self.state.subscribe();
-        timeout(PATIENCE, states.wait_for(|state| state.was_compared || state.is_away)).await.is_ok()
+        timeout(READ_TIMEOUT, states.wait_for(|state| state.was_compared || state.is_away)).await.is_ok()
     }
 
     /// Returns once the task of a document has read the stream, or has failed.

@@ -28,7 +28,7 @@ const BYTES_PER_ENTRY: u64 = if cfg!(test) { 4 << 20 } else { 320 };
 pub(super) struct Merging {
     /// The version before the last join.
     before: Version,
-    /// The number of steps that requests may still take in this iteration.
+    /// The remaining budget of merge steps for requests in this iteration.
     steps: usize,
     /// The number of steps of the last settling.
     settling_steps: u64,

@@ -88,7 +88,7 @@ async fn edits_and_presence_pass_through_the_stream_and_an_empty_node_serves_eve
     sees(&mut ben, "tea").await;
     until(|| ben.present::<u32>().len() == 1).await;
 
-    // This is more than NATS takes in one message.
+    // This exceeds the maximum payload of a NATS message.
     let (large, cy) = (noise(1_500_000), place.client("cy", &[p]));
     add(&cy.document("lists/ä. *>").await.unwrap(), &large).await.unwrap();
     published(&one);

@@ -83,8 +83,8 @@ impl Log {
     /// Returns the names of all documents, also of deleted ones.
     pub(crate) async fn names(&self) -> Result<BTreeSet<String>> {
         // The servers sort all subjects for each page of 100,000.
-        let (patience, mut context, mut names) = (10 * TIMEOUT, self.context.clone(), BTreeSet::new());
-        context.set_timeout(patience);
+        let (list_timeout, mut context, mut names) = (10 * TIMEOUT, self.context.clone(), BTreeSet::new());
+        context.set_timeout(list_timeout);
         let read = async {
             let stream = context.get_stream_no_info(&self.stream.cached_info().config.name).await;
             let subjects = stream.map_err(failed)?.info_with_subjects("rejoin.shards.documents.*.*").await;
@@ -95,7 +95,7 @@ impl Log {
             Ok(names)
         };
         // A server that hangs is noticed by the breaker.
-        timeout(10 * patience, read).await.map_err(|_| StreamError::Timeout(10 * patience))?
+        timeout(10 * list_timeout, read).await.map_err(|_| StreamError::Timeout(10 * list_timeout))?
     }
 
     /// Returns the sequence numbers of messages as they are stored, except for parts. Any may be lost.
