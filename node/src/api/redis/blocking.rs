@@ -1,11 +1,10 @@
 //! Requests that [wait for members](crate::db::Db::block) of a key, such as `BLPOP`.
 
-use super::client::{Blocked, Clients, Pending, Session, Step};
+use super::client::{Blocked, Clients, Session};
 use super::commands::{Call, Command, Flags, StreamWait, deliver, find, would_reset};
 use super::error::ErrorReply;
 use super::parser::{borrowed, owned};
 use crate::db::Db;
-use crate::db::request::Progress;
 use crate::error::Error;
 use crate::keyspace::entry::Blob;
 use crate::ticket::Ticket;
@@ -94,12 +93,8 @@ impl Clients {
                 reply.discard(before);
                 reply.error(&ErrorReply::from(Error::RequestTooLarge));
             } else if session.blocked.is_none() {
-                let mut request = session.request(command.shards_of(db.keys.sharding(), &args));
-                if db.confirm(ticket, &mut request) == Progress::Waiting {
-                    let answer = reply.bytes.split_off(before);
-                    session.step =
-                        Some(Step::Request(Box::new(Pending { request, args: Vec::new(), answer })));
-                }
+                let shards = command.shards_of(db.keys.sharding(), &args);
+                session.confirm(db, shards, reply, before);
             }
             db.keys.end_request();
             session.tried = None;

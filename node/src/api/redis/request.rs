@@ -221,12 +221,7 @@ impl Connections {
                     } else {
                         reply.ok()
                     }
-                    let mut request = session.request(smallvec![0]);
-                    if db.confirm(ticket, &mut request) == Progress::Waiting {
-                        let answer = reply.bytes.split_off(before);
-                        session.step =
-                            Some(Step::Request(Box::new(Pending { request, args: Vec::new(), answer })));
-                    }
+                    session.confirm(db, smallvec![0], reply, before);
                 }
                 (step, _) => session.step = step,
             }
@@ -234,6 +229,18 @@ impl Connections {
             self.clients.replied.push(session.slot);
             self.unfinished.push(session.slot);
             self.clients.put(client);
+        }
+    }
+}
+
+impl Session {
+    /// Begins the write quorum of a request that has ended late. Its answer begins at `before` in the reply,
+    /// and is withheld meanwhile.
+    pub(super) fn confirm(&mut self, db: &mut Db, shards: ShardList, reply: &mut Reply, before: usize) {
+        let mut request = self.request(shards);
+        if db.confirm(self.ticket(), &mut request) == Progress::Waiting {
+            let answer = reply.bytes.split_off(before);
+            self.step = Some(Step::Request(Box::new(Pending { request, args: Vec::new(), answer })));
         }
     }
 }

@@ -1,0 +1,51 @@
+use super::*;
+use crate::keyspace::entry::StringValue;
+
+fn shards() -> Keyspace {
+    Keyspace::new(Sharding::SIXTEEN)
+}
+
+#[test]
+fn keys_do_not_count_while_a_flush_removes_them() {
+    let (mut shards, mut other) = (shards(), shards());
+    let put = |shards: &mut Keyspace, n: usize, expires_at| {
+        shards.set_string(&n.to_be_bytes(), StringValue::new(&b"x"[..], expires_at));
+    };
+    let later = shards.now + 100_000;
+    (0..2 * lazy_free::MAX_REMOVED_MEMBERS).for_each(|n| put(&mut shards, n, later));
+    assert!(shards.hide_all(Database::default()));
+    assert_eq!((shards.len(), shards.expiring(Database::default())), (0, 0));
+    put(&mut shards, 1, later);
+    put(&mut other, 2, NEVER);
+    let shard = shards.of(&2_usize.to_be_bytes());
+    let before = shards.watch(shard);
+    shards.all[shard].join_ref(other.all[shard].state());
+    shards.touched(shard, &before);
+    // `DBSIZE` waits until the old value of the key is gone.
+    assert!(shards.must_await_removal(None, false));
+    shards.remove_any();
+    while !shards.flush_some() {
+        assert_eq!(shards.len(), 2);
+    }
+    assert_eq!((shards.len(), shards.expiring(Database::default())), (2, 1));
+}
+
+#[test]
+fn pages_have_every_key_once() {
+    let mut shards = shards();
+    for n in 0..500_u32 {
+        shards.set_string(&n.to_be_bytes(), StringValue::new(&b"x"[..], NEVER));
+    }
+    let (mut found, mut next) = (Vec::new(), Some((0, None)));
+    while let Some(position) = next {
+        let (keys, more) = shards.page(Database::default(), position, 7);
+        found.extend(keys.into_iter().cloned());
+        next = more;
+    }
+    found.sort();
+    assert!(found.iter().map(|key| &**key).eq((0..500_u32).map(u32::to_be_bytes).collect::<Vec<_>>().iter()));
+    assert!(
+        (0..100)
+            .all(|_| shards.random(Database::default()).is_some_and(|key| found.binary_search(key).is_ok()))
+    );
+}
