@@ -8,7 +8,8 @@
 //!
 //! The receiver reports its steps to all peers. Each step is credit for some writes, and lengthens the log
 //! by as much. After the join the peer reads the backlog, and writers get half of what it has read. A peer
-//! that is disconnected or stalled slows nobody.
+//! that is disconnected or stalled slows nobody. Neither does a node without a connection to the receiver
+//! get reports, so its writes do not count against the credit of the node that relays them.
 //!
 //! A node that evicts keeps a backlog for each peer at all times. Its log is short, and a transfer would
 //! take more memory than it may have.
@@ -48,6 +49,8 @@ struct Backlog {
     checkpoints: VecDeque<(Version, u64)>,
     steps: u64,
     credit: u64,
+    /// The weight of the writes in it whose nodes get no reports.
+    unthrottled: u64,
     progress_at: u64,
 }
 
@@ -64,11 +67,23 @@ impl Backpressure {
             _ => _ = self.backlogs.insert(peer, Backlog { steps, ..Backlog::new(keys, now) }),
         }
     }
+
+    /// Handles writes of a peer that may lack a connection to a receiver.
+    pub(super) fn handle_unthrottled(&mut self, writer: NodeId, weight: u64) {
+        let others = self.backlogs.iter_mut().filter(|(peer, backlog)| **peer != writer && backlog.steps > 0);
+        others.for_each(|(_, backlog)| backlog.unthrottled += weight);
+    }
 }
 
 impl Backlog {
     fn new(keys: &Keyspace, now: u64) -> Self {
-        Backlog { checkpoints: [checkpoint(keys)].into(), steps: 0, credit: 0, progress_at: now }
+        Backlog {
+            checkpoints: [checkpoint(keys)].into(),
+            steps: 0,
+            credit: 0,
+            unthrottled: 0,
+            progress_at: now,
+        }
     }
 
     fn start(&self) -> u64 {
@@ -81,6 +96,7 @@ impl Backlog {
         while self.checkpoints.get(1).is_some_and(|(version, _)| peer_version.covers(version)) {
             self.checkpoints.pop_front();
         }
+        self.unthrottled = self.unthrottled.saturating_sub(self.start() - before);
         // Without credit the peer has caught up, so the timeout ends the backpressure.
         if self.start() > before && self.credit > 0 {
             self.credit = self.credit.saturating_sub((self.start() - before) / 2).min(end - self.start());
@@ -117,7 +133,7 @@ impl Cluster {
             let open = self.links.all.values().find(|open| open.peer.id == *peer);
             if let Some(open) = open.filter(|open| backlog.steps > 0 || open.silence < MAX_SILENCE) {
                 backlog.shorten(open.links[0].peer_version(), end, now);
-                limit = limit.min(backlog.start().saturating_add(backlog.credit));
+                limit = limit.min((backlog.start() + backlog.unthrottled).saturating_add(backlog.credit));
             }
         }
         keys.limit_writers(limit, backlogs.values().map(|backlog| backlog.credit).max().unwrap_or(0));

@@ -26,9 +26,14 @@ impl Relays {
         link.hold_relays(if is_meshed { position } else { u64::MAX });
     }
 
+    /// Returns true if the peer has said that it is connected with all members.
+    pub(super) fn is_peer_meshed(&self) -> bool {
+        self.positions.is_some()
+    }
+
     /// Releases the writes so far, since a client of the peer may wait for them.
     pub(super) fn release(&mut self, link: &mut Link<Keys>, position: u64) {
-        self.handle_meshed(link, position, self.positions.is_some());
+        self.handle_meshed(link, position, self.is_peer_meshed());
     }
 
     /// Releases the oldest writes. Returns a message for the peer if `is_meshed` has changed.

@@ -308,7 +308,7 @@ impl Cluster {
             return self.disconnect(connection);
         };
         self.links.is_surveyed &= root != CLUSTER;
-        let before = keys.watch(root);
+        let (before, weight) = (keys.watch(root), keys.log_weight());
         let replica = keys.replica_mut(root);
         let handled = match frame {
             Some(frame) => link.handle_frame(replica, self.uptime, frame),
@@ -320,6 +320,9 @@ impl Cluster {
         }
         if root != CLUSTER && *keys.replica(root).version() != before {
             keys.merged(root, &before);
+            if !open.relays.is_peer_meshed() {
+                self.backpressure.handle_unthrottled(open.peer.id, keys.log_weight().saturating_sub(weight));
+            }
         }
         if let Err(error) = handled {
             tracing::warn!(peer = %open.peer.name, "a frame was refused: {error}");

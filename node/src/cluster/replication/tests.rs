@@ -558,6 +558,22 @@ fn a_cache_slows_its_writers_for_a_peer_that_answers() {
 }
 
 #[test]
+fn the_writes_of_a_node_that_gets_no_reports_do_not_stop_the_writers_that_relay_them() {
+    let ([relay, _], _) = transferring();
+    let mut sides = [relay, Side::new("far", &["a"])];
+    let state = sides[0].db.keys.replica(0).state().clone();
+    sides[1].db.keys.replica_mut(0).join(state);
+    let ends = ends(&mut sides);
+    (0..10).for_each(|_| turn(&mut sides, &ends));
+    for n in 0..10 {
+        sides[1].db.keys.set_string(&[n], StringValue::new(&b"far"[..], NEVER));
+        (0..3).for_each(|_| turn(&mut sides, &ends));
+    }
+    assert!(sides[0].db.keys.has(&[9]));
+    assert!((1..40).contains(&flood(&mut sides[0])));
+}
+
+#[test]
 fn a_stalled_or_disconnected_peer_slows_no_writer() {
     for is_cut in [false, true] {
         let ([mut a, _], ends) = transferring();
