@@ -49,7 +49,7 @@ use crate::keyspace::entry::{
 };
 use crate::keyspace::events::{Events, Stats};
 use crate::keyspace::expiry::{Index, Permit, Slot, TOMBSTONE, deadline_of};
-use crate::keyspace::lazy_free::{Flush, MAX_REMOVED_MEMBERS, Removal};
+use crate::keyspace::lazy_free::{Deferral, Flush, MAX_REMOVED_MEMBERS, Removal};
 use crate::keyspace::sharding::{CLUSTER, Roots, Sharding};
 use crate::keyspace::slices::Merging;
 use crate::system::clock;
@@ -84,6 +84,7 @@ pub(crate) struct Keyspace {
     hidden: BTreeMap<Blob, Removal>,
     /// The databases whose keys are all being removed.
     flushes: BTreeMap<Database, Flush>,
+    deferral: Deferral,
     /// The shards that have events of an earlier run, and whose version no other node has reported
     /// yet.
     unconfirmed: Roots,
@@ -102,6 +103,21 @@ pub(crate) struct Keyspace {
     written: SmallVec<[(usize, u64); 2]>,
 }
 
+/// The part of a value that a write replaces.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Write {
+    Part,
+    /// All of it, by a text. Such a write clears the entry itself.
+    Text,
+    Whole,
+}
+
+/// A write that was rolled back: its result, or the write itself.
+enum Unwritten<R, F> {
+    Empty(R),
+    Deferred(F),
+}
+
 impl Keyspace {
     /// Creates empty shards.
     pub(crate) fn new(sharding: Sharding) -> Self {
@@ -118,6 +134,7 @@ impl Keyspace {
             logs: None,
             hidden: BTreeMap::new(),
             flushes: BTreeMap::new(),
+            deferral: Deferral::Refused,
             unconfirmed: Roots::default(),
             policy: Policy::default(),
             accesses: None,
@@ -324,15 +341,15 @@ impl Keyspace {
 
     /// Writes to a key. If it is invisible, the write finds it empty.
     fn write<R>(&mut self, key: &[u8], write: impl FnOnce(&mut Handle<'_, Entry>) -> R) -> R {
-        self.edit(key, false, write)
+        self.edit(key, Write::Part, write)
     }
 
     /// Replaces a key by a new value.
     fn replace(&mut self, key: &[u8], write: impl FnOnce(&mut Handle<'_, Entry>)) {
-        self.edit(key, true, write);
+        self.edit(key, Write::Whole, write);
     }
 
-    fn edit<R>(&mut self, key: &[u8], replaces: bool, write: impl FnOnce(&mut Handle<'_, Entry>) -> R) -> R {
+    fn edit<R>(&mut self, key: &[u8], kind: Write, write: impl FnOnce(&mut Handle<'_, Entry>) -> R) -> R {
         self.finish_merging(key);
         if !self.hidden.is_empty() {
             self.reveal(key);
@@ -340,12 +357,16 @@ impl Keyspace {
         let (shard, now) = (self.of(key), self.now);
         let was_absent = self.events.is_enabled(b'n') && !self.has(key);
         let is_hidden = !self.hidden.is_empty() && self.hidden.remove(key).is_some() || self.is_flushed(key);
+        let may_defer = !is_hidden && !matches!(self.deferral, Deferral::Refused);
         let written = self.writer_of(shard).try_edit_at(now, |keys| {
             let entry = &mut keys.entry(key.into());
             let before = deadline_of(view(entry));
             let was_stream = view(entry).stream().is_some();
             let is_expired = before.is_some_and(|deadline| deadline <= now);
-            let is_new = replaces || is_hidden || is_expired || view(entry).kind().is_none();
+            let is_new = kind == Write::Whole || is_hidden || is_expired || view(entry).kind().is_none();
+            if may_defer && (is_new || kind == Write::Text) && view(entry).len() > MAX_REMOVED_MEMBERS {
+                return Err(Unwritten::Deferred(write));
+            }
             // Readers do not see what is left of the old value, so this write must not bring it
             // back.
             if is_new {
@@ -354,7 +375,7 @@ impl Keyspace {
             let value = write(entry);
             match view(entry).kind() {
                 // The write has created nothing. Clearing alone would be a purge without a round.
-                None if is_expired && !is_hidden => return Err(value),
+                None if is_expired && !is_hidden => return Err(Unwritten::Empty(value)),
                 Some(_) if is_new => begin(entry, now),
                 _ => {}
             }
@@ -382,7 +403,8 @@ impl Keyspace {
                 }
                 value
             }
-            Err(EditError::Failed(value)) => value,
+            Err(EditError::Failed(Unwritten::Empty(value))) => value,
+            Err(EditError::Failed(Unwritten::Deferred(write))) => self.defer(key, write),
             Err(_) => unreachable!("entries are flat, the time is in milliseconds, and there is no token"),
         }
     }

@@ -600,6 +600,44 @@ fn a_large_key_is_removed_while_others_are_served() {
 }
 
 #[test]
+fn a_large_value_is_replaced_in_parts_and_never_absent() {
+    let (data, [port, redis]) = (Data::new("replaced"), free_ports());
+    let (_node, mut client) = with_redis(&data, port, redis, &[]);
+    let (mut reader, mut other) = (Redis::connect(redis), Redis::connect(redis));
+    let members: Vec<String> = (0..30_000).map(|n: u32| n.to_string()).collect();
+    let fill = |client: &mut Redis| client.ask(&format!("SADD large {}", members.join(" ")));
+    let expired = |client: &mut Redis| {
+        let metrics = client.ask("INFO stats");
+        metrics.lines().find_map(|line| line.strip_prefix("expired_keys:")).unwrap().to_owned()
+    };
+    fill(&mut client);
+    client.ask("PEXPIRE large 1");
+    while client.ask("EXISTS large") != ":0" {}
+    assert_eq!(
+        ["SADD large 7 new", "SCARD large", "TTL large"].map(|it| client.ask(it)),
+        [":2", ":2", ":-1"]
+    );
+    assert_eq!(expired(&mut client), "1");
+
+    fill(&mut client);
+    assert_eq!([client.ask("SET large text XX"), client.ask("GETDEL large")], ["+OK", "text"]);
+
+    fill(&mut client);
+    client.send("SET large text");
+    // The reader waits from the first part on, and the writer is not answered before the last one.
+    let mut served = 0;
+    client.0.get_ref().set_nonblocking(true).unwrap();
+    let watch = std::thread::spawn(move || {
+        std::iter::repeat_with(|| reader.ask("TYPE large")).find(|kind| kind != "+set").unwrap()
+    });
+    while client.0.get_ref().peek(&mut [0]).is_err() {
+        served += usize::from(other.ask("PING") == "+PONG");
+    }
+    assert!(served >= 4, "{served} requests were served meanwhile");
+    assert_eq!([client.answer(), watch.join().unwrap()], ["+OK", "+string"]);
+}
+
+#[test]
 fn all_keys_are_removed_while_others_are_served() {
     let (data, [port, redis]) = (Data::new("flushed"), free_ports());
     let (node, mut client) = with_redis(&data, port, redis, &[]);

@@ -4,18 +4,22 @@
 //! If another node writes to one, the removal spares the later facts, and reads wait too: they must see
 //! that write, since a quorum may count on this node. After a crash the remaining members are back, but
 //! the removal was not confirmed either.
+//!
+//! A write that replaces a large value, or one that has expired, is *deferred*: it changes nothing, the value
+//! is removed in parts, and the request runs again.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use rejoin::Version;
 use rejoin::kernel::{DotMap, Handle, Newtype};
+use rejoin::{Replica, Version};
 
 use super::database::Database;
 use super::entry::decimal::Sum;
 use super::entry::stream::{self, Part, Stream};
 use super::entry::{
-    Added, Blob, Collections, Field, Keys, ListPosition, Sorted, View, clear_increments, delete, edit_stream,
+    Added, Blob, Collections, Entry, Field, Keys, ListPosition, Sorted, View, clear_increments, delete,
+    edit_stream,
 };
 use super::types::zset::Condition;
 use super::{Keyspace, Position};
@@ -31,6 +35,20 @@ pub(super) struct Removal {
     pub(super) seen: Option<Version>,
     /// The number of members that were passed over because of such writes.
     spared: usize,
+    /// True if a deferred write follows. Readers wait for it, since the key is never absent.
+    is_replaced: bool,
+}
+
+impl Removal {
+    fn delays_reads(&self) -> bool {
+        self.seen.is_some() || self.is_replaced
+    }
+}
+
+pub(super) enum Deferral {
+    Refused,
+    Allowed,
+    Deferred,
 }
 
 /// A removal of all keys of a database, which takes several iterations.
@@ -80,9 +98,9 @@ impl Keyspace {
 
     /// Returns true if a request for a key, or for all keys, must wait for a removal.
     pub(crate) fn must_await_removal(&self, key: Option<&[u8]>, is_write: bool) -> bool {
-        let Some(key) = key else { return self.hidden.values().any(|removal| removal.seen.is_some()) };
+        let Some(key) = key else { return self.hidden.values().any(Removal::delays_reads) };
         let is_large = || self.view(key).is_some_and(|view| view.len() > MAX_REMOVED_MEMBERS);
-        self.hidden.get(key).is_some_and(|removal| is_write || removal.seen.is_some())
+        self.hidden.get(key).is_some_and(|removal| is_write || removal.delays_reads())
             || is_write && !self.flushes.is_empty() && is_large() && self.is_flushed(key)
     }
 
@@ -104,8 +122,10 @@ impl Keyspace {
             // The write must not show the old value with it.
             let (shard, (next, last)) = (self.of(key), &flush.next);
             if (shard, Some(key)) > (*next, last.as_deref()) {
-                self.hidden
-                    .insert(key.into(), Removal { seen: Some(flush.before[shard].clone()), spared: 0 });
+                self.hidden.insert(
+                    key.into(),
+                    Removal { seen: Some(flush.before[shard].clone()), ..Removal::default() },
+                );
             }
         }
     }
@@ -194,9 +214,50 @@ impl Keyspace {
         is_large
     }
 
+    /// Lets the next request defer its write. It must have a single key.
+    pub(crate) fn allow_deferral(&mut self) {
+        self.deferral = Deferral::Allowed;
+    }
+
+    /// Returns true if the write of that request was deferred. Its answer must not be sent then.
+    pub(crate) fn end_deferral(&mut self) -> bool {
+        let is_deferred =
+            matches!(std::mem::replace(&mut self.deferral, Deferral::Refused), Deferral::Deferred);
+        if is_deferred {
+            self.take_notifications();
+        }
+        is_deferred
+    }
+
+    /// Runs a write on an empty entry of another replica, for its result.
+    #[cold]
+    pub(super) fn defer<R>(&mut self, key: &[u8], write: impl FnOnce(&mut Handle<'_, Entry>) -> R) -> R {
+        let (mut write, mut result) = (Some(write), None);
+        self.try_out(key, &mut |entry| result = write.take().map(|write| write(entry)));
+        result.expect("the write has run")
+    }
+
+    fn try_out(&mut self, key: &[u8], write: &mut dyn FnMut(&mut Handle<'_, Entry>)) {
+        let mut scratch = Replica::<Keys>::new();
+        scratch.edit_at(self.now, |keys| write(&mut keys.entry(key.into())));
+        // Without a new value, removing an expired one would be a purge without a round.
+        if scratch.get(key).is_some_and(|entry| entry.view().kind().is_some()) {
+            self.deferral = Deferral::Deferred;
+        }
+    }
+
+    /// Hides the value of a key whose write was deferred.
+    pub(crate) fn hide_replaced(&mut self, key: &[u8]) {
+        let is_replaced = self.has(key);
+        if !is_replaced {
+            self.notify_expired(key);
+        }
+        self.hidden.insert(key.into(), Removal { is_replaced, ..Removal::default() });
+    }
+
     /// Removes some members of a hidden key. Returns true if its removal is complete.
     pub(crate) fn remove_some(&mut self, key: &Blob) -> bool {
-        let Some(Removal { seen, spared }) = self.hidden.get(key) else { return true };
+        let Some(Removal { seen, spared, .. }) = self.hidden.get(key) else { return true };
         let (seen, spared, len) = (seen.clone(), *spared, self.members_of(key));
         if len <= spared + MAX_REMOVED_MEMBERS {
             if seen.is_some() {
@@ -327,7 +388,7 @@ impl Keyspace {
             let key = (*key).clone();
             drop(keys);
             let seen = flush.written.contains(&key).then(|| flush.before[shard].clone());
-            self.hidden.entry(key.clone()).or_insert(Removal { seen, spared: 0 });
+            self.hidden.entry(key.clone()).or_insert(Removal { seen, ..Removal::default() });
             if self.remove_some(&key) {
                 self.flushes.entry(database).and_modify(|flush| flush.next.1 = Some(key));
             }

@@ -48,9 +48,9 @@ use self::table::{
     ADDS, ALL, COUNTED, COUNTED_AFTER_ONE, DELETES, Growth, Kind, NONE, ONE, REMOVES_MEMBERS, Resets, TWO,
     control, other, read, write,
 };
-use super::client::{Clients, Session};
+use super::client::{Clients, Pending, Session, Step};
 use super::multi_shard::Split;
-use super::parser::borrowed;
+use super::parser::{borrowed, owned};
 use super::reply::Reply;
 use crate::api::redis::error::ErrorReply;
 use crate::db::Db;
@@ -188,7 +188,32 @@ fn try_run(call: &mut Call<'_>) -> Outcome {
         call.reply.simple("QUEUED");
         return Ok(());
     }
-    execute(call, command)
+    if command.is_write() && command.has_one_key() {
+        write_key(call, command)
+    } else {
+        execute(call, command)
+    }
+}
+
+/// Runs a write to one key. If it replaces a large value, it waits until that is removed in parts.
+fn write_key(call: &mut Call<'_>, command: &Command) -> Outcome {
+    let before = call.reply.bytes.len();
+    call.db.keys.allow_deferral();
+    let outcome = execute(call, command);
+    if !call.db.keys.end_deferral() {
+        return outcome;
+    }
+    call.reply.bytes.truncate(before);
+    // `SET … XX` would find no key afterwards.
+    let needs_key = call.args.iter().skip(3).any(|option| option.eq_ignore_ascii_case(b"xx"));
+    let Some(ticket) = call.ticket_for_removal().filter(|_| !needs_key) else {
+        return execute(call, command);
+    };
+    call.db.replace_lazily(call.args[1], ticket);
+    let request = call.session.request(command.shards_of(call.db.keys.sharding(), call.args));
+    let pending = Pending { request, args: owned(call.args), answer: Vec::new() };
+    call.session.step = Some(Step::Request(Box::new(pending)));
+    Ok(())
 }
 
 /// Runs a command that was looked up and checked.

@@ -74,11 +74,7 @@ impl Operation for Execution<'_> {
         self.session.has_written |= earlier;
         // An error confirms nothing, so it need not wait for the other nodes. A request that blocks, or
         // removes in parts, is confirmed when it has its answer.
-        let is_removing = matches!(self.session.step, Some(Step::Remove { .. } | Step::Flush));
-        has_written
-            && self.reply.bytes.get(before) != Some(&b'-')
-            && self.session.blocked.is_none()
-            && !is_removing
+        has_written && self.reply.bytes.get(before) != Some(&b'-') && !self.session.must_wait()
     }
 }
 

@@ -10,9 +10,9 @@
 use rejoin::Version;
 
 use crate::error::Error;
-use crate::keyspace::Keyspace;
 use crate::keyspace::entry::pages::{Patch, Text};
 use crate::keyspace::entry::{NEVER, StringValue, View, patch, rewrite, set};
+use crate::keyspace::{Keyspace, Write};
 
 impl Keyspace {
     /// Returns the text or number of a key, to read a part of it.
@@ -32,7 +32,7 @@ impl Keyspace {
     /// Replaces a value of any type by a string.
     pub(crate) fn set_string(&mut self, key: &[u8], value: StringValue) {
         let expires_at = value.expires_at();
-        self.write(key, |entry| set(entry, value));
+        self.edit(key, Write::Text, |entry| set(entry, value));
         self.notify_set(key, expires_at);
     }
 

@@ -256,6 +256,10 @@ impl Command {
         self.shards.is_none().then(|| self.keys_of(args))
     }
 
+    pub(super) fn has_one_key(&self) -> bool {
+        self.keys == ONE && self.more_keys.is_none() && self.shards.is_none()
+    }
+
     pub(crate) fn is_write(&self) -> bool {
         self.kind == Kind::Write
     }
