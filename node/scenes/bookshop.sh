@@ -1,7 +1,10 @@
 #!/usr/bin/env bash
-# A bookshop with branches that are connected only at night.
+# A bookshop with one master register, and then with branches that are connected only at night.
 #
-# Each branch has a node with the data of the whole shop: the stock of every branch, the prices, and
+# At first all branches ask one register, in the strong keyspace. It sells no book twice, and a branch
+# that cannot reach it sells nothing.
+#
+# Then each branch has a node with the data of the whole shop: the stock of every branch, the prices, and
 # the takings. Connections are expensive, so there are none during the day, and each branch sells
 # with the data that it has. If a customer asks for a title that another branch may have, the branch
 # connects with that one before it answers.
@@ -14,6 +17,29 @@
 . "$(dirname "$0")/common.sh"
 
 oslo=5100 lima=5101 pune=5102
+
+# register PORT COMMAND...: sends a command to the master register, through the node of a branch.
+register() { on $(($1 + 1000)) "${@:2}"; }
+
+say "The first year: all branches ask one master register."
+start $oslo $lima $pune
+start $lima $oslo $pune
+start $pune $oslo $lima
+rejoin strong init "http://localhost:$oslo" >/dev/null
+register $oslo RPUSH shelf Ulysses >/dev/null
+sales=$(for branch in $oslo $lima $pune; do register "$branch" LPOP shelf & done; wait)
+is "Three branches sell the last copy at once. Sales" "$(grep -c Ulysses <<<"$sales")" 1
+
+say "Oslo cannot reach the register, so it cannot sell."
+register $oslo RPUSH shelf Emma >/dev/null
+stop $lima $pune
+sleep 1.3
+answer=$(register $oslo <<<$'REJOIN.CONSISTENCY strong 200\nLPOP shelf' | sed -n 2p)
+is "A customer in Oslo asks for Emma" "${answer%%:*}" "NOQUORUM nothing was done"
+
+say "So the shop gives each branch a ledger of its own."
+stop $oslo
+rm -r "${data:?}"/{$oslo,$lima,$pune}
 
 say "Evening: all branches are connected, and the stock is counted."
 start $oslo $lima $pune

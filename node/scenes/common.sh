@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # Functions for all scenes. Each node has a port for HTTP. Its port for Redis clients is greater by
-# 1000.
+# 1000, and the one for its strong keys by 2000.
 set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
@@ -21,7 +21,7 @@ start() {
   local port=$1
   rm -f "$data/$port.log"
   rejoin serve "$port" "${@/#/http://localhost:}" --no-discovery \
-    --redis $((port + 1000)) --data "$data/$port" >"$data/$port.log" &
+    --redis $((port + 1000)) --strong $((port + 2000)) --data "$data/$port" >"$data/$port.log" &
   echo $! >"$data/$port.pid"
   # The node prints its address when it is ready.
   until [ -s "$data/$port.log" ]; do

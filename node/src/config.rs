@@ -41,13 +41,18 @@ pub(crate) struct Serve {
     /// Also speak the Redis protocol on this port: `redis-cli -p PORT SET key value EX 60`
     #[arg(long, value_name = "PORT")]
     pub(crate) redis: Option<u16>,
+    /// Speak it on this port for the strong keyspace, in which every request is linearizable: see
+    /// `rejoin strong init --help`
+    #[arg(long, value_name = "PORT")]
+    pub(crate) strong: Option<u16>,
     /// The directory of the data [default: rejoin-data/PORT]
     #[arg(long, value_name = "DIR")]
     pub(crate) data: Option<PathBuf>,
     /// When a write is acknowledged
     #[arg(long, value_name = "WHEN", default_value = "always")]
     pub(crate) durability: Durability,
-    /// The nodes that take part in each request of the clients that choose no level
+    /// The nodes that take part in each request of the clients that choose no level. For strong
+    /// consistency, see --strong
     #[arg(long, value_name = "LEVEL", value_enum, default_value_t)]
     pub(crate) consistency: Consistency,
     /// Keep a history of the last days, for `rejoin log` and `rejoin blame`; 0 deletes it
@@ -135,7 +140,7 @@ pub(crate) struct Serve {
     /// while after restoring a backup
     #[arg(long)]
     pub(crate) hub_accept_foreign_edits: bool,
-    /// The certificate of this node and its chain (PEM). Both ports then speak TLS. A renewed
+    /// The certificate of this node and its chain (PEM). All ports then speak TLS. A renewed
     /// certificate needs no restart
     #[arg(long, value_name = "FILE")]
     pub(crate) tls_cert: Option<PathBuf>,

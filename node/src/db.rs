@@ -11,6 +11,8 @@
 //! budget      the memory that requests may take
 //! eviction    the keys that a cache removes to stay within the budget of its heap
 //! slowlog     slow requests
+//! strong      the strong keyspace, which has a `Db` of its own
+//! proposal    its requests to the leader, and the entries of its log
 //! handle      the way by which other threads reach the event loop, through its inbox
 //! ```
 //!
@@ -24,12 +26,14 @@ pub(crate) mod handle;
 mod heap;
 pub(crate) mod inbox;
 mod lazy_free;
+pub(crate) mod proposal;
 pub(crate) mod pubsub;
 pub(crate) mod request;
 mod shards;
 #[cfg(test)]
 mod simulation;
 mod slowlog;
+pub(crate) mod strong;
 pub(crate) mod waits;
 
 use std::time::Duration;
@@ -41,6 +45,7 @@ use self::blocking::Blocking;
 use self::budget::Memory;
 use self::pubsub::PubSub;
 use self::slowlog::SlowLog;
+use self::strong::{Role, Strong};
 use self::waits::{Waits, Wake};
 use crate::cluster::escrow::Stock;
 use crate::cluster::replication::Outbox;
@@ -52,6 +57,7 @@ use crate::keyspace::Keyspace;
 use crate::storage::disk::Disk;
 
 pub(crate) struct Db {
+    role: Role,
     pub(crate) keys: Keyspace,
     disk: Disk,
     pub(crate) cluster: Cluster,
@@ -70,6 +76,7 @@ pub(crate) struct Db {
 pub(crate) struct Node {
     pub(crate) port: u16,
     pub(crate) redis: Option<u16>,
+    pub(crate) strong: Option<u16>,
     pub(crate) password: Option<String>,
     /// The time after which a script is stopped; `None` if scripts are turned off.
     pub(crate) script_timeout: Option<Duration>,
@@ -106,7 +113,19 @@ impl Db {
         let mut cluster = Cluster::new(&keys, settings, mode);
         cluster.begin_catching_up(&mut keys);
         let (pubsub, blocking, waits, memory, stats) = Default::default();
-        let mut db = Db { keys, disk, cluster, cache, pubsub, blocking, waits, memory, stats, node };
+        let mut db = Db {
+            role: Role::Eventual,
+            keys,
+            disk,
+            cluster,
+            cache,
+            pubsub,
+            blocking,
+            waits,
+            memory,
+            stats,
+            node,
+        };
         db.handle_events();
         db
     }
@@ -121,7 +140,12 @@ impl Db {
     /// Begins an iteration. All of its requests see the same time, so a key does not expire between
     /// two commands of a transaction.
     pub(crate) fn set_time(&mut self, uptime: u64, system_clock: u64) {
-        self.cluster.set_time(&mut self.keys, uptime, system_clock);
+        if self.is_strong() {
+            // These keys have the time of their log.
+            self.cluster.set_uptime(uptime);
+        } else {
+            self.cluster.set_time(&mut self.keys, uptime, system_clock);
+        }
     }
 
     /// Does the periodic work. `system_clock` was read between two monotonic times.
@@ -129,8 +153,12 @@ impl Db {
         self.cancel_abandoned();
         self.load_shards(true);
         self.cluster.set_uptime(after);
-        let streams = self.cache.as_ref().map(|cache| cache as &dyn Streams);
-        self.cluster.tick(&mut self.keys, streams, system_clock, before);
+        if self.is_strong() {
+            self.tick_strong();
+        } else {
+            let streams = self.cache.as_ref().map(|cache| cache as &dyn Streams);
+            self.cluster.tick(&mut self.keys, streams, system_clock, before);
+        }
         let now = self.keys.now();
         self.keys.changes_mut().rest(now, self.pubsub.changed.receiver_count() > 0);
         self.limit_memory(self.memory.limit());
@@ -203,6 +231,7 @@ impl Db {
         let has_slices = self.keys.is_merging()
             || self.keys.is_removing()
             || self.memory.heap.is_behind
+            || self.strong().is_some_and(Strong::has_work)
             || self.keys.disk_error().is_none() && (self.keys.has_work() || self.disk.is_saving());
         if self.waits.has_work() || has_slices || self.waits.has_writers() && !self.keys.is_backlogged() {
             return Some(Duration::ZERO);
@@ -210,6 +239,11 @@ impl Db {
         let at = self.disk.timeout().into_iter().chain(self.cluster.poll_timeout(outbox));
         let timeouts = at.map(|at| Duration::from_millis(at.saturating_sub(uptime)));
         timeouts.chain(self.cache.as_ref().and_then(ShardCache::timeout)).min()
+    }
+
+    /// Returns the default timeout of a request that waits for other nodes, in milliseconds.
+    pub(crate) fn default_timeout(&self) -> u64 {
+        if self.is_strong() { strong::TIMEOUT } else { 2_000 }
     }
 
     pub(crate) fn close(self) -> Result<(), FolderError> {

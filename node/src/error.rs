@@ -73,6 +73,25 @@ pub(crate) enum Error {
     /// The write is in memory, and is stored and sent once the disk works again.
     #[error("not stored yet: {0}")]
     NotStored(Cause),
+    #[error("this node has no strong keyspace yet: run `rejoin strong init` once for the store")]
+    NoGroup,
+    #[error("the strong keyspace needs links: give this node the addresses of other nodes beside --nats")]
+    NeedsLinks,
+    #[error("no majority of the voters has answered in time")]
+    NoLeader,
+    /// The write may have been committed, or may be yet.
+    #[error("the write was sent to the leader, and its answer has not arrived")]
+    Unknown,
+    #[error("nothing was done: a strong request has at most 16 MiB, and its effects and its answer 64 MiB")]
+    EntryTooLarge,
+    #[error("this node has stopped serving the strong keyspace: {0}")]
+    StrongStopped(Cause),
+    #[error("this node has not received the strong keys yet")]
+    NoStrongKeys,
+    #[error("the leader does not understand this request: upgrade all nodes")]
+    OtherVersion,
+    #[error("only the leader writes strong keys")]
+    NotLeader,
     /// The operation may have been executed.
     #[error("the node is stopping")]
     Stopped,

@@ -78,6 +78,8 @@ pub(crate) struct Keyspace {
     loaded: Roots,
     /// The time of this iteration, in milliseconds since the Unix epoch.
     now: u64,
+    /// The milliseconds by which that is behind the system clock. Only the time of the strong keys is.
+    lag: i64,
     /// The budget that the logs of the shards share; `None` while there are no logs.
     logs: Option<LogBudget>,
     /// Keys that are being removed, and that readers no longer see.
@@ -131,6 +133,7 @@ impl Keyspace {
             writes: 0,
             loaded: sharding.all().chain([CLUSTER]).collect(),
             now: clock(),
+            lag: 0,
             logs: None,
             hidden: BTreeMap::new(),
             flushes: BTreeMap::new(),
@@ -186,6 +189,19 @@ impl Keyspace {
 
     pub(crate) fn set_now(&mut self, now: u64) {
         self.now = now;
+    }
+
+    pub(crate) fn lag(&self) -> i64 {
+        self.lag
+    }
+
+    pub(crate) fn set_lag(&mut self, lag: i64) {
+        self.lag = lag;
+    }
+
+    /// Returns the present time as clients name it.
+    pub(crate) fn wall_clock(&self) -> u64 {
+        self.now.saturating_add_signed(self.lag)
     }
 
     pub(crate) fn changes(&self) -> &Changes {
@@ -263,6 +279,16 @@ impl Keyspace {
             self.prepare_ranks(root);
         }
         self.loaded.insert(root);
+    }
+
+    /// Replaces the only shard. Any key may have changed then.
+    pub(crate) fn replace_all(&mut self, replica: Replica<Keys>) {
+        self.keep_logs();
+        self.load(0, replica);
+        self.use_slices();
+        self.bound_log(None);
+        self.changes.end_all();
+        self.signal_all_ready();
     }
 
     /// Takes a shard out of memory, once it is stored.

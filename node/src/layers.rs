@@ -10,6 +10,7 @@ const LAYERS: &[&str] = &[
     "cli",
     "server",
     "api",
+    "raft",
     "peers",
     "documents",
     "db",

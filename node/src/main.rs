@@ -23,6 +23,7 @@ mod keyspace;
 mod layers;
 mod metrics;
 mod peers;
+mod raft;
 mod server;
 mod storage;
 mod system;

@@ -18,8 +18,10 @@
 //! only nodes on the same machine can connect. If the address of a node begins with `https://`, all
 //! of this happens inside TLS.
 //!
-//! Nodes with documents have a second connection for their [hubs].
+//! Nodes with documents have a second connection for their [hubs], and those with strong keys more for
+//! the [calls] of Raft.
 
+pub(crate) mod calls;
 pub(crate) mod hubs;
 #[cfg_attr(not(feature = "nats"), allow(dead_code, reason = "no other engine uses these parts"))]
 pub(crate) mod jetstream;
@@ -34,7 +36,9 @@ use std::time::{Duration, Instant};
 use rejoin::{Codec, Version};
 use snow::{Builder, StatelessTransportState};
 use spake2::{Ed25519Group, Identity, Password, Spake2};
-use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::io::{
+    AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, ReadHalf, WriteHalf,
+};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -415,6 +419,12 @@ impl Peers {
         Some((id, [Term(theirs), Term(ours)]))
     }
 
+    async fn secure<S: Stream>(&self, stream: S, is_incoming: bool) -> Result<Halves<S>, PeerError> {
+        let (mut reader, mut writer) = tokio::io::split(stream);
+        let keys = self.authenticate(&mut reader, &mut writer, is_incoming).await?;
+        Ok((Half::new(reader, keys.clone()), Half::new(writer, keys)))
+    }
+
     /// Authenticates both sides, if there is a secret. Returns the keys of the connection.
     async fn authenticate(
         &self,
@@ -469,6 +479,8 @@ async fn read_frame(reader: &mut (impl AsyncRead + Unpin), max_bytes: usize) -> 
 async fn write_frame(writer: &mut (impl AsyncWrite + Unpin), frame: &[u8]) -> io::Result<usize> {
     Half::new(writer, None).write(frame).await
 }
+
+type Halves<S> = (Half<ReadHalf<S>>, Half<WriteHalf<S>>);
 
 /// One direction of a connection.
 struct Half<S> {

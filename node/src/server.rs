@@ -21,15 +21,16 @@ use crate::api::http;
 use crate::cluster::Settings;
 use crate::cluster::expiry::rounds::Periods;
 use crate::config::{Address, Durability, Serve};
-use crate::db::handle::Class;
+use crate::db::handle::{Class, Handle};
 use crate::db::{Db, Node};
 use crate::documents::token::{AccessKey, KeyError};
 use crate::documents::{Documents, OpenError};
-use crate::error::RETIRED_ADVICE;
+use crate::error::{Error, RETIRED_ADVICE};
 use crate::jetstream::ShardCache;
 use crate::keyspace::sharding::Sharding;
 use crate::peers::Peers;
 use crate::peers::jetstream::{StartError, Thread};
+use crate::raft::{Group, Stored};
 use crate::storage::disk::Disk;
 use crate::storage::files::DOCUMENTS;
 use crate::storage::identity::Identity;
@@ -107,7 +108,7 @@ async fn run(options: Serve) -> Result<(), ServeError> {
     // Port 0 asks the system for a free port, so the real one is known only now.
     let port = listener.local_addr().map_or(options.port, |address| address.port());
     let password = options.password.as_deref().map(own_password).transpose()?;
-    let Opened { peers, others, data, stopped } = open(&options, port, password.clone())?;
+    let Opened { peers, group, others, data, stopped } = open(&options, port, password.clone())?;
     let (handle, name, tls) = (peers.handle.clone(), peers.name.clone(), peers.tls.clone());
     let documents = peers.documents.clone();
 
@@ -117,7 +118,7 @@ async fn run(options: Serve) -> Result<(), ServeError> {
     tasks.spawn(peers.clone().catch_up());
     tasks.spawn(peers.clone().dismiss_clients());
     let has_password = password.is_some();
-    let routes = http::routes(http::Node::new(peers, others, password, None));
+    let routes = http::routes(http::Node::new(peers, group.clone(), others, password, None));
     tasks.spawn(http::serve(listener, routes, tls, http::MAX_CONNECTIONS, has_password));
     // A closed stdout must not stop the node.
     _ = writeln!(io::stdout(), "rejoin: {name}, data in {}", data.display());
@@ -140,6 +141,7 @@ async fn run(options: Serve) -> Result<(), ServeError> {
         failure = failure => failure,
         never = signal => never,
     };
+    group.stop().await;
     if let Some(documents) = documents {
         documents.hub.close().await;
     }
@@ -149,6 +151,7 @@ async fn run(options: Serve) -> Result<(), ServeError> {
 /// A node whose data is open, and whose event loop runs. It does not listen for HTTP yet.
 pub(crate) struct Opened {
     pub(crate) peers: Peers,
+    pub(crate) group: Group,
     /// The other nodes that the options name.
     pub(crate) others: Vec<Address>,
     pub(crate) data: PathBuf,
@@ -156,7 +159,7 @@ pub(crate) struct Opened {
 }
 
 pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Result<Opened, ServeError> {
-    let Serve { bind, durability, redis, memory, .. } = *options;
+    let Serve { bind, durability, redis, strong, memory, .. } = *options;
     let tls = Arc::new(Tls::new(options)?);
     let local = Address { is_https: tls.is_on(), ..Address::local(port) };
     let name = options.advertise.clone().unwrap_or(local);
@@ -214,9 +217,20 @@ pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Resu
     let periods = Periods { grace, retention: retention.max(grace), delay: 0 };
     let script_timeout = Duration::from_millis(options.script_timeout.get().into());
     let script_timeout = Some(script_timeout).filter(|_| !options.no_scripts);
-    let node =
-        Node { port, redis, password, script_timeout, consistency: options.consistency, begun: clock() };
-    let begun = Instant::now();
+    let node = Node {
+        port,
+        redis,
+        strong,
+        password,
+        script_timeout,
+        consistency: options.consistency,
+        begun: clock(),
+    };
+    let (begun, stored) = (Instant::now(), Stored::read(&data)?);
+    let refusal =
+        if is_lazy { Some(Error::NeedsLinks) } else { (!stored.has_keys()).then_some(Error::NoGroup) };
+    let committed = Db::committed(node.clone(), memory, refusal);
+    let strong = event_loop::start(committed, begun, strong.map(|port| (bind, port).into()), tls.clone())?;
     keys.set_now(node.begun);
     let mut db = Db::new(disk, keys, cache, Settings { name: address, identity, seeds, periods }, node);
     db.keys.set_policy(options.maxmemory_policy);
@@ -225,10 +239,21 @@ pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Resu
     if let Some(start) = start {
         _ = start.send(handle.of(Class::JetStream));
     }
-    info!(address = %name, %id, redis = options.redis, "listening");
+    info!(address = %name, %id, redis = options.redis, strong = options.strong, "listening");
     let (callers, logged, sent) = Default::default();
     let peers = Peers { handle, id, name, secret, tls, documents, callers, logged, sent };
-    Ok(Opened { peers, others, data, stopped })
+    let group = start_group(stored, &peers, strong);
+    Ok(Opened { peers, group, others, data, stopped })
+}
+
+fn start_group(stored: Stored, peers: &Peers, (handle, stopped): (Handle, Stopped)) -> Group {
+    let eventual = peers.handle.clone();
+    // `SHUTDOWN` on the strong port stops the whole node.
+    tokio::spawn(async move {
+        _ = stopped.await;
+        eventual.stop().await;
+    });
+    Group::start(stored, peers.clone(), handle)
 }
 
 /// Reads the password from the file that `--password` names.

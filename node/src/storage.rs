@@ -4,6 +4,8 @@
 //! disk       the write-ahead log and the snapshots of the shards
 //! identity   the id of the node
 //! backup     the state of all shards and documents in one file
+//! parts      the pieces of such a file, each with its digest
+//! strong     the directory of the strong keyspace
 //! history    the recorded writes, for `rejoin log` and `rejoin blame`
 //! damage     damaged files, for `rejoin check` and `rejoin salvage`
 //! files      the small files of the node, with their digests
@@ -16,7 +18,9 @@ pub(crate) mod disk;
 pub(crate) mod files;
 pub(crate) mod history;
 pub(crate) mod identity;
+pub(crate) mod parts;
 pub(crate) mod private;
+pub(crate) mod strong;
 
 use std::io;
 use std::path::PathBuf;
@@ -52,6 +56,8 @@ pub(crate) enum StorageError {
         .data.display()
     )]
     OtherSharding { data: PathBuf, wanted: Sharding, found: Sharding },
+    #[error("{} is damaged: remove this directory, and the node joins its group again", .0.display())]
+    DamagedStrong(PathBuf),
     #[error("the number of shards is lost: name it with --shards")]
     LostSharding,
     #[error("the restore into {} did not finish: empty it, and repeat", .0.display())]

@@ -22,6 +22,13 @@ fn the_demo_ends_with_equal_nodes() {
             row[44..].split_whitespace().collect()
         };
         assert_eq!(row("the partition is healed"), ["Rome", "22", "Rome", "22", "Rome", "22"], "{text}");
+        let sales: Vec<&str> =
+            text.lines().filter_map(|line| Some(line.split_once("buys it")?.1.trim())).collect();
+        assert_eq!(
+            sales,
+            [format!("{:<22}sold", "sold"), format!("{:<22}refused: no majority", "sold")],
+            "{text}"
+        );
         assert!(text.contains(": Rome, and 7 visits") && text.contains("Rome *"), "{text}");
     }
 }

@@ -142,6 +142,20 @@ test("three nodes drift apart and agree, on one page", { timeout: 120_000 }, asy
   await page.run(() => document.querySelector(".open").click());
   await page.picture("healed");
 
+  const stock = () => page.run(() => [...document.querySelectorAll(".sell span")].map((text) => text.textContent).join("; "));
+  const hasStock = (...texts) => until(texts.join("; "), async () => (await stock()) === texts.join("; "));
+  const [left, sold, twice] = ["1 left, 0 sold", "0 left, 1 sold", "0 left, 2 sold"];
+  const sell = (kind, node) => page.click(`Sell a book from the ${kind} stock on node ${node}: ${left}`);
+  await hasStock(left, left, left, left, left, left);
+  for (const node of [one, two]) await page.click(`Cut the connection between ${node} and ${three}`);
+  await hasStock(left, left, left, left, left, "no majority");
+  for (const [kind, node] of [["eventual", three], ["eventual", one], ["strong", one]]) await sell(kind, node);
+  await hasStock(sold, sold, sold, sold, sold, "no majority");
+  await page.click("Heal all partitions");
+  await hasStock(twice, twice, twice, sold, sold, sold);
+  await until("one leader", () => page.run(() => document.querySelectorAll(".leader:not([hidden])").length === 1));
+  await page.picture("stock");
+
   await page.click(`Stop node ${one}`); // this node serves the page
   await page.says(`${one} is down. The others go on.`);
   await page.write("city", "Bern", 1);

@@ -12,6 +12,7 @@
 //! key_info        a key with its value, in lists and events
 //! key_routes      the routes of the operations on keys
 //! request         operations on keys and their parts, alone and in batches
+//! strong          the same in the strong keyspace
 //! watch           changes, as they happen
 //! nodes           all nodes as seen from this one, for the page
 //! documents       the hub: its WebSocket, and its documents
@@ -42,6 +43,7 @@ mod request;
 mod request_parts;
 mod session_token;
 pub(crate) mod status;
+pub(crate) mod strong;
 mod values;
 mod watch;
 
@@ -66,25 +68,30 @@ pub(crate) use self::accept::{MAX_CONNECTIONS, serve};
 pub(crate) use self::error::ApiError;
 pub(crate) use self::nodes::Demo;
 #[cfg(feature = "demo")]
-pub(crate) use self::nodes::Faults;
+pub(crate) use self::nodes::{BOOKS, Faults, SOLD};
 
 use crate::config::{Address, Consistency};
 use crate::db::handle::{Class, Handle};
 use crate::keyspace::sharding::Sharding;
 use crate::metrics::Histogram;
 use crate::peers::strangers::Visitor;
-use crate::peers::{PATH, PROTOCOL, Peers, hubs};
+use crate::peers::{PATH, PROTOCOL, Peers, calls, hubs};
+use crate::raft::Group;
 
 type Answer = Result<Response, ApiError>;
 
 /// The node behind the interface.
 #[derive(Clone)]
-pub(crate) struct Node(Arc<Inner>);
+pub(crate) struct Node {
+    inner: Arc<Inner>,
+    /// True if requests are for the strong keyspace.
+    is_strong: bool,
+}
 
 pub(crate) struct Inner {
     /// The data, and the connections with other nodes. A demo replaces them when it restarts a
     /// node.
-    peers: RwLock<Peers>,
+    peers: RwLock<(Peers, Group)>,
     name: Address,
     /// The other nodes in the options.
     others: Vec<Address>,
@@ -104,20 +111,21 @@ impl Deref for Node {
     type Target = Inner;
 
     fn deref(&self) -> &Inner {
-        &self.0
+        &self.inner
     }
 }
 
 impl Node {
     pub(crate) fn new(
         peers: Peers,
+        group: Group,
         others: Vec<Address>,
         password: Option<String>,
         demo: Option<Arc<dyn Demo>>,
     ) -> Self {
         let Handle { sharding, consistency, .. } = peers.handle;
-        let (name, peers) = (peers.name.clone(), RwLock::new(peers));
-        Node(Arc::new(Inner {
+        let (name, peers) = (peers.name.clone(), RwLock::new((peers, group)));
+        let inner = Arc::new(Inner {
             peers,
             name,
             others,
@@ -128,22 +136,33 @@ impl Node {
             latency: Histogram::default(),
             demo,
             authentic: Mutex::default(),
-        }))
+        });
+        Node { inner, is_strong: false }
     }
 
     pub(crate) fn peers(&self) -> Peers {
         // The value is only replaced as a whole, so it is valid even after a panic in another
         // thread.
-        self.peers.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.peers.read().unwrap_or_else(PoisonError::into_inner).0.clone()
+    }
+
+    pub(crate) fn group(&self) -> Group {
+        self.peers.read().unwrap_or_else(PoisonError::into_inner).1.clone()
+    }
+
+    /// Returns the same node, for requests to its strong keyspace.
+    pub(crate) fn strong(&self) -> Node {
+        Node { is_strong: true, ..self.clone() }
     }
 
     pub(crate) fn handle(&self) -> Handle {
-        self.peers.read().unwrap_or_else(PoisonError::into_inner).handle.clone()
+        let (peers, group) = &*self.peers.read().unwrap_or_else(PoisonError::into_inner);
+        if self.is_strong { group.handle.clone() } else { peers.handle.clone() }
     }
 
     /// Returns the shard of a key.
     fn shard_of(&self, key: &[u8]) -> usize {
-        self.sharding.of(key)
+        if self.is_strong { 0 } else { self.sharding.of(key) }
     }
 
     fn admin(&self) -> Handle {
@@ -151,8 +170,8 @@ impl Node {
     }
 
     /// Continues with other data, after the node was started again.
-    pub(crate) fn restart(&self, peers: Peers) {
-        *self.peers.write().unwrap_or_else(PoisonError::into_inner) = peers;
+    pub(crate) fn restart(&self, peers: Peers, group: Group) {
+        *self.peers.write().unwrap_or_else(PoisonError::into_inner) = (peers, group);
     }
 }
 
@@ -167,6 +186,8 @@ fn documented_routes() -> OpenApiRouter<Node> {
         .routes(routes!(keys::siblings))
         .routes(routes!(keys::batch))
         .routes(routes!(bounded::read, bounded::add))
+        .routes(routes!(strong::init))
+        .routes(routes!(strong::serve))
         .routes(routes!(watch::watch))
         .routes(routes!(documents::sync))
         .routes(routes!(documents::list))
@@ -236,6 +257,8 @@ fn shed(node: &Node, request: &Request) -> Result<(), ApiError> {
         // A supervisor must not restart a node because it is busy.
         "/health/live" => None,
         "/health/ready" | "/metrics" | "/v1/status" | "/v1/members" => Some(Class::Admin),
+        // The calls of Raft do not wait for the eventual keys.
+        PATH if request.headers().get(UPGRADE).is_some_and(|it| it == calls::PROTOCOL) => None,
         PATH => Some(Class::Peers),
         _ => Some(Class::Clients),
     };
@@ -285,8 +308,9 @@ async fn link(
     mut request: Request,
 ) -> Response {
     let wanted = request.headers().get(UPGRADE);
-    let Some(protocol) =
-        [PROTOCOL, hubs::PROTOCOL].into_iter().find(|own| wanted.is_some_and(|it| it == own))
+    let Some(protocol) = [PROTOCOL, hubs::PROTOCOL, calls::PROTOCOL]
+        .into_iter()
+        .find(|own| wanted.is_some_and(|it| it == own))
     else {
         let message = "this address is for other nodes";
         let help = "GET /openapi.json lists the others";
@@ -305,10 +329,10 @@ async fn link(
     // The connection is free for frames only after this answer was sent.
     tokio::spawn(async move {
         let Ok(stream) = upgrade.await.map(TokioIo::new) else { return };
-        if protocol == PROTOCOL {
-            visitor.supervise(node.peers().accept(stream, &visitor)).await;
-        } else {
-            visitor.supervise(node.peers().accept_hub(stream, &visitor)).await;
+        match protocol {
+            PROTOCOL => visitor.supervise(node.peers().accept(stream, &visitor)).await,
+            hubs::PROTOCOL => visitor.supervise(node.peers().accept_hub(stream, &visitor)).await,
+            _ => visitor.supervise(node.group().accept(stream, &visitor)).await,
         }
     });
     (StatusCode::SWITCHING_PROTOCOLS, [(CONNECTION, "upgrade"), (UPGRADE, protocol)]).into_response()

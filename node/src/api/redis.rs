@@ -20,6 +20,7 @@ mod request;
 mod scripts;
 mod statistics;
 mod stream;
+mod strong;
 
 use std::io::{self, ErrorKind, Write};
 use std::net::SocketAddr;
@@ -31,13 +32,15 @@ use mio::net::TcpListener;
 use mio::{Interest, Registry, Token};
 
 use self::client::{Client, Clients, Session, Step};
+use self::commands::Call;
 #[cfg(test)]
 pub(crate) use self::commands::would_reset;
 use self::error::ErrorReply;
-use self::parser::Reader;
+use self::parser::{Reader, borrowed, owned};
 use self::reply::Reply;
 use self::request::Execution;
 use self::stream::Stream;
+pub(crate) use self::strong::Executor;
 use crate::db::Db;
 use crate::db::budget;
 use crate::error::Error;
@@ -59,8 +62,6 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_BACKLOG_BYTES: usize = 64 << 20;
 /// The longest time for which the requests of one client are executed in one iteration.
 const TIME_SLICE: Duration = Duration::from_millis(20);
-/// The default timeout for the answers of other nodes, in milliseconds.
-const DEFAULT_TIMEOUT: u64 = 2_000;
 /// The maximum number of clients at the same time.
 const MAX_CLIENTS: usize = 10_000;
 
@@ -141,7 +142,7 @@ impl Connections {
                 times: [now; 2],
                 is_authenticated: db.node.password.is_none(),
                 level: db.node.consistency,
-                max_wait: DEFAULT_TIMEOUT,
+                max_wait: db.default_timeout(),
                 ..Session::default()
             };
             let stranger = (!session.is_authenticated).then(|| (slot, session.id, Instant::now()));
@@ -245,6 +246,9 @@ impl Connections {
         let is_done = !client.has_input && !client.has_request || client.session.is_blocked();
         // A client that has closed its side still gets the answers to what it sent before.
         client.session.is_over |= client.has_left && is_done;
+        if client.has_left && client.session.step.is_some() {
+            db.withdraw(client.session.ticket());
+        }
         // A client with a full reply or an open step continues when that ends. In `unfinished`, it
         // would keep the event loop from sleeping.
         let has_room =
@@ -268,6 +272,7 @@ impl Connections {
                 Ok(n) => {
                     client.reader.input.extend_from_slice(&self.buffer[..n]);
                     count += n;
+                    client.session.is_current = false;
                     self.clients.statistics.input_bytes += n as u64;
                     // A read that does not fill the buffer was the last one. Only the end of the
                     // connection may follow.
@@ -316,9 +321,18 @@ impl Connections {
             }
             requests += 1;
             let before = reply.bytes.len();
-            commands::with_keys(session.next_database(), &args, |args| {
-                Execution { clients: &mut self.clients, session, reply, args }.begin(db);
-            });
+            let clients = &mut self.clients;
+            if db.is_strong() {
+                let first = commands::with_keys(session.next_database(), &args, owned);
+                drop(args);
+                let args = &borrowed(&first);
+                session.gather(args, reply.is_resp3, reader);
+                Call { db, clients, session, reply, args }.begin_strong();
+            } else {
+                commands::with_keys(session.next_database(), &args, |args| {
+                    Execution { clients, session, reply, args }.begin(db);
+                });
+            }
             session.silence(reply, before);
         }
         if requests > 0 {

@@ -1,5 +1,5 @@
 //! The commands for people that run nodes: `rejoin status`, `retire`, `admit`, `replace`, `check`,
-//! `salvage`, `log`, `blame`, `backup`, `restore` and `token`.
+//! `salvage`, `log`, `blame`, `backup`, `restore`, `strong` and `token`.
 
 mod backup;
 mod check;
@@ -9,6 +9,7 @@ mod members;
 mod restore;
 mod salvage;
 mod status;
+mod strong;
 mod token;
 
 use std::process::ExitCode;
@@ -19,6 +20,8 @@ use clap::Subcommand;
 #[derive(Debug, PartialEq, Subcommand)]
 pub(super) enum Operation {
     Status(status::Status),
+    #[command(subcommand)]
+    Strong(strong::Strong),
     Token(token::Token),
     Retire(members::Retire),
     Admit(members::Admit),
@@ -37,6 +40,7 @@ impl Operation {
         crate::storage::private::new_files();
         match self {
             Operation::Status(status) => status::run(&status),
+            Operation::Strong(strong) => strong::run(&strong),
             Operation::Token(token) => token::run(token),
             Operation::Retire(retire) => retire.options.run(Some(retire.node), None),
             Operation::Admit(admit) => admit.options.run(None, Some(admit.node)),

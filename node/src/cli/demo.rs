@@ -8,6 +8,7 @@
 //!
 //! The nodes are connected over HTTP, as nodes on three machines are.
 
+mod stock;
 mod story;
 
 use std::collections::BTreeSet;
@@ -51,8 +52,9 @@ pub(super) struct Options {
 }
 
 const NODES: usize = 3;
-/// The distance between the port of a node and the port for its Redis clients.
+/// The distance between the port of a node and the port for its Redis clients, and that of its strong keys.
 const REDIS: u16 = 1_000;
+const STRONG: u16 = 2_000;
 
 /// Three nodes, and the faults between them.
 struct Demo {
@@ -99,6 +101,9 @@ enum Control {
     Start(String),
     /// Restores all connections, and starts all nodes.
     Heal,
+    /// Sells a book on a node, in the strong keyspace or in the eventual one.
+    Sell(String, bool),
+    Restock,
 }
 
 /// Runs the demo until the process receives a signal to stop. With a duration, it plays a story,
@@ -137,8 +142,8 @@ impl Demo {
         });
         let mut members = Vec::new();
         for port in ports {
-            let Opened { peers, others, stopped, .. } = demo.open(port)?;
-            let node = Node::new(peers, others, None, Some(demo.clone()));
+            let Opened { peers, group, others, stopped, .. } = demo.open(port)?;
+            let node = Node::new(peers, group, others, None, Some(demo.clone()));
             members.push(Member { node, ended: Mutex::new(Some(stopped)) });
         }
         if let Ok(members) = members.try_into() {
@@ -154,6 +159,9 @@ impl Demo {
                 tokio::spawn(demo.clone().keep_connected(one, other));
             }
         }
+        if let Some(first) = demo.members().first() {
+            first.node.group().init().await.map_err(|error| error.to_string())?;
+        }
         Ok(demo)
     }
 
@@ -168,6 +176,7 @@ impl Demo {
             // `open` leaves the node itself out.
             peers: self.ports.map(Address::local).to_vec(),
             redis: Some(port + REDIS),
+            strong: Some(port + STRONG),
             data: Some(self.directory.join(port.to_string())),
             ..Serve::default()
         };
@@ -207,6 +216,7 @@ impl Demo {
         if let Some(ended) = ended {
             // Only the data is closed. The HTTP port stays open, so that the page can start the
             // node again.
+            member.node.group().stop().await;
             member.node.handle().stop().await;
             _ = ended.await;
         }
@@ -218,8 +228,9 @@ impl Demo {
         // The page can send the command twice.
         let is_stopped = member.ended.lock().unwrap_or_else(PoisonError::into_inner).is_none();
         if is_stopped {
-            let Opened { peers, stopped, .. } = self.open(self.ports[at])?;
-            member.node.restart(peers);
+            let Opened { peers, group, stopped, .. } = self.open(self.ports[at])?;
+            member.node.restart(peers, group);
+            self.cut_groups();
             *member.ended.lock().unwrap_or_else(PoisonError::into_inner) = Some(stopped);
         }
         self.broken.send_modify(|broken| _ = broken.nodes.remove(&at));
@@ -232,10 +243,24 @@ impl Demo {
         self.broken.send_modify(|broken| {
             _ = if is_cut { broken.cuts.insert(pair) } else { broken.cuts.remove(&pair) };
         });
+        self.cut_groups();
+    }
+
+    /// Applies the cuts to Raft, which makes its own connections.
+    fn cut_groups(&self) {
+        let cuts = self.broken.borrow().cuts.clone();
+        for (at, member) in self.members().iter().enumerate() {
+            let apart = (0..NODES).filter(|other| cuts.contains(&(at.min(*other), at.max(*other))));
+            member
+                .node
+                .group()
+                .cut(apart.map(|other| Address::local(self.ports[other]).to_string()).collect());
+        }
     }
 
     async fn heal(&self) -> Result<(), String> {
         self.broken.send_modify(|broken| broken.cuts.clear());
+        self.cut_groups();
         for at in 0..NODES {
             self.start_again(at).await?;
         }
@@ -281,6 +306,13 @@ async fn control(
         }
         Control::Start(name) => demo.start_again(place(name)?).await,
         Control::Heal => demo.heal().await,
+        Control::Sell(name, is_strong) => {
+            if !demo.sell(place(name)?, *is_strong).await? {
+                return Err(ApiError::new(StatusCode::CONFLICT, "sold_out", "no book is left", "restock"));
+            }
+            Ok(())
+        }
+        Control::Restock => Ok(demo.restock().await?),
     };
     done.map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "failed", error, "try again"))?;
     Ok(StatusCode::NO_CONTENT.into_response())
@@ -293,7 +325,7 @@ async fn listen() -> Result<(Vec<TcpListener>, [u16; NODES]), String> {
         let ports = [first, first + 1, first + 2];
         let is_free = |port: u16| StdListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
         // The event loops open these ports later, when a failure would end the demo.
-        if !ports.iter().all(|port| is_free(port + REDIS)) {
+        if !ports.iter().all(|port| is_free(port + REDIS) && is_free(port + STRONG)) {
             continue;
         }
         let mut listeners = Vec::new();
@@ -319,6 +351,7 @@ impl Demo {
         self.set_city(0, "Bergen").await?;
         self.add_visits(1, 12).await?;
         self.write(2, |keys| keys.add_members(b"guests", &[b"Ada", b"Ben"]).map(drop)).await?;
+        self.restock().await.map_err(|error| error.to_string())?;
         line(&format!(
             "\n\
             Cut a connection on that page, write on both sides, and heal the partition.\n\
@@ -327,9 +360,11 @@ impl Demo {
             curl -X POST http://localhost:{two}/v1/count/visits\n  \
             curl http://localhost:{three}/replicate\n  \
             curl -N http://localhost:{three}/v1/watch\n  \
-            redis-cli -p {} SET name Alice EX 60\n\n\
+            redis-cli -p {} SET name Alice EX 60\n  \
+            redis-cli -p {} SET lock mine NX EX 30     # the strong keyspace\n\n\
             Press Ctrl-C to stop.",
-            one + REDIS
+            one + REDIS,
+            one + STRONG
         ));
         // `run` drops this when the process receives a signal to stop.
         std::future::pending().await

@@ -80,7 +80,7 @@ pub(crate) struct Question {
 }
 
 /// A message for the subscribers of a channel.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Message {
     pub(crate) channel: Blob,
     pub(crate) text: Blob,

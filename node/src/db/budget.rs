@@ -193,9 +193,11 @@ impl Db {
         if std::mem::replace(&mut self.memory.limit, limit) != limit {
             self.memory.heap = HeapBudget::default();
         }
-        EVICTS.store(self.keys.policy() != Policy::Noeviction, Relaxed);
-        let half = limit.and_then(|limit| usize::try_from(limit / 2).ok()).unwrap_or(usize::MAX);
-        POOL.store(half.clamp(MIN_POOL_BYTES, MAX_POOL_BYTES), Relaxed);
+        if !self.is_strong() {
+            EVICTS.store(self.keys.policy() != Policy::Noeviction, Relaxed);
+            let half = limit.and_then(|limit| usize::try_from(limit / 2).ok()).unwrap_or(usize::MAX);
+            POOL.store(half.clamp(MIN_POOL_BYTES, MAX_POOL_BYTES), Relaxed);
+        }
         // The new limit applies at once, and not after the next measurement.
         self.memory.measure();
         self.memory.is_full =

@@ -9,6 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::Db;
 use super::inbox::Inbox;
+use super::proposal::{self, Write};
 use super::request::{Operation, Progress, Request};
 use super::waits::Wake;
 use crate::cluster::membership::Refusal;
@@ -204,6 +205,22 @@ impl Handle {
             db.subscribe(ticket)
         });
         woken.await?.await.map_err(|_| Error::Stopped)
+    }
+
+    /// Waits until the log of the strong keyspace has the answer to a write, or permits a read without one.
+    pub(crate) async fn decide(
+        &self,
+        write: Option<Write>,
+        timeout: Duration,
+    ) -> Result<proposal::Answer, Error> {
+        let submit = move |db: &mut Db| {
+            let (ticket, deadline) = (db.task_ticket(), db.cluster.uptime() + timeout.as_millis() as u64);
+            db.submit(ticket, write, deadline).map(|()| db.subscribe(ticket))
+        };
+        match self.run(submit).await??.await {
+            Ok(Wake::Decided(answer)) => answer,
+            _ => Err(Error::Stopped),
+        }
     }
 
     /// Opens shards for a client.

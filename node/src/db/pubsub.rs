@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use tokio::sync::watch;
 
-use super::Db;
+use super::{Db, Role};
 pub(crate) use crate::cluster::wire::Message;
 use crate::keyspace::database::{Database, name_of};
 use crate::keyspace::entry::Blob;
@@ -27,6 +27,9 @@ pub(crate) struct PubSub {
 impl Db {
     /// Queues a message for its subscribers, here and on the other nodes.
     pub(crate) fn publish(&mut self, message: Message) {
+        if let Role::Draft(messages) = &mut self.role {
+            return messages.push(message);
+        }
         self.cluster.broadcast(&message);
         // In a transaction, the notifications of earlier commands come first.
         self.publish_notifications();

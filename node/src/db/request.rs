@@ -136,7 +136,7 @@ impl Db {
                 let error = if request.next == Stage::Answer { Error::Unconfirmed } else { Error::NoQuorum };
                 return Err(error(shortfall));
             }
-            Wake::Quorum(_) | Wake::Retry | Wake::Removed => {}
+            Wake::Quorum(_) | Wake::Retry | Wake::Removed | Wake::Decided(_) => {}
         }
         if request.next == Stage::Admit {
             self.cluster.offers(request.level)?;
@@ -226,7 +226,7 @@ impl Db {
 
     /// Fails while the disk fails, and from a retirement until this node has caught up again.
     pub(crate) fn may_write(&self) -> Result<(), Error> {
-        self.cluster.may_write(&self.keys)
+        if self.is_committed() { Err(Error::NotLeader) } else { self.cluster.may_write(&self.keys) }
     }
 
     /// Returns true if no write [would reset](Self::would_reset) a counter.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use tokio::sync::oneshot;
 
 use super::Db;
+use super::proposal::Answer;
 use crate::cluster::quorum::{MAX_WAITING, Outcome};
 use crate::error::Error;
 use crate::jetstream::ShardPin;
@@ -20,6 +21,8 @@ pub(crate) enum Wake {
     Quorum(Outcome),
     /// A large removal is complete.
     Removed,
+    /// The log of the strong keyspace has an answer, or has none in time.
+    Decided(Result<Answer, Error>),
 }
 
 #[derive(Default)]
@@ -127,6 +130,7 @@ impl Db {
             abandoned.extend(is_closed.then_some(*ticket));
             !is_closed
         });
+        abandoned.iter().for_each(|ticket| self.withdraw(*ticket));
         self.cluster.cancel(&abandoned);
         self.cache.iter_mut().for_each(|cache| cache.cancel(&abandoned));
     }

@@ -13,6 +13,7 @@ use std::ops::{Deref, Range};
 use std::sync::{Arc, OnceLock};
 
 use rejoin::codec::{DecodeError, Element, Input, Output, Shape};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::murmur::murmur;
 
@@ -173,6 +174,24 @@ impl<const SHORT: usize> Hash for Bytes<SHORT> {
 impl<const SHORT: usize> fmt::Debug for Bytes<SHORT> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         String::from_utf8_lossy(self).fmt(f)
+    }
+}
+
+impl Default for Blob {
+    fn default() -> Self {
+        Blob::EMPTY
+    }
+}
+
+impl Serialize for Blob {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for Blob {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        <&[u8]>::deserialize(deserializer).map(Blob::from)
     }
 }
 

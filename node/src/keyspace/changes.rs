@@ -79,6 +79,12 @@ impl Changes {
         self.forget();
     }
 
+    /// Does the same, and also ends the watches of absent keys.
+    pub(super) fn end_all(&mut self) {
+        self.absent.clear();
+        self.add_all();
+    }
+
     /// Records that any key of a database may have changed.
     pub(super) fn add_database(&mut self, database: Database) {
         self.end_watches(|key| Database::of(key) == database);

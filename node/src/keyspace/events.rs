@@ -107,7 +107,7 @@ impl Keyspace {
 
     /// Records that a key has new members, or is gone. Clients may be waiting for them, and readers of a
     /// consumer group must learn of its end.
-    pub(super) fn signal_ready(&mut self, key: &[u8]) {
+    pub(crate) fn signal_ready(&mut self, key: &[u8]) {
         if self.events.has_waiters {
             self.events.ready.push(key.into());
         }

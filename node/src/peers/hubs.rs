@@ -20,13 +20,13 @@ use std::time::Duration;
 
 use futures_util::{sink, stream};
 use rejoin::Codec;
-use tokio::io::{BufReader, ReadHalf, WriteHalf};
+use tokio::io::BufReader;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::strangers::Visitor;
-use super::{Half, PeerError, Peers, TIMEOUT};
+use super::{Halves, PeerError, Peers, TIMEOUT};
 use crate::config::Address;
 use crate::documents::Documents;
 use crate::keyspace::members::NodeId;
@@ -36,8 +36,6 @@ use crate::tls::Stream;
 pub(crate) const PROTOCOL: &str = "rejoin-hub";
 /// The first pause before the next attempt to connect, and the longest one.
 const PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(4)];
-
-type Halves<S> = (Half<ReadHalf<S>>, Half<WriteHalf<S>>);
 
 /// The nodes that have opened a link to this one. The sender of a channel is dropped when that link ends.
 #[derive(Clone, Default)]
@@ -110,12 +108,6 @@ impl Peers {
                 _ = keys.changed() => {}
             }
         }
-    }
-
-    async fn secure<S: Stream>(&self, stream: S, is_incoming: bool) -> Result<Halves<S>, PeerError> {
-        let (mut reader, mut writer) = tokio::io::split(stream);
-        let keys = self.authenticate(&mut reader, &mut writer, is_incoming).await?;
-        Ok((Half::new(reader, keys.clone()), Half::new(writer, keys)))
     }
 }
 

@@ -8,6 +8,8 @@
 //! With the durability `always`, a client is answered after the fsync, so a confirmed write
 //! survives a crash. Links send only events that are stored. Otherwise a node could forget an event
 //! in a crash, and give its dot to another event.
+//!
+//! The strong keyspace has a second such thread, without a disk or links. It passes requests to Raft instead.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,12 +22,14 @@ use mio::{Events, Poll, Token, Waker};
 use tokio::sync::{mpsc, oneshot};
 
 use super::ServeError;
-use crate::api::redis::Connections;
+use crate::api::http;
+use crate::api::redis::{Connections, Executor};
 use crate::cluster::TICK;
 use crate::cluster::replication::Outbox;
 use crate::db::Db;
 use crate::db::handle::{Answer, Handle, Message, NARROW_LANE};
 use crate::db::inbox::Inbox;
+use crate::db::proposal::Protocol;
 use crate::system::clock;
 use crate::tls::Tls;
 
@@ -59,11 +63,13 @@ pub(crate) fn start(
         let clients = Connections::listen(address, tls, poll.registry(), FIRST_CLIENT);
         clients.map_err(|error| ServeError::listen(address.port(), error))
     });
+    let name = if db.is_strong() { "strong-loop" } else { "event-loop" };
     let event_loop = EventLoop {
         poll,
         db,
         clients: clients.transpose()?,
         peers: Channels { all: BTreeMap::new(), since: begun },
+        executor: Executor::default(),
         inbox,
         answers: Vec::new(),
         later: Vec::new(),
@@ -72,7 +78,7 @@ pub(crate) fn start(
         settle_at: begun,
         is_over: false,
     };
-    let thread = thread::Builder::new().name("event-loop".into()).stack_size(STACK_BYTES);
+    let thread = thread::Builder::new().name(name.into()).stack_size(STACK_BYTES);
     thread.spawn(move || end.send(event_loop.run()))?;
     Ok((handle, ended))
 }
@@ -82,6 +88,8 @@ struct EventLoop {
     db: Db,
     clients: Option<Connections>,
     peers: Channels,
+    /// Runs the Redis commands of all nodes while this one leads the strong keyspace.
+    executor: Executor,
     inbox: Inbox<Message>,
     /// The answers to the requests of this iteration.
     answers: Vec<Answer>,
@@ -99,7 +107,7 @@ impl EventLoop {
     fn run(mut self) -> Result<(), ServeError> {
         let mut events = Events::with_capacity(1_024);
         while !self.is_over {
-            match self.poll.poll(&mut events, Some(self.timeout())) {
+            match self.poll.poll(&mut events, self.timeout()) {
                 // A signal may interrupt the wait. Then this iteration finds nothing to do.
                 Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error.into()),
                 _ => {}
@@ -116,6 +124,10 @@ impl EventLoop {
                 None => self.db.pubsub.messages.clear(),
             }
             self.db.cluster.set_uptime(self.uptime());
+            self.db.propose(clock, &mut |draft, write| match write.protocol {
+                Protocol::Redis => self.executor.execute(draft, &write.content),
+                Protocol::Http => http::strong::execute(draft, &write.content),
+            });
             self.db.commit();
             self.answer();
             self.replicate();
@@ -127,12 +139,13 @@ impl EventLoop {
         self.begun.elapsed().as_millis() as u64
     }
 
-    fn timeout(&self) -> Duration {
+    fn timeout(&self) -> Option<Duration> {
         if self.clients.as_ref().is_some_and(Connections::has_work) || !self.inbox.is_empty() {
-            return Duration::ZERO;
+            return Some(Duration::ZERO);
         }
-        let tick = self.tick_at.saturating_duration_since(Instant::now());
-        self.db.timeout(&self.peers, self.uptime()).map_or(tick, |timeout| timeout.min(tick))
+        let needs_ticks = self.clients.is_some() || !self.db.is_dormant();
+        let tick = needs_ticks.then(|| self.tick_at.saturating_duration_since(Instant::now()));
+        tick.into_iter().chain(self.db.timeout(&self.peers, self.uptime())).min()
     }
 
     /// Executes the requests that have arrived, first those of Redis clients.
@@ -190,7 +203,7 @@ impl EventLoop {
         let (before, time, after) = (self.uptime(), clock(), self.uptime());
         self.db.tick(time, [before, after]);
         let begun = Instant::now();
-        if begun >= self.settle_at && self.db.cluster.settle(&mut self.db.keys) {
+        if begun >= self.settle_at && !self.db.is_strong() && self.db.cluster.settle(&mut self.db.keys) {
             // A hash with a million fields takes tens of milliseconds. The pause limits settling to a
             // fiftieth of the time.
             self.settle_at = begun + begun.elapsed() * 50;

@@ -2,10 +2,10 @@
 //!
 //! ```text
 //! rejoin backup 3 of 1 shards\n
-//! a part           its length (8 bytes), its digest (16 bytes), and its content
-//! for each shard   a part for each slice of its state, and an empty part
+//! for each shard, the parts of its state
 //! the same for the replica of the cluster, of which only the bounded counters are restored
-//! the parts of the documents, if the first line ends in "shards and documents"
+//! the head and the state of the strong keyspace, if the first line continues with "and strong keys"
+//! the parts of the documents, if it ends in "and documents"
 //! ```
 //!
 //! If two nodes wrote under one identity, one dot would name two events, and the nodes would differ
@@ -16,62 +16,62 @@ pub(crate) mod documents;
 use std::io::{BufRead, BufReader, Read, Seek, Write};
 use std::path::Path;
 
-use rejoin::{Causal, Codec, Replica};
+use rejoin::Replica;
 
 use super::StorageError;
 use super::disk::Disk;
 use super::files::{self, DOCUMENTS, UNFINISHED};
+use super::parts::{part, read_part, read_state, write_state};
+use super::strong::{self, NewFile};
 use crate::config::Durability;
 use crate::keyspace::Keyspace;
-use crate::keyspace::entry::{Blob, Keys};
+use crate::keyspace::entry::Keys;
 use crate::keyspace::sharding::{CLUSTER, Sharding};
 
 const HEAD: &str = "rejoin backup 3";
+const AND_STRONG: &str = " and strong keys";
 const AND_DOCUMENTS: &str = " and documents";
 
 /// The content of a backup, as its first line names it.
 #[derive(Clone, Copy)]
 pub(crate) struct Contents {
     pub(crate) sharding: Sharding,
+    pub(crate) has_strong: bool,
     pub(crate) has_documents: bool,
 }
 
 impl Contents {
     pub(crate) fn line(self) -> String {
-        format!("{HEAD} of {} shards{}\n", self.sharding, if self.has_documents { AND_DOCUMENTS } else { "" })
+        let more = [(self.has_strong, AND_STRONG), (self.has_documents, AND_DOCUMENTS)];
+        let more: String = more.iter().filter(|(has, _)| *has).map(|(_, words)| *words).collect();
+        format!("{HEAD} of {} shards{more}\n", self.sharding)
     }
 
     fn parse(line: &str) -> Option<Self> {
         let (count, rest) = line.strip_prefix(HEAD)?.strip_prefix(" of ")?.split_once(" shards")?;
-        let contents =
-            Contents { sharding: count.parse().ok()?, has_documents: rest.starts_with(AND_DOCUMENTS) };
+        let [has_strong, has_documents] = [AND_STRONG, AND_DOCUMENTS].map(|words| rest.contains(words));
+        let contents = Contents { sharding: count.parse().ok()?, has_strong, has_documents };
         (contents.line() == line).then_some(contents)
     }
 }
 
-/// Returns the bytes before the content of a part.
-pub(crate) fn head(content: &Blob) -> Vec<u8> {
-    [&(content.len() as u64).to_le_bytes()[..], &content.digest().to_le_bytes()].concat()
-}
-
-fn part(content: &[u8]) -> Vec<u8> {
-    [&head(&content.into()), content].concat()
-}
-
-/// Reads a backup. Its parts are those of each shard, of the cluster and of the documents.
+/// Reads a backup. Its parts are those of each shard, of the cluster, of the strong keys and of the documents.
 fn parts(
     input: impl Read,
 ) -> Result<(Contents, impl Iterator<Item = Result<Vec<u8>, StorageError>>), StorageError> {
     let (mut input, mut head) = (BufReader::new(input), String::new());
     // The file may be anything, and have no line break.
-    _ = input.by_ref().take(64).read_line(&mut head);
+    _ = input.by_ref().take(96).read_line(&mut head);
     let contents =
         Contents::parse(&head).ok_or(if head.starts_with("rejoin backup ") && !head.starts_with(HEAD) {
             StorageError::OtherBackupFormat
         } else {
             StorageError::NoBackup
         })?;
-    let mut ends = contents.sharding.count() + 1 + usize::from(contents.has_documents);
+    let mut ends = contents.sharding.count()
+        + 1
+        + usize::from(contents.has_strong)
+        + usize::from(contents.has_documents);
     let parts = std::iter::from_fn(move || {
         let part = (ends > 0).then(|| read_part(&mut input))?;
         ends = part.as_ref().map_or(0, |part| ends - usize::from(part.is_empty()));
@@ -82,45 +82,6 @@ fn parts(
     Ok((contents, parts))
 }
 
-/// Reads the next state from the parts of a backup.
-fn read_state(
-    parts: &mut impl Iterator<Item = Result<Vec<u8>, StorageError>>,
-) -> Result<Causal<Keys>, StorageError> {
-    let mut read = Ok(());
-    let slices =
-        parts.map_while(|part| part.map_err(|error| read = Err(error)).ok().filter(|part| !part.is_empty()));
-    let state = Causal::from_slices(slices);
-    read?;
-    Ok(state?)
-}
-
-/// Writes the parts of a state.
-fn write_state(mut replica: Replica<Keys>, output: &mut impl Write) -> Result<(), StorageError> {
-    replica.use_slices(1 << 20);
-    let mut snapshot = replica.snapshot().expect("the replica has no other work");
-    while let Some(slice) = replica.next_slice(&mut snapshot) {
-        output.write_all(&part(&slice))?;
-    }
-    Ok(output.write_all(&part(&[]))?)
-}
-
-fn read_part(input: &mut impl Read) -> Result<Vec<u8>, StorageError> {
-    let cut = |_| StorageError::IncompleteBackup;
-    let (mut len, mut expected, mut content) = ([0; 8], [0; 16], Vec::new());
-    input.read_exact(&mut len).map_err(cut)?;
-    input.read_exact(&mut expected).map_err(cut)?;
-    let len = u64::from_le_bytes(len);
-    // The length may be damaged, so no memory is reserved for it.
-    input.take(len).read_to_end(&mut content).map_err(cut)?;
-    if content.len() as u64 != len {
-        return Err(StorageError::IncompleteBackup);
-    }
-    if Blob::from(&content[..]).digest().to_le_bytes() != expected {
-        return Err(StorageError::DamagedBackup);
-    }
-    Ok(content)
-}
-
 /// Copies a backup, and checks the length and the digest of each part.
 pub(crate) fn copy(input: impl Read, output: &mut impl Write) -> Result<(), StorageError> {
     let (contents, mut parts) = parts(input)?;
@@ -128,16 +89,26 @@ pub(crate) fn copy(input: impl Read, output: &mut impl Write) -> Result<(), Stor
     parts.try_for_each(|content| Ok(output.write_all(&part(&content?))?))
 }
 
-/// Writes a backup from the data directory of a stopped node.
-pub(crate) fn write(data: &Path, output: &mut impl Write) -> Result<(), StorageError> {
+/// Writes a backup from the data directory of a stopped node, with the head and the keys of its strong keyspace.
+pub(crate) fn write(
+    data: &Path,
+    strong: Option<(Vec<u8>, Replica<Keys>)>,
+    output: &mut impl Write,
+) -> Result<(), StorageError> {
     // Opening the directory locks it, so a node cannot write to it meanwhile.
     let (mut disk, keys) = Disk::open(data, None, Durability::Always, None, true)?;
     let has_documents = data.join(DOCUMENTS).exists();
-    output.write_all(Contents { sharding: keys.sharding(), has_documents }.line().as_bytes())?;
+    output.write_all(
+        Contents { sharding: keys.sharding(), has_strong: strong.is_some(), has_documents }.line().as_bytes(),
+    )?;
     for shard in keys.sharding().all() {
         write_state(disk.recover(shard).map_err(|error| files::explain(data, error))?, output)?;
     }
     write_state(keys.cluster().fork(), output)?;
+    if let Some((head, keys)) = strong {
+        output.write_all(&part(&head))?;
+        write_state(keys, output)?;
+    }
     if has_documents {
         documents::write_stopped(data, output)?;
     }
@@ -159,7 +130,7 @@ pub(crate) fn restore(
         parts.try_for_each(|part| part.map(drop))?;
     }
     input.rewind()?;
-    let (Contents { sharding: found, has_documents }, mut parts) = parts(input)?;
+    let (Contents { sharding: found, has_strong, has_documents }, mut parts) = parts(input)?;
     let sharding = wanted.unwrap_or(found);
     // Each new shard then has keys of one old shard only.
     if !sharding.count().is_multiple_of(found.count()) {
@@ -191,6 +162,9 @@ pub(crate) fn restore(
         }
     }
     disk.close()?;
+    if has_strong {
+        restore_strong(&mut parts, data)?;
+    }
     if has_documents {
         documents::restore(parts, data)?;
     }
@@ -198,9 +172,30 @@ pub(crate) fn restore(
     Ok((count, keys.is_from_shared_store()))
 }
 
+/// Keeps the strong keys until the node founds a group with them.
+fn restore_strong(
+    parts: &mut impl Iterator<Item = Result<Vec<u8>, StorageError>>,
+    data: &Path,
+) -> Result<(), StorageError> {
+    let mut file = NewFile::create(&data.join(strong::DIRECTORY))?;
+    // They have no position in a log.
+    file.write_part(&[])?;
+    for content in parts {
+        let content = content?;
+        file.write_part(&content)?;
+        if content.is_empty() {
+            break;
+        }
+    }
+    file.finish()?;
+    Ok(file.keep(strong::RESTORED)?)
+}
+
 #[cfg(test)]
 mod tests {
     use std::io;
+
+    use rejoin::Codec;
 
     use super::*;
     use crate::keyspace::entry::{NEVER, StringValue};
@@ -210,7 +205,7 @@ mod tests {
         for n in 0..100_u32 {
             keys.set_string(&n.to_le_bytes(), StringValue::new(&b"x"[..], NEVER));
         }
-        let line = Contents { sharding: keys.sharding(), has_documents: false }.line();
+        let line = Contents { sharding: keys.sharding(), has_strong: false, has_documents: false }.line();
         let states = keys.shards().iter().chain([keys.cluster()]);
         line.bytes()
             .chain(states.flat_map(|replica| [part(&replica.state().encode()), part(&[])].concat()))
@@ -224,7 +219,7 @@ mod tests {
         assert!(restored("24").unwrap_err().to_string().contains("multiple") && !data.exists());
         assert_eq!(restored("48").unwrap(), (100, false));
         let mut again = Vec::new();
-        write(&data, &mut again).unwrap();
+        write(&data, None, &mut again).unwrap();
         assert_eq!(parts(&again[..]).unwrap().1.flatten().filter(Vec::is_empty).count(), 49);
         let open = |sharding| Disk::open(&data, sharding, Durability::Always, None, false);
         assert!(
@@ -239,7 +234,7 @@ mod tests {
     fn a_backup_with_documents_must_have_their_end() {
         let keys = backup();
         let states = &keys[keys.iter().position(|byte| *byte == b'\n').unwrap() + 1..];
-        let line = Contents { sharding: Sharding::SIXTEEN, has_documents: true }.line();
+        let line = Contents { sharding: Sharding::SIXTEEN, has_strong: false, has_documents: true }.line();
         let backup = [line.as_bytes(), states, &part(b"documents"), &part(&[])].concat();
         copy(&backup[..], &mut io::sink()).unwrap();
         for len in line.len() + states.len()..backup.len() {

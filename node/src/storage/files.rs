@@ -35,8 +35,13 @@ pub(crate) fn write(data: &Path, file: &str, line: &str) -> io::Result<()> {
     output.write_all(with_digest(line).as_bytes())?;
     output.sync_all()?;
     fs::rename(temporary, data.join(file))?;
+    sync_directory(data)
+}
+
+/// Makes the names of the files in a directory durable.
+pub(super) fn sync_directory(directory: &Path) -> io::Result<()> {
     // Other systems cannot open a directory, and need not.
-    if cfg!(unix) { File::open(data)?.sync_all() } else { Ok(()) }
+    if cfg!(unix) { File::open(directory)?.sync_all() } else { Ok(()) }
 }
 
 fn with_digest(line: &str) -> String {

@@ -157,7 +157,7 @@ fn touch_lock(data: &Path) -> io::Result<i128> {
     changed_at(&data.join(LOCK))
 }
 
-fn changed_at(file: &Path) -> io::Result<i128> {
+pub(super) fn changed_at(file: &Path) -> io::Result<i128> {
     let about = fs::metadata(file)?;
     #[cfg(unix)]
     {
@@ -174,7 +174,7 @@ fn places(data: &Path) -> io::Result<String> {
     Ok(places.into_iter().collect::<io::Result<Vec<_>>>()?.join(" "))
 }
 
-fn place(file: &Path) -> io::Result<String> {
+pub(super) fn place(file: &Path) -> io::Result<String> {
     let about = fs::metadata(file)?;
     #[cfg(unix)]
     let inode = std::os::unix::fs::MetadataExt::ino(&about);

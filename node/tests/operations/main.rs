@@ -16,6 +16,7 @@ mod protocols;
 mod random;
 mod scripts;
 mod strangers;
+mod strong;
 mod transfers;
 mod writes;
 

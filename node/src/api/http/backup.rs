@@ -21,7 +21,9 @@ use crate::db::handle::Handle;
 use crate::documents::Documents;
 use crate::error::Error;
 use crate::keyspace::entry::Blob;
-use crate::storage::backup::{self, Contents, head};
+use crate::raft::Capture;
+use crate::storage::backup::{self, Contents};
+use crate::storage::parts::{head, part};
 
 /// The maximum number of bytes that are passed to the connection at a time.
 const CHUNK_BYTES: usize = 1 << 16;
@@ -29,7 +31,7 @@ const CHUNK_BYTES: usize = 1 << 16;
 /// Read all data of the node, for `rejoin restore`
 #[utoipa::path(get, path = "/v1/backup", responses((
     status = 200,
-    description = "The state of each shard and document, without the identity under which the node writes.",
+    description = "The state of each shard, of the strong keys and of each document, without the identity under which the node writes.",
     content_type = "application/octet-stream",
 )))]
 pub(super) async fn send(State(node): State<Node>) -> Answer {
@@ -38,7 +40,9 @@ pub(super) async fn send(State(node): State<Node>) -> Answer {
     if let Some(documents) = &documents {
         documents.check_complete().await?;
     }
-    let line = Bytes::from(Contents { sharding, has_documents: documents.is_some() }.line());
+    let group = node.group();
+    let has_strong = group.prepare_backup().await?;
+    let line = Bytes::from(Contents { sharding, has_strong, has_documents: documents.is_some() }.line());
     let parts = stream::iter(0..=sharding.count()).flat_map(move |shard| parts_of(handle.clone(), shard));
     let chunks = parts.map_ok(|(head, state, lease)| {
         // The stream owns the lease, and is dropped when the part is sent or the client has left.
@@ -48,8 +52,17 @@ pub(super) async fn send(State(node): State<Node>) -> Answer {
         });
         stream::iter([Bytes::from(head)]).chain(rest).map(Ok::<_, Error>)
     });
+    // A capture is given up if it waits, so it begins only after the shards.
+    let strong =
+        stream::iter(has_strong.then_some(group)).then(async |group| Capture::begin(&group.handle).await);
+    let strong = strong.map_ok(|capture| {
+        stream::try_unfold(capture, async |mut capture| {
+            Ok(capture.next().await?.map(|it| (part(&it).into(), capture)))
+        })
+    });
     let documents = stream::iter(documents).flat_map(|documents| chunks_of(&documents).map(Ok));
-    let chunks = stream::iter([Ok(line)]).chain(chunks.try_flatten()).chain(documents);
+    let chunks =
+        stream::iter([Ok(line)]).chain(chunks.try_flatten()).chain(strong.try_flatten()).chain(documents);
     // An error cuts the answer off, and the reader notices that the end is missing.
     Ok(([(CONTENT_TYPE, "application/octet-stream")], Body::from_stream(chunks)).into_response())
 }

@@ -99,6 +99,10 @@ impl ApiError {
         ApiError::new(StatusCode::TOO_MANY_REQUESTS, "busy", message, help)
     }
 
+    pub(super) fn status(&self) -> StatusCode {
+        self.status
+    }
+
     pub(super) fn body(&self) -> String {
         let body = ErrorBody { status: "error", message: &self.message, code: self.code, help: &self.help };
         serde_json::to_string(&body).unwrap_or_default()
@@ -172,12 +176,29 @@ impl From<Error> for ApiError {
                 "not_stored",
                 "the write will be stored and sent once the disk works again",
             ),
+            Error::NoGroup | Error::NeedsLinks => {
+                (StatusCode::CONFLICT, "no_group", "see `rejoin strong init --help`")
+            }
+            Error::NoLeader
+            | Error::NoStrongKeys
+            | Error::StrongStopped(_)
+            | Error::OtherVersion
+            | Error::NotLeader => {
+                (StatusCode::SERVICE_UNAVAILABLE, "no_quorum", "try again, or ask another node")
+            }
+            Error::Unknown => {
+                (StatusCode::GATEWAY_TIMEOUT, "unknown", "read the key before you repeat the write")
+            }
+            Error::EntryTooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "too_large", "write less at a time"),
             Error::Stopped => {
                 (StatusCode::SERVICE_UNAVAILABLE, "stopped", "start the node, or ask another one")
             }
         };
-        let prefix =
-            if matches!(error, Error::NotLoaded(_) | Error::NoQuorum(_)) { "nothing was done: " } else { "" };
+        let prefix = match error {
+            Error::NotLoaded(_) | Error::NoQuorum(_) | Error::NoLeader => "nothing was done: ",
+            Error::Unknown => "it may be done: ",
+            _ => "",
+        };
         ApiError::new(status, code, format!("{prefix}{error}"), help)
     }
 }

@@ -342,15 +342,23 @@ async fn delete(node: &Node, parts: &RequestParts, [key]: [Vec<u8>; 1]) -> Answe
 #[schema(as = BatchRequest)]
 pub(super) struct Item {
     #[schema(schema_with = methods)]
-    method: String,
+    pub(super) method: String,
     #[schema(examples("/v1/keys/name", "/v1/count/visits"))]
-    path: String,
+    pub(super) path: String,
     /// Any JSON value.
     #[serde(default)]
     #[schema(value_type = serde_json::Value)]
-    body: Option<Box<RawValue>>,
-    expires: Option<f64>,
-    if_match: Option<String>,
+    pub(super) body: Option<Box<RawValue>>,
+    pub(super) expires: Option<f64>,
+    pub(super) if_match: Option<String>,
+}
+
+pub(super) fn check_batch(items: &[Item]) -> Result<(), ApiError> {
+    if items.len() > MAX_BATCH_REQUESTS {
+        let message = format!("a batch has at most {MAX_BATCH_REQUESTS} requests");
+        return Err(ApiError::bad("too_many", message, "send several batches"));
+    }
+    Ok(())
 }
 
 fn methods() -> ObjectBuilder {
@@ -359,8 +367,8 @@ fn methods() -> ObjectBuilder {
 
 /// Execute several requests as a whole
 ///
-/// Either all requests are executed, or none. Other nodes may receive their effects one after the
-/// other. A batch has at most 10,000 requests. `GET /v1/keys/{key}` and `GET /v1/siblings/{key}`
+/// Either all requests are executed, or none.
+/// A batch has at most 10,000 requests. `GET /v1/keys/{key}` and `GET /v1/siblings/{key}`
 /// cannot be part of it.
 #[utoipa::path(post, path = "/v1/batch", params(Quorum), request_body = Vec<Item>, responses(
     (status = 200, description = "The answer of each request, or null if it has none.", body = Vec<serde_json::Value>),
@@ -371,10 +379,7 @@ pub(super) async fn batch(
     body: JsonBody<Vec<Item>>,
 ) -> Answer {
     let items = body.0;
-    if items.len() > MAX_BATCH_REQUESTS {
-        let message = format!("a batch has at most {MAX_BATCH_REQUESTS} requests");
-        return Err(ApiError::bad("too_many", message, "send several batches"));
-    }
+    check_batch(&items)?;
     let request = |(at, item): (usize, Item)| {
         let over = item.if_match.map(|tag| read_tag(tag.as_bytes())).transpose();
         let params = Params { expires: item.expires, ..Params::default() };

@@ -27,9 +27,17 @@ pub(super) async fn change(
     let applicant = applicant(&node, &change, &headers).await;
     let plan =
         node.admin().run(move |db| db.cluster.change(&mut db.keys, &change, applicant.as_ref())).await?;
-    let plan = plan.map_err(|why| {
+    let mut plan = plan.map_err(|why| {
         ApiError::new(StatusCode::CONFLICT, "refused", why.to_string(), "nothing was changed")
     })?;
+    if let Some(strong) = node.group().status().await {
+        plan.effects.push(match strong.leader {
+            Some(_) => "The voters of the strong keyspace follow the members.".into(),
+            None => "Careful: the strong keyspace has no majority, so its voters cannot change. If they are lost, \
+                see `rejoin restore --help`."
+                .into(),
+        });
+    }
     Ok(json(StatusCode::OK, to_json(&plan)))
 }
 

@@ -36,7 +36,7 @@ use super::{Answer, ApiError, Node, json};
 use crate::config::Address;
 use crate::db::Db;
 use crate::db::budget::Lease;
-use crate::keyspace::entry::{Blob, Entry};
+use crate::keyspace::entry::{Blob, Entry, View};
 
 /// The pause between two rounds of requests to all nodes.
 const PAUSE: Duration = Duration::from_millis(150);
@@ -46,6 +46,10 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const AUTHENTIC_FOR: Duration = Duration::from_secs(5);
 /// The largest value that is shown, in bytes.
 const MAX_VALUE_BYTES: usize = 2_000;
+
+/// The keys of the demo's stock, in both keyspaces.
+pub(crate) const BOOKS: &str = "books";
+pub(crate) const SOLD: &str = "sold";
 
 /// Several nodes in one process, between which the page can inject faults.
 pub(crate) trait Demo: Send + Sync {
@@ -79,6 +83,16 @@ pub(super) struct NodeView {
     shards: Vec<(String, String)>,
     keys: Vec<KeyInfo>,
     has_more: bool,
+    strong: Option<StrongView>,
+}
+
+/// The part of a node in the strong keyspace.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+pub(super) struct StrongView {
+    is_leader: bool,
+    has_leader: bool,
+    /// In a demo: the books that are left and those that were sold, in the eventual keys and in the strong ones.
+    stocks: Vec<[i64; 2]>,
 }
 
 impl NodeView {
@@ -97,7 +111,7 @@ struct Overview {
     demo: Option<Faults>,
 }
 
-/// A node on the page. The last three fields are `None` while it does not answer.
+/// A node on the page. The fields after `lacks` are `None` while it does not answer.
 #[derive(Serialize)]
 struct Column {
     name: String,
@@ -108,6 +122,7 @@ struct Column {
     count: Option<usize>,
     received: Option<u64>,
     peers: Option<Vec<String>>,
+    strong: Option<StrongView>,
 }
 
 /// A key, with the value that each node reads.
@@ -128,7 +143,7 @@ pub(super) async fn here(State(node): State<Node>, parts: RequestParts) -> Answe
 
 async fn look(node: &Node, parts: &RequestParts) -> Result<(NodeView, Lease), ApiError> {
     let (params, name) = (parts.params.clone(), node.short_name());
-    let max = params.limit.unwrap_or(20).clamp(1, 100);
+    let (max, strong) = (params.limit.unwrap_or(20).clamp(1, 100), strong_view(node).await);
     let work = move |db: &mut Db| {
         let after = params.after.map(|after| Blob::from(after.as_bytes()));
         // With JetStream, the page shows the shards that clients use, and opens no others.
@@ -155,10 +170,24 @@ async fn look(node: &Node, parts: &RequestParts) -> Result<(NodeView, Lease), Ap
             shards: shards.collect(),
             keys: page.iter().take(max).map(key).collect(),
             has_more: page.len() > max,
+            strong,
         };
         Ok((view, lease))
     };
     node.handle().run(work).await?
+}
+
+async fn strong_view(node: &Node) -> Option<StrongView> {
+    let (status, mut stocks) = (node.group().status().await?, Vec::new());
+    let stock = |db: &mut Db| {
+        let [books, sold] = [BOOKS, SOLD].map(|key| db.keys.get(key.as_bytes()).map(Entry::view));
+        [books.and_then(|it| it.len().try_into().ok()), sold.and_then(View::whole)]
+            .map(Option::unwrap_or_default)
+    };
+    if node.demo.is_some() {
+        stocks = vec![node.handle().run(stock).await.ok()?, node.strong().handle().run(stock).await.ok()?];
+    }
+    Some(StrongView { is_leader: status.role == "leader", has_leader: status.leader.is_some(), stocks })
 }
 
 /// An open page that shows all nodes.
@@ -231,6 +260,7 @@ impl Viewer {
             count: answer.as_ref().map(|answer| answer.count),
             received: answer.as_ref().and_then(|answer| answer.received),
             peers: answer.as_ref().map(|answer| answer.peers.clone()),
+            strong: answer.as_ref().and_then(|answer| answer.strong.clone()),
         };
         let nodes = names.iter().zip(&answers).map(column).collect();
         let (rows, has_more) = self.rows(answers);

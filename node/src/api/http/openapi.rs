@@ -30,7 +30,7 @@ const ERROR: &str =
     "The request was not executed. An answer with status 429 or 503 has the header `Retry-After`.";
 
 /// The headers of requests, with their descriptions.
-const HEADERS: [(&str, &str); 3] = [
+const HEADERS: [(&str, &str); 4] = [
     (
         "Rejoin-Token",
         "The token of an earlier answer of any node. This node answers once it has everything that the client \
@@ -38,8 +38,10 @@ const HEADERS: [(&str, &str); 3] = [
     ),
     (
         "If-Match",
-        "The ETag of the value that is replaced. Later writes are kept beside the new value, as siblings.",
+        "The ETag of the value that is replaced. Later writes are kept beside the new value, as siblings. In the \
+         strong keyspace they make the request fail.",
     ),
+    ("If-None-Match", "`*`: the key must not exist."),
     ("Last-Event-ID", "The id of the last event that the client has received."),
 ];
 
@@ -62,6 +64,7 @@ parameters! {
     Paging = ["prefix", "after", "limit"];
     Watching = ["prefix", "Last-Event-ID"];
     IfMatch = ["If-Match"];
+    Conditions = ["If-Match", "If-None-Match", "timeout_ms"];
     Expires = ["expires"];
     Limit = ["limit"];
     Order = ["order"];

@@ -23,8 +23,8 @@ const MAX_CONNECTIONS: usize = 10;
 async fn start(redis: Option<u16>) -> Node {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let options = Serve { redis, durability: Durability::None, ..Serve::default() };
-    let peers = crate::server::open(&options, listener.local_addr().unwrap().port(), None).unwrap().peers;
-    let node = Node::new(peers, Vec::new(), None, None);
+    let opened = crate::server::open(&options, listener.local_addr().unwrap().port(), None).unwrap();
+    let node = Node::new(opened.peers, opened.group, Vec::new(), None, None);
     tokio::spawn(serve(listener, routes(node.clone()), node.peers().tls, MAX_CONNECTIONS, false));
     node
 }

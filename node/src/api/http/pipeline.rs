@@ -75,6 +75,11 @@ impl Node {
         shards: &[usize],
         work: impl FnOnce(&mut Db) -> Result<R, ApiError> + Send + 'static,
     ) -> Result<(R, SessionToken), ApiError> {
+        if self.is_strong {
+            // Only reads come this way. Any later state of the keys is as good as that of their entry.
+            self.handle().decide(None, parts.max_wait).await?;
+            return Ok((self.handle().run(work).await??, parts.token.clone()));
+        }
         let (sender, value) = oneshot::channel();
         let work = Work {
             run: Some(Box::new(move |db| {

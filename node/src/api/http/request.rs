@@ -346,6 +346,10 @@ impl Request {
         matches!(self.act, Act::Delete(None))
     }
 
+    pub(super) fn puts_value(&self) -> bool {
+        matches!(self.act, Act::Put(..))
+    }
+
     pub(super) fn key(&self) -> &[u8] {
         &self.key
     }

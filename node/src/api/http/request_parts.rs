@@ -14,6 +14,7 @@ use super::request::{Request, names};
 use super::session_token::SessionToken;
 use super::{ApiError, Node};
 use crate::cluster::quorum::Consistency;
+use crate::db::strong;
 use crate::keyspace::entry::Blob;
 
 /// The longest timeout that a client can set for other nodes, and the default.
@@ -50,10 +51,12 @@ impl FromRequestParts<Node> for RequestParts {
             ApiError::bad("wrong_parameter", error.body_text(), "GET /openapi.json lists the parameters")
         })?;
         // A request occupies a connection while it waits.
-        let max_wait = params.timeout_ms.map_or(DEFAULT_TIMEOUT, Duration::from_millis).min(MAX_TIMEOUT);
-        let level = params.consistency.as_deref().map_or(Some(node.consistency), Consistency::named);
-        let level = level.ok_or_else(|| {
-            ApiError::bad("wrong_parameter", "there is no such consistency level", "use one, quorum or all")
+        let default = if node.is_strong { Duration::from_millis(strong::TIMEOUT) } else { DEFAULT_TIMEOUT };
+        let max_wait = params.timeout_ms.map_or(default, Duration::from_millis).min(MAX_TIMEOUT);
+        let level = params.consistency.as_deref().filter(|level| !(node.is_strong && *level == "strong"));
+        let level = level.map_or(Some(node.consistency), Consistency::named).ok_or_else(|| {
+            let help = "use one, quorum or all; strong keys are at /v1/strong/keys/…";
+            ApiError::bad("wrong_parameter", "there is no such consistency level", help)
         })?;
         let (token, over) = (SessionToken::read(&parts.headers)?, token_of(&parts.headers)?);
         // A request may be forwarded to another node, which needs both as they were sent.

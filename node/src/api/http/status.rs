@@ -19,6 +19,7 @@ use crate::db::Db;
 use crate::keyspace::entry::Keys;
 use crate::keyspace::members::NodeId;
 use crate::metrics::Metrics;
+use crate::raft::StrongStatus;
 use crate::system::resident;
 
 /// The maximum number of ticks for which `/health/ready` waits for the first attempts to connect.
@@ -46,6 +47,8 @@ pub(crate) struct NodeStatus {
     pub(crate) engine: Option<EngineStatus>,
     /// Null without `--access-key`.
     pub(crate) hub: Option<HubStatus>,
+    /// Null before `rejoin strong init`.
+    pub(crate) strong: Option<StrongStatus>,
     pub(crate) id: String,
     /// One of `member`, `retired` and `returning`.
     pub(crate) member_state: String,
@@ -141,7 +144,9 @@ pub(super) async fn status(State(node): State<Node>) -> Answer {
             behind,
         }
     });
-    Ok(json(StatusCode::OK, to_json(&node.admin().run(|db| status_of(db, hub)).await?)))
+    let strong = node.group().status().await;
+    let status = node.admin().run(|db| status_of(db, hub)).await?;
+    Ok(json(StatusCode::OK, to_json(&NodeStatus { strong, ..status })))
 }
 
 fn status_of(db: &Db, hub: Option<HubStatus>) -> NodeStatus {
@@ -178,6 +183,7 @@ fn status_of(db: &Db, hub: Option<HubStatus>) -> NodeStatus {
             holds_all: cache.holds_all,
         }),
         hub,
+        strong: None,
         id: db.cluster.id().to_string(),
         member_state: db.cluster.member_state().name().into(),
         differs: db.cluster.differing().map(Into::into).collect(),
@@ -265,6 +271,18 @@ pub(super) async fn metrics(State(node): State<Node>, headers: HeaderMap) -> Res
                 engine.unpublished(),
             );
         }
+    }
+    if let Some(strong) = node.group().status().await {
+        all.gauge(
+            "strong_has_leader",
+            "1 while a leader of the strong keyspace commits entries",
+            strong.leader.is_some(),
+        );
+        all.gauge("strong_is_leader", "1 on that leader", strong.role == "leader");
+        all.gauge("strong_voters", "The nodes that count for its majority", strong.voters.len());
+        all.gauge("strong_keys", "The strong keys", strong.keys);
+        all.gauge("strong_applied_index", "The last entry of the Raft log that was applied", strong.applied);
+        all.gauge("strong_log_entries", "The entries of that log on the disk", strong.log_entries);
     }
     // Prometheus asks for OpenMetrics. A browser would download that type instead of showing it.
     let accepted = headers.get(ACCEPT).and_then(|accept| accept.to_str().ok()).unwrap_or_default();

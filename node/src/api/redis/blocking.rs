@@ -10,16 +10,19 @@ use crate::keyspace::entry::Blob;
 use crate::ticket::Ticket;
 
 impl Session {
-    /// Lets the client wait until one of the keys has members. A request that is tried again keeps
-    /// its rank and its timeout.
+    /// Lets the client wait until one of the keys has members, at most until a time of the keys. A request that
+    /// is tried again keeps its rank and its timeout.
     pub(super) fn block(&mut self, db: &mut Db, args: &[&[u8]], keys: &[&[u8]], deadline: u64) {
         let Some(command) = find(args[0]) else { return };
+        let deadline = deadline.saturating_sub(db.keys.now()).saturating_add(db.cluster.uptime());
         let (rank, deadline) =
             self.tried.take().map_or((None, deadline), |(rank, deadline)| (Some(rank), deadline));
         let keys: Vec<Blob> = keys.iter().map(|key| (*key).into()).collect();
         let rank = db.block(self.ticket(), &keys, rank);
         let pin = db.pin(&command.shards_of(db.keys.sharding(), args));
         let streams = command.has(Flags::AWAITS_STREAM).then(|| StreamWait::of(args));
+        // Strong keys may expire meanwhile.
+        self.is_current = false;
         self.blocked = Some(Blocked { command, args: owned(args), keys, streams, deadline, rank, _pin: pin });
     }
 
@@ -51,21 +54,28 @@ impl Clients {
             for key in keys {
                 // A key that is gone already concerns the readers of its consumer groups.
                 let mut was_there = false;
+                // The pops that travel to the leader take no members from these keys yet.
+                let view = db.keys.get(&key).map(|entry| entry.view()).filter(|view| view.stream().is_none());
+                let mut members = view.map_or(usize::MAX, |view| view.len());
                 for ticket in db.blocked_on(&key) {
                     // An earlier client may have taken the last member.
                     let is_there = db.keys.has(&key);
-                    if std::mem::replace(&mut was_there, is_there) && !is_there {
+                    if std::mem::replace(&mut was_there, is_there) && !is_there
+                        || members == 0 && is_there && db.is_strong()
+                    {
                         break;
                     }
-                    self.try_again(db, ticket, &key);
+                    members = members.saturating_sub(self.try_again(db, ticket, &key).into());
                 }
             }
         }
     }
 
-    /// Tries the request of a client again, if it waits for a key of this type.
-    fn try_again(&mut self, db: &mut Db, ticket: Ticket, key: &[u8]) {
-        let Some(mut client) = self.take_waiting(ticket) else { return };
+    /// Tries the request of a client again, if it waits for a key of this type. Returns true if it has sent a pop
+    /// to the leader of the strong keyspace.
+    fn try_again(&mut self, db: &mut Db, ticket: Ticket, key: &[u8]) -> bool {
+        let Some(mut client) = self.take_waiting(ticket) else { return false };
+        let has_left = client.has_left;
         let (session, reply) = (&mut client.session, &mut client.reply);
         let is_due = session.blocked.as_ref().is_some_and(|Blocked { command, args, streams, .. }| {
             let are_usable = || {
@@ -75,7 +85,17 @@ impl Clients {
                 && (db.keys.are_all_usable() || are_usable())
                 && !(command.has(Flags::AWAITS_SORTED) && would_reset(db, &borrowed(args)))
         });
-        if is_due
+        let must_propose = db.is_strong() && session.blocked.as_ref().is_some_and(|it| it.command.is_write());
+        let mut is_popping = false;
+        if must_propose {
+            // Until its answer, the client is not blocked. So no timeout can hide an item that it has popped.
+            if let Some(blocked) = (is_due && !has_left).then(|| session.unblock(db)).flatten() {
+                (session.tried, is_popping) =
+                    (Some((blocked.rank, blocked.deadline)), blocked.streams.is_none());
+                self.replied.push(session.slot);
+                Call { db, clients: self, session, reply, args: &borrowed(&blocked.args) }.begin_strong();
+            }
+        } else if is_due
             && let Some(Blocked { command, args, keys, streams, deadline, rank, _pin }) = session.unblock(db)
         {
             session.tried = Some((rank, deadline));
@@ -92,7 +112,7 @@ impl Clients {
             } else if reply.is_too_long {
                 reply.discard(before);
                 reply.error(&ErrorReply::from(Error::RequestTooLarge));
-            } else if session.blocked.is_none() {
+            } else if session.blocked.is_none() && !db.is_strong() {
                 let shards = command.shards_of(db.keys.sharding(), &args);
                 session.confirm(db, shards, reply, before);
             }
@@ -104,6 +124,7 @@ impl Clients {
             self.replied.push(session.slot);
         }
         self.put(client);
+        is_popping
     }
 
     /// Answers the clients whose timeout has passed.
@@ -114,7 +135,8 @@ impl Clients {
         }
         let mut over = Vec::new();
         for client in self.iter_mut() {
-            if client.session.blocked.as_ref().is_some_and(|blocked| blocked.deadline <= db.keys.now()) {
+            if client.session.blocked.as_ref().is_some_and(|blocked| blocked.deadline <= db.cluster.uptime())
+            {
                 // A wait without keys is a pause, which does not fail.
                 let has_slept = client.session.unblock(db).is_some_and(|blocked| blocked.keys.is_empty());
                 if has_slept {

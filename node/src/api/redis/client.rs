@@ -93,6 +93,10 @@ pub(super) struct Session {
     /// The monotonic time until which the last request was held.
     pub(super) held_until: Option<u64>,
     pub(super) multi_shard: Option<Box<MultiShard>>,
+    /// On the strong port: the writes that travel with the present one.
+    pub(super) batch: Vec<Vec<Vec<u8>>>,
+    /// On the strong port: true if no bytes have arrived since a request was last sent to the leader.
+    pub(super) is_current: bool,
     /// The answers that `CLIENT REPLY` suppresses.
     pub(super) silence: Silence,
     /// True if the client has written since the last time that all data was stored.
@@ -123,6 +127,13 @@ pub(super) enum Step {
     },
     /// Confirm that all keys are removed.
     Flush,
+    Strong(Box<Proposed>),
+}
+
+/// A request that waits for the log of the strong keyspace, at most until a monotonic time.
+pub(super) struct Proposed {
+    pub(super) args: Vec<Vec<u8>>,
+    pub(super) deadline: u64,
 }
 
 /// A request that waits in the pipeline.
@@ -218,7 +229,7 @@ pub(super) struct Blocked {
     pub(super) args: Vec<Vec<u8>>,
     pub(super) keys: Vec<Blob>,
     pub(super) streams: Option<StreamWait>,
-    /// The timeout, in milliseconds since the Unix epoch.
+    /// The monotonic time of the timeout.
     pub(super) deadline: u64,
     pub(super) rank: u64,
     /// Only open shards receive the writes of other nodes.

@@ -34,6 +34,7 @@ mod tests;
 mod transactions;
 
 pub(super) use self::databases::with_keys;
+pub(super) use self::observing::record;
 pub(super) use self::pubsub::deliver;
 pub(super) use self::scan::Cursors;
 pub(super) use self::streams::StreamWait;
@@ -67,7 +68,7 @@ pub(super) const NO_KEY: &str = "ERR no such key";
 const OUT_OF_RANGE: &str = "ERR value is out of range, must be positive";
 
 /// Arguments of a request.
-type Args<'a> = &'a [&'a [u8]];
+pub(super) type Args<'a> = &'a [&'a [u8]];
 
 /// A command that is being run.
 pub(super) struct Call<'a> {
@@ -178,7 +179,10 @@ fn try_run(call: &mut Call<'_>) -> Outcome {
         return Err("ERR Command not allowed inside a transaction".into());
     }
     if !command.has(Flags::UNQUEUED) && call.session.queue(call.args) {
-        if let Err(problem) = may_run(call.db, command) {
+        // The leader of the strong keyspace checks its writes at `EXEC`.
+        if let Err(problem) = may_run(call.db, command)
+            && !call.db.is_strong()
+        {
             call.session.abort_transaction();
             return Err(problem.into());
         }
@@ -188,7 +192,7 @@ fn try_run(call: &mut Call<'_>) -> Outcome {
         call.reply.simple("QUEUED");
         return Ok(());
     }
-    if command.is_write() && command.has_one_key() {
+    if command.is_write() && command.has_one_key() && !call.db.is_strong() {
         write_key(call, command)
     } else {
         execute(call, command)

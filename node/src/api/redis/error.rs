@@ -32,7 +32,14 @@ impl From<Error> for ErrorReply {
             Error::ScoreNotNumber => "ERR resulting score is not a number (NaN)".into(),
             Error::NotHyperLogLog => "WRONGTYPE Key is not a valid HyperLogLog string value.".into(),
             Error::DamagedHyperLogLog => "INVALIDOBJ Corrupted HLL object detected".into(),
-            Error::Stale | Error::NoLevelAll | Error::Stopped => format!("ERR {error}").into(),
+            Error::Stale
+            | Error::NoLevelAll
+            | Error::Stopped
+            | Error::NeedsLinks
+            | Error::EntryTooLarge
+            | Error::OtherVersion
+            | Error::NotLeader => format!("ERR {error}").into(),
+            Error::Unknown => format!("UNKNOWN it may be done: {error}").into(),
             Error::NotEnough { .. } => format!("NOTENOUGH {error}").into(),
             Error::MemoryFull => "OOM command not allowed when used memory > 'maxmemory'.".into(),
             Error::WriteTooLarge => {
@@ -45,7 +52,11 @@ impl From<Error> for ErrorReply {
             Error::Busy => format!("BUSY nothing was done: {error}").into(),
             // Redis uses this code while it reads its data. Clients try again later.
             Error::NotLoaded(_) => format!("LOADING nothing was done: {error}").into(),
-            Error::NoQuorum(_) => format!("NOQUORUM nothing was done: {error}").into(),
+            Error::NoQuorum(_)
+            | Error::NoGroup
+            | Error::NoLeader
+            | Error::NoStrongKeys
+            | Error::StrongStopped(_) => format!("NOQUORUM nothing was done: {error}").into(),
             Error::Unconfirmed(_) => format!("NOQUORUM {error}").into(),
             Error::NotStored(_) => format!("MISCONF the write is {error}").into(),
         }

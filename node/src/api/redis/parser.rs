@@ -134,6 +134,17 @@ impl Reader {
         Ok(Some(self.parts.iter().map(|part| &self.input[part.clone()]).collect()))
     }
 
+    /// Takes the request after a complete one, if it has arrived and is wanted.
+    pub(super) fn request_if(&mut self, mut is_wanted: impl FnMut(&[&[u8]]) -> bool) -> Option<Vec<Vec<u8>>> {
+        let at = self.at;
+        let request =
+            self.request(false).ok().flatten().filter(|args| is_wanted(args)).map(|args| owned(&args));
+        if request.is_none() {
+            (self.at, self.searched, self.missing, self.len) = (at, 0, 0, None);
+        }
+        request
+    }
+
     /// Removes the bytes of the requests that have been read. The positions in an incomplete one
     /// move with the bytes.
     pub(super) fn forget(&mut self) {

@@ -207,6 +207,11 @@ impl Connections {
                         Execution { clients: &mut self.clients, session, reply, args: &borrowed(&args) };
                     execution.advance(db, request, wake, &answer);
                 }
+                (Some(Step::Strong(proposed)), Wake::Decided(decided)) => {
+                    db.stats.slow.begin();
+                    let (clients, args) = (&mut self.clients, &borrowed(&proposed.args));
+                    Call { db, clients, session, reply, args }.end_strong(decided, proposed.deadline);
+                }
                 (Some(Step::Wait), Wake::Quorum(outcome)) => reply.number(outcome.answered),
                 (Some(Step::Remove { count, large: large @ 2.. }), Wake::Removed) => {
                     session.step = Some(Step::Remove { count, large: large - 1 });
@@ -244,9 +249,10 @@ impl Session {
 impl Call<'_> {
     /// Returns the ticket of this client, if it can wait for a large removal.
     pub(super) fn ticket_for_removal(&self) -> Option<Ticket> {
-        // Transactions and requests in parts cannot wait. A quorum is asked afterwards, for the only shard.
+        // Transactions, requests in parts and strong ones cannot wait. A quorum is asked afterwards, for the
+        // only shard.
         let session = &self.session;
-        let is_whole = !session.is_in_transaction && session.multi_shard.is_none();
+        let is_whole = !session.is_in_transaction && session.multi_shard.is_none() && !self.db.is_strong();
         (is_whole && (session.level == Consistency::One || self.db.keys.uses_slices()))
             .then(|| session.ticket())
     }

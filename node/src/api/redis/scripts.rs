@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use super::error::ErrorReply;
 use super::lua::{Compiled, Interpreter, Limits, sha1};
 use crate::db::budget::Lease;
+use crate::keyspace::entry::Blob;
 
 /// The memory of the compiled scripts, beyond which half of it is freed.
 const MAX_CACHE_BYTES: usize = 32 << 20;
@@ -31,6 +32,8 @@ pub(super) struct Scripts {
 
 pub(super) struct Script {
     pub(super) compiled: Compiled,
+    /// The text, for the leader of the strong keyspace.
+    source: Blob,
     /// The flags of its first line, if that is `#!lua`.
     pub(super) shebang: Option<Shebang>,
     /// True after `SCRIPT LOAD`. Its client may rely on the script in a pipeline, so it is evicted last.
@@ -105,8 +108,11 @@ impl Scripts {
         };
         let limits = Limits { bytes: limits.bytes.min(MAX_CACHE_BYTES), ..limits };
         let compiled = interpreter.compile(body, &hash, limits)?;
-        self.bytes += compiled.bytes;
-        self.all.insert(hash.clone(), Script { compiled, shebang, is_loaded, last_use: self.uses });
+        self.bytes += compiled.bytes + source.len();
+        self.all.insert(
+            hash.clone(),
+            Script { compiled, source: source.into(), shebang, is_loaded, last_use: self.uses },
+        );
         Ok(hash)
     }
 
@@ -118,6 +124,11 @@ impl Scripts {
         Some((self.interpreter.as_ref()?, script))
     }
 
+    /// Returns the text of a script that is about to run on another node.
+    pub(super) fn source(&mut self, hash: &str) -> Option<Blob> {
+        self.get(hash).map(|(_, script)| script.source.clone())
+    }
+
     /// Drops the least recently used scripts. A client that puts its values into the text sends no end of
     /// them.
     fn evict(&mut self) {
@@ -126,7 +137,7 @@ impl Scripts {
         while self.bytes > MAX_CACHE_BYTES / 2
             && let Some((_, script)) = all.pop()
         {
-            self.bytes -= script.compiled.bytes;
+            self.bytes -= script.compiled.bytes + script.source.len();
         }
         self.all.extend(all);
     }

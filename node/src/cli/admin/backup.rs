@@ -13,6 +13,7 @@ use super::check;
 use super::client::Files;
 use crate::cli::output::{bytes, line};
 use crate::config::{Address, InvalidValue};
+use crate::raft::offline;
 use crate::storage::backup;
 
 const EXAMPLE: &str = "\
@@ -90,7 +91,8 @@ fn write(from: &Source, files: &Files, output: &mut impl Write) -> Result<(), St
         }
         Source::Directory(data) => {
             check::read(data, "use its address, as in `rejoin backup http://localhost:5000 FILE`")?;
-            Ok(backup::write(data, output)?)
+            let strong = offline::read(data).map_err(|error| format!("{}: {error}", data.display()))?;
+            Ok(backup::write(data, strong, output)?)
         }
     }
 }

@@ -9,7 +9,8 @@ use rejoin::persist::folder::{FileReport, FolderError};
 use rejoin_net::Hub;
 
 use crate::cli::output::line;
-use crate::storage::{damage, files};
+use crate::raft::offline;
+use crate::storage::{damage, files, strong};
 
 /// Look for damage in the data directory of a node
 ///
@@ -49,7 +50,18 @@ pub(super) fn run(Check { data }: &Check) -> Result<ExitCode, String> {
     if !is_intact {
         line("`rejoin salvage --help` explains what to do.");
     }
-    Ok(ExitCode::from(u8::from(!(check_documents(data) && is_intact))))
+    Ok(ExitCode::from(u8::from(!(check_strong(data) & check_documents(data) && is_intact))))
+}
+
+/// Reports on the strong keys, if there are any. Returns false if they are damaged.
+fn check_strong(data: &Path) -> bool {
+    let (name, read) = (strong::DIRECTORY, offline::read(data));
+    match &read {
+        Ok(None) => {}
+        Ok(Some((_, keys))) => line(&format!("{name:<24} {:>9} keys     intact", keys.len())),
+        Err(error) => line(&format!("{name:<43} DAMAGED: {error}")),
+    }
+    read.is_ok()
 }
 
 /// Reports on the documents of the hub, if there are any. Returns false if they are damaged.

@@ -28,6 +28,10 @@ use crate::storage::backup;
 /// alone, without the addresses of other nodes. Read the old values there, and write them to the
 /// store again.
 ///
+/// If it has strong keys: the node founds a new group with them, which never merges with the old
+/// one. This is also the way back after a majority of the voters is lost. Stop the others, take a
+/// backup of the directory of the one that has run last, and proceed as if all nodes were lost.
+///
 /// If the backup has documents: clients may have edits of other devices that it lacks. Start the
 /// nodes with --hub-accept-foreign-edits for a while, so that the clients can return those.
 ///
@@ -61,8 +65,14 @@ pub(super) fn run(Restore { file, data, shards, alone }: &Restore) -> Result<Exi
     let (keys, has_members) =
         backup::restore(input, data, *shards, *alone).map_err(|error| named(error.to_string()))?;
     let has_documents = data.join(crate::storage::files::DOCUMENTS).exists();
+    let has_strong = data.join(crate::storage::strong::DIRECTORY).exists();
     let data = data.display();
     line(&format!("{data}: {keys} keys. Start the node with `rejoin serve --data {data}`"));
+    if has_strong {
+        line(
+            "The strong keys were restored too. The node founds a new group with them once all members run.",
+        );
+    }
     if has_documents {
         line("The documents were restored too. Add --access-key to serve them.");
     }

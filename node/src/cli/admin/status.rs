@@ -13,6 +13,10 @@ use crate::api::http::status::{EngineStatus, HubStatus, NodeStatus};
 use crate::cli::output::{bytes, json_line, line};
 use crate::cli::seconds;
 use crate::config::Address;
+use crate::raft::{MAX_VOTERS, StrongStatus};
+
+/// The entries of the strong keyspace by which nodes may differ, since they are asked at different moments.
+const MAX_STRONG_LAG: u64 = 64;
 
 /// Show the nodes, and how many writes each lacks
 ///
@@ -24,7 +28,8 @@ use crate::config::Address;
 /// answers and has all of its writes. Members with an engine that answers need no connection with
 /// each other.
 ///
-/// Documents are compared among the nodes that have a hub.
+/// Documents are compared among the nodes that have a hub. A strong keyspace is in order if all members
+/// belong to its group, and hear its leader.
 ///
 /// Exit status: 0 if all nodes answer and have the same data, 1 if not, 2 if the command was wrong.
 #[derive(Debug, PartialEq, Args)]
@@ -167,6 +172,7 @@ fn verdict(found: &Found) -> Result<String, String> {
     if let Some((node, trouble)) = troubles.next() {
         return Err(format!("{node} {trouble}."));
     }
+    strong_verdict(found)?;
     if let Some((one, other)) = apart(found) {
         return Err(format!("{one} and {other} are not connected. Their output says why."));
     }
@@ -188,6 +194,44 @@ fn verdict(found: &Found) -> Result<String, String> {
     }
 }
 
+/// Fails if a member has a strong keyspace, and not all of them serve it.
+fn strong_verdict(found: &Found) -> Result<(), String> {
+    let members = || found.values().flatten().filter(|report| report.holds_all());
+    let Some((first, ours)) = members().find_map(|report| Some((&report.node, report.strong.as_ref()?)))
+    else {
+        return Ok(());
+    };
+    let last = members().filter_map(|report| Some(report.strong.as_ref()?.applied)).max().unwrap_or(0);
+    let is_member = |voter: &&String| members().any(|report| report.node == **voter);
+    members().try_for_each(|NodeStatus { node, strong, .. }| {
+        Err(match strong {
+            Some(StrongStatus { problem: Some(problem), .. }) => {
+                format!("{node} does not serve the strong keyspace: {problem}.")
+            }
+            Some(theirs) if theirs.group != ours.group => {
+                format!("{first} and {node} have different strong keyspaces. These never merge.")
+            }
+            Some(StrongStatus { leader: None, .. }) => {
+                format!("{node} has no leader of the strong keyspace.")
+            }
+            Some(theirs) if theirs.applied + MAX_STRONG_LAG < last => {
+                format!("{node} lacks {} entries of the strong keyspace.", last - theirs.applied)
+            }
+            Some(StrongStatus { voters, .. })
+                if voters.iter().filter(is_member).collect::<BTreeSet<_>>().len() < voters.len() =>
+            {
+                format!("{node} still counts a former node among the voters of the strong keyspace.")
+            }
+            Some(theirs)
+                if theirs.role == "leader" || theirs.role == "voter" || theirs.voters.len() >= MAX_VOTERS =>
+            {
+                return Ok(());
+            }
+            _ => format!("{node} is no voter of the strong keyspace yet."),
+        })
+    })
+}
+
 /// Returns two running nodes that know each other, and have neither a connection nor an engine.
 fn apart(found: &Found) -> Option<(&str, &str)> {
     found.values().flatten().find_map(|report| {
@@ -202,7 +246,7 @@ fn apart(found: &Found) -> Option<(&str, &str)> {
 fn notes(found: &Found) -> BTreeSet<String> {
     let mut notes = BTreeSet::new();
     for (node, report) in found {
-        let Ok(NodeStatus { engine, hub, peers, former, transfers, is_merging, .. }) = report else {
+        let Ok(NodeStatus { engine, hub, strong, peers, former, transfers, is_merging, .. }) = report else {
             continue;
         };
         for transfer in transfers.iter().filter(|transfer| transfer.is_incoming) {
@@ -222,6 +266,18 @@ fn notes(found: &Found) -> BTreeSet<String> {
             if *splits > 0 {
                 notes.insert(format!("{node} has documents that differ at equal versions: see its log."));
             }
+        }
+        match strong {
+            Some(StrongStatus { role, keys, voters, learners, .. }) if role == "leader" => {
+                let (voters, more) = (voters.join(", "), learners.len());
+                notes.insert(format!(
+                    "{node} leads the strong keyspace: {keys} keys, {more} learners, voters {voters}."
+                ));
+            }
+            Some(StrongStatus { leader: None, .. }) => {
+                _ = notes.insert(format!("{node} refuses strong requests: it reaches no leader."))
+            }
+            _ => {}
         }
         for peer in peers {
             let breaker = &peer.breaker;

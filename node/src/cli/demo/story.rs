@@ -73,7 +73,40 @@ pub(super) async fn play(demo: &Demo, seconds: f64) -> Result<bool, String> {
         line("\nThe nodes differ. This is a bug: please report it.");
     }
     sleep(pause).await;
-    Ok(is_equal)
+    Ok(is_equal && sell_the_last_book(demo).await?)
+}
+
+/// Sells one book on both sides of a partition, in each keyspace. Returns true if the strong one sells it once.
+async fn sell_the_last_book(demo: &Demo) -> Result<bool, String> {
+    let [one, _, three] = demo.ports;
+    // The last partition may have deposed the leader.
+    let begun = Instant::now();
+    while demo.restock().await.is_err() && begun.elapsed() < TIMEOUT {
+        sleep(Duration::from_millis(50)).await;
+    }
+    demo.until_equal().await;
+    demo.set_cut(0, 2, true);
+    demo.set_cut(1, 2, true);
+    line(&format!(
+        "\n{:<44}{:<22}strong keys",
+        format!("One book is left, and {three} is cut off."),
+        "eventual keys"
+    ));
+    // The nodes notice whom they reach.
+    sleep(Duration::from_millis(1_500)).await;
+    let mut strong_sales = 0;
+    for (at, port) in [(0, one), (2, three)] {
+        let [eventual, strong] =
+            [demo.sell(at, false).await, demo.sell(at, true).await].map(|sale| match sale {
+                Ok(true) => "sold",
+                Ok(false) => "sold out",
+                Err(_) => "refused: no majority",
+            });
+        strong_sales += usize::from(strong == "sold");
+        line(&format!("{:<44}{eventual:<22}{strong}", format!("a customer of {port} buys it")));
+    }
+    demo.heal().await?;
+    Ok(demo.until_equal().await && strong_sales == 1)
 }
 
 impl Demo {

@@ -6,9 +6,9 @@ use std::path::Path;
 
 use rejoin_net::{Access, Hub};
 
-use super::part;
 use crate::storage::StorageError;
 use crate::storage::files::DOCUMENTS;
+use crate::storage::parts::part;
 
 const PART_BYTES: usize = 64 << 10;
 

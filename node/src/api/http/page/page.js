@@ -74,8 +74,9 @@ function headOf(name) {
   const circle = make("span", { className: "circle", role: "img" });
   const label = make("b"), count = make("small"), power = make("button", { type: "button", className: "power" });
   power.onclick = () => control({ [power.dataset.act]: name });
-  const element = make("div", { className: "node" }, circle, label, make("span", { className: "about" }, count, power));
-  return { element, circle, label, count, power };
+  const leader = make("small", { className: "leader", title: "The leader of the strong keyspace" }, "leader");
+  const element = make("div", { className: "node" }, circle, leader, label, make("span", { className: "about" }, count, power));
+  return { element, circle, leader, label, count, power };
 }
 
 function showHeads() {
@@ -95,6 +96,7 @@ function showHeads() {
     count(head.circle, node.is_up || isBehind ? node.lacks : "");
     circleLabel(head.circle, node);
     say(head.label, short(node.name));
+    head.leader.hidden = !node.strong?.is_leader;
     const receiving = node.received == null ? "" : `, receiving ${node.received} %`;
     say(head.count, node.is_up ? `${node.count} ${node.count === 1 ? "key" : "keys"}${receiving}` : stopped.includes(node.name) ? "stopped" : "no answer");
     head.power.hidden = !seen.demo;
@@ -135,6 +137,24 @@ function count(circle, to) {
     else circle.textContent = to === "" ? "" : Math.round(from + (to - from) * part);
   };
   step(begun);
+}
+
+/** Shows the stock of the demo: a row for each keyspace, and a button for each node. */
+function showStock() {
+  $("stock").hidden = !seen.demo;
+  if (!seen.demo) return;
+  $("stock").querySelectorAll(".row").forEach((row, isStrong) => {
+    seen.nodes.forEach((node, at) => {
+      const sell = row.children[at + 1] ?? row.appendChild(make("button", { type: "button", className: "sell" }, make("span"), make("small")));
+      const [left, sold] = node.strong?.stocks[isStrong] ?? [], refuses = isStrong && !node.strong?.has_leader;
+      sell.onclick = () => control({ sell: [node.name, Boolean(isStrong)] });
+      sell.disabled = !node.is_up;
+      sell.classList.toggle("differs", sold > 1);
+      say(sell.firstChild, !node.is_up ? "" : refuses ? "no majority" : `${left} left, ${sold} sold`);
+      say(sell.lastChild, !node.is_up ? "" : sold > 1 ? "sold twice" : "Sell");
+      sell.ariaLabel = `Sell a book from the ${isStrong ? "strong" : "eventual"} stock on node ${short(node.name)}: ${sell.firstChild.textContent}`;
+    });
+  });
 }
 
 /* The connections */
@@ -349,6 +369,7 @@ function show(next) {
   const before = seen;
   seen = next;
   showHeads();
+  showStock();
   showRows(before);
   showLines();
   say(state, sentence());
@@ -387,6 +408,7 @@ $("write").addEventListener("keydown", (event) => {
 });
 $("write").onsubmit = (event) => event.preventDefault();
 $("heal").onclick = () => control("heal");
+$("restock").onclick = () => control("restock");
 $("find").oninput = () => ((after = ""), watch());
 $("next").onclick = () => ((after = seen.rows.at(-1)?.key ?? ""), watch());
 $("first").onclick = () => ((after = ""), watch());

@@ -13,6 +13,11 @@ pub(super) const COMMANDS: &[Command] = &[write("rejoin.bounded", -3, (2, 2, 1),
 fn bounded(call: &mut Call<'_>) -> Outcome {
     let amount =
         |text: &[u8]| -> Outcome<u64> { u64::try_from(whole(text)?).map_err(|_| Error::NotInteger.into()) };
+    if call.db.is_strong() {
+        return Err(
+            "ERR the strong keyspace needs no bounded counters: check and decrement in a script".into()
+        );
+    }
     let key = call.args[2];
     let stock = match (call.word(1).as_str(), &call.args[3..]) {
         ("get", []) => call.db.stock(key),

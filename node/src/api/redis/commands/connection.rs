@@ -6,7 +6,6 @@ use std::ops::Range;
 use subtle::ConstantTimeEq;
 
 use super::{Args, Call, Command, Flags, Outcome, SYNTAX, control, no_subcommand, other, subcommands, whole};
-use crate::api::redis::DEFAULT_TIMEOUT;
 use crate::api::redis::client::{Session, Silence};
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -64,7 +63,7 @@ fn reset(call: &mut Call<'_>) -> Outcome {
     let is_authenticated = call.db.node.password.is_none();
     // Earlier answers of this iteration may confirm writes, and still need the fsync.
     let Session { id, slot, address, times, has_written, .. } = std::mem::take(call.session);
-    let (level, max_wait) = (call.db.node.consistency, DEFAULT_TIMEOUT);
+    let (level, max_wait) = (call.db.node.consistency, call.db.default_timeout());
     *call.session = Session {
         id,
         slot,

@@ -17,6 +17,7 @@ use crate::cluster::quorum::Consistency;
 use crate::db::budget::{ELEMENT_BYTES, Lease};
 use crate::error::Error;
 use crate::keyspace::database::name_of;
+use crate::keyspace::entry::Blob;
 use crate::keyspace::entry::pages::MAX_STRING_BYTES;
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -88,6 +89,35 @@ fn eval(call: &mut Call<'_>, given: Given, is_read_only: bool) -> Outcome {
     (call.session.is_in_transaction, call.session.script_deadline) = (was_in_transaction, None);
     (call.clients.scripts, *call.reply, call.session.database) = (scripts, reply, database);
     outcome
+}
+
+impl Call<'_> {
+    /// Returns the first two arguments with which another node can run a script. This one remembers a new script.
+    pub(in crate::api::redis) fn script_of(
+        &mut self,
+        args: Args<'_>,
+    ) -> Outcome<Option<(&'static str, Blob)>> {
+        let Some(command) = find(args[0]).filter(|command| command.has(Flags::SCRIPT)) else {
+            return Ok(None);
+        };
+        let (timeout, scripts) = (timeout(self)?, &mut self.clients.scripts);
+        let name = if command.is_write() { "eval" } else { "eval_ro" };
+        if command.name == name {
+            // The other node reports a wrong one.
+            _ = scripts.limited(timeout, |scripts, limits| scripts.add(args[1], false, limits));
+            return Ok(None);
+        }
+        let source = scripts.source(&String::from_utf8_lossy(args[1]).to_lowercase());
+        // No script has an empty hash, so the answer is `NOSCRIPT` there too.
+        Ok(Some(source.map_or((command.name, Blob::EMPTY), |source| (name, source))))
+    }
+}
+
+impl Command {
+    /// Returns true if the command concerns the connection or the node of its client.
+    pub(in crate::api::redis) fn needs_connection(&self) -> bool {
+        self.kind == Kind::Other && !ALLOWED.contains(&self.name) && !["unwatch", "wait"].contains(&self.name)
+    }
 }
 
 fn timeout(call: &Call<'_>) -> Outcome<Duration> {
@@ -185,7 +215,7 @@ impl<'a, 'b> Host<'a, 'b> {
                 );
             }
         }
-        let has_effect = command.is_write() || name.ends_with("publish");
+        let has_effect = command.is_write() || command.has(Flags::PUBLISH);
         if has_effect && self.is_read_only {
             return Err("ERR Write commands are not allowed from read-only scripts.".into());
         }

@@ -50,7 +50,7 @@ impl Unit {
     /// Returns true if a time in this unit is not in the future.
     fn has_passed(self, time: &[u8], now: u64) -> bool {
         whole(time).is_ok_and(|time| {
-            time.saturating_mul(self.millis()).saturating_add(self.since(now)) <= now.cast_signed()
+            time.saturating_mul(self.millis()).saturating_add(self.since(now, 0)) <= now.cast_signed()
         })
     }
 
@@ -58,21 +58,22 @@ impl Unit {
         if matches!(self, Unit::Seconds | Unit::SecondsAt) { 1_000 } else { 1 }
     }
 
-    /// Returns the moment from which the unit counts, in milliseconds since the Unix epoch.
-    fn since(self, now: u64) -> i64 {
-        if matches!(self, Unit::Seconds | Unit::Millis) { now.cast_signed() } else { 0 }
+    /// Returns the moment from which the unit counts, in a time that lags behind the system clock.
+    fn since(self, now: u64, lag: i64) -> i64 {
+        if matches!(self, Unit::Seconds | Unit::Millis) { now.cast_signed() } else { -lag }
     }
 }
 
-/// Reads an expiry. Returns it in milliseconds since the Unix epoch; earlier times are 0.
+/// Reads an expiry. Returns it in milliseconds since the Unix epoch; earlier times are 1, as 0 means none.
 pub(super) fn deadline(call: &Call<'_>, time: &[u8], unit: Unit, is_future: bool) -> Outcome<u64> {
     let time = whole(time)?;
-    let millis =
-        time.checked_mul(unit.millis()).and_then(|time| time.checked_add(unit.since(call.db.keys.now())));
+    let millis = time
+        .checked_mul(unit.millis())
+        .and_then(|time| time.checked_add(unit.since(call.db.keys.now(), call.db.keys.lag())));
     // `SET` refuses times that are not positive. `EXPIRE` accepts them, and removes the key.
     let millis = millis.filter(|_| !is_future || time > 0);
     let invalid = || format!("ERR invalid expire time in '{}' command", call.word(0)).into();
-    millis.map(|millis| u64::try_from(millis).unwrap_or(0).min(LATEST)).ok_or_else(invalid)
+    millis.map(|millis| u64::try_from(millis).unwrap_or(0).clamp(1, LATEST)).ok_or_else(invalid)
 }
 
 /// Reads the options of `GETEX`. Returns the new expiry; `None` if it does not change.
@@ -167,7 +168,7 @@ fn time(call: &mut Call<'_>, unit: Unit) -> Outcome {
         None => -2,
         Some(NEVER) => -1,
         Some(expires_at) => {
-            let millis = expires_at.cast_signed() - unit.since(call.db.keys.now());
+            let millis = expires_at.cast_signed() - unit.since(call.db.keys.now(), call.db.keys.lag());
             // Redis rounds to the nearest second, too.
             (millis + unit.millis() / 2) / unit.millis()
         }

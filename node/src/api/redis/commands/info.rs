@@ -30,7 +30,7 @@ pub(super) const COMMANDS: &[Command] = &[
     other("role", 1, role),
     other("lastsave", 1, |call| {
         // Writes are stored all the time, so the latest save is now.
-        call.reply.number(call.db.keys.now() / 1_000);
+        call.reply.number(call.db.keys.wall_clock() / 1_000);
         Ok(())
     }),
     other("save", 1, |call| saved(call, "OK")).with(Flags::ADMIN).with(Flags::NO_MULTI),
@@ -129,7 +129,7 @@ fn config(call: &mut Call<'_>) -> Outcome {
                     )
                     .into());
                 };
-                if !can_change {
+                if !can_change || name.starts_with("maxmemory") && call.db.is_strong() {
                     return Err(format!("ERR CONFIG SET failed (possibly related to argument '{given}') - can't set immutable config").into());
                 }
                 changes.push((*name, String::from_utf8_lossy(pair[1]).into_owned()));
@@ -373,6 +373,10 @@ fn wait(call: &mut Call<'_>) -> Outcome {
         call.reply.number(0);
         return Ok(());
     }
+    if let Some(strong) = call.db.strong() {
+        call.reply.number(strong.replicas());
+        return Ok(());
+    }
     // Without writes, every connected node has everything.
     if shards.is_empty() {
         call.reply.number(if call.db.cache.is_some() { 1 } else { call.db.cluster.peers().len() });
@@ -387,6 +391,17 @@ fn wait(call: &mut Call<'_>) -> Outcome {
 /// Reads or sets the number of nodes that take part in each request of this connection.
 fn consistency(call: &mut Call<'_>) -> Outcome {
     let named = |level: &[u8]| -> Outcome<Consistency> {
+        if level.eq_ignore_ascii_case(b"strong") {
+            return match call.db.node.strong {
+                _ if call.db.is_strong() => Ok(Consistency::One),
+                Some(port) => {
+                    Err(format!("ERR strong keys have a port of their own: connect to {port}").into())
+                }
+                None => {
+                    Err("ERR strong keys have a port of their own: start the node with --strong PORT".into())
+                }
+            };
+        }
         let level = Consistency::named(&String::from_utf8_lossy(level)).ok_or(SYNTAX)?;
         call.db.cluster.offers(level)?;
         Ok(level)
@@ -404,6 +419,7 @@ fn consistency(call: &mut Call<'_>) -> Outcome {
         _ => return Err(SYNTAX.into()),
     }
     call.reply.simple(match call.session.level {
+        _ if call.db.is_strong() => "strong",
         Consistency::One => "one",
         Consistency::Quorum => "quorum",
         Consistency::All => "all",

@@ -32,13 +32,21 @@ pub(super) const COMMANDS: &[Command] = &[
         let deadline = call.timeout(call.args[3])?;
         move_(call, [End::Right, End::Left], Some(deadline))
     })
-    .grows(Growth::Move),
+    .grows(Growth::Move)
+    .with(Flags::AWAITS_LIST),
     write("blmove", 6, TWO, |call| move_(call, ends(call)?, Some(call.timeout(call.args[5])?)))
-        .grows(Growth::Move),
-    write("blpop", -3, (1, -2, 1), |call| pop_or_wait(call, End::Left)).with(Flags::FREES),
-    write("brpop", -3, (1, -2, 1), |call| pop_or_wait(call, End::Right)).with(Flags::FREES),
+        .grows(Growth::Move)
+        .with(Flags::AWAITS_LIST),
+    write("blpop", -3, (1, -2, 1), |call| pop_or_wait(call, End::Left))
+        .with(Flags::FREES)
+        .with(Flags::AWAITS_LIST),
+    write("brpop", -3, (1, -2, 1), |call| pop_or_wait(call, End::Right))
+        .with(Flags::FREES)
+        .with(Flags::AWAITS_LIST),
     write("lmpop", -4, super::COUNTED, |call| pop_from_any(call, 1)).with(Flags::FREES),
-    write("blmpop", -5, super::COUNTED_AFTER_ONE, |call| pop_from_any(call, 2)).with(Flags::FREES),
+    write("blmpop", -5, super::COUNTED_AFTER_ONE, |call| pop_from_any(call, 2))
+        .with(Flags::FREES)
+        .with(Flags::AWAITS_LIST),
 ];
 
 fn end_named(name: &[u8]) -> Outcome<End> {

@@ -5,6 +5,9 @@ use std::io::Write as _;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::{Call, Command, Flags, Outcome, no_subcommand, other, subcommands, whole};
+use crate::api::redis::client::Session;
+use crate::api::redis::statistics::Statistics;
+use crate::db::Db;
 use crate::keyspace::database::name_of;
 use crate::keyspace::entry::Blob;
 
@@ -99,6 +102,21 @@ pub(super) fn monitor_line(client: &str, words: &[Blob]) -> Vec<u8> {
     }
     line.extend(b"\r\n");
     line
+}
+
+/// Counts a request that the leader of the strong keyspace has executed, and shows it to the monitors.
+pub(in crate::api::redis) fn record(
+    db: &mut Db,
+    statistics: &mut Statistics,
+    session: &Session,
+    args: &[&[u8]],
+) {
+    let Some(command) = super::find(args[0]) else { return };
+    db.stats.commands += 1;
+    statistics.begin(command.name);
+    if !db.pubsub.monitors.is_empty() {
+        db.observe(session.database, &session.address, &shown(command, args));
+    }
 }
 
 /// Returns the arguments as the client has sent them, with user names and passwords replaced.

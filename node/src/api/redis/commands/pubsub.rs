@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::observing::monitor_line;
-use super::{Call, Command, Flags, Outcome, matches, no_subcommand, other, subcommands};
+use super::{Call, Command, Flags, Outcome, find, matches, no_subcommand, other, subcommands};
 use crate::api::redis::client::{Clients, Session};
 use crate::api::redis::reply::Reply;
 use crate::cluster::wire::Subscription;
@@ -23,8 +23,8 @@ pub(super) const COMMANDS: &[Command] = &[
     subscription("unsubscribe", -1, |call| unsubscribe(call, &EXACT)),
     subscription("punsubscribe", -1, |call| unsubscribe(call, &PATTERNS)),
     subscription("sunsubscribe", -1, |call| unsubscribe(call, &SHARDS)),
-    other("publish", 3, |call| publish(call, false)),
-    other("spublish", 3, |call| publish(call, true)),
+    other("publish", 3, |call| publish(call, false)).with(Flags::PUBLISH),
+    other("spublish", 3, |call| publish(call, true)).with(Flags::PUBLISH),
     other("pubsub", -2, pubsub).subcommands(subcommands::PUBSUB),
 ];
 
@@ -122,6 +122,19 @@ fn publish(call: &mut Call<'_>, is_shard: bool) -> Outcome {
     call.reply.number(call.db.pubsub.receivers(&message).count());
     call.db.publish(message);
     Ok(())
+}
+
+impl Call<'_> {
+    /// Returns the answer to this request at this node, if it publishes a message.
+    pub(in crate::api::redis) fn receivers(&self) -> Option<usize> {
+        let is_shard = find(self.args[0]).filter(|command| command.has(Flags::PUBLISH))?.name == "spublish";
+        Some(
+            self.db
+                .pubsub
+                .receivers(&Message { channel: self.args[1].into(), text: Blob::EMPTY, is_shard })
+                .count(),
+        )
+    }
 }
 
 impl PubSub {

@@ -275,7 +275,7 @@ fn add(call: &mut Call<'_>) -> Outcome {
     let exhausted = "ERR The stream has exhausted the last possible ID, unable to add more items";
     let id = match wanted {
         _ if last == Id::MAX => return Err(exhausted.into()),
-        Wanted::Any => Some(last.next_from(call.db.keys.now(), node).ok_or(exhausted)?),
+        Wanted::Any => Some(last.next_from(call.db.keys.wall_clock(), node).ok_or(exhausted)?),
         Wanted::In(ms) => last.next_in(ms, node),
         Wanted::Exactly(id) => Some(id).filter(|id| *id > last),
     };

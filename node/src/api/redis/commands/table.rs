@@ -82,6 +82,10 @@ impl Flags {
     pub(crate) const AWAITS_STREAM: Flags = Flags(1 << 13);
     /// Blocks for a sorted set, and not for a list.
     pub(crate) const AWAITS_SORTED: Flags = Flags(1 << 9);
+    /// Blocks for a list.
+    pub(super) const AWAITS_LIST: Flags = Flags(1 << 12);
+    /// Publishes a message.
+    pub(crate) const PUBLISH: Flags = Flags(1 << 11);
     /// Selects the database of the following requests.
     pub(super) const SELECT: Flags = Flags(1 << 10);
 }
@@ -226,8 +230,22 @@ impl Command {
         all.find(|(known, _)| known.as_bytes().eq_ignore_ascii_case(name))
     }
 
+    pub(crate) fn name(&self) -> &'static str {
+        self.name
+    }
+
+    pub(crate) fn may_block(&self) -> bool {
+        [Flags::AWAITS_LIST, Flags::AWAITS_SORTED, Flags::AWAITS_STREAM]
+            .into_iter()
+            .any(|flag| self.has(flag))
+    }
+
+    pub(crate) fn uses_keys(&self) -> bool {
+        self.kind != Kind::Other || self.keys != NONE
+    }
+
     pub(crate) fn uses_data(&self) -> bool {
-        self.kind != Kind::Other || self.keys != NONE || self.has(Flags::SCRIPT)
+        self.uses_keys() || self.has(Flags::SCRIPT)
     }
 
     pub(super) fn adds_data(&self) -> bool {

@@ -69,9 +69,9 @@ fn server(Call { db, .. }: &Call<'_>, fields: &mut Fields) {
     fields.add("arch_bits", usize::BITS);
     fields.add("process_id", std::process::id());
     fields.add("run_id", format!("{}{:024x}", db.cluster.id(), db.node.begun));
-    fields.add("tcp_port", db.node.redis.unwrap_or_default());
+    fields.add("tcp_port", if db.is_strong() { db.node.strong } else { db.node.redis }.unwrap_or_default());
     fields.add("http_port", db.node.port);
-    fields.add("server_time_usec", db.keys.now() * 1_000);
+    fields.add("server_time_usec", db.keys.wall_clock() * 1_000);
     fields.add("uptime_in_seconds", db.cluster.uptime() / 1_000);
     fields.add("uptime_in_days", db.cluster.uptime() / 86_400_000);
     fields.add("hz", 1_000 / crate::cluster::TICK.as_millis());
@@ -108,7 +108,7 @@ fn persistence(Call { db, .. }: &Call<'_>, fields: &mut Fields) {
     fields.add("loading", 0);
     fields.add("rdb_changes_since_last_save", 0);
     fields.add("rdb_bgsave_in_progress", 0);
-    fields.add("rdb_last_save_time", db.keys.now() / 1_000);
+    fields.add("rdb_last_save_time", db.keys.wall_clock() / 1_000);
     fields.add("rdb_last_bgsave_status", status);
     // The shards are stored in logs that only grow, like the append-only file of Redis.
     fields.add("aof_enabled", 1);

@@ -221,7 +221,11 @@ pub(super) fn claim(call: &mut Call<'_>) -> Outcome {
                     "IDLE" => {
                         claim.at = number.and_then(|idle| claim.now.checked_sub(idle)).unwrap_or(claim.now)
                     }
-                    "TIME" => claim.at = number.unwrap_or(claim.now).min(claim.now),
+                    "TIME" => {
+                        claim.at = number
+                            .map_or(claim.now, |at| at.saturating_add_signed(-call.db.keys.lag()))
+                            .min(claim.now)
+                    }
                     _ => claim.count = number,
                 }
             }

@@ -1,0 +1,265 @@
+//! The requests on the port of the [strong keyspace](crate::db::strong). A write travels to the leader with all
+//! that it needs of its connection, and its answer returns through the log. Everything else runs here.
+
+use serde::{Deserialize, Serialize};
+
+use super::client::{Clients, Proposed, Session, Silence, Step, Transaction};
+use super::commands::{self, Args, Call, Command, Flags, Outcome, find};
+use super::error::ErrorReply;
+use super::parser::{Reader, borrowed, owned};
+use super::reply::Reply;
+use crate::db::Db;
+use crate::db::proposal::{Answer, Protocol, Write, decode, encode};
+use crate::error::Error;
+use crate::keyspace::database::Database;
+use crate::keyspace::entry::Blob;
+
+/// The size of the pipelined writes of a connection that travel together, in bytes.
+const BATCH_BYTES: usize = 64 << 10;
+
+#[derive(Serialize, Deserialize)]
+struct Proposal {
+    requests: Vec<Vec<Blob>>,
+    is_transaction: bool,
+    database: u8,
+    is_resp3: bool,
+    /// True for a further try of a blocking command.
+    has_waited: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Executed {
+    /// With the database of the connection afterwards.
+    Replied(Blob, u8),
+    /// With the request to repeat, its keys, and its timeout in milliseconds.
+    Blocked(Vec<Blob>, Vec<Blob>, u64),
+}
+
+fn blobs<T: AsRef<[u8]>>(args: &[T]) -> Vec<Blob> {
+    args.iter().map(|argument| argument.as_ref().into()).collect()
+}
+
+fn slices(args: &[Blob]) -> Vec<&[u8]> {
+    args.iter().map(|argument| &**argument).collect()
+}
+
+fn database(number: u8) -> Database {
+    Database::new(number.into()).unwrap_or_default()
+}
+
+/// Returns true if the leader must execute a command. Messages are published after the commit.
+fn has_effect(command: &Command) -> bool {
+    command.is_write() || command.has(Flags::PUBLISH)
+}
+
+/// Returns true for a write that needs nothing else of this node, and never waits.
+fn may_batch(args: Args<'_>) -> bool {
+    let is_plain =
+        |command: &Command| command.is_write() && !command.has(Flags::SCRIPT) && !command.may_block();
+    args.first().and_then(|name| find(name)).is_some_and(|command| command.accepts(args) && is_plain(command))
+}
+
+impl Session {
+    /// Takes the writes that follow another one in a pipeline. They would wait for each other's commits.
+    pub(super) fn gather(&mut self, first: Args<'_>, is_resp3: bool, reader: &mut Reader) {
+        let mut bytes: usize = first.iter().map(|argument| argument.len()).sum();
+        let is_plain =
+            self.transaction.is_none() && self.silence == Silence::Off && !self.only_listens(is_resp3);
+        if !self.is_authenticated || !is_plain || !may_batch(first) {
+            return;
+        }
+        while let Some(request) = reader.request_if(|args| {
+            bytes += args.iter().map(|argument| size_of::<Blob>() + argument.len()).sum::<usize>();
+            bytes < BATCH_BYTES && may_batch(args)
+        }) {
+            self.batch.push(commands::with_keys(self.database, &borrowed(&request), owned));
+        }
+    }
+}
+
+impl Call<'_> {
+    /// Executes a request, or leaves it in the session until the log has its answer.
+    pub(super) fn begin_strong(&mut self) {
+        self.propose(self.db.cluster.uptime() + self.session.max_wait);
+    }
+
+    fn propose(&mut self, deadline: u64) {
+        let is_allowed = self.session.is_authenticated && !self.session.only_listens(self.reply.is_resp3);
+        let command = find(self.args[0]).filter(|command| is_allowed && command.accepts(self.args));
+        self.session.command = command.or(self.session.command);
+        let write = match (command, &self.session.transaction) {
+            (Some(command), Some(all)) if command.has(Flags::EXEC) && !all.is_aborted => {
+                if !self.session.watched.is_unchanged(&self.db.keys) {
+                    self.end_transaction();
+                    return self.reply.no_list();
+                }
+                self.transaction()
+            }
+            (Some(command), None) if has_effect(command) => self.write().map(Some),
+            (Some(command), None) if command.uses_keys() => Ok(None),
+            _ => return commands::run(self),
+        };
+        // The request had arrived when an earlier one was sent, whose entry is applied.
+        if self.session.is_current && matches!(write, Ok(None)) {
+            return commands::run(self);
+        }
+        match write.and_then(|write| Ok(self.db.submit(self.session.ticket(), write, deadline)?)) {
+            Ok(()) => {
+                self.session.is_current = true;
+                self.session.step =
+                    Some(Step::Strong(Box::new(Proposed { args: owned(self.args), deadline })));
+            }
+            Err(error) => self.refuse(&error),
+        }
+    }
+
+    fn write(&mut self) -> Outcome<Write> {
+        let mut requests = vec![self.with_source(self.args)?];
+        requests.extend(self.session.batch.iter().map(|request| blobs(request)));
+        Ok(self.proposal(requests, false))
+    }
+
+    /// Returns the transaction, unless it only reads.
+    fn transaction(&mut self) -> Outcome<Option<Write>> {
+        let queued = self.session.transaction.iter().flat_map(|all| &all.requests);
+        let queued: Vec<Vec<Blob>> = queued.map(|request| blobs(request)).collect();
+        let mut commands = queued.iter().filter_map(|request| find(&request[0]));
+        if !commands.clone().any(has_effect) {
+            return Ok(None);
+        }
+        if let Some(command) = commands.find(|command| command.needs_connection()) {
+            let name = command.name();
+            return Err(
+                format!("EXECABORT '{name}' cannot be in a transaction that writes strong keys").into()
+            );
+        }
+        let requests = queued.iter().map(|request| self.with_source(&slices(request)));
+        let requests = requests.collect::<Outcome<_>>()?;
+        Ok(Some(Write { watch: self.db.watch(self.session.watched.keys()), ..self.proposal(requests, true) }))
+    }
+
+    /// Returns a request with the text of its script, which the leader may lack.
+    fn with_source(&mut self, args: Args<'_>) -> Outcome<Vec<Blob>> {
+        let mut request = blobs(args);
+        if let Some((name, source)) = self.script_of(args)? {
+            (request[0], request[1]) = (name.as_bytes().into(), source);
+        }
+        Ok(request)
+    }
+
+    fn proposal(&self, requests: Vec<Vec<Blob>>, is_transaction: bool) -> Write {
+        let (database, has_waited) = (self.session.database.index() as u8, self.session.tried.is_some());
+        let proposal =
+            Proposal { requests, is_transaction, database, is_resp3: self.reply.is_resp3, has_waited };
+        Write { protocol: Protocol::Redis, content: encode(&proposal).into(), watch: None }
+    }
+
+    /// Continues a request whose wait for the log has ended.
+    pub(super) fn end_strong(&mut self, decided: Result<Answer, Error>, deadline: u64) {
+        match decided {
+            Ok(Answer::Read) => commands::run(self),
+            Ok(Answer::Stale) => self.propose(deadline),
+            Ok(Answer::Done(answer)) => match decode(&answer).ok().flatten() {
+                Some(executed) => self.finish(executed),
+                None => self.refuse(&Error::OtherVersion.into()),
+            },
+            Ok(Answer::TooLarge) => self.refuse(&Error::EntryTooLarge.into()),
+            Err(error) => self.refuse(&error.into()),
+        }
+    }
+
+    fn finish(&mut self, executed: Executed) {
+        match executed {
+            Executed::Replied(reply, number) => {
+                let receivers = self.receivers();
+                self.count_executed();
+                self.session.database = database(number);
+                self.end_transaction();
+                // The answer may be all that is left of a value.
+                self.reply.is_vital = true;
+                match receivers {
+                    Some(count) => self.reply.number(count),
+                    None => self.reply.put(&reply),
+                }
+                self.reply.is_vital = false;
+            }
+            Executed::Blocked(args, keys, timeout) => {
+                let deadline = self.db.keys.now().saturating_add(timeout);
+                self.session.block(self.db, &slices(&args), &slices(&keys), deadline);
+                // A later request may have filled a key already.
+                keys.iter().for_each(|key| self.db.keys.signal_ready(key));
+            }
+        }
+        (self.session.tried, self.session.batch) = (None, Vec::new());
+    }
+
+    /// Shows the requests that the leader has executed to the statistics and the monitors of this node.
+    fn count_executed(&mut self) {
+        let queued = self.session.transaction.iter().flat_map(|all| &all.requests);
+        for args in queued
+            .map(|request| borrowed(request))
+            .chain([self.args.into()])
+            .chain(self.session.batch.iter().map(|it| borrowed(it)))
+        {
+            commands::record(self.db, &mut self.clients.statistics, self.session, &args);
+        }
+    }
+
+    fn refuse(&mut self, error: &ErrorReply) {
+        self.end_transaction();
+        (0..=std::mem::take(&mut self.session.batch).len()).for_each(|_| self.reply.error(error));
+        (self.session.tried, self.session.is_current) = (None, false);
+    }
+
+    fn end_transaction(&mut self) {
+        if self.session.transaction.take().is_some() {
+            self.session.watched.clear();
+        }
+    }
+}
+
+/// Executes the writes of all nodes on the leader's draft.
+#[derive(Default)]
+pub(crate) struct Executor {
+    clients: Clients,
+}
+
+impl Executor {
+    /// Returns the encoded answer. It is `None` if the request is that of an unknown version.
+    pub(crate) fn execute(&mut self, draft: &mut Db, content: &[u8]) -> Vec<u8> {
+        let proposal =
+            decode(content).ok().filter(|it: &Proposal| it.requests.iter().all(|args| !args.is_empty()));
+        encode(&proposal.map(|proposal| self.run(draft, &proposal)))
+    }
+
+    fn run(&mut self, db: &mut Db, proposal: &Proposal) -> Executed {
+        let Proposal { requests, is_transaction, database: number, is_resp3, has_waited } = proposal;
+        let (clients, reply) = (&mut self.clients, &mut Reply::default());
+        let session = &mut Session {
+            is_authenticated: true,
+            database: database(*number),
+            tried: has_waited.then_some((0, 0)),
+            ..Session::default()
+        };
+        reply.is_resp3 = *is_resp3;
+        clients.scripts.begin_iteration();
+        if *is_transaction {
+            let mut transaction = Transaction::default();
+            transaction.requests = requests.iter().map(|request| owned(&slices(request))).collect();
+            session.transaction = Some(transaction);
+            commands::run(&mut Call { db, clients, session, reply, args: &[b"exec"] });
+        } else {
+            for request in requests {
+                commands::run(&mut Call { db, clients, session, reply, args: &slices(request) });
+            }
+        }
+        match session.unblock(db) {
+            Some(it) => {
+                Executed::Blocked(blobs(&it.args), it.keys, it.deadline.saturating_sub(db.cluster.uptime()))
+            }
+            None => {
+                Executed::Replied(std::mem::take(&mut reply.bytes).into(), session.database.index() as u8)
+            }
+        }
+    }
+}

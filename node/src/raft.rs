@@ -1,0 +1,447 @@
+//! The Raft group behind the [strong keyspace](crate::db::strong). Consensus is that of `openraft`; this module
+//! gives it a disk, a network and a state machine.
+//!
+//! ```text
+//! log       the entries and the vote, in redb
+//! machine   applies entries on the event loop of the strong keys, and writes their snapshots
+//! network   calls to other nodes, on connections of their own
+//! members   the founding of a group, and the leader's changes of the voters
+//! offline   the directory of a stopped node, for backups and checks
+//! ```
+
+mod log;
+mod machine;
+mod members;
+mod network;
+pub(crate) mod offline;
+#[cfg(test)]
+mod tests;
+
+use std::convert::Infallible;
+use std::ops::Deref;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+use std::{fmt, io};
+
+use futures_util::stream::{FuturesOrdered, StreamExt};
+use openraft::async_runtime::WatchReceiver;
+use openraft::{Config, RaftMetrics, ServerState, SnapshotPolicy};
+use serde::{Deserialize, Serialize};
+use tokio::sync::{mpsc, watch};
+use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::sleep;
+use tracing::{error, info};
+
+use self::log::Log;
+pub(crate) use self::log::THREAD;
+pub(crate) use self::machine::Capture;
+use self::machine::Machine;
+pub(crate) use self::members::{Founded, MAX_VOTERS};
+use self::network::{Call, Network, Reply};
+use crate::db::handle::{Class, Handle};
+use crate::db::proposal::{Batch, Request};
+use crate::db::strong::{self, TIMEOUT};
+use crate::keyspace::entry::Blob;
+use crate::keyspace::members::NodeId;
+use crate::peers::Peers;
+use crate::storage::StorageError;
+use crate::storage::strong::{DIRECTORY, NewFile, RESTORED, Voter, random_id};
+
+/// The time between two heartbeats, and the bounds of the election timeout, in milliseconds. A follower
+/// first waits for the upper bound, so it replaces a dead leader after 1.0 to 1.2 s.
+const HEARTBEAT: u64 = 150;
+const ELECTION_TIMEOUT: [u64; 2] = [400, 600];
+/// The pause after a failed attempt, and the one before Raft starts again after an error.
+const PAUSE: Duration = Duration::from_millis(20);
+const RESTART_PAUSE: Duration = Duration::from_secs(1);
+/// The size of the requests for the leader after which the others follow in another call, in bytes.
+const BATCH_BYTES: usize = 1 << 20;
+
+openraft::declare_raft_types!(Types: D = Record, R = (), Node = Member);
+
+type Raft = openraft::Raft<Types, Machine>;
+
+/// An encoded record of the strong keyspace.
+#[derive(Clone, Serialize, Deserialize)]
+struct Record(Blob);
+
+/// The node behind an id of Raft.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Member {
+    id: NodeId,
+    address: String,
+}
+
+/// A node's part in the group, also before there is one.
+#[derive(Clone)]
+pub(crate) struct Group(Arc<Inner>);
+
+pub(crate) struct Inner {
+    /// The event loop of the strong keys.
+    pub(crate) handle: Handle,
+    peers: Peers,
+    directory: PathBuf,
+    /// The id of this node in Raft, and that of its group.
+    id: u64,
+    group: watch::Sender<Option<u64>>,
+    /// Held while the node joins a group.
+    joining: tokio::sync::Mutex<()>,
+    /// The group that another node is about to found, and since when.
+    claim: Mutex<Option<(u64, Instant)>>,
+    raft: watch::Sender<Option<Raft>>,
+    /// The reason why Raft does not run, or will find no leader.
+    problem: Mutex<Option<String>>,
+    network: Network,
+    task: Mutex<Option<JoinHandle<()>>>,
+}
+
+/// The state of the strong keyspace on a node.
+#[derive(Default, Serialize, Deserialize, utoipa::ToSchema)]
+pub(crate) struct StrongStatus {
+    /// The id of the Raft group.
+    pub(crate) group: String,
+    /// One of `leader`, `voter`, `learner` and `joining`.
+    pub(crate) role: String,
+    /// The address of the leader; null while none commits entries.
+    pub(crate) leader: Option<String>,
+    pub(crate) voters: Vec<String>,
+    pub(crate) learners: Vec<String>,
+    pub(crate) keys: usize,
+    /// The index of the last entry that was applied, and the number of entries on the disk.
+    pub(crate) applied: u64,
+    pub(crate) log_entries: u64,
+    /// The reason why this node does not take part.
+    pub(crate) problem: Option<String>,
+}
+
+/// The content of a data directory, as far as the start needs it.
+pub(crate) struct Stored {
+    directory: PathBuf,
+    voter: Option<Voter>,
+}
+
+impl Stored {
+    pub(crate) fn read(data: &Path) -> Result<Self, StorageError> {
+        let directory = data.join(DIRECTORY);
+        // With `--durability none`, nothing else locks the directory.
+        if Voter::is_running(&directory) {
+            return Err(StorageError::Locked(data.into()));
+        }
+        Ok(Stored { voter: Voter::read(&directory)?, directory })
+    }
+
+    /// Returns true if the node has a group, or will found one with the keys of a backup.
+    pub(crate) fn has_keys(&self) -> bool {
+        self.voter.as_ref().is_some_and(|voter| voter.group.is_some())
+            || self.directory.join(RESTORED).exists()
+    }
+}
+
+impl Deref for Group {
+    type Target = Inner;
+
+    fn deref(&self) -> &Inner {
+        &self.0
+    }
+}
+
+impl Group {
+    /// Starts Raft if the node has a group. Otherwise it does nothing until it gets one.
+    pub(crate) fn start(Stored { directory, voter }: Stored, peers: Peers, handle: Handle) -> Self {
+        NewFile::remove_all(&directory);
+        let group = Group(Arc::new(Inner {
+            handle,
+            id: voter.as_ref().map_or_else(random_id, |voter| voter.next_id(&directory)),
+            group: watch::Sender::new(voter.and_then(|voter| voter.group)),
+            network: Network::new(peers.clone()),
+            peers,
+            directory,
+            joining: tokio::sync::Mutex::default(),
+            claim: Mutex::default(),
+            raft: watch::Sender::new(None),
+            problem: Mutex::default(),
+            task: Mutex::default(),
+        }));
+        if group.peers.handle.takes_links() {
+            *lock(&group.task) = Some(tokio::spawn(group.clone().supervise()));
+        }
+        group
+    }
+
+    pub(crate) async fn stop(&self) {
+        let task = lock(&self.task).take();
+        if let Some(task) = task {
+            task.abort();
+            _ = task.await;
+        }
+        let has_run = self.raft.borrow().is_some();
+        self.stop_raft().await;
+        if has_run {
+            let group = *self.group.borrow();
+            _ = self.store(group, true).await;
+        }
+        self.handle.stop().await;
+    }
+
+    async fn store(&self, group: Option<u64>, has_stopped: bool) -> io::Result<()> {
+        let (directory, id) = (self.directory.clone(), self.id);
+        blocking(move || Voter::store(&directory, id, group, has_stopped)).await
+    }
+
+    async fn stop_raft(&self) {
+        if let Some(raft) = self.raft.send_replace(None) {
+            _ = raft.shutdown().await;
+        }
+    }
+
+    /// Lets all calls to some addresses fail, as in a partition.
+    #[cfg(feature = "demo")]
+    pub(crate) fn cut(&self, addresses: Vec<String>) {
+        self.network.cut(addresses);
+    }
+
+    /// Runs Raft once there is a group, and again after each error of the disk.
+    async fn supervise(self) {
+        let mut joined = self.group.subscribe();
+        let group = tokio::select! {
+            group = async { *joined.wait_for(Option::is_some).await.ok()? } => group,
+            never = self.found_restored() => match never {},
+        };
+        let Some(group) = group else { return };
+        let mut is_stored = false;
+        loop {
+            let Err(error) = self.run(group, &mut is_stored).await;
+            self.stop_raft().await;
+            if lock(&self.problem).replace(error.to_string()) != Some(error.to_string()) {
+                error!("this node has stopped serving the strong keyspace: {error}");
+            }
+            // The entry would fail again.
+            if self.handle.run(|db| db.is_dormant()).await.unwrap_or(true) && is_stored {
+                return;
+            }
+            sleep(RESTART_PAUSE).await;
+        }
+    }
+
+    async fn run(&self, group: u64, is_stored: &mut bool) -> io::Result<Infallible> {
+        if !*is_stored {
+            self.store(Some(group), false).await?;
+            // The keys of a backup never merge with those of a group.
+            _ = std::fs::remove_file(self.directory.join(RESTORED));
+            self.handle.run(|db| db.join_group()).await.map_err(io::Error::other)?;
+            *is_stored = true;
+        }
+        let log = Log::open(&self.directory).await?;
+        let (machine, mut snapshots) = Machine::open(&self.directory, self.handle.of(Class::Peers))?;
+        let raft = Raft::new(self.id, Arc::new(config()), self.network.of(group), log, machine).await;
+        let advice = "if the disk is in order, remove the directory `strong`, and the node joins again";
+        let raft = raft.map_err(|error| io::Error::other(format!("{error}: {advice}")))?;
+        let id = self.id;
+        let batches = self.handle.run(move |db| db.connect(id)).await.map_err(io::Error::other)?;
+        self.raft.send_replace(Some(raft.clone()));
+        if lock(&self.problem).take().is_some() {
+            info!("this node serves the strong keyspace again");
+        }
+        let compact = async {
+            loop {
+                tokio::select! {
+                    Some(()) = snapshots.recv() => {}
+                    () = self.network.damaged_snapshot.notified() => {}
+                }
+                // The entries since the last snapshot stay, for a follower that is only a little behind.
+                let last = metrics(&raft).snapshot.map_or(0, |last| last.index);
+                _ = raft.trigger().purge_log(last).await;
+                _ = raft.trigger().snapshot().await;
+            }
+        };
+        let failed = async {
+            let mut states = raft.server_metrics();
+            while states.changed().await.is_ok() {}
+            metrics(&raft).running_state.err().map_or("Raft has stopped".into(), |error| error.to_string())
+        };
+        tokio::select! {
+            error = failed => Err(io::Error::other(error)),
+            never = self.lead(&raft) => Ok(never),
+            never = self.follow_members(&raft, group) => Ok(never),
+            never = self.forward(&raft, group, batches) => Ok(never),
+            never = compact => Ok(never),
+        }
+    }
+
+    /// Begins an epoch whenever this node is the leader and has none, and appends the entries of its draft.
+    async fn lead(&self, raft: &Raft) -> Infallible {
+        let mut states = raft.server_metrics();
+        loop {
+            while !raft.is_leader() {
+                if states.changed().await.is_err() {
+                    return std::future::pending().await;
+                }
+            }
+            if let Ok(begun) = raft.client_write(Record(strong::begin(self.id))).await {
+                let (epoch, vote) = (begun.log_id.index, states.borrow_watched().vote);
+                let Ok(records) = self.handle.of(Class::Peers).run(move |db| db.lead(epoch)).await else {
+                    return std::future::pending().await;
+                };
+                info!(epoch, "leading the strong keyspace");
+                let deposed =
+                    async { while states.borrow_watched().vote == vote && states.changed().await.is_ok() {} };
+                tokio::select! {
+                    _ended = append(raft, records) => {}
+                    () = deposed => {}
+                }
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Sends the requests of this node to the leader of their epoch.
+    async fn forward(
+        &self,
+        raft: &Raft,
+        group: u64,
+        mut batches: mpsc::UnboundedReceiver<Batch>,
+    ) -> Infallible {
+        let mut route: Option<(u64, mpsc::UnboundedSender<_>, JoinSet<()>)> = None;
+        while let Some(Batch { epoch, leader, requests }) = batches.recv().await {
+            // This ends the task of the last epoch, which may be waiting for a dead leader.
+            route.take_if(|(known, ..)| *known != epoch);
+            let (_, queue, _) = route.get_or_insert_with(|| {
+                let ((queue, waiting), mut task) = (mpsc::unbounded_channel(), JoinSet::new());
+                task.spawn(self.clone().send_all(raft.clone(), [group, leader, epoch], waiting));
+                (epoch, queue, task)
+            });
+            requests.into_iter().for_each(|request| _ = queue.send((Instant::now(), request)));
+        }
+        std::future::pending().await
+    }
+
+    /// Sends requests in numbered batches, each until it has arrived. The leader ignores repetitions.
+    async fn send_all(
+        self,
+        raft: Raft,
+        [group, leader, epoch]: [u64; 3],
+        mut waiting: mpsc::UnboundedReceiver<(Instant, Request)>,
+    ) {
+        let is_awaited = |since: Instant| since.elapsed() < 2 * Duration::from_millis(TIMEOUT);
+        let (sender, mut number) = (random_id(), 0);
+        while let Some((since, first)) = waiting.recv().await {
+            let (mut bytes, mut requests) = (first.size(), vec![first]);
+            while bytes < BATCH_BYTES
+                && let Ok((_, request)) = waiting.try_recv()
+            {
+                bytes += request.size();
+                requests.push(request);
+            }
+            number += 1;
+            let call = Call::Forward { epoch, batch: [sender, number], requests };
+            while is_awaited(since) {
+                let member = raft.metrics().borrow_watched().membership_config.get_node(&leader).cloned();
+                if let Some(Member { address, .. }) = member
+                    && let Ok(Reply::Received(true)) =
+                        self.network.call(&address, [group, leader], &call).await
+                {
+                    break;
+                }
+                sleep(PAUSE).await;
+            }
+        }
+    }
+
+    /// Returns `None` while the node has no group.
+    pub(crate) async fn status(&self) -> Option<StrongStatus> {
+        let group = (*self.group.borrow())?;
+        let look = |db: &mut crate::db::Db| {
+            (db.keys.len(), db.strong().is_some_and(|strong| strong.has_leader(db.cluster.uptime())))
+        };
+        let (keys, has_leader) = self.handle.of(Class::Admin).run(look).await.unwrap_or_default();
+        let (group, role, problem) = (format!("{group:016x}"), "joining".into(), lock(&self.problem).clone());
+        let status = StrongStatus { group, role, keys, problem, ..StrongStatus::default() };
+        let Some(metrics) = self.raft.borrow().as_ref().map(metrics) else { return Some(status) };
+        let all = metrics.membership_config.membership();
+        let address = |id: u64| Some(all.get_node(&id)?.address.clone());
+        let sorted = |ids: &mut dyn Iterator<Item = u64>| {
+            let mut addresses: Vec<String> = ids.filter_map(address).collect();
+            addresses.sort();
+            addresses
+        };
+        let role = match metrics.state {
+            _ if all.get_node(&self.id).is_none() => "joining",
+            ServerState::Leader if has_leader => "leader",
+            ServerState::Learner => "learner",
+            _ => "voter",
+        };
+        let purged = metrics.purged.map_or(0, |id| id.index);
+        Some(StrongStatus {
+            role: role.into(),
+            leader: metrics.current_leader.filter(|_| has_leader).and_then(address),
+            voters: sorted(&mut all.voter_ids()),
+            learners: sorted(&mut all.learner_ids()),
+            applied: metrics.last_applied.map_or(0, |id| id.index),
+            log_entries: metrics.last_log_index.unwrap_or(0).saturating_sub(purged),
+            ..status
+        })
+    }
+}
+
+/// Appends records without waiting for earlier ones, until the draft ends or one of them fails.
+async fn append(raft: &Raft, mut records: mpsc::UnboundedReceiver<Blob>) -> Option<()> {
+    let mut outcomes = FuturesOrdered::new();
+    loop {
+        tokio::select! {
+            record = records.recv() => {
+                outcomes.push_back(raft.client_write_many([Record(record?)]).await.ok()?.into_future());
+            }
+            Some((outcome, _)) = outcomes.next() => {
+                outcome?.ok()?.ok()?;
+            }
+        }
+    }
+}
+
+fn config() -> Config {
+    Config {
+        heartbeat_interval: HEARTBEAT,
+        heartbeat_min_interval: Some(HEARTBEAT / 2),
+        election_timeout_min: ELECTION_TIMEOUT[0],
+        election_timeout_max: ELECTION_TIMEOUT[1],
+        // A node that was cut off must not depose a leader that works.
+        enable_pre_vote: Some(true),
+        enable_leader_restore: Some(false),
+        // A leader that reaches no majority must not keep the others from electing one.
+        quorum_loss_probe_interval: Some(3 * ELECTION_TIMEOUT[1]),
+        // The followers write an entry while the leader does.
+        broadcast_submitted_on_append: Some(true),
+        // The state machine asks for snapshots, by the bytes of the entries.
+        snapshot_policy: SnapshotPolicy::Never,
+        max_in_snapshot_log_to_keep: u64::MAX,
+        backoff: "20ms ...300ms".into(),
+        ..Config::default()
+    }
+}
+
+fn metrics(raft: &Raft) -> RaftMetrics<Types> {
+    raft.metrics().borrow_watched().clone()
+}
+
+/// Runs work that waits for the disk on another thread.
+async fn blocking<R: Send + 'static>(work: impl FnOnce() -> io::Result<R> + Send + 'static) -> io::Result<R> {
+    tokio::task::spawn_blocking(work).await?
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+// The log of the process must not show values.
+impl fmt::Debug for Record {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl fmt::Display for Record {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} bytes", self.0.len())
+    }
+}

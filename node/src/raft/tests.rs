@@ -1,0 +1,78 @@
+use std::time::Instant;
+
+use openraft::StorageError;
+use openraft::testing::log::{StoreBuilder, Suite};
+
+use super::*;
+use crate::config::Serve;
+use crate::db::{Db, Node};
+use crate::server::event_loop;
+use crate::tls::Tls;
+
+struct Directory(PathBuf);
+
+impl Directory {
+    fn new() -> Self {
+        let path = std::env::temp_dir().join(format!("rejoin-raft-{}", random_id()));
+        std::fs::create_dir(&path).unwrap();
+        Directory(path)
+    }
+}
+
+impl Drop for Directory {
+    fn drop(&mut self) {
+        _ = std::fs::remove_dir_all(&self.0);
+    }
+}
+
+struct Stores;
+
+impl StoreBuilder<Types, Log, Machine, Directory> for Stores {
+    async fn build(&self) -> Result<(Directory, Log, Machine), StorageError<Types>> {
+        let (directory, tls) = (Directory::new(), Arc::new(Tls::new(&Serve::default()).unwrap()));
+        let db = Db::committed(Node::default(), None, Some(crate::error::Error::NoGroup));
+        let (handle, _) = event_loop::start(db, Instant::now(), None, tls).unwrap();
+        let (log, (machine, _)) =
+            (Log::open(&directory.0).await.unwrap(), Machine::open(&directory.0, handle).unwrap());
+        Ok((directory, log, machine))
+    }
+}
+
+#[tokio::test]
+async fn the_storage_passes_the_suite_of_openraft() {
+    Suite::test_all(Stores).await.unwrap();
+}
+
+#[test]
+fn a_copy_of_a_directory_gets_a_new_id() {
+    use crate::storage::strong::LOG;
+
+    fn mark(path: &Path) -> std::path::PathBuf {
+        let mut files = path.read_dir().unwrap().map(|file| file.unwrap().path());
+        files.find(|file| file.extension().is_some_and(|it| it == "mark")).unwrap()
+    }
+    let keeps_id_after = |has_stopped, change: fn(&Path)| {
+        let directory = Directory::new();
+        Voter::store(&directory.0, 1, Some(2), has_stopped).unwrap();
+        // The clock of a file system is coarse.
+        std::thread::sleep(Duration::from_millis(20));
+        change(&directory.0);
+        Voter::read(&directory.0).unwrap().unwrap().next_id(&directory.0) == 1
+    };
+    let keeps_id = |change| keeps_id_after(false, change);
+    assert!(keeps_id(|path| std::fs::write(path.join(LOG), "an entry").unwrap()));
+    assert!(!keeps_id(|path| std::fs::write(mark(path), "").unwrap()), "overwritten in place");
+    if std::env::temp_dir().metadata().unwrap().created().is_ok() {
+        assert!(keeps_id_after(true, |path| std::fs::hard_link(mark(path), path.join("link")).unwrap()));
+    }
+    assert!(!keeps_id_after(true, |path| {
+        let (old, voter) = (mark(path), std::fs::read(path.join("voter")).unwrap());
+        Voter::store(path, 1, Some(2), false).unwrap();
+        std::fs::write(old, "").and(std::fs::write(path.join("voter"), voter)).unwrap();
+    }));
+    assert!(!keeps_id(|path| std::fs::remove_file(path.join(LOG)).unwrap()));
+    assert!(!keeps_id(|path| {
+        std::fs::copy(path.join(LOG), path.join("copy")).unwrap();
+        std::fs::rename(path.join("copy"), path.join(LOG)).unwrap();
+    }));
+}

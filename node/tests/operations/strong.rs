@@ -1,0 +1,394 @@
+//! The strong keyspace on real nodes. `tests/cluster` has its long runs with faults.
+
+use std::fs;
+use std::process::Command;
+use std::thread::{self, sleep};
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+
+use crate::common::{Data, Node, Redis, free_ports, url};
+use crate::nodes::{rejoin, run};
+
+/// Nodes that know each other. A stopped one is `None`.
+struct Store {
+    nodes: Vec<Option<Node>>,
+    /// For each node, its ports for HTTP, for Redis and for strong keys.
+    ports: Vec<[u16; 3]>,
+    data: Data,
+}
+
+impl Store {
+    fn unfounded(name: &str, count: usize) -> Self {
+        let (ports, data) =
+            ((0..count).map(|_| free_ports()).collect(), Data::new(&format!("strong-{name}")));
+        let mut store = Store { nodes: (0..count).map(|_| None).collect(), ports, data };
+        (0..count).for_each(|at| store.start(at));
+        store
+    }
+
+    fn new(name: &str, count: usize) -> Self {
+        let store = Store::unfounded(name, count);
+        run(&["strong", "init", &store.url(0)]);
+        store.settle();
+        store
+    }
+
+    fn start(&mut self, at: usize) {
+        let [port, redis, strong] = self.ports[at];
+        let options = format!("--redis {redis} --strong {strong} --durability relaxed --log-level error");
+        let options: Vec<String> = options.split(' ').map(Into::into).collect();
+        let others: Vec<u16> = self.ports.iter().take(3).map(|ports| ports[0]).collect();
+        self.nodes[at] = Some(Node::start_with(&self.data, port, &others, &options));
+    }
+
+    fn node(&self, at: usize) -> &Node {
+        self.nodes[at].as_ref().unwrap()
+    }
+
+    fn url(&self, at: usize) -> String {
+        url(self.ports[at][0])
+    }
+
+    fn directory(&self, at: usize) -> String {
+        self.data.at(&self.ports[at][0].to_string())
+    }
+
+    fn client(&self, at: usize) -> Redis {
+        let mut client = Redis::connect(self.ports[at][2]);
+        // The machine may be busy with other tests.
+        assert_eq!(client.ask("REJOIN.CONSISTENCY quorum 15000"), "+strong");
+        client
+    }
+
+    fn status(&self, at: usize) -> Value {
+        serde_json::from_str::<Value>(&self.node(at).get("/v1/status")).unwrap()["strong"].take()
+    }
+
+    fn settle(&self) {
+        let running = (0..self.nodes.len()).filter(|at| self.nodes[*at].is_some()).map(|at| self.url(at));
+        let args: Vec<String> =
+            ["status", "--wait", "30"].map(Into::into).into_iter().chain(running).collect();
+        run(&args.iter().map(String::as_str).collect::<Vec<_>>());
+    }
+
+    /// Returns the leader of three nodes, and the others.
+    fn roles(&self) -> [usize; 3] {
+        let leader =
+            until(|| (0..3).find(|at| self.nodes[*at].is_some() && self.status(*at)["role"] == "leader"));
+        [leader, (leader + 1) % 3, (leader + 2) % 3]
+    }
+
+    fn signal(&self, at: usize, name: &str) {
+        assert!(
+            Command::new("kill")
+                .args([name, &self.node(at).process.id().to_string()])
+                .status()
+                .unwrap()
+                .success()
+        );
+    }
+}
+
+fn until<T>(mut find: impl FnMut() -> Option<T>) -> T {
+    let begun = Instant::now();
+    loop {
+        assert!(begun.elapsed() < Duration::from_secs(30), "a timeout");
+        match find() {
+            Some(found) => return found,
+            None => sleep(Duration::from_millis(20)),
+        }
+    }
+}
+
+/// Checks the answers to commands, each in a line: `command -> answer`. An error is compared by its beginning.
+fn expect(client: &mut Redis, lines: &str) {
+    for (command, expected) in lines.lines().filter_map(|line| line.trim().split_once(" -> ")) {
+        let answer = client.ask(command);
+        assert!(
+            answer == expected || expected.starts_with('-') && answer.starts_with(expected),
+            "{command}: {answer}"
+        );
+    }
+}
+
+#[test]
+fn only_init_founds_a_group_and_only_one() {
+    let mut store = Store::unfounded("init", 3);
+    sleep(Duration::from_millis(1_500));
+    assert!(store.client(0).ask("GET a").contains("rejoin strong init"));
+    assert!(store.node(0).get("/v1/strong/keys/a").contains("rejoin strong init"));
+    assert!(!fs::exists(store.directory(0) + "/strong").unwrap());
+    let named = Redis::connect(store.ports[0][1]).ask("REJOIN.CONSISTENCY strong");
+    assert!(named.contains(&store.ports[0][2].to_string()), "{named}");
+
+    store.nodes[2] = None;
+    let (status, printed) = rejoin(&["strong", "init", &store.url(0)]);
+    assert!(status == 2 && printed.contains(&store.url(2)), "{printed}");
+    store.start(2);
+    let inits =
+        [0, 1, 2].map(|at| store.url(at)).map(|url| thread::spawn(move || run(&["strong", "init", &url])));
+    let printed = inits.map(|init| init.join().unwrap());
+    assert_eq!(printed.iter().filter(|printed| printed.contains("is ready")).count(), 1, "{printed:?}");
+    store.settle();
+}
+
+#[test]
+fn commands_work_on_every_node_and_share_no_key_with_the_other_port() {
+    let store = Store::new("commands", 3);
+    let [_, follower, other] = store.roles();
+    let (mut one, mut two) = (store.client(follower), store.client(other));
+    expect(&mut one, "SET lock me NX PX 60000 -> +OK \n SELECT 3 -> +OK \n INCR n -> :1 \n SELECT 0 -> +OK");
+    expect(&mut Redis::connect(store.ports[follower][1]), "EXISTS lock -> :0");
+    let hash = two.ask("SCRIPT LOAD return(redis.call('incr',KEYS[1]))");
+    expect(
+        &mut two,
+        &format!(
+            "SET lock you NX -> (nil) \n GET n -> (nil) \n LPUSH lock x -> -WRONGTYPE \n WAIT 2 0 -> :1
+            PEXPIREAT lock 4000000000123 -> :1 \n PEXPIRETIME lock -> :4000000000123
+            MULTI -> +OK \n SELECT 3 -> +QUEUED \n EVALSHA {hash} 1 n -> +QUEUED \n EXEC -> [+OK :2] \n GET n -> 2
+            MULTI -> +OK \n INCR n -> +QUEUED \n CLIENT ID -> +QUEUED \n EXEC -> -EXECABORT \n GET n -> 2
+            REJOIN.BOUNDED INCRBY n 1 -> -ERR \n CONFIG SET maxmemory-policy allkeys-lru -> -ERR
+            SCRIPT FLUSH -> +OK \n EVALSHA {hash} 1 n -> -NOSCRIPT \n SELECT 0 -> +OK"
+        ),
+    );
+    // A key that comes and goes ends a watch, and another key does not.
+    for (key, answer) in [("watched", "*-1"), ("other", "[:1]")] {
+        expect(&mut one, "WATCH watched -> +OK \n MULTI -> +OK \n INCR count -> +QUEUED");
+        expect(&mut two, &format!("SET {key} x -> +OK \n DEL {key} -> :1"));
+        assert_eq!(one.ask("EXEC"), answer);
+    }
+    let pipeline = ["INCR p", "INCR p", "LPOP p", "GET p", "INCR p", "PING", "GET p"];
+    std::io::Write::write_all(one.0.get_mut(), (pipeline.join("\r\n") + "\r\n").as_bytes()).unwrap();
+    let answers = pipeline.map(|_| one.answer().chars().take(5).collect::<String>());
+    assert_eq!(answers, [":1", ":2", "-WRON", "2", ":3", "+PONG", "3"]);
+
+    expect(&mut one, "SUBSCRIBE news -> [subscribe news :1]");
+    expect(
+        &mut two,
+        "MULTI -> +OK \n SET brief x PX 300 -> +QUEUED \n PUBLISH news 1 -> +QUEUED \n EXEC -> [+OK :0]",
+    );
+    assert_eq!([one.answer(), store.client(follower).ask("PUBLISH news 2")], ["[message news 1]", ":1"]);
+    until(|| (two.ask("GET brief") == "(nil)").then_some(()));
+    let mut reader = store.client(follower);
+    expect(&mut reader, "BLPOP queue 0.1 -> *-1 \n XGROUP CREATE log g $ MKSTREAM -> +OK");
+    reader.send("XREADGROUP GROUP g c BLOCK 0 STREAMS log >");
+    sleep(Duration::from_millis(100));
+    expect(&mut two, "XADD log 1-1 a b -> 1-1");
+    assert_eq!(reader.answer(), "[[log [[1-1 [a b]]]]]");
+}
+
+#[test]
+fn http_has_conditional_writes_and_batches() {
+    let store = Store::new("http", 3);
+    let ask = |at: usize, method, path: &str, head: &str, body| {
+        store.node(at).ask(method, &format!("/v1/strong/{path}?timeout_ms=15000"), head, body)
+    };
+    let (status, head, _) = ask(0, "PUT", "keys/name", "If-None-Match: *\r\n", r#""Ada""#);
+    assert_eq!([status, ask(1, "PUT", "keys/name", "If-None-Match: *\r\n", "1").0], [204, 412]);
+    let if_match =
+        format!("If-Match: {}\r\n", head.lines().find_map(|line| line.strip_prefix("etag: ")).unwrap());
+    assert_eq!([2, 1].map(|at| ask(at, "PUT", "keys/name", &if_match, r#""Ben""#).0), [204, 412]);
+    assert_eq!([ask(0, "GET", "keys/name", "", "").2, store.client(1).ask("GET name")], [r#""Ben""#, "Ben"]);
+    let batch = r#"[{"method": "POST", "path": "/v1/count/n"}, {"method": "POST", "path": "/v1/lists/l", "body": 7}]"#;
+    assert_eq!([0, 1].map(|at| ask(at, "POST", "batch", "", batch).2), ["[1, 1]", "[2, 2]"]);
+    assert_eq!([ask(2, "DELETE", "lists/l", "", "").2, ask(0, "GET", "count/n", "", "").2], [r#""7""#, "2"]);
+    assert!(ask(1, "GET", "keys", "", "").2.contains(r#""name""#));
+    assert_eq!([ask(0, "POST", "count/name", "", "").0, ask(0, "GET", "watch", "", "").0], [409, 404]);
+    assert_eq!(store.node(0).all(), "{}");
+}
+
+#[test]
+fn clients_of_other_nodes_see_only_a_delay_when_the_leader_dies() {
+    let mut store = Store::new("failover", 3);
+    let [leader, one, two] = store.roles();
+    let workers = [one, two].map(|at| store.client(at)).map(|mut client| {
+        thread::spawn(move || {
+            let jobs = std::iter::repeat_with(|| client.ask("BLPOP jobs 0"));
+            jobs.take_while(|job| job != "[jobs end]").collect::<Vec<_>>()
+        })
+    });
+    let mut producer = store.client(one);
+    for job in 1..=100 {
+        producer.send(&format!("RPUSH jobs {job}"));
+        store.nodes[leader].take_if(|_| job == 50);
+        assert!(producer.answer().starts_with(':'));
+        assert_eq!(producer.ask("INCR count"), format!(":{job}"));
+    }
+    producer.ask("RPUSH jobs end end");
+    let mut jobs = workers.map(|worker| worker.join().unwrap()).concat();
+    jobs.sort_by_key(|job| (job.len(), job.clone()));
+    assert_eq!(jobs, (1..=100).map(|job| format!("[jobs {job}]")).collect::<Vec<_>>());
+
+    store.nodes[two] = None;
+    expect(&mut producer, "REJOIN.CONSISTENCY one 1500 -> +strong \n GET count -> -NOQUORUM");
+    expect(&mut producer, "INCR count -> -NOQUORUM nothing was done \n PING -> +PONG");
+    expect(&mut Redis::connect(store.ports[one][1]), "SET eventual x -> +OK");
+    store.nodes[one] = None;
+    (0..3).for_each(|at| store.start(at));
+    expect(&mut store.client(leader), "GET count -> 100");
+}
+
+#[test]
+#[cfg(unix)]
+fn a_pop_whose_try_is_under_way_does_not_time_out() {
+    let store = Store::new("pop", 3);
+    let [leader, follower, _] = store.roles();
+    let mut worker = store.client(follower);
+    expect(&mut worker, "RPUSH jobs a -> :1");
+    store.signal(leader, "-STOP");
+    worker.send("BLPOP jobs 0.01");
+    sleep(Duration::from_millis(300));
+    store.signal(leader, "-CONT");
+    assert_eq!(worker.answer(), "[jobs a]");
+
+    // A script keeps the leader busy from the push on, so the second try outlasts the timeout.
+    worker.send("BLPOP jobs 1");
+    sleep(Duration::from_millis(300));
+    let (mut producer, mut busy) = (store.client(leader), store.client(leader));
+    store.signal(follower, "-STOP");
+    expect(&mut producer, "RPUSH jobs b -> :1");
+    busy.send("EVAL while(true)do\tend 0");
+    sleep(Duration::from_millis(50));
+    store.signal(follower, "-CONT");
+    let answer = worker.answer();
+    assert!(busy.answer().starts_with('-'));
+    assert_eq!(producer.ask("LLEN jobs"), if answer == "[jobs b]" { ":0" } else { ":1" }, "{answer}");
+}
+
+#[test]
+fn a_new_disk_gets_a_snapshot_and_the_voters_follow_the_members() {
+    let mut store = Store::new("members", 3);
+    let [leader, lost, retired] = store.roles();
+    let (mut client, value) = (store.client(leader), "x".repeat(50_000));
+    (0..200).for_each(|n| assert_eq!(client.ask(&format!("SET key{} {value}", n % 10)), "+OK"));
+    until(|| {
+        let status = store.status(leader);
+        (status["log_entries"].as_u64() < status["applied"].as_u64()).then_some(())
+    });
+
+    store.nodes[lost] = None;
+    fs::remove_dir_all(store.directory(lost)).unwrap();
+    store.start(lost);
+    store.settle();
+    assert_eq!(store.client(lost).ask("GET key9"), value);
+
+    store.nodes[retired] = None;
+    store.ports.push(free_ports());
+    store.nodes.push(None);
+    store.start(3);
+    until(|| (rejoin(&["retire", &store.url(retired), &store.url(leader), "--yes"]).0 == 0).then_some(()));
+    let mut voters = [leader, lost, 3].map(|at| store.url(at));
+    voters.sort();
+    until(|| (store.status(3)["voters"] == serde_json::json!(voters)).then_some(()));
+    // Only the two new disks are left.
+    store.nodes[leader] = None;
+    assert_eq!(store.client(3).ask("DBSIZE"), ":10");
+}
+
+#[test]
+fn a_backup_founds_a_new_group_after_the_majority_is_lost() {
+    let mut store = Store::new("backup", 3);
+    let group = store.status(0)["group"].take();
+    expect(&mut store.client(0), "SET lock me EX 1000 -> +OK \n INCR n -> :1");
+    let [online, offline] = ["online", "offline"].map(|name| store.data.at(name));
+    run(&["backup", &store.url(1), &online]);
+    expect(&mut store.client(0), "INCR n -> :2");
+    store.nodes.fill_with(|| None);
+    assert!(run(&["check", &store.directory(0)]).contains("2 keys"));
+    run(&["backup", &store.directory(0), &offline]);
+
+    for (file, count) in [(online, 1), (offline, 2)] {
+        (0..3).for_each(|at| fs::remove_dir_all(store.directory(at)).unwrap());
+        run(&["restore", &file, &store.directory(1)]);
+        (0..3).for_each(|at| store.start(at));
+        expect(&mut store.client(1), &format!("GET n -> {count}"));
+        store.settle();
+        expect(&mut store.client(2), "SET lock you NX -> (nil)");
+        assert_ne!(store.status(0)["group"], group);
+        store.nodes.fill_with(|| None);
+    }
+}
+
+#[test]
+fn two_groups_never_merge() {
+    let (mut one, mut other) = (Store::new("one", 1), Store::new("other", 1));
+    expect(&mut one.client(0), "SET a one -> +OK");
+    expect(&mut other.client(0), "SET a other -> +OK");
+    one.ports.push(other.ports[0]);
+    one.nodes[0] = None;
+    one.start(0);
+    until(|| rejoin(&["status", &one.url(0)]).1.contains("different strong keyspaces").then_some(()));
+    sleep(Duration::from_secs(1));
+    assert_eq!([&mut one, &mut other].map(|store| store.client(0).ask("GET a")), ["one", "other"]);
+}
+
+#[test]
+fn voters_are_found_at_new_addresses() {
+    let mut store = Store::new("moved", 3);
+    expect(&mut store.client(0), "SET a 1 -> +OK");
+    let [leader, moved, other] = store.roles();
+    let change_ports = |store: &mut Store, at: usize| {
+        store.nodes[at] = None;
+        let old = store.directory(at);
+        store.ports[at] = free_ports();
+        fs::rename(old, store.directory(at)).unwrap();
+    };
+    change_ports(&mut store, moved);
+    store.start(moved);
+    store.nodes[other] = None;
+    expect(&mut store.client(moved), "INCR a -> :2");
+    expect(&mut store.client(leader), "INCR a -> :3");
+
+    (0..3).for_each(|at| change_ports(&mut store, at));
+    (0..3).for_each(|at| store.start(at));
+    expect(&mut store.client(other), "INCR a -> :4");
+}
+
+#[test]
+fn a_group_is_founded_although_its_nodes_are_killed_meanwhile() {
+    let mut store = Store::unfounded("killed", 3);
+    let (url, snapshot) = (store.url(0), store.directory(0) + "/strong/snapshot");
+    let init = thread::spawn(move || rejoin(&["strong", "init", &url]));
+    while !fs::exists(&snapshot).unwrap() {
+        assert!(!init.is_finished());
+    }
+    store.nodes[1..].fill_with(|| None);
+    (1..3).for_each(|at| store.start(at));
+    init.join().unwrap();
+    store.settle();
+    expect(&mut store.client(1), "SET a 1 -> +OK");
+}
+
+#[test]
+fn a_leader_replaces_its_damaged_snapshot_and_a_lost_one_is_reported() {
+    let mut store = Store::new("snapshot", 3);
+    expect(&mut store.client(0), "SET a 1 -> +OK");
+    let [leader, emptied, other] = store.roles();
+    let path = store.directory(leader) + "/strong/snapshot";
+    let mut bytes = fs::read(&path).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(path, bytes).unwrap();
+    store.nodes[emptied] = None;
+    fs::remove_dir_all(store.directory(emptied) + "/strong").unwrap();
+    store.start(emptied);
+    store.settle();
+    expect(&mut store.client(emptied), "GET a -> 1");
+
+    store.nodes[other] = None;
+    for file in ["snapshot", "voter"] {
+        fs::remove_file(format!("{}/strong/{file}", store.directory(other))).unwrap();
+        assert!(rejoin(&["check", &store.directory(other)]).1.contains("DAMAGED"));
+    }
+}
+
+#[test]
+fn expiries_and_waits_behave_as_on_the_other_port() {
+    let store = Store::new("waits", 1);
+    let (mut client, mut reader) = (store.client(0), store.client(0));
+    expect(&mut client, "SET a 1 PXAT 1 -> +OK\nTTL a -> :-2\nXGROUP CREATE s g $ MKSTREAM -> +OK");
+    reader.send("XREADGROUP GROUP g c BLOCK 0 STREAMS s >");
+    until(|| client.ask("INFO clients").contains("blocked_clients:1").then_some(()));
+    expect(&mut client, "XGROUP DESTROY s g -> :1");
+    assert!(reader.answer().starts_with("-NOGROUP"));
+}
