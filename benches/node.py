@@ -8,6 +8,7 @@ tables in docs/node.md.
 Rates depend on the machine and its load, so the tables have the CPU time of the servers instead.
 """
 
+import collections
 import hashlib
 import itertools
 import json
@@ -68,7 +69,12 @@ class Server:
             self.http = http or free_port()
             command = [REJOIN, "serve", str(self.http), *peers, "--redis", str(self.port)]
             command += ["--durability", durability, "--data", self.dir, *options]
-        self.begun = time.monotonic()
+            self.strong = int(options[options.index("--strong") + 1]) if "--strong" in options else None
+        self.command = command
+        self.start()
+
+    def start(self):
+        command, self.begun = self.command, time.monotonic()
         self.process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         processes.append(self.process)
         while True:
@@ -594,12 +600,17 @@ def large():
     server.stop()
 
 
-def cluster(durability="always", options=()):
+def cluster(durability="always", options=(), is_strong=False):
     ports = [free_port() for _ in range(3)]
     urls = [f"http://localhost:{port}" for port in ports]
-    return [
-        Server("rejoin", name=str(port), http=port, peers=urls, durability=durability, options=options) for port in ports
+    own = [[*options, "--strong", str(free_port())] if is_strong else options for _ in ports]
+    servers = [
+        Server("rejoin", name=str(port), http=port, peers=urls, durability=durability, options=options)
+        for port, options in zip(ports, own)
     ]
+    if is_strong:
+        subprocess.run([REJOIN, "strong", "init", urls[0]], check=True, stdout=subprocess.DEVNULL)
+    return servers
 
 
 def settled(servers):
@@ -667,20 +678,43 @@ def replication():
         server.stop()
 
 
+LEVELS = ("one", "quorum", "all", "strong")
+
+
+def client_at(server, level):
+    client = Client(server.strong if level == "strong" else server.port)
+    client.ask("REJOIN.CONSISTENCY", level, 200)
+    return client
+
+
+def double_sales(servers, level, books=600):
+    """Returns the share of books that were sold more than once, by a client on each node."""
+    stock = client_at(servers[0], "strong" if level == "strong" else "all")
+    assert stock.ask("RPUSH", f"books:{level}", *range(books)) == b":%d" % books
+    sell = lambda client: list(iter(lambda: client.ask("LPOP", f"books:{level}"), b"$-1"))
+    with ThreadPoolExecutor() as pool:
+        sales = collections.Counter(itertools.chain(*pool.map(sell, [client_at(server, level) for server in servers])))
+    return sum(sales[b"%d" % book] > 1 for book in range(books)) / books
+
+
 def consistency():
     say("\nConsistency: latency in ms on three nodes, and the share of requests that succeed")
-    servers = cluster()
+    servers = cluster(is_strong=True)
     settled(servers)
-    found = {}
-    for state in ("healthy", "one stopped"):
-        if state == "one stopped":
-            servers[2].process.send_signal(signal.SIGSTOP)
-        for level in ("one", "quorum", "all"):
-            writer, reader = Client(servers[0].port), Client(servers[1].port)
-            for client in (writer, reader):
-                client.ask("REJOIN.CONSISTENCY", level, 200)
+    # Most clients of the strong keys are on followers, so the writer and the reader are.
+    servers.sort(key=lambda server: server.metric("strong_is_leader"))
+    found = {f"sold twice, {level}": double_sales(servers, level) for level in LEVELS}
+    say("  " + "; ".join(f"{name}: {share:.0%}" for name, share in found.items()))
+    # A stopped node is to the others what a node behind a partition is.
+    for state, stopped in (("healthy", []), ("one stopped", servers[2:]), ("two stopped", servers[1:])):
+        for server in stopped:
+            server.process.send_signal(signal.SIGSTOP)
+        time.sleep(2 * bool(stopped))
+        for level in LEVELS:
+            writer, reader = (client_at(servers[at], level) for at in (0, int(len(stopped) < 2)))
             times, succeeded, stale = {"write": [], "read": []}, 0, 0
-            rounds = (500 if level != "all" or state == "healthy" else 20) // (5 if QUICK else 1)
+            may_work = level == "one" or len(stopped) < (1 if level == "all" else 2)
+            rounds = (500 if may_work else 10) // (5 if QUICK else 1)
             for n in range(rounds):
                 begun = time.perf_counter()
                 wrote = writer.ask("SET", "level", n)
@@ -698,9 +732,9 @@ def consistency():
                 f"   read p50 {row['read'][0]:6.2f} p99 {row['read'][1]:6.2f}"
                 f"   succeed {row['available']:4.0%}, stale reads {row['stale']:4.0%}"
             )
-    servers[2].process.send_signal(signal.SIGCONT)
     rows["consistency"] = found
     for server in servers:
+        server.process.send_signal(signal.SIGCONT)
         server.stop()
 
 
@@ -742,7 +776,7 @@ def pictures():
     bars = [
         (f"{what}, {level}", median("healthy", level, what), median("one stopped", level, what))
         for what in ("write", "read")
-        for level in ("one", "quorum", "all")
+        for level in LEVELS
     ]
     picture(os.path.join(OUT, "consistency.svg"), "Median latency on three nodes", bars, "ms", ("all nodes", "one of three stopped"))
 

@@ -25,6 +25,8 @@ usage: cargo xtask bench NAME. The first build of the other libraries takes some
   node [PICTURES] [PART]...        the node beside Redis and Valkey, in a few minutes. The parts are rates, shapes, types,
                                    memory, disk, three, http, eviction, storage, counter, large, replication, consistency;
                                    --quick takes a tenth. With docs/node as PICTURES it updates docs/node.md
+  strong [PICTURES] [PART]...      the strong keyspace beside three nodes of etcd, in three minutes. The parts are latency,
+                                   throughput, failover and eventual
   cluster [PICTURES] [PART]...     nodes with NATS, in eight minutes. The parts are opening, throughput,
                                    lag, healing, budget and hanging";
 
@@ -44,12 +46,12 @@ pub(crate) fn run(args: &[&str]) -> Result {
         ["sync", "links"] => bin("sync --no-default-features").arg(draft("sync.md")?).arg("links").run(),
         ["sync", "links", "keep"] => bin("sync").arg(docs).arg("links").run(),
         ["hub", ref part @ ..] if matches!(part, [] | ["latency"]) => hub(part),
-        [name @ ("node" | "cluster"), ref rest @ ..] => {
+        [name @ ("node" | "cluster" | "strong"), ref rest @ ..] => {
             require(&["redis-benchmark"])?;
-            require(if name == "node" {
-                &["redis-server", "valkey-server", "wrk"]
-            } else {
-                &["nats-server"]
+            require(match name {
+                "node" => &["redis-server", "valkey-server", "wrk"],
+                "strong" => &["etcd"],
+                _ => &["nats-server"],
             })?;
             let pictures = rest.first().map_or_else(|| target(&format!("{name}-figures")), PathBuf::from);
             let mut script = command(&format!("python3 -B benches/{name}.py"));

@@ -17,6 +17,11 @@ pub(crate) fn on_three_nodes(names: &[&str]) -> Result {
     frameworks()?.arg("--several").args(names).run()
 }
 
+/// Runs those that need one place that decides on the strong ports of two nodes. A third one leads, and is killed.
+pub(crate) fn on_strong_ports(names: &[&str]) -> Result {
+    frameworks()?.arg("--strong").args(names).run()
+}
+
 pub(crate) fn redis_py(_: &[&str]) -> Result {
     let python = python("redis-py", "node/tests/redis/redis_py_requirements.txt")?;
     script(python, "redis_py.py")?.arg(target("redis-py")).run()

@@ -150,11 +150,22 @@ pub(crate) fn cluster(names: &[&str]) -> Result {
 }
 
 pub(crate) fn chaos(_: &[&str]) -> Result {
+    campaign("chaos", &[("REJOIN_RUNS", "200"), ("REJOIN_JOBS", "8")])
+}
+
+pub(crate) fn linearizable(_: &[&str]) -> Result {
+    let defaults =
+        [("REJOIN_RUNS", "16"), ("REJOIN_JOBS", "4"), ("REJOIN_SECONDS", "90"), ("REJOIN_PAUSE_MS", "1")];
+    campaign("strong::seeds", &defaults)
+}
+
+/// Runs a test with the release build, and with defaults for its variables.
+fn campaign(test: &str, defaults: &[(&str, &str)]) -> Result {
     let mut tests = cluster_tests("release")?;
-    for (name, default) in [("REJOIN_RUNS", "200"), ("REJOIN_JOBS", "8")] {
+    for (name, default) in defaults {
         tests.env(name, env::var_os(name).unwrap_or(default.into()));
     }
-    tests.arg("chaos").run()
+    tests.arg(test).run()
 }
 
 fn cluster_tests(profile: &str) -> Result<Command> {
@@ -172,11 +183,14 @@ fn cluster_tests(profile: &str) -> Result<Command> {
         .find_map(|message| message["executable"].as_str().map(PathBuf::from))
         .ok_or("Cargo has not built the test `cluster`")?;
 
+    command("cargo build --quiet --package rejoin-porcupine").run()?;
+
     // Both programs are started again and again, so a build must not replace them meanwhile.
     let work = empty_directory("cluster")?;
     fs::copy(tests, work.join("tests"))?;
     fs::copy(node, work.join("rejoin"))?;
     let mut tests = program(work.join("tests"));
+    tests.env("PORCUPINE", target("debug/rejoin-porcupine"));
     // The tests mostly wait, so there are more threads than cores.
     tests.env("REJOIN", work.join("rejoin")).args(["--nocapture", "--test-threads", "4"]);
     Ok(tests)

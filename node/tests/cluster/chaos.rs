@@ -24,10 +24,20 @@ const WRONG_CLOCK: usize = 0;
 
 #[test]
 fn seeds() {
-    if let Some(seed) = inside() {
-        return run(seed.parse().unwrap());
+    match seed() {
+        Some(seed) => run(seed),
+        None => run_seeds("chaos", 6),
     }
-    let (first, runs) = (variable("REJOIN_SEED", 0), variable("REJOIN_RUNS", 6));
+}
+
+/// Returns the seed of the run, if this process is inside its namespaces.
+pub(crate) fn seed() -> Option<u64> {
+    inside()?.rsplit('-').next()?.parse().ok()
+}
+
+/// Runs the test `seeds` of a module with several seeds, and prints the figures of all.
+pub(crate) fn run_seeds(module: &str, default_runs: u64) {
+    let (first, runs) = (variable("REJOIN_SEED", 0), variable("REJOIN_RUNS", default_runs));
     let seeds = &Mutex::new(first..first + runs);
     let (mut all, mut failed) = (BTreeMap::<String, Vec<u64>>::new(), Vec::new());
     thread::scope(|scope| {
@@ -38,7 +48,9 @@ fn seeds() {
                 // The start is the busiest part of a run.
                 thread::sleep(Duration::from_millis(500 * job));
                 for seed in std::iter::from_fn(|| seeds.lock().unwrap().next()) {
-                    sender.send((seed, enter("chaos::seeds", &seed.to_string()))).unwrap();
+                    sender
+                        .send((seed, enter(&format!("{module}::seeds"), &format!("{module}-{seed}"))))
+                        .unwrap();
                 }
             });
         }
@@ -92,13 +104,7 @@ fn run(seed: u64) {
     // The first six seeds have rolling restarts and older copies, both linked and on an engine.
     let mut next = (seed + seed / 12) % 4;
     while now() < end {
-        match next {
-            0 => restart(&mut cluster, rng),
-            1 => restore(&mut cluster, rng),
-            2 if layout.servers == 0 => retire(&mut cluster, rng),
-            4 => misdate(&mut cluster, rng),
-            _ => round(&mut cluster, rng),
-        }
+        disturb(&mut cluster, rng, next);
         // Faults would otherwise follow each other so closely that little is acknowledged.
         cluster.load.advance(30);
         next = rng.u64(..12);
@@ -108,6 +114,17 @@ fn run(seed: u64) {
     cluster.finish();
     report("ms of a run", now().as_millis());
     report("ms of CPU in a run", cpu_time().as_millis());
+}
+
+/// Causes the trouble of a number, and waits until the cluster works again. Most numbers are rounds of faults.
+pub(crate) fn disturb(cluster: &mut Cluster, rng: &mut Rng, number: u64) {
+    match number {
+        0 => restart(cluster, rng),
+        1 => restore(cluster, rng),
+        2 if cluster.layout.servers == 0 => retire(cluster, rng),
+        4 => misdate(cluster, rng),
+        _ => round(cluster, rng),
+    }
 }
 
 /// Injects up to three faults, mends them, and waits until the cluster works again.
@@ -143,6 +160,7 @@ fn round(cluster: &mut Cluster, rng: &mut Rng) {
 fn heal(cluster: &mut Cluster, name: &str, has_lost: bool) {
     let begun = now();
     cluster.probe();
+    cluster.await_voters();
     if has_lost {
         cluster.converge();
         cluster.resume();

@@ -11,6 +11,7 @@ use crate::host::address;
 
 pub(crate) const HTTP: u16 = 5000;
 pub(crate) const REDIS: u16 = 6000;
+pub(crate) const STRONG: u16 = 7000;
 /// The password of clients, and the secret of nodes.
 pub(crate) const PASSWORD: &str = "only-for-these-tests";
 /// The time for which a node waits for others, in milliseconds.
@@ -67,7 +68,7 @@ impl Connection {
                 self.0.read_exact(&mut bytes)?;
                 Ok(bytes[..bytes.len() - 2].iter().copied().map(char::from).collect::<String>().into())
             }
-            ("*", len) => (0..len.parse().unwrap()).map(|_: usize| self.reply()).collect(),
+            ("*", len) => (0..len.parse().unwrap()).map(|_: isize| self.reply()).collect(),
             (_, text) => Ok(text.into()),
         }
     }
@@ -111,6 +112,12 @@ impl Client {
         let answer = (0..=commands.len()).try_fold(Value::Null, |_, _| connection.answer())?;
         self.redis = Some(connection);
         Ok(answer)
+    }
+
+    /// Opens the connection for HTTP, unless there is one.
+    pub(crate) fn connect(&mut self) -> io::Result<()> {
+        self.http = Some(self.http.take().map_or_else(|| Connection::open(self.node, HTTP), Ok)?);
+        Ok(())
     }
 
     /// Sends a request such as `GET /v1/status`, and replaces the token by that of the answer. A

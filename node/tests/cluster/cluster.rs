@@ -14,9 +14,9 @@ use std::process::Command;
 use std::time::Duration;
 use std::{env, fs, thread};
 
-use serde_json::json;
+use serde_json::{Value, json};
 
-use crate::client::{Client, HTTP, PASSWORD, REDIS};
+use crate::client::{Client, HTTP, PASSWORD, REDIS, STRONG};
 use crate::history::{Action, Key, Outcome, TAGS};
 use crate::host::{self, Host, address};
 use crate::load::{Load, filling};
@@ -24,6 +24,7 @@ use crate::sandbox::{eventually, log, now, report, shell};
 use crate::{documents, nats};
 
 #[derive(Clone, Copy, Debug, Default)]
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Layout {
     /// The number of nodes that hold everything, and link to each other.
     pub(crate) linked: usize,
@@ -37,6 +38,8 @@ pub(crate) struct Layout {
     pub(crate) has_leaf: bool,
     /// Whether the clients of [`crate::applications`] run too.
     pub(crate) has_applications: bool,
+    /// Whether the nodes have a strong keyspace.
+    pub(crate) has_strong: bool,
     /// The grace and the retention of expired keys in seconds, instead of the defaults.
     pub(crate) expiry: Option<[u64; 2]>,
 }
@@ -79,6 +82,9 @@ impl Layout {
         if node < self.linked {
             // The node discovers the others.
             args.push(url((node + 1) % self.linked));
+        }
+        if self.has_strong {
+            args.push(format!("--strong {STRONG}"));
         }
         if self.hubs() > 0 {
             // Documents are released and loaded again during a run.
@@ -177,6 +183,23 @@ impl Cluster {
         }
         shared.probe_start = None;
         shared.ledger.probes.push(begun..now());
+    }
+
+    /// Waits until all nodes are voters of one strong keyspace, and hear its leader.
+    pub(crate) fn await_voters(&self) {
+        eventually(|| {
+            let nodes = self.layout.nodes().filter(|_| self.layout.has_strong);
+            let all: Vec<_> =
+                nodes.map(|node| Client::new(node).get("/v1/status")).collect::<Result<_, _>>()?;
+            let is_voter = |strong: &Value| {
+                ["leader", "voter"].iter().any(|role| strong["role"] == *role)
+                    && strong["leader"].is_string()
+                    && strong["voters"].as_array().is_some_and(|voters| voters.len() == all.len())
+                    && strong["group"] == all[0]["strong"]["group"]
+            };
+            let mut strong = all.iter().map(|status| &status["strong"]);
+            strong.find(|strong| !is_voter(strong)).map_or(Ok(()), |strong| Err(strong.to_string()))
+        });
     }
 
     /// Stops the clients, and waits until all nodes have the same values, with every acknowledged

@@ -3,6 +3,7 @@
 //!
 //! ```text
 //! chaos, engine, regions   the tests
+//! strong                   histories of the strong keyspace under the same faults
 //! lazy                     tests without faults, of nodes with one shard in memory
 //! fault                    faults, and how each is mended
 //! cluster                  nodes and servers, and the checks that they have healed
@@ -32,3 +33,4 @@ mod nats;
 mod promises;
 mod regions;
 mod sandbox;
+mod strong;

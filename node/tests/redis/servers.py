@@ -4,11 +4,13 @@
 """
 
 import itertools
+import json
 import os
 import socket
 import subprocess
 import tempfile
 import time
+import urllib.request
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
@@ -43,6 +45,27 @@ def nodes(count):
         yield list(ports.values())
 
 
+@contextmanager
+def strong_nodes():
+    """Yields the strong ports of two followers, their leader's process, and a function that counts its entries."""
+    rejoin = os.environ["REJOIN"]
+    ports = {f"http://localhost:{free_port()}": free_port() for _ in range(3)}
+    with ExitStack() as stack:
+        processes = {}
+        for url, port in ports.items():
+            command = [rejoin, "serve", url.rsplit(":")[-1], *ports, "--strong", port, "--log-level", "error"]
+            processes[url] = stack.enter_context(_serve(command, port, may_be_killed=True))
+        subprocess.run([rejoin, "strong", "init", url], check=True, stdout=subprocess.DEVNULL)
+        subprocess.run([rejoin, "status", url, "--wait", str(START_TIMEOUT_SECONDS)], check=True, stdout=subprocess.DEVNULL)
+
+        def status(url):
+            with urllib.request.urlopen(f"{url}/v1/status") as answer:
+                return json.load(answer)["strong"]
+
+        leader = status(url)["leader"]
+        yield [ports[url] for url in ports if url != leader], processes[leader], lambda: status(leader)["applied"]
+
+
 def free_port():
     """Returns a port that no server listens on, and that no earlier call has returned."""
     while True:
@@ -57,7 +80,7 @@ def free_port():
 
 
 @contextmanager
-def _serve(command, port):
+def _serve(command, port, may_be_killed=False):
     with tempfile.TemporaryDirectory() as directory, open(Path(directory, "log"), "w") as log:
         server = subprocess.Popen(list(map(str, command)), cwd=directory, stdout=log, stderr=log)
         try:
@@ -67,9 +90,9 @@ def _serve(command, port):
                     raise TimeoutError(f"{command[0]} has not started")
                 time.sleep(0.05)
             if server.poll() is None:
-                yield
+                yield server
         finally:
-            has_ended = server.poll() is not None
+            has_ended = server.poll() is not None and not (may_be_killed and server.poll() == -9)
             server.kill()
             server.wait()
             if has_ended:

@@ -55,7 +55,8 @@ expect("runs", orders.length, 103);
 for (const [state, count] of Object.entries({ waiting: 0, active: 0, completed: 105, failed: 1 })) {
   expect(`${state} jobs`, await queue.getJobCountByTypes(state), count);
 }
-expect("workers", await queue.getWorkersCount(), 2);
+// `CLIENT LIST` has the clients of one node.
+expect("workers", await remote.getWorkersCount(), ports.slice(1).filter((port) => port === ports[1]).length);
 
 await queue.obliterate();
 expect("jobs of a removed queue", await queue.getCompletedCount(), 0);

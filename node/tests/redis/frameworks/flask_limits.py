@@ -11,7 +11,7 @@ def application(port, strategy):
     limiter = Limiter(lambda: request.args["user"], app=app, storage_uri=storage, strategy=strategy)
 
     @app.get("/search")
-    @limiter.limit("50 per year")
+    @limiter.limit("100 per year")
     def search():
         return "results"
 
@@ -25,9 +25,9 @@ def status(client, user):
 for strategy in ["fixed-window", "moving-window", "sliding-window-counter"]:
     clients, limiters = zip(*(application(port, strategy) for port in PORTS))
     statuses = sum(
-        at_once(lambda client: [status(client, f"ada-{strategy}") for _ in range(30)], clients), []
+        at_once(lambda client: [status(client, f"ada-{strategy}") for _ in range(60)], clients), []
     )
-    expect(f"{strategy}: allowed and refused", (statuses.count(200), statuses.count(429)), (50, 40))
+    expect(f"{strategy}: allowed and refused", (statuses.count(200), statuses.count(429)), (100, 80))
     expect(f"{strategy}: another user", status(clients[0], "ben"), 200)
     limiters[0].reset()
     replicated(f"{strategy}: after a reset", lambda: status(clients[1], f"ada-{strategy}"), 200)
