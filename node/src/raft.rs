@@ -125,9 +125,7 @@ impl Stored {
     pub(crate) fn read(data: &Path) -> Result<Self, StorageError> {
         let directory = data.join(DIRECTORY);
         // With `--durability none`, nothing else locks the directory.
-        if Voter::is_running(&directory) {
-            return Err(StorageError::Locked(data.into()));
-        }
+        Voter::lock(&directory)?;
         Ok(Stored { voter: Voter::read(&directory)?, directory })
     }
 
@@ -232,6 +230,7 @@ impl Group {
             self.handle.run(|db| db.join_group()).await.map_err(io::Error::other)?;
             *is_stored = true;
         }
+        let _lock = Voter::lock(&self.directory).map_err(io::Error::other)?;
         let log = Log::open(&self.directory).await?;
         let (machine, mut snapshots) = Machine::open(&self.directory, self.handle.of(Class::Peers))?;
         let raft = Raft::new(self.id, Arc::new(config()), self.network.of(group), log, machine).await;

@@ -57,10 +57,14 @@ impl Voter {
         }
     }
 
-    /// Returns true if another process has the log open.
-    pub(crate) fn is_running(directory: &Path) -> bool {
-        let lock = File::open(directory.join(LOG)).map(|log| log.try_lock());
-        matches!(lock, Ok(Err(fs::TryLockError::WouldBlock)))
+    /// Locks the directory until the file is dropped. Fails if another process has locked it.
+    pub(crate) fn lock(directory: &Path) -> Result<Option<File>, StorageError> {
+        // It may not exist yet, and not every system can lock a directory.
+        let Ok(file) = File::open(directory) else { return Ok(None) };
+        match file.try_lock() {
+            Err(fs::TryLockError::WouldBlock) => Err(StorageError::Locked(directory.into())),
+            _ => Ok(Some(file)),
+        }
     }
 
     /// Returns the id under which a stored voter continues.

@@ -392,3 +392,11 @@ fn expiries_and_waits_behave_as_on_the_other_port() {
     expect(&mut client, "XGROUP DESTROY s g -> :1");
     assert!(reader.answer().starts_with("-NOGROUP"));
 }
+
+#[test]
+fn a_second_process_cannot_take_the_id_of_a_voter() {
+    let store = Store::new("twice", 1);
+    let ([port], data) = (free_ports(), store.directory(0));
+    let output = rejoin(&["serve", &port.to_string(), "--durability", "none", "--data", &data]).1;
+    assert!(output.contains("is in use by another node"), "{output}");
+}
