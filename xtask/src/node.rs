@@ -155,7 +155,7 @@ pub(crate) fn chaos(_: &[&str]) -> Result {
 
 pub(crate) fn linearizable(_: &[&str]) -> Result {
     let defaults =
-        [("REJOIN_RUNS", "16"), ("REJOIN_JOBS", "4"), ("REJOIN_SECONDS", "90"), ("REJOIN_PAUSE_MS", "1")];
+        [("REJOIN_RUNS", "56"), ("REJOIN_JOBS", "4"), ("REJOIN_SECONDS", "90"), ("REJOIN_PAUSE_MS", "1")];
     campaign("strong::seeds", &defaults)
 }
 

@@ -82,7 +82,7 @@ pub(crate) const STEPS: &[Step] = &[
     step(Manual, "worlds", "4 min", library::worlds, "200 simulated networks with faults, in each configuration"),
     step(Manual, "unit", "3 min", library::unit, "the library's unit tests once more, without serde"),
     step(Manual, "chaos", "15 min", node::chaos, "200 clusters with random faults; needs root"),
-    step(Manual, "linearizable", "8 min", node::linearizable, "porcupine on a million strong requests, with the same faults; needs root"),
+    step(Manual, "linearizable", "25 min", node::linearizable, "porcupine on a million strong requests, with the same faults; needs root"),
     step(Manual, "spread [NAME]...", "3 min", frameworks::on_three_nodes, "the programs of `frameworks`, spread over three nodes"),
     step(Manual, "redis-py", "2 min", frameworks::redis_py, "redis-py's own tests, on a node and on redis-server"),
     step(Manual, "differential [N [SEED]]", "1 min", frameworks::differential, "2,000 or N random histories get the replies of redis-server"),
