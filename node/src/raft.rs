@@ -423,7 +423,7 @@ fn metrics(raft: &Raft) -> RaftMetrics<Types> {
     raft.metrics().borrow_watched().clone()
 }
 
-/// Runs work that waits for the disk on another thread.
+/// Runs blocking I/O on the blocking thread pool.
 async fn blocking<R: Send + 'static>(work: impl FnOnce() -> io::Result<R> + Send + 'static) -> io::Result<R> {
     tokio::task::spawn_blocking(work).await?
 }
