@@ -20,6 +20,7 @@ pub(crate) mod expiry;
 mod lazy_free;
 pub(crate) mod members;
 mod murmur;
+mod purge;
 pub(crate) mod ranks;
 pub(crate) mod sharding;
 pub(crate) mod slices;
@@ -48,7 +49,7 @@ use crate::keyspace::entry::{
     expire, view,
 };
 use crate::keyspace::events::{Events, Stats};
-use crate::keyspace::expiry::{Index, Permit, Slot, TOMBSTONE, deadline_of};
+use crate::keyspace::expiry::{Index, TOMBSTONE, deadline_of};
 use crate::keyspace::lazy_free::{Deferral, Flush, MAX_REMOVED_MEMBERS, Removal};
 use crate::keyspace::sharding::{CLUSTER, Roots, Sharding};
 use crate::keyspace::slices::Merging;
@@ -57,9 +58,6 @@ use crate::system::clock;
 /// The size of the logs of recent writes of several shards, in bytes. In memory they take about four times
 /// as much. A node that has missed more than they hold is brought up to date by a comparison of all facts.
 const LOG: usize = 3 << 20;
-
-/// The maximum number of entries that one iteration of the event loop purges.
-const MAX_PURGED: usize = 1_000;
 
 pub(crate) struct Keyspace {
     sharding: Sharding,
@@ -678,16 +676,6 @@ impl Keyspace {
         self.indexes[shard].invisible(self.now).iter().any(|count| *count > 0)
     }
 
-    /// Returns the time at which a round may next permit a purge in a shard, if it waits for the periods.
-    pub(crate) fn next_purge(&self, shard: usize, grace: u64, retention: u64) -> Option<u64> {
-        let first = |from: u64| {
-            self.indexes[shard].due(Bound::Included(&(from, Blob::EMPTY)), NEVER).next().map(|slot| slot.0)
-        };
-        let value = first(TOMBSTONE + 1).map(|deadline| deadline.max(self.now + grace));
-        let tombstone = (first(TOMBSTONE) == Some(TOMBSTONE)).then_some(self.now + retention);
-        value.into_iter().chain(tombstone).min()
-    }
-
     pub(crate) fn has_deadlines(&self) -> bool {
         self.indexes.iter().any(|index| index.len() > 0)
     }
@@ -704,72 +692,6 @@ impl Keyspace {
         let Some(entry) = self.view(key) else { return false };
         let writers = |added: &Added| shard.token_of(added).replicas().any(is_foreign);
         entry.increments(member).any(writers)
-    }
-
-    /// Purges the next entries after `last` that a permit covers. Returns the position to
-    /// continue at. With `own`, the counters of other writers stay.
-    pub(crate) fn purge(
-        &mut self,
-        shard: usize,
-        permit: &Permit,
-        last: Option<&Slot>,
-        own: Option<&BTreeSet<u128>>,
-    ) -> Option<Slot> {
-        let first = (TOMBSTONE + u64::from(permit.keeps_deadlines), Blob::EMPTY);
-        let from = last.map_or(Bound::Included(&first), Bound::Excluded);
-        // The time may have gone back since the round.
-        let due = self.indexes[shard].due(from, permit.time.min(self.now));
-        let mut due: Vec<Slot> = due.take(MAX_PURGED).cloned().collect();
-        let (mut room, len) = (MAX_REMOVED_MEMBERS, due.len());
-        let fit = due
-            .iter()
-            .take_while(|(_, key)| room.checked_sub(self.members_of(key)).map(|left| room = left).is_some())
-            .count();
-        if fit == 0
-            && let Some(large) = due.first()
-        {
-            let is_purged =
-                own.is_none() && !self.hidden.contains_key(&large.1) && self.purge_members(permit, &large.1);
-            // The same key follows.
-            return Some(if is_purged { (large.0.saturating_sub(1), Blob::EMPTY) } else { large.clone() });
-        }
-        due.truncate(fit);
-        let next = due.last().filter(|_| fit < len || len == MAX_PURGED).cloned();
-        // The members that have answered may not know a later write, and may prolong the key yet.
-        due.retain(|(_, key)| {
-            permit.version.covers(&self.token(key))
-                && !self.hidden.contains_key(key)
-                && own.is_none_or(|own| !self.has_foreign_increments(key, None, own))
-        });
-        if !due.is_empty() {
-            let (now, remove) = (self.now, if permit.keeps_deadlines { delete } else { clear });
-            self.writer_of(shard).edit_at(now, |keys| {
-                due.iter().for_each(|(_, key)| remove(&mut keys.entry(key.clone())));
-            });
-        }
-        for (deadline, key) in &due {
-            self.changes.add(key);
-            self.index(shard, key);
-            if *deadline != TOMBSTONE {
-                self.notify_expired(key);
-            }
-        }
-        next
-    }
-
-    /// Removes some members of a large key that has expired. Returns false if the permit does not cover it.
-    fn purge_members(&mut self, permit: &Permit, key: &Blob) -> bool {
-        let shard = &self.all[self.of(key)];
-        // Each write that has seen the deadline writes it again, so the members need not be visited.
-        let is_covered = shard.get(key).is_some_and(|entry| {
-            [shard.token_of(&entry.text), shard.token_of(&entry.extras)]
-                .iter()
-                .all(|token| permit.version.covers(token))
-        });
-        if is_covered {
-            self.remove_part(key, 0, None);
-        }
-        is_covered
     }
 
     #[cfg(test)]
