@@ -85,6 +85,8 @@ pub(crate) struct Keyspace {
     /// The databases whose keys are all being removed.
     flushes: BTreeMap<Database, Flush>,
     deferral: Deferral,
+    /// The keys whose removal the present request has begun; `None` if it cannot wait for one.
+    unfinished: Option<Vec<Blob>>,
     /// The shards that have events of an earlier run, and whose version no other node has reported
     /// yet.
     unconfirmed: Roots,
@@ -136,6 +138,7 @@ impl Keyspace {
             hidden: BTreeMap::new(),
             flushes: BTreeMap::new(),
             deferral: Deferral::Refused,
+            unfinished: None,
             unconfirmed: Roots::default(),
             policy: Policy::default(),
             accesses: None,

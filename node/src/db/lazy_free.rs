@@ -8,13 +8,6 @@ use crate::keyspace::database::Database;
 use crate::ticket::Ticket;
 
 impl Db {
-    /// Starts to remove a key with many members. Returns false, and does nothing, if it has few.
-    pub(crate) fn delete_lazily(&mut self, key: &[u8], ticket: Ticket) -> bool {
-        let is_large = self.keys.hide(key);
-        self.waits.removing.extend(is_large.then(|| (key.into(), ticket)));
-        is_large
-    }
-
     /// Starts to remove the value of a key whose write was deferred. The write is woken before all requests
     /// that wait for the key from now on.
     pub(crate) fn replace_lazily(&mut self, key: &[u8], ticket: Ticket) {
@@ -44,12 +37,12 @@ impl Db {
                 .into_iter()
                 .for_each(|ticket| waits.wake(ticket, Wake::Removed));
         }
-        if waits.removing.front().is_some_and(|(key, _)| keys.remove_some(key))
+        let Some((unfinished, _)) = waits.removing.front_mut() else { return keys.remove_any() };
+        unfinished.pop_if(|key| keys.remove_some(key));
+        if unfinished.is_empty()
             && let Some((_, ticket)) = waits.removing.pop_front()
         {
             waits.wake(ticket, Wake::Removed);
-        } else if waits.removing.is_empty() {
-            keys.remove_any();
         }
     }
 }

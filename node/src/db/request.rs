@@ -6,6 +6,7 @@
 //! read quorum    enough nodes have reported their versions of them, and this node has those events
 //! merge          a join or a large removal is done with its keys; a write waits while a transfer is behind
 //! run            the protocol executes the operation, once this node has what the client has seen
+//! remove         the large values that it has deleted or replaced are gone, a part in each iteration
 //! fsync          the event loop commits all writes of the iteration before it sends any answer
 //! write quorum   enough nodes have the write on their disks
 //! ```
@@ -56,6 +57,9 @@ pub(crate) trait Operation {
 
     /// Executes the operation. It is called at most once. Returns true if its answer confirms a write.
     fn run(&mut self, db: &mut Db, shards: &[usize]) -> bool;
+
+    /// Follows [`run`](Self::run) if that has left a removal in parts, once the last one is done.
+    fn handle_removed(&mut self, _db: &mut Db, _shards: &[usize]) {}
 }
 
 /// The position of a request in the pipeline.
@@ -89,6 +93,7 @@ enum Stage {
     Admit,
     ReadQuorum,
     Run,
+    Remove,
     Answer,
 }
 
@@ -179,13 +184,32 @@ impl Db {
                 self.retry(ticket);
                 return Ok(Progress::Waiting);
             }
+            self.keys.allow_parts();
             let has_written = operation.run(self, &request.shards);
             self.keys.end_request();
+            let unfinished = self.keys.take_unfinished();
+            if !unfinished.is_empty() {
+                self.await_removal(ticket, request, unfinished);
+                return Ok(Progress::Waiting);
+            }
             if has_written {
                 return Ok(self.confirm(ticket, request));
             }
         }
+        if request.next == Stage::Remove {
+            if let Some(cause) = self.keys.disk_error() {
+                return Err(Error::NotStored(cause.clone()));
+            }
+            operation.handle_removed(self, &request.shards);
+            return Ok(self.confirm(ticket, request));
+        }
         Ok(Progress::Done)
+    }
+
+    /// Lets a request that was executed wait for the removals that it has begun.
+    pub(crate) fn await_removal(&mut self, ticket: Ticket, request: &mut Request, keys: Vec<Blob>) {
+        (request.next, request.pin) = (Stage::Remove, self.pin(&request.shards));
+        self.waits.removing.push_back((keys, ticket));
     }
 
     /// Begins the write quorum of a request that was executed.

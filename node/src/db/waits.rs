@@ -40,9 +40,9 @@ pub(super) struct Waits {
     pub(super) unready: Vec<Ticket>,
     /// The writes that wait for a transfer or a snapshot (backpressure).
     pub(super) writers: Vec<Ticket>,
-    /// The large keys that are being removed, each with its client, and the clients that wait until all
+    /// The large keys that are being removed for each request, and the clients that wait until all
     /// keys are removed.
-    pub(super) removing: VecDeque<(Blob, Ticket)>,
+    pub(super) removing: VecDeque<(Vec<Blob>, Ticket)>,
     pub(super) flushing: Vec<Ticket>,
     /// The clients that have left since the last tick.
     abandoned: BTreeSet<Ticket>,

@@ -201,6 +201,25 @@ impl Keyspace {
         sums.collect()
     }
 
+    /// Lets the next request begin removals in parts.
+    pub(crate) fn allow_parts(&mut self) {
+        self.unfinished = Some(Vec::new());
+    }
+
+    /// Returns the keys whose removal that request has begun. Its answer must wait for them.
+    pub(crate) fn take_unfinished(&mut self) -> Vec<Blob> {
+        self.unfinished.take().unwrap_or_default()
+    }
+
+    /// Removes a key, in parts if it is large and the request can wait. Returns true if it existed.
+    pub(crate) fn delete_lazily(&mut self, key: &[u8]) -> bool {
+        let is_hidden = self.unfinished.is_some() && self.hide(key);
+        if is_hidden {
+            self.unfinished.get_or_insert_default().push(key.into());
+        }
+        is_hidden || self.delete(key)
+    }
+
     /// Hides a key with many members, so that it can be removed a part at a time. Returns false if
     /// it has few.
     pub(crate) fn hide(&mut self, key: &[u8]) -> bool {

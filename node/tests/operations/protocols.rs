@@ -81,13 +81,14 @@ fn other_clients_are_served_while_a_large_key_is_removed() {
     let (data, [port, redis]) = (Data::new("protocols-large"), free_ports());
     let (node, mut client) = with_redis(&data, port, redis, &[]);
     let over_http = || assert_eq!(node.ask("DELETE", "/v1/keys/large", "", "").0, 204);
+    let http_quorum = || assert_eq!(node.ask("DELETE", "/v1/keys/large?consistency=quorum", "", "").0, 204);
     let over_redis = || assert_eq!(Redis::connect(redis).ask("DEL large"), ":1");
     let by_expiry = || assert_eq!(Redis::connect(redis).ask("EXPIRE large 0"), ":1");
     let at_quorum = || {
         let mut client = Redis::connect(redis);
         assert_eq!(["REJOIN.CONSISTENCY quorum", "DEL large"].map(|it| client.ask(it)), ["+quorum", ":1"]);
     };
-    for remove in [&over_http as &(dyn Fn() + Sync), &over_redis, &by_expiry, &at_quorum] {
+    for remove in [&over_http as &(dyn Fn() + Sync), &http_quorum, &over_redis, &by_expiry, &at_quorum] {
         for part in 0..100 {
             let members: Vec<String> = (0..1_000).map(|n| format!("{part}-{n}")).collect();
             client.ask(&format!("SADD large {}", members.join(" ")));

@@ -20,10 +20,8 @@ use super::request::{Request, check, execute};
 use super::request_parts::{RequestParts, read_tag, tag};
 use super::values::{Value, quoted, quoted_len, text_of, to_json};
 use super::{Answer, ApiError, Node, json};
-use crate::cluster::quorum::Consistency;
 use crate::db::Db;
 use crate::db::budget::Lease;
-use crate::error::{Cause, Error};
 use crate::keyspace::database::Database;
 use crate::keyspace::entry::{Blob, Entry, Keys, NEVER, View};
 
@@ -287,16 +285,11 @@ pub(super) async fn change(
     let request = Request::new(method.as_str(), parts.path(), &parts.params, parts.over.clone(), content)?;
     let (shard, is_value) = (node.shard_of(request.key()), parts.path().starts_with("/v1/keys/"));
     let name = parts.names::<1>()?;
-    // A quorum confirms only complete requests, so there a large key is removed at once.
-    let is_lazy = request.deletes_key() && parts.level == Consistency::One;
     let parts = parts.with([request]);
-    if is_lazy {
-        return delete(&node, &parts, name).await;
-    }
     let requests = parts.requests.clone();
     let work = move |db: &mut Db| {
         let mut outcomes = execute(db, &requests, &mut lease)?;
-        Ok((outcomes.pop().flatten(), is_value.then(|| tag(&db.keys.token(&name[0]))), lease))
+        Ok((outcomes.pop().flatten(), is_value.then(|| tag(&db.keys.short_token(&name[0]))), lease))
     };
     let ((outcome, tag, _lease), token) = node.run(&parts, &[shard], work).await?;
     let tag = tag.map(|tag| [(ETAG, tag)]);
@@ -306,35 +299,6 @@ pub(super) async fn change(
         Some(value) => (token, json(StatusCode::OK, value)).into_response(),
         None => (token, tag, StatusCode::NO_CONTENT).into_response(),
     })
-}
-
-/// Removes a key. Other clients are served while the members of a large one are removed.
-async fn delete(node: &Node, parts: &RequestParts, [key]: [Vec<u8>; 1]) -> Answer {
-    let (shards, name) = ([node.shard_of(&key)], key.clone());
-    let work = move |db: &mut Db| {
-        db.stats.commands += 1;
-        db.admit_write(false)?;
-        let ticket = db.task_ticket();
-        if db.delete_lazily(&name, ticket) {
-            return Ok(Err(db.subscribe(ticket)));
-        }
-        db.keys.delete(&name);
-        Ok(Ok(tag(&db.keys.token(&name))))
-    };
-    let (outcome, token) = node.run(parts, &shards, work).await?;
-    let (etag, token) = match outcome {
-        Ok(etag) => (etag, token),
-        Err(removed) => {
-            removed.await.map_err(|_| Error::Stopped)?;
-            // This answer follows the commit of the last part, and its token covers that.
-            let work = move |db: &mut Db| {
-                db.may_write().map_err(|error| Error::NotStored(Cause::new(error)))?;
-                Ok(tag(&db.keys.token(&key)))
-            };
-            node.run(parts, &shards, work).await?
-        }
-    };
-    Ok((token, [(ETAG, etag)], StatusCode::NO_CONTENT).into_response())
 }
 
 #[derive(Deserialize, ToSchema)]

@@ -64,6 +64,10 @@ impl Operation for Work {
         // nothing, except that of a batch which was executed and has too long an answer.
         self.is_write && (is_ok || db.keys.writes() != writes)
     }
+
+    fn handle_removed(&mut self, db: &mut Db, shards: &[usize]) {
+        self.token.touch(db, shards);
+    }
 }
 
 impl Node {

@@ -204,7 +204,9 @@ pub(super) fn execute(
     }
     // A read that finds no memory must not stop the writes after it.
     db.stats.commands += requests.len() as u64;
-    let outcomes: Vec<_> = requests.iter().map(|request| request.run(&mut db.keys, lease)).collect();
+    let is_alone = requests.len() == 1;
+    let outcomes: Vec<_> =
+        requests.iter().map(|request| request.run(&mut db.keys, is_alone, lease)).collect();
     let has_writes = requests.iter().any(|request| request.act.is_write());
     outcomes.into_iter().collect::<Result<_, _>>().map_err(|error| {
         if !has_writes || !lease.is_short() {
@@ -341,11 +343,6 @@ impl Request {
         db.would_reset(&self.key, &effect)
     }
 
-    /// Returns true if the request removes its key, whatever the value is.
-    pub(super) fn deletes_key(&self) -> bool {
-        matches!(self.act, Act::Delete(None))
-    }
-
     pub(super) fn puts_value(&self) -> bool {
         matches!(self.act, Act::Put(..))
     }
@@ -355,7 +352,7 @@ impl Request {
     }
 
     /// Executes the request. Returns JSON, or `None` for an empty answer.
-    fn run(&self, keys: &mut Keyspace, lease: &mut Lease) -> Result<Option<String>, Error> {
+    fn run(&self, keys: &mut Keyspace, is_alone: bool, lease: &mut Lease) -> Result<Option<String>, Error> {
         let (key, part) = (&*self.key, &*self.part);
         let null = || String::from("null");
         if self.act.is_write() {
@@ -366,6 +363,8 @@ impl Request {
             Act::Put(text, Some(token)) => {
                 keys.set_string_over(key, text.clone().counted_from(keys.now()), token)?
             }
+            Act::Delete(None) if is_alone => _ = keys.delete_lazily(key),
+            // Other nodes must see the removal together with the other writes of the batch.
             Act::Delete(None) => _ = keys.delete(key),
             Act::Delete(Some(token)) => keys.delete_over(key, token)?,
             Act::AddMember => _ = keys.add_members(key, &[part])?,

@@ -120,11 +120,6 @@ pub(super) enum Step {
     Request(Box<Pending>),
     /// Send the number of nodes that have answered.
     Wait,
-    /// Send the number of removed keys, once the large ones are gone too.
-    Remove {
-        count: usize,
-        large: usize,
-    },
     /// Confirm that all keys are removed.
     Flush,
     Strong(Box<Proposed>),

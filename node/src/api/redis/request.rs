@@ -82,7 +82,7 @@ impl Execution<'_> {
     /// Executes a request, or leaves it in the session as a step.
     pub(super) fn begin(&mut self, db: &mut Db) {
         if db.runs_inline(self.session.level) && !self.must_yield() {
-            return self.execute(db);
+            return self.execute_inline(db);
         }
         let Some(shards) = self.shards(db.keys.sharding()) else { return self.execute(db) };
         if db.should_split(&shards) {
@@ -94,6 +94,20 @@ impl Execution<'_> {
             let mut request = self.session.request(shards);
             request.held_until = self.session.held_until;
             self.advance(db, request, Wake::Retry, &[]);
+        }
+    }
+
+    /// Executes a request that enters the pipeline only if it leaves a removal in parts.
+    fn execute_inline(&mut self, db: &mut Db) {
+        let before = self.reply.bytes.len();
+        db.keys.allow_parts();
+        self.execute(db);
+        let unfinished = db.keys.take_unfinished();
+        if !unfinished.is_empty() {
+            let mut request = self.session.request(ShardList::new());
+            db.await_removal(self.session.ticket(), &mut request, unfinished);
+            let answer = self.reply.bytes.split_off(before);
+            self.session.step = Some(Step::Request(Box::new(Pending { request, args: Vec::new(), answer })));
         }
     }
 
@@ -133,6 +147,7 @@ impl Execution<'_> {
         self.session.held_until = request.held_until;
         match progress {
             Ok(Progress::Waiting) => {
+                self.reply.bytes.extend(withheld);
                 let answer = self.reply.bytes.split_off(before);
                 // After its execution, a request needs only its answer.
                 let args = if answer.is_empty() { owned(self.args) } else { Vec::new() };
@@ -213,15 +228,8 @@ impl Connections {
                     Call { db, clients, session, reply, args }.end_strong(decided, proposed.deadline);
                 }
                 (Some(Step::Wait), Wake::Quorum(outcome)) => reply.number(outcome.answered),
-                (Some(Step::Remove { count, large: large @ 2.. }), Wake::Removed) => {
-                    session.step = Some(Step::Remove { count, large: large - 1 });
-                }
-                (Some(step @ (Step::Remove { .. } | Step::Flush)), Wake::Removed) => {
-                    if let Step::Remove { count, .. } = step {
-                        reply.number(count)
-                    } else {
-                        reply.ok()
-                    }
+                (Some(Step::Flush), Wake::Removed) => {
+                    reply.ok();
                     session.confirm(db, smallvec![0], reply, before);
                 }
                 (step, _) => session.step = step,
@@ -247,6 +255,16 @@ impl Session {
 }
 
 impl Call<'_> {
+    /// Removes a key. Returns true if it existed.
+    pub(super) fn delete(&mut self, key: &[u8]) -> bool {
+        // Other nodes must see the removal together with the other writes of a transaction.
+        if self.session.is_in_transaction {
+            self.db.keys.delete(key)
+        } else {
+            self.db.keys.delete_lazily(key)
+        }
+    }
+
     /// Returns the ticket of this client, if it can wait for a large removal.
     pub(super) fn ticket_for_removal(&self) -> Option<Ticket> {
         // Transactions, requests in parts and strong ones cannot wait. A quorum is asked afterwards, for the
@@ -287,6 +305,33 @@ mod tests {
             }
         }
         String::from_utf8_lossy(&reply.bytes).into()
+    }
+
+    #[test]
+    fn a_large_key_in_one_of_many_shards_is_removed_in_parts_before_its_quorum() {
+        let mut db = Db::in_memory(Keyspace::new(Sharding::SIXTEEN), Settings::default());
+        let (clients, reply) = (&mut Clients::default(), &mut Reply::default());
+        let session =
+            &mut Session { is_authenticated: true, level: Consistency::Quorum, ..Session::default() };
+        (0..20_000_u32).for_each(|n| _ = db.keys.add_members(b"large", &[&n.to_be_bytes()]).unwrap());
+        Execution { clients, session, reply, args: &[b"DEL", b"large"] }.begin(&mut db);
+        let mut parts = 0;
+        while let Some(Step::Request(pending)) = session.step.take() {
+            assert!(reply.bytes.is_empty());
+            let wake = loop {
+                parts += usize::from(db.keys.is_removing());
+                db.resume();
+                db.commit();
+                db.cluster.handle_stored(&mut db.keys);
+                if let Some((_, wake)) = db.take_woken().pop() {
+                    break wake;
+                }
+            };
+            let Pending { request, args, answer } = *pending;
+            Execution { clients, session, reply, args: &borrowed(&args) }
+                .advance(&mut db, request, wake, &answer);
+        }
+        assert_eq!((parts, &reply.bytes[..], db.keys.stored()), (5, &b":1\r\n"[..], 0));
     }
 
     #[test]

@@ -20,10 +20,10 @@ impl Keyspace {
         self.part(key, View::text)
     }
 
-    /// Returns a token that covers a key's value. The events of many pages are scattered, and their own
-    /// token would be too long for a header.
+    /// Returns a token that covers a key's value. The events of many pages, or of the members that are being
+    /// removed, are scattered, and their own token would be too long for a header.
     pub(crate) fn short_token(&self, key: &[u8]) -> Version {
-        if self.view(key).is_some_and(View::has_pages) {
+        if self.view(key).is_some_and(View::has_pages) || self.hidden.contains_key(key) {
             return self.replica(self.of(key)).version().clone();
         }
         self.token(key)

@@ -187,7 +187,7 @@ fn combine(call: &mut Call<'_>) -> Outcome {
     };
     // As in Redis, an empty result removes the key.
     if combined.is_empty() {
-        call.db.keys.delete(to);
+        call.delete(to);
     } else {
         call.db.claim(|_| len)?;
         call.put(to, &combined, crate::keyspace::entry::NEVER);

@@ -1,7 +1,6 @@
 //! Commands about the expiry of keys.
 
 use super::{Args, Call, Command, Flags, ONE, Outcome, Resets, SYNTAX, read, whole, write};
-use crate::api::redis::client::Step;
 use crate::cluster::catch_up::Effect;
 use crate::keyspace::entry::{LATEST, NEVER};
 
@@ -102,7 +101,7 @@ impl Call<'_> {
     pub(super) fn expire(&mut self, key: &[u8], expires_at: u64) {
         // A node that cannot reset a counter yet hides it by the deadline.
         if expires_at <= self.db.keys.now() && !self.db.would_reset(key, &Effect::Delete) {
-            self.db.keys.delete(key);
+            self.delete(key);
             return;
         }
         self.db.keys.expire(key, expires_at);
@@ -140,12 +139,6 @@ fn expire_in(call: &mut Call<'_>, unit: Unit) -> Outcome {
             && (!if_later || is_volatile && expires_at > old)
             && (!if_sooner || expires_at < old)
     });
-    let is_removal = is_set && expires_at <= call.db.keys.now() && !call.db.would_reset(key, &Effect::Delete);
-    // As with `DEL`, a key with many members is removed in later iterations.
-    if is_removal && call.ticket_for_removal().is_some_and(|ticket| call.db.delete_lazily(key, ticket)) {
-        call.session.step = Some(Step::Remove { count: 1, large: 1 });
-        return Ok(());
-    }
     if is_set {
         call.expire(key, expires_at);
     }

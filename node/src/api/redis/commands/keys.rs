@@ -4,7 +4,6 @@ use super::{
     ALL, Call, Command, DELETES, Flags, Growth, NO_KEY, NONE, ONE, Outcome, Split, TWO, matches,
     no_subcommand, read, subcommands, write,
 };
-use crate::api::redis::client::Step;
 use crate::db::budget::size_of_value;
 use crate::keyspace::database::name_of;
 use crate::keyspace::entry::decimal::integer;
@@ -33,20 +32,8 @@ impl Call<'_> {
 
 fn delete(call: &mut Call<'_>) -> Outcome {
     let args = call.args;
-    let (mut count, mut large) = (0, 0);
-    for key in &args[1..] {
-        // A key with many members is removed in later iterations, and the answer waits for that.
-        if call.ticket_for_removal().is_some_and(|ticket| call.db.delete_lazily(key, ticket)) {
-            (count, large) = (count + 1, large + 1);
-        } else {
-            count += usize::from(call.db.keys.delete(key));
-        }
-    }
-    if large > 0 {
-        call.session.step = Some(Step::Remove { count, large });
-    } else {
-        call.reply.number(count);
-    }
+    let count = args[1..].iter().filter(|key| call.delete(key)).count();
+    call.reply.number(count);
     Ok(())
 }
 
