@@ -82,6 +82,8 @@ pub(crate) struct Keyspace {
     logs: Option<LogBudget>,
     /// Keys that are being removed, and that readers no longer see.
     hidden: BTreeMap<Blob, Removal>,
+    /// Keys with a new string, and with members of their former value that are being removed.
+    overwritten: BTreeSet<Blob>,
     /// The databases whose keys are all being removed.
     flushes: BTreeMap<Database, Flush>,
     deferral: Deferral,
@@ -109,8 +111,6 @@ pub(crate) struct Keyspace {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Write {
     Part,
-    /// All of it, by a text. Such a write clears the entry itself.
-    Text,
     Whole,
 }
 
@@ -136,6 +136,7 @@ impl Keyspace {
             lag: 0,
             logs: None,
             hidden: BTreeMap::new(),
+            overwritten: BTreeSet::new(),
             flushes: BTreeMap::new(),
             deferral: Deferral::Refused,
             unfinished: None,
@@ -391,7 +392,7 @@ impl Keyspace {
             let was_stream = view(entry).stream().is_some();
             let is_expired = before.is_some_and(|deadline| deadline <= now);
             let is_new = kind == Write::Whole || is_hidden || is_expired || view(entry).kind().is_none();
-            if may_defer && (is_new || kind == Write::Text) && view(entry).len() > MAX_REMOVED_MEMBERS {
+            if may_defer && is_new && view(entry).len() > MAX_REMOVED_MEMBERS {
                 return Err(Unwritten::Deferred(write));
             }
             // Readers do not see what is left of the old value, so this write must not bring it

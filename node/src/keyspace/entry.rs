@@ -35,6 +35,7 @@ use rejoin::causality::Ticks;
 use rejoin::kernel::{Boxed, DotMap, Handle, Newtype};
 use rejoin::{Counter, DotStore, Edit, LwwRegister, MvRegister, OrSet, element, record};
 
+pub(crate) use self::chunks::set_over_members;
 use self::chunks::{Chunks, Written, replace_text};
 use self::decimal::{Decimal, float, integer, is_fine, text_of};
 use self::hyperloglog::Register;

@@ -5,8 +5,12 @@
 //! that write, since a quorum may count on this node. After a crash the remaining members are back, but
 //! the removal was not confirmed either.
 //!
-//! A write that replaces a large value, or one that has expired, is *deferred*: it changes nothing, the value
-//! is removed in parts, and the request runs again.
+//! A string is written at once over a large value, since it takes precedence over members. So it stays in one
+//! transaction with the other writes of its request. The members are removed afterwards, and all requests for the
+//! key wait for that.
+//!
+//! New members would mix with the old ones. So any other write that replaces a large value, or one that has expired,
+//! is *deferred*: it changes nothing, the value is removed in parts, and the request runs again.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -19,7 +23,7 @@ use super::entry::decimal::Sum;
 use super::entry::stream::{self, Part, Stream};
 use super::entry::{
     Added, Blob, Collections, Entry, Field, Keys, ListPosition, Sorted, View, clear_increments, delete,
-    edit_stream,
+    edit_rare, edit_stream, view,
 };
 use super::types::zset::Condition;
 use super::{Keyspace, Position};
@@ -82,7 +86,7 @@ impl Place {
 impl Keyspace {
     /// Returns true while keys are removed a part at a time.
     pub(crate) fn is_removing(&self) -> bool {
-        !self.hidden.is_empty() || !self.flushes.is_empty()
+        !self.hidden.is_empty() || !self.overwritten.is_empty() || !self.flushes.is_empty()
     }
 
     /// Returns true if a removal of all keys is under way that has not reached this one, and
@@ -98,15 +102,19 @@ impl Keyspace {
 
     /// Returns true if a request for a key, or for all keys, must wait for a removal.
     pub(crate) fn must_await_removal(&self, key: Option<&[u8]>, is_write: bool) -> bool {
-        let Some(key) = key else { return self.hidden.values().any(Removal::delays_reads) };
+        let Some(key) = key else {
+            return !self.overwritten.is_empty() || self.hidden.values().any(Removal::delays_reads);
+        };
         let is_large = || self.view(key).is_some_and(|view| view.len() > MAX_REMOVED_MEMBERS);
         self.hidden.get(key).is_some_and(|removal| is_write || removal.delays_reads())
+            || self.overwritten.contains(key)
             || is_write && !self.flushes.is_empty() && is_large() && self.is_flushed(key)
     }
 
     /// Completes the removal of a key, if one is under way. A write calls this before it relies on the
     /// absence of a value: otherwise it would confirm a removal that a crash can still undo.
     pub(crate) fn finish_removal(&mut self, key: &[u8]) {
+        self.finish_overwriting(key);
         self.reveal(key);
         let has_value = || self.view(key).is_some_and(|view| view.kind().is_some());
         if self.hidden.contains_key(key) || self.is_flushed(key) && has_value() {
@@ -220,6 +228,73 @@ impl Keyspace {
         is_hidden || self.delete(key)
     }
 
+    /// Writes a string with `write`, or with `write_over` if that leaves many members to be removed in parts.
+    pub(super) fn overwrite<T>(
+        &mut self,
+        key: &[u8],
+        value: T,
+        write: impl FnOnce(&mut Handle<'_, Entry>, T),
+        write_over: impl FnOnce(&mut Handle<'_, Entry>, T),
+    ) {
+        let may_wait = self.unfinished.is_some();
+        let has_members = self.write(key, |entry| {
+            let is_large =
+                may_wait && view(entry).len() > MAX_REMOVED_MEMBERS && !view(entry).has_text_parts();
+            if is_large {
+                write_over(entry, value)
+            } else {
+                write(entry, value)
+            }
+            is_large
+        });
+        if has_members {
+            self.overwritten.insert(key.into());
+            self.unfinished.get_or_insert_default().push(key.into());
+        }
+    }
+
+    /// Removes the members beneath the strings that the present request has written to a key, or to any key. Its
+    /// later commands must not find them.
+    pub(crate) fn finish_own_overwriting(&mut self, key: Option<&[u8]>) {
+        let own = match key {
+            Some(key) => Vec::from_iter(self.overwritten.get(key).cloned()),
+            None => self.unfinished.clone().unwrap_or_default(),
+        };
+        own.iter().for_each(|key| self.finish_overwriting(key));
+    }
+
+    /// Returns true if the present request has begun a removal in parts.
+    pub(crate) fn has_unfinished(&self) -> bool {
+        self.unfinished.as_ref().is_some_and(|keys| !keys.is_empty())
+    }
+
+    /// Removes all members beneath the string of a key. The request of that string has no answer yet, so it also
+    /// replaces those that other nodes have added meanwhile.
+    fn finish_overwriting(&mut self, key: &[u8]) {
+        if !self.overwritten.remove(key) {
+            return;
+        }
+        self.finish_merging(key);
+        if self.has_string(key) {
+            let (shard, now) = (self.of(key), self.now);
+            self.writer_of(shard).edit_at(now, |keys| {
+                keys.entry(key.into()).more.edit(|more| {
+                    more.set.clear();
+                    more.hash.clear();
+                    more.list.clear();
+                    more.sorted.clear();
+                    edit_rare(more, |rare| rare.stream.clear());
+                });
+            });
+            self.signal_ready(key);
+        }
+    }
+
+    /// Returns true if a key has a string, visible or not. Once that is deleted, members are those of a later value.
+    fn has_string(&self, key: &[u8]) -> bool {
+        self.view(key).is_some_and(|view| view.written().is_some())
+    }
+
     /// Hides a key with many members, so that it can be removed a part at a time. Returns false if
     /// it has few.
     pub(crate) fn hide(&mut self, key: &[u8]) -> bool {
@@ -274,8 +349,15 @@ impl Keyspace {
         self.hidden.insert(key.into(), Removal { is_replaced, ..Removal::default() });
     }
 
-    /// Removes some members of a hidden key. Returns true if its removal is complete.
+    /// Removes some members of a hidden or overwritten key. Returns true if its removal is complete.
     pub(crate) fn remove_some(&mut self, key: &Blob) -> bool {
+        if self.overwritten.contains(key) {
+            if self.has_string(key) && self.members_of(key) > MAX_REMOVED_MEMBERS {
+                self.remove_part(key, 0, None);
+                return false;
+            }
+            self.finish_overwriting(key);
+        }
         let Some(Removal { seen, spared, .. }) = self.hidden.get(key) else { return true };
         let (seen, spared, len) = (seen.clone(), *spared, self.members_of(key));
         if len <= spared + MAX_REMOVED_MEMBERS {
@@ -565,6 +647,23 @@ mod tests {
             assert_eq!(sizes, [2, 1, 0]);
             keys.assert_invariants();
         }
+    }
+
+    #[test]
+    fn the_removal_beneath_a_string_spares_the_value_after_it() {
+        let (mut here, mut there) = (keyspace(), keyspace());
+        (0..3 * MAX_REMOVED_MEMBERS).for_each(|n| _ = here.add_members(KEY, &[&n.to_be_bytes()]).unwrap());
+        here.allow_parts();
+        here.set_string(KEY, StringValue::new(&b"x"[..], NEVER));
+        assert!(here.take_unfinished().len() == 1 && !here.remove_some(&KEY.into()));
+        assert!(here.must_await_removal(Some(KEY), false));
+        merge(&mut there, &here);
+        assert!(*there.text(KEY).unwrap().unwrap() == *b"x" && there.delete(KEY));
+        there.add_members(KEY, &[b"later"]).unwrap();
+        merge(&mut here, &there);
+        assert!(here.remove_some(&KEY.into()) && !here.is_removing());
+        assert_eq!(here.members_of(KEY), 1);
+        here.assert_invariants();
     }
 
     #[test]

@@ -14,6 +14,7 @@ mod members;
 mod nodes;
 mod protocols;
 mod random;
+mod replacing;
 mod scripts;
 mod strangers;
 mod strong;

@@ -208,9 +208,7 @@ fn write_key(call: &mut Call<'_>, command: &Command) -> Outcome {
         return outcome;
     }
     call.reply.bytes.truncate(before);
-    // `SET … XX` would find no key afterwards.
-    let needs_key = call.args.iter().skip(3).any(|option| option.eq_ignore_ascii_case(b"xx"));
-    let Some(ticket) = call.ticket_for_removal().filter(|_| !needs_key) else {
+    let Some(ticket) = call.ticket_for_removal() else {
         return execute(call, command);
     };
     call.db.replace_lazily(call.args[1], ticket);
@@ -235,6 +233,7 @@ fn execute_admitted(call: &mut Call<'_>, command: &Command) -> Outcome {
     if call.db.memory.limit().is_some() && command.adds_data() {
         call.db.claim(|_| size_of_all(call.args))?;
     }
+    finish_own_overwriting(call.db, command, call.args);
     if command.kind == Kind::Write && call.db.keys.is_removing() {
         command.keys_of(call.args).iter().for_each(|key| call.db.keys.finish_removal(key));
     }
@@ -248,6 +247,16 @@ fn execute_admitted(call: &mut Call<'_>, command: &Command) -> Outcome {
     call.clients.statistics.end(command.name, timer, outcome.as_ref().err().map(|error| &**error));
     call.observe(command);
     outcome
+}
+
+/// Completes the earlier writes of a transaction or a script to the keys of a command.
+fn finish_own_overwriting(db: &mut Db, command: &Command, args: Args<'_>) {
+    if db.keys.has_unfinished() {
+        match command.all_keys_of(args) {
+            Some(keys) => keys.iter().for_each(|key| db.keys.finish_own_overwriting(Some(key))),
+            None => db.keys.finish_own_overwriting(None),
+        }
+    }
 }
 
 /// Counts each key of a command as a hit or a miss.

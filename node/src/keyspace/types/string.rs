@@ -10,9 +10,9 @@
 use rejoin::Version;
 
 use crate::error::Error;
+use crate::keyspace::Keyspace;
 use crate::keyspace::entry::pages::{Patch, Text};
-use crate::keyspace::entry::{NEVER, StringValue, View, patch, rewrite, set};
-use crate::keyspace::{Keyspace, Write};
+use crate::keyspace::entry::{NEVER, StringValue, View, patch, rewrite, set, set_over_members, view};
 
 impl Keyspace {
     /// Returns the text or number of a key, to read a part of it.
@@ -23,7 +23,8 @@ impl Keyspace {
     /// Returns a token that covers a key's value. The events of many pages, or of the members that are being
     /// removed, are scattered, and their own token would be too long for a header.
     pub(crate) fn short_token(&self, key: &[u8]) -> Version {
-        if self.view(key).is_some_and(View::has_pages) || self.hidden.contains_key(key) {
+        let is_scattered = |view: View<'_>| view.has_pages() || view.written().is_some() && view.len() > 0;
+        if self.view(key).is_some_and(is_scattered) || self.hidden.contains_key(key) {
             return self.replica(self.of(key)).version().clone();
         }
         self.token(key)
@@ -32,7 +33,7 @@ impl Keyspace {
     /// Replaces a value of any type by a string.
     pub(crate) fn set_string(&mut self, key: &[u8], value: StringValue) {
         let expires_at = value.expires_at();
-        self.edit(key, Write::Text, |entry| set(entry, value));
+        self.overwrite(key, value, set, set_over_members);
         self.notify_set(key, expires_at);
     }
 
@@ -69,7 +70,10 @@ impl Keyspace {
 
     /// Replaces a string by one that was made from it. The expiry stays.
     pub(crate) fn rewrite_string(&mut self, key: &[u8], bytes: Vec<u8>, event: &'static str) {
-        self.write(key, |entry| rewrite(entry, bytes));
+        self.overwrite(key, bytes, rewrite, |entry, bytes| {
+            let expires_at = view(entry).expires_at();
+            set_over_members(entry, StringValue::new(bytes, expires_at));
+        });
         self.notify(b'$', event, key);
     }
 }

@@ -236,6 +236,7 @@ impl<'a, 'b> Host<'a, 'b> {
     /// Makes the keys of a command ready, as the pipeline does for a request.
     fn prepare(&mut self, command: &Command, args: Args<'_>) -> Outcome {
         let db = &mut *self.call.db;
+        super::finish_own_overwriting(db, command, args);
         if !command.uses_data() || db.runs_inline(self.call.session.level) {
             return Ok(());
         }

@@ -1,0 +1,69 @@
+//! Writes that replace a large value do not pause the other clients.
+
+use std::thread;
+
+use crate::common::{Data, Node, free_ports};
+use crate::nodes::{Redis, with_redis};
+
+/// Adds 30,000 members with a command that names each by `i`.
+fn fill(client: &mut Redis, command: &str) {
+    for first in (0..30_000).step_by(1_000) {
+        let script = format!("for i = {first} + 1, {first} + 1000 do redis.call({command}) end");
+        assert_eq!(client.ask(&format!("EVAL \"{script}\" 0")), "nil");
+    }
+}
+
+/// Runs a write. Returns the number of different versions that a client of another key has seen meanwhile.
+fn steps(node: &Node, write: impl FnOnce() + Send) -> usize {
+    let version = || {
+        let head = node.ask("GET", "/v1/keys/unrelated", "", "").1;
+        head.lines().find(|line| line.starts_with("rejoin-token")).unwrap().to_owned()
+    };
+    thread::scope(|scope| {
+        let write = scope.spawn(write);
+        let mut versions: Vec<_> = std::iter::from_fn(|| (!write.is_finished()).then(version)).collect();
+        versions.dedup();
+        versions.len()
+    })
+}
+
+#[test]
+fn a_string_replaces_a_large_value_in_parts() {
+    let (data, [port, redis]) = (Data::new("replacing-string"), free_ports());
+    let (node, mut client) = with_redis(&data, port, redis, &[]);
+    let batch = r#"[{"method": "PUT", "path": "/v1/keys/k", "body": "new"}, {"method": "GET", "path": "/v1/count/n"}]"#;
+    let mut paused = Vec::new();
+    for (members, count, write, answer) in [
+        ("'sadd', 'k', i", "SCARD k", "SET k new XX", "OK"),
+        ("'hset', 'k', i, i", "HLEN k", "SET k new KEEPTTL", "OK"),
+        ("'rpush', 'k', i", "LLEN k", "MSET a 1 k new", "OK"),
+        ("'zadd', 'k', i, i", "ZCARD k", "MULTI; SET k new; INCR n; EXEC", "OK 1"),
+        ("'xadd', 'k', '*', 'f', i", "XLEN k", "EVAL \"return redis.call('set', 'k', 'new')\" 0", "OK"),
+        ("'sadd', 'k', i", "SCARD k", "PUT /v1/keys/k", "\"new\""),
+        ("'sadd', 'k', i", "SCARD k", "POST /v1/batch", batch),
+    ] {
+        fill(&mut client, members);
+        let steps = steps(&node, || match write.split_once(" /") {
+            Some((method, path)) => {
+                let (status, head, _) = node.ask(method, &format!("/{path}"), "", answer);
+                assert!(status < 300 && head.len() < 1_000, "{head}");
+            }
+            None => assert_eq!(client.ask(write), answer),
+        });
+        paused.extend((steps <= 2).then_some(write));
+        assert!(client.ask(count).starts_with("WRONGTYPE"), "{write}");
+        assert_eq!(client.ask("GETDEL k"), "new");
+    }
+    assert_eq!(paused, [""; 0]);
+}
+
+#[test]
+fn a_transaction_does_not_find_the_members_that_it_has_replaced() {
+    let (data, [port, redis]) = (Data::new("replacing-transaction"), free_ports());
+    let (_node, mut client) = with_redis(&data, port, redis, &[]);
+    fill(&mut client, "'sadd', 'k', i");
+    assert!(client.ask("MULTI; SET k new; SCARD k; EXEC").starts_with("OK WRONGTYPE"));
+    client.ask("DEL k");
+    fill(&mut client, "'sadd', 'k', i");
+    assert_eq!(client.ask("EVAL \"redis.call('set', 'k', 1) return redis.call('dbsize')\" 0"), "1");
+}
