@@ -8,13 +8,6 @@ use crate::keyspace::database::Database;
 use crate::ticket::Ticket;
 
 impl Db {
-    /// Starts to remove the value of a key whose write was deferred. The write is woken before all requests
-    /// that wait for the key from now on.
-    pub(crate) fn replace_lazily(&mut self, key: &[u8], ticket: Ticket) {
-        self.keys.hide_replaced(key);
-        self.waits.unready.push(ticket);
-    }
-
     /// Starts to remove all keys of some databases. Returns false if there were few, which are gone.
     pub(crate) fn flush_lazily(&mut self, databases: &[Database], ticket: Ticket) -> bool {
         let mut is_large = false;

@@ -212,6 +212,14 @@ impl Db {
         self.waits.removing.push_back((keys, ticket));
     }
 
+    /// Starts to remove the value of a key whose write was deferred. The write is woken before all requests
+    /// that wait for the key from now on, and has had its read quorum.
+    pub(crate) fn defer(&mut self, ticket: Ticket, request: &mut Request, key: &[u8], sources: &[&[u8]]) {
+        (request.next, request.pin) = (Stage::Run, self.pin(&request.shards));
+        self.keys.hide_replaced(key, sources);
+        self.waits.unready.push(ticket);
+    }
+
     /// Begins the write quorum of a request that was executed.
     pub(crate) fn confirm(&mut self, ticket: Ticket, request: &mut Request) -> Progress {
         request.next = Stage::Answer;

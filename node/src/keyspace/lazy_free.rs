@@ -41,6 +41,8 @@ pub(super) struct Removal {
     spared: usize,
     /// True if a deferred write follows. Readers wait for it, since the key is never absent.
     is_replaced: bool,
+    /// The keys that the deferred write reads. Writes to them wait, since it must not fail afterwards.
+    sources: Vec<Blob>,
 }
 
 impl Removal {
@@ -108,6 +110,7 @@ impl Keyspace {
         let is_large = || self.view(key).is_some_and(|view| view.len() > MAX_REMOVED_MEMBERS);
         self.hidden.get(key).is_some_and(|removal| is_write || removal.delays_reads())
             || self.overwritten.contains(key)
+            || is_write && self.hidden.values().any(|removal| removal.sources.iter().any(|it| **it == *key))
             || is_write && !self.flushes.is_empty() && is_large() && self.is_flushed(key)
     }
 
@@ -308,7 +311,7 @@ impl Keyspace {
         is_large
     }
 
-    /// Lets the next request defer its write. It must have a single key.
+    /// Lets the next request defer its write. It must write to a single key.
     pub(crate) fn allow_deferral(&mut self) {
         self.deferral = Deferral::Allowed;
     }
@@ -321,6 +324,26 @@ impl Keyspace {
             self.take_notifications();
         }
         is_deferred
+    }
+
+    /// Defers the write that is about to replace a visible key, if that is allowed and the key is large.
+    pub(super) fn defer_if_large(&mut self, key: &[u8]) -> bool {
+        let is_due = matches!(self.deferral, Deferral::Allowed)
+            && self.members_of(key) > MAX_REMOVED_MEMBERS
+            && self.has(key);
+        if is_due {
+            self.deferral = Deferral::Deferred;
+        }
+        is_due
+    }
+
+    /// Removes the key of an empty result: in parts, if a result with members could be deferred.
+    pub(super) fn store_nothing(&mut self, key: &[u8]) {
+        if matches!(self.deferral, Deferral::Allowed) {
+            self.delete_lazily(key)
+        } else {
+            self.delete(key)
+        };
     }
 
     /// Runs a write on an empty entry of another replica, for its result.
@@ -341,12 +364,13 @@ impl Keyspace {
     }
 
     /// Hides the value of a key whose write was deferred.
-    pub(crate) fn hide_replaced(&mut self, key: &[u8]) {
+    pub(crate) fn hide_replaced(&mut self, key: &[u8], sources: &[&[u8]]) {
         let is_replaced = self.has(key);
         if !is_replaced {
             self.notify_expired(key);
         }
-        self.hidden.insert(key.into(), Removal { is_replaced, ..Removal::default() });
+        let sources = sources.iter().map(|source| (*source).into()).collect();
+        self.hidden.insert(key.into(), Removal { is_replaced, sources, ..Removal::default() });
     }
 
     /// Removes some members of a hidden or overwritten key. Returns true if its removal is complete.

@@ -67,3 +67,35 @@ fn a_transaction_does_not_find_the_members_that_it_has_replaced() {
     fill(&mut client, "'sadd', 'k', i");
     assert_eq!(client.ask("EVAL \"redis.call('set', 'k', 1) return redis.call('dbsize')\" 0"), "1");
 }
+
+#[test]
+fn a_stored_result_replaces_a_large_value_in_parts() {
+    let (data, [port, redis]) = (Data::new("replacing-store"), free_ports());
+    let (node, mut client) = with_redis(&data, port, redis, &[]);
+    client.ask("SADD s a b; ZADD z 1 c");
+    let mut paused = Vec::new();
+    for (write, read, value) in [
+        ("SUNIONSTORE k s", "SMEMBERS k", "a b"),
+        ("ZUNIONSTORE k 2 s z", "ZRANGE k 0 -1", "a b c"),
+        ("SINTERSTORE k s none", "SMEMBERS k", ""),
+    ] {
+        fill(&mut client, "'sadd', 'k', i");
+        let len = value.split_whitespace().count().to_string();
+        paused.extend((steps(&node, || assert_eq!(client.ask(write), len)) <= 2).then_some(write));
+        assert_eq!(client.ask(read), value);
+        client.ask("DEL k");
+    }
+    assert_eq!(paused, [""; 0]);
+
+    // A source is not removed, and does not change its type while the target is.
+    fill(&mut client, "'sadd', 'k', i");
+    assert_eq!(client.ask("SADD s 7; SINTERSTORE k k s; SMEMBERS k"), "7");
+    fill(&mut client, "'sadd', 'k', i");
+    client.ask("CONFIG RESETSTAT");
+    thread::scope(|scope| {
+        scope.spawn(|| Redis::connect(redis).ask("SUNIONSTORE k s"));
+        while !client.ask("INFO commandstats").contains("sunionstore") {}
+        client.ask("SET s text");
+    });
+    assert_eq!(client.ask("SMEMBERS k"), "7 a b");
+}

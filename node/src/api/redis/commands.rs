@@ -192,7 +192,7 @@ fn try_run(call: &mut Call<'_>) -> Outcome {
         call.reply.simple("QUEUED");
         return Ok(());
     }
-    if command.is_write() && command.has_one_key() && !call.db.is_strong() {
+    if command.has_one_target(call.args) && !call.db.is_strong() {
         write_key(call, command)
     } else {
         execute(call, command)
@@ -208,11 +208,13 @@ fn write_key(call: &mut Call<'_>, command: &Command) -> Outcome {
         return outcome;
     }
     call.reply.bytes.truncate(before);
-    let Some(ticket) = call.ticket_for_removal() else {
+    // The parts of a request for many shards cannot be repeated.
+    if call.session.multi_shard.is_some() {
         return execute(call, command);
-    };
-    call.db.replace_lazily(call.args[1], ticket);
-    let request = call.session.request(command.shards_of(call.db.keys.sharding(), call.args));
+    }
+    let keys = command.keys_of(call.args);
+    let mut request = call.session.request(command.shards_of(call.db.keys.sharding(), call.args));
+    call.db.defer(call.session.ticket(), &mut request, keys[0], &keys[1..]);
     let pending = Pending { request, args: owned(call.args), answer: Vec::new() };
     call.session.step = Some(Step::Request(Box::new(pending)));
     Ok(())

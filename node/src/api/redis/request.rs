@@ -265,8 +265,8 @@ impl Call<'_> {
         }
     }
 
-    /// Returns the ticket of this client, if it can wait for a large removal.
-    pub(super) fn ticket_for_removal(&self) -> Option<Ticket> {
+    /// Returns the ticket of this client, if it can wait for a large flush.
+    pub(super) fn ticket_for_flush(&self) -> Option<Ticket> {
         // Transactions, requests in parts and strong ones cannot wait. A quorum is asked afterwards, for the
         // only shard.
         let session = &self.session;

@@ -162,7 +162,9 @@ impl Keyspace {
     /// Replaces a value of any type by a sorted set. There are no empty ones, so the key may be deleted.
     pub(crate) fn store_sorted(&mut self, key: &[u8], rows: &[Row], event: &'static str) {
         if rows.is_empty() {
-            self.delete(key);
+            return self.store_nothing(key);
+        }
+        if self.defer_if_large(key) {
             return;
         }
         self.remove(key);

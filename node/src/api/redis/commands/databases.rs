@@ -138,7 +138,7 @@ fn flush(call: &mut Call<'_>, databases: &[Database]) -> Outcome {
     if call.args.len() > 2 || call.args.len() == 2 && !["sync", "async"].contains(&call.word(1).as_str()) {
         return Err(SYNTAX.into());
     }
-    match call.ticket_for_removal() {
+    match call.ticket_for_flush() {
         Some(ticket) if call.db.flush_lazily(databases, ticket) => call.session.step = Some(Step::Flush),
         Some(_) => call.reply.ok(),
         None => {
