@@ -1,6 +1,7 @@
 //! The commands for people that run nodes, and the behaviour of nodes over time.
 
 mod apart;
+mod blocking;
 mod budget;
 mod clients;
 #[path = "../common/mod.rs"]

@@ -93,7 +93,9 @@ impl Clients {
                 (session.tried, is_popping) =
                     (Some((blocked.rank, blocked.deadline)), blocked.streams.is_none());
                 self.replied.push(session.slot);
+                let before = reply.bytes.len();
                 Call { db, clients: self, session, reply, args: &borrowed(&blocked.args) }.begin_strong();
+                session.silence(reply, before);
             }
         } else if is_due
             && let Some(Blocked { command, args, keys, streams, deadline, rank, _pin }) = session.unblock(db)
@@ -118,6 +120,7 @@ impl Clients {
             }
             db.keys.end_request();
             session.tried = None;
+            session.silence(reply, before);
             // An answer means that members were removed, and must wait for the fsync.
             session.has_written |= session.blocked.is_none();
             deliver(db, self, Some((session.slot, reply)));
@@ -139,11 +142,13 @@ impl Clients {
             {
                 // A wait without keys is a pause, which does not fail.
                 let has_slept = client.session.unblock(db).is_some_and(|blocked| blocked.keys.is_empty());
+                let before = client.reply.bytes.len();
                 if has_slept {
                     client.reply.ok()
                 } else {
                     client.reply.no_list()
                 }
+                client.session.silence(&mut client.reply, before);
                 over.push(client.session.slot);
             }
         }

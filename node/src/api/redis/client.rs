@@ -283,7 +283,7 @@ impl Session {
         self.silence = match self.silence {
             Silence::Off => Silence::Off,
             // The answer is still to come.
-            silence if self.step.is_some() => silence,
+            silence if self.must_wait() => silence,
             // This request was `CLIENT REPLY SKIP` itself, which silences the next one.
             Silence::Next => Silence::This,
             silence => {

@@ -360,11 +360,13 @@ fn unblock(call: &mut Call<'_>, id: i64, how: &[&[u8]]) -> Outcome {
         .find(|other| other.session.id.cast_signed() == id && other.session.blocked.is_some());
     let slot = found.map(|other| {
         other.session.unblock(call.db);
+        let before = other.reply.bytes.len();
         if is_error {
             other.reply.error("UNBLOCKED client unblocked via CLIENT UNBLOCK");
         } else {
             other.reply.no_list();
         }
+        other.session.silence(&mut other.reply, before);
         other.session.slot
     });
     call.clients.replied.extend(slot);

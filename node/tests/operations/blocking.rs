@@ -1,0 +1,33 @@
+//! Clients that wait for members get the answers that redis-server 7.0 gives them.
+
+use std::io::Write;
+
+use crate::common::{Data, Redis, free_ports, with_redis};
+
+/// Sends commands in one packet.
+fn pipeline(client: &mut Redis, commands: &[&str]) {
+    client.0.get_mut().write_all((commands.join("\r\n") + "\r\n").as_bytes()).unwrap();
+}
+
+fn await_blocked(client: &mut Redis) {
+    while !client.ask("INFO clients").contains("blocked_clients:1") {}
+}
+
+#[test]
+fn client_reply_suppresses_the_end_of_a_wait() {
+    let (data, [port, redis]) = (Data::new("blocking-silence"), free_ports());
+    let ((_node, mut other), mut client) = (with_redis(&data, port, redis, &[]), Redis::connect(redis));
+    let unblock = format!("CLIENT UNBLOCK {}", &client.ask("CLIENT ID")[1..]);
+    for mode in ["CLIENT REPLY OFF", "CLIENT REPLY SKIP"] {
+        for end in [None, Some("RPUSH k x"), Some(&unblock)] {
+            let pop = if end.is_some() { "BLPOP k 0" } else { "BLPOP k 0.01" };
+            let next = if mode.ends_with("OFF") { "CLIENT REPLY ON" } else { "SELECT 0" };
+            pipeline(&mut client, &[mode, pop, next]);
+            if let Some(end) = end {
+                await_blocked(&mut other);
+                assert_eq!(other.ask(end), ":1");
+            }
+            assert_eq!(client.answer(), "+OK", "{mode}, {end:?}");
+        }
+    }
+}
