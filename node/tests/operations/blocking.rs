@@ -31,3 +31,22 @@ fn client_reply_suppresses_the_end_of_a_wait() {
         }
     }
 }
+
+#[test]
+fn a_waiting_pop_passes_over_a_key_that_has_got_another_type() {
+    let (data, [port, redis]) = (Data::new("blocking-type"), free_ports());
+    let ((_node, mut other), mut client) = (with_redis(&data, port, redis, &[]), Redis::connect(redis));
+    for (pop, push, answer) in [
+        ("BLPOP a b 0", "RPUSH b x", "[b x]"),
+        ("BLMPOP 0 2 a b LEFT", "RPUSH b x", "[b [x]]"),
+        ("BZPOPMIN a b 0", "ZADD b 1 x", "[b x 1]"),
+        ("BZMPOP 0 2 a b MIN", "ZADD b 1 x", "[b [[x 1]]]"),
+    ] {
+        client.send(pop);
+        await_blocked(&mut other);
+        assert_eq!([other.ask("SET a text"), other.ask(push)], ["+OK", ":1"]);
+        assert_eq!(client.answer(), answer);
+        assert!(client.ask(pop).starts_with("-WRONGTYPE"));
+        other.ask("DEL a");
+    }
+}

@@ -355,6 +355,12 @@ impl Call<'_> {
         is_past(self.session.script_deadline)
     }
 
+    /// Returns true for a further try of a blocking command. As in Redis, a pop then passes over the keys that
+    /// have got another type meanwhile.
+    fn has_waited(&self) -> bool {
+        self.session.tried.is_some()
+    }
+
     /// Returns an argument in lower case.
     fn word(&self, at: usize) -> String {
         String::from_utf8_lossy(self.args.get(at).copied().unwrap_or_default()).to_lowercase()

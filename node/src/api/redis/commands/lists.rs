@@ -261,6 +261,9 @@ fn pop_or_wait(call: &mut Call<'_>, end: End) -> Outcome {
     let args = call.args;
     let (deadline, keys) = (call.timeout(args[args.len() - 1])?, &args[1..args.len() - 1]);
     for key in keys {
+        if call.has_waited() && call.db.keys.list(key).is_err() {
+            continue;
+        }
         if let Some(item) = call.db.keys.pop(key, end, 1)?.unwrap_or_default().first() {
             call.reply.list(2);
             call.reply.key(key);
@@ -280,6 +283,9 @@ fn pop_from_any(call: &mut Call<'_>, at: usize) -> Outcome {
     let end = end_named(rest.first().ok_or(SYNTAX)?)?;
     let count = count_option(&rest[1..])?;
     for key in keys {
+        if call.has_waited() && call.db.keys.list(key).is_err() {
+            continue;
+        }
         if let Some(taken) = call.db.keys.pop(key, end, count)? {
             call.reply.list(2);
             call.reply.key(key);

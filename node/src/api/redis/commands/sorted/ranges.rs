@@ -265,6 +265,9 @@ pub(super) fn pop_or_wait(call: &mut Call<'_>, is_last: bool) -> Outcome {
     let args = call.args;
     let (timeout, keys) = (call.timeout(args[args.len() - 1])?, &args[1..args.len() - 1]);
     for key in keys {
+        if call.has_waited() && call.db.keys.sorted(key).is_err() {
+            continue;
+        }
         if let Some((score, member)) = pop_from(call, key, 1, is_last)?.first() {
             call.reply.list(3);
             call.reply.key(key);
@@ -291,6 +294,9 @@ pub(super) fn pop_from_any(call: &mut Call<'_>, at: usize) -> Outcome {
     };
     let count = count_option(&rest[1..])?;
     for key in keys {
+        if call.has_waited() && call.db.keys.sorted(key).is_err() {
+            continue;
+        }
         let rows = pop_from(call, key, count, is_last)?;
         if !rows.is_empty() {
             call.reply.list(2);
