@@ -260,7 +260,7 @@ impl Connections {
         self.clients.put(client);
         // The clients that wait are served before the next client, which could take the new members
         // otherwise.
-        self.clients.serve_blocked(db);
+        self.clients.serve_blocked(db, None);
     }
 
     fn read(&mut self, client: &mut Client) {
@@ -334,6 +334,10 @@ impl Connections {
                 });
             }
             session.silence(reply, before);
+            // As in Redis, the clients that wait come before the next request, which could take their members.
+            if db.blocked_clients() > 0 && !session.must_wait() {
+                self.clients.serve_blocked(db, Some((session.slot, reply)));
+            }
         }
         if requests > 0 {
             // A request also waits for those before it in the iteration.
@@ -356,7 +360,7 @@ impl Connections {
         self.clients.statistics.sample(db.cluster.uptime());
         self.resume_steps(db);
         self.clients.time_out_blocked(db);
-        self.clients.serve_blocked(db);
+        self.clients.serve_blocked(db, None);
         commands::deliver(db, &mut self.clients, None);
     }
 

@@ -50,3 +50,14 @@ fn a_waiting_pop_passes_over_a_key_that_has_got_another_type() {
         other.ask("DEL a");
     }
 }
+
+#[test]
+fn a_waiting_client_is_served_before_the_next_request_of_a_pipeline() {
+    let (data, [port, redis]) = (Data::new("blocking-pipeline"), free_ports());
+    let ((_node, mut other), mut client) = (with_redis(&data, port, redis, &[]), Redis::connect(redis));
+    client.send("BLPOP k 0");
+    await_blocked(&mut other);
+    pipeline(&mut other, &["RPUSH k x", "LPOP k"]);
+    assert_eq!([other.answer(), other.answer()], [":1", "(nil)"]);
+    assert_eq!(client.answer(), "[k x]");
+}

@@ -4,6 +4,7 @@ use super::client::{Blocked, Clients, Session};
 use super::commands::{Call, Command, Flags, StreamWait, deliver, find, would_reset};
 use super::error::ErrorReply;
 use super::parser::{borrowed, owned};
+use super::reply::Reply;
 use crate::db::Db;
 use crate::error::Error;
 use crate::keyspace::entry::Blob;
@@ -45,8 +46,8 @@ fn has_members(db: &Db, command: &Command, streams: Option<&StreamWait>, key: &[
 
 impl Clients {
     /// Serves the clients that wait for keys which now have members. Those that have waited longest
-    /// come first.
-    pub(super) fn serve_blocked(&mut self, db: &mut Db) {
+    /// come first. `own` is the slot and the reply of a client that is taken out, and may get notifications.
+    pub(super) fn serve_blocked(&mut self, db: &mut Db, mut own: Option<(usize, &mut Reply)>) {
         // Serving a client may write to other keys for which clients wait.
         while let keys = db.take_ready_keys()
             && !keys.is_empty()
@@ -66,6 +67,7 @@ impl Clients {
                         break;
                     }
                     members = members.saturating_sub(self.try_again(db, ticket, &key).into());
+                    deliver(db, self, own.as_mut().map(|(slot, reply)| (*slot, &mut **reply)));
                 }
             }
         }
@@ -123,7 +125,6 @@ impl Clients {
             session.silence(reply, before);
             // An answer means that members were removed, and must wait for the fsync.
             session.has_written |= session.blocked.is_none();
-            deliver(db, self, Some((session.slot, reply)));
             self.replied.push(session.slot);
         }
         self.put(client);
