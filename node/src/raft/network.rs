@@ -301,7 +301,7 @@ impl Group {
         }
     }
 
-    async fn answer(
+    pub(super) async fn answer(
         &self,
         [group, id]: Target,
         call: Call,

@@ -43,6 +43,21 @@ async fn the_storage_passes_the_suite_of_openraft() {
     Suite::test_all(Stores).await.unwrap();
 }
 
+#[tokio::test]
+async fn a_call_for_the_same_id_in_another_group_is_refused() {
+    let (directory, tls) = (Directory::new(), Arc::new(Tls::new(&Serve::default()).unwrap()));
+    let db = Db::committed(Node::default(), None, Some(crate::error::Error::NoGroup));
+    let (handle, _) = event_loop::start(db, Instant::now(), None, tls.clone()).unwrap();
+    let (id, name) = (NodeId(1), "http://localhost:1".parse().unwrap());
+    let (secret, documents, callers, logged, sent) = Default::default();
+    let peers = Peers { handle: handle.clone(), id, name, secret, tls, documents, callers, logged, sent };
+    Voter::store(&directory.0.join(DIRECTORY), 1, Some(2), false).unwrap();
+    let group = Group::start(Stored::read(&directory.0).unwrap(), peers, handle);
+    let refusal = group.answer([3, group.id], Call::Chunk(Blob::EMPTY), &mut None).await.err();
+    assert_eq!(refusal.map(|error| error.to_string()).as_deref(), Some("it belongs to another group"));
+    group.stop().await;
+}
+
 #[test]
 fn a_copy_of_a_directory_gets_a_new_id() {
     use crate::storage::strong::LOG;
