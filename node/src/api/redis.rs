@@ -148,7 +148,7 @@ impl Connections {
             let stranger = (!session.is_authenticated).then(|| (slot, session.id, Instant::now()));
             self.next_id += 1;
             db.stats.connections += 1;
-            self.clients.put(Box::new(Client::new(stream, session)));
+            self.clients.put(Box::new(Client::new(stream, session, db.is_strong())));
             self.unfinished.push(slot);
             if let Some(stranger) = stranger
                 && let Some((slot, id, _)) =
@@ -282,6 +282,7 @@ impl Connections {
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => continue,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+                Err(error) if client.outlasts(&error) => client.has_left = true,
                 Err(_) => client.session.is_over = true,
             }
             client.has_input = false;
@@ -443,7 +444,7 @@ impl Session {
 }
 
 impl Client {
-    fn new(stream: Stream, session: Session) -> Self {
+    fn new(stream: Stream, session: Session, finishes_input: bool) -> Self {
         Client {
             stream,
             reader: Reader::default(),
@@ -454,10 +455,16 @@ impl Client {
             has_input: false,
             has_request: false,
             has_left: false,
+            finishes_input,
             is_broken: false,
             stalled_at: None,
             unanswered: None,
         }
+    }
+
+    /// Returns true if an error only means that the client has left, and its remaining requests still count.
+    fn outlasts(&self, error: &io::Error) -> bool {
+        self.finishes_input && matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::ConnectionReset)
     }
 
     fn unsent(&self) -> usize {
@@ -467,7 +474,7 @@ impl Client {
     /// Sends as much as the connection accepts. Returns true if nothing is left.
     fn send(&mut self) -> bool {
         let before = self.sent;
-        let outcome = self.write();
+        let outcome = self.write().or_else(|error| if self.outlasts(&error) { Ok(()) } else { Err(error) });
         let since = self.stalled_at.filter(|_| self.sent == before);
         self.stalled_at = outcome.is_err().then(|| since.unwrap_or_else(Instant::now));
         let Client { reply, sent, .. } = self;

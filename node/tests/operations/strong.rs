@@ -400,3 +400,14 @@ fn a_second_process_cannot_take_the_id_of_a_voter() {
     let output = rejoin(&["serve", &port.to_string(), "--durability", "none", "--data", &data]).1;
     assert!(output.contains("is in use by another node"), "{output}");
 }
+
+#[test]
+fn a_pipeline_is_executed_although_its_client_closes_without_reading() {
+    let store = Store::new("closed", 1);
+    let (mut client, mut other) = (store.client(0), store.client(0));
+    let pipeline = "MULTI\r\nINCR n\r\nEXEC\r\nEVAL \"redis.call('incr', 'n')\" 0\r\n".repeat(20);
+    std::io::Write::write_all(client.0.get_mut(), pipeline.as_bytes()).unwrap();
+    drop(client);
+    until(|| other.ask("INFO clients").contains("connected_clients:1\r").then_some(()));
+    expect(&mut other, "GET n -> 40");
+}

@@ -41,6 +41,9 @@ pub(super) struct Client {
     pub(super) has_request: bool,
     /// True if the client has closed its side of the connection.
     pub(super) has_left: bool,
+    /// True if the requests that have arrived are executed although their answers cannot be sent. A strong
+    /// pipeline takes many iterations, and a client may close its connection without reading.
+    pub(super) finishes_input: bool,
     /// True if the connection has failed.
     pub(super) is_broken: bool,
     /// The time since which the connection has accepted nothing of the reply.
