@@ -106,9 +106,13 @@ type Found = BTreeMap<String, Result<NodeStatus, String>>;
 pub(super) fn run(status: &Status) -> Result<ExitCode, String> {
     let client = status.files.read()?;
     let deadline = Instant::now() + Duration::from_secs_f64(status.wait.unwrap_or_default());
+    let mut awaited = None;
     loop {
         let found = ask(&status.nodes, &client);
-        let verdict = verdict(&found);
+        let mut verdict = verdict(&found);
+        if status.wait.is_some() {
+            verdict = verdict.and_then(|summary| have_applied(&found, &mut awaited).map(|()| summary));
+        }
         let (ok, Ok(summary) | Err(summary)) = (verdict.is_ok(), verdict);
         if ok || Instant::now() >= deadline {
             if status.json {
@@ -192,6 +196,16 @@ fn verdict(found: &Found) -> Result<String, String> {
         1 => Ok("It is not connected with other nodes.".into()),
         _ => Ok(format!("All {all} nodes have the same data.")),
     }
+}
+
+/// Fails until all nodes have applied the last strong entry that one of them had at the first call. Later entries
+/// do not count, or a busy store would never pass.
+fn have_applied(found: &Found, awaited: &mut Option<u64>) -> Result<(), String> {
+    let all = || found.values().flatten().filter_map(|it| Some((&it.node, it.strong.as_ref()?.applied)));
+    let awaited = *awaited.get_or_insert_with(|| all().map(|(_, applied)| applied).max().unwrap_or(0));
+    all().find(|(_, applied)| *applied < awaited).map_or(Ok(()), |(node, applied)| {
+        Err(format!("{node} lacks {} entries of the strong keyspace.", awaited - applied))
+    })
 }
 
 /// Fails if a member has a strong keyspace, and not all of them serve it.
@@ -359,6 +373,18 @@ mod tests {
         assert!(verdict(&found).unwrap_err().contains("not connected"));
         found.insert("http://c:1".into(), Err("no node is running there".into()));
         assert_eq!(verdict(&found).unwrap_err(), "1 of 3 nodes do not answer.");
+    }
+
+    #[test]
+    fn a_wait_ends_once_all_nodes_have_the_strong_entries_of_its_beginning() {
+        let report = |(node, applied): (&str, u64)| {
+            let strong = Some(StrongStatus { applied, ..StrongStatus::default() });
+            (node.to_owned(), Ok(NodeStatus { node: node.into(), strong, ..NodeStatus::default() }))
+        };
+        let mut awaited = None;
+        let ends = [(10, 9), (20, 9), (30, 10)]
+            .map(|(a, b)| have_applied(&[("a", a), ("b", b)].map(report).into(), &mut awaited).is_ok());
+        assert_eq!(ends, [false, false, true]);
     }
 
     #[test]
