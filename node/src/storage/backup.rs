@@ -95,8 +95,9 @@ pub(crate) fn write(
     strong: Option<(Vec<u8>, Replica<Keys>)>,
     output: &mut impl Write,
 ) -> Result<(), StorageError> {
+    let durability = if files::has_folder(data) { Durability::Always } else { Durability::None };
     // Opening the directory locks it, so a node cannot write to it meanwhile.
-    let (mut disk, keys) = Disk::open(data, None, Durability::Always, None, true)?;
+    let (mut disk, keys) = Disk::open(data, None, durability, None, true)?;
     let has_documents = data.join(DOCUMENTS).exists();
     output.write_all(
         Contents { sharding: keys.sharding(), has_strong: strong.is_some(), has_documents }.line().as_bytes(),

@@ -48,6 +48,11 @@ fn with_digest(line: &str) -> String {
     format!("{line}\n{:032x}\n", line.to_owned().digest())
 }
 
+/// Returns true if a directory has the files of the eventual keys. With `--durability none` it has none.
+pub(crate) fn has_folder(data: &Path) -> bool {
+    ["lock", "manifest"].iter().any(|file| data.join(file).is_file())
+}
+
 /// Fails if a restore into a directory was interrupted.
 pub(crate) fn check_finished(data: &Path) -> Result<(), StorageError> {
     if data.join(UNFINISHED).exists() {

@@ -411,3 +411,20 @@ fn a_pipeline_is_executed_although_its_client_closes_without_reading() {
     until(|| other.ask("INFO clients").contains("connected_clients:1\r").then_some(()));
     expect(&mut other, "GET n -> 40");
 }
+
+#[test]
+fn a_directory_with_only_strong_keys_has_a_backup() {
+    let (data, [port, strong]) = (Data::new("strong-only"), free_ports());
+    let [old, new, file] = ["old", "new", "backup"].map(|name| data.at(name));
+    let options = ["--strong", &strong.to_string(), "--durability", "none"].map(String::from);
+    let node = Node::start_in(&old, port, &[], &options);
+    run(&["strong", "init", &url(port)]);
+    expect(&mut Redis::connect(strong), "SET a 1 -> +OK");
+    assert!(rejoin(&["backup", &old, &file]).1.contains("use its address"));
+    drop(node);
+    run(&["backup", &old, &file]);
+    assert_eq!(fs::read_dir(&old).unwrap().count(), 1);
+    run(&["restore", &file, &new]);
+    let _node = Node::start_in(&new, port, &[], &options);
+    until(|| (Redis::connect(strong).ask("GET a") == "1").then_some(()));
+}

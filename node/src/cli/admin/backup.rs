@@ -15,6 +15,8 @@ use crate::cli::output::{bytes, line};
 use crate::config::{Address, InvalidValue};
 use crate::raft::offline;
 use crate::storage::backup;
+use crate::storage::files::{check_finished, has_folder};
+use crate::storage::strong::{DIRECTORY, Voter};
 
 const EXAMPLE: &str = "\
 Try it:
@@ -90,7 +92,16 @@ fn write(from: &Source, files: &Files, output: &mut impl Write) -> Result<(), St
             backup::copy(answer.map_err(named)?, output).map_err(|error| named(error.to_string()))
         }
         Source::Directory(data) => {
-            check::read(data, "use its address, as in `rejoin backup http://localhost:5000 FILE`")?;
+            let advice = "use its address, as in `rejoin backup http://localhost:5000 FILE`";
+            let directory = data.join(DIRECTORY);
+            // With `--durability none`, a node stores only its strong keys.
+            if has_folder(data) || !directory.is_dir() {
+                check::read(data, advice)?;
+            } else {
+                check_finished(data)?;
+                Voter::lock(&directory)
+                    .map_err(|_| format!("a running node uses {}: {advice}", data.display()))?;
+            }
             let strong = offline::read(data).map_err(|error| format!("{}: {error}", data.display()))?;
             Ok(backup::write(data, strong, output)?)
         }

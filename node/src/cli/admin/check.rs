@@ -87,7 +87,7 @@ pub(super) fn read(data: &Path, advice: &str) -> Result<Vec<FileReport>, String>
     let path = data.display();
     files::check_finished(data)?;
     // `Folder::check` would create a missing directory.
-    if !["lock", "manifest"].iter().any(|file| data.join(file).is_file()) {
+    if !files::has_folder(data) {
         return Err(format!(
             "{path} is not the data directory of a node, which has files such as 1.log and lock"
         ));
