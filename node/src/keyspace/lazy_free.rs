@@ -674,6 +674,18 @@ mod tests {
     }
 
     #[test]
+    fn nothing_is_left_of_a_stream_beneath_a_string() {
+        let mut keys = keyspace();
+        for seq in 0..=MAX_REMOVED_MEMBERS as u64 {
+            keys.add_entry(KEY, NodeId(1), stream::Id { ms: 1, seq }, &[b"f", b"x"]);
+        }
+        keys.allow_parts();
+        keys.set_string(KEY, StringValue::new(&b"x"[..], NEVER));
+        assert_eq!([(); 2].map(|()| keys.remove_some(&KEY.into())), [false, true]);
+        assert!(keys.get(KEY).is_some_and(|entry| entry.more.get().is_none()));
+    }
+
+    #[test]
     fn the_removal_beneath_a_string_spares_the_value_after_it() {
         let (mut here, mut there) = (keyspace(), keyspace());
         (0..3 * MAX_REMOVED_MEMBERS).for_each(|n| _ = here.add_members(KEY, &[&n.to_be_bytes()]).unwrap());

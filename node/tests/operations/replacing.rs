@@ -5,11 +5,12 @@ use std::thread;
 use crate::common::{Data, Node, free_ports};
 use crate::nodes::{Redis, with_redis};
 
-/// Adds 30,000 members with a command that names each by `i`.
-fn fill(client: &mut Redis, command: &str) {
+/// Adds 30,000 members to the key `k`. `#` stands for the number of each in its arguments.
+fn fill(client: &mut Redis, command: &str, arguments: &str) {
     for first in (0..30_000).step_by(1_000) {
-        let script = format!("for i = {first} + 1, {first} + 1000 do redis.call({command}) end");
-        assert_eq!(client.ask(&format!("EVAL \"{script}\" 0")), "nil");
+        let members: Vec<_> =
+            (first..first + 1_000).map(|n| arguments.replace('#', &n.to_string())).collect();
+        assert!(client.ask(&format!("{command} k {}", members.join(" "))).parse::<u32>().is_ok());
     }
 }
 
@@ -33,16 +34,16 @@ fn a_string_replaces_a_large_value_in_parts() {
     let (node, mut client) = with_redis(&data, port, redis, &[]);
     let batch = r#"[{"method": "PUT", "path": "/v1/keys/k", "body": "new"}, {"method": "GET", "path": "/v1/count/n"}]"#;
     let mut paused = Vec::new();
-    for (members, count, write, answer) in [
-        ("'sadd', 'k', i", "SCARD k", "SET k new XX", "OK"),
-        ("'hset', 'k', i, i", "HLEN k", "SET k new KEEPTTL", "OK"),
-        ("'rpush', 'k', i", "LLEN k", "MSET a 1 k new", "OK"),
-        ("'zadd', 'k', i, i", "ZCARD k", "MULTI; SET k new; INCR n; EXEC", "OK 1"),
-        ("'xadd', 'k', '*', 'f', i", "XLEN k", "EVAL \"return redis.call('set', 'k', 'new')\" 0", "OK"),
-        ("'sadd', 'k', i", "SCARD k", "PUT /v1/keys/k", "\"new\""),
-        ("'sadd', 'k', i", "SCARD k", "POST /v1/batch", batch),
+    for (add, members, count, write, answer) in [
+        ("SADD", "#", "SCARD k", "SET k new XX", "OK"),
+        ("HSET", "# x", "HLEN k", "SET k new KEEPTTL", "OK"),
+        ("RPUSH", "#", "LLEN k", "MSET a 1 k new", "OK"),
+        ("ZADD", "# #", "ZCARD k", "MULTI; SET k new; INCR n; EXEC", "OK 1"),
+        ("SADD", "#", "SCARD k", "EVAL \"return redis.call('set', 'k', 'new')\" 0", "OK"),
+        ("SADD", "#", "SCARD k", "PUT /v1/keys/k", "\"new\""),
+        ("SADD", "#", "SCARD k", "POST /v1/batch", batch),
     ] {
-        fill(&mut client, members);
+        fill(&mut client, add, members);
         let steps = steps(&node, || match write.split_once(" /") {
             Some((method, path)) => {
                 let (status, head, _) = node.ask(method, &format!("/{path}"), "", answer);
@@ -61,10 +62,10 @@ fn a_string_replaces_a_large_value_in_parts() {
 fn a_transaction_does_not_find_the_members_that_it_has_replaced() {
     let (data, [port, redis]) = (Data::new("replacing-transaction"), free_ports());
     let (_node, mut client) = with_redis(&data, port, redis, &[]);
-    fill(&mut client, "'sadd', 'k', i");
+    fill(&mut client, "SADD", "#");
     assert!(client.ask("MULTI; SET k new; SCARD k; EXEC").starts_with("OK WRONGTYPE"));
     client.ask("DEL k");
-    fill(&mut client, "'sadd', 'k', i");
+    fill(&mut client, "SADD", "#");
     assert_eq!(client.ask("EVAL \"redis.call('set', 'k', 1) return redis.call('dbsize')\" 0"), "1");
 }
 
@@ -79,7 +80,7 @@ fn a_stored_result_replaces_a_large_value_in_parts() {
         ("ZUNIONSTORE k 2 s z", "ZRANGE k 0 -1", "a b c"),
         ("SINTERSTORE k s none", "SMEMBERS k", ""),
     ] {
-        fill(&mut client, "'sadd', 'k', i");
+        fill(&mut client, "SADD", "#");
         let len = value.split_whitespace().count().to_string();
         paused.extend((steps(&node, || assert_eq!(client.ask(write), len)) <= 2).then_some(write));
         assert_eq!(client.ask(read), value);
@@ -88,9 +89,9 @@ fn a_stored_result_replaces_a_large_value_in_parts() {
     assert_eq!(paused, [""; 0]);
 
     // A source is not removed, and does not change its type while the target is.
-    fill(&mut client, "'sadd', 'k', i");
+    fill(&mut client, "SADD", "#");
     assert_eq!(client.ask("SADD s 7; SINTERSTORE k k s; SMEMBERS k"), "7");
-    fill(&mut client, "'sadd', 'k', i");
+    fill(&mut client, "SADD", "#");
     client.ask("CONFIG RESETSTAT");
     thread::scope(|scope| {
         scope.spawn(|| Redis::connect(redis).ask("SUNIONSTORE k s"));
