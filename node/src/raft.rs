@@ -2,7 +2,7 @@
 //! gives it a disk, a network and a state machine.
 //!
 //! ```text
-//! log       the entries and the vote, in redb
+//! log       the entries and the vote, in append-only files
 //! machine   applies entries on the event loop of the strong keys, and writes their snapshots
 //! network   calls to other nodes, on connections of their own
 //! members   the founding of a group, and the leader's changes of the voters
@@ -34,7 +34,6 @@ use tokio::time::sleep;
 use tracing::{error, info};
 
 use self::log::Log;
-pub(crate) use self::log::THREAD;
 pub(crate) use self::machine::Capture;
 use self::machine::Machine;
 pub(crate) use self::members::{Founded, MAX_VOTERS};

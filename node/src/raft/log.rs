@@ -1,34 +1,24 @@
-//! Raft's log and vote, in redb. One thread writes all changes that have gathered with one fsync, whatever
-//! `--durability` is: Raft counts a node only for what it cannot forget.
+//! Raft's log and vote, in [segments](crate::storage::strong::segments). One thread writes all changes that have
+//! gathered as one record with one fsync, whatever `--durability` is: Raft counts a node only for what it cannot
+//! forget.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::ops::{Bound, Range, RangeBounds};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, mpsc};
 use std::{io, thread};
 
 use openraft::EntryPayload;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use openraft::type_config::alias::{EntryOf, LogIdOf, VoteOf};
-use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
-use super::{Types, lock};
+use super::{Types, blocking, lock};
 use crate::db::proposal::{decode, encode};
-use crate::storage::parts::{part, read_part};
-use crate::storage::strong::LOG;
+use crate::storage::strong::segments::{Location, Segments, damaged};
 
-/// The name of the thread. A panic on a damaged file stops only Raft.
-pub(crate) const THREAD: &str = "raft-log";
-
-/// The entries by their indices, and the [`Marks`] under the last one. A change thus writes one path of the tree.
-const ENTRIES: TableDefinition<u64, &[u8]> = TableDefinition::new("entries");
-const MARKS: u64 = u64::MAX;
-
-const CACHE_BYTES: usize = 4 << 20;
 /// The size of the stored entries that stay in memory, and of those that one call sends, in bytes.
 const TAIL_BYTES: usize = 4 << 20;
 
@@ -37,10 +27,15 @@ type LogId = LogIdOf<Types>;
 
 #[derive(Clone)]
 pub(super) struct Log {
-    database: Arc<Database>,
+    directory: PathBuf,
+    /// Locked while entries are read, so their segments are not removed meanwhile.
+    stored: Arc<Mutex<Stored>>,
     memory: Arc<Mutex<Memory>>,
     jobs: mpsc::Sender<Job>,
 }
+
+/// The record of each entry on the disk, by its index.
+type Stored = BTreeMap<u64, Location>;
 
 #[derive(Default)]
 struct Memory {
@@ -59,10 +54,16 @@ struct Marks {
     committed: Option<LogId>,
 }
 
-struct Job {
+/// A record is a list of these. Each has the marks, so the last record is enough to find them.
+#[derive(Serialize, Deserialize)]
+struct Change {
     removed: Range<u64>,
     added: Vec<Entry>,
     marks: Marks,
+}
+
+struct Job {
+    change: Change,
     done: Box<dyn FnOnce(io::Result<()>) + Send>,
 }
 
@@ -73,53 +74,58 @@ pub(super) fn size(entry: &Entry) -> usize {
 
 impl Log {
     pub(super) async fn open(directory: &Path) -> io::Result<Self> {
-        let (path, (opened, log), (jobs, waiting)) =
-            (directory.join(LOG), oneshot::channel(), mpsc::channel());
-        thread::Builder::new().name(THREAD.into()).spawn(move || {
-            let log = Log::read(&path, jobs);
-            let parts = log.as_ref().ok().map(|log| (log.database.clone(), log.memory.clone()));
-            _ = opened.send(log);
-            parts.into_iter().for_each(|(database, memory)| write_all(&database, &memory, &waiting));
-        })?;
-        log.await.map_err(|_| damaged())?
+        let directory = directory.to_owned();
+        blocking(move || Log::read(directory)).await
     }
 
-    fn read(path: &Path, jobs: mpsc::Sender<Job>) -> io::Result<Self> {
-        let database =
-            Database::builder().set_cache_size(CACHE_BYTES).create(path).map_err(io::Error::other)?;
-        let log = Log { database: Arc::new(database), memory: Arc::default(), jobs };
-        let mut marks: Marks =
-            log.stored(MARKS..=MARKS, |mut rows| rows.next().transpose())?.unwrap_or_default();
+    fn read(directory: PathBuf) -> io::Result<Self> {
+        let (mut stored, mut marks) = (Stored::new(), Marks::default());
+        let segments = Segments::open(&directory, |location, record| {
+            for change in changes(record)? {
+                change.apply(&mut stored, location);
+                marks = change.marks;
+            }
+            Ok(())
+        })?;
         // Raft may have learnt of a commit from a snapshot that a crash has taken.
-        let last = log.last_id()?;
-        marks.committed.take_if(|committed| Some(committed.index) > last.map(|last| last.index));
-        lock(&log.memory).marks = marks;
+        marks.committed.take_if(|committed| Some(&committed.index) > stored.keys().next_back());
+        let (stored, memory) = (Arc::new(Mutex::new(stored)), Arc::new(Mutex::new(Memory::default())));
+        lock(&memory).marks = marks;
+        let (jobs, waiting) = mpsc::channel();
+        let log = Log { directory, stored: stored.clone(), memory: memory.clone(), jobs };
+        let write = move || write_all(segments, &stored, &memory, &waiting);
+        thread::Builder::new().name("raft-log".into()).spawn(write)?;
         Ok(log)
     }
 
-    /// Calls `read` with the stored values in a range.
-    fn stored<T: DeserializeOwned, R: Default>(
+    /// Returns the entries on the disk in a range, up to the first one without room.
+    fn read_stored(
         &self,
-        range: impl RangeBounds<u64>,
-        read: impl FnOnce(Box<dyn DoubleEndedIterator<Item = io::Result<T>> + '_>) -> io::Result<R>,
-    ) -> io::Result<R> {
-        let table = match self.database.begin_read().map_err(io::Error::other)?.open_table(ENTRIES) {
-            Err(redb::TableError::TableDoesNotExist(_)) => return Ok(R::default()),
-            table => table.map_err(io::Error::other)?,
-        };
-        let bounds = (range.start_bound().cloned(), range.end_bound().cloned());
-        read(Box::new(table.range(bounds).map_err(io::Error::other)?.map(|row| {
-            let content = read_part(&mut row.map_err(io::Error::other)?.1.value()).map_err(|_| damaged())?;
-            decode(&content).map_err(|_| damaged())
-        })))
+        range: Range<u64>,
+        mut has_room: impl FnMut(&Entry) -> bool,
+    ) -> io::Result<Vec<Entry>> {
+        let (mut entries, mut read, mut record) = (Vec::new(), None, BTreeMap::new());
+        for (index, location) in lock(&self.stored).range(range) {
+            if read.replace(*location) != Some(*location) {
+                let added = changes(&location.read(&self.directory)?)?.into_iter().flat_map(|it| it.added);
+                record.clear();
+                record.extend(added.map(|entry| (entry.log_id.index, entry)));
+            }
+            let entry = record.remove(index).ok_or_else(damaged)?;
+            if !has_room(&entry) {
+                break;
+            }
+            entries.push(entry);
+        }
+        Ok(entries)
     }
 
     fn last_id(&self) -> io::Result<Option<LogId>> {
         if let Some((_, last)) = lock(&self.memory).tail.last_key_value() {
             return Ok(Some(last.log_id));
         }
-        let last: Option<Entry> = self.stored(..MARKS, |mut rows| rows.next_back().transpose())?;
-        Ok(last.map(|entry| entry.log_id))
+        let last = lock(&self.stored).keys().next_back().copied().unwrap_or(0);
+        Ok(self.read_stored(last..u64::MAX, |_| true)?.last().map(|entry| entry.log_id))
     }
 
     /// Returns the first entries in a range: about so many bytes, and at least one.
@@ -130,12 +136,10 @@ impl Log {
             bytes - size(entry) < max_bytes
         };
         // Only this thread shortens the tail, so no entry leaves it meanwhile.
-        let first = lock(&self.memory).tail.keys().next().map_or(MARKS, |first| *first).min(range.end);
+        let first = lock(&self.memory).tail.keys().next().map_or(u64::MAX, |first| *first).min(range.end);
         let mut entries = Vec::new();
         if range.start < first {
-            entries = self.stored(range.start..first, |rows| {
-                rows.take_while(|row| row.as_ref().map_or(true, &mut has_room)).collect()
-            })?;
+            entries = self.read_stored(range.start..first, &mut has_room)?;
         }
         let memory = lock(&self.memory);
         let tail = memory.tail.range(range.start.min(range.end)..range.end).map(|(_, entry)| entry);
@@ -149,9 +153,8 @@ impl Log {
         added: Vec<Entry>,
         done: impl FnOnce(io::Result<()>) + Send + 'static,
     ) {
-        let marks = lock(&self.memory).marks;
-        if let Err(mpsc::SendError(job)) = self.jobs.send(Job { removed, added, marks, done: Box::new(done) })
-        {
+        let change = Change { removed, added, marks: lock(&self.memory).marks };
+        if let Err(mpsc::SendError(job)) = self.jobs.send(Job { change, done: Box::new(done) }) {
             (job.done)(Err(damaged()));
         }
     }
@@ -168,18 +171,33 @@ impl Log {
     }
 }
 
-fn damaged() -> io::Error {
-    io::Error::other("the log is damaged: remove the directory `strong`, and the node joins its group again")
+impl Change {
+    fn apply(&self, stored: &mut Stored, location: Location) {
+        if !self.removed.is_empty() {
+            stored.retain(|index, _| !self.removed.contains(index));
+        }
+        stored.extend(self.added.iter().map(|entry| (entry.log_id.index, location)));
+    }
 }
 
-fn write_all(database: &Database, memory: &Mutex<Memory>, waiting: &mpsc::Receiver<Job>) {
+fn changes(record: &[u8]) -> io::Result<Vec<Change>> {
+    decode(record).map_err(|_| damaged())
+}
+
+fn write_all(
+    mut segments: Segments,
+    stored: &Mutex<Stored>,
+    memory: &Mutex<Memory>,
+    waiting: &mpsc::Receiver<Job>,
+) {
     while let Ok(first) = waiting.recv() {
-        let jobs: Vec<Job> = [first].into_iter().chain(waiting.try_iter()).collect();
-        let outcome = commit(database, &jobs).map_err(|error| error.to_string());
-        if let (Ok(()), Some(last)) = (&outcome, jobs.iter().flat_map(|job| &job.added).next_back()) {
+        let jobs = [first].into_iter().chain(waiting.try_iter());
+        let (changes, ends): (Vec<_>, Vec<_>) = jobs.map(|job| (job.change, job.done)).unzip();
+        let outcome = commit(&mut segments, stored, &changes).map_err(|error| error.to_string());
+        if let (Ok(()), Some(last)) = (&outcome, changes.iter().flat_map(|it| &it.added).next_back()) {
             lock(memory).unstored = last.log_id.index + 1;
         }
-        jobs.into_iter().for_each(|job| (job.done)(outcome.clone().map_err(io::Error::other)));
+        ends.into_iter().for_each(|done| done(outcome.clone().map_err(io::Error::other)));
         // A later entry would leave a gap.
         if outcome.is_err() {
             return;
@@ -187,22 +205,16 @@ fn write_all(database: &Database, memory: &Mutex<Memory>, waiting: &mpsc::Receiv
     }
 }
 
-fn commit(database: &Database, jobs: &[Job]) -> Result<(), redb::Error> {
-    let transaction = database.begin_write()?;
-    let mut table = transaction.open_table(ENTRIES)?;
-    for Job { removed, added, .. } in jobs {
-        if !removed.is_empty() {
-            table.retain_in(removed.clone(), |_, _| false)?;
-        }
-        for entry in added {
-            table.insert(entry.log_id.index, &*part(&encode(entry)))?;
-        }
+fn commit(segments: &mut Segments, stored: &Mutex<Stored>, changes: &[Change]) -> io::Result<()> {
+    let location = segments.append(&encode(&changes))?;
+    let mut stored = lock(stored);
+    changes.iter().for_each(|change| change.apply(&mut stored, location));
+    if changes.iter().all(|change| change.removed.is_empty()) {
+        return Ok(());
     }
-    if let Some(last) = jobs.last() {
-        table.insert(MARKS, &*part(&encode(&last.marks)))?;
-    }
-    drop(table);
-    Ok(transaction.commit()?)
+    let first = stored.values().min().copied().unwrap_or(location);
+    drop(stored);
+    segments.remove_before(first)
 }
 
 impl RaftLogReader<Types> for Log {
@@ -213,7 +225,7 @@ impl RaftLogReader<Types> for Log {
         let index = |bound: Bound<&u64>, is_end: bool| match bound {
             Bound::Included(index) => index.saturating_add(is_end.into()),
             Bound::Excluded(index) => index.saturating_add((!is_end).into()),
-            Bound::Unbounded => MARKS * u64::from(is_end),
+            Bound::Unbounded => u64::MAX * u64::from(is_end),
         };
         self.entries(index(range.start_bound(), false)..index(range.end_bound(), true), usize::MAX)
     }
@@ -276,7 +288,7 @@ impl RaftLogStorage<Types> for Log {
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
-        self.write(last.map_or(0, |last| last.index + 1)..MARKS).await
+        self.write(last.map_or(0, |last| last.index + 1)..u64::MAX).await
     }
 
     async fn purge(&mut self, last: LogId) -> io::Result<()> {

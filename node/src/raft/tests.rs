@@ -44,6 +44,41 @@ async fn the_storage_passes_the_suite_of_openraft() {
 }
 
 #[tokio::test]
+async fn a_restart_finds_the_vote_and_the_entries_that_were_neither_purged_nor_truncated() {
+    use openraft::storage::{RaftLogReader, RaftLogStorage, RaftLogStorageExt};
+    use openraft::testing::log_id;
+
+    let entry = |term, index| log::Entry {
+        log_id: log_id::<Types>(term, 1, index),
+        payload: openraft::EntryPayload::Normal(Record(vec![0; 5_000].into())),
+    };
+    let (directory, vote) = (Directory::new(), openraft::Vote::new(2, 1));
+    let mut log = Log::open(&directory.0).await.unwrap();
+    log.save_vote(&vote).await.unwrap();
+    for index in (0..20).step_by(2) {
+        log.blocking_append([entry(1, index), entry(1, index + 1)]).await.unwrap();
+    }
+    log.truncate_after(Some(entry(1, 16).log_id)).await.unwrap();
+    log.blocking_append([entry(2, 17)]).await.unwrap();
+    let files = directory.0.read_dir().unwrap().count();
+    log.purge(entry(1, 14).log_id).await.unwrap();
+    assert_eq!(directory.0.read_dir().unwrap().count(), files - 7);
+    drop(log);
+    let mut log = loop {
+        match Log::open(&directory.0).await {
+            // The thread of the former log ends in a moment.
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => sleep(PAUSE).await,
+            log => break log.unwrap(),
+        }
+    };
+    let ids = [entry(1, 14), entry(1, 15), entry(1, 16), entry(2, 17)].map(|entry| entry.log_id);
+    let (state, entries) = (log.get_log_state().await.unwrap(), log.try_get_log_entries(..).await.unwrap());
+    assert_eq!([state.last_purged_log_id, state.last_log_id], [Some(ids[0]), Some(ids[3])]);
+    assert_eq!(entries.iter().map(|entry| entry.log_id).collect::<Vec<_>>(), ids[1..]);
+    assert_eq!(log.read_vote().await.unwrap(), Some(vote));
+}
+
+#[tokio::test]
 async fn a_call_for_the_same_id_in_another_group_is_refused() {
     let (directory, tls) = (Directory::new(), Arc::new(Tls::new(&Serve::default()).unwrap()));
     let db = Db::committed(Node::default(), None, Some(crate::error::Error::NoGroup));

@@ -17,7 +17,6 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
 use crate::config::LogFormat;
 use crate::documents;
-use crate::raft;
 
 /// The maximum number of lines that one statement writes within [`WINDOW`].
 const MAX_LINES: u32 = 100;
@@ -28,8 +27,7 @@ const MAX_FIELD_CHARS: usize = 1_000;
 const PANIC_STATUS: i32 = 101;
 
 /// Starts the log. From now on a panic is logged, and ends the process unless it is on the calling
-/// thread or one of the hub, where `tokio` confines it to one connection or document. Raft's log
-/// reports one as an error of its disk.
+/// thread or one of the hub, where `tokio` confines it to one connection or document.
 pub(crate) fn start(format: LogFormat, level: Level) {
     _ = tracing::subscriber::set_global_default(subscriber(format, level, io::stderr));
     let main = thread::current().id();
@@ -37,7 +35,7 @@ pub(crate) fn start(format: LogFormat, level: Level) {
         let thread = thread::current();
         error!("the thread {} has {panic}", thread.name().unwrap_or_default());
         // Without its event loop or engine, the node would pass health checks and serve nothing.
-        if thread.id() != main && ![Some(documents::THREAD), Some(raft::THREAD)].contains(&thread.name()) {
+        if thread.id() != main && thread.name() != Some(documents::THREAD) {
             process::exit(PANIC_STATUS);
         }
     }));

@@ -3,10 +3,12 @@
 //! ```text
 //! voter      the ids of the group and of this node in Raft
 //! *.mark     an empty file, new at each start and stop, which shows whether the directory is a copy
-//! log        Raft's log and vote
+//! log        the head of Raft's log and vote, which are in the files *.segment
 //! snapshot   the committed keys, in the parts of a backup: Raft's position, the head, the slices, an empty part
 //! restored   the keys of a backup, in the same form, until their group is founded
 //! ```
+
+pub(crate) mod segments;
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Write};
