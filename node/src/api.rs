@@ -2,3 +2,5 @@
 
 pub(crate) mod http;
 pub(crate) mod redis;
+#[cfg(feature = "s3")]
+pub(crate) mod s3;

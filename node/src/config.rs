@@ -45,6 +45,15 @@ pub(crate) struct Serve {
     /// `rejoin strong init --help`
     #[arg(long, value_name = "PORT")]
     pub(crate) strong: Option<u16>,
+    /// Speak Amazon's S3 protocol on this port: `aws s3 cp FILE s3://BUCKET --endpoint-url URL`
+    #[arg(long, value_name = "PORT")]
+    pub(crate) s3: Option<u16>,
+    /// A file with the keys of S3 clients, in one line: `ACCESS_KEY:SECRET`
+    #[arg(long, value_name = "FILE")]
+    pub(crate) s3_key: Option<PathBuf>,
+    /// The nodes that take part in each S3 request. Clients behind a load balancer need `quorum`
+    #[arg(long, value_name = "LEVEL", value_enum, default_value_t)]
+    pub(crate) s3_consistency: Consistency,
     /// The directory of the data [default: rejoin-data/PORT]
     #[arg(long, value_name = "DIR")]
     pub(crate) data: Option<PathBuf>,
@@ -182,7 +191,18 @@ impl Serve {
             _ if self.nats.is_some() && self.maxmemory_policy != Policy::Noeviction => {
                 ConfigError::EvictionWithNats
             }
-            _ if self.nats.is_some() && self.consistency == Consistency::All => ConfigError::AllWithNats,
+            _ if self.nats.is_some()
+                && [self.consistency, self.s3_consistency].contains(&Consistency::All) =>
+            {
+                ConfigError::AllWithNats
+            }
+            _ if self.s3.is_some() && !cfg!(feature = "s3") => ConfigError::BuiltWithoutS3,
+            _ if self.s3.is_some() != self.s3_key.is_some() => ConfigError::IncompleteS3,
+            _ if self.s3.is_some() && !has_disk => ConfigError::S3WithoutDisk,
+            // Such a node lacks the manifests while their shard is closed, and cannot tell which chunks are garbage.
+            _ if self.s3.is_some() && self.nats.is_some() && self.peers.is_empty() => {
+                ConfigError::S3WithoutLinks
+            }
             _ if self.tls_cert.is_some() != self.tls_key.is_some() => ConfigError::IncompleteTls,
             // Other nodes would speak plain HTTP to a port with TLS.
             Some(address) if !address.is_https && self.tls_cert.is_some() => {
@@ -219,6 +239,14 @@ pub(crate) enum ConfigError {
     EvictionWithNats,
     #[error("--consistency all: with --nats, the levels are one and quorum")]
     AllWithNats,
+    #[error("--s3: this program was built without it: build it with `--features s3`")]
+    BuiltWithoutS3,
+    #[error("--s3 and --s3-key: these options are needed together")]
+    IncompleteS3,
+    #[error("--s3 needs a disk: leave `--durability none` out")]
+    S3WithoutDisk,
+    #[error("--s3 needs links: give this node the addresses of other nodes beside --nats")]
+    S3WithoutLinks,
     #[error("--tls-cert and --tls-key: these options are needed together")]
     IncompleteTls,
     #[error("--advertise {0}: with --tls-cert, it begins with https://")]

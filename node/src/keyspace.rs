@@ -20,6 +20,8 @@ pub(crate) mod expiry;
 mod lazy_free;
 pub(crate) mod members;
 mod murmur;
+#[cfg_attr(not(feature = "s3"), allow(dead_code, reason = "no other protocol writes objects"))]
+pub(crate) mod objects;
 mod purge;
 pub(crate) mod ranks;
 pub(crate) mod sharding;
@@ -51,6 +53,7 @@ use crate::keyspace::entry::{
 use crate::keyspace::events::{Events, Stats};
 use crate::keyspace::expiry::{Index, TOMBSTONE, deadline_of};
 use crate::keyspace::lazy_free::{Deferral, Flush, MAX_REMOVED_MEMBERS, Removal};
+use crate::keyspace::objects::ChangedObjects;
 use crate::keyspace::sharding::{CLUSTER, Roots, Sharding};
 use crate::keyspace::slices::Merging;
 use crate::system::clock;
@@ -99,6 +102,7 @@ pub(crate) struct Keyspace {
     stats: Stats,
     last_lookup: Cell<Option<bool>>,
     changes: Changes,
+    changed_objects: ChangedObjects,
     /// An index for each shard. Every change of an entry updates it.
     indexes: Vec<Index>,
     /// The state of the work on slices; `None` if the node does not use them.
@@ -147,6 +151,7 @@ impl Keyspace {
             stats: Stats::default(),
             last_lookup: Cell::default(),
             changes: Changes::default(),
+            changed_objects: ChangedObjects::ALL,
             indexes: sharding.all().map(|_| Index::default()).collect(),
             merging: None,
             written: SmallVec::new(),
@@ -519,9 +524,9 @@ impl Keyspace {
         entries.filter(|(key, entry)| self.shows(key, entry))
     }
 
-    /// Returns the number of entries, including the invisible ones.
+    /// Returns the number of entries, including the invisible ones, and without objects.
     pub(crate) fn stored(&self) -> usize {
-        self.all.iter().map(|shard| shard.len()).sum()
+        self.all.iter().map(|shard| database::selectable(shard).len()).sum()
     }
 
     /// Returns the number of visible keys in all databases.
@@ -650,6 +655,7 @@ impl Keyspace {
     /// Does the same for one key.
     fn touch(&mut self, shard: usize, key: Blob, before: &Version) -> (Blob, Option<u64>) {
         self.record_write(&key);
+        self.changed_objects.add(&key);
         let deadline = self.index(shard, &key);
         // With a former deadline, the other node may only have purged the key.
         if deadline.is_none() {
@@ -668,6 +674,9 @@ impl Keyspace {
     /// Builds the index of a shard anew.
     fn reindex(&mut self, shard: usize) {
         self.indexes[shard] = Index::of(&self.all[shard]);
+        if shard == self.sharding.of_objects() {
+            self.changed_objects = ChangedObjects::ALL;
+        }
     }
 
     pub(crate) fn advance_indexes(&mut self) {

@@ -10,6 +10,7 @@ const LAYERS: &[&str] = &[
     "cli",
     "server",
     "api",
+    "objects",
     "raft",
     "peers",
     "documents",

@@ -22,6 +22,8 @@ mod keyspace;
 #[cfg(test)]
 mod layers;
 mod metrics;
+#[cfg_attr(not(feature = "s3"), allow(dead_code, reason = "no other protocol writes objects"))]
+mod objects;
 mod peers;
 mod raft;
 mod server;

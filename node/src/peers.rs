@@ -18,8 +18,8 @@
 //! only nodes on the same machine can connect. If the address of a node begins with `https://`, all
 //! of this happens inside TLS.
 //!
-//! Nodes with documents have a second connection for their [hubs], and those with strong keys more for
-//! the [calls] of Raft.
+//! Nodes with documents have a second connection for their [hubs], and more for the [calls] of Raft and
+//! about chunks.
 
 pub(crate) mod calls;
 pub(crate) mod hubs;
@@ -65,7 +65,7 @@ pub(crate) const PROTOCOL: &str = "rejoin-link";
 pub(crate) const NEEDS_TLS: &str = "400 HTTPS Only";
 
 /// The version of the frames. It changes whenever older nodes could not read them any more.
-const VERSION: u8 = 6;
+const VERSION: u8 = 7;
 const NOISE: &str = "Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s";
 
 /// The first byte from a node with a secret. Any other node begins with its version.

@@ -28,6 +28,7 @@ use crate::documents::{Documents, OpenError};
 use crate::error::{Error, RETIRED_ADVICE};
 use crate::jetstream::ShardCache;
 use crate::keyspace::sharding::Sharding;
+use crate::objects::Objects;
 use crate::peers::Peers;
 use crate::peers::jetstream::{StartError, Thread};
 use crate::raft::{Group, Stored};
@@ -60,6 +61,9 @@ pub(crate) enum ServeError {
     ShortSecret(PathBuf),
     #[error("{} shards: more than {} need --nats, and no addresses of other nodes", .0, Sharding::MAX_LINKED)]
     TooManyShards(Sharding),
+    #[cfg(feature = "s3")]
+    #[error("--s3-key {}: expected one line, ACCESS_KEY:SECRET", .0.display())]
+    S3Key(PathBuf),
     #[error("this node was retired: {RETIRED_ADVICE}")]
     Retired,
     #[error("the event loop has failed")]
@@ -117,8 +121,9 @@ async fn run(options: Serve) -> Result<(), ServeError> {
     tasks.spawn(peers.clone().keep_connected(!options.no_discovery));
     tasks.spawn(peers.clone().catch_up());
     tasks.spawn(peers.clone().dismiss_clients());
+    let objects = start_objects(&options, &data, &peers, &mut tasks)?;
     let has_password = password.is_some();
-    let routes = http::routes(http::Node::new(peers, group.clone(), others, password, None));
+    let routes = http::routes(http::Node::new(peers, group.clone(), objects, others, password, None));
     tasks.spawn(http::serve(listener, routes, tls, http::MAX_CONNECTIONS, has_password));
     // A closed stdout must not stop the node.
     _ = writeln!(io::stdout(), "rejoin: {name}, data in {}", data.display());
@@ -146,6 +151,41 @@ async fn run(options: Serve) -> Result<(), ServeError> {
         documents.hub.close().await;
     }
     ended.inspect(|()| info!("stopped"))
+}
+
+/// Starts the work on chunks, and the port for S3. A node without a disk or without links has no chunks.
+fn start_objects(
+    options: &Serve,
+    data: &Path,
+    peers: &Peers,
+    tasks: &mut JoinSet<()>,
+) -> Result<Option<Objects>, ServeError> {
+    if options.durability == Durability::None || !peers.handle.takes_links() {
+        return Ok(None);
+    }
+    let objects = Objects::start(data, peers.clone(), tasks)
+        .map_err(|error| StorageError::Unusable(data.into(), error))?;
+    #[cfg(feature = "s3")]
+    if let Some((port, path)) = options.s3.zip(options.s3_key.as_deref()) {
+        let line =
+            std::fs::read_to_string(path).map_err(|error| ServeError::File("s3-key", path.into(), error))?;
+        let keys = line.trim().split_once(':').map(<[&str; 2]>::from);
+        let keys =
+            keys.filter(|keys| keys.iter().all(|key| !key.is_empty() && !key.contains(char::is_whitespace)));
+        let keys = keys.ok_or_else(|| ServeError::S3Key(path.into()))?.map(String::from);
+        let routes = crate::api::s3::routes(peers.handle.clone(), objects.clone(), options, keys);
+        // The sockets then wake the threads of the objects, and not that of the links.
+        let _entered = objects.runtime.enter();
+        let listener = std::net::TcpListener::bind((options.bind, port)).and_then(|listener| {
+            listener.set_nonblocking(true).and_then(|()| TcpListener::from_std(listener))
+        });
+        let listener = listener.map_err(|error| ServeError::listen(port, error))?;
+        // Chunks, peers and the other ports need file descriptors too.
+        let max = (http::MAX_CONNECTIONS as u64).min(crate::system::raise_file_limit() / 4) as usize;
+        tasks.spawn(http::serve(listener, routes, peers.tls.clone(), max, true));
+        info!(port, "listening for S3 clients");
+    }
+    Ok(Some(objects))
 }
 
 /// A node whose data is open, and whose event loop runs. It does not listen for HTTP yet.

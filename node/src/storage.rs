@@ -3,9 +3,10 @@
 //! ```text
 //! disk       the write-ahead log and the snapshots of the shards
 //! identity   the id of the node
-//! backup     the state of all shards and documents in one file
+//! backup     the state of all shards, objects and documents in one file
 //! parts      the pieces of such a file, each with its digest
 //! strong     the directory of the strong keyspace
+//! chunks     the contents of objects
 //! history    the recorded writes, for `rejoin log` and `rejoin blame`
 //! damage     damaged files, for `rejoin check` and `rejoin salvage`
 //! files      the small files of the node, with their digests
@@ -13,6 +14,7 @@
 //! ```
 
 pub(crate) mod backup;
+pub(crate) mod chunks;
 pub(crate) mod damage;
 pub(crate) mod disk;
 pub(crate) mod files;

@@ -33,10 +33,11 @@ pub(crate) fn semver(_: &[&str]) -> Result {
 }
 
 pub(crate) fn msrv(args: &[&str]) -> Result {
-    let package = match args {
-        [] => "rejoin",
+    let selection = match args {
+        [] => ["--package=rejoin", "--all-features"],
         // Its dependencies take three CPU minutes to check, so `ci` leaves it to the hosted workflow.
-        ["node"] => "rejoin-node",
+        // The feature `s3` needs a later version.
+        ["node"] => ["--package=rejoin-node", "--features=nats"],
         _ => return Err("usage: cargo xtask msrv [node]".into()),
     };
     let mut tools = target(&format!("tools/rust-{MSRV}/bin"));
@@ -47,7 +48,8 @@ pub(crate) fn msrv(args: &[&str]) -> Result {
         tools = PathBuf::from(cargo.trim()).with_file_name("");
     }
     program(tools.join("cargo"))
-        .args(["check", "--quiet", "--locked", "--all-features", "--package", package])
+        .args(["check", "--quiet", "--locked"])
+        .args(selection)
         .env("RUSTC", tools.join("rustc"))
         .env("PATH", search_path(Some(&tools)))
         .env("CARGO_TARGET_DIR", target("msrv"))

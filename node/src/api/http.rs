@@ -74,6 +74,7 @@ use crate::config::{Address, Consistency};
 use crate::db::handle::{Class, Handle};
 use crate::keyspace::sharding::Sharding;
 use crate::metrics::Histogram;
+use crate::objects::{self, Objects};
 use crate::peers::strangers::Visitor;
 use crate::peers::{PATH, PROTOCOL, Peers, calls, hubs};
 use crate::raft::Group;
@@ -92,6 +93,8 @@ pub(crate) struct Inner {
     /// The data, and the connections with other nodes. A demo replaces them when it restarts a
     /// node.
     peers: RwLock<(Peers, Group)>,
+    /// The chunks of objects; `None` without a disk or without links.
+    objects: Option<Objects>,
     name: Address,
     /// The other nodes in the options.
     others: Vec<Address>,
@@ -119,6 +122,7 @@ impl Node {
     pub(crate) fn new(
         peers: Peers,
         group: Group,
+        objects: Option<Objects>,
         others: Vec<Address>,
         password: Option<String>,
         demo: Option<Arc<dyn Demo>>,
@@ -127,6 +131,7 @@ impl Node {
         let (name, peers) = (peers.name.clone(), RwLock::new((peers, group)));
         let inner = Arc::new(Inner {
             peers,
+            objects,
             name,
             others,
             password,
@@ -158,6 +163,10 @@ impl Node {
     pub(crate) fn handle(&self) -> Handle {
         let (peers, group) = &*self.peers.read().unwrap_or_else(PoisonError::into_inner);
         if self.is_strong { group.handle.clone() } else { peers.handle.clone() }
+    }
+
+    async fn object_status(&self) -> Option<objects::ObjectStatus> {
+        Some(self.objects.as_ref()?.status().await)
     }
 
     /// Returns the shard of a key.
@@ -308,7 +317,7 @@ async fn link(
     mut request: Request,
 ) -> Response {
     let wanted = request.headers().get(UPGRADE);
-    let Some(protocol) = [PROTOCOL, hubs::PROTOCOL, calls::PROTOCOL]
+    let Some(protocol) = [PROTOCOL, hubs::PROTOCOL, calls::PROTOCOL, objects::PROTOCOL]
         .into_iter()
         .find(|own| wanted.is_some_and(|it| it == own))
     else {
@@ -332,6 +341,11 @@ async fn link(
         match protocol {
             PROTOCOL => visitor.supervise(node.peers().accept(stream, &visitor)).await,
             hubs::PROTOCOL => visitor.supervise(node.peers().accept_hub(stream, &visitor)).await,
+            objects::PROTOCOL => {
+                if let Some(objects) = &node.objects {
+                    visitor.supervise(objects.accept(stream, &visitor)).await;
+                }
+            }
             _ => visitor.supervise(node.group().accept(stream, &visitor)).await,
         }
     });

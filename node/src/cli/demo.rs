@@ -143,7 +143,7 @@ impl Demo {
         let mut members = Vec::new();
         for port in ports {
             let Opened { peers, group, others, stopped, .. } = demo.open(port)?;
-            let node = Node::new(peers, group, others, None, Some(demo.clone()));
+            let node = Node::new(peers, group, None, others, None, Some(demo.clone()));
             members.push(Member { node, ended: Mutex::new(Some(stopped)) });
         }
         if let Ok(members) = members.try_into() {

@@ -29,7 +29,7 @@ pub(crate) const MAX_WAITING: usize = 1_024;
 
 impl Consistency {
     /// Returns the number of other nodes that must answer, given the number of all nodes.
-    fn others(self, nodes: usize) -> usize {
+    pub(crate) fn others(self, nodes: usize) -> usize {
         match self {
             Consistency::One => 0,
             // With this node, that is more than half.

@@ -6,6 +6,7 @@
 //! 0          cart       cart              most keys have no prefix, and are not copied
 //! 0          ff a       ff 00 ff a        unless they could be taken for one with a prefix
 //! 1          cart       ff 01 cart
+//! objects               ff 10 ..          no client can select this one
 //! ```
 
 use std::borrow::Cow;
@@ -21,20 +22,22 @@ const ESCAPE: u8 = 0xff;
 pub(crate) struct Database(u8);
 
 impl Database {
-    pub(crate) const COUNT: usize = Self::LAST as usize + 1;
+    pub(crate) const OBJECTS: Self = Database(Self::LAST + 1);
+    pub(crate) const COUNT: usize = Self::OBJECTS.0 as usize + 1;
     const LAST: u8 = 15;
 
     pub(crate) fn new(number: i64) -> Option<Self> {
         u8::try_from(number).ok().filter(|number| *number <= Self::LAST).map(Database)
     }
 
+    /// Returns the databases that clients can select.
     pub(crate) fn all() -> impl Iterator<Item = Self> {
         (0..=Self::LAST).map(Database)
     }
 
     /// Returns the database of a key.
     pub(crate) fn of(key: &[u8]) -> Self {
-        if let [ESCAPE, number, ..] = key { Database(Self::LAST.min(*number)) } else { Database(0) }
+        if let [ESCAPE, number, ..] = key { Self::OBJECTS.min(Database(*number)) } else { Database(0) }
     }
 
     pub(crate) fn index(self) -> usize {
@@ -61,8 +64,13 @@ impl Database {
         let (first, end) = ([ESCAPE, self.0], [ESCAPE, self.0 + 1]);
         let first = if self.0 == 0 { Unbounded } else { Included(&first[..]) };
         let first = last.filter(|last| Database::of(last) == self).map_or(first, |last| Excluded(&**last));
-        shard.range::<[u8]>((first, if self.0 == Self::LAST { Unbounded } else { Excluded(&end[..]) }))
+        shard.range::<[u8]>((first, if self == Self::OBJECTS { Unbounded } else { Excluded(&end[..]) }))
     }
+}
+
+/// Returns the entries of a shard in the databases that clients can select.
+pub(super) fn selectable(shard: &Keys) -> impl ExactSizeIterator<Item = (&Blob, &Entry)> {
+    shard.range::<[u8]>((Unbounded, Excluded(&[ESCAPE, Database::OBJECTS.0][..])))
 }
 
 impl fmt::Display for Database {

@@ -91,6 +91,7 @@ record! {
         /// The nodes of the store, in one entry of the cluster's replica.
         pub(crate) members: Boxed<DotMap<(), Members>>,
         pub(crate) stream: Boxed<Stream>,
+        pub(crate) object: Boxed<LwwRegister<Blob>>,
     }
 
     /// The parts of a large text: the chunks that were set, and the pages that were changed since.

@@ -4,6 +4,7 @@
 use rejoin::Version;
 
 use super::Keyspace;
+use super::database::Database;
 use super::entry::{Blob, Kind};
 use super::expiry::TOMBSTONE;
 
@@ -126,8 +127,8 @@ impl Keyspace {
             return;
         }
         for (key, deadline) in touched {
-            // Its notification follows when the removal is complete.
-            if self.hidden.contains_key(&key) {
+            // The notification of a hidden key follows when its removal is complete.
+            if self.hidden.contains_key(&key) || Database::of(&key) == Database::OBJECTS {
                 continue;
             }
             // A value that has begun after the deadline has replaced an expired one.

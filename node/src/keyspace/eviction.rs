@@ -6,6 +6,7 @@ use std::ops::Bound;
 
 use super::Keyspace;
 use super::accesses::Accesses;
+use super::database::selectable;
 use super::entry::{Blob, NEVER, View, clear, expire};
 use super::expiry::{Slot, TOMBSTONE};
 use super::lazy_free::{MAX_REMOVED_MEMBERS, Removal};
@@ -53,7 +54,7 @@ impl Keyspace {
         };
         let mut found = expiring_until(self.now);
         let samples = if self.accesses.is_some() { MIN_SAMPLES.max(SAMPLES * n) } else { n };
-        let drawn = std::iter::from_fn(|| self.draw(|shard| shard.iter())).take(4 * samples);
+        let drawn = std::iter::from_fn(|| self.draw(selectable)).take(4 * samples);
         let drawn = drawn.map(|(key, entry)| (key, entry.view()));
         let is_candidate =
             |view: View<'_>| view.is_live(self.now) && !(needs_expiry && view.expires_at() == NEVER);

@@ -1,4 +1,4 @@
-//! Connections for requests and replies of any size, which Raft uses.
+//! Connections for requests and replies of any size, for Raft and for the chunks of objects.
 //!
 //! ```text
 //! GET /v1/link, Upgrade: rejoin-raft    ->
@@ -11,14 +11,16 @@
 //! A message is a series of frames, of which only the last one is not full.
 
 use std::io;
+use std::time::Duration;
 
 use tokio::io::BufReader;
+use tokio::time::timeout;
 
 use super::{Halves, MAX_FRAME_BYTES, PeerError, Peers};
 use crate::config::Address;
 use crate::tls::Stream;
 
-/// The name of the protocol.
+/// The name of the protocol for Raft.
 pub(crate) const PROTOCOL: &str = "rejoin-raft";
 
 /// The content of a full frame. Encryption appends 16 bytes.
@@ -29,8 +31,12 @@ const MAX_MESSAGE_BYTES: usize = 96 << 20;
 pub(crate) struct Connection(Halves<Box<dyn Stream>>);
 
 impl Peers {
-    pub(crate) async fn open_calls(&self, address: &Address) -> Result<Connection, PeerError> {
-        let stream: Box<dyn Stream> = Box::new(self.call(address, PROTOCOL).await?);
+    pub(crate) async fn open_calls(
+        &self,
+        address: &Address,
+        protocol: &str,
+    ) -> Result<Connection, PeerError> {
+        let stream: Box<dyn Stream> = Box::new(self.call(address, protocol).await?);
         self.secure(stream, false).await.map(Connection)
     }
 
@@ -42,19 +48,33 @@ impl Peers {
 
 impl Connection {
     pub(crate) async fn send(&mut self, message: &[u8]) -> io::Result<()> {
-        for start in (0..=message.len()).step_by(FRAME_BYTES) {
-            self.0.1.write(&message[start..message.len().min(start + FRAME_BYTES)]).await?;
-        }
-        Ok(())
+        self.send_within(message, Duration::MAX).await
     }
 
     pub(crate) async fn receive(&mut self) -> io::Result<Vec<u8>> {
         let mut message = Vec::new();
+        self.receive_within(&mut message, Duration::MAX).await.map(|()| message)
+    }
+
+    /// Sends a message, with a timeout for each frame. A slow connection thus still makes progress.
+    pub(crate) async fn send_within(&mut self, message: &[u8], max_wait: Duration) -> io::Result<()> {
+        for start in (0..=message.len()).step_by(FRAME_BYTES) {
+            timeout(max_wait, self.0.1.write(&message[start..message.len().min(start + FRAME_BYTES)]))
+                .await??;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn receive_within(
+        &mut self,
+        message: &mut Vec<u8>,
+        max_wait: Duration,
+    ) -> io::Result<()> {
         while message.len() < MAX_MESSAGE_BYTES {
-            let frame = self.0.0.read().await?;
+            let frame = timeout(max_wait, self.0.0.read()).await??;
             message.extend_from_slice(&frame);
             if frame.len() < FRAME_BYTES {
-                return Ok(message);
+                return Ok(());
             }
         }
         Err(io::ErrorKind::InvalidData.into())

@@ -152,7 +152,9 @@ impl Network {
     async fn connect(&self, address: &str) -> io::Result<Connection> {
         self.check(address)?;
         let address = address.parse().map_err(io::Error::other)?;
-        timeout(TIMEOUT, self.peers.open_calls(&address)).await?.map_err(io::Error::other)
+        timeout(TIMEOUT, self.peers.open_calls(&address, crate::peers::calls::PROTOCOL))
+            .await?
+            .map_err(io::Error::other)
     }
 
     fn check(&self, address: &str) -> io::Result<()> {

@@ -17,6 +17,7 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
 use crate::config::LogFormat;
 use crate::documents;
+use crate::objects;
 
 /// The maximum number of lines that one statement writes within [`WINDOW`].
 const MAX_LINES: u32 = 100;
@@ -27,7 +28,7 @@ const MAX_FIELD_CHARS: usize = 1_000;
 const PANIC_STATUS: i32 = 101;
 
 /// Starts the log. From now on a panic is logged, and ends the process unless it is on the calling
-/// thread or one of the hub, where `tokio` confines it to one connection or document.
+/// thread, or one of the hub or of the objects, where `tokio` confines it to one connection or document.
 pub(crate) fn start(format: LogFormat, level: Level) {
     _ = tracing::subscriber::set_global_default(subscriber(format, level, io::stderr));
     let main = thread::current().id();
@@ -35,7 +36,7 @@ pub(crate) fn start(format: LogFormat, level: Level) {
         let thread = thread::current();
         error!("the thread {} has {panic}", thread.name().unwrap_or_default());
         // Without its event loop or engine, the node would pass health checks and serve nothing.
-        if thread.id() != main && thread.name() != Some(documents::THREAD) {
+        if thread.id() != main && ![documents::THREAD, objects::THREAD].map(Some).contains(&thread.name()) {
             process::exit(PANIC_STATUS);
         }
     }));

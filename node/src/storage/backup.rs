@@ -1,18 +1,21 @@
-//! Backups: the state of every shard, the bounded counters and the documents, without the identity of the node.
+//! Backups: the state of every shard, the bounded counters, the chunks and the documents, without the identity of the node.
 //!
 //! ```text
 //! rejoin backup 3 of 1 shards\n
 //! for each shard, the parts of its state
 //! the same for the replica of the cluster, of which only the bounded counters are restored
 //! the head and the state of the strong keyspace, if the first line continues with "and strong keys"
+//! the chunks of objects, if it continues with "and chunks"
 //! the parts of the documents, if it ends in "and documents"
 //! ```
 //!
 //! If two nodes wrote under one identity, one dot would name two events, and the nodes would differ
 //! forever. So a restored directory begins with new ids.
 
+pub(crate) mod chunks;
 pub(crate) mod documents;
 
+use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Seek, Write};
 use std::path::Path;
 
@@ -25,11 +28,14 @@ use super::parts::{part, read_part, read_state, write_state};
 use super::strong::{self, NewFile};
 use crate::config::Durability;
 use crate::keyspace::Keyspace;
+use crate::keyspace::database::Database;
 use crate::keyspace::entry::Keys;
+use crate::keyspace::objects::named_chunks;
 use crate::keyspace::sharding::{CLUSTER, Sharding};
 
 const HEAD: &str = "rejoin backup 3";
 const AND_STRONG: &str = " and strong keys";
+const AND_CHUNKS: &str = " and chunks";
 const AND_DOCUMENTS: &str = " and documents";
 
 /// The content of a backup, as its first line names it.
@@ -37,25 +43,41 @@ const AND_DOCUMENTS: &str = " and documents";
 pub(crate) struct Contents {
     pub(crate) sharding: Sharding,
     pub(crate) has_strong: bool,
+    pub(crate) has_chunks: bool,
     pub(crate) has_documents: bool,
+}
+
+/// The outcome of a restore.
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct Restored {
+    pub(crate) keys: usize,
+    /// The chunks that manifests name, and that the backup lacks.
+    pub(crate) missing_chunks: usize,
+    /// True if the node will wait for other members.
+    pub(crate) has_members: bool,
 }
 
 impl Contents {
     pub(crate) fn line(self) -> String {
-        let more = [(self.has_strong, AND_STRONG), (self.has_documents, AND_DOCUMENTS)];
+        let more = [
+            (self.has_strong, AND_STRONG),
+            (self.has_chunks, AND_CHUNKS),
+            (self.has_documents, AND_DOCUMENTS),
+        ];
         let more: String = more.iter().filter(|(has, _)| *has).map(|(_, words)| *words).collect();
         format!("{HEAD} of {} shards{more}\n", self.sharding)
     }
 
     fn parse(line: &str) -> Option<Self> {
         let (count, rest) = line.strip_prefix(HEAD)?.strip_prefix(" of ")?.split_once(" shards")?;
-        let [has_strong, has_documents] = [AND_STRONG, AND_DOCUMENTS].map(|words| rest.contains(words));
-        let contents = Contents { sharding: count.parse().ok()?, has_strong, has_documents };
+        let [has_strong, has_chunks, has_documents] =
+            [AND_STRONG, AND_CHUNKS, AND_DOCUMENTS].map(|words| rest.contains(words));
+        let contents = Contents { sharding: count.parse().ok()?, has_strong, has_chunks, has_documents };
         (contents.line() == line).then_some(contents)
     }
 }
 
-/// Reads a backup. Its parts are those of each shard, of the cluster, of the strong keys and of the documents.
+/// Reads a backup. Its parts are those of each shard, of the cluster, of the strong keys, of the chunks and of the documents.
 fn parts(
     input: impl Read,
 ) -> Result<(Contents, impl Iterator<Item = Result<Vec<u8>, StorageError>>), StorageError> {
@@ -71,6 +93,7 @@ fn parts(
     let mut ends = contents.sharding.count()
         + 1
         + usize::from(contents.has_strong)
+        + usize::from(contents.has_chunks)
         + usize::from(contents.has_documents);
     let parts = std::iter::from_fn(move || {
         let part = (ends > 0).then(|| read_part(&mut input))?;
@@ -82,48 +105,65 @@ fn parts(
     Ok((contents, parts))
 }
 
-/// Copies a backup, and checks the length and the digest of each part.
-pub(crate) fn copy(input: impl Read, output: &mut impl Write) -> Result<(), StorageError> {
-    let (contents, mut parts) = parts(input)?;
+/// Copies a backup, and checks the length and the digest of each part. Returns the number of lost chunks.
+pub(crate) fn copy(input: impl Read, output: &mut impl Write) -> Result<usize, StorageError> {
+    let (contents, parts) = parts(input)?;
     output.write_all(contents.line().as_bytes())?;
-    parts.try_for_each(|content| Ok(output.write_all(&part(&content?))?))
+    let of_chunks =
+        contents.has_chunks.then_some(contents.sharding.count() + 1 + usize::from(contents.has_strong));
+    let (mut section, mut lost) = (0, 0);
+    for content in parts {
+        let content = content?;
+        output.write_all(&part(&content))?;
+        lost += usize::from(Some(section) == of_chunks && chunks::is_lost(&content));
+        section += usize::from(content.is_empty());
+    }
+    Ok(lost)
 }
 
 /// Writes a backup from the data directory of a stopped node, with the head and the keys of its strong keyspace.
+/// Returns the number of lost chunks.
 pub(crate) fn write(
     data: &Path,
     strong: Option<(Vec<u8>, Replica<Keys>)>,
     output: &mut impl Write,
-) -> Result<(), StorageError> {
+) -> Result<usize, StorageError> {
     let durability = if files::has_folder(data) { Durability::Always } else { Durability::None };
     // Opening the directory locks it, so a node cannot write to it meanwhile.
     let (mut disk, keys) = Disk::open(data, None, durability, None, true)?;
     let has_documents = data.join(DOCUMENTS).exists();
     output.write_all(
-        Contents { sharding: keys.sharding(), has_strong: strong.is_some(), has_documents }.line().as_bytes(),
+        Contents { sharding: keys.sharding(), has_strong: strong.is_some(), has_chunks: true, has_documents }
+            .line()
+            .as_bytes(),
     )?;
+    let mut named = BTreeSet::new();
     for shard in keys.sharding().all() {
-        write_state(disk.recover(shard).map_err(|error| files::explain(data, error))?, output)?;
+        let replica = disk.recover(shard).map_err(|error| files::explain(data, error))?;
+        named.append(&mut named_chunks(&replica));
+        write_state(replica, output)?;
     }
     write_state(keys.cluster().fork(), output)?;
     if let Some((head, keys)) = strong {
         output.write_all(&part(&head))?;
         write_state(keys, output)?;
     }
+    let lost = chunks::write(data, named, output)?;
     if has_documents {
         documents::write_stopped(data, output)?;
     }
-    Ok(disk.close()?)
+    disk.close()?;
+    Ok(lost)
 }
 
-/// Restores a backup into an empty directory, with one shard in memory at a time. Returns the number
-/// of keys, and whether the node will wait for other members. With `is_alone`, it never does.
+/// Restores a backup into an empty directory, with one shard in memory at a time. With `is_alone`, the node
+/// will wait for no other members.
 pub(crate) fn restore(
     mut input: impl Read + Seek,
     data: &Path,
     wanted: Option<Sharding>,
     is_alone: bool,
-) -> Result<(usize, bool), StorageError> {
+) -> Result<Restored, StorageError> {
     // A damaged backup must leave the directory as it is, so all of it is read first.
     {
         let (contents, mut parts) = parts(&mut input)?;
@@ -131,7 +171,7 @@ pub(crate) fn restore(
         parts.try_for_each(|part| part.map(drop))?;
     }
     input.rewind()?;
-    let (Contents { sharding: found, has_strong, has_documents }, mut parts) = parts(input)?;
+    let (Contents { sharding: found, has_strong, has_chunks, has_documents }, mut parts) = parts(input)?;
     let sharding = wanted.unwrap_or(found);
     // Each new shard then has keys of one old shard only.
     if !sharding.count().is_multiple_of(found.count()) {
@@ -140,6 +180,7 @@ pub(crate) fn restore(
     files::write(data, UNFINISHED, "").map_err(|error| StorageError::At(data.into(), error.into()))?;
     let ((mut disk, mut keys), mut count) =
         (Disk::open(data, Some(sharding), Durability::Always, None, true)?, 0);
+    let mut wanted_chunks = BTreeSet::new();
     for old in 0..=found.count() {
         let mut state = read_state(&mut parts)?;
         if old == found.count() {
@@ -158,7 +199,8 @@ pub(crate) fn restore(
             replica.join(if is_last { std::mem::take(&mut state) } else { state.clone() });
             replica.edit(|keys| keys.retain(|key, _| sharding.of(key) == shard));
             replica.use_slices(1 << 20);
-            count += replica.len();
+            count += replica.len() - Database::OBJECTS.entries(&replica, None).len();
+            wanted_chunks.append(&mut named_chunks(&replica));
             disk.release(shard, replica)?;
         }
     }
@@ -166,11 +208,18 @@ pub(crate) fn restore(
     if has_strong {
         restore_strong(&mut parts, data)?;
     }
+    if has_chunks {
+        chunks::restore(&mut parts, &mut wanted_chunks, data)?;
+    }
     if has_documents {
         documents::restore(parts, data)?;
     }
     std::fs::remove_file(data.join(UNFINISHED))?;
-    Ok((count, keys.is_from_shared_store()))
+    Ok(Restored {
+        keys: count,
+        missing_chunks: wanted_chunks.len(),
+        has_members: keys.is_from_shared_store(),
+    })
 }
 
 /// Keeps the strong keys until the node founds a group with them.
@@ -206,7 +255,13 @@ mod tests {
         for n in 0..100_u32 {
             keys.set_string(&n.to_le_bytes(), StringValue::new(&b"x"[..], NEVER));
         }
-        let line = Contents { sharding: keys.sharding(), has_strong: false, has_documents: false }.line();
+        let line = Contents {
+            sharding: keys.sharding(),
+            has_strong: false,
+            has_chunks: false,
+            has_documents: false,
+        }
+        .line();
         let states = keys.shards().iter().chain([keys.cluster()]);
         line.bytes()
             .chain(states.flat_map(|replica| [part(&replica.state().encode()), part(&[])].concat()))
@@ -218,10 +273,10 @@ mod tests {
         let data = std::env::temp_dir().join(format!("rejoin-more-shards-{}", std::process::id()));
         let restored = |shards: &str| restore(io::Cursor::new(backup()), &data, shards.parse().ok(), false);
         assert!(restored("24").unwrap_err().to_string().contains("multiple") && !data.exists());
-        assert_eq!(restored("48").unwrap(), (100, false));
+        assert_eq!(restored("48").unwrap(), Restored { keys: 100, ..Restored::default() });
         let mut again = Vec::new();
         write(&data, None, &mut again).unwrap();
-        assert_eq!(parts(&again[..]).unwrap().1.flatten().filter(Vec::is_empty).count(), 49);
+        assert_eq!(parts(&again[..]).unwrap().1.flatten().filter(Vec::is_empty).count(), 50);
         let open = |sharding| Disk::open(&data, sharding, Durability::Always, None, false);
         assert!(
             open(Some(Sharding::default())).is_err_and(|error| error.to_string().contains("has 48 shards"))
@@ -235,7 +290,13 @@ mod tests {
     fn a_backup_with_documents_must_have_their_end() {
         let keys = backup();
         let states = &keys[keys.iter().position(|byte| *byte == b'\n').unwrap() + 1..];
-        let line = Contents { sharding: Sharding::SIXTEEN, has_strong: false, has_documents: true }.line();
+        let line = Contents {
+            sharding: Sharding::SIXTEEN,
+            has_strong: false,
+            has_chunks: false,
+            has_documents: true,
+        }
+        .line();
         let backup = [line.as_bytes(), states, &part(b"documents"), &part(&[])].concat();
         copy(&backup[..], &mut io::sink()).unwrap();
         for len in line.len() + states.len()..backup.len() {

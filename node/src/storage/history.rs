@@ -11,6 +11,7 @@ use rejoin::{Dot, ReplicaId};
 
 use super::StorageError;
 use super::disk::name;
+use crate::keyspace::database::Database;
 use crate::keyspace::entry::stream::{Stream, StreamEntry};
 use crate::keyspace::entry::{Added, Collections, Entry, Field, Item, Keys, NEVER, Sorted};
 use crate::keyspace::sharding::Sharding;
@@ -50,9 +51,10 @@ pub(crate) fn log(data: &Path, key: Option<&str>) -> Result<Vec<String>, Storage
             let mut by: Vec<String> = by.collect();
             // This node can have written under several ids.
             by.dedup();
-            for (changed, diff) in
-                diff.iter().filter(|(changed, _)| key.is_none_or(|key| **changed == *key.as_bytes()))
-            {
+            let is_shown = |changed: &[u8]| {
+                key.map_or(Database::of(changed) != Database::OBJECTS, |key| changed == key.as_bytes())
+            };
+            for (changed, diff) in diff.iter().filter(|(changed, _)| is_shown(changed)) {
                 let entry = keys.get(changed);
                 for what in describe(changed, diff, entry) {
                     all.push(Written { at: change.at, by: by.join(", "), what });
@@ -132,7 +134,7 @@ fn dots(events: Vec<(Dot, Option<u64>)>) -> Vec<Dot> {
     events.into_iter().map(|(event, _)| event).collect()
 }
 
-fn read(data: &Path, shard: usize) -> Result<History<Keys>, StorageError> {
+pub(super) fn read(data: &Path, shard: usize) -> Result<History<Keys>, StorageError> {
     Folder::read_history(data, &name(shard)).map_err(|error| match error {
         FolderError::Locked => StorageError::Running(data.into()),
         error => StorageError::At(data.into(), error),

@@ -13,6 +13,8 @@ mod history;
 mod log;
 mod members;
 mod nodes;
+#[cfg(feature = "s3")]
+mod objects;
 mod protocols;
 mod random;
 mod replacing;

@@ -1,19 +1,22 @@
 //! A [backup](crate::storage::backup) of a running node.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
+use std::sync::Arc;
 
 use axum::body::{Body, Bytes};
 use axum::extract::State;
+use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
-use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use futures_util::{Stream, StreamExt, TryFutureExt, TryStreamExt, stream};
 use rejoin::Codec;
 use rejoin::sync::Snapshot;
-use tokio::sync::mpsc;
+use tokio::sync::{OnceCell, mpsc};
 use tokio::time::sleep;
 use tracing::warn;
 
-use super::{Answer, Node};
+use super::{Answer, ApiError, Node};
 use crate::cluster::TICK;
 use crate::db::Db;
 use crate::db::budget::{self, Lease};
@@ -21,6 +24,8 @@ use crate::db::handle::Handle;
 use crate::documents::Documents;
 use crate::error::Error;
 use crate::keyspace::entry::Blob;
+use crate::keyspace::objects::manifest::ChunkId;
+use crate::objects::Objects;
 use crate::raft::Capture;
 use crate::storage::backup::{self, Contents};
 use crate::storage::parts::{head, part};
@@ -31,7 +36,7 @@ const CHUNK_BYTES: usize = 1 << 16;
 /// Read all data of the node, for `rejoin restore`
 #[utoipa::path(get, path = "/v1/backup", responses((
     status = 200,
-    description = "The state of each shard, of the strong keys and of each document, without the identity under which the node writes.",
+    description = "The state of each shard, of the strong keys and of each document, and the chunks of objects, without the identity under which the node writes.",
     content_type = "application/octet-stream",
 )))]
 pub(super) async fn send(State(node): State<Node>) -> Answer {
@@ -42,8 +47,20 @@ pub(super) async fn send(State(node): State<Node>) -> Answer {
     }
     let group = node.group();
     let has_strong = group.prepare_backup().await?;
-    let line = Bytes::from(Contents { sharding, has_strong, has_documents: documents.is_some() }.line());
-    let parts = stream::iter(0..=sharding.count()).flat_map(move |shard| parts_of(handle.clone(), shard));
+    let (has_chunks, has_documents) = (node.objects.is_some(), documents.is_some());
+    if !has_chunks {
+        refuse_objects(&handle).await?;
+    }
+    // The chunks are read after the manifests, so none may be deleted from now on.
+    let objects = node.objects.clone().map(|objects| (objects.hold_all(), objects));
+    let line = Bytes::from(Contents { sharding, has_strong, has_chunks, has_documents }.line());
+    let (named, counter) = (Named::default(), node.objects.clone());
+    let once_named = named.clone();
+    let parts = stream::iter(0..=sharding.count()).flat_map(move |shard| {
+        let counter =
+            counter.clone().filter(|_| shard == sharding.of_objects()).map(|it| (it, once_named.clone()));
+        parts_of(handle.clone(), shard).and_then(move |part| note_named(counter.clone()).map_ok(|()| part))
+    });
     let chunks = parts.map_ok(|(head, state, lease)| {
         // The stream owns the lease, and is dropped when the part is sent or the client has left.
         let rest = stream::unfold((state, lease), async |(mut rest, lease)| {
@@ -60,11 +77,59 @@ pub(super) async fn send(State(node): State<Node>) -> Answer {
             Ok(capture.next().await?.map(|it| (part(&it).into(), capture)))
         })
     });
+    let objects =
+        stream::iter(objects).flat_map(move |(held, objects)| parts_of_chunks(objects, held, &named));
     let documents = stream::iter(documents).flat_map(|documents| chunks_of(&documents).map(Ok));
-    let chunks =
-        stream::iter([Ok(line)]).chain(chunks.try_flatten()).chain(strong.try_flatten()).chain(documents);
+    let chunks = stream::iter([Ok(line)])
+        .chain(chunks.try_flatten())
+        .chain(strong.try_flatten())
+        .chain(objects)
+        .chain(documents);
     // An error cuts the answer off, and the reader notices that the end is missing.
     Ok(([(CONTENT_TYPE, "application/octet-stream")], Body::from_stream(chunks)).into_response())
+}
+
+/// Fails if the store has objects. A backup of a node without chunks would lack their contents.
+async fn refuse_objects(handle: &Handle) -> Result<(), ApiError> {
+    let _pin = handle.open_quietly(handle.sharding.of_objects()).await?;
+    if handle.run(|db| db.keys.object_count()).await? == 0 {
+        return Ok(());
+    }
+    let message =
+        "the store has objects, and this node keeps no chunks: back up a node with a disk and links";
+    Err(ApiError::new(StatusCode::CONFLICT, "refused", message, "ask another node"))
+}
+
+/// The chunks that the manifests named when their snapshot began.
+type Named = Arc<OnceCell<BTreeSet<ChunkId>>>;
+
+async fn note_named(counter: Option<(Objects, Named)>) -> Result<(), Error> {
+    let Some((objects, named)) = counter else { return Ok(()) };
+    named.get_or_try_init(|| objects.named_chunks()).await.map(drop)
+}
+
+/// Returns the parts of the chunks. Named ones that are missing are fetched from other nodes. The other stored ones
+/// are included too: a manifest of the snapshot may have been replaced before the chunks were noted.
+fn parts_of_chunks(
+    objects: Objects,
+    held: Arc<()>,
+    named: &Named,
+) -> impl Stream<Item = Result<Bytes, Error>> + use<> {
+    let mut all: BTreeMap<ChunkId, bool> = objects.stored_chunks().map(|id| (id, false)).collect();
+    all.extend(named.get().into_iter().flatten().map(|id| (*id, true)));
+    let parts = stream::iter(all).map(move |(id, is_named)| {
+        let (reader, _held) = (objects.clone(), &held);
+        objects.runtime.spawn(async move {
+            let content = reader.read(id).await.ok();
+            if is_named || content.is_some() {
+                backup::chunks::part_of(id, content.as_ref())
+            } else {
+                Vec::new()
+            }
+        })
+    });
+    let parts = parts.buffered(2).chain(stream::iter([Ok(part(&[]))]));
+    parts.map(|part| part.map(Bytes::from).map_err(|_| Error::Stopped))
 }
 
 /// Returns the parts of the documents. A thread writes them as fast as the client reads.

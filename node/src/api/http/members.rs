@@ -22,6 +22,7 @@ pub(super) async fn change(
     body: JsonBody<Change>,
 ) -> Answer {
     let change = body.0;
+    let is_retiring = change.retire.is_some();
     // The headers are passed on for the password, in a request without a body.
     headers.remove(CONTENT_LENGTH);
     let applicant = applicant(&node, &change, &headers).await;
@@ -37,6 +38,12 @@ pub(super) async fn change(
                 see `rejoin restore --help`."
                 .into(),
         });
+    }
+    if let Some(objects) = node.object_status().await.filter(|objects| is_retiring && objects.missing > 0) {
+        plan.effects.push(format!(
+            "Careful: this node lacks {} chunks of objects. Those that only the retired node has are lost.",
+            objects.missing
+        ));
     }
     Ok(json(StatusCode::OK, to_json(&plan)))
 }

@@ -37,6 +37,7 @@ use crate::config::Address;
 use crate::db::Db;
 use crate::db::budget::Lease;
 use crate::keyspace::entry::{Blob, Entry, View};
+use crate::objects::ObjectStatus;
 
 /// The pause between two rounds of requests to all nodes.
 const PAUSE: Duration = Duration::from_millis(150);
@@ -84,6 +85,7 @@ pub(super) struct NodeView {
     keys: Vec<KeyInfo>,
     has_more: bool,
     strong: Option<StrongView>,
+    objects: Option<ObjectStatus>,
 }
 
 /// The part of a node in the strong keyspace.
@@ -123,6 +125,7 @@ struct Column {
     received: Option<u64>,
     peers: Option<Vec<String>>,
     strong: Option<StrongView>,
+    objects: Option<ObjectStatus>,
 }
 
 /// A key, with the value that each node reads.
@@ -144,6 +147,7 @@ pub(super) async fn here(State(node): State<Node>, parts: RequestParts) -> Answe
 async fn look(node: &Node, parts: &RequestParts) -> Result<(NodeView, Lease), ApiError> {
     let (params, name) = (parts.params.clone(), node.short_name());
     let (max, strong) = (params.limit.unwrap_or(20).clamp(1, 100), strong_view(node).await);
+    let objects = node.object_status().await;
     let work = move |db: &mut Db| {
         let after = params.after.map(|after| Blob::from(after.as_bytes()));
         // With JetStream, the page shows the shards that clients use, and opens no others.
@@ -171,6 +175,7 @@ async fn look(node: &Node, parts: &RequestParts) -> Result<(NodeView, Lease), Ap
             keys: page.iter().take(max).map(key).collect(),
             has_more: page.len() > max,
             strong,
+            objects,
         };
         Ok((view, lease))
     };
@@ -261,6 +266,7 @@ impl Viewer {
             received: answer.as_ref().and_then(|answer| answer.received),
             peers: answer.as_ref().map(|answer| answer.peers.clone()),
             strong: answer.as_ref().and_then(|answer| answer.strong.clone()),
+            objects: answer.as_ref().and_then(|answer| answer.objects),
         };
         let nodes = names.iter().zip(&answers).map(column).collect();
         let (rows, has_more) = self.rows(answers);

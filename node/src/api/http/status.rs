@@ -19,6 +19,7 @@ use crate::db::Db;
 use crate::keyspace::entry::Keys;
 use crate::keyspace::members::NodeId;
 use crate::metrics::Metrics;
+use crate::objects::ObjectStatus;
 use crate::raft::StrongStatus;
 use crate::system::resident;
 
@@ -49,6 +50,8 @@ pub(crate) struct NodeStatus {
     pub(crate) hub: Option<HubStatus>,
     /// Null before `rejoin strong init`.
     pub(crate) strong: Option<StrongStatus>,
+    /// Null on a node that keeps no chunks: one without a disk, or without links.
+    pub(crate) objects: Option<ObjectStatus>,
     pub(crate) id: String,
     /// One of `member`, `retired` and `returning`.
     pub(crate) member_state: String,
@@ -146,7 +149,9 @@ pub(super) async fn status(State(node): State<Node>) -> Answer {
     });
     let strong = node.group().status().await;
     let status = node.admin().run(|db| status_of(db, hub)).await?;
-    Ok(json(StatusCode::OK, to_json(&NodeStatus { strong, ..status })))
+    // This comes last, so that it covers all manifests of the state above.
+    let objects = node.object_status().await;
+    Ok(json(StatusCode::OK, to_json(&NodeStatus { strong, objects, ..status })))
 }
 
 fn status_of(db: &Db, hub: Option<HubStatus>) -> NodeStatus {
@@ -184,6 +189,7 @@ fn status_of(db: &Db, hub: Option<HubStatus>) -> NodeStatus {
         }),
         hub,
         strong: None,
+        objects: None,
         id: db.cluster.id().to_string(),
         member_state: db.cluster.member_state().name().into(),
         differs: db.cluster.differing().map(Into::into).collect(),
@@ -283,6 +289,17 @@ pub(super) async fn metrics(State(node): State<Node>, headers: HeaderMap) -> Res
         all.gauge("strong_keys", "The strong keys", strong.keys);
         all.gauge("strong_applied_index", "The last entry of the Raft log that was applied", strong.applied);
         all.gauge("strong_log_entries", "The entries of that log on the disk", strong.log_entries);
+    }
+    if let Some(objects) = node.object_status().await {
+        all.gauge("objects", "The objects in all buckets", objects.count);
+        all.gauge("chunks", "The chunks of objects on the disk", objects.chunks);
+        all.gauge("chunk_bytes", "The size of those chunks", objects.bytes);
+        all.gauge(
+            "missing_chunks",
+            "The chunks that manifests name, and that the node lacks",
+            objects.missing,
+        );
+        all.counter("damaged_chunks", "The chunks that were found damaged", objects.damaged);
     }
     // Prometheus asks for OpenMetrics. A browser would download that type instead of showing it.
     let accepted = headers.get(ACCEPT).and_then(|accept| accept.to_str().ok()).unwrap_or_default();

@@ -35,6 +35,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// If you lose a node while others are left, you need no backup: start it with an empty directory.
 /// A backup helps if all nodes are lost, or if values were deleted or overwritten by mistake: see
 /// `rejoin restore --help`.
+///
+/// Exit status: 0 if the backup is complete, 1 if it lacks chunks of objects, 2 if none was written.
 #[derive(Debug, PartialEq, Args)]
 #[command(after_help = EXAMPLE)]
 pub(crate) struct Backup {
@@ -72,19 +74,25 @@ pub(super) fn run(Backup { from, file, files }: &Backup) -> Result<ExitCode, Str
     _ = fs::remove_file(&part);
     let mut output = BufWriter::new(File::create_new(&part).map_err(failed)?);
     // If anything fails, the partial file is removed below.
-    let written = write(from, files, &mut output).and_then(|()| {
+    let written = write(from, files, &mut output).and_then(|lost| {
         let output = output.into_inner().map_err(|error| failed(error.into_error()))?;
         // The content must be on the disk before it replaces an older backup.
         output.sync_all().map_err(failed)?;
         fs::rename(&part, file).map_err(failed)?;
-        output.metadata().map_err(failed)
+        Ok((output.metadata().map_err(failed)?.len(), lost))
     });
-    let size = written.inspect_err(|_| drop(fs::remove_file(&part)))?.len();
+    let (size, lost) = written.inspect_err(|_| drop(fs::remove_file(&part)))?;
     line(&format!("{}: {}", file.display(), bytes(size)));
-    Ok(ExitCode::SUCCESS)
+    if lost > 0 {
+        line(&format!(
+            "It lacks {lost} chunks of objects, which the node could not get. Back up another node."
+        ));
+    }
+    Ok(ExitCode::from(u8::from(lost > 0)))
 }
 
-fn write(from: &Source, files: &Files, output: &mut impl Write) -> Result<(), String> {
+/// Returns the number of chunks that the backup lacks.
+fn write(from: &Source, files: &Files, output: &mut impl Write) -> Result<usize, String> {
     match from {
         Source::Node(address) => {
             let named = |error| format!("{address}: {error}");

@@ -10,6 +10,7 @@ use rejoin_net::Hub;
 
 use crate::cli::output::line;
 use crate::raft::offline;
+use crate::storage::chunks::{self, ChunkFiles};
 use crate::storage::{damage, files, strong};
 
 /// Look for damage in the data directory of a node
@@ -50,7 +51,9 @@ pub(super) fn run(Check { data }: &Check) -> Result<ExitCode, String> {
     if !is_intact {
         line("`rejoin salvage --help` explains what to do.");
     }
-    Ok(ExitCode::from(u8::from(!(check_strong(data) & check_documents(data) && is_intact))))
+    Ok(ExitCode::from(u8::from(
+        !(check_strong(data) & check_documents(data) && is_intact && check_chunks(data)),
+    )))
 }
 
 /// Reports on the strong keys, if there are any. Returns false if they are damaged.
@@ -62,6 +65,24 @@ fn check_strong(data: &Path) -> bool {
         Err(error) => line(&format!("{name:<43} DAMAGED: {error}")),
     }
     read.is_ok()
+}
+
+/// Reports on the chunks of objects, if there are any. Returns false if one is damaged or missing.
+fn check_chunks(data: &Path) -> bool {
+    let name = chunks::DIRECTORY;
+    match data.join(name).exists().then(|| ChunkFiles::new(data).check()) {
+        None => return true,
+        Some(Ok((count, damaged))) if damaged.is_empty() => {
+            line(&format!("{name:<24} {count:>9} chunks   intact"));
+            return true;
+        }
+        Some(Ok((_, damaged))) => {
+            damaged.iter().for_each(|(file, error)| line(&format!("{} DAMAGED: {error}", file.display())));
+            line("Delete these files, and start the node. It fetches missing chunks from the other nodes.");
+        }
+        Some(Err(error)) => line(&format!("{name:<43} DAMAGED: {error}")),
+    }
+    false
 }
 
 /// Reports on the documents of the hub, if there are any. Returns false if they are damaged.

@@ -62,12 +62,17 @@ pub(super) fn run(Restore { file, data, shards, alone }: &Restore) -> Result<Exi
         return Err(format!("{} is not empty: use a new directory", data.display()));
     }
     crate::storage::private::directory(data);
-    let (keys, has_members) =
+    let backup::Restored { keys, missing_chunks, has_members } =
         backup::restore(input, data, *shards, *alone).map_err(|error| named(error.to_string()))?;
     let has_documents = data.join(crate::storage::files::DOCUMENTS).exists();
     let has_strong = data.join(crate::storage::strong::DIRECTORY).exists();
     let data = data.display();
     line(&format!("{data}: {keys} keys. Start the node with `rejoin serve --data {data}`"));
+    if missing_chunks > 0 {
+        line(&format!(
+            "The backup lacks {missing_chunks} chunks. Their objects cannot be read until a node with them connects."
+        ));
+    }
     if has_strong {
         line(
             "The strong keys were restored too. The node founds a new group with them once all members run.",

@@ -13,6 +13,7 @@ use crate::api::http::status::{EngineStatus, HubStatus, NodeStatus};
 use crate::cli::output::{bytes, json_line, line};
 use crate::cli::seconds;
 use crate::config::Address;
+use crate::objects::ObjectStatus;
 use crate::raft::{MAX_VOTERS, StrongStatus};
 
 /// The entries of the strong keyspace by which nodes may differ, since they are asked at different moments.
@@ -28,7 +29,8 @@ const MAX_STRONG_LAG: u64 = 64;
 /// answers and has all of its writes. Members with an engine that answers need no connection with
 /// each other.
 ///
-/// Documents are compared among the nodes that have a hub. A strong keyspace is in order if all members
+/// A node that lacks chunks of objects is not in order. Documents are compared among the nodes that have a hub.
+/// A strong keyspace is in order if all members
 /// belong to its group, and hear its leader.
 ///
 /// Exit status: 0 if all nodes answer and have the same data, 1 if not, 2 if the command was wrong.
@@ -90,11 +92,15 @@ impl NodeStatus {
                 format!("cannot use the engine: {problem}")
             }
             (.., Some(EngineStatus { unpublished: 1.., .. })) => "has writes that the engine lacks".into(),
-            _ => match self.hub {
-                Some(HubStatus { behind: true, .. }) => {
+            _ => match (&self.hub, self.objects) {
+                (_, Some(ObjectStatus { missing: missing @ 1.., .. })) => {
+                    format!("lacks {missing} chunks of objects")
+                }
+                (_, Some(ObjectStatus { is_counting: true, .. })) => "has not counted its chunks yet".into(),
+                (Some(HubStatus { behind: true, .. }), _) => {
                     "has not compared its documents with the engine yet".into()
                 }
-                Some(HubStatus { unpublished: 1.., .. }) => "has documents that the engine lacks".into(),
+                (Some(HubStatus { unpublished: 1.., .. }), _) => "has documents that the engine lacks".into(),
                 _ => return None,
             },
         })
@@ -256,11 +262,13 @@ fn apart(found: &Found) -> Option<(&str, &str)> {
     })
 }
 
-/// Returns sentences about transfers, engines, hubs, open breakers and retired nodes.
+/// Returns sentences about transfers, engines, hubs, objects, open breakers and retired nodes.
 fn notes(found: &Found) -> BTreeSet<String> {
     let mut notes = BTreeSet::new();
     for (node, report) in found {
-        let Ok(NodeStatus { engine, hub, strong, peers, former, transfers, is_merging, .. }) = report else {
+        let Ok(NodeStatus { engine, hub, strong, objects, peers, former, transfers, is_merging, .. }) =
+            report
+        else {
             continue;
         };
         for transfer in transfers.iter().filter(|transfer| transfer.is_incoming) {
@@ -280,6 +288,14 @@ fn notes(found: &Found) -> BTreeSet<String> {
             if *splits > 0 {
                 notes.insert(format!("{node} has documents that differ at equal versions: see its log."));
             }
+        }
+        if let Some(ObjectStatus { count, chunks, bytes: size, missing, .. }) =
+            objects.filter(|it| it.count + it.chunks > 0)
+        {
+            notes.insert(format!(
+                "{node} has {count} objects: {chunks} chunks, {}, {missing} missing.",
+                bytes(size)
+            ));
         }
         match strong {
             Some(StrongStatus { role, keys, voters, learners, .. }) if role == "leader" => {

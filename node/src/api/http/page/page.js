@@ -98,7 +98,9 @@ function showHeads() {
     say(head.label, short(node.name));
     head.leader.hidden = !node.strong?.is_leader;
     const receiving = node.received == null ? "" : `, receiving ${node.received} %`;
-    say(head.count, node.is_up ? `${node.count} ${node.count === 1 ? "key" : "keys"}${receiving}` : stopped.includes(node.name) ? "stopped" : "no answer");
+    const { count: objects, missing } = node.objects ?? {};
+    const files = (objects ? `, ${objects} ${objects === 1 ? "object" : "objects"}` : "") + (missing ? `, lacks ${missing} ${missing === 1 ? "chunk" : "chunks"}` : "");
+    say(head.count, node.is_up ? `${node.count} ${node.count === 1 ? "key" : "keys"}${files}${receiving}` : stopped.includes(node.name) ? "stopped" : "no answer");
     head.power.hidden = !seen.demo;
     head.power.dataset.act = stopped.includes(node.name) ? "start" : "stop";
     say(head.power, stopped.includes(node.name) ? "Start" : "Stop");

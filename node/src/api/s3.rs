@@ -1,0 +1,128 @@
+//! Amazon's S3 protocol. The crate `s3s` checks signatures, and parses requests and XML.
+//!
+//! ```text
+//! guard      the requests that are refused
+//! limits     the memory and the time that a body may take
+//! service    the way of a request to the data, and the form of errors
+//! checksum   the checksums of contents and of multipart uploads
+//! headers    the headers that are stored with an object, and conditions
+//! body       receiving and copying contents
+//! buckets    the operations on buckets
+//! objects    those on objects
+//! uploads    those on multipart uploads
+//! lists      lists of objects, versions and uploads
+//! ```
+
+mod body;
+mod buckets;
+mod checksum;
+mod guard;
+mod headers;
+mod limits;
+mod lists;
+mod objects;
+mod service;
+mod uploads;
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Extension, Request, State};
+use axum::http::StatusCode;
+use axum::http::header::CONNECTION;
+use axum::response::{IntoResponse, Response};
+use s3s::auth::SimpleAuth;
+use s3s::config::{S3Config, StaticConfigProvider};
+use s3s::service::{S3Service, S3ServiceBuilder};
+use s3s::{S3, S3Request, dto};
+
+use self::guard::Access;
+use self::limits::{Budget, Intake, MAX_BUFFERED_BYTES};
+use self::service::{Answer, Service};
+use crate::config::Serve;
+use crate::db::handle::Handle;
+use crate::objects::Objects;
+use crate::peers::strangers::Visitor;
+
+/// Returns the routes of the port, for clients with an access key and its secret.
+pub(crate) fn routes(
+    handle: Handle,
+    objects: Objects,
+    options: &Serve,
+    [key, secret]: [String; 2],
+) -> Router {
+    let mut builder = S3ServiceBuilder::new(Service { handle, objects, level: options.s3_consistency });
+    let mut config = S3Config::default();
+    config.xml_max_body_size = MAX_BUFFERED_BYTES;
+    builder.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config))));
+    builder.set_auth(SimpleAuth::from_single(key, secret));
+    builder.set_access(Access { budgets: [(); 2].map(|()| Budget::new(options.memory)) });
+    Router::new().fallback(answer).with_state(builder.build())
+}
+
+async fn answer(
+    State(service): State<S3Service>,
+    Extension(visitor): Extension<Visitor>,
+    request: Request,
+) -> Response {
+    let ((mut head, body), intake) = (request.into_parts(), Arc::<Intake>::default());
+    let answer = match guard::admit(&mut head) {
+        Ok(()) => {
+            head.extensions.insert(intake.clone());
+            let body = intake.clone().limit(&head, body);
+            let answer = service.call(Request::from_parts(head, body)).await.ok();
+            intake.take_refusal().map_or(Ok(answer), Err)
+        }
+        Err(refusal) => Err(refusal),
+    };
+    let answer = answer.unwrap_or_else(|refusal| refusal.to_http_response().ok());
+    let Some(answer) = answer else { return StatusCode::INTERNAL_SERVER_ERROR.into_response() };
+    // `s3s` takes this status for an error, and adds a body.
+    let has_body = answer.status() != StatusCode::NOT_MODIFIED;
+    let mut answer = answer.map(|body| if has_body { Body::new(body) } else { Body::empty() });
+    // Otherwise the timeout for strangers could cut off a later request.
+    if !visitor.is_authenticated() {
+        answer.headers_mut().insert(CONNECTION, "close".try_into().expect("this is a valid header"));
+    }
+    answer
+}
+
+/// Lists the operations. `s3s` answers all others with 501.
+macro_rules! operations {
+    ($($name:ident: $input:ident -> $output:ident = $function:path,)*) => {
+        #[async_trait]
+        impl S3 for Service {
+            $(async fn $name(&self, request: S3Request<dto::$input>) -> Answer<dto::$output> {
+                $function(self, request).await
+            })*
+        }
+    };
+}
+
+operations! {
+    create_bucket: CreateBucketInput -> CreateBucketOutput = buckets::create,
+    head_bucket: HeadBucketInput -> HeadBucketOutput = buckets::head,
+    delete_bucket: DeleteBucketInput -> DeleteBucketOutput = buckets::delete,
+    list_buckets: ListBucketsInput -> ListBucketsOutput = buckets::list,
+    get_bucket_location: GetBucketLocationInput -> GetBucketLocationOutput = buckets::location,
+    get_bucket_versioning: GetBucketVersioningInput -> GetBucketVersioningOutput = buckets::versioning,
+    put_object: PutObjectInput -> PutObjectOutput = objects::put,
+    get_object: GetObjectInput -> GetObjectOutput = objects::get,
+    head_object: HeadObjectInput -> HeadObjectOutput = objects::head,
+    copy_object: CopyObjectInput -> CopyObjectOutput = objects::copy,
+    delete_object: DeleteObjectInput -> DeleteObjectOutput = objects::delete,
+    delete_objects: DeleteObjectsInput -> DeleteObjectsOutput = objects::delete_several,
+    get_object_tagging: GetObjectTaggingInput -> GetObjectTaggingOutput = objects::tags,
+    list_objects: ListObjectsInput -> ListObjectsOutput = lists::objects,
+    list_objects_v2: ListObjectsV2Input -> ListObjectsV2Output = lists::objects_v2,
+    list_object_versions: ListObjectVersionsInput -> ListObjectVersionsOutput = lists::versions,
+    list_multipart_uploads: ListMultipartUploadsInput -> ListMultipartUploadsOutput = lists::uploads,
+    create_multipart_upload: CreateMultipartUploadInput -> CreateMultipartUploadOutput = uploads::create,
+    upload_part: UploadPartInput -> UploadPartOutput = uploads::put_part,
+    upload_part_copy: UploadPartCopyInput -> UploadPartCopyOutput = uploads::copy_part,
+    complete_multipart_upload: CompleteMultipartUploadInput -> CompleteMultipartUploadOutput = uploads::complete,
+    abort_multipart_upload: AbortMultipartUploadInput -> AbortMultipartUploadOutput = uploads::abort,
+    list_parts: ListPartsInput -> ListPartsOutput = uploads::list_parts,
+}

@@ -1,0 +1,103 @@
+//! The operations on buckets.
+
+use s3s::dto::{
+    Bucket, CreateBucketInput, CreateBucketOutput, DeleteBucketInput, DeleteBucketOutput,
+    GetBucketLocationInput, GetBucketLocationOutput, GetBucketVersioningInput, GetBucketVersioningOutput,
+    HeadBucketInput, HeadBucketOutput, ListBucketsInput, ListBucketsOutput,
+};
+use s3s::{S3Request, S3Response, s3_error};
+
+use super::service::{Answer, Effect, Service, owner, timestamp};
+use crate::keyspace::Keyspace;
+use crate::keyspace::objects::Path;
+
+/// The maximum number of buckets that a node creates. A list visits all of them.
+const MAX_BUCKETS: usize = 10_000;
+const MAX_LOCATION_BYTES: usize = 64;
+
+/// Creates a bucket. As in Amazon's first region, it is no error if it exists. The marker has the name of its
+/// region, which has no effect.
+pub(super) async fn create(
+    service: &Service,
+    request: S3Request<CreateBucketInput>,
+) -> Answer<CreateBucketOutput> {
+    let CreateBucketInput { bucket, create_bucket_configuration: configuration, .. } = request.input;
+    let region = configuration.and_then(|it| it.location_constraint).map(|it| it.as_str().to_owned());
+    let (path, region) = (Path::bucket(&bucket), region.unwrap_or_default());
+    if region.len() > MAX_LOCATION_BYTES {
+        return Err(s3_error!(InvalidLocationConstraint));
+    }
+    let create = move |keys: &mut Keyspace| {
+        if keys.versions(&path).is_empty() {
+            if keys.bucket_count() >= MAX_BUCKETS {
+                return Err(s3_error!(TooManyBuckets));
+            }
+            keys.put_manifest(&path, &region.as_bytes().into());
+        }
+        Ok(())
+    };
+    service.run(Effect::Add(MAX_LOCATION_BYTES), create).await?;
+    Ok(S3Response::new(CreateBucketOutput { location: Some(format!("/{bucket}")) }))
+}
+
+pub(super) async fn head(service: &Service, request: S3Request<HeadBucketInput>) -> Answer<HeadBucketOutput> {
+    service.expect_bucket(&request.input.bucket).await?;
+    Ok(S3Response::new(HeadBucketOutput::default()))
+}
+
+pub(super) async fn delete(
+    service: &Service,
+    request: S3Request<DeleteBucketInput>,
+) -> Answer<DeleteBucketOutput> {
+    let delete = |keys: &mut Keyspace, bucket: &str| {
+        if keys.has_objects_in(bucket) {
+            return Err(s3_error!(BucketNotEmpty, "the bucket has objects"));
+        }
+        keys.remove_bucket(bucket);
+        Ok(DeleteBucketOutput {})
+    };
+    service.in_bucket(&request.input.bucket, Effect::Remove, delete).await.map(S3Response::new)
+}
+
+pub(super) async fn list(
+    service: &Service,
+    request: S3Request<ListBucketsInput>,
+) -> Answer<ListBucketsOutput> {
+    let ListBucketsInput { continuation_token: after, max_buckets: max, prefix, .. } = request.input;
+    let max = max.map_or(Ok(usize::MAX), usize::try_from).ok().filter(|max| *max > 0);
+    let max = max.ok_or_else(|| s3_error!(InvalidArgument, "max-buckets is at least 1"))?;
+    let all = service.run(Effect::Read, |keys| Ok(keys.buckets())).await?;
+    let mut rest = all.into_iter().filter(|(name, _)| {
+        Some(name) > after.as_ref() && name.starts_with(prefix.as_deref().unwrap_or_default())
+    });
+    let bucket =
+        |(name, time)| Bucket { name: Some(name), creation_date: Some(timestamp(time)), ..Bucket::default() };
+    let buckets: Vec<Bucket> = rest.by_ref().take(max).map(bucket).collect();
+    let continuation_token = rest.next().and_then(|_| buckets.last()?.name.clone());
+    Ok(S3Response::new(ListBucketsOutput {
+        buckets: Some(buckets),
+        continuation_token,
+        owner: Some(owner()),
+        prefix,
+    }))
+}
+
+pub(super) async fn location(
+    service: &Service,
+    request: S3Request<GetBucketLocationInput>,
+) -> Answer<GetBucketLocationOutput> {
+    let read = |keys: &mut Keyspace, bucket: &str| Ok(keys.versions(&Path::bucket(bucket)));
+    let markers = service.in_bucket(&request.input.bucket, Effect::Read, read).await?;
+    let region = markers.first().map(|marker| String::from_utf8_lossy(&marker.bytes).into_owned());
+    let location_constraint = region.filter(|region| !region.is_empty()).map(Into::into);
+    Ok(S3Response::new(GetBucketLocationOutput { location_constraint }))
+}
+
+/// Reports that versioning was never enabled: a put replaces all versions that it has seen.
+pub(super) async fn versioning(
+    service: &Service,
+    request: S3Request<GetBucketVersioningInput>,
+) -> Answer<GetBucketVersioningOutput> {
+    service.expect_bucket(&request.input.bucket).await?;
+    Ok(S3Response::new(GetBucketVersioningOutput::default()))
+}

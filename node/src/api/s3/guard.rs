@@ -1,0 +1,224 @@
+//! The checks of a request before `s3s` reads it, and after `s3s` has checked its signature.
+//!
+//! `s3s` 0.14 accepts `x-amz-*` headers that are not signed, and signatures of version 2 at any age. It takes a
+//! request for an operation that it does not know for a plain `PUT` or `DELETE`, and buffers forms of any size.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use axum::extract::Query;
+use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, IF_MATCH, IF_NONE_MATCH};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
+use s3s::access::{S3Access, S3AccessContext};
+use s3s::{S3Result, s3_error};
+
+use super::headers::{is_aws_chunked, length};
+use super::limits::{Budget, MAX_BUFFERED_BYTES};
+use crate::objects::content::WRITER_BYTES;
+use crate::peers::strangers::Visitor;
+
+/// The longest life of a presigned URL, as with Amazon.
+const MAX_EXPIRES_SECONDS: u64 = 7 * 24 * 3_600;
+
+/// The `x-amz-*` headers that are honoured, or that ask for nothing. Any other one is refused, so no client
+/// relies on an encryption, a lock or a tag that it did not get.
+const HEADERS: &str = "api-version bypass-governance-retention checksum-algorithm checksum-crc32 checksum-crc32c \
+    checksum-crc64nvme checksum-mode checksum-sha1 checksum-sha256 checksum-type content-sha256 copy-source \
+    copy-source-if-match copy-source-if-modified-since copy-source-if-none-match copy-source-if-unmodified-since \
+    copy-source-range date decoded-content-length metadata-directive mp-object-size optional-object-attributes \
+    request-payer sdk-checksum-algorithm security-token tagging-directive te trailer user-agent";
+/// Those that are accepted with one value.
+const DEFAULTS: [(&str, &str); 4] = [
+    ("acl", "private"),
+    ("bucket-object-lock-enabled", "false"),
+    ("object-ownership", "BucketOwnerEnforced"),
+    ("storage-class", "STANDARD"),
+];
+/// The parameters of a presigned URL that stand for no header.
+const SIGNATURE: &str = "algorithm content-sha256 credential date expires signature signedheaders";
+/// The other headers that the SDK v2 for JavaScript moves into a presigned URL.
+const MOVED: &str = "cache-control content-md5 content-type";
+
+/// Returns the query parameters of an operation; `None` if it is not implemented.
+fn parameters_of(operation: &str) -> Option<&'static str> {
+    Some(match operation {
+        "CreateBucket" | "HeadBucket" | "DeleteBucket" | "PutObject" | "CopyObject" => "",
+        "ListBuckets" => "bucket-region continuation-token max-buckets prefix",
+        "GetBucketLocation" => "location",
+        "GetBucketVersioning" => "versioning",
+        "GetObject" | "HeadObject" => {
+            "partNumber versionId response-cache-control response-content-disposition response-content-encoding \
+             response-content-language response-content-type response-expires"
+        }
+        "DeleteObject" => "versionId",
+        "DeleteObjects" => "delete",
+        "GetObjectTagging" => "tagging versionId",
+        "ListObjects" => "delimiter encoding-type marker max-keys prefix",
+        "ListObjectsV2" => {
+            "continuation-token delimiter encoding-type fetch-owner list-type max-keys prefix start-after"
+        }
+        "ListObjectVersions" => {
+            "delimiter encoding-type key-marker max-keys prefix version-id-marker versions"
+        }
+        "ListMultipartUploads" => {
+            "delimiter encoding-type key-marker max-uploads prefix upload-id-marker uploads"
+        }
+        "CreateMultipartUpload" => "uploads",
+        "UploadPart" | "UploadPartCopy" => "partNumber uploadId",
+        "CompleteMultipartUpload" | "AbortMultipartUpload" => "uploadId",
+        "ListParts" => "max-parts part-number-marker uploadId",
+        _ => return None,
+    })
+}
+
+/// Returns the query parameters of a request, decoded as `s3s` does it.
+pub(super) fn parameters(uri: &Uri) -> Vec<(String, String)> {
+    Query::try_from_uri(uri).map(|Query(all)| all).unwrap_or_default()
+}
+
+/// Refuses a request, or prepares it for `s3s`.
+pub(super) fn admit(head: &mut Parts) -> S3Result {
+    let parameters = parameters(&head.uri);
+    check_signed(&head.headers, &parameters)?;
+    move_to_headers(&parameters, &mut head.headers)?;
+    if head.uri.path().contains("%00") {
+        return Err(s3_error!(InvalidURI, "a key cannot contain the byte 0"));
+    }
+    check_supported(&head.method, &head.headers)
+}
+
+/// Fails unless the signature has version 4, and covers all headers that change the meaning of the request.
+fn check_signed(headers: &HeaderMap, parameters: &[(String, String)]) -> S3Result {
+    let parameter = |name: &str| parameters.iter().find(|(key, _)| key == name).map(|(_, value)| &**value);
+    let header = headers.get(AUTHORIZATION).map(|value| value.to_str().unwrap_or_default());
+    if parameter("Signature").is_some() || header.is_some_and(|header| !header.starts_with("AWS4-")) {
+        return Err(s3_error!(
+            InvalidRequest,
+            "The authorization mechanism you have provided is not supported. Please use AWS4-HMAC-SHA256. \
+             boto3 needs Config(signature_version=s3v4), and the SDK v2 for JavaScript signatureVersion: v4."
+        ));
+    }
+    let signed = match header.map(|header| header.split("SignedHeaders=").collect::<Vec<_>>()).as_deref() {
+        _ if parameter("X-Amz-Signature").is_some() => parameter("X-Amz-SignedHeaders"),
+        Some([_, rest]) => rest.split(',').next(),
+        _ => None,
+    };
+    let signed = signed.ok_or_else(|| s3_error!(AccessDenied, "the request has no signature"))?;
+    let (listed, signed) = (signed.split(';').count(), signed.split(';').collect::<BTreeSet<_>>());
+    // Before it compares the signature, `s3s` copies a header for each time that it is listed, and reads the body
+    // of a request for STS.
+    if signed.len() < listed || header.is_some_and(|header| header.contains("/sts/")) {
+        return Err(s3_error!(AccessDenied, "the signature lists a header twice, or is not one for S3"));
+    }
+    if parameter("X-Amz-Expires").and_then(|seconds| seconds.parse().ok()) > Some(MAX_EXPIRES_SECONDS) {
+        return Err(s3_error!(InvalidArgument, "a presigned URL is valid for at most 7 days"));
+    }
+    // The hash of the body can only make a request fail.
+    let must_be_signed =
+        |name: &str| name == "host" || name.starts_with("x-amz-") && name != "x-amz-content-sha256";
+    for (name, value) in headers.iter().filter(|(name, _)| must_be_signed(name.as_str())) {
+        // `s3s` leaves a value that is not UTF-8 out of the signature.
+        if !signed.contains(name.as_str()) || str::from_utf8(value.as_bytes()).is_err() {
+            return Err(s3_error!(AccessDenied, "the header {name} is not signed, or is not UTF-8"));
+        }
+    }
+    Ok(())
+}
+
+/// Turns parameters of a presigned URL into the headers that they stand for. The signature covers
+/// all parameters, and only the headers that it lists, so it stays valid.
+fn move_to_headers(parameters: &[(String, String)], headers: &mut HeaderMap) -> S3Result {
+    for (name, value) in parameters {
+        let name = name.to_ascii_lowercase();
+        let is_header =
+            name.strip_prefix("x-amz-").map_or(lists(MOVED, &name), |name| !lists(SIGNATURE, name));
+        // The SDK for JavaScript signs the checksum of an empty body when it has not seen the real one.
+        let is_placeholder = name == "x-amz-checksum-crc32" && value == "AAAAAA==";
+        if is_header && !is_placeholder {
+            let invalid = || s3_error!(InvalidArgument, "a parameter is not a valid header");
+            let (name, value) =
+                HeaderName::try_from(name).ok().zip(HeaderValue::try_from(value).ok()).ok_or_else(invalid)?;
+            headers.try_insert(name, value).map_err(|_| invalid())?;
+        }
+    }
+    Ok(())
+}
+
+fn check_supported(method: &Method, headers: &HeaderMap) -> S3Result {
+    for (name, value) in headers {
+        let Some(short) = name.as_str().strip_prefix("x-amz-") else { continue };
+        let is_default = |(name, default): &(&str, &str)| {
+            *name == short && value.as_bytes().eq_ignore_ascii_case(default.as_bytes())
+        };
+        if !(value.is_empty()
+            || short.starts_with("meta-")
+            || lists(HEADERS, short)
+            || DEFAULTS.iter().any(is_default))
+        {
+            return Err(s3_error!(NotImplemented, "this store does not implement {name} with this value"));
+        }
+        // `s3s` panics when it decodes this as a word of RFC 2047.
+        if value.as_bytes().split(u8::is_ascii_whitespace).any(|word| word == b"=?=") {
+            return Err(s3_error!(InvalidArgument, "{name} has a malformed encoded word"));
+        }
+    }
+    if !method.is_safe() && (headers.contains_key(IF_MATCH) || headers.contains_key(IF_NONE_MATCH)) {
+        return Err(s3_error!(
+            NotImplemented,
+            "conditional writes are refused: another node could accept the same one. For a lock, use a strong key"
+        ));
+    }
+    let is_form = |kind: &str| kind.to_ascii_lowercase().contains("multipart/form-data");
+    let kinds = headers.get_all(CONTENT_TYPE);
+    if method == Method::POST && kinds.iter().any(|kind| is_form(&String::from_utf8_lossy(kind.as_bytes()))) {
+        return Err(s3_error!(NotImplemented, "uploads by a form are not implemented: use a presigned PUT"));
+    }
+    Ok(())
+}
+
+fn lists(words: &str, word: &str) -> bool {
+    words.split(' ').any(|listed| listed == word)
+}
+
+pub(super) struct Access {
+    /// The memory for the bodies of signed requests, and that for presigned URLs. Those are in the hands of the
+    /// application's users, who must not hold up the application itself.
+    pub(super) budgets: [Budget; 2],
+}
+
+#[async_trait]
+impl S3Access for Access {
+    async fn check(&self, context: &mut S3AccessContext<'_>) -> S3Result {
+        context.credentials().ok_or_else(|| s3_error!(AccessDenied, "the request has no signature"))?;
+        context.extensions_mut().get::<Visitor>().into_iter().for_each(Visitor::authenticate);
+        let (headers, operation, parameters) =
+            (context.headers(), context.s3_op().name(), parameters(context.uri()));
+        let known = parameters_of(operation)
+            .ok_or_else(|| s3_error!(NotImplemented, "this store does not implement {operation}"))?;
+        for (name, _) in &parameters {
+            // Names with `x-` are headers, or only for logs.
+            let lowercase = name.to_ascii_lowercase();
+            if !(lists(known, name) || lowercase.starts_with("x-") || lists(MOVED, &lowercase)) {
+                return Err(s3_error!(
+                    NotImplemented,
+                    "this store does not implement the parameter {name:.40} here"
+                ));
+            }
+        }
+
+        let bytes = match (operation, length(headers)) {
+            ("CopyObject" | "UploadPartCopy", _) => WRITER_BYTES,
+            ("PutObject" | "UploadPart", Some(len)) if !is_aws_chunked(headers) => {
+                len.min(WRITER_BYTES as u64) as usize
+            }
+            (_, Some(len)) => len.min((WRITER_BYTES + MAX_BUFFERED_BYTES) as u64) as usize,
+            (_, None) => MAX_BUFFERED_BYTES * usize::from(headers.contains_key("transfer-encoding")),
+        };
+        let is_presigned = parameters.iter().any(|(name, _)| name == "X-Amz-Signature");
+        let lease = self.budgets[usize::from(is_presigned)].lease(bytes).await?;
+        context.extensions_mut().insert(Arc::new(lease));
+        Ok(())
+    }
+}

@@ -1,0 +1,168 @@
+//! The bounds on the bodies of requests. `s3s` buffers an XML body, and each chunk of an `aws-chunked` one, whatever
+//! its size.
+
+use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use axum::body::{Body, BodyDataStream, Bytes, HttpBody};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, Method};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use futures_util::{StreamExt, stream};
+use s3s::crypto::{Checksum, Md5};
+use s3s::{S3Error, S3Result, s3_error};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::checksum::{self, ALGORITHMS};
+use super::headers::{length, text};
+
+/// The largest XML body, and the largest chunk of an `aws-chunked` one.
+pub(super) const MAX_BUFFERED_BYTES: usize = 16 << 20;
+/// The maximum number of tags in an XML body, enough for 10,000 parts. An empty element takes 50 times its size.
+const MAX_TAGS: usize = 100_000;
+/// The size below which a frame is copied. Otherwise it would keep a whole buffer of the connection in memory.
+const MIN_SHARED_BYTES: usize = 32 << 10;
+/// The bounds of a [`Budget`], and the size of the bodies that need none.
+const BUDGET_BYTES: [u64; 2] = [64 << 20, 256 << 20];
+const FREE_BYTES: usize = 64 << 10;
+/// The longest wait for a lease, and for the next [`MIN_PROGRESS_BYTES`] of a body.
+const TIMEOUT: Duration = Duration::from_secs(30);
+const MIN_PROGRESS_BYTES: usize = 16 << 10;
+
+/// The memory for the bodies of running requests.
+pub(super) struct Budget(Arc<Semaphore>);
+
+impl Budget {
+    /// Takes a sixteenth of the node's limit.
+    pub(super) fn new(memory: Option<u64>) -> Self {
+        let bytes = (memory.unwrap_or(u64::MAX) / 16).clamp(BUDGET_BYTES[0], BUDGET_BYTES[1]);
+        Budget(Arc::new(Semaphore::new(bytes as usize)))
+    }
+
+    pub(super) async fn lease(&self, bytes: usize) -> S3Result<Option<OwnedSemaphorePermit>> {
+        if bytes <= FREE_BYTES {
+            return Ok(None);
+        }
+        let permit = timeout(TIMEOUT, self.0.clone().acquire_many_owned(bytes as u32)).await;
+        permit.map(Result::ok).map_err(|_| s3_error!(SlowDown, "too many uploads are running"))
+    }
+}
+
+/// The state of the body of a request.
+#[derive(Default)]
+pub(super) struct Intake {
+    /// The bytes that `s3s` has read, and has not passed on.
+    buffered: AtomicUsize,
+    /// The reason why the body was cut off. `s3s` would report an internal error.
+    refusal: Mutex<Option<S3Error>>,
+}
+
+impl Intake {
+    /// Records that `s3s` has passed bytes on. It reads no more until it has passed on all of a chunk.
+    pub(super) fn drain(&self) {
+        self.buffered.store(0, Relaxed);
+    }
+
+    pub(super) fn take_refusal(&self) -> Option<S3Error> {
+        self.refusal.lock().ok()?.take()
+    }
+
+    /// Returns a body that fails if it breaks a limit.
+    pub(super) fn limit(self: Arc<Self>, head: &Parts, body: Body) -> s3s::Body {
+        if body.is_end_stream() {
+            return s3s::Body::empty();
+        }
+        // With an upload, `x-amz-checksum-*` is that of the object.
+        let is_deletion = head.uri.query().is_some_and(|query| !query.contains("uploadId="));
+        let xml = (head.method == Method::POST).then(|| (head.headers.clone(), is_deletion));
+        // The lease of the request is for the length that it names. The last frame may reach beyond its chunk.
+        let len = length(&head.headers).unwrap_or(u64::MAX).min(MAX_BUFFERED_BYTES as u64) as usize;
+        let max_buffered = len + len / 8 + (1 << 20);
+        let frames = Frames {
+            inner: body.into_data_stream(),
+            intake: self,
+            max_buffered,
+            deadline: None,
+            progress: 0,
+            xml,
+        };
+        s3s::Body::http_body_unsync(Body::from_stream(stream::try_unfold(frames, async |mut frames| {
+            match frames.next().await {
+                Ok(bytes) => Ok(bytes.map(|bytes| (bytes, frames))),
+                Err(refusal) => {
+                    _ = frames.intake.refusal.lock().map(|mut slot| *slot = Some(refusal));
+                    Err(io::Error::other("the body was refused"))
+                }
+            }
+        })))
+    }
+}
+
+struct Frames {
+    inner: BodyDataStream,
+    intake: Arc<Intake>,
+    max_buffered: usize,
+    /// The end of the present wait for progress, and the bytes since its beginning.
+    deadline: Option<Instant>,
+    progress: usize,
+    /// For an XML body, the headers of its request, and whether their checksum is the body's.
+    xml: Option<(HeaderMap, bool)>,
+}
+
+impl Frames {
+    /// Returns the next bytes. An XML body comes in one piece, after it was checked.
+    async fn next(&mut self) -> S3Result<Option<Bytes>> {
+        let Some((headers, has_checksum)) = self.xml.take() else { return self.next_frame().await };
+        let mut xml = Vec::new();
+        while let Some(bytes) = self.next_frame().await? {
+            xml.extend_from_slice(&bytes);
+        }
+        check_xml(&xml, &headers, has_checksum).map(|()| Some(xml.into()))
+    }
+
+    async fn next_frame(&mut self) -> S3Result<Option<Bytes>> {
+        let deadline = *self.deadline.get_or_insert_with(|| Instant::now() + TIMEOUT);
+        let next = timeout_at(deadline, self.inner.next()).await;
+        let Some(bytes) = next.map_err(|_| s3_error!(RequestTimeout, "the body arrives too slowly"))? else {
+            return Ok(None);
+        };
+        let bytes =
+            bytes.map_err(|_| s3_error!(IncompleteBody, "the connection has failed within the body"))?;
+        // Each frame takes memory of its own.
+        if self.intake.buffered.fetch_add(bytes.len() + 64, Relaxed) > self.max_buffered {
+            return Err(s3_error!(
+                EntityTooLarge,
+                "an XML body, and a chunk of an aws-chunked one, has at most 16 MiB"
+            ));
+        }
+        self.progress += bytes.len();
+        if self.progress >= MIN_PROGRESS_BYTES {
+            (self.deadline, self.progress) = (None, 0);
+        }
+        Ok(Some(if bytes.len() < MIN_SHARED_BYTES { Bytes::copy_from_slice(&bytes) } else { bytes }))
+    }
+}
+
+fn check_xml(xml: &[u8], headers: &HeaderMap, has_checksum: bool) -> S3Result {
+    // `s3s` drops the text of a CDATA section, and would delete another key.
+    if xml.split(|byte| *byte == b'<').count() > MAX_TAGS || xml.windows(3).any(|start| start == b"<![") {
+        return Err(s3_error!(MalformedXML, "the XML has too many elements, or a CDATA section"));
+    }
+    // The signature may cover these headers, and not the body.
+    let is_right = |algorithm| {
+        text(headers, &format!("x-amz-checksum-{algorithm}")).is_none_or(|sent| {
+            let mut hasher = checksum::hasher(Some(algorithm));
+            hasher.update(xml);
+            checksum::finish(hasher).is_some_and(|(_, value)| value == sent)
+        })
+    };
+    let has_md5 = headers.get("content-md5").is_none_or(|sent| *sent == STANDARD.encode(Md5::checksum(xml)));
+    if !has_md5 || has_checksum && !ALGORITHMS.into_iter().all(is_right) {
+        return Err(s3_error!(BadDigest, "the body does not match its MD5 or its checksum"));
+    }
+    Ok(())
+}

@@ -1,0 +1,148 @@
+//! Streams contents to and from chunks.
+
+use std::collections::VecDeque;
+use std::io;
+use std::ops::Range;
+use std::time::Duration;
+
+use axum::body::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::{Stream, StreamExt, stream};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::{ChunkError, Hold, Objects};
+use crate::keyspace::objects::manifest::{CHUNK_BYTES, ChunkId, Content, Extent};
+use crate::storage::chunks::Buffer;
+
+/// The number of chunks that an upload writes while it receives the next one.
+const WRITES: usize = 2;
+/// The memory that it takes.
+pub(crate) const WRITER_BYTES: usize = (WRITES + 1) * CHUNK_BYTES;
+/// The longest time for which a read fetches missing chunks before it sends its first byte.
+const MAX_PREFETCH: Duration = Duration::from_secs(5);
+/// The maximum number of chunks that downloads have in memory, the longest time for each, and the size in which
+/// they are passed on.
+pub(super) const MAX_READINGS: usize = 64;
+const MAX_READING: Duration = Duration::from_millis(250);
+const PIECE_BYTES: usize = 64 << 10;
+
+/// Splits a content into chunks, and stores them. If it is dropped, they are garbage.
+pub(crate) struct Writer {
+    objects: Objects,
+    /// The bytes that are still to arrive.
+    expected: u64,
+    buffer: Buffer,
+    writes: VecDeque<BoxFuture<'static, io::Result<Hold>>>,
+    /// The chunks that are stored, and the lengths of all.
+    hold: Hold,
+    lengths: Vec<usize>,
+}
+
+impl Writer {
+    pub(crate) async fn write(&mut self, mut bytes: &[u8]) -> Result<(), ChunkError> {
+        while !bytes.is_empty() {
+            if self.buffer.is_empty() {
+                self.buffer = Buffer::with_capacity(self.expected.min(CHUNK_BYTES as u64) as usize);
+            }
+            let (next, rest) = bytes.split_at(bytes.len().min(CHUNK_BYTES - self.buffer.len()));
+            self.buffer.extend_from_slice(next);
+            (bytes, self.expected) = (rest, self.expected.saturating_sub(next.len() as u64));
+            if self.buffer.len() == CHUNK_BYTES {
+                self.await_writes(WRITES - 1).await?;
+                self.begin_write();
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the content once all its chunks are durable. One of at most `max_inline` bytes needs none.
+    pub(crate) async fn finish(mut self, max_inline: usize) -> Result<(Content, Hold), ChunkError> {
+        if self.lengths.is_empty() && self.buffer.len() <= max_inline {
+            return Ok((Content::Inline(self.buffer[..].into()), self.hold));
+        }
+        if !self.buffer.is_empty() {
+            self.begin_write();
+        }
+        self.await_writes(0).await?;
+        Ok((Content::chunked(self.hold.ids().iter().copied().zip(self.lengths)), self.hold))
+    }
+
+    fn begin_write(&mut self) {
+        let chunk = std::mem::take(&mut self.buffer);
+        self.lengths.push(chunk.len());
+        self.writes
+            .push_back(Box::pin(self.objects.blocking(move |all| all.store(ChunkId::of(&chunk), &chunk))));
+    }
+
+    async fn await_writes(&mut self, max_running: usize) -> io::Result<()> {
+        while self.writes.len() > max_running
+            && let Some(write) = self.writes.pop_front()
+        {
+            self.hold.append(write.await?);
+        }
+        Ok(())
+    }
+}
+
+impl Objects {
+    pub(crate) fn writer(&self, expected: u64) -> Writer {
+        let (buffer, writes, lengths) = Default::default();
+        Writer { objects: self.clone(), expected, buffer, writes, hold: self.hold(Vec::new()), lengths }
+    }
+
+    /// Begins to read a range within a content. The chunks stay even if the object is deleted meanwhile. An error
+    /// is the last item.
+    ///
+    /// It fetches missing chunks first, since a client understands an error better than a cut connection.
+    pub(crate) async fn reader(
+        &self,
+        content: &Content,
+        range: Range<u64>,
+    ) -> Result<impl Stream<Item = Result<Bytes, ChunkError>> + Unpin + use<>, ChunkError> {
+        let (sender, mut rest) = mpsc::channel(4);
+        if let Content::Inline(bytes) = content {
+            _ = sender.try_send(Ok(Bytes::from_owner(bytes.part(range.start as usize..range.end as usize))));
+        } else {
+            let extents = content.extents(range);
+            let hold = self.hold(extents.iter().map(|(id, _)| *id).collect());
+            // A full disk does not prevent a read.
+            if let Ok(Err(error @ ChunkError::Unavailable)) =
+                timeout(MAX_PREFETCH, self.fetch_all(&hold)).await
+            {
+                return Err(error);
+            }
+            let (objects, sender) = (self.clone(), sender.clone());
+            self.runtime.spawn(async move {
+                let _hold = hold;
+                for extent in extents {
+                    if let Err(error) = objects.send_extent(extent, &sender).await {
+                        return drop(sender.send(Err(error)).await);
+                    }
+                }
+            });
+        }
+        drop(sender);
+        let first = rest.recv().await.transpose()?;
+        Ok(stream::iter(first.map(Ok)).chain(stream::poll_fn(move |context| rest.poll_recv(context))))
+    }
+
+    /// Sends copies of the pieces of an extent. A slow client does not keep the whole chunk in memory: it is read
+    /// again when the client is ready for more.
+    async fn send_extent(
+        &self,
+        (id, mut range): Extent,
+        sender: &mpsc::Sender<Result<Bytes, ChunkError>>,
+    ) -> Result<(), ChunkError> {
+        while !range.is_empty() && sender.reserve().await.is_ok() {
+            let _reading = self.readings.acquire().await;
+            let (chunk, deadline) = (self.read(id).await?, Instant::now() + MAX_READING);
+            for piece in chunk.get(range.clone()).ok_or(ChunkError::Unavailable)?.chunks(PIECE_BYTES) {
+                let Ok(Ok(room)) = timeout_at(deadline, sender.reserve()).await else { break };
+                room.send(Ok(Bytes::copy_from_slice(piece)));
+                range.start += piece.len();
+            }
+        }
+        Ok(())
+    }
+}

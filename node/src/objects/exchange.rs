@@ -1,0 +1,346 @@
+//! The [calls](crate::peers::calls) between nodes about chunks. They have connections of their own, so a
+//! large object delays neither keys nor failure detection.
+//!
+//! ```text
+//! Get(id)            ->   the content, or nothing
+//! Stage(ids)         ->   one byte once these chunks are on the disk. They stay until the next line
+//! Confirm(version)   ->   one byte once the manifests of this version are on the disk
+//! Offer(address)          no reply: from now on, the other side calls
+//! ```
+//!
+//! A node with chunks keeps one offered connection open to each peer. So a peer that cannot connect to it, as
+//! through a NAT, still gets them.
+
+use std::collections::HashMap;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use rejoin::{Codec, Version};
+use serde::{Deserialize, Serialize};
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
+use tracing::warn;
+
+use super::chunks::lock;
+use super::{ChunkError, FETCHERS, Hold, Objects};
+use crate::cluster::TICK;
+use crate::config::Consistency;
+use crate::db::Db;
+use crate::db::request::{Operation, Request};
+use crate::keyspace::entry::Blob;
+use crate::keyspace::objects::manifest::{CHUNK_BYTES, ChunkId};
+use crate::peers::Peers;
+use crate::peers::calls::Connection;
+use crate::peers::strangers::Visitor;
+use crate::storage::chunks::Buffer;
+use crate::tls::Stream;
+
+/// The name of the protocol.
+pub(crate) const PROTOCOL: &str = "rejoin-chunks";
+
+/// The timeout for each frame, and for an idle connection. A call ends earlier if its peer stops answering.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
+/// The time for which a peer waits for a manifest that it is to confirm, in milliseconds.
+const MANIFEST_TIMEOUT: u64 = 10_000;
+/// The time for which a node that cannot connect to a peer waits for its offer, and the pause after a failed offer.
+const OFFER_PAUSE: Duration = Duration::from_secs(1);
+/// The maximum number of idle connections with one peer.
+const MAX_IDLE_CONNECTIONS: usize = 16;
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum Call {
+    Get(ChunkId),
+    Stage(Vec<ChunkId>),
+    /// The encoded version of the shard with the objects.
+    Confirm(Vec<u8>),
+    Offer(String),
+}
+
+impl Call {
+    /// Returns the reply; `None` if the connection has failed.
+    pub(super) async fn send(&self, connection: &mut Connection) -> Option<Buffer> {
+        connection.send_within(&postcard::to_stdvec(self).ok()?, TIMEOUT).await.ok()?;
+        // The peer fetches the chunks meanwhile, with timeouts of its own.
+        let max_wait = if matches!(self, Call::Stage(_)) { 60 * TIMEOUT } else { TIMEOUT };
+        let mut reply = Buffer::with_capacity(if matches!(self, Call::Get(_)) { CHUNK_BYTES } else { 1 });
+        connection.receive_within(&mut reply, max_wait).await.ok().map(|()| reply)
+    }
+
+    async fn receive(connection: &mut Connection) -> Option<Self> {
+        let mut message = Vec::new();
+        connection.receive_within(&mut message, TIMEOUT).await.ok()?;
+        postcard::from_bytes(&message).ok()
+    }
+}
+
+pub(super) struct Exchange {
+    peers: Peers,
+    /// The addresses of the connected nodes that answer.
+    answering: watch::Sender<Vec<String>>,
+    idle: Mutex<HashMap<String, Vec<Connection>>>,
+    has_idle: Notify,
+    /// A lock for each first byte of a hash, so that a reader and a fetcher do not fetch one chunk twice.
+    fetching: [tokio::sync::Mutex<()>; 256],
+}
+
+impl Exchange {
+    pub(super) fn new(peers: Peers) -> Self {
+        let (answering, idle, has_idle) = Default::default();
+        Exchange {
+            peers,
+            answering,
+            idle,
+            has_idle,
+            fetching: std::array::from_fn(|_| tokio::sync::Mutex::default()),
+        }
+    }
+
+    /// Sets the peers that answer. Returns true if they have changed.
+    pub(super) fn set_peers(&self, mut peers: Vec<String>) -> bool {
+        lock(&self.idle).retain(|peer, _| peers.contains(peer));
+        self.answering.send_if_modified(|known| {
+            std::mem::swap(known, &mut peers);
+            *known != peers
+        })
+    }
+
+    /// Runs `work` for as long as a peer answers.
+    pub(super) async fn with<R>(&self, peer: &str, work: impl Future<Output = Option<R>>) -> Option<R> {
+        let mut answering = self.answering.subscribe();
+        tokio::select! {
+            biased;
+            () = async { _ = answering.wait_for(|peers| peers.iter().all(|other| other != peer)).await } => None,
+            result = work => result,
+        }
+    }
+
+    /// Makes a call on any connection with a peer. Returns that connection, and the reply.
+    pub(super) async fn call(&self, peer: &str, call: &Call) -> Option<(Connection, Buffer)> {
+        let open = async {
+            let opened = timeout(TIMEOUT, self.peers.open_calls(&peer.parse().ok()?, PROTOCOL)).await.ok()?;
+            if let Err(error) = &opened {
+                let text = format!("node {peer} gives no chunks: {error}");
+                sleep(OFFER_PAUSE).await;
+                self.peers.log_once(text);
+            }
+            opened.ok()
+        };
+        let mut open = std::pin::pin!(open);
+        loop {
+            let (mut connection, is_new) = tokio::select! {
+                biased;
+                idle = self.take_idle(peer) => (idle, false),
+                opened = &mut open => (opened?, true),
+            };
+            match call.send(&mut connection).await {
+                Some(reply) => return Some((connection, reply)),
+                None if is_new => return None,
+                // The peer has closed the idle connection.
+                None => {}
+            }
+        }
+    }
+
+    async fn take_idle(&self, peer: &str) -> Connection {
+        loop {
+            let added = self.has_idle.notified();
+            let idle = lock(&self.idle).get_mut(peer).and_then(Vec::pop);
+            match idle {
+                Some(connection) => return connection,
+                None => added.await,
+            }
+        }
+    }
+
+    pub(super) fn put_idle(&self, peer: &str, connection: Connection) {
+        let mut idle = lock(&self.idle);
+        let idle = idle.entry(peer.into()).or_default();
+        idle.push(connection);
+        idle.drain(..idle.len().saturating_sub(MAX_IDLE_CONNECTIONS));
+        self.has_idle.notify_waiters();
+    }
+
+    async fn get(&self, peer: &str, id: ChunkId) -> Option<Buffer> {
+        let (connection, content) = self.with(peer, self.call(peer, &Call::Get(id))).await?;
+        self.put_idle(peer, connection);
+        Some(content).filter(|content| !content.is_empty())
+    }
+
+    /// Offers a connection to a peer. Returns it with the peer's first call.
+    async fn offer(&self, peer: &str) -> Option<(Connection, Call)> {
+        let mut connection =
+            timeout(TIMEOUT, self.peers.open_calls(&peer.parse().ok()?, PROTOCOL)).await.ok()?.ok()?;
+        let offer = postcard::to_stdvec(&Call::Offer(self.peers.name.to_string())).ok()?;
+        connection.send_within(&offer, TIMEOUT).await.ok()?;
+        let first = Call::receive(&mut connection).await?;
+        Some((connection, first))
+    }
+}
+
+/// A wait until this node has the events of a version.
+struct Arrival(Version);
+
+impl Operation for Arrival {
+    fn would_reset(&self, _: &Db) -> bool {
+        false
+    }
+
+    fn has_context(&self, db: &Db, shards: &[usize]) -> bool {
+        shards.iter().all(|shard| db.keys.replica(*shard).version().covers(&self.0))
+    }
+
+    fn keys(&self) -> Option<Vec<Blob>> {
+        Some(Vec::new())
+    }
+
+    fn is_write(&self) -> bool {
+        false
+    }
+
+    fn run(&mut self, _: &mut Db, _: &[usize]) -> bool {
+        false
+    }
+}
+
+impl Objects {
+    /// Returns a chunk from the disk, or else from a peer.
+    pub(crate) async fn read(&self, id: ChunkId) -> Result<Buffer, ChunkError> {
+        let local = async || self.blocking(move |chunks| chunks.read(id)).await;
+        match local().await {
+            Some(content) => Ok(content),
+            None => match self.fetch(id).await? {
+                Some(content) => Ok(content),
+                None => local().await.ok_or(ChunkError::Unavailable),
+            },
+        }
+    }
+
+    /// Fetches those of some chunks that are not on the disk, and fails unless all are there afterwards.
+    pub(crate) async fn fetch_all(&self, hold: &Hold) -> Result<(), ChunkError> {
+        let fetch = |id| async move {
+            self.fetch(id).await?;
+            if self.chunks.is_stored(id) {
+                return Ok(());
+            }
+            self.chunks.files.check_room()?;
+            Err(ChunkError::Unavailable)
+        };
+        stream::iter(hold.ids().to_vec()).map(fetch).buffer_unordered(FETCHERS).try_collect().await
+    }
+
+    /// Gets a chunk that is not stored, and tries to store it. Returns `None` if it is stored already.
+    pub(super) async fn fetch(&self, id: ChunkId) -> Result<Option<Buffer>, ChunkError> {
+        if self.chunks.is_stored(id) {
+            return Ok(None);
+        }
+        let _fetching = self.exchange.fetching[usize::from(id.0[0])].lock().await;
+        if self.chunks.is_stored(id) {
+            return Ok(None);
+        }
+        let mut peers = self.exchange.answering.borrow().clone();
+        fastrand::shuffle(&mut peers);
+        // The error that has made the chunk count as missing may have passed.
+        let mut content = self.blocking(move |chunks| chunks.files.read(id).ok()).await;
+        loop {
+            if let Some(content) = content
+                && let Some(content) = self.keep(id, content).await
+            {
+                return Ok(Some(content));
+            }
+            content = self.exchange.get(&peers.pop().ok_or(ChunkError::Unavailable)?, id).await;
+        }
+    }
+
+    /// Stores and returns a content, if it has the right hash. A reader can use it even if the disk is full.
+    async fn keep(&self, id: ChunkId, content: Buffer) -> Option<Buffer> {
+        let keep = move |chunks: &super::Chunks| {
+            (ChunkId::of(&content) == id).then(|| {
+                _ = chunks
+                    .store(id, &content)
+                    .inspect_err(|error| warn!("a chunk cannot be stored: {error}"));
+                content
+            })
+        };
+        self.blocking(keep).await
+    }
+
+    /// Keeps a connection on offer to each peer, once this node has chunks.
+    pub(super) async fn keep_offering(self) {
+        let mut answering = self.exchange.answering.subscribe();
+        while self.chunks.counts().stored == 0 {
+            sleep(TICK).await;
+        }
+        loop {
+            let offers = answering.borrow_and_update().clone().into_iter().map(|peer| self.offer_to(peer));
+            // The offers never end by themselves, but there may be none.
+            tokio::select! {
+                _ = answering.changed() => {}
+                _ = async { (join_all(offers).await, std::future::pending::<()>().await) } => {}
+            }
+        }
+    }
+
+    async fn offer_to(&self, peer: String) {
+        loop {
+            match self.exchange.offer(&peer).await {
+                Some((connection, first)) => {
+                    _ = self.runtime.spawn(self.clone().serve(connection, Some(first)))
+                }
+                None => sleep(OFFER_PAUSE).await,
+            }
+        }
+    }
+
+    /// Serves a connection that another node has opened.
+    pub(crate) async fn accept(&self, stream: impl Stream + 'static, visitor: &Visitor) {
+        if let Ok(connection) = self.exchange.peers.accept_calls(stream).await {
+            visitor.authenticate();
+            // Encrypting the chunks would delay the links, which share the present thread.
+            self.runtime.spawn(self.clone().serve(connection, None));
+        }
+    }
+
+    async fn serve(self, mut connection: Connection, mut first: Option<Call>) -> Option<()> {
+        let mut staged = Vec::new();
+        let done = |()| {
+            let mut reply = Buffer::default();
+            reply.push(1);
+            reply
+        };
+        loop {
+            let reply =
+                match if first.is_some() { first.take() } else { Call::receive(&mut connection).await }? {
+                    // This fetches nothing, or two nodes without the chunk would ask each other forever.
+                    Call::Get(id) => self.blocking(move |chunks| chunks.read(id)).await,
+                    Call::Stage(ids) => self.stage(ids).await.map(|hold| staged.push(hold)).map(done),
+                    Call::Confirm(version) => {
+                        let _staged = std::mem::take(&mut staged);
+                        self.await_stored(&version).await.map(done)
+                    }
+                    Call::Offer(peer) => {
+                        self.exchange.put_idle(&peer, connection);
+                        return None;
+                    }
+                };
+            connection.send_within(&reply.unwrap_or_default(), TIMEOUT).await.ok()?;
+        }
+    }
+
+    /// Returns a hold once some chunks are on the disk.
+    async fn stage(&self, ids: Vec<ChunkId>) -> Option<Hold> {
+        let hold = self.hold(ids.clone());
+        // The file of another object may be damaged, and this one would be confirmed with it.
+        self.blocking(|chunks| ids.into_iter().for_each(|id| drop(chunks.read(id)))).await;
+        self.fetch_all(&hold).await.ok().map(|()| hold)
+    }
+
+    /// Waits until the manifests of a version are on the disk.
+    async fn await_stored(&self, version: &[u8]) -> Option<()> {
+        let request =
+            Request::new([self.handle.sharding.of_objects()][..].into(), Consistency::One, MANIFEST_TIMEOUT);
+        self.handle.submit(request, Arrival(Version::decode(version).ok()?)).await.ok()?;
+        timeout(TIMEOUT, self.handle.run_stored(|_| ())).await.ok()?.ok()
+    }
+}

@@ -1,0 +1,128 @@
+//! The chunks of a write at the levels `quorum` and `all`.
+//!
+//! ```text
+//! stage the chunks on enough peers  ->  write the manifest  ->  those peers confirm the manifest
+//! ```
+//!
+//! The chunks come first. The manifest makes all nodes delete the version that it replaces, so the writer must
+//! not be the only node with the new one by then.
+
+use std::time::Duration;
+
+use rejoin::Codec;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{sleep, timeout};
+
+use super::exchange::{Call, TIMEOUT};
+use super::{Hold, Objects};
+use crate::config::Consistency;
+use crate::db::Db;
+use crate::error::{Error, Shortfall};
+use crate::keyspace::objects::manifest::ChunkId;
+use crate::storage::chunks::Buffer;
+
+/// The maximum number of chunks that one call stages.
+const MAX_STAGED_CHUNKS: usize = 32;
+/// The time for which the peers beyond the quorum may go on. Ending their calls closes their connections.
+const LINGER: Duration = Duration::from_secs(1);
+
+/// Chunks that enough peers hold. They release them if this is dropped.
+pub(crate) struct Staged {
+    objects: Objects,
+    members: Vec<String>,
+    needed: usize,
+    /// The encoded version with the manifest, once that is written.
+    version: watch::Sender<Option<Vec<u8>>>,
+    confirmed: mpsc::UnboundedReceiver<String>,
+}
+
+impl Objects {
+    /// Waits until enough peers have some chunks. Returns `None` if no peer needs any.
+    pub(crate) async fn stage_on_peers(
+        &self,
+        level: Consistency,
+        hold: &Hold,
+    ) -> Result<Option<Staged>, Error> {
+        if level == Consistency::One || hold.ids().is_empty() {
+            return Ok(None);
+        }
+        let look =
+            |db: &mut Db| (db.cluster.members().values().cloned().collect::<Vec<_>>(), super::answering(db));
+        let (members, answering) = self.handle.run(look).await?;
+        self.set_peers(answering);
+        let ((staged, mut have_staged), (confirm, confirmed)) =
+            (mpsc::unbounded_channel(), mpsc::unbounded_channel());
+        let version = watch::Sender::new(None);
+        for peer in members.clone() {
+            let (objects, ids, reports) =
+                (self.clone(), hold.ids().to_vec(), [staged.clone(), confirm.clone()]);
+            let (version, mut end) = (version.subscribe(), version.subscribe());
+            self.runtime.spawn(async move {
+                let linger = async {
+                    while end.changed().await.is_ok() {}
+                    sleep(LINGER).await;
+                };
+                tokio::select! {
+                    _ = objects.exchange.with(&peer, objects.write_to(&peer, &ids, version, reports)) => {}
+                    () = linger => {}
+                }
+            });
+        }
+        drop((staged, confirm));
+        let needed = level.others(members.len() + 1);
+        await_peers(&members, needed, &mut have_staged).await.map_err(Error::NoQuorum)?;
+        Ok(Some(Staged { objects: self.clone(), members, needed, version, confirmed }))
+    }
+
+    /// Takes one peer through both steps on one connection, and reports the end of each.
+    async fn write_to(
+        &self,
+        peer: &str,
+        ids: &[ChunkId],
+        mut version: watch::Receiver<Option<Vec<u8>>>,
+        [staged, confirmed]: [mpsc::UnboundedSender<String>; 2],
+    ) -> Option<()> {
+        let succeeded = |reply: Buffer| (!reply.is_empty()).then_some(());
+        let mut calls = ids.chunks(MAX_STAGED_CHUNKS).map(|ids| Call::Stage(ids.into()));
+        let (mut connection, reply) = self.exchange.call(peer, &calls.next()?).await?;
+        succeeded(reply)?;
+        for call in calls {
+            succeeded(call.send(&mut connection).await?)?;
+        }
+        _ = staged.send(peer.into());
+        drop(staged);
+        while timeout(TIMEOUT / 2, version.changed()).await.is_err() {
+            // Another peer is slower, and this one would close an idle connection.
+            Call::Stage(Vec::new()).send(&mut connection).await?;
+        }
+        let version = version.borrow().clone()?;
+        succeeded(Call::Confirm(version).send(&mut connection).await?)?;
+        self.exchange.put_idle(peer, connection);
+        confirmed.send(peer.into()).ok()
+    }
+}
+
+impl Staged {
+    /// Waits until enough of the peers with the chunks have all manifests of this node on their disks.
+    pub(crate) async fn confirm(mut self) -> Result<(), Error> {
+        let version = |db: &mut Db| db.keys.replica(db.keys.sharding().of_objects()).version().encode();
+        self.version.send_replace(Some(self.objects.handle.run(version).await?));
+        await_peers(&self.members, self.needed, &mut self.confirmed).await.map_err(Error::Unconfirmed)
+    }
+}
+
+/// Waits for the reports of some members. Fails once no more can come.
+async fn await_peers(
+    members: &[String],
+    needed: usize,
+    reports: &mut mpsc::UnboundedReceiver<String>,
+) -> Result<(), Box<Shortfall>> {
+    let mut missing = members.to_vec();
+    while members.len() - missing.len() < needed {
+        let Some(peer) = reports.recv().await else {
+            return Err(Box::new(Shortfall::Nodes { answered: 1 + members.len() - missing.len(), missing }));
+        };
+        missing.retain(|other| *other != peer);
+    }
+    Ok(())
+}

@@ -1,0 +1,411 @@
+//! Objects over the S3 protocol: partitions, garbage, damage, backups and bad input.
+
+use std::fs;
+use std::io::Read;
+use std::net::{Ipv4Addr, Shutdown};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use base64::Engine;
+use ring::hmac;
+
+use crate::common::s3::{Answer, KEYS, S3, chunk_files, content, sha256};
+use crate::common::{Data, Node, free_ports, url};
+use crate::nodes::{rejoin, run};
+
+const MIB: usize = 1 << 20;
+
+/// A node, running or not.
+struct Host {
+    data: String,
+    ports: [u16; 2],
+    key: String,
+    node: Option<Node>,
+}
+
+fn hosts<const N: usize>(place: &Data) -> [Host; N] {
+    fs::write(place.at("key"), KEYS).unwrap();
+    std::array::from_fn(|n| Host {
+        data: place.at(&n.to_string()),
+        ports: free_ports(),
+        key: place.at("key"),
+        node: None,
+    })
+}
+
+impl Host {
+    /// Starts the node anew. It connects only to `others`.
+    fn start(&mut self, others: &[u16], level: &str) {
+        self.node = None;
+        let options = [
+            "--s3",
+            &self.ports[1].to_string(),
+            "--s3-key",
+            &self.key,
+            "--s3-consistency",
+            level,
+            "--no-discovery",
+        ];
+        self.node = Some(Node::start_in(&self.data, self.ports[0], others, &options.map(Into::into)));
+    }
+
+    fn s3(&self) -> S3 {
+        S3((Ipv4Addr::LOCALHOST, self.ports[1]).into())
+    }
+
+    fn ask(&self, request: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
+        self.s3().ask(request, headers, body).unwrap()
+    }
+
+    fn ok(&self, request: &str, body: &[u8]) -> Answer {
+        let answer = self.ask(request, &[], body);
+        assert!(answer.status < 300, "{request}: {}{}", answer.head, String::from_utf8_lossy(&answer.body));
+        answer
+    }
+
+    fn expect_chunks(&self, count: usize) {
+        let begun = Instant::now();
+        while chunk_files(&self.data).len() != count {
+            assert!(begun.elapsed() < Duration::from_secs(30), "not {count}: {:?}", chunk_files(&self.data));
+            sleep(Duration::from_millis(20));
+        }
+    }
+}
+
+fn agree(one: &Host, other: &Host) {
+    run(&["status", &url(one.ports[0]), &url(other.ports[0]), "--wait", "30"]);
+}
+
+fn connect(one: &mut Host, other: &mut Host, level: &str) {
+    (one.node, other.node) = (None, None);
+    one.start(&[other.ports[0]], level);
+    other.start(&[one.ports[0]], level);
+    agree(one, other);
+}
+
+fn alone(place: &Data) -> Host {
+    let [mut host] = hosts(place);
+    host.start(&[], "one");
+    host.ok("PUT /shop", b"");
+    host
+}
+
+#[test]
+fn concurrent_puts_keep_their_chunks_until_they_are_deleted() {
+    let place = Data::new("objects-versions");
+    let [mut one, mut two] = hosts(&place);
+    let [earlier, later] = [1, 2].map(|seed| content(seed, MIB + 1));
+    for (host, content) in [(&mut one, &earlier), (&mut two, &later)] {
+        host.start(&[], "one");
+        host.ok("PUT /shop", b"");
+        host.ok("PUT /shop/a", content);
+    }
+    connect(&mut one, &mut two, "one");
+    let ids = one.ok("GET /shop?versions=", b"").elements("VersionId");
+    for host in [&one, &two] {
+        host.expect_chunks(4);
+        assert!(host.ok("GET /shop/a", b"").body == later);
+        assert!(host.ok(&format!("GET /shop/a?versionId={}", ids[1]), b"").body == earlier);
+    }
+    let page = one.ok(&format!("GET /shop?key-marker=a&version-id-marker={}&versions=", ids[0]), b"");
+    assert_eq!(
+        (page.elements("VersionId"), page.elements("IsLatest")),
+        (ids[1..].into(), vec!["false".into()])
+    );
+
+    one.ok(&format!("DELETE /shop/a?versionId={}", ids[0]), b"");
+    two.expect_chunks(2);
+    assert!(two.ok("GET /shop/a", b"").body == earlier);
+    two.ok("PUT /shop/a", b"small");
+    one.expect_chunks(0);
+    two.expect_chunks(0);
+}
+
+#[test]
+fn a_download_ends_with_its_version_while_that_is_deleted() {
+    let place = Data::new("objects-download");
+    let (host, large) = (alone(&place), content(1, 20 * MIB));
+    host.ok("PUT /shop/a", &large);
+    let mut download = host.s3().begin(&host.s3().sign("GET /shop/a", &[], 0), b"").unwrap().body;
+    // Once this chunk is gone, a collection has followed the deletion.
+    host.ok("PUT /shop/b", &content(2, 5_000));
+    host.ok("DELETE /shop/a", b"");
+    host.ok("DELETE /shop/b", b"");
+    host.expect_chunks(20);
+    let mut read = vec![0; large.len()];
+    download.read_exact(&mut read).unwrap();
+    assert!(read == large);
+    host.expect_chunks(0);
+}
+
+#[test]
+fn a_quorum_has_the_chunks_when_a_put_is_confirmed() {
+    let place = Data::new("objects-quorum");
+    let [mut one, mut two, mut three] = hosts(&place);
+    connect(&mut one, &mut two, "quorum");
+    one.ok("PUT /shop", b"");
+    let large = content(1, 3 * MIB);
+    one.ok("PUT /shop/a", &large);
+    (one.node, two.node) = (None, None);
+    two.start(&[], "one");
+    assert!(two.ok("GET /shop/a", b"").body == large);
+
+    // A node without a disk takes manifests, and no chunk. So the put must not replace the earlier version.
+    let [port] = free_ports();
+    three.start(&[port], "quorum");
+    let _diskless =
+        Node::start_with(&place, port, &[three.ports[0]], &["--durability".into(), "none".into()]);
+    run(&["status", &url(port), &url(three.ports[0]), "--wait", "30"]);
+    three.ok("PUT /shop", b"");
+    three.ok("PUT /shop/a", b"small");
+    let answer = three.ask("PUT /shop/a", &[], &content(2, 5_000));
+    assert!(
+        answer.status == 503 && answer.elements("Message")[0].contains("nothing was done: 1 of 2 nodes"),
+        "{}",
+        answer.head
+    );
+    assert_eq!(three.ok("GET /shop/a", b"").body, b"small");
+}
+
+#[test]
+fn a_peer_does_not_confirm_a_chunk_that_it_has_lost() {
+    let place = Data::new("objects-lost");
+    let ([mut one, mut two], bytes) = (hosts(&place), content(1, 5_000));
+    connect(&mut one, &mut two, "all");
+    one.ok("PUT /shop", b"");
+    one.ok("PUT /shop/a", &bytes);
+    fs::remove_file(chunk_files(&two.data).remove(0)).unwrap();
+    one.ok("PUT /shop/b", &bytes);
+    assert_eq!(chunk_files(&two.data).len(), 1);
+}
+
+#[test]
+fn a_node_that_cannot_be_called_passes_its_chunks_on() {
+    let place = Data::new("objects-nat");
+    let ([mut hub, edge], [nowhere], bytes) = (hosts(&place), free_ports(), content(1, 3 * MIB));
+    hub.start(&[], "one");
+    let options = ["--s3", &edge.ports[1].to_string(), "--s3-key", &edge.key, "--advertise", &url(nowhere)];
+    let _edge = Node::start_in(&edge.data, edge.ports[0], &[hub.ports[0]], &options.map(Into::into));
+    edge.ok("PUT /shop", b"");
+    edge.ok("PUT /shop/a", &bytes);
+    hub.expect_chunks(3);
+    assert!(hub.ok("GET /shop/a", b"").body == bytes);
+}
+
+#[test]
+fn a_node_that_has_lost_its_keys_keeps_its_chunks_for_the_manifests_of_others() {
+    let place = Data::new("objects-salvage");
+    let ([mut one, mut two], bytes) = (hosts(&place), content(1, 5_000));
+    connect(&mut one, &mut two, "all");
+    one.ok("PUT /shop", b"");
+    one.ok("PUT /shop/a", &bytes);
+    (one.node, two.node) = (None, None);
+    fs::remove_dir_all(format!("{}/objects", two.data)).unwrap();
+    for file in fs::read_dir(&one.data).unwrap() {
+        _ = fs::remove_file(file.unwrap().path());
+    }
+    one.start(&[two.ports[0]], "one");
+    one.node.as_ref().unwrap().expect("/health/ready", "ok");
+    sleep(Duration::from_secs(1));
+    two.start(&[one.ports[0]], "one");
+    agree(&one, &two);
+    assert!(two.ok("GET /shop/a", b"").body == bytes);
+}
+
+#[test]
+fn a_deletion_of_several_objects_checks_its_body() {
+    let place = Data::new("objects-xml");
+    let host = alone(&place);
+    host.ok("PUT /shop/a", b"kept");
+    let xml = |key: &str| format!("<Delete><Object><Key>{key}</Key></Object></Delete>");
+    for (header, body, code) in [
+        (("content-md5", "1B2M2Y8AsgTpgAmY7PhCfg=="), xml("a"), "BadDigest"),
+        (("x-amz-checksum-crc32", "AAAAAA=="), xml("a"), "BadDigest"),
+        (("accept", "*/*"), xml("a<![CDATA[/b]]>"), "MalformedXML"),
+    ] {
+        assert_eq!(host.ask("POST /shop?delete=", &[header], body.as_bytes()).elements("Code"), [code]);
+    }
+    assert_eq!(host.ok("GET /shop/a", b"").body, b"kept");
+}
+
+#[test]
+fn a_damaged_chunk_is_never_served_and_is_fetched_again() {
+    let place = Data::new("objects-damage");
+    let [mut one, mut two] = hosts(&place);
+    connect(&mut one, &mut two, "all");
+    let bytes = content(1, 100_000);
+    one.ok("PUT /shop", b"");
+    one.ok("PUT /shop/a", &bytes);
+    (one.node, two.node) = (None, None);
+    assert!(run(&["check", &one.data]).contains("1 chunks   intact"));
+    let file = chunk_files(&one.data).remove(0);
+    fs::write(&file, content(2, 100_000)).unwrap();
+    let (status, printed) = rejoin(&["check", &one.data]);
+    assert!(status == 1 && printed.contains(&format!("{} DAMAGED", sha256(&bytes))), "{printed}");
+    assert_eq!(rejoin(&["backup", &one.data, &place.at("backup")]).0, 1);
+
+    one.start(&[], "one");
+    assert_eq!(one.ask("GET /shop/a", &[], b"").status, 503);
+    assert_eq!(one.ask("PUT /shop/b", &[("x-amz-copy-source", "shop/a")], b"").status, 503);
+    assert!(one.node.as_ref().unwrap().get("/metrics").contains("rejoin_missing_chunks 1\n"));
+    let own = url(one.ports[0]);
+    assert!(rejoin(&["status", &own, &own]).1.contains("lacks 1 chunks"));
+    assert!(rejoin(&["retire", &url(two.ports[0]), &own]).1.contains("lacks 1 chunks"));
+    assert_eq!(rejoin(&["backup", &own, &place.at("backup")]).0, 1);
+    two.start(&[one.ports[0]], "one");
+    agree(&one, &two);
+    assert!(fs::read(&file).unwrap() == bytes);
+}
+
+#[test]
+fn a_scrub_finds_damage_that_no_client_has_read() {
+    let place = Data::new("objects-scrub");
+    let mut host = alone(&place);
+    host.ok("PUT /shop/a", &content(1, 5_000));
+    host.node = None;
+    fs::write(chunk_files(&host.data).remove(0), "damaged").unwrap();
+    // The node has last scrubbed in 1970.
+    let digest = rejoin::Codec::digest(&"0".to_owned());
+    fs::write(format!("{}/objects/scrub", host.data), format!("0\n{digest:032x}\n")).unwrap();
+    host.start(&[], "one");
+    host.node.unwrap().expect_that("/metrics", |metrics| metrics.contains("rejoin_damaged_chunks_total 1"));
+}
+
+#[test]
+fn a_backup_has_the_chunks() {
+    let place = Data::new("objects-backup");
+    let ([mut old, mut new], large) = (hosts(&place), content(1, 2 * MIB + 1));
+    old.start(&[], "one");
+    old.ok("PUT /shop", b"");
+    old.ok("PUT /shop/a", &large);
+    run(&["backup", &url(old.ports[0]), &place.at("running")]);
+    old.node = None;
+    run(&["backup", &old.data, &place.at("stopped")]);
+    for (backup, shards) in [("running", "1"), ("stopped", "4")] {
+        new.data = place.at(&format!("{backup}-data"));
+        assert!(run(&["restore", &place.at(backup), &new.data, "--shards", shards]).contains(": 0 keys"));
+        new.start(&[], "one");
+        assert!(new.ok("GET /shop/a", b"").body == large);
+    }
+}
+
+#[test]
+fn a_presigned_put_cannot_copy() {
+    let place = Data::new("objects-presigned");
+    let host = alone(&place);
+    host.ok("PUT /shop/secret", b"secret");
+    let (s3, copy) = (host.s3(), "x-amz-copy-source: shop/secret\r\n");
+    for head in [s3.presign("PUT /shop/upload", 0), s3.sign("PUT /shop/upload", &[], 0)] {
+        assert_eq!(s3.send(&format!("{head}{copy}"), b"").unwrap().status, 403);
+        assert_eq!(s3.send(&head, b"").unwrap().status, 200);
+        assert_eq!(host.ok("GET /shop/upload", b"").body, b"");
+    }
+}
+
+#[test]
+fn a_valid_signature_of_version_2_is_refused() {
+    let place = Data::new("objects-version-2");
+    let (host, key) =
+        (alone(&place), hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, &KEYS.as_bytes()[5..]));
+    let sign = |date: &str| {
+        base64::prelude::BASE64_STANDARD.encode(hmac::sign(&key, format!("GET\n\n\n{date}\n/").as_bytes()))
+    };
+    let (date, encoded) =
+        ("Wed, 01 Jan 2020 00:00:00 GMT", sign("9999999999").replace('+', "%2B").replace('=', "%3D"));
+    for head in [
+        format!("GET / HTTP/1.1\r\nhost: a\r\ndate: {date}\r\nauthorization: AWS shop:{}\r\n", sign(date)),
+        format!(
+            "GET /?AWSAccessKeyId=shop&Expires=9999999999&%53ignature={encoded}&X-Amz-Signature=&X-Amz-SignedHeaders=host HTTP/1.1\r\nhost: a\r\n"
+        ),
+    ] {
+        let answer = host.s3().send(&head, b"").unwrap();
+        assert!(answer.status == 400 && answer.elements("Message")[0].contains("AWS4-HMAC-SHA256"), "{head}");
+    }
+}
+
+#[test]
+fn a_refused_put_leaves_nothing() {
+    let place = Data::new("objects-refused");
+    let (host, bytes) = (alone(&place), content(1, 5_000));
+    for (header, status) in [
+        (("content-md5", "1B2M2Y8AsgTpgAmY7PhCfg=="), 400),
+        (("content-md5", "tea"), 400),
+        (("x-amz-checksum-crc32", "AAAAAA=="), 400),
+        (("x-amz-content-sha256", &*sha256(b"other")), 400),
+        (("x-amz-trailer", "x-amz-checksum-crc32"), 400),
+        (("x-amz-meta-long", &"x".repeat(9_000)), 400),
+        (("x-amz-date", "20200101T000000Z"), 403),
+        (("if-none-match", "*"), 501),
+        (("if-match", "\"tag\""), 501),
+        (("x-amz-acl", "public-read"), 501),
+        (("x-amz-grant-read", "id=1"), 501),
+        (("x-amz-server-side-encryption", "AES256"), 501),
+        (("x-amz-server-side-encryption-customer-algorithm", "AES256"), 501),
+        (("x-amz-object-lock-mode", "COMPLIANCE"), 501),
+        (("x-amz-storage-class", "GLACIER"), 501),
+        (("x-amz-tagging", "a=b"), 501),
+        (("x-amz-write-offset-bytes", "1"), 501),
+    ] {
+        assert_eq!(host.ask("PUT /shop/a", &[header], &bytes).status, status, "{}", header.0);
+    }
+    assert_eq!(host.ask("PUT /shop/a?x-amz-acl=public-read", &[], &bytes).status, 501);
+    for request in
+        ["PUT /shop/a?encryption=", "PUT /shop/a?partNumber=1", "DELETE /shop?metadataConfiguration="]
+    {
+        assert_eq!(host.ask(request, &[], b"").status, 501, "{request}");
+    }
+    assert_eq!(host.ask("PUT /shop/a", &[("x-amz-meta-a", "=?=")], b"").status, 400);
+    let twice = host.s3().sign("PUT /shop/a", &[], 0).replace("SignedHeaders=", "SignedHeaders=host;");
+    assert!(host.s3().send(&twice, b"").unwrap().elements("Message")[0].contains("twice"));
+    assert_eq!(host.ask("PUT /shop/a%00", &[], &bytes).status, 400);
+    assert_eq!(
+        host.ask("POST /shop", &[("content-type", "multipart/form-data; boundary=a")], b"").status,
+        501
+    );
+    assert_eq!(host.s3().send("PUT /shop/a HTTP/1.1\r\nhost: a\r\n", b"").unwrap().status, 403);
+
+    let chunked = |len: &str, body: &[u8]| {
+        let headers = [
+            ("x-amz-content-sha256", "STREAMING-UNSIGNED-PAYLOAD-TRAILER"),
+            ("x-amz-decoded-content-length", len),
+            ("x-amz-trailer", "x-amz-checksum-crc32"),
+        ];
+        // The node may close the connection before its answer is read.
+        host.s3().ask("PUT /shop/a", &headers, body).map(|answer| answer.elements("Message").concat())
+    };
+    let tea = b"3\r\ntea\r\n0\r\nx-amz-checksum-crc32:AAAAAA==\r\n\r\n";
+    for (len, says) in [("2", "longer"), ("4", "shorter"), ("3", "checksum")] {
+        assert!(chunked(len, tea).unwrap().contains(says), "{says}");
+    }
+    let huge = chunked("1073741824", &[&b"40000000\r\n"[..], &vec![0; 20 * MIB]].concat());
+    assert!(huge.map_or_else(
+        |error| error.kind() == std::io::ErrorKind::ConnectionReset,
+        |it| it.contains("16 MiB")
+    ));
+
+    // The client leaves after the first chunk.
+    let mut cut = std::net::TcpStream::connect(host.s3().0).unwrap();
+    let head = host.s3().sign("PUT /shop/a", &[], 3 * MIB) + "\r\n";
+    std::io::Write::write_all(&mut cut, &[head.as_bytes(), &content(1, MIB + 1)].concat()).unwrap();
+    host.expect_chunks(1);
+    cut.shutdown(Shutdown::Both).unwrap();
+    host.expect_chunks(0);
+    assert_eq!(host.ok("GET /shop", b"").elements("Key"), [""; 0]);
+}
+
+#[test]
+fn options_that_cannot_work_are_refused() {
+    let place = Data::new("objects-options");
+    let ([port, s3], key) = (free_ports().map(|port| port.to_string()), place.at("key"));
+    fs::write(&key, "no secret").unwrap();
+    for (options, says) in [
+        (&[][..], "needed together"),
+        (&["--s3-key", &key, "--durability", "none"], "needs a disk"),
+        (&["--s3-key", &key, "--nats", "nats://localhost:1"], "needs links"),
+        (&["--s3-key", &key], "ACCESS_KEY:SECRET"),
+    ] {
+        let (status, printed) =
+            rejoin(&[&["serve", &port, "--s3", &s3, "--data", &place.at("data")], options].concat());
+        assert!(status != 0 && printed.contains(says), "{printed}");
+    }
+}
