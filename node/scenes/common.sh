@@ -1,13 +1,13 @@
 # shellcheck shell=bash
 # Functions for all scenes. Each node has a port for HTTP. Its port for Redis clients is greater by
-# 1000, and the one for its strong keys by 2000.
+# 1000, the one for its strong keys by 2000, and the one for S3, if a scene sets `s3_key`, by 3000.
 set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 PATH="$(dirname "${REJOIN:-${CARGO_TARGET_DIR:-$root/target}/release/rejoin}"):$PATH"
 for program in rejoin curl redis-cli; do
   if ! command -v "$program" >/dev/null; then
-    echo "$program is missing: build rejoin with \`cargo build --release\`, and install curl and redis-tools" >&2
+    echo "$program is missing: build rejoin with \`cargo build --release --features s3\`, and install curl and redis-tools" >&2
     exit 2
   fi
 done
@@ -20,7 +20,7 @@ trap 'kill $(jobs -p) 2>/dev/null || true; wait; rm -rf "$data"' EXIT
 start() {
   local port=$1
   rm -f "$data/$port.log"
-  rejoin serve "$port" "${@/#/http://localhost:}" --no-discovery \
+  rejoin serve "$port" "${@/#/http://localhost:}" --no-discovery ${s3_key:+--s3 $((port + 3000)) --s3-key "$s3_key"} \
     --redis $((port + 1000)) --strong $((port + 2000)) --data "$data/$port" >"$data/$port.log" &
   echo $! >"$data/$port.pid"
   # The node prints its address when it is ready.

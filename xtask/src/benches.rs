@@ -27,6 +27,8 @@ usage: cargo xtask bench NAME. The first build of the other libraries takes some
                                    --quick takes a tenth. With docs/node as PICTURES it updates docs/node.md
   strong [PICTURES] [PART]...      the strong keyspace beside three nodes of etcd, in three minutes. The parts are latency,
                                    throughput, failover and eventual
+  objects [PART]...                objects beside three nodes of Garage, in ten minutes. The parts are large, small,
+                                   join and latency; --quick takes an eighth
   cluster [PICTURES] [PART]...     nodes with NATS, in eight minutes. The parts are opening, throughput,
                                    lag, healing, budget and hanging";
 
@@ -46,6 +48,10 @@ pub(crate) fn run(args: &[&str]) -> Result {
         ["sync", "links"] => bin("sync --no-default-features").arg(draft("sync.md")?).arg("links").run(),
         ["sync", "links", "keep"] => bin("sync").arg(docs).arg("links").run(),
         ["hub", ref part @ ..] if matches!(part, [] | ["latency"]) => hub(part),
+        ["objects", ref parts @ ..] => {
+            require(&["garage", "redis-benchmark"])?;
+            command("python3 -B benches/objects.py").args(parts).env("REJOIN", node::build("release")?).run()
+        }
         [name @ ("node" | "cluster" | "strong"), ref rest @ ..] => {
             require(&["redis-benchmark"])?;
             require(match name {

@@ -1,11 +1,10 @@
 //! Compares a node with redis-server. The programs are in node/tests/redis, and start both servers.
 
-use std::fs;
 use std::process::Command;
 
 use crate::Result;
 use crate::node::build;
-use crate::shell::{Run, command, python, read, require, target};
+use crate::shell::{Run, command, npm, python, require, target};
 
 /// Runs the programs with real frameworks, or those with one of the names.
 pub(crate) fn on_one_node(names: &[&str]) -> Result {
@@ -33,14 +32,7 @@ pub(crate) fn differential(args: &[&str]) -> Result {
 
 fn frameworks() -> Result<Command> {
     require(&["python3", "npm", "sidekiq", "prometheus-redis-exporter"])?;
-    // The packages of npm stay out of the repository.
-    let (npm, wanted) = (target("frameworks"), read("node/tests/redis/frameworks/package.json")?);
-    if !read(npm.join("installed.json")).is_ok_and(|installed| installed == wanted) {
-        fs::create_dir_all(&npm)?;
-        fs::write(npm.join("package.json"), &wanted)?;
-        command("npm install --silent --no-audit --no-fund").current_dir(&npm).run()?;
-        fs::write(npm.join("installed.json"), wanted)?;
-    }
+    let npm = npm("frameworks", "node/tests/redis/frameworks/package.json")?;
     let old = python("old-redis-py", "node/tests/redis/frameworks/old_requirements.txt")?;
     let mut python = python("frameworks", "node/tests/redis/frameworks/requirements.txt")?;
     python.env("NPM", npm).env("OLD_PYTHON", old.get_program());

@@ -23,6 +23,7 @@ mod node;
 mod planted;
 mod platforms;
 mod release;
+mod s3;
 mod shell;
 mod soak;
 mod steps;

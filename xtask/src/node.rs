@@ -7,11 +7,11 @@ use std::{env, fs, thread};
 
 use serde_json::Value;
 
-use crate::Result;
 use crate::shell::{
     Run, Server, command, empty_directory, entries, is_update, logged, program, python, read, report,
     require, root, target,
 };
+use crate::{Result, s3};
 
 /// The files of Redis's test suite that a node passes, in its directory `unit`.
 const REDIS_TESTS: &str = "type/string type/incr type/hash type/set type/zset type/list expire scan multi \
@@ -23,7 +23,7 @@ pub(crate) fn build(profile: &str) -> Result<PathBuf> {
     if let Some(path) = env::var_os("REJOIN") {
         return Ok(fs::canonicalize(path)?);
     }
-    command("cargo build --quiet --package rejoin-node --features nats --profile").arg(profile).run()?;
+    command("cargo build --quiet --package rejoin-node --features nats,s3 --profile").arg(profile).run()?;
     Ok(target(profile).join("rejoin"))
 }
 
@@ -40,11 +40,13 @@ pub(crate) fn demo(_: &[&str]) -> Result {
 /// Runs the scenes. Each starts its own nodes, and checks its results.
 pub(crate) fn scenes(_: &[&str]) -> Result {
     require(&["redis-cli", "curl"])?;
-    let rejoin = build("quick")?;
+    let (rejoin, aws) =
+        (build("quick")?, PathBuf::from(s3::python_with_clients()?.get_program()).with_file_name("aws"));
     for scene in entries("node/scenes")?.iter().filter(|scene| !scene.ends_with("common.sh")) {
         let start = Instant::now();
-        let mut script = command("timeout 20");
-        let (is_success, output) = logged(script.arg(scene).env("REJOIN", &rejoin), &target("scene.log"))?;
+        let mut script = command("timeout 60");
+        let (is_success, output) =
+            logged(script.arg(scene).env("REJOIN", &rejoin).env("AWS", &aws), &target("scene.log"))?;
         if !is_success {
             return Err(format!("{} has failed:\n{output}", scene.display()).into());
         }

@@ -124,6 +124,18 @@ pub(crate) fn python(name: &str, requirements: &str) -> Result<Command> {
     Ok(program(python))
 }
 
+/// Returns a directory with the packages of a `package.json`. They stay out of the repository.
+pub(crate) fn npm(name: &str, packages: &str) -> Result<PathBuf> {
+    let (directory, wanted) = (target(name), read(packages)?);
+    if !read(directory.join("installed.json")).is_ok_and(|installed| installed == wanted) {
+        fs::create_dir_all(&directory)?;
+        fs::write(directory.join("package.json"), &wanted)?;
+        command("npm install --silent --no-audit --no-fund").current_dir(&directory).run()?;
+        fs::write(directory.join("installed.json"), wanted)?;
+    }
+    Ok(directory)
+}
+
 /// Reads a file. A relative path starts at the root of the repository.
 pub(crate) fn read(path: impl AsRef<Path>) -> Result<String> {
     let path = root().join(path);

@@ -3,7 +3,7 @@
 use Kind::{Background, Foreground, Manual};
 
 use crate::{
-    Result, benches, book, frameworks, fuzz, layers, library, node, planted, platforms, release, soak,
+    Result, benches, book, frameworks, fuzz, layers, library, node, planted, platforms, release, s3, soak,
 };
 
 /// A command of `cargo xtask`.
@@ -56,11 +56,12 @@ pub(crate) const STEPS: &[Step] = &[
     step(Foreground, "rules", "1 s", planted::check, "the mistakes of `planted` still fit the code"),
     step(Foreground, "test", "25 min", library::test, "README's test command"),
     step(Foreground, "demo", "5 s", node::demo, "`rejoin demo`: three nodes are partitioned, and converge"),
-    step(Foreground, "scenes", "40 s", node::scenes, "node/scenes, with redis-cli and curl"),
+    step(Foreground, "scenes", "40 s", node::scenes, "node/scenes, with redis-cli, curl and aws"),
     step(Foreground, "page [update]", "10 s", node::page, "the nodes' page in Chromium, its pictures, and docs/http.md"),
     step(Foreground, "redis [FILE]...", "6 min", node::redis, "Redis's own tests, redis-py, node-redis and ioredis"),
     step(Foreground, "frameworks [NAME]...", "40 s", frameworks::on_one_node, "Celery, Sidekiq, BullMQ and others, on a node and on redis-server"),
     step(Foreground, "failover [NAME]...", "1 min", frameworks::on_strong_ports, "those with queues and locks, on strong ports while the leader is killed"),
+    step(Foreground, "s3", "1 min", s3::clients, "the AWS SDKs, boto3, aws and rclone on three nodes, and 20 kills"),
     step(Foreground, "cluster [TEST]...", "4 min", node::cluster, "nodes and NATS servers with faults of every kind, and porcupine; needs root"),
     step(Foreground, "web", "2 min", library::web, "examples/web in Chromium on two nodes, and its size"),
     step(Background, "stories", "10 min", node::stories, "all stories of `rejoin sim`; builds the optimised node"),
@@ -83,6 +84,7 @@ pub(crate) const STEPS: &[Step] = &[
     step(Manual, "unit", "3 min", library::unit, "the library's unit tests once more, without serde"),
     step(Manual, "chaos", "15 min", node::chaos, "200 clusters with random faults; needs root"),
     step(Manual, "linearizable", "25 min", node::linearizable, "porcupine on a million strong requests, with the same faults; needs root"),
+    step(Manual, "kills [N]", "10 min", s3::kills, "1,000 or N kills during puts, copies and deletions of objects"),
     step(Manual, "spread [NAME]...", "3 min", frameworks::on_three_nodes, "the programs of `frameworks`, spread over three nodes"),
     step(Manual, "redis-py", "2 min", frameworks::redis_py, "redis-py's own tests, on a node and on redis-server"),
     step(Manual, "differential [N [SEED]]", "1 min", frameworks::differential, "2,000 or N random histories get the replies of redis-server"),

@@ -21,7 +21,7 @@ use crate::history::{Action, Key, Outcome, TAGS};
 use crate::host::{self, Host, address};
 use crate::load::{Load, filling};
 use crate::sandbox::{eventually, log, now, report, shell};
-use crate::{documents, nats};
+use crate::{documents, nats, objects};
 
 #[derive(Clone, Copy, Debug, Default)]
 #[allow(clippy::struct_excessive_bools, reason = "they are independent")]
@@ -66,6 +66,11 @@ impl Layout {
         if self.has_applications && has_option("--access-key") { self.witness() } else { 0 }
     }
 
+    /// Returns the number of nodes with a port for S3.
+    pub(crate) fn with_objects(self) -> usize {
+        if self.has_applications && has_option("--s3-key") { self.linked } else { 0 }
+    }
+
     pub(crate) fn is_evicting(self, node: usize) -> bool {
         self.evicts && node + 1 == self.witness()
     }
@@ -89,6 +94,10 @@ impl Layout {
         if self.hubs() > 0 {
             // Documents are released and loaded again during a run.
             args.push(format!("--access-key {} --hub-linger 1", documents::KEY));
+        }
+        if node < self.with_objects() {
+            let level = ["one", "quorum"][node % 2];
+            args.push(format!("--s3 {} --s3-key {} --s3-consistency {level}", objects::PORT, objects::KEY));
         }
         if self.servers > 0 {
             args.push("--shards 16 --nats-audit 10 --nats-sync 2 --nats".into());
@@ -136,6 +145,7 @@ impl Cluster {
         host::prepare();
         fs::write("/run/password", PASSWORD).unwrap();
         fs::write(documents::KEY, PASSWORD.repeat(2)).unwrap();
+        fs::write(objects::KEY, crate::common::s3::KEYS).unwrap();
         let mut hosts: Vec<_> = (0..=layout.witness()).map(|node| layout.node(node)).collect();
         hosts.extend(layout.servers().map(|server| nats::server(server, layout.servers())));
         hosts.extend(layout.has_leaf.then(|| nats::leaf(layout.leaf(), layout.servers())));
@@ -225,6 +235,9 @@ impl Cluster {
         let (hubs, confirmed) = (self.layout.hubs(), self.load.shared().confirmed.clone());
         // The witness comes right after the other nodes, and has its documents from the engine alone.
         eventually(|| documents::check(hubs + usize::from(witness.is_some()), &confirmed));
+        let (hosts, confirmed) =
+            (&self.hosts[..self.layout.with_objects()], self.load.shared().objects.clone());
+        eventually(|| objects::check(hosts, &confirmed));
         if let Some(witness) = witness {
             self.hosts[witness].stop("KILL");
             fs::remove_dir_all(self.hosts[witness].data()).unwrap();
@@ -271,6 +284,11 @@ impl Cluster {
         }
         let edits = shared.confirmed.values().map(BTreeSet::len).sum();
         counts.insert("confirmed edits of documents".into(), edits);
+        for is_put in shared.objects.values() {
+            *counts
+                .entry(format!("objects that were confirmed as {}", if *is_put { "put" } else { "deleted" }))
+                .or_default() += 1;
+        }
         // A panic with the lock would keep `drop` from saving the history.
         drop(shared);
         counts.iter().for_each(|(name, count)| report(name, count));

@@ -10,6 +10,7 @@
 //! audit                    the checks of the applications' keys at the end of a run
 //! applications, promises   clients at a high rate, and the checker of expiry, counters and stock
 //! documents                clients of the hubs, and the check of their confirmed edits
+//! objects                  S3 clients, and the check of their objects and chunks
 //! load, history            clients at a low rate, and the checker of consistency
 //! client, nats             requests to nodes and servers
 //! host, sandbox            machines and their network, inside namespaces
@@ -30,6 +31,7 @@ mod host;
 mod lazy;
 mod load;
 mod nats;
+mod objects;
 mod promises;
 mod regions;
 mod sandbox;

@@ -1,0 +1,100 @@
+//! Clients of the S3 protocol, and the check that no confirmed object is lost and no deleted one returns.
+//!
+//! Each key is written once, and its name determines its content. It is deleted on the node that has confirmed
+//! it, so the deletion has seen the put.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
+use std::thread;
+use std::time::Duration;
+
+use fastrand::Rng;
+
+use crate::common::s3::{S3, chunk_files, content, sha256};
+use crate::host::{Host, address};
+use crate::load::Shared;
+
+pub(crate) const PORT: u16 = 9000;
+/// The file with the keys.
+pub(crate) const KEY: &str = "/run/s3-key";
+/// The number of objects of one client, beyond which it deletes one.
+const MAX_OBJECTS: usize = 4;
+
+/// The keys whose last request was confirmed, and whether that was a put or a deletion.
+pub(crate) type Confirmed = BTreeMap<String, bool>;
+
+fn client(node: usize) -> S3 {
+    S3((address(node), PORT).into())
+}
+
+/// Returns the content of a key, which begins with a seed. There are few seeds, so objects share chunks.
+fn content_of(key: &str) -> Vec<u8> {
+    let seed: u64 = key.split('-').next().unwrap().parse().unwrap();
+    content(seed, [100, 20_000][usize::from(seed % 4 > 0)])
+}
+
+/// Puts, copies and deletes objects on a node, until the clients are to stop.
+pub(crate) fn run(shared: &Mutex<Shared>, mut rng: Rng, node: usize) {
+    let is_confirmed = |request: &str, headers: &[(&str, &str)], body: &[u8]| {
+        client(node).ask(request, headers, body).is_ok_and(|answer| answer.status < 300)
+    };
+    let (mut own, mut has_bucket) = (Vec::<String>::new(), false);
+    while shared.lock().unwrap().is_running {
+        thread::sleep(Duration::from_millis(rng.u64(..500)));
+        has_bucket = has_bucket || is_confirmed("PUT /shop", &[], b"");
+        if own.len() > MAX_OBJECTS {
+            let key = own.swap_remove(rng.usize(..own.len()));
+            shared.lock().unwrap().objects.remove(&key);
+            if is_confirmed(&format!("DELETE /shop/{key}"), &[], b"") {
+                shared.lock().unwrap().objects.insert(key, false);
+            }
+            continue;
+        }
+        let source = own.last().filter(|_| rng.u8(..3) == 0);
+        let seed = source.map_or(rng.u8(..40).to_string(), |source| source.split('-').next().unwrap().into());
+        let key = format!("{seed}-{}", rng.u64(..));
+        let put = format!("PUT /shop/{key}");
+        if match source {
+            Some(source) => is_confirmed(&put, &[("x-amz-copy-source", &format!("shop/{source}"))], b""),
+            None => is_confirmed(&put, &[], &content_of(&key)),
+        } {
+            shared.lock().unwrap().objects.insert(key.clone(), true);
+            own.push(key);
+        }
+    }
+}
+
+/// Succeeds if some nodes have the same whole objects, as the confirmed requests demand, and exactly their chunks.
+pub(crate) fn check(hosts: &[Host], confirmed: &Confirmed) -> Result<(), String> {
+    let mut lists = BTreeSet::new();
+    for (node, host) in hosts.iter().enumerate() {
+        let get = |path: &str| {
+            client(node)
+                .ask(&format!("GET /shop{path}"), &[], b"")
+                .map_err(|error| format!("host {node}: {path}: {error}"))
+        };
+        let keys = get("")?.elements("Key");
+        if let Some((key, is_put)) = confirmed.iter().find(|(key, is_put)| keys.contains(key) != **is_put) {
+            return Err(format!(
+                "host {node} has {} the object {key}",
+                if *is_put { "lost" } else { "brought back" }
+            ));
+        }
+        // Reading would fetch the chunks that the node has failed to fetch by itself.
+        let contents = keys.iter().map(|key| content_of(key)).filter(|content| content.len() > 4_096);
+        let named: BTreeSet<String> = contents.map(|content| sha256(&content)).collect();
+        let files =
+            chunk_files(host.data()).into_iter().map(|file| file.file_name().unwrap().display().to_string());
+        if let Some(chunk) = named.symmetric_difference(&files.collect()).next() {
+            return Err(format!("the chunk {chunk} is missing or left over on host {node}"));
+        }
+        for key in &keys {
+            let answer = get(&format!("/{key}"))?;
+            if answer.body != content_of(key) {
+                return Err(format!("host {node} has another content in {key}: {}", answer.head));
+            }
+        }
+        lists.insert(keys);
+    }
+    (lists.len() <= 1).then_some(()).ok_or(format!("the nodes have different objects: {lists:?}"))
+}
