@@ -363,18 +363,20 @@ impl Group {
             addresses.sort();
             addresses
         };
+        // During a change (joint consensus), a request still needs a majority of the old voters.
+        let voters = all.get_joint_config().first().cloned().unwrap_or_default();
         let role = match metrics.state {
             _ if all.get_node(&self.id).is_none() => "joining",
             ServerState::Leader if has_leader => "leader",
-            ServerState::Learner => "learner",
-            _ => "voter",
+            _ if voters.contains(&self.id) => "voter",
+            _ => "learner",
         };
         let purged = metrics.purged.map_or(0, |id| id.index);
         Some(StrongStatus {
             role: role.into(),
             leader: metrics.current_leader.filter(|_| has_leader).and_then(address),
-            voters: sorted(&mut all.voter_ids()),
-            learners: sorted(&mut all.learner_ids()),
+            voters: sorted(&mut voters.iter().copied()),
+            learners: sorted(&mut all.nodes().map(|(id, _)| *id).filter(|id| !voters.contains(id))),
             applied: metrics.last_applied.map_or(0, |id| id.index),
             log_entries: metrics.last_log_index.unwrap_or(0).saturating_sub(purged),
             ..status
