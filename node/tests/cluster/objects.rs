@@ -30,7 +30,7 @@ fn client(node: usize) -> S3 {
 /// Returns the content of a key, which begins with a seed. There are few seeds, so objects share chunks.
 fn content_of(key: &str) -> Vec<u8> {
     let seed: u64 = key.split('-').next().unwrap().parse().unwrap();
-    content(seed, [100, 20_000][usize::from(seed % 4 > 0)])
+    content(seed, [100, 20_000][usize::from(!seed.is_multiple_of(4))])
 }
 
 /// Puts, copies and deletes objects on a node, until the clients are to stop.

@@ -295,6 +295,8 @@ fn a_cache_stays_within_its_limit_and_refuses_nothing() {
     let (node, _, mut client) = limited(&data);
     assert_eq!(client.ask("CONFIG SET maxmemory-policy allkeys-lru"), "+OK");
     client.ask("SET hot 1");
+    // The code of a debug build takes half of the limit.
+    let room = (100 - peak(&node)) << 20;
     let page = "x".repeat(50_000);
     for n in 0..6_000 {
         let command = ["SET", "RPUSH", "SADD"][n % 3];
@@ -302,5 +304,5 @@ fn a_cache_stays_within_its_limit_and_refuses_nothing() {
         assert_eq!(client.ask("EXISTS hot"), ":1");
     }
     let keys: usize = client.ask("DBSIZE")[1..].parse().unwrap();
-    assert!(peak(&node) <= 100 && keys > 400, "{} MiB, {keys} keys", peak(&node));
+    assert!(peak(&node) <= 100 && keys * page.len() > room / 3, "{} MiB, {keys} keys", peak(&node));
 }
