@@ -41,6 +41,7 @@ use self::network::{Call, Network, Reply};
 use crate::db::handle::{Class, Handle};
 use crate::db::proposal::{Batch, Request};
 use crate::db::strong::{self, TIMEOUT};
+use crate::error::{Cause, Error};
 use crate::keyspace::entry::Blob;
 use crate::keyspace::members::NodeId;
 use crate::peers::Peers;
@@ -91,6 +92,8 @@ pub(crate) struct Inner {
     raft: watch::Sender<Option<Raft>>,
     /// The reason why Raft does not run, or will find no leader.
     problem: Mutex<Option<String>>,
+    /// The reason why the node neither joins nor founds a group: it cannot tell which one its files belong to.
+    damage: Option<Cause>,
     network: Network,
     task: Mutex<Option<JoinHandle<()>>>,
 }
@@ -118,6 +121,8 @@ pub(crate) struct StrongStatus {
 pub(crate) struct Stored {
     directory: PathBuf,
     voter: Option<Voter>,
+    /// The reason why that cannot be read. The node then serves only the eventual keys.
+    damage: Option<Cause>,
 }
 
 impl Stored {
@@ -125,13 +130,17 @@ impl Stored {
         let directory = data.join(DIRECTORY);
         // With `--durability none`, nothing else locks the directory.
         Voter::lock(&directory)?;
-        Ok(Stored { voter: Voter::read(&directory)?, directory })
+        Ok(match Voter::read(&directory) {
+            Ok(voter) => Stored { directory, voter, damage: None },
+            Err(error) => Stored { directory, voter: None, damage: Some(Cause::new(error)) },
+        })
     }
 
-    /// Returns true if the node has a group, or will found one with the keys of a backup.
-    pub(crate) fn has_keys(&self) -> bool {
-        self.voter.as_ref().is_some_and(|voter| voter.group.is_some())
-            || self.directory.join(RESTORED).exists()
+    /// Returns the answer to all requests, unless the node has a group, or will found one with the keys of a backup.
+    pub(crate) fn refusal(&self) -> Option<Error> {
+        let has_keys = self.voter.as_ref().is_some_and(|voter| voter.group.is_some())
+            || self.directory.join(RESTORED).exists();
+        self.damage.clone().map(Error::StrongStopped).or((!has_keys).then_some(Error::NoGroup))
     }
 }
 
@@ -145,7 +154,7 @@ impl Deref for Group {
 
 impl Group {
     /// Starts Raft if the node has a group. Otherwise it does nothing until it gets one.
-    pub(crate) fn start(Stored { directory, voter }: Stored, peers: Peers, handle: Handle) -> Self {
+    pub(crate) fn start(Stored { directory, voter, damage }: Stored, peers: Peers, handle: Handle) -> Self {
         NewFile::remove_all(&directory);
         let group = Group(Arc::new(Inner {
             handle,
@@ -157,10 +166,13 @@ impl Group {
             joining: tokio::sync::Mutex::default(),
             claim: Mutex::default(),
             raft: watch::Sender::new(None),
-            problem: Mutex::default(),
+            problem: Mutex::new(damage.as_ref().map(Cause::to_string)),
+            damage,
             task: Mutex::default(),
         }));
-        if group.peers.handle.takes_links() {
+        if let Some(damage) = &group.damage {
+            error!("this node does not serve the strong keyspace: {damage}");
+        } else if group.peers.handle.takes_links() {
             *lock(&group.task) = Some(tokio::spawn(group.clone().supervise()));
         }
         group
@@ -346,9 +358,12 @@ impl Group {
         }
     }
 
-    /// Returns `None` while the node has no group.
+    /// Returns `None` while the node has no group, and no files of one.
     pub(crate) async fn status(&self) -> Option<StrongStatus> {
-        let group = (*self.group.borrow())?;
+        let Some(group) = *self.group.borrow() else {
+            let problem = Some(self.damage.as_ref()?.to_string());
+            return Some(StrongStatus { role: "joining".into(), problem, ..StrongStatus::default() });
+        };
         let look = |db: &mut crate::db::Db| {
             (db.keys.len(), db.strong().is_some_and(|strong| strong.has_leader(db.cluster.uptime())))
         };

@@ -267,8 +267,7 @@ pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Resu
         begun: clock(),
     };
     let (begun, stored) = (Instant::now(), Stored::read(&data)?);
-    let refusal =
-        if is_lazy { Some(Error::NeedsLinks) } else { (!stored.has_keys()).then_some(Error::NoGroup) };
+    let refusal = if is_lazy { Some(Error::NeedsLinks) } else { stored.refusal() };
     let committed = Db::committed(node.clone(), memory, refusal);
     let strong = event_loop::start(committed, begun, strong.map(|port| (bind, port).into()), tls.clone())?;
     keys.set_now(node.begun);

@@ -79,6 +79,9 @@ struct List {
 
 impl Group {
     pub(super) async fn hello(&self, claim: Option<u64>) -> io::Result<Hello> {
+        if let Some(damage) = &self.damage {
+            return Err(io::Error::other(damage.to_string()));
+        }
         let is_claimed = claim.is_some_and(|group| {
             let mut claimed = lock(&self.claim);
             claimed.take_if(|(_, since)| since.elapsed() > FOUNDING_TIMEOUT);
@@ -223,6 +226,9 @@ impl Group {
 
     /// Returns true if the node has strong keys. With a majority, they have all writes so far afterwards.
     pub(crate) async fn prepare_backup(&self) -> Result<bool, Error> {
+        if let Some(damage) = &self.damage {
+            return Err(Error::StrongStopped(damage.clone()));
+        }
         if self.group.borrow().is_none() && !self.directory.join(RESTORED).exists() {
             return Ok(false);
         }

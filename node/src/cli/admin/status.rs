@@ -217,8 +217,9 @@ fn have_applied(found: &Found, awaited: &mut Option<u64>) -> Result<(), String> 
 /// Fails if a member has a strong keyspace, and not all of them serve it.
 fn strong_verdict(found: &Found) -> Result<(), String> {
     let members = || found.values().flatten().filter(|report| report.holds_all());
-    let Some((first, ours)) = members().find_map(|report| Some((&report.node, report.strong.as_ref()?)))
-    else {
+    let all = members().filter_map(|report| Some((&report.node, report.strong.as_ref()?)));
+    // A node with a problem may not know its group.
+    let Some((first, ours)) = all.min_by_key(|(_, strong)| strong.problem.is_some()) else {
         return Ok(());
     };
     let last = members().filter_map(|report| Some(report.strong.as_ref()?.applied)).max().unwrap_or(0);
