@@ -35,7 +35,7 @@ mod readiness;
 mod relays;
 pub(crate) mod replication;
 mod stability;
-mod subscribers;
+pub(crate) mod subscribers;
 mod swim;
 pub(crate) mod wire;
 

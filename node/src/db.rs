@@ -220,7 +220,9 @@ impl Db {
             self.cluster.handle_stored(&mut self.keys);
             self.handle_events();
         }
-        self.cluster.report_subscribers();
+        if !self.is_strong() {
+            self.cluster.report_subscribers();
+        }
         self.cache.iter().for_each(|cache| cache.announce(&self.cluster));
         self.cluster.send(&mut self.keys, outbox);
         self.memory.end_iteration();

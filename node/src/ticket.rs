@@ -8,4 +8,6 @@ pub(crate) enum Ticket {
     Client { slot: usize, id: u64 },
     /// A task on another thread.
     Task(u64),
+    /// The node itself, which needs no answer.
+    Node,
 }

@@ -3,8 +3,12 @@
 //! Each node broadcasts the counts that have changed, in numbered reports. Broadcasts can be lost, so a node
 //! with subscribers also sends a heartbeat. A receiver that misses a report asks for all counts again, and
 //! forgets a node that has fallen silent. Nodes without subscribers send nothing.
+//!
+//! On the strong port, the reports travel through the log. There a node also receives its own.
 
 use std::collections::{BTreeMap, BTreeSet};
+
+use rejoin::Codec;
 
 use super::Cluster;
 use super::wire::{Frame, MAX_MESSAGE_BYTES, SubscriberCounts, Subscription, Topic};
@@ -16,10 +20,12 @@ const HEARTBEAT: u64 = 1_000;
 const TIMEOUT: u64 = 5_000;
 /// The bytes from which on a report takes no further count, and the reports of one iteration.
 const REPORT_BYTES: usize = 4_000;
-const MAX_REPORTS: usize = 16;
+pub(crate) const MAX_REPORTS: usize = 16;
 
 #[derive(Default)]
 pub(super) struct Subscribers {
+    /// This node's id in Raft, if the reports travel through its log.
+    raft_id: Option<NodeId>,
     own: BTreeMap<Topic, u32>,
     unreported: BTreeSet<Topic>,
     /// The number of the next report. Receivers drop their former counts at 0.
@@ -34,7 +40,7 @@ pub(super) struct Subscribers {
     others: BTreeMap<NodeId, Other>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Other {
     counts: BTreeMap<Topic, u32>,
     next: u64,
@@ -113,16 +119,20 @@ impl Cluster {
         self.other_counts().filter_map(|counts| counts.get(&topic)).map(|count| *count as usize).sum()
     }
 
-    /// Returns the channels or patterns that have subscribers on other nodes, once for each node.
-    pub(crate) fn other_subscriptions(&self, kind: Subscription) -> impl Iterator<Item = &Blob> {
+    /// Returns the channels or patterns that have subscribers on other nodes, with their number on each node.
+    pub(crate) fn other_subscriptions(&self, kind: Subscription) -> impl Iterator<Item = (&Blob, usize)> {
         let from = self.other_counts().map(move |counts| counts.range((kind, Blob::EMPTY)..));
         from.flat_map(move |counts| {
-            counts.map_while(move |((other, name), _)| (*other == kind).then_some(name))
+            counts
+                .map_while(move |((other, name), count)| (*other == kind).then_some((name, *count as usize)))
         })
     }
 
     fn other_counts(&self) -> impl Iterator<Item = &BTreeMap<Topic, u32>> {
-        let is_reached = |id: NodeId| self.has_jetstream() || self.peers.iter().any(|peer| peer.id == id);
+        let is_reached = |id: NodeId| match self.subscribers.raft_id {
+            Some(own) => id != own,
+            None => self.has_jetstream() || self.peers.iter().any(|peer| peer.id == id),
+        };
         let others = self.subscribers.others.iter();
         others
             .filter(move |(id, other)| self.uptime < other.reported_at + TIMEOUT && is_reached(**id))
@@ -140,6 +150,28 @@ impl Cluster {
         if report.0 != self.id() {
             self.subscribers.handle_report(self.id(), report, self.uptime);
         }
+    }
+
+    /// Returns the next report for the log of the strong keyspace.
+    pub(crate) fn poll_logged_report(&mut self) -> Option<Blob> {
+        let report = self.subscribers.poll_report(self.subscribers.raft_id?, self.uptime)?;
+        Some(report.encode().into())
+    }
+
+    pub(crate) fn handle_logged_report(&mut self, report: &[u8]) {
+        if let Some((own, report)) = self.subscribers.raft_id.zip(Codec::decode(report).ok()) {
+            self.subscribers.handle_report(own, report, self.uptime);
+        }
+    }
+
+    pub(crate) fn set_raft_id(&mut self, id: u64) {
+        self.subscribers.raft_id = Some(NodeId(id));
+    }
+
+    /// Takes the counts of the committed keys into a draft. It has no clients, so all nodes are others.
+    pub(crate) fn fork_subscribers(&mut self, committed: &Cluster) {
+        self.subscribers.others = committed.subscribers.others.clone();
+        self.subscribers.raft_id = Some(NodeId::random());
     }
 }
 

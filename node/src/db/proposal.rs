@@ -28,6 +28,8 @@ pub(crate) struct Write {
 pub(crate) enum Protocol {
     Redis,
     Http,
+    /// The write is a report of the sender's [subscribers](crate::cluster::subscribers).
+    Subscribers,
 }
 
 /// The condition that no entry after this one has changed some keys, and that each still exists or does not.
@@ -74,6 +76,8 @@ pub(super) struct Turn {
     pub(super) delta: Blob,
     pub(super) answers: Vec<(RequestId, Answer)>,
     pub(super) messages: Vec<Message>,
+    /// The reports of subscribers.
+    pub(super) reports: Vec<Blob>,
 }
 
 /// The state of the log that a snapshot has beside the keys.

@@ -24,11 +24,12 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use self::draft::Draft;
 use self::requests::Requests;
-use super::proposal::{Batch, Head, Record, Request, Turn, Watch, Write, decode, encode};
+use super::proposal::{Batch, Head, Protocol, Record, Request, Turn, Watch, Write, decode, encode};
 use super::pubsub::Message;
 use super::waits::Wake;
 use super::{Db, Node};
 use crate::cluster::Settings;
+use crate::cluster::subscribers::MAX_REPORTS;
 use crate::error::{Cause, Error};
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::{Blob, Keys};
@@ -144,6 +145,7 @@ impl Db {
         let (strong, (sender, batches)) = (self.role.strong(), unbounded_channel());
         // The entries that were read from the disk do not show that their leader is there.
         (strong.route, strong.heard_at) = (Some((id, sender)), None);
+        self.cluster.set_raft_id(id);
         batches
     }
 
@@ -202,6 +204,7 @@ impl Db {
         strong.head = Head { number: turn.number, now: turn.now, lag: turn.lag, ..strong.head };
         strong.heard_at = Some(self.cluster.uptime());
         self.pubsub.messages.extend(turn.messages);
+        turn.reports.iter().for_each(|report| self.cluster.handle_logged_report(report));
         for (id, answer) in turn.answers {
             if let Some(ticket) = strong.requests.remove(id) {
                 self.waits.wake(ticket, Wake::Decided(Ok(answer)));
@@ -239,6 +242,7 @@ impl Db {
         if (strong.head.epoch, strong.head.number) == (epoch, 0) {
             let mut db = Db::in_role(Role::Draft(Vec::new()), self.keys.replica(0).fork(), self.node.clone());
             db.limit_memory(strong.memory);
+            db.cluster.fork_subscribers(&self.cluster);
             strong.draft = Some(Box::new(Draft::new(db, strong.head, self.cluster.uptime(), sender)));
         }
         records
@@ -261,6 +265,13 @@ impl Db {
     ) {
         let Role::Committed(strong) = &mut self.role else { return };
         let (now, Head { epoch, leader, number, .. }) = (self.cluster.uptime(), strong.head);
+        if strong.has_leader(now) {
+            for content in std::iter::from_fn(|| self.cluster.poll_logged_report()).take(MAX_REPORTS) {
+                // The others notice a lost report, and ask for all counts.
+                let report = Write { protocol: Protocol::Subscribers, content, watch: None };
+                _ = strong.requests.add(Ticket::Node, Some(report), now + TIMEOUT);
+            }
+        }
         match (strong.has_leader(now), &strong.route, &mut strong.draft) {
             (true, _, Some(draft)) if draft.has_room() => draft.extend(strong.requests.send(now)),
             (true, Some((id, route)), None) if *id != leader => {

@@ -53,6 +53,7 @@ impl Waits {
         match ticket {
             Ticket::Client { .. } => self.woken.push((ticket, wake)),
             Ticket::Task(_) => _ = self.tasks.remove(&ticket).map(|task| task.send(wake)),
+            Ticket::Node => {}
         }
     }
 

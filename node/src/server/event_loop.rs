@@ -127,6 +127,7 @@ impl EventLoop {
             self.db.propose(clock, &mut |draft, write| match write.protocol {
                 Protocol::Redis => self.executor.execute(draft, &write.content),
                 Protocol::Http => http::strong::execute(draft, &write.content),
+                Protocol::Subscribers => unreachable!("the draft takes reports itself"),
             });
             self.db.commit();
             self.answer();

@@ -164,9 +164,10 @@ fn commands_work_on_every_node_and_share_no_key_with_the_other_port() {
     assert_eq!(answers, [":1", ":2", "-WRON", "2", ":3", "+PONG", "3"]);
 
     expect(&mut one, "SUBSCRIBE news -> [subscribe news :1]");
+    until(|| (two.ask("PUBSUB NUMSUB news") == "[news :1]").then_some(()));
     expect(
         &mut two,
-        "MULTI -> +OK \n SET brief x PX 300 -> +QUEUED \n PUBLISH news 1 -> +QUEUED \n EXEC -> [+OK :0]",
+        "MULTI -> +OK \n SET brief x PX 300 -> +QUEUED \n PUBLISH news 1 -> +QUEUED \n EXEC -> [+OK :1]",
     );
     assert_eq!([one.answer(), store.client(follower).ask("PUBLISH news 2")], ["[message news 1]", ":1"]);
     until(|| (two.ask("GET brief") == "(nil)").then_some(()));
@@ -380,6 +381,34 @@ fn a_leader_replaces_its_damaged_snapshot_and_a_lost_one_is_reported() {
         fs::remove_file(format!("{}/strong/{file}", store.directory(other))).unwrap();
         assert!(rejoin(&["check", &store.directory(other)]).1.contains("DAMAGED"));
     }
+    store.start(other);
+    expect(&mut Redis::connect(store.ports[other][1]), "SET eventual x -> +OK");
+    assert!(store.client(other).ask("GET a").contains("remove this directory"));
+    until(|| rejoin(&["status", &store.url(other)]).1.contains("remove this directory").then_some(()));
+    // The leader has looked for new voters meanwhile.
+    sleep(Duration::from_secs(2));
+    assert!(!fs::exists(store.directory(other) + "/strong/voter").unwrap());
+}
+
+#[test]
+fn subscribers_of_all_nodes_are_counted_also_by_a_new_leader() {
+    let mut store = Store::new("subscribers", 3);
+    let [leader, one, other] = store.roles();
+    let mut subscribers = [leader, one, other].map(|at| store.client(at));
+    subscribers.iter_mut().for_each(|client| expect(client, "SUBSCRIBE news -> [subscribe news :1]"));
+    expect(&mut subscribers[1], "PSUBSCRIBE n* -> [psubscribe n* :2]");
+    let mut client = store.client(other);
+    let mut await_counts = |exact: usize, all: usize| {
+        until(|| (client.ask("PUBSUB NUMSUB news") == format!("[news :{exact}]")).then_some(()));
+        until(|| {
+            (client.ask("EVAL return(redis.call('publish','news',1)) 0") == format!(":{all}")).then_some(())
+        });
+    };
+    await_counts(3, 4);
+    store.nodes[leader] = None;
+    await_counts(2, 3);
+    drop(subscribers);
+    await_counts(0, 0);
 }
 
 #[test]

@@ -171,16 +171,12 @@ impl Call<'_> {
     fn finish(&mut self, executed: Executed) {
         match executed {
             Executed::Replied(reply, number) => {
-                let receivers = self.receivers();
                 self.count_executed();
                 self.session.database = database(number);
                 self.end_transaction();
                 // The answer may be all that is left of a value.
                 self.reply.is_vital = true;
-                match receivers {
-                    Some(count) => self.reply.number(count),
-                    None => self.reply.put(&reply),
-                }
+                self.reply.put(&reply);
                 self.reply.is_vital = false;
             }
             Executed::Blocked(args, keys, timeout) => {

@@ -8,7 +8,7 @@ use tokio::sync::mpsc::UnboundedSender;
 
 use super::{Role, settle};
 use crate::db::Db;
-use crate::db::proposal::{Answer, Head, Record, Request, Turn, Watch, Write, encode};
+use crate::db::proposal::{Answer, Head, Protocol, Record, Request, Turn, Watch, Write, encode};
 use crate::keyspace::entry::Blob;
 use crate::keyspace::expiry::Permit;
 
@@ -122,6 +122,7 @@ impl Draft {
         let lag = system_clock.wrapping_sub(now).cast_signed();
         let lag = if lag.abs_diff(self.head.lag) > MAX_JITTER { lag } else { self.head.lag };
         self.head = Head { number: self.head.number + 1, now, lag, ..self.head };
+        self.db.cluster.set_uptime(uptime);
         self.db.keys.set_now(now);
         self.db.keys.set_lag(lag);
         let mut turn = Turn { epoch: self.head.epoch, number: self.head.number, now, lag, ..Turn::default() };
@@ -144,6 +145,12 @@ impl Draft {
             self.queued_bytes -= request.size();
             let answer = match &request.write {
                 None => Answer::Read,
+                Some(Write { protocol: Protocol::Subscribers, content, .. }) => {
+                    self.db.cluster.handle_logged_report(content);
+                    answered += content.len();
+                    turn.reports.push(content.clone());
+                    Answer::Read
+                }
                 Some(write) if write.watch.as_ref().is_some_and(|it| !self.holds(it, &before)) => {
                     Answer::Stale
                 }
@@ -158,7 +165,8 @@ impl Draft {
             let replica = self.db.keys.replica(0);
             bytes = replica.logged_bytes().saturating_sub(logged) + answered as u64;
             if bytes > MAX_ENTRY_BYTES || !replica.reaches(&before) {
-                (turn.answers, turn.messages) = (vec![(request.id, Answer::TooLarge)], Vec::new());
+                turn.answers = vec![(request.id, Answer::TooLarge)];
+                (turn.messages, turn.reports) = Default::default();
                 return false;
             }
             turn.answers.push((request.id, answer));

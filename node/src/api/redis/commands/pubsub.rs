@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::observing::monitor_line;
-use super::{Call, Command, Flags, Outcome, find, matches, no_subcommand, other, subcommands};
+use super::{Call, Command, Flags, Outcome, matches, no_subcommand, other, subcommands};
 use crate::api::redis::client::{Clients, Session};
 use crate::api::redis::reply::Reply;
 use crate::cluster::wire::Subscription;
@@ -118,23 +118,21 @@ fn leave(db: &mut Db, kind: &Subscriptions, channel: &Blob, slot: usize) {
 
 fn publish(call: &mut Call<'_>, is_shard: bool) -> Outcome {
     let message = Message { channel: call.args[1].into(), text: call.args[2].into(), is_shard };
-    // As in a cluster of Redis, the answer counts the receivers at this node.
-    call.reply.number(call.db.pubsub.receivers(&message).count());
+    // As in a cluster of Redis, the answer counts the receivers at this node. The strong port is one server.
+    let others = if call.db.is_strong() { other_receivers(call.db, &message) } else { 0 };
+    call.reply.number(call.db.pubsub.receivers(&message).count() + others);
     call.db.publish(message);
     Ok(())
 }
 
-impl Call<'_> {
-    /// Returns the answer to this request at this node, if it publishes a message.
-    pub(in crate::api::redis) fn receivers(&self) -> Option<usize> {
-        let is_shard = find(self.args[0]).filter(|command| command.has(Flags::PUBLISH))?.name == "spublish";
-        Some(
-            self.db
-                .pubsub
-                .receivers(&Message { channel: self.args[1].into(), text: Blob::EMPTY, is_shard })
-                .count(),
-        )
+/// Returns the number of clients that receive a message on the other nodes.
+fn other_receivers(db: &Db, Message { channel, is_shard, .. }: &Message) -> usize {
+    if *is_shard {
+        return db.cluster.other_subscribers(Subscription::ShardChannel, channel);
     }
+    let patterns = db.cluster.other_subscriptions(Subscription::Pattern);
+    let matching = patterns.filter(|(pattern, _)| matches(pattern, channel)).map(|(_, count)| count);
+    db.cluster.other_subscribers(Subscription::Channel, channel) + matching.sum::<usize>()
 }
 
 impl PubSub {
@@ -205,7 +203,8 @@ impl Session {
 
 /// Returns the channels or patterns that have subscribers on any node.
 fn subscribed<'a>(db: &'a mut Db, kind: &Subscriptions) -> BTreeSet<&'a Blob> {
-    (kind.all)(&mut db.pubsub).keys().chain(db.cluster.other_subscriptions(kind.kind)).collect()
+    let others = db.cluster.other_subscriptions(kind.kind).map(|(name, _)| name);
+    (kind.all)(&mut db.pubsub).keys().chain(others).collect()
 }
 
 fn pubsub(call: &mut Call<'_>) -> Outcome {
