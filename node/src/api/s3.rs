@@ -31,12 +31,13 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::{Extension, Request, State};
 use axum::http::StatusCode;
-use axum::http::header::CONNECTION;
+use axum::http::header::{CONNECTION, CONTENT_RANGE};
 use axum::response::{IntoResponse, Response};
 use s3s::auth::SimpleAuth;
 use s3s::config::{S3Config, StaticConfigProvider};
+use s3s::host::{S3Host, VirtualHost};
 use s3s::service::{S3Service, S3ServiceBuilder};
-use s3s::{S3, S3Request, dto};
+use s3s::{S3, S3Request, S3Result, dto};
 
 use self::guard::Access;
 use self::limits::{Budget, Intake, MAX_BUFFERED_BYTES};
@@ -58,8 +59,25 @@ pub(crate) fn routes(
     config.xml_max_body_size = MAX_BUFFERED_BYTES;
     builder.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config))));
     builder.set_auth(SimpleAuth::from_single(key, secret));
+    let own = options.advertise.iter().map(|address| address.host.to_ascii_lowercase());
+    builder.set_host(Domains(own.chain(["localhost".into()]).collect()));
     builder.set_access(Access { budgets: [(); 2].map(|()| Budget::new(options.memory)) });
     Router::new().fallback(answer).with_state(builder.build())
+}
+
+/// The names of the node. A name below one of them is that of a bucket (virtual-hosted style). With any
+/// other host, such as that of a load balancer, the bucket is in the path.
+struct Domains(Vec<String>);
+
+impl S3Host for Domains {
+    fn parse_host_header<'a>(&'a self, host: &'a str) -> S3Result<VirtualHost<'a>> {
+        let name = host.split(':').next().unwrap_or_default().to_ascii_lowercase();
+        let below = self.0.iter().find_map(|own| name.strip_suffix(own)?.strip_suffix('.'));
+        Ok(match below.filter(|_| !self.0.contains(&name)) {
+            Some(bucket) => VirtualHost::new(host).with_bucket(bucket.to_owned()),
+            None => VirtualHost::new(host),
+        })
+    }
 }
 
 async fn answer(
@@ -82,6 +100,10 @@ async fn answer(
     // `s3s` takes this status for an error, and adds a body.
     let has_body = answer.status() != StatusCode::NOT_MODIFIED;
     let mut answer = answer.map(|body| if has_body { Body::new(body) } else { Body::empty() });
+    // It also ignores the status that an operation has chosen.
+    if answer.status() == StatusCode::OK && answer.headers().contains_key(CONTENT_RANGE) {
+        *answer.status_mut() = StatusCode::PARTIAL_CONTENT;
+    }
     // Otherwise the timeout for strangers could cut off a later request.
     if !visitor.is_authenticated() {
         answer.headers_mut().insert(CONNECTION, "close".try_into().expect("this is a valid header"));

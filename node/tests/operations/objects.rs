@@ -139,6 +139,44 @@ fn a_download_ends_with_its_version_while_that_is_deleted() {
 }
 
 #[test]
+fn a_bucket_may_be_in_the_host_name() {
+    let place = Data::new("objects-hosts");
+    let host = alone(&place);
+    assert_eq!(host.ask("PUT /shop/a", &[("host", "shop.localhost:9000")], b"virtual").status, 200);
+    assert_eq!(host.ok("GET /shop/shop/a", b"").body, b"virtual");
+    assert_eq!(host.ask("GET /shop/shop/a", &[("host", "s3.example.org")], b"").body, b"virtual");
+    for method in ["GET", "HEAD"] {
+        let request = host.s3().sign(&format!("{method} /shop/shop/a"), &[("range", "bytes=1-2")], 0);
+        assert_eq!(host.s3().begin(&request, b"").unwrap().status, 206);
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_chunk_stays_until_the_removal_of_its_manifest_is_durable() {
+    use rustix::process::{Pid, Resource, Rlimit, prlimit};
+
+    let place = Data::new("objects-full");
+    let (mut host, bytes) = (alone(&place), content(1, 5_000));
+    host.node = None;
+    // A write beyond the limit on files then fails as on a full disk, and does not kill the node.
+    let script = r#"trap "" XFSZ; exec "$0" serve $1 --s3 $2 --data "$3" --s3-key "$4" >/dev/null 2>&1"#;
+    let mut shell = std::process::Command::new("sh");
+    shell.args(["-c", script, env!("CARGO_BIN_EXE_rejoin")]).args(host.ports.map(|port| port.to_string()));
+    let node = Node { port: host.ports[0], process: shell.args([&host.data, &host.key]).spawn().unwrap() };
+    agree(&host, &host);
+    host.ok("PUT /shop/a", &bytes);
+
+    let limit = Rlimit { current: Some(1), maximum: Some(1) };
+    prlimit(Some(Pid::from_child(&node.process)), Resource::Fsize, limit).unwrap();
+    assert!(host.ask("DELETE /shop/a", &[], b"").status >= 500);
+    sleep(Duration::from_secs(1));
+    drop(node);
+    host.start(&[], "one");
+    assert!(host.ok("GET /shop/a", b"").body == bytes);
+}
+
+#[test]
 fn a_quorum_has_the_chunks_when_a_put_is_confirmed() {
     let place = Data::new("objects-quorum");
     let [mut one, mut two, mut three] = hosts(&place);

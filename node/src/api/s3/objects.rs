@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::HeaderMap;
 use s3s::dto::{
     self, CopyObjectInput, CopyObjectOutput, CopyObjectResult, CopySource, DeleteObjectInput,
     DeleteObjectOutput, DeleteObjectsInput, DeleteObjectsOutput, DeletedObject, ETag, GetObjectInput,
@@ -95,8 +95,7 @@ async fn select<T>(
     if all.len() > 1 || id.is_some() {
         headers.extend(header_map([("x-amz-version-id", version.id())]));
     }
-    let status = partial.map(|_| StatusCode::PARTIAL_CONTENT);
-    Ok((manifest, range, S3Response { status, ..S3Response::with_headers((), headers) }))
+    Ok((manifest, range, S3Response::with_headers((), headers)))
 }
 
 /// Returns the range of a part, and adds the number of parts to the headers.
@@ -124,13 +123,7 @@ pub(super) async fn get(service: &Service, request: S3Request<GetObjectInput>) -
             reader => break (StreamingBlob::wrap(reader?), answer),
         }
     };
-    // `s3s` ignores the status of the answer, and derives it from this field.
-    let content_range = text(&answer.headers, "content-range").map(Into::into);
-    Ok(answer.map_output(|()| GetObjectOutput {
-        body: Some(body),
-        content_range,
-        ..GetObjectOutput::default()
-    }))
+    Ok(answer.map_output(|()| GetObjectOutput { body: Some(body), ..GetObjectOutput::default() }))
 }
 
 pub(super) async fn head(service: &Service, request: S3Request<HeadObjectInput>) -> Answer<HeadObjectOutput> {
