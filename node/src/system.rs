@@ -1,5 +1,7 @@
 //! Readings of the operating system.
 
+use std::fs::File;
+use std::io::Read;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The allocator. It takes less memory and time than the system's: see `docs/decisions/server.md`.
@@ -36,25 +38,30 @@ pub(crate) fn raise_file_limit() -> u64 {
 
 /// Returns the memory that the process takes, in bytes; 0 on systems other than Linux.
 pub(crate) fn resident() -> u64 {
-    status_bytes("VmRSS:")
+    resident_and_peak()[0]
 }
 
-/// Returns the most memory that the process has taken so far.
-pub(crate) fn peak_resident() -> u64 {
-    status_bytes("VmHWM:")
+/// Also returns the most memory that it has taken so far.
+pub(crate) fn resident_and_peak() -> [u64; 2] {
+    // `/proc/self/statm` would be shorter, but counts pages, whose size differs between machines.
+    let about = about_process("status");
+    ["VmRSS:", "VmHWM:"].map(|name| {
+        let size = about.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next());
+        size.and_then(|kilobytes| kilobytes.parse::<u64>().ok()).unwrap_or_default() * 1_024
+    })
 }
 
 /// Returns the CPU time of the process in user mode and in the kernel; 0 on systems other than Linux.
 pub(crate) fn cpu_seconds() -> [f64; 2] {
-    let about = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
+    let about = about_process("stat");
     // The name of the program may contain spaces. The times are in hundredths of a second.
     let mut times = about.rsplit(')').next().unwrap_or_default().split_whitespace().skip(11);
     [(); 2].map(|()| times.next().and_then(|time| time.parse::<f64>().ok()).unwrap_or_default() / 100.0)
 }
 
-fn status_bytes(name: &str) -> u64 {
-    // `/proc/self/statm` would be shorter, but counts pages, whose size differs between machines.
-    let about = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let size = about.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next());
-    size.and_then(|kilobytes| kilobytes.parse::<u64>().ok()).unwrap_or_default() * 1_024
+/// Returns a file in `/proc/self`. Such files report no size, so `fs::read_to_string` would read them in many steps.
+fn about_process(file: &str) -> String {
+    let mut text = String::with_capacity(4_096);
+    _ = File::open(format!("/proc/self/{file}")).and_then(|mut file| file.read_to_string(&mut text));
+    text
 }

@@ -46,6 +46,10 @@ pub(super) enum Run<'a> {
 impl<'a> Run<'a> {
     /// Reads the string of a HyperLogLog.
     pub(super) fn decode(text: Cow<'a, [u8]>) -> Result<Self, Error> {
+        // `PFADD` leaves the text empty, so nearly all are.
+        if *text == *EMPTY {
+            return Ok(Run::Listed(Cow::Borrowed(&[])));
+        }
         let (header, runs) = text.split_at_checked(HEADER_BYTES).ok_or(Error::NotHyperLogLog)?;
         match (header.strip_prefix(b"HYLL"), text.len()) {
             (Some([1, ..]), _) => {

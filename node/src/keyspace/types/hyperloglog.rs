@@ -20,9 +20,15 @@ impl Keyspace {
     }
 
     /// Raises registers, and creates the key if there is none. Returns true if anything has changed.
-    pub(crate) fn raise(&mut self, key: &[u8], mut registers: Vec<Register>) -> Result<bool, Error> {
+    pub(crate) fn raise(
+        &mut self,
+        key: &[u8],
+        registers: impl Iterator<Item = Register>,
+    ) -> Result<bool, Error> {
         let old = self.sketch(key)?;
-        registers.retain(|(index, value)| old.as_ref().is_none_or(|old| old.get(*index) < *value));
+        let registers: Vec<Register> = registers
+            .filter(|(index, value)| old.as_ref().is_none_or(|old| old.get(*index) < *value))
+            .collect();
         let is_new = old.is_none();
         drop(old);
         if !is_new && registers.is_empty() {

@@ -52,9 +52,14 @@ impl Keyspace {
     /// Removes the first entries.
     pub(crate) fn trim_stream(&mut self, key: &[u8], count: usize) {
         let Ok(Some(stream)) = self.stream(key) else { return };
-        let parts: Vec<Part> =
-            stream.iter().take(count).map(|entry| Part::Entry(entry.writer, entry.id)).collect();
-        self.remove_parts(key, &parts, "xtrim");
+        let first: Vec<_> = stream.iter().take(count).map(|entry| (entry.writer, entry.id)).collect();
+        self.update_stream(key, |stream| {
+            for run in first.chunk_by(|a, b| a.0 == b.0) {
+                let mut log = stream.logs.entry(run[0].0);
+                run.iter().for_each(|(_, id)| _ = log.remove(id));
+            }
+        });
+        self.notify(b't', "xtrim", key);
     }
 
     /// Removes the entries with some ids. Returns their number.

@@ -12,7 +12,7 @@ pub(super) const COMMANDS: &[Command] = &[
 
 fn add(call: &mut Call<'_>) -> Outcome {
     let registers = call.args[2..].iter().map(|element| register_of(element));
-    call.reply.flag(call.db.keys.raise(call.args[1], registers.collect())?);
+    call.reply.flag(call.db.keys.raise(call.args[1], registers)?);
     Ok(())
 }
 
@@ -34,9 +34,9 @@ fn count(call: &mut Call<'_>) -> Outcome {
 }
 
 fn merge(call: &mut Call<'_>) -> Outcome {
-    let registers: Vec<_> = union(call, &call.args[2..])?.used().collect();
-    call.db.claim(|_| registers.len().min(DENSE_BYTES))?;
-    call.db.keys.raise(call.args[1], registers)?;
+    let union = union(call, &call.args[2..])?;
+    call.db.claim(|_| union.used().count().min(DENSE_BYTES))?;
+    call.db.keys.raise(call.args[1], union.used())?;
     call.reply.ok();
     Ok(())
 }

@@ -86,10 +86,10 @@ fn clients(call: &Call<'_>, fields: &mut Fields) {
 
 fn memory(Call { db, clients, .. }: &Call<'_>, fields: &mut Fields) {
     // `--memory` limits the resident memory, so monitors must compare that with `maxmemory`.
-    let resident = system::resident();
+    let [resident, peak] = system::resident_and_peak();
     fields.add_bytes("used_memory", resident);
     fields.add_bytes("used_memory_rss", resident);
-    fields.add_bytes("used_memory_peak", system::peak_resident().max(resident));
+    fields.add_bytes("used_memory_peak", peak.max(resident));
     fields.add_bytes("maxmemory", db.memory.limit().unwrap_or_default());
     fields.add("maxmemory_policy", db.keys.policy().name());
     fields.add("allocator_allocated", system::allocated());
@@ -99,7 +99,7 @@ fn memory(Call { db, clients, .. }: &Call<'_>, fields: &mut Fields) {
     );
     fields.add("used_memory_lua", clients.scripts.used_bytes());
     fields.add("number_of_cached_scripts", clients.scripts.len());
-    fields.add("mem_allocator", "libc");
+    fields.add("mem_allocator", "mimalloc");
 }
 
 fn persistence(Call { db, .. }: &Call<'_>, fields: &mut Fields) {
