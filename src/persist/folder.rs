@@ -31,7 +31,6 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Range;
 
@@ -121,7 +120,7 @@ pub struct Folder {
     /// The number of bytes in the log that idle replicas have there.
     carried: u64,
     /// The size of the snapshots of the recovered replicas. The others do not count, because the
-    /// next start reads the log into memory, and a folder may be far larger than that.
+    /// next start reads the whole log, and a folder may be far larger than the memory.
     snapshots: u64,
     /// The size below which the log calls for no snapshots.
     least: u64,
@@ -182,9 +181,9 @@ struct Log {
 struct Root {
     /// The name of its snapshot, the log that was written to when it was taken, and its size.
     snapshot: Option<(String, u64, u64)>,
-    /// The records that were found, until the replica is recovered: their files, and the places
-    /// there.
-    found: Vec<(Arc<Vec<u8>>, Range<usize>)>,
+    /// The records that were found, until the replica is recovered: the numbers of their logs, and
+    /// their frames there.
+    found: Vec<(u64, Range<u64>)>,
     /// The number in the present log, once it has one.
     number: Option<u64>,
     /// The moment up to which it is written; `None` until it is recovered.
@@ -278,7 +277,7 @@ impl Folder {
     }
 
     /// Sets the size up to which the write-ahead log causes no snapshots; 4 MiB by default. With more,
-    /// small replicas are written less often, and a recovery takes more time and memory.
+    /// small replicas are written less often, and a recovery takes more time.
     pub fn set_min_log_bytes(&mut self, bytes: u64) {
         self.least = bytes;
     }

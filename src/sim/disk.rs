@@ -133,11 +133,11 @@ impl Disk for SimulatedDisk {
         Ok(())
     }
 
-    fn read_synced(&self, name: &str) -> io::Result<Vec<u8>> {
+    fn sync_file(&self, name: &str) -> io::Result<()> {
         if let Some((content, synced)) = self.step()?.files.get_mut(name) {
             *synced = content.len();
         }
-        self.read(name)
+        Ok(())
     }
 
     fn select(&mut self, name: &str) -> io::Result<()> {

@@ -104,6 +104,24 @@ fn a_killed_process_loses_nothing_that_it_has_confirmed() {
 /// Up to eight writers run at the same time, each for a moment. Without slots, each of them would
 /// need a new id.
 #[test]
+fn a_recovery_does_not_hold_the_log_in_memory() {
+    let _held = PROCESSES.lock().unwrap_or_else(PoisonError::into_inner);
+    let directory = Scratch::new("long-log");
+    let mut folder = Folder::open_with(&directory.0, rejoin::persist::folder::Durability::OnClose).unwrap();
+    folder.set_min_log_bytes(u64::MAX);
+    let mut page: Replica<rejoin::LwwRegister<String>> = folder.recover("page").unwrap();
+    for n in 0..80 {
+        page.edit(|page| page.set(format!("{n:1000}").repeat(100)));
+        folder.store("page", &mut page).unwrap();
+    }
+    folder.close().unwrap();
+    let mut opened = None;
+    let opening = allocation_counter::measure(|| opened = Folder::open(&directory.0).ok());
+    assert!(opening.bytes_max < 1 << 20, "{} bytes for a log of 8 MB", opening.bytes_max);
+    assert_eq!(opened.unwrap().recover::<rejoin::LwwRegister<String>>("page").unwrap().state(), page.state());
+}
+
+#[test]
 fn slots_give_short_lived_writers_the_ids_of_the_peak() {
     let _held = PROCESSES.lock().unwrap_or_else(PoisonError::into_inner);
     let scratch = Scratch::new("slots");

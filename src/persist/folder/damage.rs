@@ -20,7 +20,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::disk::{Directory, Disk, LOCK};
-use super::frames::{self, End, Kind};
+use super::frames::{self, End, Kind, Reader};
 use super::history::{SETTINGS, former, log_of};
 use super::names::{escaped, parse};
 use super::{DAMAGED, Folder, FolderError, LOG, MANIFEST, SNAPSHOT, UNSYNCED};
@@ -128,20 +128,21 @@ fn inspect(disk: &dyn Disk, is_wanted: impl Fn(&str, u64) -> bool) -> Result<Vec
     let (mut reports, mut has_format) = (Vec::new(), [false; 2]);
     for (name, len) in files.iter().filter(|(name, len)| is_wanted(name, **len)) {
         let Some(kind) = kind_of(name) else { continue };
-        let file = disk.read(name)?;
-        frames::has_format(&file).into_iter().for_each(|is_ours| has_format[usize::from(is_ours)] = true);
-        let (frames, end) = frames::read(kind, &file);
-        let (intact, listed) = (frames::intact(&frames), needed.get(name).copied().unwrap_or(0));
-        let is_damaged = end == End::Damaged || intact < listed;
-        let lost_bytes = len.saturating_sub(intact);
-        reports.push(FileReport { name: name.clone(), records: frames.len(), lost_bytes, is_damaged });
-        let Some(log) = name.strip_suffix(LOG) else { continue };
-        for frame in frames.into_iter().filter(|frame| frame.end as u64 > listed) {
-            if let Some((frames::SAVED, root)) = frames::split_number(&file, frame) {
-                let root = escaped(&String::from_utf8_lossy(&file[root]));
+        let (mut reader, mut records) = (Reader::open(disk, kind, name)?, 0);
+        reader.has_format.into_iter().for_each(|is_ours| has_format[usize::from(is_ours)] = true);
+        let listed = needed.get(name).copied().unwrap_or(0);
+        while let Some((positions, frame)) = reader.next_frame()? {
+            records += 1;
+            if let Some(log) = name.strip_suffix(LOG).filter(|_| positions.end > listed)
+                && let Some((frames::SAVED, root)) = frames::split_number(frame, 0..frame.len())
+            {
+                let root = escaped(&String::from_utf8_lossy(&frame[root]));
                 needed.insert(format!("{root}.{log}{SNAPSHOT}"), 0);
             }
         }
+        let is_damaged = reader.end()? == End::Damaged || reader.at < listed;
+        let lost_bytes = len.saturating_sub(reader.at);
+        reports.push(FileReport { name: name.clone(), records, lost_bytes, is_damaged });
     }
     // A folder has several files, so one flipped bit does not pass for another format.
     if has_format == [true, false] {
@@ -189,7 +190,8 @@ pub(super) fn salvage(disk: &mut dyn Disk) -> Result<Vec<FileReport>, FolderErro
     // Each log is listed with its whole intact part, so the snapshots that it names are not needed.
     let mut left = Vec::new();
     for (name, _) in disk.list()?.into_iter().filter(|(name, _)| log_of(name).is_some()) {
-        let log = name.ends_with(LOG).then(|| disk.read_synced(&name)).transpose()?;
+        let log =
+            name.ends_with(LOG).then(|| disk.sync_file(&name).and_then(|()| disk.read(&name))).transpose()?;
         left.push((name, log.map_or(0, |log| frames::intact(&frames::read(Kind::Log, &log).0))));
     }
     disk.replace(MANIFEST, &encode(left.into_iter()))?;

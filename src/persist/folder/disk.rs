@@ -22,9 +22,9 @@ pub(crate) trait Disk: Send {
     /// Writes bytes at a position of a file that exists. With `syncs`, the file is durable afterwards.
     fn write_at(&mut self, name: &str, at: u64, bytes: &[u8], syncs: bool) -> io::Result<()>;
 
-    /// Reads a file like [`read`](Self::read), and makes sure that its content is durable: after a
-    /// crash of the process, the operating system may still have it in memory only.
-    fn read_synced(&self, name: &str) -> io::Result<Vec<u8>>;
+    /// Makes sure that the content of a file is durable: after a crash of the process, the operating
+    /// system may still have it in memory only.
+    fn sync_file(&self, name: &str) -> io::Result<()>;
 
     /// Makes a file the one that is written to.
     fn select(&mut self, name: &str) -> io::Result<()>;
@@ -167,10 +167,9 @@ impl Disk for Directory {
         if syncs { file.sync_data() } else { Ok(()) }
     }
 
-    fn read_synced(&self, name: &str) -> io::Result<Vec<u8>> {
+    fn sync_file(&self, name: &str) -> io::Result<()> {
         // Some systems only sync files that are open for writing.
-        OpenOptions::new().write(true).open(self.path.join(name))?.sync_all()?;
-        self.read(name)
+        OpenOptions::new().write(true).open(self.path.join(name))?.sync_all()
     }
 
     fn select(&mut self, name: &str) -> io::Result<()> {

@@ -11,8 +11,8 @@ use alloc::vec::Vec;
 use super::disk::Disk;
 use super::frames::{self, End, Kind, Writer};
 use super::names::escaped;
-use super::open::read_log;
-use super::{Folder, LOG, Log, Root, SNAPSHOT};
+use super::open::{read_log, read_records};
+use super::{Folder, FolderError, LOG, Log, Root, SNAPSHOT};
 use crate::persist::Record;
 
 /// The length of a record beyond which a second system call costs less than a copy.
@@ -60,7 +60,7 @@ impl Folder {
     /// Copies the records of idle replicas, which have written no snapshot since it was due, into
     /// the present log. The old logs would have to stay for them. The replica `but` is about to be
     /// saved.
-    pub(super) fn carry_over(&mut self, but: &str) -> io::Result<()> {
+    pub(super) fn carry_over(&mut self, but: &str) -> Result<(), FolderError> {
         let is_idle =
             |name: &&String| *name != but && self.roots.get(*name).is_some_and(|root| root.must_save);
         let roots = self.logs.values().flat_map(|log| &log.roots);
@@ -89,9 +89,14 @@ impl Folder {
         // If this fails, a part of a frame may be in the log, and no record may follow it.
         self.has_failed = true;
         for name in &idle {
+            let (found, mut records) = (copies.remove(name).unwrap_or_default().found, Vec::new());
+            read_records(&*self.disk, &found, |record, _| {
+                records.push(record.to_vec());
+                Ok(())
+            })?;
             let mut bytes = Vec::new();
-            for (file, range) in copies.remove(name).into_iter().flat_map(|root| root.found) {
-                let rest = self.put_record(name, &file[range], &mut bytes);
+            for record in records {
+                let rest = self.put_record(name, &record, &mut bytes);
                 bytes.extend_from_slice(rest);
             }
             self.carried += bytes.len() as u64;
@@ -99,11 +104,17 @@ impl Folder {
         }
         self.sync_log()?;
         self.has_failed = false;
+        // A replica that is not recovered yet will read the copies.
+        let mut moved = BTreeMap::new();
+        read_log(&*self.disk, last, &mut Log::default(), &mut moved)?;
+        for (name, root) in self.roots.iter_mut().filter(|(_, root)| !root.found.is_empty()) {
+            moved.remove(name).into_iter().for_each(|copies| root.found = copies.found);
+        }
         // Only now that the copies are durable may the old logs go.
         for log in self.logs.range_mut(..last).map(|(_, log)| log) {
             log.roots.retain(|name| !idle.contains(name));
         }
-        self.drop_logs(false)
+        Ok(self.drop_logs(false)?)
     }
 
     /// Appends a record to the log.

@@ -9,6 +9,7 @@
 
 use std::io;
 
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Range;
 
@@ -22,6 +23,10 @@ const SIGNATURE: &[u8; 6] = b"rejoin";
 const FORMAT: u8 = 3;
 const HEAD: usize = 32;
 const CHECK: usize = 8;
+/// The maximum length of a [`number`].
+const MAX_NUMBER: u64 = 10;
+/// The bounds of the bytes that a [`Reader`] reads at a time, unless a frame is longer.
+const READ_AHEAD: Range<u64> = 512..256 << 10;
 
 /// The first byte of a length of several bytes. At the end of a file it is an incomplete frame.
 pub(super) const TORN: u8 = 0x80;
@@ -99,7 +104,7 @@ pub(super) fn text(file: &[u8]) -> Option<&str> {
 }
 
 /// Returns true if a file has the present format; `None` if it does not name one.
-pub(super) fn has_format(file: &[u8]) -> Option<bool> {
+fn has_format(file: &[u8]) -> Option<bool> {
     Some(*file.strip_prefix(SIGNATURE)?.get(1)? == FORMAT)
 }
 
@@ -139,68 +144,106 @@ pub(super) enum End {
 
 /// Returns the contents of the frames as ranges of `file`, and what is at their end.
 pub(super) fn read(kind: Kind, file: &[u8]) -> (Vec<Range<usize>>, End) {
-    let Some(head) = file.first_chunk::<HEAD>() else { return (Vec::new(), End::Damaged) };
-    let [key, durable] = [8, 16].map(|at| u64::from_le_bytes(core::array::from_fn(|byte| head[at + byte])));
+    let Some(head) = Head::read(kind, file) else { return (Vec::new(), End::Damaged) };
     let (mut frames, mut at) = (Vec::new(), HEAD);
-    while let Some(frame) = frame_at(file, at, key) {
-        at = frame.end;
-        frames.push(frame);
+    while let Some(content) = content_of(&file[at..], at as u64, head.key) {
+        frames.push(at + content.start..at + content.end);
+        at += content.end;
     }
-    let end = match () {
-        () if head[..] != (Writer { kind, key, len: durable }).head() || (at as u64) < durable => {
-            End::Damaged
-        }
-        () if at == file.len() => End::Clean,
-        // Other files get their names only when they are whole.
-        () if kind == Kind::Log => End::Torn,
-        () => End::Damaged,
-    };
-    (frames, end)
+    (frames, head.end(at as u64, at == file.len()))
 }
 
-/// A reader of a snapshot, which holds one frame at a time.
+/// The head of a file, as it was read.
+#[derive(Clone, Copy)]
+struct Head {
+    kind: Kind,
+    key: u64,
+    durable: u64,
+    is_intact: bool,
+}
+
+impl Head {
+    fn read(kind: Kind, file: &[u8]) -> Option<Self> {
+        let head = file.first_chunk::<HEAD>()?;
+        let [key, durable] =
+            [8, 16].map(|at| u64::from_le_bytes(core::array::from_fn(|byte| head[at + byte])));
+        Some(Head { kind, key, durable, is_intact: head[..] == Writer { kind, key, len: durable }.head() })
+    }
+
+    /// Returns what follows the last intact frame, which ends at a position.
+    fn end(self, at: u64, is_last_byte: bool) -> End {
+        match () {
+            () if !self.is_intact || at < self.durable => End::Damaged,
+            () if is_last_byte => End::Clean,
+            // Other files get their names only when they are whole.
+            () if self.kind == Kind::Log => End::Torn,
+            () => End::Damaged,
+        }
+    }
+}
+
+/// A buffered reader of a file's frames. A file may be larger than the memory that is left.
 pub(super) struct Reader<'a> {
     disk: &'a dyn Disk,
-    name: &'a str,
-    key: u64,
+    name: String,
+    head: Option<Head>,
+    /// See [`has_format`].
+    pub(super) has_format: Option<bool>,
+    /// The position of the next frame. It may be set to that of any frame.
     pub(super) at: u64,
-    len: u64,
+    buffer: Vec<u8>,
+    buffered_at: u64,
 }
 
 impl<'a> Reader<'a> {
-    /// Reads the head of a file with `len` bytes. Returns `None` if it is damaged.
-    pub(super) fn open(disk: &'a dyn Disk, name: &'a str, len: u64) -> io::Result<Option<Self>> {
-        let head = disk.read_at(name, 0, EMPTY)?;
-        let key = head.get(8..).and_then(<[u8]>::first_chunk).map_or(0, |key| u64::from_le_bytes(*key));
-        let is_intact = head == (Writer { kind: Kind::Snapshot, key, len }).head();
-        Ok(is_intact.then_some(Reader { disk, name, key, at: EMPTY, len }))
+    pub(super) fn open(disk: &'a dyn Disk, kind: Kind, name: &str) -> io::Result<Self> {
+        let buffer = disk.read_at(name, 0, READ_AHEAD.start)?;
+        let (head, has_format) = (Head::read(kind, &buffer), has_format(&buffer));
+        Ok(Reader { disk, name: name.into(), head, has_format, at: EMPTY, buffer, buffered_at: 0 })
     }
 
-    pub(super) fn is_at_end(&self) -> bool {
-        self.at == self.len
+    /// Returns the positions of the next frame, and its content; `None` after the last intact one.
+    pub(super) fn next_frame(&mut self) -> io::Result<Option<(Range<u64>, &[u8])>> {
+        let (Some(Head { key, .. }), at) = (self.head, self.at) else { return Ok(None) };
+        let start = self.fill(MAX_NUMBER)?;
+        let Some((len, _)) = split_number(&self.buffer, start..self.buffer.len()) else { return Ok(None) };
+        let start = self.fill(len.saturating_add(MAX_NUMBER + CHECK as u64))?;
+        let frame = &self.buffer[start..];
+        let Some(content) = content_of(frame, at, key) else { return Ok(None) };
+        self.at += content.end as u64;
+        Ok(Some((at..self.at, &frame[content])))
     }
 
-    /// Returns the content of the next frame; `None` if it is damaged.
-    pub(super) fn next_frame(&mut self) -> io::Result<Option<Vec<u8>>> {
-        let start = self.disk.read_at(self.name, self.at, 10 + CHECK as u64)?;
-        let Some((len, rest)) = split_number(&start, 0..start.len()) else { return Ok(None) };
-        let (at, first) = (self.at, self.at + (rest.start + CHECK) as u64);
-        let content = self.disk.read_at(self.name, first, len)?;
-        self.at = first + content.len() as u64;
-        let is_intact =
-            content.len() as u64 == len && start[rest].starts_with(&check(self.key, at, &[&content]));
-        Ok(is_intact.then_some(content))
+    /// Returns what follows the last intact frame, once that was read.
+    pub(super) fn end(&mut self) -> io::Result<End> {
+        let is_last_byte = self.fill(1)? == self.buffer.len();
+        Ok(self.head.map_or(End::Damaged, |head| head.end(self.at, is_last_byte)))
+    }
+
+    /// Buffers the next `len` bytes, or the rest of the file. Returns their offset in the buffer.
+    fn fill(&mut self, len: u64) -> io::Result<usize> {
+        let (buffered, offset) = (self.buffer.len() as u64, self.at.wrapping_sub(self.buffered_at));
+        if offset.saturating_add(len) <= buffered {
+            return Ok(self.buffer.len() - usize::try_from(buffered - offset).unwrap_or_default());
+        }
+        // The read-ahead grows only while the reads are sequential, since a log has the frames of many replicas.
+        let ahead = if offset <= buffered + READ_AHEAD.start { 2 * buffered } else { 0 };
+        self.buffer = Vec::new();
+        self.buffer =
+            self.disk.read_at(&self.name, self.at, ahead.clamp(READ_AHEAD.start, READ_AHEAD.end).max(len))?;
+        self.buffered_at = self.at;
+        Ok(0)
     }
 }
 
-/// Returns the content of the frame at a position, if it is intact.
-fn frame_at(file: &[u8], at: usize, key: u64) -> Option<Range<usize>> {
-    let (len, rest) = split_number(file, at..file.len())?;
+/// Returns the range of the content, if the bytes from a position of a file on begin with an intact frame.
+fn content_of(bytes: &[u8], at: u64, key: u64) -> Option<Range<usize>> {
+    let (len, rest) = split_number(bytes, 0..bytes.len())?;
     let start = rest.start + CHECK;
     // The length is not covered by a check yet, and may be any number.
     let content = start..start.checked_add(usize::try_from(len).ok()?)?;
-    let expected = check(key, at as u64, &[file.get(content.clone())?]);
-    (file[rest.start..start] == expected).then_some(content)
+    let expected = check(key, at, &[bytes.get(content.clone())?]);
+    (bytes[rest.start..start] == expected).then_some(content)
 }
 
 #[cfg(test)]

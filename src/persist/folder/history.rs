@@ -259,15 +259,14 @@ fn records_of<D: Replicated>(
     let since = latest.min(kept_since);
     let mut records = BTreeMap::new();
     for path in logs.range(since..).map(|(_, path)| path) {
-        let file = disk.read(path)?;
-        each_record(&file, |of, record, at| {
+        each_record(disk, path, |of, _, record, at| {
             if of == name
-                && let Some((number, _)) = frames::split_number(&file, record.clone())
+                && let Some((number, _)) = frames::split_number(record, 0..record.len())
             {
                 // A later log may have a copy of the record, without its time.
-                records.entry(number).or_insert_with(|| (at, file[record].to_owned()));
+                records.entry(number).or_insert_with(|| (at, record.to_owned()));
             }
-        });
+        })?;
     }
     for (_, path) in snapshots.into_iter().filter(|(log, _)| *log >= since) {
         let file = disk.read(&path)?;

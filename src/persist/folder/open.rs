@@ -7,7 +7,6 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Range;
 
@@ -66,6 +65,7 @@ impl Folder {
             }
         }
         for (number, log) in &mut logs {
+            disk.sync_file(&format!("{number}{LOG}"))?;
             read_log(&*disk, *number, log, &mut roots)?;
         }
         // A deleted replica has an empty snapshot, which makes its records in older logs void. It
@@ -191,7 +191,7 @@ impl Folder {
         }
         let mut recovery = Recovery::<D>::trusting();
         let len = root.snapshot.as_ref().map_or(0, |(_, _, len)| *len);
-        let total = len + root.found.iter().map(|(_, range)| range.len() as u64).sum::<u64>();
+        let total = len + root.found.iter().map(|(_, frame)| frame.end - frame.start).sum::<u64>();
         let (mut done, mut reported) = (0, 0);
         let mut progress = |more: u64| {
             done += more;
@@ -203,28 +203,26 @@ impl Folder {
             }
         };
         let refused = |error| FolderError::Record { root: name.to_owned(), error };
-        if let Some((file, _, len)) = &root.snapshot {
-            let damaged = || FolderError::Damaged { file: file.clone() };
-            let mut reader = Reader::open(&*self.disk, file, *len)?.ok_or_else(damaged)?;
+        if let Some((file, ..)) = &root.snapshot {
+            let mut reader = Reader::open(&*self.disk, Kind::Snapshot, file)?;
             progress(reader.at);
             // The snapshot of a deleted replica has no frame.
             for number in 0.. {
-                if reader.is_at_end() {
-                    break;
-                }
-                let (at, frame) = (reader.at, reader.next_frame()?.ok_or_else(damaged)?);
+                let Some((positions, frame)) = reader.next_frame()? else { break };
                 match number {
-                    RECORD => _ = recovery.replay(&frame).map_err(refused)?,
+                    RECORD => _ = recovery.replay(frame).map_err(refused)?,
                     TIME => {}
-                    _ => recovery.add_slice(&frame).map_err(refused)?,
+                    _ => recovery.add_slice(frame).map_err(refused)?,
                 }
-                progress(reader.at - at);
+                progress(positions.end - positions.start);
+            }
+            if reader.end()? != End::Clean {
+                return Err(FolderError::Damaged { file: file.clone() });
             }
         }
         let mut has_gap = false;
-        for (file, range) in &root.found {
-            let record = &file[range.clone()];
-            let (next, number) = (recovery.number() + 1, frames::split_number(file, range.clone()));
+        read_records(&*self.disk, &root.found, |record, len| {
+            let (next, number) = (recovery.number() + 1, frames::split_number(record, 0..record.len()));
             let replayed = recovery.replay(record);
             if replayed.is_err() && (has_gap || number.is_some_and(|(number, _)| number > next)) {
                 // The folder was salvaged, or a failing disk has dropped unconfirmed records. The
@@ -234,8 +232,9 @@ impl Folder {
             } else {
                 replayed.map_err(refused)?;
             }
-            progress(range.len() as u64);
-        }
+            progress(len);
+            Ok(())
+        })?;
         root.has_lost |= has_gap;
         root.must_save |= has_gap;
         let is_new = recovery.number() == 0;
@@ -251,45 +250,68 @@ impl Folder {
     }
 }
 
-/// Reads a log, and gives each replica its records.
+/// Reads a log, and gives each replica the positions of its records.
 pub(super) fn read_log(
     disk: &dyn Disk,
     number: u64,
     log: &mut Log,
     roots: &mut BTreeMap<String, Root>,
 ) -> io::Result<()> {
-    let file = Arc::new(disk.read_synced(&format!("{number}{LOG}"))?);
-    let (end, durable) = each_record(&file, |name, record, _| {
+    let (end, durable) = each_record(disk, &format!("{number}{LOG}"), |name, frame, _, _| {
         let root = match roots.get_mut(name) {
             Some(root) => root,
             None => roots.entry(name.to_owned()).or_default(),
         };
         // The snapshot has the records of older logs.
         if root.snapshot.as_ref().is_none_or(|(_, since, _)| number >= *since) {
-            root.found.push((Arc::clone(&file), record));
+            root.found.push((number, frame));
             if !log.roots.contains(name) {
                 log.roots.insert(name.to_owned());
             }
         }
-    });
+    })?;
     (log.end, log.durable) = (Some(end), durable);
     Ok(())
 }
 
-/// Calls `visit` for each record of a log, with the name of its replica, its place, and the time
-/// when it was written. Returns what is at the end of the log, and the length of its intact part.
-pub(super) fn each_record(file: &[u8], mut visit: impl FnMut(&str, Range<usize>, Option<u64>)) -> (End, u64) {
-    let (frames, end) = frames::read(Kind::Log, file);
-    let (mut names, mut time, intact) = (Vec::new(), None, frames::intact(&frames));
-    for frame in frames {
-        let Some((root, content)) = frames::split_number(file, frame) else { continue };
+/// Calls `visit` for each record of a log, with the name of its replica, the positions of its frame, its bytes,
+/// and the time when it was written. Returns what is at the end of the log, and the length of its intact part.
+pub(super) fn each_record(
+    disk: &dyn Disk,
+    file: &str,
+    mut visit: impl FnMut(&str, Range<u64>, &[u8], Option<u64>),
+) -> io::Result<(End, u64)> {
+    let (mut reader, mut names, mut time) = (Reader::open(disk, Kind::Log, file)?, Vec::new(), None);
+    while let Some((positions, frame)) = reader.next_frame()? {
+        let Some((root, content)) = frames::split_number(frame, 0..frame.len()) else { continue };
         if root == 0 {
-            names.push(String::from_utf8_lossy(&file[content]).into_owned());
+            names.push(String::from_utf8_lossy(&frame[content]).into_owned());
         } else if root == frames::TIME {
-            time = frames::split_number(file, content).map(|(time, _)| time);
+            time = frames::split_number(frame, content).map(|(time, _)| time);
         } else if let Some(name) = usize::try_from(root - 1).ok().and_then(|at| names.get(at)) {
-            visit(name, content, time);
+            visit(name, positions, &frame[content], time);
         }
     }
-    (end, intact)
+    Ok((reader.end()?, reader.at))
+}
+
+/// Reads the records that [`read_log`] has found, and calls `visit` for each, with the length of its frame.
+pub(super) fn read_records(
+    disk: &dyn Disk,
+    found: &[(u64, Range<u64>)],
+    mut visit: impl FnMut(&[u8], u64) -> Result<(), FolderError>,
+) -> Result<(), FolderError> {
+    for in_log in found.chunk_by(|a, b| a.0 == b.0) {
+        let file = format!("{}{LOG}", in_log[0].0);
+        let mut reader = Reader::open(disk, Kind::Log, &file)?;
+        for (_, positions) in in_log {
+            reader.at = positions.start;
+            let record = reader.next_frame()?.and_then(|(_, frame)| {
+                frames::split_number(frame, 0..frame.len()).map(|(_, record)| &frame[record])
+            });
+            let record = record.ok_or_else(|| FolderError::Damaged { file: file.clone() })?;
+            visit(record, positions.end - positions.start)?;
+        }
+    }
+    Ok(())
 }

@@ -574,6 +574,27 @@ fn idle_replicas_do_not_keep_old_logs() {
 }
 
 #[test]
+fn a_replica_is_recovered_after_the_logs_with_its_records_were_replaced() {
+    let disk = SimulatedDisk::default();
+    let count = |folder: &mut Folder, name, times| {
+        let mut visits: Replica<Counter> = folder.recover(name).unwrap();
+        for _ in 0..times {
+            visits.edit_at(0, |visits| visits.add(1));
+            folder.store(name, &mut visits).unwrap();
+        }
+        visits.get()
+    };
+    count(&mut open(&disk, Durability::Always), "late", 5);
+    let logs = || disk.list().unwrap().into_iter().filter(|(name, _)| name.strip_suffix(".log").is_some());
+    let old: alloc::vec::Vec<_> = logs().map(|(name, _)| name).collect();
+    let mut folder = open(&disk, Durability::Always);
+    folder.least = 500;
+    count(&mut folder, "busy", 300);
+    assert!(logs().all(|(name, _)| !old.contains(&name)));
+    assert_eq!(count(&mut folder, "late", 0), 5);
+}
+
+#[test]
 fn a_recovery_reports_its_progress_up_to_the_end() {
     let (mut shop, mut dice) = (Shop::new(1, 1 << 20), Dice(1));
     (0..20).for_each(|_| shop.write(&mut dice));
