@@ -98,6 +98,10 @@ impl ServeError {
 
 /// Runs a node until the process receives a signal to stop.
 pub(crate) fn serve(options: Serve) -> Result<(), ServeError> {
+    // In a cache, the memory for keys counts more than the speed of huge pages.
+    if options.maxmemory_policy != crate::config::Policy::Noeviction {
+        crate::system::disable_huge_pages();
+    }
     log::start(options.log_format, options.log_level);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime?.block_on(run(options))

@@ -14,6 +14,14 @@ pub(crate) fn allocated() -> u64 {
     ALLOCATOR.allocated() as u64
 }
 
+/// Turns off transparent huge pages, as Redis does. Their unused parts count as resident memory.
+pub(crate) fn disable_huge_pages() {
+    #[cfg(target_os = "linux")]
+    {
+        _ = rustix::thread::disable_transparent_huge_pages(true);
+    }
+}
+
 /// Returns the time in milliseconds since the Unix epoch.
 pub(crate) fn clock() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

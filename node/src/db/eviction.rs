@@ -28,9 +28,14 @@ impl Db {
         if self.keys.policy() == Policy::Noeviction || self.memory.limit().is_none() {
             return;
         }
-        let has_transfer = self.keys.uses_slices() && self.keys.replica(0).transfers().next().is_some();
+        // The slices of an incoming transfer become keys, so old keys make room for them.
+        let has_transfer = |is_incoming| {
+            self.keys.uses_slices()
+                && self.keys.replica(0).transfers().any(|it| it.is_incoming == is_incoming)
+        };
+        let (is_sending, is_receiving) = (has_transfer(false), has_transfer(true));
         let heap = &mut self.memory.heap;
-        heap.is_copying = has_transfer || self.keys.is_merging() || self.disk.is_saving();
+        heap.is_copying = is_sending || self.keys.is_merging() || self.disk.is_saving();
         // Meanwhile eviction may free nothing, and would go on until the cache is empty. So it only makes
         // room for new writes.
         let written = std::mem::take(&mut heap.written);
@@ -46,7 +51,7 @@ impl Db {
             let may_go = |key: &Blob| self.keys.is_merged(key) && !self.would_reset(key, &Effect::Replace);
             let victims: Vec<_> = sizes.filter(|(key, ..)| may_go(key)).collect();
             if victims.is_empty() {
-                self.memory.heap.is_exhausted = !self.keys.is_merging();
+                self.memory.heap.is_exhausted = !self.keys.is_merging() && !is_receiving;
                 return;
             }
             for (key, members, bytes) in victims {

@@ -6,21 +6,26 @@
 //!
 //! ```text
 //! resident < target      the budget grows by half of the room that is left
-//! resident > target      it shrinks as the resident memory grows
+//! resident > target      it shrinks as the resident memory reaches new peaks
 //! ```
+//!
+//! Buffers come and go, so the resident memory crosses the target again and again. If each crossing counted as a new
+//! peak, the cache would shrink until it was empty.
 
 /// The target for the resident memory, in percent of the limit. The rest is for one iteration's writes.
 const TARGET_PERCENT: u64 = 88;
+/// The resident memory below which former peaks are forgotten, in percent of the limit.
+const LOW_PERCENT: u64 = 75;
 
 #[derive(Default)]
 pub(super) struct HeapBudget {
     /// The bytes that may be allocated.
     pub(super) bytes: u64,
-    /// The most resident memory since it was last below the target.
+    /// The most resident memory since it was last low.
     peak: u64,
     /// True if the last iteration has not evicted all that it could and should.
     pub(super) is_behind: bool,
-    /// True during a transfer, a merge or a snapshot. These take memory for a while, and keep what is evicted.
+    /// True during an outgoing transfer, a merge or a snapshot. These take memory for a while, and keep what is evicted.
     pub(super) is_copying: bool,
     /// The bytes that the writes of clients have added since the last eviction.
     pub(super) written: u64,
@@ -33,7 +38,8 @@ impl HeapBudget {
     pub(super) fn follow(&mut self, limit: u64, resident: u64, allocated: u64) {
         let target = limit / 100 * TARGET_PERCENT;
         if resident <= target {
-            (self.bytes, self.peak) = (self.bytes.max(allocated + (target - resident) / 2), target);
+            self.bytes = self.bytes.max(allocated + (target - resident) / 2);
+            self.peak = if resident < limit / 100 * LOW_PERCENT { target } else { self.peak.max(target) };
         } else if resident > self.peak {
             // A new budget leaves an eighth for the allocator.
             let bytes = allocated.min(if self.peak == 0 { target / 8 * 7 } else { self.bytes });
@@ -61,6 +67,7 @@ mod tests {
         assert_eq!([after(80, 0), after(680, 500), after(880, 600)], [400, 600, 600]);
         // Freed memory stays resident, which is no reason to evict more.
         assert_eq!([after(890, 600), after(890, 590), after(885, 100)], [590; 3]);
+        assert_eq!([after(880, 590), after(890, 590), after(880, 590), after(890, 590)], [590; 4]);
         assert_eq!(after(5_000, 590), 575, "a peak");
         budget.is_copying = true;
         budget.follow(1_000, 6_000, 900);
