@@ -55,3 +55,4 @@ jobs:
       - uses: actions/checkout@v5
       - run: cargo xtask worlds
       - run: cargo xtask unit
+      - run: cargo xtask exponents
