@@ -46,7 +46,7 @@ use crate::keyspace::entry::Blob;
 use crate::keyspace::members::NodeId;
 use crate::peers::Peers;
 use crate::storage::StorageError;
-use crate::storage::strong::{DIRECTORY, NewFile, RESTORED, Voter, random_id};
+use crate::storage::strong::{ADVICE, DIRECTORY, NewFile, RESTORED, Voter, random_id};
 
 /// The time between two heartbeats, and the bounds of the election timeout, in milliseconds. A follower
 /// first waits for the upper bound, so it replaces a dead leader after 1.0 to 1.2 s.
@@ -245,8 +245,8 @@ impl Group {
         let log = Log::open(&self.directory).await?;
         let (machine, mut snapshots) = Machine::open(&self.directory, self.handle.of(Class::Peers))?;
         let raft = Raft::new(self.id, Arc::new(config()), self.network.of(group), log, machine).await;
-        let advice = "if the disk is in order, remove the directory `strong`, and the node joins again";
-        let raft = raft.map_err(|error| io::Error::other(format!("{error}: {advice}")))?;
+        let raft =
+            raft.map_err(|error| io::Error::other(format!("{error}: if the disk is in order, {ADVICE}")))?;
         let id = self.id;
         let batches = self.handle.run(move |db| db.connect(id)).await.map_err(io::Error::other)?;
         self.raft.send_replace(Some(raft.clone()));
@@ -361,8 +361,13 @@ impl Group {
     /// Returns `None` while the node has no group, and no files of one.
     pub(crate) async fn status(&self) -> Option<StrongStatus> {
         let Some(group) = *self.group.borrow() else {
-            let problem = Some(self.damage.as_ref()?.to_string());
-            return Some(StrongStatus { role: "joining".into(), problem, ..StrongStatus::default() });
+            let problem = self.damage.as_ref().map(Cause::to_string);
+            let has_files = problem.is_some() || self.directory.join(RESTORED).exists();
+            return has_files.then(|| StrongStatus {
+                role: "joining".into(),
+                problem,
+                ..StrongStatus::default()
+            });
         };
         let look = |db: &mut crate::db::Db| {
             (db.keys.len(), db.strong().is_some_and(|strong| strong.has_leader(db.cluster.uptime())))

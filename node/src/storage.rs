@@ -58,7 +58,7 @@ pub(crate) enum StorageError {
         .data.display()
     )]
     OtherSharding { data: PathBuf, wanted: Sharding, found: Sharding },
-    #[error("{} is damaged: remove this directory, and the node joins its group again", .0.display())]
+    #[error("{} is damaged: {}", .0.display(), strong::ADVICE)]
     DamagedStrong(PathBuf),
     #[error("the number of shards is lost: name it with --shards")]
     LostSharding,

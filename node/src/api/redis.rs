@@ -359,6 +359,10 @@ impl Connections {
         // The scripts that have waited come first, so one client cannot take all the time.
         self.clients.scripts.begin_iteration();
         self.clients.statistics.sample(db.cluster.uptime());
+        if db.is_strong() {
+            // A subscription that has waited for the log must not get the messages of earlier entries.
+            commands::deliver(db, &mut self.clients, None);
+        }
         self.resume_steps(db);
         self.clients.time_out_blocked(db);
         self.clients.serve_blocked(db, None);
@@ -482,7 +486,9 @@ impl Client {
             Ok(()) => {
                 reply.bytes.clear();
                 // One large answer must not keep its memory as long as the client is connected.
-                reply.bytes.shrink_to(1 << 16);
+                if reply.bytes.capacity() > 1 << 16 {
+                    reply.bytes = Vec::new();
+                }
                 *sent = 0;
                 return true;
             }

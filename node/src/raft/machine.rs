@@ -23,7 +23,7 @@ use crate::db::proposal::{Head, decode, encode};
 use crate::error::Error;
 use crate::keyspace::entry::Keys;
 use crate::storage::parts::read_part;
-use crate::storage::strong::{Image, NewFile, SNAPSHOT};
+use crate::storage::strong::{ADVICE, Image, NewFile, SNAPSHOT};
 
 /// The least size of the entries after a snapshot for which a new one is written, in bytes. Beyond it they
 /// may be as large as the snapshot, so each byte is written a few times at most.
@@ -84,9 +84,7 @@ pub(super) fn apply(db: &mut Db, entry: &Entry) -> Result<(), Error> {
 }
 
 pub(super) fn damaged() -> io::Error {
-    io::Error::other(
-        "a snapshot is damaged: remove the directory `strong`, and the node joins its group again",
-    )
+    io::Error::other(format!("a snapshot is damaged: {ADVICE}"))
 }
 
 /// Reads a whole snapshot, or the keys of a backup.

@@ -42,7 +42,7 @@ const FOUNDING_TIMEOUT: Duration = Duration::from_secs(10);
 const ALONE_AFTER: u64 = 4_500;
 
 const LOST_MAJORITY: &str = "most voters were retired, or their directories were replaced by copies or empty \
-    ones. Found a new group from a backup of a directory: see `rejoin restore --help`";
+    ones. Start and admit a retired one, or found a new group from a backup of a directory: see `rejoin restore --help`";
 
 /// The answer to `rejoin strong init`.
 #[derive(Serialize, Deserialize, utoipa::ToSchema)]

@@ -22,7 +22,8 @@ const READ_BYTES: usize = 4 << 20;
 /// had their answers. So these count too.
 pub(crate) fn read(data: &Path) -> io::Result<Option<(Vec<u8>, Replica<Keys>)>> {
     let directory = data.join(DIRECTORY);
-    let has_group = Voter::read(&directory).map_err(io::Error::other)?.is_some_and(|it| it.group.is_some());
+    // The keys may be the only copy, and do not depend on the ids in a damaged file.
+    let has_group = Voter::read(&directory).map_or(true, |voter| voter.is_some_and(|it| it.group.is_some()));
     let open = || tokio::runtime::Builder::new_current_thread().build()?.block_on(Log::open(&directory));
     let Some(file) = machine::find(&directory.join(if has_group { SNAPSHOT } else { RESTORED }))? else {
         // A node that is joining has neither a snapshot nor entries.

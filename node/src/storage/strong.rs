@@ -28,6 +28,9 @@ pub(crate) const DIRECTORY: &str = "strong";
 pub(crate) const LOG: &str = "log";
 pub(crate) const SNAPSHOT: &str = "snapshot";
 pub(crate) const RESTORED: &str = "restored";
+/// The way back after damage.
+pub(crate) const ADVICE: &str = "stop the node, move the directory `strong` away, and start it: it joins its group \
+    again. A node without others needs a backup instead";
 const VOTER: &str = "voter";
 const MARK: &str = "mark";
 

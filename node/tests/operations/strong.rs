@@ -383,8 +383,10 @@ fn a_leader_replaces_its_damaged_snapshot_and_a_lost_one_is_reported() {
     }
     store.start(other);
     expect(&mut Redis::connect(store.ports[other][1]), "SET eventual x -> +OK");
-    assert!(store.client(other).ask("GET a").contains("remove this directory"));
-    until(|| rejoin(&["status", &store.url(other)]).1.contains("remove this directory").then_some(()));
+    assert!(store.client(other).ask("GET a").contains("move the directory `strong` away"));
+    until(|| {
+        rejoin(&["status", &store.url(other)]).1.contains("move the directory `strong` away").then_some(())
+    });
     // The leader has looked for new voters meanwhile.
     sleep(Duration::from_secs(2));
     assert!(!fs::exists(store.directory(other) + "/strong/voter").unwrap());
@@ -409,6 +411,24 @@ fn subscribers_of_all_nodes_are_counted_also_by_a_new_leader() {
     await_counts(2, 3);
     drop(subscribers);
     await_counts(0, 0);
+}
+
+#[test]
+fn a_node_that_catches_up_delivers_no_message_from_before_a_subscription() {
+    let mut store = Store::new("old-messages", 3);
+    let [leader, one, other] = store.roles();
+    let mut publisher = store.client(leader);
+    expect(&mut publisher, "PUBLISH news replayed -> :0");
+    store.nodes[one] = None;
+    expect(&mut publisher, "PUBLISH news missed -> :0");
+    [leader, other].into_iter().for_each(|at| store.signal(at, "-STOP"));
+    store.start(one);
+    let mut subscriber = store.client(one);
+    subscriber.send("SUBSCRIBE news");
+    [leader, other].into_iter().for_each(|at| store.signal(at, "-CONT"));
+    assert_eq!(subscriber.answer(), "[subscribe news :1]");
+    store.client(one).ask("PUBLISH news new");
+    assert_eq!(subscriber.answer(), "[message news new]");
 }
 
 #[test]

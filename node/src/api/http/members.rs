@@ -33,6 +33,12 @@ pub(super) async fn change(
     })?;
     if let Some(strong) = node.group().status().await {
         plan.effects.push(match strong.leader {
+            // The other one may have stopped only a moment ago.
+            Some(_) if is_retiring && strong.voters.len() == 2 => {
+                "Careful: the strong keyspace needs both of its two voters to remove one. To keep a single node, \
+                restore a backup on it: see `rejoin restore --help`."
+                    .into()
+            }
             Some(_) => "The voters of the strong keyspace follow the members.".into(),
             None => "Careful: the strong keyspace has no majority, so its voters cannot change. If they are lost, \
                 see `rejoin restore --help`."

@@ -52,6 +52,8 @@ impl Reply {
                 // memory until it is written.
                 _ = self.bytes.try_reserve_exact(self.lease.limit().saturating_sub(self.bytes.len()));
             }
+            // The line break after a large value must not double the buffer.
+            self.bytes.reserve(bytes.len() + 2);
             self.bytes.extend_from_slice(bytes);
         }
     }

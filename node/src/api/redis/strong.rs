@@ -52,6 +52,12 @@ fn has_effect(command: &Command) -> bool {
     command.is_write() || command.has(Flags::PUBLISH)
 }
 
+/// Returns true if a command begins a subscription. It waits for the log as a read does: a node that starts or
+/// catches up applies entries with old messages.
+fn subscribes(command: &Command) -> bool {
+    matches!(command.name(), "subscribe" | "psubscribe" | "ssubscribe")
+}
+
 /// Returns true for a write that needs nothing else of this node, and never waits.
 fn may_batch(args: Args<'_>) -> bool {
     let is_plain =
@@ -84,8 +90,9 @@ impl Call<'_> {
     }
 
     fn propose(&mut self, deadline: u64) {
-        let is_allowed = self.session.is_authenticated && !self.session.only_listens(self.reply.is_resp3);
-        let command = find(self.args[0]).filter(|command| is_allowed && command.accepts(self.args));
+        let only_listens = self.session.only_listens(self.reply.is_resp3);
+        let is_allowed = |command| self.session.is_authenticated && (!only_listens || subscribes(command));
+        let command = find(self.args[0]).filter(|command| is_allowed(command) && command.accepts(self.args));
         self.session.command = command.or(self.session.command);
         let write = match (command, &self.session.transaction) {
             (Some(command), Some(all)) if command.has(Flags::EXEC) && !all.is_aborted => {
@@ -96,7 +103,7 @@ impl Call<'_> {
                 self.transaction()
             }
             (Some(command), None) if has_effect(command) => self.write().map(Some),
-            (Some(command), None) if command.uses_keys() => Ok(None),
+            (Some(command), None) if command.uses_keys() || subscribes(command) => Ok(None),
             _ => return commands::run(self),
         };
         // The request had arrived when an earlier one was sent, whose entry is applied.

@@ -58,7 +58,10 @@ pub(super) fn run(Check { data }: &Check) -> Result<ExitCode, String> {
 
 /// Reports on the strong keys, if there are any. Returns false if they are damaged.
 fn check_strong(data: &Path) -> bool {
-    let (name, read) = (strong::DIRECTORY, offline::read(data));
+    let name = strong::DIRECTORY;
+    let read = strong::Voter::read(&data.join(name))
+        .map_err(std::io::Error::other)
+        .and_then(|_| offline::read(data));
     match &read {
         Ok(None) => {}
         Ok(Some((_, keys))) => line(&format!("{name:<24} {:>9} keys     intact", keys.len())),

@@ -38,7 +38,9 @@ pub(super) fn run(Salvage { data, shards }: &Salvage) -> Result<ExitCode, String
     let damaged = damage::salvage(data, *shards)?;
     damaged.iter().for_each(|file| line(&format!("{file} was damaged or missing.")));
     if damaged.is_empty() {
-        line("No file is damaged, and nothing was changed.");
+        line(
+            "No file of the eventual keys is damaged, and nothing was changed. `rejoin check` reads the others too.",
+        );
     } else {
         line("Start the node with the addresses of the others. It gets the lost writes from them.");
     }

@@ -217,21 +217,23 @@ fn have_applied(found: &Found, awaited: &mut Option<u64>) -> Result<(), String> 
 /// Fails if a member has a strong keyspace, and not all of them serve it.
 fn strong_verdict(found: &Found) -> Result<(), String> {
     let members = || found.values().flatten().filter(|report| report.holds_all());
-    let all = members().filter_map(|report| Some((&report.node, report.strong.as_ref()?)));
-    // A node with a problem may not know its group.
-    let Some((first, ours)) = all.min_by_key(|(_, strong)| strong.problem.is_some()) else {
-        return Ok(());
+    let all = || members().filter_map(|report| Some((&report.node, report.strong.as_ref()?)));
+    // The problem of one node may be the reason for the state of all others.
+    if let Some((node, problem)) = all().find_map(|(node, strong)| Some((node, strong.problem.as_ref()?))) {
+        return Err(format!("{node} does not serve the strong keyspace: {problem}."));
+    }
+    let Some((first, ours)) = all().next() else { return Ok(()) };
+    // A restored node has no group at first.
+    let is_other = |theirs: &StrongStatus| {
+        ![&theirs.group, &ours.group].contains(&&String::new()) && theirs.group != ours.group
     };
-    let last = members().filter_map(|report| Some(report.strong.as_ref()?.applied)).max().unwrap_or(0);
+    if let Some((node, _)) = all().find(|(_, theirs)| is_other(theirs)) {
+        return Err(format!("{first} and {node} have different strong keyspaces. These never merge."));
+    }
+    let last = all().map(|(_, strong)| strong.applied).max().unwrap_or(0);
     let is_member = |voter: &&String| members().any(|report| report.node == **voter);
     members().try_for_each(|NodeStatus { node, strong, .. }| {
         Err(match strong {
-            Some(StrongStatus { problem: Some(problem), .. }) => {
-                format!("{node} does not serve the strong keyspace: {problem}.")
-            }
-            Some(theirs) if theirs.group != ours.group => {
-                format!("{first} and {node} have different strong keyspaces. These never merge.")
-            }
             Some(StrongStatus { leader: None, .. }) => {
                 format!("{node} has no leader of the strong keyspace.")
             }

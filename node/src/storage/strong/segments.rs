@@ -1,22 +1,22 @@
 //! An append-only log of records, in files that are removed from the front.
 //!
 //! ```text
-//! log         a part with the salt, and the positions of the first and the last segment
-//! N.segment   [ tag | part | padding ] [ tag | part | padding ] [ tag ] zeros
+//! log         a part with the salt, the positions of the first and the last segment, and that of the durable end
+//! N.segment   [ tag | part | padding ] [ tag | part | padding ] zeros
 //! ```
 //!
 //! A position counts the bytes of all records since the first. A segment is named after that of its first record, so
 //! its records lead to the next one. A tag is the position of a record, XOR the random salt: no client can put one
 //! into a value.
 //!
-//! The next tag is written only after a record's fsync. So a record that cannot be read is damaged if a tag follows,
-//! and otherwise the torn tail of a crash, which was never acknowledged.
+//! The durable end and the next tag are written only after a record's fsync. So a record that cannot be read is
+//! damaged if either follows it, and otherwise the torn tail of a crash, which was never acknowledged.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
-use super::{LOG, random_id, with_extension};
+use super::{ADVICE, LOG, random_id, with_extension};
 use crate::storage::files::sync_directory;
 use crate::storage::parts::{part, read_part};
 
@@ -74,8 +74,8 @@ impl Segments {
             return if is_new { Ok(log) } else { Err(damaged()) };
         }
         let content = read_part(&mut log.head).map_err(|_| damaged())?;
-        let (&[salt, first, last], []) = content.as_chunks() else { return Err(damaged()) };
-        let last = u64::from_le_bytes(last);
+        let (&[salt, first, last, durable], []) = content.as_chunks() else { return Err(damaged()) };
+        let [last, durable] = [last, durable].map(u64::from_le_bytes);
         [log.salt, log.first] = [salt, first].map(u64::from_le_bytes);
         let mut segment = log.recover(log.first, &mut visit)?;
         while log.end.segment != last {
@@ -83,6 +83,9 @@ impl Segments {
                 return Err(damaged());
             }
             segment = log.recover(log.end.position(), &mut visit)?;
+        }
+        if log.end.position() < durable {
+            return Err(damaged());
         }
         // The process may have died before the fsync of its last record, which counts from now on.
         segment.file.sync_data()?;
@@ -95,14 +98,13 @@ impl Segments {
     pub(crate) fn append(&mut self, content: &[u8]) -> io::Result<Location> {
         let mut bytes = [&self.tag(self.end.position())[..], &part(content)].concat();
         let len = bytes.len().next_multiple_of(TAG_BYTES) as u64;
-        let room = len + TAG_BYTES as u64;
-        let mut last = match self.last.take().filter(|last| self.end.offset + room <= last.len) {
+        let mut last = match self.last.take().filter(|last| self.end.offset + len <= last.len) {
             Some(last) => last,
-            None => self.begin_segment(room)?,
+            None => self.begin_segment(len)?,
         };
         let at = self.end;
-        if at.offset + room > last.zeroed {
-            last.zeroed = (at.offset + room).next_multiple_of(ZEROED_BYTES);
+        if at.offset + len > last.zeroed {
+            last.zeroed = (at.offset + len).next_multiple_of(ZEROED_BYTES);
             bytes.resize((last.zeroed - at.offset) as usize, 0);
         }
         write_at(&last.file, at.offset, &bytes).and_then(|()| last.file.sync_data()).inspect_err(|_| {
@@ -110,8 +112,8 @@ impl Segments {
             _ = write_at(&last.file, at.offset + TAG_BYTES as u64, &[0xff; TAG_BYTES]);
         })?;
         self.end.offset += len;
-        // Without this tag, damage to the record would only pass for a torn tail.
-        _ = write_at(&last.file, self.end.offset, &self.tag(self.end.position()));
+        // Otherwise damage to the record would pass for a torn tail. An older head is right too, so this needs no fsync.
+        _ = self.write_head();
         self.last = Some(last);
         Ok(at)
     }
@@ -121,6 +123,7 @@ impl Segments {
         if kept.segment > self.first {
             self.first = kept.segment;
             self.write_head()?;
+            self.head.sync_data()?;
             // The names sort as the positions do. This also finds the files that a crash has left.
             let first = path(&self.directory, self.first);
             let old = with_extension(&self.directory, EXTENSION).filter(|file| *file < first);
@@ -170,15 +173,15 @@ impl Segments {
         file.sync_all()?;
         sync_directory(&self.directory)?;
         self.write_head()?;
+        self.head.sync_data()?;
         Ok(Segment { file, len, zeroed: 0 })
     }
 
     /// Overwrites the head. It lies within one sector, so a crash leaves the old one or the new one. A new file would
     /// make the directory look like a copy.
     fn write_head(&self) -> io::Result<()> {
-        let content = [self.salt, self.first, self.end.segment].map(u64::to_le_bytes);
-        write_at(&self.head, 0, &part(content.as_flattened()))?;
-        self.head.sync_data()
+        let content = [self.salt, self.first, self.end.segment, self.end.position()].map(u64::to_le_bytes);
+        write_at(&self.head, 0, &part(content.as_flattened()))
     }
 
     fn tag(&self, position: u64) -> [u8; TAG_BYTES] {
@@ -200,7 +203,7 @@ impl Location {
 }
 
 pub(crate) fn damaged() -> io::Error {
-    io::Error::other("the log is damaged: remove the directory `strong`, and the node joins its group again")
+    io::Error::other(format!("the log is damaged: {ADVICE}"))
 }
 
 fn path(directory: &Path, segment: u64) -> PathBuf {
@@ -276,15 +279,15 @@ mod tests {
         let all = records(&[100, 2_000]);
         let (directory, locations) = Directory::with(&all[..1]);
         let file = path(&directory.0, 0);
-        let before = fs::read(&file).unwrap();
+        let (before, head) = (fs::read(&file).unwrap(), fs::read(directory.0.join(LOG)).unwrap());
         let mut log = directory.open().unwrap().0;
         log.append(&all[1]).unwrap();
-        let (mut after, end) = (fs::read(&file).unwrap(), log.end.offset as usize);
+        let after = fs::read(&file).unwrap();
         drop(log);
-        after[end..].fill(0);
         for stored in 0..32 {
             let sector = |n: usize| &(if stored >> n & 1 == 1 { &after } else { &before })[512 * n..][..512];
             fs::write(&file, (0..32).map(sector).collect::<Vec<_>>().concat()).unwrap();
+            fs::write(directory.0.join(LOG), &head).unwrap();
             let (mut log, mut found) = directory.open().unwrap();
             assert!(found == all[..=usize::from(stored == 31_u32)], "{stored:b}");
             assert!(log.append(b"next").unwrap() > locations[0]);
@@ -322,6 +325,10 @@ mod tests {
                 changed[at] ^= 0x10;
                 fs::write(&file, changed).unwrap();
                 assert!(directory.records().is_none_or(|found| found == all), "{}: {at}", file.display());
+            }
+            for kept in [0, 8, 40] {
+                fs::write(&file, [&bytes[..kept], &vec![0; bytes.len() - kept]].concat()).unwrap();
+                assert!(directory.records().is_none(), "{}: zeros after {kept} bytes", file.display());
             }
             for len in [0, 40, bytes.len() - 1] {
                 fs::write(&file, &bytes[..len]).unwrap();
