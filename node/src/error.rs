@@ -73,7 +73,10 @@ pub(crate) enum Error {
     /// The write is in memory, and is stored and sent once the disk works again.
     #[error("not stored yet: {0}")]
     NotStored(Cause),
-    #[error("this node has no strong keyspace yet: run `rejoin strong init` once for the store")]
+    #[error(
+        "this node has no strong keyspace yet: run `rejoin strong init` once for the store, or wait until the node \
+         has joined an existing one"
+    )]
     NoGroup,
     #[error("the strong keyspace needs links: give this node the addresses of other nodes beside --nats")]
     NeedsLinks,
@@ -86,6 +89,12 @@ pub(crate) enum Error {
     EntryTooLarge,
     #[error("this node has stopped serving the strong keyspace: {0}")]
     StrongStopped(Cause),
+    /// The keys on its disk may be far behind those of its group.
+    #[error(
+        "the strong keyspace of this node is damaged: back up another node, or stop this one and back up its \
+         directory"
+    )]
+    StrongDamaged,
     #[error("this node has not received the strong keys yet")]
     NoStrongKeys,
     #[error("the leader does not understand this request: upgrade all nodes")]

@@ -22,7 +22,7 @@ const PUBLISHED: u8 = 0xff;
 const SUBSCRIBERS: u8 = 0xf0;
 
 /// The largest published message that is passed on, in bytes. Noise limits the size of a frame.
-pub(super) const MAX_MESSAGE_BYTES: usize = 60_000;
+pub(crate) const MAX_MESSAGE_BYTES: usize = 60_000;
 
 pub(crate) enum Frame<'a> {
     /// A frame of a shard's link. The link of the cluster's replica follows those of the shards.

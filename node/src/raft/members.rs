@@ -226,8 +226,8 @@ impl Group {
 
     /// Returns true if the node has strong keys. With a majority, they have all writes so far afterwards.
     pub(crate) async fn prepare_backup(&self) -> Result<bool, Error> {
-        if let Some(damage) = &self.damage {
-            return Err(Error::StrongStopped(damage.clone()));
+        if self.damage.is_some() {
+            return Err(Error::StrongDamaged);
         }
         if self.group.borrow().is_none() && !self.directory.join(RESTORED).exists() {
             return Ok(false);

@@ -393,6 +393,24 @@ fn a_leader_replaces_its_damaged_snapshot_and_a_lost_one_is_reported() {
 }
 
 #[test]
+fn a_single_node_with_a_damaged_voter_gets_its_keys_back_as_advised() {
+    let mut store = Store::new("voter", 1);
+    expect(&mut store.client(0), "SET a 1 -> +OK");
+    let (directory, file) = (store.directory(0), store.data.at("backup"));
+    store.nodes[0] = None;
+    fs::write(format!("{directory}/strong/voter"), "{").unwrap();
+    store.start(0);
+    let (status, printed) = rejoin(&["backup", &store.url(0), &file]);
+    assert!(status == 2 && printed.contains("stop this one and back up its directory"), "{printed}");
+    store.nodes[0] = None;
+    run(&["backup", &directory, &file]);
+    fs::remove_dir_all(&directory).unwrap();
+    run(&["restore", &file, &directory]);
+    store.start(0);
+    expect(&mut store.client(0), "GET a -> 1");
+}
+
+#[test]
 fn subscribers_of_all_nodes_are_counted_also_by_a_new_leader() {
     let mut store = Store::new("subscribers", 3);
     let [leader, one, other] = store.roles();
@@ -400,6 +418,7 @@ fn subscribers_of_all_nodes_are_counted_also_by_a_new_leader() {
     subscribers.iter_mut().for_each(|client| expect(client, "SUBSCRIBE news -> [subscribe news :1]"));
     expect(&mut subscribers[1], "PSUBSCRIBE n* -> [psubscribe n* :2]");
     let mut client = store.client(other);
+    assert!(client.ask(&format!("SUBSCRIBE {}", "n".repeat(60_001))).contains("at most 60000 bytes"));
     let mut await_counts = |exact: usize, all: usize| {
         until(|| (client.ask("PUBSUB NUMSUB news") == format!("[news :{exact}]")).then_some(()));
         until(|| {

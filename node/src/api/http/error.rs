@@ -181,6 +181,7 @@ impl From<Error> for ApiError {
             }
             Error::NoLeader
             | Error::NoStrongKeys
+            | Error::StrongDamaged
             | Error::StrongStopped(_)
             | Error::OtherVersion
             | Error::NotLeader => {

@@ -56,6 +56,7 @@ impl From<Error> for ErrorReply {
             | Error::NoGroup
             | Error::NoLeader
             | Error::NoStrongKeys
+            | Error::StrongDamaged
             | Error::StrongStopped(_) => format!("NOQUORUM nothing was done: {error}").into(),
             Error::Unconfirmed(_) => format!("NOQUORUM {error}").into(),
             Error::NotStored(_) => format!("MISCONF the write is {error}").into(),

@@ -222,12 +222,14 @@ fn strong_verdict(found: &Found) -> Result<(), String> {
     if let Some((node, problem)) = all().find_map(|(node, strong)| Some((node, strong.problem.as_ref()?))) {
         return Err(format!("{node} does not serve the strong keyspace: {problem}."));
     }
-    let Some((first, ours)) = all().next() else { return Ok(()) };
+    if all().next().is_none() {
+        return Ok(());
+    }
     // A restored node has no group at first.
-    let is_other = |theirs: &StrongStatus| {
-        ![&theirs.group, &ours.group].contains(&&String::new()) && theirs.group != ours.group
-    };
-    if let Some((node, _)) = all().find(|(_, theirs)| is_other(theirs)) {
+    let mut grouped = all().filter(|(_, strong)| !strong.group.is_empty());
+    if let Some((first, ours)) = grouped.next()
+        && let Some((node, _)) = grouped.find(|(_, theirs)| theirs.group != ours.group)
+    {
         return Err(format!("{first} and {node} have different strong keyspaces. These never merge."));
     }
     let last = all().map(|(_, strong)| strong.applied).max().unwrap_or(0);
