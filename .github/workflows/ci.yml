@@ -37,6 +37,20 @@ jobs:
         with:
           tool: mdbook@0.5.2,cargo-deny@0.19.0,cargo-semver-checks
       - run: .ci/run
+
+  # These share no build with the steps above, so they run beside them.
+  builds:
+    runs-on: ubuntu-latest
+    container: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v5
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 20
+      - run: .ci/run seeds
+      - run: .ci/run wasm
+      - run: .ci/run package
       - run: .ci/run msrv node
 
   advisories:
