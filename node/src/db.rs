@@ -162,7 +162,7 @@ impl Db {
         let now = self.keys.now();
         self.keys.changes_mut().rest(now, self.pubsub.changed.receiver_count() > 0);
         self.limit_memory(self.memory.limit());
-        self.keys.bound_log(self.memory.limit());
+        self.keys.bound_buffers(self.memory.limit());
         self.keys.work(after, true);
         self.waits.wake_held();
         self.waits.wake_behind();

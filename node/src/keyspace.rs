@@ -293,7 +293,7 @@ impl Keyspace {
         self.keep_logs();
         self.load(0, replica);
         self.use_slices();
-        self.bound_log(None);
+        self.bound_buffers(None);
         self.changes.end_all();
         self.signal_all_ready();
     }

@@ -16,7 +16,7 @@ use tokio::net::TcpListener;
 use tokio::task::{JoinError, JoinSet};
 use tracing::{info, warn};
 
-use self::event_loop::Stopped;
+use self::event_loop::{LoopThread, Stopped};
 use crate::api::http;
 use crate::cluster::Settings;
 use crate::cluster::expiry::rounds::Periods;
@@ -32,7 +32,7 @@ use crate::objects::Objects;
 use crate::peers::Peers;
 use crate::peers::jetstream::{StartError, Thread};
 use crate::raft::{Group, Stored};
-use crate::storage::disk::Disk;
+use crate::storage::disk::{self, Disk};
 use crate::storage::files::DOCUMENTS;
 use crate::storage::identity::Identity;
 use crate::storage::{StorageError, private};
@@ -229,7 +229,10 @@ pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Resu
         Identity::prepare(&data)?;
     }
     let begun = Instant::now();
-    let (disk, mut keys) = Disk::open(&data, sharding, durability, options.keep_history, is_lazy)?;
+    let of_disk = disk::Options { history: options.keep_history, memory };
+    let (own_thread, path) = (LoopThread::spawn("event-loop")?, data.clone());
+    let (disk, mut keys) =
+        own_thread.run(move || Disk::open(&path, sharding, durability, of_disk, is_lazy))??;
     let (shards, millis) = (keys.sharding().count(), begun.elapsed().as_millis() as u64);
     info!(data = %data.display(), shards, keys = keys.len(), millis, "recovered");
     let documents = access_key.map(|key| Documents::open(options, key, &data).map(Arc::new)).transpose()?;
@@ -273,12 +276,13 @@ pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Resu
     let (begun, stored) = (Instant::now(), Stored::read(&data)?);
     let refusal = if is_lazy { Some(Error::NeedsLinks) } else { stored.refusal() };
     let committed = Db::committed(node.clone(), memory, refusal);
-    let strong = event_loop::start(committed, begun, strong.map(|port| (bind, port).into()), tls.clone())?;
+    let [strong, redis] = [strong, redis].map(|port| port.map(|port| (bind, port).into()));
+    let strong = event_loop::start(LoopThread::spawn("strong-loop")?, committed, begun, strong, tls.clone())?;
     keys.set_now(node.begun);
     let mut db = Db::new(disk, keys, cache, Settings { name: address, identity, seeds, periods }, node);
     db.keys.set_policy(options.maxmemory_policy);
     db.limit_memory(memory);
-    let (handle, stopped) = event_loop::start(db, begun, redis.map(|port| (bind, port).into()), tls.clone())?;
+    let (handle, stopped) = event_loop::start(own_thread, db, begun, redis, tls.clone())?;
     if let Some(start) = start {
         _ = start.send(handle.of(Class::JetStream));
     }

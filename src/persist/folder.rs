@@ -42,7 +42,7 @@ pub use self::history::Keep;
 use self::history::Past;
 use self::snapshot::Saving;
 use crate::persist::Record;
-use crate::replica::{Mark, Replica, Replicated};
+use crate::replica::{LogBounds, Mark, Replica, Replicated};
 
 /// A folder that holds replicas: after a crash, each is as it was when it was last stored.
 ///
@@ -124,6 +124,8 @@ pub struct Folder {
     snapshots: u64,
     /// The size below which the log calls for no snapshots.
     least: u64,
+    /// The bounds of the in-memory logs of the replicas that are recovered.
+    log_bounds: LogBounds,
     /// The replicas with slices whose snapshots are due, each with its snapshot once that has begun.
     due: BTreeMap<String, Option<Saving>>,
     /// True if records were written since the last fsync.
@@ -280,6 +282,12 @@ impl Folder {
     /// small replicas are written less often, and a recovery takes more time.
     pub fn set_min_log_bytes(&mut self, bytes: u64) {
         self.least = bytes;
+    }
+
+    /// Sets the bounds of the in-memory [log](Replica::keep_log) with which replicas are
+    /// [recovered](Self::recover). The default ones take about 20 MB while the records are replayed.
+    pub fn set_log_bounds(&mut self, bounds: LogBounds) {
+        self.log_bounds = bounds;
     }
 
     /// Stores the changes of a replica, and then confirms them to it: [`append`](Self::append),

@@ -189,6 +189,12 @@ impl<D: Replicated> Recovery<D> {
         Ok(Some((series, parts)))
     }
 
+    /// Sets the bounds of the log that the replica begins with.
+    #[cfg(feature = "std")]
+    pub(crate) fn bound_log(&mut self, bounds: crate::replica::LogBounds) {
+        self.log.set_bounds(bounds);
+    }
+
     /// Applies a record although earlier ones are missing. If it needs what those have defined or
     /// written, it is left out, and so are the next ones until one begins a series.
     #[cfg(feature = "std")]

@@ -19,8 +19,9 @@ use crate::codec::{Columns, DecodeError, DecodeErrorKind, Element};
 use crate::kernel::{Causal, DotMap, Full};
 
 /// A slice with this many times more bytes than it costs to visit its facts is staged in decoded form. That
-/// takes little more memory, and its large values are then moved into the store without another copy.
-const MIN_DECODED_RATIO: usize = 16;
+/// takes little more memory, and its values are then moved into the store without another copy. They also fit
+/// into the memory of values that the replica removes meanwhile.
+const MIN_DECODED_RATIO: usize = 3;
 /// The number of slices that a step frees.
 const FREED_PER_STEP: usize = 8;
 

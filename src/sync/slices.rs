@@ -68,7 +68,8 @@ where
     S: Columns + Send + Sync + 'static,
 {
     /// Sends, stores, joins and settles the state in slices of about `bytes` bytes from now on, so
-    /// that no step takes long or needs a copy of the state. 256 KiB take about a millisecond.
+    /// that no step takes long or needs a copy of the state. 256 KiB take about a millisecond. A
+    /// further call changes the size.
     ///
     /// Links use slices with [authenticated](super::Link::authenticated_as) peers that use them too,
     /// outside of groups. A [`Folder`](crate::Folder) writes its snapshots in slices. The application
@@ -116,7 +117,11 @@ where
     /// contains itself. These cannot be cut into slices.
     pub fn use_slices(&mut self, bytes: usize) {
         assert!(S::has_ranges(MAX_RECORDS), "the data cannot be cut into slices");
-        self.slicer.get_or_insert_with(|| Box::new(Slices::<K, S>::new(bytes.clamp(1, 1 << 24))));
+        let budget = bytes.clamp(1, 1 << 24);
+        match concrete::<K, S>(&mut self.slicer) {
+            Some(slices) => slices.budget = budget,
+            None => self.slicer = Some(Box::new(Slices::<K, S>::new(budget))),
+        }
     }
 
     /// Returns true if [`work`](Self::work) can do something now.

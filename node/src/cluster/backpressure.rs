@@ -24,7 +24,6 @@ use super::wire::Frame;
 use crate::config::Policy;
 use crate::keyspace::Keyspace;
 use crate::keyspace::members::NodeId;
-use crate::keyspace::slices::CREDIT_PER_STEP;
 
 /// The time without progress after which a peer's backlog is given up, in milliseconds.
 const STALL_TIMEOUT: u64 = 5_000;
@@ -59,7 +58,7 @@ impl Backpressure {
     pub(super) fn handle_steps(&mut self, keys: &Keyspace, peer: NodeId, steps: u64, now: u64) {
         match self.backlogs.get_mut(&peer) {
             Some(backlog) if steps > backlog.steps => {
-                let credit = (steps - backlog.steps).saturating_mul(CREDIT_PER_STEP);
+                let credit = (steps - backlog.steps).saturating_mul(keys.credit_per_step());
                 (backlog.steps, backlog.progress_at) = (steps, now);
                 backlog.credit = backlog.credit.saturating_add(credit);
             }

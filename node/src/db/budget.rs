@@ -18,7 +18,7 @@ use crate::error::Error;
 use crate::jetstream::ShardCache;
 use crate::keyspace::entry::View;
 use crate::keyspace::entry::stream::Stream;
-use crate::system::{allocated, resident};
+use crate::system::{allocated, disable_huge_pages, resident};
 
 /// The estimated memory for an element of a collection, apart from its bytes.
 pub(crate) const ELEMENT_BYTES: usize = 96;
@@ -194,7 +194,10 @@ impl Db {
             self.memory.heap = HeapBudget::default();
         }
         if !self.is_strong() {
-            EVICTS.store(self.keys.policy() != Policy::Noeviction, Relaxed);
+            let evicts = self.keys.policy() != Policy::Noeviction;
+            if !EVICTS.swap(evicts, Relaxed) && evicts {
+                disable_huge_pages();
+            }
             let half = limit.and_then(|limit| usize::try_from(limit / 2).ok()).unwrap_or(usize::MAX);
             POOL.store(half.clamp(MIN_POOL_BYTES, MAX_POOL_BYTES), Relaxed);
         }

@@ -11,9 +11,14 @@ use rejoin::replica::LogBounds;
 
 use super::Keyspace;
 use super::entry::{Blob, Sorted, View};
+use crate::config::Policy;
 
 /// The size of a slice, in bytes: a few milliseconds of work with small keys.
 const SLICE_BYTES: usize = if cfg!(test) { 1 << 10 } else { 128 << 10 };
+/// A cache has this many slices in its limit, but none below a minimum. Transfers and snapshots keep up to 160
+/// of them in memory, and eviction cannot make room for those.
+const CACHE_SLICES: u64 = 4_096;
+const MIN_SLICE_BYTES: usize = SLICE_BYTES / 8;
 /// The number of steps in an iteration, in the background and for waiting requests.
 const STEPS: usize = 3;
 /// The number of members of a sorted set that a step ranks.
@@ -25,13 +30,10 @@ const MAX_LOG_BYTES: u64 = 80 << 20;
 /// The bytes of that size for which the log may have one write. A small write takes half as much memory.
 /// Tests have short logs, so that they cause transfers.
 const BYTES_PER_ENTRY: u64 = if cfg!(test) { 4 << 20 } else { 320 };
-/// The [weight](Keyspace::log_weight) of the writes that a step of a peer's transfer permits. A slice takes
-/// three steps, so the backlog stays below a twentieth of the keys.
-pub(crate) const CREDIT_PER_STEP: u64 =
-    if cfg!(test) { BYTES_PER_ENTRY / 4 } else { SLICE_BYTES as u64 / 64 };
 
 #[derive(Default)]
 pub(super) struct Merging {
+    slice_bytes: usize,
     /// The version before the last join.
     before: Version,
     /// The remaining budget of merge steps for requests in this iteration.
@@ -52,7 +54,8 @@ impl Keyspace {
     pub(crate) fn use_slices(&mut self) {
         if let [keys] = &mut self.all[..] {
             keys.use_slices(SLICE_BYTES);
-            self.merging = Some(Merging { log_bytes: MAX_LOG_BYTES, ..Merging::default() });
+            self.merging =
+                Some(Merging { slice_bytes: SLICE_BYTES, log_bytes: MAX_LOG_BYTES, ..Merging::default() });
         }
     }
 
@@ -100,6 +103,13 @@ impl Keyspace {
     /// Returns the size of all writes that were ever logged. It counts against both bounds of the log.
     pub(crate) fn log_weight(&self) -> u64 {
         self.all[0].logged_bytes() + self.all[0].log_position() * BYTES_PER_ENTRY
+    }
+
+    /// Returns the [weight](Self::log_weight) of the writes that a step of a peer's transfer permits. A slice takes
+    /// three steps, so the backlog stays below a twentieth of the keys.
+    pub(crate) fn credit_per_step(&self) -> u64 {
+        let slice_bytes = self.merging.as_ref().map_or(0, |merging| merging.slice_bytes);
+        if cfg!(test) { BYTES_PER_ENTRY / 4 } else { slice_bytes as u64 / 64 }
     }
 
     pub(crate) fn received_steps(&self) -> u64 {
@@ -227,10 +237,14 @@ impl Keyspace {
         }
     }
 
-    /// Lets the log take an eighth of a limit on the memory at most.
-    pub(crate) fn bound_log(&mut self, memory: Option<u64>) {
-        let bytes = (memory.unwrap_or(u64::MAX) / 8).clamp(1 << 20, MAX_LOG_BYTES);
-        self.merging.iter_mut().for_each(|merging| merging.log_bytes = bytes);
+    /// Fits the log and the slices to a limit on the memory. The log takes an eighth of it at most.
+    pub(crate) fn bound_buffers(&mut self, memory: Option<u64>) {
+        let Some(merging) = &mut self.merging else { return };
+        merging.log_bytes = (memory.unwrap_or(u64::MAX) / 8).clamp(1 << 20, MAX_LOG_BYTES);
+        let of_cache = memory.filter(|_| self.policy != Policy::Noeviction).map(|limit| limit / CACHE_SLICES);
+        merging.slice_bytes = of_cache
+            .map_or(SLICE_BYTES, |bytes| bytes.clamp(MIN_SLICE_BYTES as u64, SLICE_BYTES as u64) as usize);
+        self.all[0].use_slices(merging.slice_bytes);
         self.resize_log();
     }
 

@@ -31,7 +31,9 @@ impl StoreBuilder<Types, Log, Machine, Directory> for Stores {
     async fn build(&self) -> Result<(Directory, Log, Machine), StorageError<Types>> {
         let (directory, tls) = (Directory::new(), Arc::new(Tls::new(&Serve::default()).unwrap()));
         let db = Db::committed(Node::default(), None, Some(crate::error::Error::NoGroup));
-        let (handle, _) = event_loop::start(db, Instant::now(), None, tls).unwrap();
+        let (handle, _) =
+            event_loop::start(event_loop::LoopThread::spawn("test").unwrap(), db, Instant::now(), None, tls)
+                .unwrap();
         let (log, (machine, _)) =
             (Log::open(&directory.0).await.unwrap(), Machine::open(&directory.0, handle).unwrap());
         Ok((directory, log, machine))
@@ -82,7 +84,14 @@ async fn a_restart_finds_the_vote_and_the_entries_that_were_neither_purged_nor_t
 async fn a_call_for_the_same_id_in_another_group_is_refused() {
     let (directory, tls) = (Directory::new(), Arc::new(Tls::new(&Serve::default()).unwrap()));
     let db = Db::committed(Node::default(), None, Some(crate::error::Error::NoGroup));
-    let (handle, _) = event_loop::start(db, Instant::now(), None, tls.clone()).unwrap();
+    let (handle, _) = event_loop::start(
+        event_loop::LoopThread::spawn("test").unwrap(),
+        db,
+        Instant::now(),
+        None,
+        tls.clone(),
+    )
+    .unwrap();
     let (id, name) = (NodeId(1), "http://localhost:1".parse().unwrap());
     let (secret, documents, callers, logged, sent) = Default::default();
     let peers = Peers { handle: handle.clone(), id, name, secret, tls, documents, callers, logged, sent };

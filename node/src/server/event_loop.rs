@@ -50,20 +50,46 @@ const FIRST_CLIENT: usize = 2;
 /// Receives the result of the thread when it has ended.
 pub(crate) type Stopped = oneshot::Receiver<Result<(), ServeError>>;
 
-/// Starts the thread. The time of `db` began at `begun`.
+/// The thread of an event loop, before the loop has started.
+///
+/// The allocator reuses freed memory only on the thread that has allocated it. So the keys are recovered here
+/// too, or their memory would be lost to all later writes.
+pub(crate) struct LoopThread(std::sync::mpsc::Sender<Box<dyn FnOnce() + Send>>);
+
+impl LoopThread {
+    pub(crate) fn spawn(name: &str) -> io::Result<Self> {
+        let (sender, jobs) = std::sync::mpsc::channel::<Box<dyn FnOnce() + Send>>();
+        let thread = thread::Builder::new().name(name.into()).stack_size(STACK_BYTES);
+        thread.spawn(move || jobs.into_iter().for_each(|job| job()))?;
+        Ok(LoopThread(sender))
+    }
+
+    /// Runs a function on the thread, and waits for its result.
+    pub(crate) fn run<R: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> R + Send + 'static,
+    ) -> Result<R, ServeError> {
+        let (sender, result) = std::sync::mpsc::channel();
+        _ = self.0.send(Box::new(move || _ = sender.send(job())));
+        result.recv().map_err(|_| ServeError::Panicked)
+    }
+}
+
+/// Starts the loop on its thread. The time of `db` began at `begun`.
 pub(crate) fn start(
+    thread: LoopThread,
     db: Db,
     begun: Instant,
     redis: Option<SocketAddr>,
     tls: Arc<Tls>,
 ) -> Result<(Handle, Stopped), ServeError> {
+    let LoopThread(jobs) = thread;
     let (poll, mut inbox, (end, ended)) = (Poll::new()?, Inbox::new(), oneshot::channel());
     let handle = Handle::new(&db, &mut inbox, Waker::new(poll.registry(), WAKE)?);
     let clients = redis.map(|address| {
         let clients = Connections::listen(address, tls, poll.registry(), FIRST_CLIENT);
         clients.map_err(|error| ServeError::listen(address.port(), error))
     });
-    let name = if db.is_strong() { "strong-loop" } else { "event-loop" };
     let event_loop = EventLoop {
         poll,
         db,
@@ -78,8 +104,7 @@ pub(crate) fn start(
         settle_at: begun,
         is_over: false,
     };
-    let thread = thread::Builder::new().name(name.into()).stack_size(STACK_BYTES);
-    thread.spawn(move || end.send(event_loop.run()))?;
+    jobs.send(Box::new(move || _ = end.send(event_loop.run()))).map_err(|_| ServeError::Panicked)?;
     Ok((handle, ended))
 }
 

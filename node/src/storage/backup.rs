@@ -22,7 +22,7 @@ use std::path::Path;
 use rejoin::Replica;
 
 use super::StorageError;
-use super::disk::Disk;
+use super::disk::{Disk, Options};
 use super::files::{self, DOCUMENTS, UNFINISHED};
 use super::parts::{part, read_part, read_state, write_state};
 use super::strong::{self, NewFile};
@@ -130,7 +130,7 @@ pub(crate) fn write(
 ) -> Result<usize, StorageError> {
     let durability = if files::has_folder(data) { Durability::Always } else { Durability::None };
     // Opening the directory locks it, so a node cannot write to it meanwhile.
-    let (mut disk, keys) = Disk::open(data, None, durability, None, true)?;
+    let (mut disk, keys) = Disk::open(data, None, durability, Options::default(), true)?;
     let has_documents = data.join(DOCUMENTS).exists();
     output.write_all(
         Contents { sharding: keys.sharding(), has_strong: strong.is_some(), has_chunks: true, has_documents }
@@ -179,7 +179,7 @@ pub(crate) fn restore(
     }
     files::write(data, UNFINISHED, "").map_err(|error| StorageError::At(data.into(), error.into()))?;
     let ((mut disk, mut keys), mut count) =
-        (Disk::open(data, Some(sharding), Durability::Always, None, true)?, 0);
+        (Disk::open(data, Some(sharding), Durability::Always, Options::default(), true)?, 0);
     let mut wanted_chunks = BTreeSet::new();
     for old in 0..=found.count() {
         let mut state = read_state(&mut parts)?;
@@ -277,7 +277,7 @@ mod tests {
         let mut again = Vec::new();
         write(&data, None, &mut again).unwrap();
         assert_eq!(parts(&again[..]).unwrap().1.flatten().filter(Vec::is_empty).count(), 50);
-        let open = |sharding| Disk::open(&data, sharding, Durability::Always, None, false);
+        let open = |sharding| Disk::open(&data, sharding, Durability::Always, Options::default(), false);
         assert!(
             open(Some(Sharding::default())).is_err_and(|error| error.to_string().contains("has 48 shards"))
         );

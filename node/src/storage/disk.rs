@@ -5,13 +5,13 @@ use std::io;
 use std::path::Path;
 
 use rejoin::persist::folder::{Folder, FolderError, Keep};
-use rejoin::replica::Mark;
+use rejoin::replica::{LogBounds, Mark};
 use rejoin::{Replica, ReplicaId};
 use tracing::info;
 
 use super::StorageError;
 use super::files::{self, SHARDS_FILE};
-use crate::config::Durability;
+use crate::config::{Durability, Policy};
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::Keys;
 use crate::keyspace::sharding::{CLUSTER, Sharding};
@@ -22,6 +22,15 @@ const MAX_SYNC_DELAY: u64 = 50;
 const PAUSE: u64 = 1_000;
 /// The size of the log below which a single shard gets no snapshot, as with the append-only file of Redis.
 const MIN_LOG_BYTES: u64 = 64 << 20;
+
+/// The options of a node that concern its disk.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Options {
+    /// The days for which the history is kept, if that is to change.
+    pub(crate) history: Option<u32>,
+    /// The limit for the memory, in bytes.
+    pub(crate) memory: Option<u64>,
+}
 
 pub(crate) struct Disk {
     folder: Option<Folder>,
@@ -45,7 +54,7 @@ impl Disk {
         data: &Path,
         sharding: Option<Sharding>,
         durability: Durability,
-        history: Option<u32>,
+        Options { history, memory }: Options,
         is_lazy: bool,
     ) -> Result<(Self, Keyspace), StorageError> {
         if durability == Durability::None {
@@ -68,6 +77,15 @@ impl Disk {
         }
         if sharding.count() == 1 {
             folder.set_min_log_bytes(MIN_LOG_BYTES);
+        }
+        if let Some(memory) = memory {
+            // The peers of a cache lack at most a fortieth of its limit.
+            let LogBounds { entries, bytes } = LogBounds::default();
+            let share = (memory / 32).min(bytes);
+            folder.set_log_bounds(LogBounds {
+                entries: (entries as u64 * share / bytes) as usize,
+                bytes: share,
+            });
         }
         folder.on_snapshot(|root, bytes| info!(%root, bytes, "snapshot written"));
         if let Some(days) = history {
@@ -196,7 +214,10 @@ impl Disk {
             }
         }
         // Links send only durable events, so writers that wait for a peer also wait for this fsync.
-        let is_urgent = self.durability == Durability::Always && keys.is_awaited() || keys.is_backlogged();
+        // The slices of a transfer are in memory twice until then, and a cache has no room for many.
+        let is_urgent = self.durability == Durability::Always && keys.is_awaited()
+            || keys.is_backlogged()
+            || keys.policy() != Policy::Noeviction && keys.received_steps() > 0;
         let is_due = self.sync_at.is_some_and(|at| is_urgent || at <= now);
         if is_due && let Some(folder) = &mut self.folder {
             if let Err(error) = folder.sync() {

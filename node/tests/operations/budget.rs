@@ -290,6 +290,32 @@ fn long_keys_are_shown_only_within_the_budget() {
 }
 
 #[test]
+fn the_memory_of_recovered_keys_is_reused() {
+    let (data, [port, redis]) = (Data::new("reused"), free_ports());
+    let options = [
+        "--durability",
+        "relaxed",
+        "--memory",
+        "200M",
+        "--maxmemory-policy",
+        "allkeys-lru",
+        "--redis",
+        &redis.to_string(),
+    ];
+    let write_all = |letter: &str| {
+        let (mut client, page) = (Redis::connect(redis), letter.repeat(20_000));
+        (0..1_500).for_each(|n| assert_eq!(client.ask(&format!("SET {n} {page}")), "+OK"));
+    };
+    let node = start(&data, port, &options);
+    write_all("a");
+    drop(node);
+    let node = start(&data, port, &options);
+    let recovered = peak(&node);
+    write_all("b");
+    assert!(peak(&node) < recovered + 15, "from {recovered} to {} MiB, with 30 MB of values", peak(&node));
+}
+
+#[test]
 fn a_cache_stays_within_its_limit_and_refuses_nothing() {
     let data = Data::new("cache");
     let (node, _, mut client) = limited(&data);

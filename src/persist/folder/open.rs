@@ -21,7 +21,7 @@ use super::{
 };
 use crate::causality::ReplicaId;
 use crate::persist::Recovery;
-use crate::replica::{Replica, Replicated};
+use crate::replica::{LogBounds, Replica, Replicated};
 
 /// If a folder has more logs than this when it is opened, new snapshots are due, whatever the size
 /// of the logs. Each opening begins another log.
@@ -107,6 +107,7 @@ impl Folder {
             carried: 0,
             snapshots: 0,
             least: SMALL,
+            log_bounds: LogBounds::default(),
             due: BTreeMap::new(),
             is_dirty: false,
             // No log is selected yet.
@@ -190,6 +191,7 @@ impl Folder {
             return Err(FolderError::InUse);
         }
         let mut recovery = Recovery::<D>::trusting();
+        recovery.bound_log(self.log_bounds);
         let len = root.snapshot.as_ref().map_or(0, |(_, _, len)| *len);
         let total = len + root.found.iter().map(|(_, frame)| frame.end - frame.start).sum::<u64>();
         let (mut done, mut reported) = (0, 0);

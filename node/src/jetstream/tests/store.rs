@@ -55,7 +55,14 @@ impl Node {
         keys.expect_nodes();
         let tls = Arc::new(Tls::new(&options).unwrap());
         let db = Db::new(folder, keys, Some(cache), settings, crate::db::Node::default());
-        let (handle, _) = event_loop::start(db, Instant::now().into_std(), None, tls).unwrap();
+        let (handle, _) = event_loop::start(
+            event_loop::LoopThread::spawn("test").unwrap(),
+            db,
+            Instant::now().into_std(),
+            None,
+            tls,
+        )
+        .unwrap();
         _ = thread.start.send(handle.clone());
         Node { servers, connection, disk, handle }
     }
