@@ -12,8 +12,10 @@ mod buffer;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 
 pub(crate) use self::buffer::Buffer;
+use super::disk::is_log_busy;
 use super::files::sync_directory;
 use super::{StorageError, history};
 use crate::config::Sharding;
@@ -25,9 +27,13 @@ pub(crate) const DIRECTORY: &str = "objects";
 const NEW: &str = "new";
 /// The most space that chunks leave free. A disk of less than 20 times this size keeps a twentieth.
 const MAX_RESERVE_BYTES: u64 = 2 << 30;
+/// The bytes between two fsyncs of a chunk while keys are being written.
+const PACED_BYTES: usize = 64 << 10;
 
 pub(crate) struct ChunkFiles {
     data: PathBuf,
+    /// Locked while a chunk is written in pieces.
+    paced: Mutex<()>,
 }
 
 /// A chunk that is on the disk under another name. The file is removed with this value.
@@ -35,7 +41,7 @@ pub(crate) struct NewChunk(PathBuf);
 
 impl ChunkFiles {
     pub(crate) fn new(data: &Path) -> Self {
-        ChunkFiles { data: data.into() }
+        ChunkFiles { data: data.into(), paced: Mutex::default() }
     }
 
     pub(crate) fn data(&self) -> &Path {
@@ -118,8 +124,12 @@ impl ChunkFiles {
         }
         let new = NewChunk(directory.join(format!("{:032x}", fastrand::u128(..))));
         let mut file = File::create_new(&new.0)?;
-        file.write_all(content)?;
-        file.sync_data()?;
+        // An fsync of the write-ahead log waits for all that the disk has queued.
+        let turn = (content.len() > PACED_BYTES && is_log_busy()).then(|| self.paced.lock());
+        for piece in content.chunks(if turn.is_some() { PACED_BYTES } else { CHUNK_BYTES }) {
+            file.write_all(piece)?;
+            file.sync_data()?;
+        }
         Ok(new)
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use rejoin::persist::folder::{Folder, FolderError, Keep};
 use rejoin::replica::{LogBounds, Mark};
@@ -15,6 +16,7 @@ use crate::config::{Durability, Policy};
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::Keys;
 use crate::keyspace::sharding::{CLUSTER, Sharding};
+use crate::system::clock;
 
 /// The longest time until a change is on the disk if nothing waits for it, in milliseconds.
 const MAX_SYNC_DELAY: u64 = 50;
@@ -22,6 +24,14 @@ const MAX_SYNC_DELAY: u64 = 50;
 const PAUSE: u64 = 1_000;
 /// The size of the log below which a single shard gets no snapshot, as with the append-only file of Redis.
 const MIN_LOG_BYTES: u64 = 64 << 20;
+
+/// The times of the last two fsyncs of the log, in milliseconds since the Unix epoch.
+static SYNCED_AT: [AtomicU64; 2] = [const { AtomicU64::new(0) }; 2];
+
+/// Returns true while keys are written continually. Any thread may ask.
+pub(super) fn is_log_busy() -> bool {
+    clock().abs_diff(SYNCED_AT[0].load(Relaxed)) < 3 * MAX_SYNC_DELAY
+}
 
 /// The options of a node that concern its disk.
 #[derive(Clone, Copy, Default)]
@@ -229,6 +239,7 @@ impl Disk {
                 return Err(error);
             }
             self.sync_at = None;
+            SYNCED_AT[0].store(SYNCED_AT[1].swap(clock(), Relaxed), Relaxed);
             while let Some((root, mark)) = self.marks.pop_first() {
                 // From now on, links may send these events.
                 keys.replica_mut(root).stored(mark);
