@@ -229,7 +229,8 @@ pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Resu
         Identity::prepare(&data)?;
     }
     let begun = Instant::now();
-    let of_disk = disk::Options { history: options.keep_history, memory };
+    let of_disk =
+        disk::Options { history: options.keep_history, memory: memory.filter(|_| options.nats.is_none()) };
     let (own_thread, path) = (LoopThread::spawn("event-loop")?, data.clone());
     let (disk, mut keys) =
         own_thread.run(move || Disk::open(&path, sharding, durability, of_disk, is_lazy))??;

@@ -38,7 +38,7 @@ pub(super) fn is_log_busy() -> bool {
 pub(crate) struct Options {
     /// The days for which the history is kept, if that is to change.
     pub(crate) history: Option<u32>,
-    /// The limit for the memory, in bytes.
+    /// The limit for the memory of a node without an engine, in bytes.
     pub(crate) memory: Option<u64>,
 }
 
@@ -88,7 +88,8 @@ impl Disk {
         if sharding.count() == 1 {
             folder.set_min_log_bytes(MIN_LOG_BYTES);
         }
-        if let Some(memory) = memory {
+        // Only a single shard gets other bounds afterwards.
+        if let Some(memory) = memory.filter(|_| sharding.count() == 1) {
             // The peers of a cache lack at most a fortieth of its limit.
             let LogBounds { entries, bytes } = LogBounds::default();
             let share = (memory / 32).min(bytes);
