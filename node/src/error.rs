@@ -80,7 +80,7 @@ pub(crate) enum Error {
     NoGroup,
     #[error("the strong keyspace needs links: give this node the addresses of other nodes beside --nats")]
     NeedsLinks,
-    #[error("no majority of the voters has answered in time")]
+    #[error("no majority of the voters has answered this node in time: `rejoin status` says why")]
     NoLeader,
     /// The write may have been committed, or may be yet.
     #[error("the write was sent to the leader, and its answer has not arrived")]

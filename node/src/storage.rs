@@ -58,8 +58,8 @@ pub(crate) enum StorageError {
         .data.display()
     )]
     OtherSharding { data: PathBuf, wanted: Sharding, found: Sharding },
-    #[error("{} is damaged: {}", .0.display(), strong::ADVICE)]
-    DamagedStrong(PathBuf),
+    #[error("{} is damaged: {}, which `rejoin backup` can still take from its directory", .0.display(), strong::ADVICE)]
+    DamagedVoter(PathBuf),
     #[error("the number of shards is lost: name it with --shards")]
     LostSharding,
     #[error("the restore into {} did not finish: empty it, and repeat", .0.display())]

@@ -54,7 +54,7 @@ pub(crate) fn random_id() -> u64 {
 
 impl Voter {
     pub(crate) fn read(directory: &Path) -> Result<Option<Self>, StorageError> {
-        let damaged = || StorageError::DamagedStrong(directory.into());
+        let damaged = || StorageError::DamagedVoter(directory.join(VOTER));
         match files::read(directory, VOTER).map_err(|_| damaged())? {
             Some(line) => serde_json::from_str(&line).map(Some).map_err(|_| damaged()),
             None if fs::metadata(directory.join(LOG)).is_ok_and(|log| log.len() > 0) => Err(damaged()),

@@ -399,6 +399,7 @@ fn a_single_node_with_a_damaged_voter_gets_its_keys_back_as_advised() {
     let (directory, file) = (store.directory(0), store.data.at("backup"));
     store.nodes[0] = None;
     fs::write(format!("{directory}/strong/voter"), "{").unwrap();
+    assert!(rejoin(&["check", &directory]).1.contains("voter is damaged"));
     store.start(0);
     let (status, printed) = rejoin(&["backup", &store.url(0), &file]);
     assert!(status == 2 && printed.contains("stop this one and back up its directory"), "{printed}");

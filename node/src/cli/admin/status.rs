@@ -317,7 +317,9 @@ fn notes(found: &Found) -> BTreeSet<String> {
         for peer in peers {
             let breaker = &peer.breaker;
             if breaker != "closed" {
-                let others = if peer.answers { ", but other nodes do" } else { "" };
+                // The verdict of SWIM may be older than the death of those nodes.
+                let is_running = found.get(&peer.node).is_some_and(Result::is_ok);
+                let others = if peer.answers && is_running { ", but other nodes do" } else { "" };
                 notes.insert(format!("{node} does not reach {} (breaker {breaker}){others}.", peer.node));
             }
         }
