@@ -41,8 +41,8 @@ class Page {
   async click(label) {
     const find = (label) =>
       [...document.querySelectorAll("button")].find((button) => !button.hidden && [button.ariaLabel, button.textContent].includes(label));
-    const element = await this.run(find, label);
-    assert.ok(element, `there is no ${label}`);
+    let element;
+    await until(label, async () => (element = await this.run(find, label)));
     await call(`${this.browser}/element/${Object.values(element)[0]}/click`, {});
   }
 
@@ -109,12 +109,18 @@ test("three nodes drift apart and agree, on one page", { timeout: 120_000 }, asy
   await page.write("city", "Oslo", 0);
   await page.reads("city", "Oslo", "Oslo", "Oslo");
 
-  await page.click(`Cut the connection between ${one} and ${three}`);
-  await page.says("A connection is cut. All nodes are still equal.");
-  await page.click(`Cut the connection between ${two} and ${three}`);
+  const cutOffThree = async () => {
+    const top = () => page.run(() => document.getElementById("board").offsetTop);
+    const before = await top();
+    await page.click(`Cut the connection between ${one} and ${three}`);
+    await page.says("Equal, despite the cut.");
+    assert.equal(await top(), before, "the next button must not move away from the pointer");
+    await page.click(`Cut the connection between ${two} and ${three}`);
+    await page.says(`${three} is cut off. Both sides go on.`);
+  };
+  await cutOffThree();
   await page.write("city", "Lima", 1);
   await page.reads("city", "Lima", "Lima", "Oslo*");
-  await page.says(`${three} is cut off. Both sides go on.`);
   assert.deepEqual(await page.circles(), ["has everything", "has everything", "lacks 1 write"]);
   await page.write("city", "Rome", 2);
   await page.reads("city", "Lima", "Lima", "Rome*");
@@ -147,7 +153,7 @@ test("three nodes drift apart and agree, on one page", { timeout: 120_000 }, asy
   const [left, sold, twice] = ["1 left, 0 sold", "0 left, 1 sold", "0 left, 2 sold"];
   const sell = (kind, node) => page.click(`Sell a book from the ${kind} stock on node ${node}: ${left}`);
   await hasStock(left, left, left, left, left, left);
-  for (const node of [one, two]) await page.click(`Cut the connection between ${node} and ${three}`);
+  await cutOffThree();
   await hasStock(left, left, left, left, left, "no majority");
   for (const [kind, node] of [["eventual", three], ["eventual", one], ["strong", one]]) await sell(kind, node);
   await hasStock(sold, sold, sold, sold, sold, "no majority");

@@ -363,7 +363,7 @@ function sentence() {
   const behind = up.filter((node) => node.lacks > 0);
   if (behind.length) return `${list(behind)} catching up.`;
   if (seen.rows.some((row) => differing(row).includes(true))) return "The nodes differ.";
-  if (cut.length) return "A connection is cut. All nodes are still equal.";
+  if (cut.length) return "Equal, despite the cut.";
   return up.length > 1 ? "All nodes are equal." : "One node runs.";
 }
 
