@@ -277,8 +277,11 @@ fn extreme_arguments() {
 
 #[test]
 fn long_keys_are_shown_only_within_the_budget() {
-    let data = Data::new("long-keys");
-    let (node, _, mut client) = limited(&data);
+    let (data, [port, redis]) = (Data::new("long-keys"), free_ports());
+    // Requests may take 80 MiB, as with a limit of 100. The rest has room for the code and the copies of the key.
+    let node =
+        start(&data, port, &["--memory", "160M", "--durability", "none", "--redis", &redis.to_string()]);
+    let mut client = Redis::connect(redis);
     let mut watcher = std::net::TcpStream::connect(("127.0.0.1", node.port)).unwrap();
     watcher.write_all(b"GET /v1/watch HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
     let mut lines = std::io::BufRead::lines(std::io::BufReader::new(watcher)).map(Result::unwrap);
