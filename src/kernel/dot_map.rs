@@ -330,7 +330,7 @@ impl<'a, K: Ord + Clone, S: DotStore> Edit<'a, DotMap<K, S>> {
         let children = &mut self.state.children;
         // A leaf is cleared as a whole, even if dropping a value panics, so it can leave the map
         // first. That saves a copy of the key.
-        if S::Change::IS_LEAF && !self.change.keys.is_tree() && !self.cx.has_token() {
+        if S::Change::IS_LEAF && !self.change.keys.is_indexed() && !self.cx.has_token() {
             let Some((key, mut child)) = children.remove_entry(key) else { return false };
             let was_present = is_present(&child);
             child.clear(self.change.keys.append(key), self.cx);

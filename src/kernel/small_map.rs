@@ -2,12 +2,13 @@
 //!
 //! ```text
 //! Sorted   [(a, ..), (b, ..)]             as it is sent; nearly always a single entry
-//! Tree     a -> .., b -> ..               many entries that did not come in order
+//! Indexed  [(b, ..), (a, ..)] a: 1, b: 0  many entries that did not come in order
 //! Loose    [(b, ..), (a, ..), (b, ..)]    as a transaction leaves them; sorted when it ends
 //! ```
 
-use alloc::collections::btree_map::{BTreeMap, IntoIter as TreeIntoIter, Iter as TreeIter};
-use alloc::vec::{IntoIter as VecIntoIter, Vec};
+use alloc::boxed::Box;
+use alloc::collections::btree_map::{BTreeMap, Values};
+use alloc::vec::{IntoIter, Vec};
 use core::cmp::Ordering;
 use core::slice::Iter as SliceIter;
 
@@ -15,19 +16,23 @@ use smallvec::SmallVec;
 
 use super::Change;
 
-/// The changes of a map by key: a sorted vector, or a tree if many arrive out of order.
+/// The changes of a map by key: a vector that is sorted, or indexed if many arrive out of order.
 ///
 /// It is a vector rather than inline storage, because records may contain themselves.
 #[derive(Clone, Debug)]
 pub(crate) enum SmallMap<K, V> {
     Sorted(Vec<(K, V)>),
-    Tree(BTreeMap<K, V>),
+    Indexed(Vec<(K, V)>, Box<Index<K>>),
     /// Entries as [`push`](SmallMap::push) leaves them: in any order, and possibly two with one
     /// key. They occur only within a transaction.
     Loose(Vec<(K, V)>),
 }
 
-/// The number of entries beyond which inserting into the middle of a vector costs more than a tree.
+/// The position of each key. A tree of the entries themselves would be compiled once for each type of change.
+#[derive(Clone, Debug)]
+pub(crate) struct Index<K>(BTreeMap<K, usize>);
+
+/// The number of entries beyond which inserting into the middle of a vector costs more than an index.
 const FEW: usize = 32;
 
 impl<K, V> SmallMap<K, V> {
@@ -38,38 +43,51 @@ impl<K, V> SmallMap<K, V> {
     pub(crate) fn iter(&self) -> Iter<'_, K, V> {
         match self {
             SmallMap::Sorted(pairs) | SmallMap::Loose(pairs) => Iter::Vec(pairs.iter()),
-            SmallMap::Tree(tree) => Iter::Tree(tree.iter()),
+            SmallMap::Indexed(pairs, index) => Iter::Indexed(pairs, index.0.values()),
         }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        match self {
-            SmallMap::Sorted(pairs) | SmallMap::Loose(pairs) => pairs.is_empty(),
-            SmallMap::Tree(tree) => tree.is_empty(),
-        }
+        let (SmallMap::Sorted(pairs) | SmallMap::Indexed(pairs, _) | SmallMap::Loose(pairs)) = self;
+        pairs.is_empty()
     }
 
     pub(crate) fn is_sorted(&self) -> bool {
         !matches!(self, SmallMap::Loose(_))
     }
 
-    pub(crate) fn is_tree(&self) -> bool {
-        matches!(self, SmallMap::Tree(_))
+    pub(crate) fn is_indexed(&self) -> bool {
+        matches!(self, SmallMap::Indexed(..))
     }
 
+    /// Calls a function with each value, in any order.
     pub(crate) fn for_each_value(&mut self, mut call: impl FnMut(&mut V)) {
-        match self {
-            SmallMap::Sorted(pairs) | SmallMap::Loose(pairs) => pairs.iter_mut().for_each(|(_, v)| call(v)),
-            SmallMap::Tree(tree) => tree.values_mut().for_each(call),
-        }
+        let (SmallMap::Sorted(pairs) | SmallMap::Indexed(pairs, _) | SmallMap::Loose(pairs)) = self;
+        pairs.iter_mut().for_each(|(_, value)| call(value));
     }
 
     /// Returns the last entry, in whatever order they are.
     pub(crate) fn last_mut(&mut self) -> Option<(&K, &mut V)> {
-        match self {
-            SmallMap::Sorted(pairs) | SmallMap::Loose(pairs) => pairs.last_mut().map(|(k, v)| (&*k, v)),
-            SmallMap::Tree(tree) => tree.iter_mut().next_back(),
+        self.unindexed().last_mut().map(|(key, value)| (&*key, value))
+    }
+
+    /// Removes the last entry.
+    pub(crate) fn pop(&mut self) {
+        self.unindexed().pop();
+    }
+
+    pub(crate) fn retain(&mut self, mut keep: impl FnMut(&K, &mut V) -> bool) {
+        self.unindexed().retain_mut(|(key, value)| keep(key, value));
+    }
+
+    /// Returns the entries, after moving them into the order of the index, if there is one. It compares no keys.
+    fn unindexed(&mut self) -> &mut Vec<(K, V)> {
+        if let SmallMap::Indexed(pairs, index) = self {
+            permute(pairs, &mut index.0.values().copied().collect::<Vec<_>>());
+            *self = SmallMap::Sorted(core::mem::take(pairs));
         }
+        let (SmallMap::Sorted(pairs) | SmallMap::Indexed(pairs, _) | SmallMap::Loose(pairs)) = self;
+        pairs
     }
 }
 
@@ -82,7 +100,13 @@ impl<K: Ord + Clone, V: Change> SmallMap<K, V> {
         }
         self.prepare_for(&key);
         match self {
-            SmallMap::Tree(tree) => tree.entry(key).or_default(),
+            SmallMap::Indexed(pairs, index) => {
+                let place = *index.0.entry(key.clone()).or_insert(pairs.len());
+                if place == pairs.len() {
+                    pairs.push((key, V::default()));
+                }
+                &mut pairs[place].1
+            }
             SmallMap::Sorted(pairs) | SmallMap::Loose(pairs) => {
                 // Keys that come in order are appended without a search.
                 let place = if pairs.last().is_none_or(|(last, _)| *last < key) {
@@ -99,16 +123,21 @@ impl<K: Ord + Clone, V: Change> SmallMap<K, V> {
         }
     }
 
-    /// Sorts the keys, and builds a tree if there are many and `key` belongs in their middle.
+    /// Sorts the keys, and builds an index if there are many and `key` belongs in their middle.
     fn prepare_for(&mut self, key: &K) {
         let was_loose = !self.is_sorted();
         self.sort();
-        // Loose entries are sorted once and become a tree, which stays sorted.
+        // Loose entries are sorted once and get an index, which keeps their order.
         if let SmallMap::Sorted(pairs) = self
             && pairs.len() >= FEW
             && (was_loose || pairs.last().is_some_and(|(last, _)| last >= key))
         {
-            Planting::new(self).plant();
+            // If a key panics meanwhile, nothing has changed.
+            let mut index = Box::new(Index(BTreeMap::new()));
+            for (place, (key, _)) in pairs.iter().enumerate() {
+                index.0.insert(key.clone(), place);
+            }
+            *self = SmallMap::Indexed(core::mem::take(pairs), index);
         }
     }
 
@@ -118,14 +147,14 @@ impl<K: Ord + Clone, V: Change> SmallMap<K, V> {
         match self {
             // Inserting each of a few entries in order costs less than sorting them at the end.
             SmallMap::Sorted(pairs) if (1..FEW).contains(&pairs.len()) => self.entry(key),
-            // A tree cannot have two entries with one key.
-            SmallMap::Tree(_) => self.entry(key),
+            // An index has one entry for each key.
+            SmallMap::Indexed(..) => self.entry(key),
             SmallMap::Sorted(_) | SmallMap::Loose(_) => self.append(key),
         }
     }
 
-    /// Inserts like [`push`](Self::push), without comparing keys, so that no key can panic. Slow in
-    /// trees.
+    /// Inserts like [`push`](Self::push), without comparing keys, so that no key can panic. Slow with
+    /// an index.
     pub(crate) fn append(&mut self, key: K) -> &mut V {
         if let SmallMap::Sorted(pairs) = self
             && pairs.is_empty()
@@ -135,17 +164,15 @@ impl<K: Ord + Clone, V: Change> SmallMap<K, V> {
         } else if self.is_sorted() {
             self.loosen();
         }
-        let (SmallMap::Sorted(pairs) | SmallMap::Loose(pairs)) = self else {
-            unreachable!("trees are loosened")
-        };
+        let (SmallMap::Sorted(pairs) | SmallMap::Indexed(pairs, _) | SmallMap::Loose(pairs)) = self;
         // Unlike `push`, this makes room first. So the change of a large record is built in its place.
         pairs.extend(core::iter::once_with(|| (key, V::default())));
         &mut pairs.last_mut().expect("it was pushed").1
     }
 
-    /// Returns a value for `key`: a new one, except in trees.
+    /// Returns a value for `key`: a new one, except with an index.
     pub(crate) fn place(&mut self, key: K) -> &mut V {
-        if self.is_tree() { self.entry(key) } else { self.append(key) }
+        if self.is_indexed() { self.entry(key) } else { self.append(key) }
     }
 
     /// Adds all entries of `other`, without comparing keys.
@@ -158,18 +185,7 @@ impl<K: Ord + Clone, V: Change> SmallMap<K, V> {
 
     /// Allows entries in any order, and two with one key.
     fn loosen(&mut self) {
-        *self = SmallMap::Loose(match core::mem::take(self) {
-            SmallMap::Sorted(pairs) | SmallMap::Loose(pairs) => pairs,
-            SmallMap::Tree(tree) => tree.into_iter().collect(),
-        });
-    }
-
-    /// Removes the last entry.
-    pub(crate) fn pop(&mut self) {
-        match self {
-            SmallMap::Sorted(pairs) | SmallMap::Loose(pairs) => drop(pairs.pop()),
-            SmallMap::Tree(tree) => drop(tree.pop_last()),
-        }
+        *self = SmallMap::Loose(core::mem::take(self.unindexed()));
     }
 
     /// Sorts the keys, and combines the entries of each key.
@@ -200,13 +216,6 @@ impl<K: Ord + Clone, V: Change> SmallMap<K, V> {
         }
     }
 
-    pub(crate) fn retain(&mut self, mut keep: impl FnMut(&K, &mut V) -> bool) {
-        match self {
-            SmallMap::Sorted(pairs) | SmallMap::Loose(pairs) => pairs.retain_mut(|(k, v)| keep(k, v)),
-            SmallMap::Tree(tree) => tree.retain(keep),
-        }
-    }
-
     /// Adds the entries of `other`.
     pub(crate) fn union(&mut self, mut other: Self) {
         // The entries of the smaller map are looked up.
@@ -228,7 +237,11 @@ pub(super) fn sort_by<T>(items: &mut [T], compare: impl Fn(&T, &T) -> Ordering) 
     } else {
         order.sort_unstable_by(by_item);
     }
-    // Moves the items into this order in place, one cycle of the permutation after the other.
+    permute(items, &mut order);
+}
+
+/// Moves the item at `order[n]` to `n`, one cycle of the permutation after the other.
+fn permute<T>(items: &mut [T], order: &mut [usize]) {
     for first in 0..items.len() {
         let mut at = first;
         loop {
@@ -238,43 +251,6 @@ pub(super) fn sort_by<T>(items: &mut [T], compare: impl Fn(&T, &T) -> Ordering) 
             }
             items.swap(at, from);
             at = from;
-        }
-    }
-}
-
-/// A tree that is being built from sorted pairs. If a key panics when it is compared, the pairs
-/// become loose entries.
-struct Planting<'a, K, V> {
-    map: &'a mut SmallMap<K, V>,
-    tree: BTreeMap<K, V>,
-}
-
-impl<'a, K: Ord + Clone, V: Default> Planting<'a, K, V> {
-    fn new(map: &'a mut SmallMap<K, V>) -> Self {
-        Planting { map, tree: BTreeMap::new() }
-    }
-
-    fn plant(mut self) {
-        if let SmallMap::Sorted(pairs) = &mut *self.map {
-            // Keys are cloned and stay in the vector. After a panic, vector and tree together have
-            // every entry.
-            for (key, value) in &mut *pairs {
-                *self.tree.entry(key.clone()).or_default() = core::mem::take(value);
-            }
-            // Dropping a key may panic, so the map is complete before.
-            let keys = core::mem::take(pairs);
-            *self.map = SmallMap::Tree(core::mem::take(&mut self.tree));
-            drop(keys);
-        }
-    }
-}
-
-impl<K, V> Drop for Planting<'_, K, V> {
-    fn drop(&mut self) {
-        if let SmallMap::Sorted(pairs) = &mut *self.map {
-            // Some keys are there twice now, once without a change. Loose entries may be.
-            pairs.extend(core::mem::take(&mut self.tree));
-            *self.map = SmallMap::Loose(core::mem::take(pairs));
         }
     }
 }
@@ -304,55 +280,37 @@ impl<K: Eq, V: Eq> Eq for SmallMap<K, V> {}
 
 pub(crate) enum Iter<'a, K, V> {
     Vec(SliceIter<'a, (K, V)>),
-    Tree(TreeIter<'a, K, V>),
+    Indexed(&'a [(K, V)], Values<'a, K, usize>),
 }
 
 impl<'a, K, V> Iterator for Iter<'a, K, V> {
     type Item = (&'a K, &'a V);
 
     fn next(&mut self) -> Option<Self::Item> {
-        match self {
-            Iter::Vec(pairs) => pairs.next().map(|(k, v)| (k, v)),
-            Iter::Tree(tree) => tree.next(),
-        }
+        let (key, value) = match self {
+            Iter::Vec(pairs) => pairs.next()?,
+            Iter::Indexed(pairs, places) => &pairs[*places.next()?],
+        };
+        Some((key, value))
     }
 
     /// Exact, since some formats write the length first.
     fn size_hint(&self) -> (usize, Option<usize>) {
         match self {
             Iter::Vec(pairs) => pairs.size_hint(),
-            Iter::Tree(tree) => tree.size_hint(),
+            Iter::Indexed(_, places) => places.size_hint(),
         }
     }
 }
 
 impl<K, V> ExactSizeIterator for Iter<'_, K, V> {}
 
-pub(crate) enum IntoIter<K, V> {
-    Vec(VecIntoIter<(K, V)>),
-    Tree(TreeIntoIter<K, V>),
-}
-
-impl<K, V> Iterator for IntoIter<K, V> {
-    type Item = (K, V);
-
-    fn next(&mut self) -> Option<Self::Item> {
-        match self {
-            IntoIter::Vec(pairs) => pairs.next(),
-            IntoIter::Tree(tree) => tree.next(),
-        }
-    }
-}
-
 impl<K, V> IntoIterator for SmallMap<K, V> {
     type Item = (K, V);
-    type IntoIter = IntoIter<K, V>;
+    type IntoIter = IntoIter<(K, V)>;
 
-    fn into_iter(self) -> IntoIter<K, V> {
-        match self {
-            SmallMap::Sorted(pairs) | SmallMap::Loose(pairs) => IntoIter::Vec(pairs.into_iter()),
-            SmallMap::Tree(tree) => IntoIter::Tree(tree.into_iter()),
-        }
+    fn into_iter(mut self) -> IntoIter<(K, V)> {
+        core::mem::take(self.unindexed()).into_iter()
     }
 }
 
@@ -396,6 +354,8 @@ mod tests {
             for (key, change) in tree2 {
                 tree.entry(key).or_default().union(change);
             }
+            prop_assert!(small.iter().eq(tree.iter()));
+            prop_assert!(small.clone().into_iter().eq(tree.clone()));
             small.retain(|key, _| key % 3 != 0);
             tree.retain(|key, _| key % 3 != 0);
             prop_assert_eq!(small.is_empty(), tree.is_empty());
