@@ -2,6 +2,7 @@
 //!
 //! The data is plain Rust, and a node merges it without knowing its type. [`browser`] stores it and
 //! connects to the node, and [`Tab`] is the interface for JavaScript.
+#![cfg(target_family = "wasm")]
 
 pub mod browser;
 
