@@ -100,6 +100,19 @@ pub(super) fn raise(values: &mut [u8], first: u16, registers: impl Iterator<Item
     }
 }
 
+/// Returns a copy of packed registers, from `first` on, in which some of them are raised.
+pub(super) fn raise_packed(bytes: &[u8], first: u16, registers: &[Register]) -> Vec<u8> {
+    let mut bytes = bytes.to_vec();
+    for (index, new) in registers {
+        let at = usize::from(index - first);
+        let group = &mut bytes.as_chunks_mut().0[at / 4];
+        let mut values = unpack(*group);
+        values[at % 4] = values[at % 4].max(*new);
+        *group = pack_four(values);
+    }
+    bytes
+}
+
 /// Returns the registers among `values` that are not 0.
 pub(super) fn used(values: &[u8], first: u16) -> impl Iterator<Item = Register> {
     (first..).zip(values.iter().copied()).filter(|(_, value)| *value > 0)
@@ -119,8 +132,11 @@ fn listed([high, low, value]: [u8; 3]) -> Register {
 }
 
 pub(super) fn pack(values: &[u8]) -> Vec<u8> {
-    let groups = values.as_chunks().0.iter();
-    groups.flat_map(|&[a, b, c, d]| [a | b << 6, b >> 2 | c << 4, c >> 4 | d << 2]).collect()
+    values.as_chunks().0.iter().copied().flat_map(pack_four).collect()
+}
+
+fn pack_four([a, b, c, d]: [u8; 4]) -> [u8; 3] {
+    [a | b << 6, b >> 2 | c << 4, c >> 4 | d << 2]
 }
 
 fn unpack([a, b, c]: [u8; 3]) -> [u8; 4] {

@@ -20,7 +20,9 @@ use rejoin::kernel::{DotMap, Dots, Newtype};
 use rejoin::observe::{Comparison, Diff, Observe};
 use smallvec::SmallVec;
 
-use super::hyperloglog::{DENSE_BYTES, HyperLogLog, Register, Run, entries, list, pack, raise, used};
+use super::hyperloglog::{
+    DENSE_BYTES, HyperLogLog, Register, Run, entries, list, pack, raise, raise_packed, used,
+};
 use super::{Blob, View};
 use crate::error::Error;
 
@@ -52,12 +54,22 @@ impl Registers {
             return registers.inner().entry((time, FIRST)).write(list(all).into());
         }
         for new in new.chunk_by(|a, b| block_of(a.0) == block_of(b.0)) {
-            let (block, mut values) = (block_of(new[0].0), [0; BLOCK_REGISTERS as usize]);
+            let block = block_of(new[0].0);
             let start = u16::from(block) * BLOCK_REGISTERS;
-            registers.versions(time, block).for_each(|part| run(block, part).raise(&mut values, start));
-            raise(&mut values, start, new.iter().copied());
-            let is_sparse = 3 * used(&values, start).count() < PACKED_BYTES;
-            let bytes = if is_sparse { list(used(&values, start)) } else { pack(&values) };
+            // Nearly always a block has one version, which is copied rather than unpacked.
+            let versions: SmallVec<[&Blob; 2]> = registers.versions(time, block).collect();
+            let copy = match versions[..] {
+                [part] if part.len() == PACKED_BYTES => Some(raise_packed(part, start, new)),
+                _ => None,
+            };
+            let bytes = copy.unwrap_or_else(|| {
+                let mut values = [0; BLOCK_REGISTERS as usize];
+                versions.iter().for_each(|part| run(block, part).raise(&mut values, start));
+                raise(&mut values, start, new.iter().copied());
+                let is_sparse = 3 * used(&values, start).count() < PACKED_BYTES;
+                if is_sparse { list(used(&values, start)) } else { pack(&values) }
+            });
+            drop(versions);
             registers.inner().entry((time, block)).write(bytes.into());
         }
     }

@@ -319,6 +319,11 @@ impl Group {
         })
     }
 
+    /// Returns the consumers for which an entry is pending, each with its id.
+    pub(crate) fn owners_of(&self, id: Id) -> impl Iterator<Item = &(Id, Blob)> {
+        owners_in(&self.owners, id..=id)
+    }
+
     /// Returns the latest delivery of a pending entry to any consumer.
     pub(crate) fn delivery(&self, id: Id) -> Option<Delivery> {
         self.pending(id..=id).map(|pending| pending.delivery).max()
@@ -419,14 +424,13 @@ pub(crate) fn add_pending(group: &mut Handle<'_, Group>, id: Id, consumer: &Blob
     group.consumers.entry(consumer.clone()).pending.entry(id).set(delivery);
 }
 
-/// Takes a pending entry from all consumers. Returns true if one had it.
-pub(crate) fn release(group: &mut Handle<'_, Group>, id: Id) -> bool {
+/// Takes a pending entry from all consumers.
+pub(crate) fn release(group: &mut Handle<'_, Group>, id: Id) {
     let owners: SmallVec<[_; 1]> = owners_in(&group.owners, id..=id).cloned().collect();
     owners.iter().for_each(|owner| remove_pending(group, owner));
-    !owners.is_empty()
 }
 
-fn remove_pending(group: &mut Handle<'_, Group>, owner: &(Id, Blob)) {
+pub(crate) fn remove_pending(group: &mut Handle<'_, Group>, owner: &(Id, Blob)) {
     group.owners.remove(owner);
     group.consumers.entry(owner.1.clone()).pending.remove(&owner.0);
 }

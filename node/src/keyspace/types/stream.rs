@@ -13,12 +13,13 @@
 use std::collections::BTreeMap;
 
 use rejoin::kernel::Handle;
+use smallvec::SmallVec;
 
 use crate::error::Error;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::stream::{
-    Delivery, Fields, Group, Id, Mark, Part, Stream, add_pending, create, release, remove, restart,
-    set_cursor,
+    Delivery, Fields, Group, Id, Mark, Part, Stream, add_pending, create, release, remove, remove_pending,
+    restart, set_cursor,
 };
 use crate::keyspace::entry::{Blob, View, edit_stream};
 use crate::keyspace::members::NodeId;
@@ -134,12 +135,15 @@ impl Keyspace {
         }
     }
 
-    /// Removes pending entries. Returns how many of them were pending.
-    pub(crate) fn acknowledge(&mut self, key: &[u8], group: &[u8], ids: &[Id]) -> usize {
-        if ids.is_empty() {
-            return 0;
+    /// Removes pending entries, if the group exists. Returns how many of them were pending.
+    pub(crate) fn acknowledge(&mut self, key: &[u8], name: &[u8], ids: &[Id]) -> Result<usize, Error> {
+        let Some(group) = self.stream(key)?.and_then(|stream| stream.group(name)) else { return Ok(0) };
+        let mut owners: SmallVec<[_; 1]> = ids.iter().flat_map(|id| group.owners_of(*id)).cloned().collect();
+        owners.sort_unstable();
+        if !owners.is_empty() {
+            self.update_group(key, name, |group| owners.iter().for_each(|it| remove_pending(group, it)));
         }
-        self.update_group(key, group, |group| ids.iter().filter(|id| release(group, **id)).count())
+        Ok(owners.chunk_by(|a, b| a.0 == b.0).count())
     }
 
     /// Removes a consumer, if there is one. Returns the number of entries that were pending for it.

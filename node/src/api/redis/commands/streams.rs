@@ -51,8 +51,9 @@ fn is(word: &[u8], name: &str) -> bool {
     word.eq_ignore_ascii_case(name.as_bytes())
 }
 
+/// Reads a number as `strtoull` does, which skips leading spaces.
 fn unsigned(text: &[u8]) -> Outcome<u64> {
-    Ok(str::from_utf8(text).ok().and_then(|text| text.parse().ok()).ok_or(INVALID_ID)?)
+    Ok(str::from_utf8(text.trim_ascii_start()).ok().and_then(|text| text.parse().ok()).ok_or(INVALID_ID)?)
 }
 
 /// Reads an id. `seq` stands in for a missing sequence number.

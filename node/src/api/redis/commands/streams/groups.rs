@@ -131,12 +131,14 @@ pub(super) fn manage(call: &mut Call<'_>) -> Outcome {
 
 pub(super) fn acknowledge(call: &mut Call<'_>) -> Outcome {
     let (keys, key, name) = (&mut call.db.keys, call.args[1], call.args[2]);
-    let mut pending = Vec::new();
-    if let Some(group) = keys.stream(key)?.and_then(|stream| stream.group(name)) {
-        pending = ids(&call.args[3..])?;
-        pending.retain(|id| group.delivery(*id).is_some());
-    }
-    call.reply.number(keys.acknowledge(key, name, &pending));
+    let count = match ids(&call.args[3..]) {
+        Ok(ids) => keys.acknowledge(key, name, &ids)?,
+        // Redis reads the ids only if the group exists.
+        Err(error) => {
+            keys.stream(key)?.and_then(|stream| stream.group(name)).map_or(Ok(0), |_| Err(error))?
+        }
+    };
+    call.reply.number(count);
     Ok(())
 }
 
@@ -194,7 +196,7 @@ impl Claim {
         if !self.assignment.pending.is_empty() {
             assign(call, args[1], (args[2], args[3]), &self.assignment)?;
         }
-        call.db.keys.acknowledge(args[1], args[2], &self.deleted);
+        call.db.keys.acknowledge(args[1], args[2], &self.deleted)?;
         Ok(())
     }
 }
