@@ -345,7 +345,7 @@ impl Connections {
             client.unanswered.get_or_insert((*self.begun.get_or_insert(begun), 0)).1 += requests;
         }
         // This moves the rest of the input, so it is done once for all requests of the iteration.
-        reader.forget();
+        reader.forget(self.clients.spare_bytes());
         if !has_more && !session.is_authenticated && reader.input.len() > strangers::MAX_BYTES {
             reply.error("ERR Protocol error: unauthenticated request length");
             session.is_over = true;
@@ -402,7 +402,7 @@ impl Connections {
                 }
             }
             let unsent = client.unsent();
-            let is_stalled = !client.send();
+            let is_stalled = !client.send(self.clients.spare_bytes());
             self.clients.statistics.output_bytes += (unsent - client.unsent()) as u64;
             client.answered = client.reply.bytes.len();
             client.reply.lease.set(client.answered);
@@ -475,8 +475,9 @@ impl Client {
         self.reply.bytes.len().saturating_sub(self.sent)
     }
 
-    /// Sends as much as the connection accepts. Returns true if nothing is left.
-    fn send(&mut self) -> bool {
+    /// Sends as much as the connection accepts. Returns true if nothing is left. A buffer of up to `spare`
+    /// bytes is kept for the next answers.
+    fn send(&mut self, spare: usize) -> bool {
         let before = self.sent;
         let outcome = self.write().or_else(|error| if self.outlasts(&error) { Ok(()) } else { Err(error) });
         let since = self.stalled_at.filter(|_| self.sent == before);
@@ -486,7 +487,7 @@ impl Client {
             Ok(()) => {
                 reply.bytes.clear();
                 // One large answer must not keep its memory as long as the client is connected.
-                if reply.bytes.capacity() > 1 << 16 {
+                if reply.bytes.capacity() > spare {
                     reply.bytes = Vec::new();
                 }
                 *sent = 0;

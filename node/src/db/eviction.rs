@@ -36,11 +36,14 @@ impl Db {
         let (is_sending, is_receiving) = (has_transfer(false), has_transfer(true));
         let heap = &mut self.memory.heap;
         heap.is_copying = is_sending || self.keys.is_merging() || self.disk.is_saving();
+        heap.peers = self.cluster.peers().len();
+        let keys = self.keys.stored();
+        heap.turnover += keys.abs_diff(std::mem::replace(&mut heap.keys, keys));
         // Meanwhile eviction may free nothing, and would go on until the cache is empty. So it only makes
         // room for new writes.
         let written = std::mem::take(&mut heap.written);
         let mut excess =
-            allocated().saturating_sub(heap.bytes).min(if heap.is_copying { written } else { u64::MAX });
+            allocated().saturating_sub(heap.bytes()).min(if heap.is_copying { written } else { u64::MAX });
         let mut room = MAX_EVICTED;
         // A removal is freeing memory already.
         while excess > 0 && room > 0 && !self.keys.is_removing() && self.may_write().is_ok() {
@@ -51,17 +54,19 @@ impl Db {
             let may_go = |key: &Blob| self.keys.is_merged(key) && !self.would_reset(key, &Effect::Replace);
             let victims: Vec<_> = sizes.filter(|(key, ..)| may_go(key)).collect();
             if victims.is_empty() {
-                self.memory.heap.is_exhausted = !self.keys.is_merging() && !is_receiving;
+                let is_over = allocated() > self.memory.heap.steady;
+                self.memory.heap.is_exhausted = is_over && !self.keys.is_merging() && !is_receiving;
                 return;
             }
             for (key, members, bytes) in victims {
                 if excess > 0 && room > 0 {
                     self.keys.evict(&key);
                     excess = excess.saturating_sub((key.len() + bytes) as u64);
-                    excess = excess.min(allocated().saturating_sub(self.memory.heap.bytes));
+                    excess = excess.min(allocated().saturating_sub(self.memory.heap.bytes()));
                     room = room.saturating_sub(1 + members);
                 }
             }
+            self.memory.heap.keys = self.keys.stored();
         }
         self.memory.heap.is_behind = excess > 0 && self.may_write().is_ok();
     }

@@ -7,22 +7,44 @@
 //! ```text
 //! resident < target      the budget grows by half of the room that is left
 //! resident > target      it shrinks as the resident memory reaches new peaks
+//! resident > alarm       a part of it is withheld for a while, if fragmentation grows
 //! ```
 //!
 //! Buffers come and go, so the resident memory crosses the target again and again. If each crossing counted as a new
 //! peak, the cache would shrink until it was empty.
+//!
+//! Fragmentation grows when the values change their size. The allocator has pages for each size, and reuses a page for
+//! another one only when it is empty. Until then, new values take new pages, however many old ones are evicted.
 
 /// The target for the resident memory, in percent of the limit. The rest is for one iteration's writes.
 const TARGET_PERCENT: u64 = 88;
+/// The resident memory above which fragmentation is counted, in percent of the limit.
+const ALARM_PERCENT: u64 = 92;
 /// The resident memory below which former peaks are forgotten, in percent of the limit.
 const LOW_PERCENT: u64 = 75;
+/// The bytes that are withheld for each byte of new fragmentation. A page becomes empty only after many evictions.
+const WITHHELD_PER_BYTE: u64 = 16;
+/// The room for the messages of peers, which arrive before anything is evicted for them.
+const PEER_BYTES: u64 = 4 << 20;
 
 #[derive(Default)]
 pub(super) struct HeapBudget {
-    /// The bytes that may be allocated.
-    pub(super) bytes: u64,
+    /// The budget while the sizes of the values stay the same.
+    pub(super) steady: u64,
+    /// The part of it that is withheld for now, so that the allocator's pages become empty.
+    withheld: u64,
+    /// The resident and the allocated bytes at the last measurement.
+    last: [u64; 2],
     /// The most resident memory since it was last low.
     peak: u64,
+    /// The most resident memory of the recent measurements.
+    recent_peak: u64,
+    /// The change in the number of keys since the last measurement, apart from this node's evictions.
+    pub(super) turnover: usize,
+    /// The number of keys after the last eviction.
+    pub(super) keys: usize,
+    /// The number of other nodes that send writes.
+    pub(super) peers: usize,
     /// True if the last iteration has not evicted all that it could and should.
     pub(super) is_behind: bool,
     /// True during an outgoing transfer, a merge or a snapshot. These take memory for a while, and keep what is evicted.
@@ -34,22 +56,57 @@ pub(super) struct HeapBudget {
 }
 
 impl HeapBudget {
+    /// Returns the bytes that may be allocated now.
+    pub(super) fn bytes(&self) -> u64 {
+        self.steady - self.withheld
+    }
+
     /// Adjusts the budget after a measurement.
     pub(super) fn follow(&mut self, limit: u64, resident: u64, allocated: u64) {
-        let target = limit / 100 * TARGET_PERCENT;
+        let reserve = if self.peers > 0 { PEER_BYTES.min(limit / 16) } else { 0 };
+        let [target, alarm] =
+            [TARGET_PERCENT, ALARM_PERCENT].map(|share| (limit / 100 * share).saturating_sub(reserve));
+        // Memory that is not in keys, or only for a moment, must not empty the cache.
+        let (floor, mut bytes) = (limit / 8, self.bytes());
         if resident <= target {
-            self.bytes = self.bytes.max(allocated + (target - resident) / 2);
+            bytes = bytes.max(allocated + (target - resident) / 2);
+            self.steady = self.steady.max(bytes);
             self.peak = if resident < limit / 100 * LOW_PERCENT { target } else { self.peak.max(target) };
         } else if resident > self.peak {
-            // A new budget leaves an eighth for the allocator.
-            let bytes = allocated.min(if self.peak == 0 { target / 8 * 7 } else { self.bytes });
-            // Memory that is not in keys, or only for a moment, must not empty the cache.
+            // A new budget leaves an eighth for the allocator. An old one keeps room for buffers that are free just now.
+            let steady = if self.peak == 0 {
+                allocated.min(target / 8 * 7)
+            } else {
+                self.steady.min(allocated + self.withheld + limit / 25)
+            };
             let step = (resident - self.peak.max(target)).min(limit / 64);
             if self.peak == 0 || !self.is_copying {
-                self.bytes = bytes.saturating_sub(step).max(limit / 8);
+                self.steady = steady.saturating_sub(step).max(floor);
+                bytes = self.steady.saturating_sub(self.withheld).max(floor);
             }
             self.peak = resident;
         }
+        let growth = resident.saturating_sub(self.recent_peak.max(alarm));
+        let fragmentation = self.fragmentation(growth, allocated, bytes);
+        if fragmentation > 0 {
+            bytes -= (WITHHELD_PER_BYTE * fragmentation).min(limit / 8).min(bytes.saturating_sub(floor));
+        } else if resident <= self.last[0] {
+            bytes += (self.steady - bytes).div_ceil(64);
+        }
+        (self.withheld, self.last, self.turnover) = (self.steady - bytes, [resident, allocated], 0);
+        self.recent_peak = resident.max(self.recent_peak.saturating_sub(limit / 4_096));
+    }
+
+    /// Returns the part of a growth of the resident memory that has no other cause.
+    fn fragmentation(&self, growth: u64, allocated: u64, budget: u64) -> u64 {
+        let [last_resident, last_allocated] = self.last;
+        // Many evictions at once need buffers. If these counted, the nodes would drive each other to evict everything.
+        let has_evicted = last_allocated.saturating_sub(allocated) > growth;
+        // If the same keys are only written again, the growth ends by itself.
+        if last_resident == 0 || self.is_copying || has_evicted || self.turnover == 0 {
+            return 0;
+        }
+        growth.saturating_sub(allocated.saturating_sub(last_allocated.max(budget)))
     }
 }
 
@@ -57,20 +114,34 @@ impl HeapBudget {
 mod tests {
     use super::*;
 
+    /// Returns the budget after each measurement of the resident and the allocated bytes, with a limit of 1,000.
+    fn after<const N: usize>(budget: &mut HeapBudget, measurements: [(u64, u64); N]) -> [u64; N] {
+        measurements.map(|(resident, allocated)| {
+            budget.turnover = 1;
+            budget.follow(1_000, resident, allocated);
+            budget.bytes()
+        })
+    }
+
     #[test]
     fn the_budget_follows_the_resident_memory() {
-        let mut budget = HeapBudget::default();
-        let mut after = |resident, allocated| {
-            budget.follow(1_000, resident, allocated);
-            budget.bytes
-        };
-        assert_eq!([after(80, 0), after(680, 500), after(880, 600)], [400, 600, 600]);
+        let budget = &mut HeapBudget::default();
+        assert_eq!(after(budget, [(80, 0), (680, 500), (880, 600)]), [400, 600, 600]);
         // Freed memory stays resident, which is no reason to evict more.
-        assert_eq!([after(890, 600), after(890, 590), after(885, 100)], [590; 3]);
-        assert_eq!([after(880, 590), after(890, 590), after(880, 590), after(890, 590)], [590; 4]);
-        assert_eq!(after(5_000, 590), 575, "a peak");
+        assert_eq!(after(budget, [(890, 600), (890, 590), (885, 100)]), [590; 3]);
+        assert_eq!(after(budget, [(880, 590), (890, 590), (880, 590), (890, 590)]), [590; 4]);
+        assert_eq!(after(budget, [(5_000, 4_700)]), [575], "a peak");
         budget.is_copying = true;
-        budget.follow(1_000, 6_000, 900);
-        assert_eq!(budget.bytes, 575);
+        assert_eq!(after(budget, [(6_000, 900)]), [575]);
+    }
+
+    #[test]
+    fn fragmentation_lowers_the_budget_for_a_while() {
+        let budget = &mut HeapBudget::default();
+        assert_eq!(after(budget, [(680, 500), (925, 585)]), [600, 585 - 16 * 5]);
+        assert_eq!(after(budget, [(930, 505)]), [500], "the growth came with evictions");
+        assert_eq!(after(budget, [(930, 500); 100])[99], 580);
+        budget.follow(1_000, 940, 580);
+        assert_eq!(budget.bytes(), 570, "no key was created");
     }
 }

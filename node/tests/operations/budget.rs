@@ -335,3 +335,28 @@ fn a_cache_stays_within_its_limit_and_refuses_nothing() {
     let keys: usize = client.ask("DBSIZE")[1..].parse().unwrap();
     assert!(peak(&node) <= 100 && keys * page.len() > room / 3, "{} MiB, {keys} keys", peak(&node));
 }
+
+#[test]
+fn a_cache_stays_near_its_limit_when_its_values_grow() {
+    let data = Data::new("growing");
+    let (node, _, mut client) = limited(&data);
+    assert_eq!(client.ask("CONFIG SET maxmemory-policy allkeys-lru"), "+OK");
+    for size in [4_000, 12_000] {
+        let page = "x".repeat(size);
+        (0..(60 << 20) / size).for_each(|n| assert_eq!(client.ask(&format!("SET {size}:{n} {page}")), "+OK"));
+    }
+    assert!(peak(&node) <= 104, "{} MiB", peak(&node));
+}
+
+#[test]
+fn idle_clients_keep_no_large_buffers() {
+    let data = Data::new("idle");
+    let (node, port, mut client) = limited(&data);
+    let echo = format!("ECHO {}", "x".repeat(50_000));
+    client.ask(&echo);
+    let before = peak(&node);
+    let mut clients: Vec<_> = (0..400).map(|_| Redis::connect(port)).collect();
+    clients.iter_mut().for_each(|client| assert!(client.ask(&echo).len() >= 50_000));
+    // Their buffers would have 40 MB.
+    assert!(peak(&node) < before + 20, "from {before} to {} MiB", peak(&node));
+}

@@ -321,6 +321,9 @@ impl Session {
     }
 }
 
+/// The size of the idle buffers for one direction, which all clients share.
+const MAX_SPARE_BYTES: usize = 2 << 20;
+
 /// All clients, and the state that they share. Each one is taken out while its requests are executed,
 /// so that these can change the others.
 #[derive(Default)]
@@ -384,6 +387,12 @@ impl Clients {
     pub(super) fn len(&self) -> usize {
         // A client that is taken out keeps its slot, and is counted.
         self.all.len() - self.free.len()
+    }
+
+    /// Returns the size of the buffers that a client may keep between requests. The pools of applications have
+    /// thousands of idle connections.
+    pub(super) fn spare_bytes(&self) -> usize {
+        (MAX_SPARE_BYTES / self.len().max(1)).clamp(1 << 10, 1 << 16)
     }
 
     /// Returns the reply of a client, to append a message that no request has asked for.

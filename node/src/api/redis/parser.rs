@@ -146,8 +146,8 @@ impl Reader {
     }
 
     /// Removes the bytes of the requests that have been read. The positions in an incomplete one
-    /// move with the bytes.
-    pub(super) fn forget(&mut self) {
+    /// move with the bytes. A buffer of up to `spare` bytes is kept for the next requests.
+    pub(super) fn forget(&mut self, spare: usize) {
         let done =
             if self.missing > 0 { self.parts.first().map_or(self.at, |part| part.start) } else { self.at };
         if done == self.input.len() {
@@ -156,8 +156,9 @@ impl Reader {
             self.input.drain(..done);
         }
         // One large request must not keep its memory as long as the client is connected.
-        if self.input.capacity() > 1 << 16 && self.input.len() < self.input.capacity() / 4 {
-            self.input.shrink_to(1 << 14);
+        if self.input.capacity() > spare && self.input.len() < self.input.capacity() / 4 {
+            // Unlike `shrink_to`, a copy leaves no small block among the large ones.
+            self.input = self.input.clone();
         }
         self.at -= done;
         self.parts
@@ -295,7 +296,7 @@ mod tests {
             reader.input.push(byte);
             while let Some(parts) = reader.request(false).unwrap().map(|parts| parts.len()) {
                 found.push(parts);
-                reader.forget();
+                reader.forget(1 << 16);
             }
         }
         assert_eq!((found, reader.input.len()), (vec![parts, 1], 0));
@@ -307,10 +308,10 @@ mod tests {
             Reader { input: b"PING\r\n*2\r\n$4\r\nECHO\r\n$5\r\nhe".to_vec(), ..Reader::default() };
         assert_eq!(reader.request(false).unwrap().unwrap()[..], [b"PING"]);
         assert!(reader.request(false).unwrap().is_none());
-        reader.forget();
+        reader.forget(1 << 16);
         reader.input.extend(b"llo\r\n");
         assert_eq!(reader.request(false).unwrap().unwrap()[..], [&b"ECHO"[..], b"hello"]);
-        reader.forget();
+        reader.forget(1 << 16);
         assert!(reader.input.is_empty());
     }
 
