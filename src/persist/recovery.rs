@@ -36,7 +36,14 @@ pub struct Recovery<D: Replicated> {
     limits: Limits,
     /// The slices of a peer's state that are not joined yet.
     pub(crate) staged: Option<(Base, Vec<Slice>)>,
+    /// The horizon that the state is still to be settled to; `None` if it is settled at each record.
+    late_horizon: Option<Version>,
+    /// The number of events since the state was settled.
+    unsettled_events: u128,
 }
+
+/// The number of events after which a late horizon is applied, so that their facts take little memory.
+const MAX_UNSETTLED_EVENTS: u128 = 1 << 20;
 
 /// A [`Recovery`] between two records, with the state in the form in which it is saved.
 #[derive(Debug)]
@@ -77,6 +84,8 @@ impl<D: Replicated> Default for Recovery<D> {
             names: Directory::default(),
             limits: Limits::default(),
             staged: None,
+            late_horizon: None,
+            unsettled_events: 0,
         }
     }
 }
@@ -140,10 +149,11 @@ impl<D: Replicated> Recovery<D> {
         for part in parts {
             match part {
                 Part::Events(delta) => self.apply_delta(delta)?,
-                Part::Completion(rest) => complete(&mut self.state, rest)?,
-                Part::Settled(horizon) => drop(self.state.settle(&horizon)),
-                Part::Join(version, staged) => join(&mut self.state, &version, staged)?,
+                Part::Completion(rest) => complete(self.settled_state(), rest)?,
+                Part::Settled(horizon) => self.settle(&horizon),
+                Part::Join(version, staged) => join(self.settled_state(), &version, staged)?,
                 Part::Whole(state) => {
+                    self.late_horizon.iter_mut().for_each(|late| *late = Version::new());
                     // The log must have no event that the state lacks.
                     if !state.version().covers(self.log.events()) {
                         self.log = self.log.new_like();
@@ -156,6 +166,32 @@ impl<D: Replicated> Recovery<D> {
         Ok(())
     }
 
+    /// Lets [`state`](Self::state) be settled later than its records say, as that of a slow peer would be.
+    /// Settling visits the whole state, and a replica with slices may have settled at each record.
+    #[cfg(feature = "std")]
+    pub(crate) fn settle_late(&mut self) {
+        self.late_horizon = Some(Version::new());
+    }
+
+    fn settle(&mut self, horizon: &Version) {
+        let Some(late) = &mut self.late_horizon else {
+            self.state.settle(horizon);
+            return;
+        };
+        late.union(horizon);
+        if self.unsettled_events >= MAX_UNSETTLED_EVENTS {
+            self.settled_state();
+        }
+    }
+
+    fn settled_state(&mut self) -> &mut D::State {
+        if let Some(late) = self.late_horizon.as_mut().filter(|late| !late.is_empty()) {
+            self.state.settle(&core::mem::take(late));
+            self.unsettled_events = 0;
+        }
+        &mut self.state
+    }
+
     /// Applies a delta, and appends its new events to the log.
     fn apply_delta(&mut self, delta: DeltaOf<D>) -> Result<(), ApplyError> {
         let seen = self.state.version();
@@ -165,6 +201,7 @@ impl<D: Replicated> Recovery<D> {
         }
         let new_events = if seen.intersects(delta.events()) { delta.without(seen) } else { delta };
         let entry = self.log.encode(&new_events);
+        self.unsettled_events += new_events.events().dot_count();
         self.state.try_apply(new_events)?;
         if let Some((entry, _)) = entry {
             self.log.push(entry);
@@ -308,7 +345,8 @@ impl<D: Replicated> Recovery<D> {
     }
 
     /// Resumes like [`resume`](Self::resume), with a source for new ids.
-    pub fn resume_with_ids(self, ids: impl Fn() -> ReplicaId + Send + Sync + 'static) -> Replica<D> {
+    pub fn resume_with_ids(mut self, ids: impl Fn() -> ReplicaId + Send + Sync + 'static) -> Replica<D> {
+        self.settled_state();
         let Recovery { state, log, series, .. } = self;
         let Some(replica) = series.id else { return Replica::with_ids(state, ids).recovered(log, series) };
         let made = state.last_of(replica);
@@ -317,7 +355,8 @@ impl<D: Replicated> Recovery<D> {
     }
 
     /// Renews like [`renew`](Self::renew), with a source for new ids.
-    pub fn renew_with_ids(self, ids: impl Fn() -> ReplicaId + Send + Sync + 'static) -> Replica<D> {
+    pub fn renew_with_ids(mut self, ids: impl Fn() -> ReplicaId + Send + Sync + 'static) -> Replica<D> {
+        self.settled_state();
         Replica::with_ids(self.state, ids).recovered(self.log, self.series)
     }
 }
@@ -427,4 +466,40 @@ fn read_rest<D: PortableDelta>(input: &mut Input<'_>) -> Result<Rest<D>, DecodeE
         gone: Version::read(input)?,
         facts: input.part_of_state()?,
     })
+}
+
+#[cfg(all(test, feature = "std"))]
+mod tests {
+    use super::*;
+    use crate::Counter;
+    use crate::kernel::DotMap;
+
+    #[test]
+    fn late_settling_visits_the_state_once() {
+        const KEYS: usize = 500;
+        let mut replica = Recovery::<DotMap<u16, Counter>>::new().resume();
+        replica.edit(|counters| (0..).take(KEYS).for_each(|key| counters.entry(key).add(1)));
+        let records = (0..60).map(|step| {
+            replica.edit(
+                |counters| if step % 7 == 6 { counters.entry(0).reset() } else { counters.entry(0).add(1) },
+            );
+            replica.settle(&replica.version().clone());
+            let record = replica.unstored().unwrap();
+            replica.stored(record.mark);
+            record.bytes
+        });
+        let records: Vec<_> = records.collect();
+
+        let [at_once, late] = [false, true].map(|is_late| {
+            let mut recovery = Recovery::<DotMap<u16, Counter>>::new();
+            is_late.then(|| recovery.settle_late());
+            let (recovered, work) = crate::counts::of(|| {
+                records.iter().for_each(|record| assert!(recovery.replay(record).unwrap()));
+                recovery.resume()
+            });
+            assert_eq!(recovered.state().encode(), replica.state().encode());
+            work.moved
+        });
+        assert!(10 * late < at_once, "{late} and {at_once}");
+    }
 }

@@ -192,6 +192,7 @@ impl Folder {
         }
         let mut recovery = Recovery::<D>::trusting();
         recovery.bound_log(self.log_bounds);
+        recovery.settle_late();
         let len = root.snapshot.as_ref().map_or(0, |(_, _, len)| *len);
         let total = len + root.found.iter().map(|(_, frame)| frame.end - frame.start).sum::<u64>();
         let (mut done, mut reported) = (0, 0);
