@@ -1,7 +1,7 @@
 //! Readings of the operating system.
 
 use std::fs::File;
-use std::io::Read;
+use std::sync::OnceLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The allocator. It takes less memory and time than the system's: see `docs/decisions/server.md`.
@@ -51,8 +51,9 @@ pub(crate) fn resident() -> u64 {
 
 /// Also returns the most memory that it has taken so far.
 pub(crate) fn resident_and_peak() -> [u64; 2] {
+    static STATUS: OnceLock<File> = OnceLock::new();
     // `/proc/self/statm` would be shorter, but counts pages, whose size differs between machines.
-    let about = about_process("status");
+    let about = about_process(&STATUS, "status");
     ["VmRSS:", "VmHWM:"].map(|name| {
         let size = about.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next());
         size.and_then(|kilobytes| kilobytes.parse::<u64>().ok()).unwrap_or_default() * 1_024
@@ -61,15 +62,27 @@ pub(crate) fn resident_and_peak() -> [u64; 2] {
 
 /// Returns the CPU time of the process in user mode and in the kernel; 0 on systems other than Linux.
 pub(crate) fn cpu_seconds() -> [f64; 2] {
-    let about = about_process("stat");
+    static STAT: OnceLock<File> = OnceLock::new();
+    let about = about_process(&STAT, "stat");
     // The name of the program may contain spaces. The times are in hundredths of a second.
     let mut times = about.rsplit(')').next().unwrap_or_default().split_whitespace().skip(11);
     [(); 2].map(|()| times.next().and_then(|time| time.parse::<f64>().ok()).unwrap_or_default() / 100.0)
 }
 
-/// Returns a file in `/proc/self`. Such files report no size, so `fs::read_to_string` would read them in many steps.
-fn about_process(file: &str) -> String {
-    let mut text = String::with_capacity(4_096);
-    _ = File::open(format!("/proc/self/{file}")).and_then(|mut file| file.read_to_string(&mut text));
-    text
+/// Returns a file in `/proc/self`. It stays open, so a reading takes one system call, and no further descriptor.
+fn about_process(file: &OnceLock<File>, name: &str) -> String {
+    let opened = || File::open(format!("/proc/self/{name}")).ok().map(|new| file.get_or_init(|| new));
+    let mut text = [0; 8_192];
+    let len = file.get().or_else(opened).map_or(0, |file| read_start(file, &mut text));
+    String::from_utf8_lossy(&text[..len]).into_owned()
+}
+
+#[cfg(unix)]
+fn read_start(file: &File, buffer: &mut [u8]) -> usize {
+    std::os::unix::fs::FileExt::read_at(file, buffer, 0).unwrap_or_default()
+}
+
+#[cfg(not(unix))]
+fn read_start(_: &File, _: &mut [u8]) -> usize {
+    0
 }
