@@ -25,6 +25,7 @@
 //! | [`Codec`] | `encode`, `decode`, `encode_to`, `decode_from`, `encoded_len`, `digest` |
 //! | [`Element`] | keys and values of your own types; [`element!`](crate::element) implements it |
 //! | [`Columns`] | stores; `#[derive(Codec)]` inside [`record!`](crate::record) implements it for records |
+//! | [`Pack`] | stores that a large map keeps as bytes, in a [`Packed`] |
 //!
 //! The [guide](crate::guide::format) describes the format.
 //!
@@ -54,6 +55,8 @@ pub(crate) mod name_table;
 mod number;
 mod output;
 mod pack;
+#[cfg(feature = "std")]
+mod packed;
 #[doc(hidden)]
 pub mod places;
 mod plain;
@@ -62,6 +65,8 @@ pub mod range;
 #[doc(hidden)]
 pub mod record;
 mod roots;
+#[cfg_attr(not(feature = "std"), allow(dead_code, reason = "only `Packed` has rows"))]
+mod rows;
 mod seq;
 pub(crate) mod shape;
 mod time;
@@ -83,6 +88,10 @@ pub use fact_list::FactList;
 pub use facts::{FactReader, FactWriter};
 pub use input::Input;
 pub use output::Output;
+#[cfg(feature = "std")]
+pub use packed::{Pack, Packed};
+#[doc(hidden)]
+pub use rows::{RowReader, RowWriter};
 pub use shape::Shape;
 
 /// The number of elements in a block of a column. Readers and writers buffer one block at a time.

@@ -13,6 +13,8 @@ pub(crate) mod durability;
 pub(crate) mod identity;
 pub(crate) mod log;
 mod logged;
+#[cfg(feature = "std")]
+mod packing;
 mod replicated;
 pub(crate) mod slicer;
 mod undo;

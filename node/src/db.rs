@@ -164,6 +164,7 @@ impl Db {
         self.limit_memory(self.memory.limit());
         self.keys.bound_buffers(self.memory.limit());
         self.keys.work(after, true);
+        self.keys.pack_some();
         self.waits.wake_held();
         self.waits.wake_behind();
     }
@@ -172,6 +173,7 @@ impl Db {
     /// writes are stored with theirs.
     pub(crate) fn resume(&mut self) {
         self.load_shards(false);
+        self.keys.set_memory_short(self.memory.is_half_full());
         self.keys.work(self.cluster.uptime(), false);
         self.cluster.resume(&mut self.keys);
         // A removal must see all members of its keys.

@@ -22,6 +22,7 @@ pub(crate) mod members;
 mod murmur;
 #[cfg_attr(not(feature = "s3"), allow(dead_code, reason = "no other protocol writes objects"))]
 pub(crate) mod objects;
+mod packing;
 mod purge;
 pub(crate) mod ranks;
 pub(crate) mod sharding;
@@ -35,6 +36,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::ops::{Bound, Range};
 
+use rejoin::codec::Packed;
 use rejoin::kernel::DotMap;
 use rejoin::kernel::Handle;
 use rejoin::replica::LogBudget;
@@ -54,6 +56,7 @@ use crate::keyspace::events::{Events, Stats};
 use crate::keyspace::expiry::{Index, TOMBSTONE, deadline_of};
 use crate::keyspace::lazy_free::{Deferral, Flush, MAX_REMOVED_MEMBERS, Removal};
 use crate::keyspace::objects::ChangedObjects;
+use crate::keyspace::packing::Packing;
 use crate::keyspace::sharding::{CLUSTER, Roots, Sharding};
 use crate::keyspace::slices::Merging;
 use crate::system::clock;
@@ -101,6 +104,7 @@ pub(crate) struct Keyspace {
     events: Events,
     stats: Stats,
     last_lookup: Cell<Option<bool>>,
+    packing: Packing,
     changes: Changes,
     changed_objects: ChangedObjects,
     /// An index for each shard. Every change of an entry updates it.
@@ -150,6 +154,7 @@ impl Keyspace {
             events: Events::default(),
             stats: Stats::default(),
             last_lookup: Cell::default(),
+            packing: Packing::default(),
             changes: Changes::default(),
             changed_objects: ChangedObjects::ALL,
             indexes: sharding.all().map(|_| Index::default()).collect(),
@@ -262,6 +267,7 @@ impl Keyspace {
         while let Some((shard, position)) = self.written.pop() {
             self.all[shard].combine_since(position);
         }
+        self.pack_batch();
     }
 
     /// Keeps recent writes in a log from now on. The links and the disk need it; a node without
@@ -315,15 +321,21 @@ impl Keyspace {
     /// Returns the entry of a key, unless it has expired.
     pub(crate) fn get(&self, key: &[u8]) -> Option<&Entry> {
         debug_assert!(self.loaded.contains(self.of(key)), "the shard is closed");
-        let entry = self.entry(self.of(key), key).filter(|entry| self.shows(key, entry));
+        let entry = self.entry(self.of(key), key);
+        let entry = entry.filter(|entry| entry.view().is_live(self.now) && !self.is_hidden(key));
         self.last_lookup.set(Some(entry.is_some()));
         entry.inspect(|_| self.record_use(key))
     }
 
-    /// Returns an entry of a shard, whether it is visible or not.
-    fn entry(&self, shard: usize, key: &[u8]) -> Option<&Entry> {
+    /// Returns an entry of a shard, whether it is visible or not. It stays unpacked for a while.
+    pub(crate) fn entry(&self, shard: usize, key: &[u8]) -> Option<&Entry> {
         // Short keys are compared faster than slices.
-        Blob::short(key).map_or_else(|| self.all[shard].get(key), |key| self.all[shard].get(&key))
+        let entry =
+            Blob::short(key).map_or_else(|| self.all[shard].get(key), |key| self.all[shard].get(&key))?;
+        if entry.is_packed() {
+            self.pack_later(key, entry.get().view().began());
+        }
+        Some(entry.get())
     }
 
     fn record_use(&self, key: &[u8]) {
@@ -331,10 +343,18 @@ impl Keyspace {
     }
 
     /// Returns true if readers see an entry: it has not expired, and is not being removed.
-    pub(crate) fn shows(&self, key: &[u8], entry: &Entry) -> bool {
-        entry.view().is_live(self.now)
-            && (self.hidden.is_empty() || !self.hidden.contains_key(key))
-            && !self.is_flushed(key)
+    pub(crate) fn shows(&self, key: &[u8], entry: &Packed<Entry>) -> bool {
+        // A packed entry has a value, and the index saves unpacking it.
+        let is_live = if entry.is_packed() {
+            self.indexes[self.of(key)].deadline(key).is_none_or(|deadline| deadline > self.now)
+        } else {
+            entry.get().view().is_live(self.now)
+        };
+        is_live && !self.is_hidden(key)
+    }
+
+    fn is_hidden(&self, key: &[u8]) -> bool {
+        !self.hidden.is_empty() && self.hidden.contains_key(key) || self.is_flushed(key)
     }
 
     /// Returns a part of a key's value; `None` if there is no such key. Fails if the value has
@@ -412,8 +432,9 @@ impl Keyspace {
                 Some(_) if is_new => begin(entry, now),
                 _ => {}
             }
+            let began = view(entry).is_small_collection().then(|| view(entry).began());
             let ends_stream = was_stream && (is_new || view(entry).stream().is_none());
-            Ok((value, before, deadline_of(view(entry)), ends_stream))
+            Ok((value, before, deadline_of(view(entry)), ends_stream, began))
         });
         // A request that has changed nothing must not abort the transactions that watch the key.
         if written.as_ref().is_ok_and(|commit| !commit.events().is_empty()) {
@@ -421,7 +442,8 @@ impl Keyspace {
             self.changes.end_absence(key);
         }
         match written.map(|commit| commit.value) {
-            Ok((value, before, after, ends_stream)) => {
+            Ok((value, before, after, ends_stream, began)) => {
+                began.into_iter().for_each(|began| self.pack_later(key, began));
                 if ends_stream {
                     self.signal_ready(key);
                 }
@@ -519,7 +541,7 @@ impl Keyspace {
         &self,
         database: Database,
         shards: Range<usize>,
-    ) -> impl Iterator<Item = (&Blob, &Entry)> {
+    ) -> impl Iterator<Item = (&Blob, &Packed<Entry>)> {
         let entries = self.all[shards].iter().flat_map(move |shard| database.entries(shard, None));
         entries.filter(|(key, entry)| self.shows(key, entry))
     }
@@ -627,6 +649,7 @@ impl Keyspace {
     pub(crate) fn touched(&mut self, shard: usize, before: &Version) -> Option<Vec<(Blob, Option<u64>)>> {
         // With slices, the replica has noted the keys, so the log need not be decoded.
         let mut noted = self.all[shard].take_merged_keys();
+        self.pack_batch();
         if self.uses_slices() && self.all[shard].reaches(before) {
             noted.sort_unstable();
             noted.dedup();
@@ -667,7 +690,12 @@ impl Keyspace {
 
     /// Updates the index for a key. Returns its former deadline there.
     fn index(&mut self, shard: usize, key: &[u8]) -> Option<u64> {
-        let deadline = self.entry(shard, key).and_then(|entry| deadline_of(entry.view()));
+        let view = self.view(key);
+        // The value may have shrunk.
+        view.iter()
+            .filter(|view| view.is_small_collection())
+            .for_each(|view| self.pack_later(key, view.began()));
+        let deadline = view.and_then(deadline_of);
         self.indexes[shard].set(key, deadline)
     }
 

@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 
 use super::places::{self, Places, Visit};
 use super::range::{self, Changing, Copying, Range};
+use super::rows::{self, RowReader, RowWriter};
 use super::{Columns, DecodeError, FactList, FactReader, FactWriter, Input, Output, Shape, few};
 use crate::causality::Dot;
 use crate::kernel::Boxed;
@@ -19,6 +20,14 @@ impl<S: Columns> Columns for Boxed<S> {
 
     fn merge_range(&mut self, other: Self, range: Range<'_>, walk: &mut Changing<'_>) {
         range::merge_boxed(self, other, range, walk);
+    }
+
+    fn write_row(&self, writer: &mut RowWriter) {
+        rows::write_boxed(self, writer);
+    }
+
+    fn read_row(reader: &mut RowReader<'_>) -> Result<Self, DecodeError> {
+        rows::read_boxed(reader)
     }
 
     fn find_places(change: &Self::Change, found: &mut Places) {

@@ -17,6 +17,7 @@ use super::collection::read_few;
 use super::facts::{FactReader, FactWriter, read_runs, runs};
 use super::places::{self, Places, Visit};
 use super::range::{self, Changing, Copying, Range};
+use super::rows::{self, RowReader, RowWriter};
 use super::{
     BLOCK, DecodeError, DecodeErrorKind, Element, FactList, Few, Input, Output, Shape, event, few, shape,
 };
@@ -95,7 +96,7 @@ pub trait Columns: DotStore {
     fn list_facts(&self, list: &mut FactList);
 
     /// Returns true if the store can be cut into ranges: it has no sequences, trees or unknown
-    /// fields, and at most `depth` levels of records. The next four functions require that.
+    /// fields, and at most `depth` levels of records. The next six functions require that.
     #[doc(hidden)]
     fn has_ranges(_depth: u32) -> bool {
         false
@@ -110,6 +111,22 @@ pub trait Columns: DotStore {
     /// Changes the facts in a range. `other` has no facts outside of it.
     #[doc(hidden)]
     fn merge_range(&mut self, _other: Self, _: Range<'_>, _: &mut Changing<'_>) {
+        unreachable!("the store has no ranges")
+    }
+
+    /// Writes the store as a [row](super::rows).
+    #[doc(hidden)]
+    fn write_row(&self, _: &mut RowWriter) {
+        unreachable!("the store has no ranges")
+    }
+
+    /// Reads a row.
+    ///
+    /// # Errors
+    ///
+    /// [`DecodeError`] if a key or value refuses the bytes that it has written.
+    #[doc(hidden)]
+    fn read_row(_: &mut RowReader<'_>) -> Result<Self, DecodeError> {
         unreachable!("the store has no ranges")
     }
 
@@ -322,6 +339,14 @@ impl<V: Element + Clone + Eq> Columns for Dots<V> {
         range::merge_dots(self, other, range, walk);
     }
 
+    fn write_row(&self, writer: &mut RowWriter) {
+        rows::write_dots(self, writer);
+    }
+
+    fn read_row(reader: &mut RowReader<'_>) -> Result<Self, DecodeError> {
+        rows::read_dots(reader)
+    }
+
     fn list_facts(&self, list: &mut FactList) {
         self.facts.iter().for_each(|(tag, value)| list.push(*tag, |out| value.write(out)));
     }
@@ -457,6 +482,14 @@ impl<K: Element + Ord + Clone, S: Columns> Columns for DotMap<K, S> {
         range::merge_map(self, other, range, walk);
     }
 
+    fn write_row(&self, writer: &mut RowWriter) {
+        rows::write_map(self, writer);
+    }
+
+    fn read_row(reader: &mut RowReader<'_>) -> Result<Self, DecodeError> {
+        rows::read_map(reader)
+    }
+
     fn find_places(change: &Self::Change, found: &mut Places) {
         places::find_in_map::<K, S>(change, found);
     }
@@ -541,6 +574,14 @@ impl<T: Newtype<Inner: Columns>> Columns for T {
 
     fn merge_range(&mut self, other: Self, range: Range<'_>, walk: &mut Changing<'_>) {
         range::merge_newtype(self, other, range, walk);
+    }
+
+    fn write_row(&self, writer: &mut RowWriter) {
+        rows::write_newtype(self, writer);
+    }
+
+    fn read_row(reader: &mut RowReader<'_>) -> Result<Self, DecodeError> {
+        rows::read_newtype(reader)
     }
 
     fn find_places(change: &Self::Change, found: &mut Places) {

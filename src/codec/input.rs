@@ -128,6 +128,7 @@ impl<'a> Input<'a> {
     }
 
     /// Makes `n` bytes available, which must be few.
+    #[inline]
     pub(crate) fn fetch(&mut self, n: usize) -> Result<&[u8], DecodeError> {
         debug_assert!(n <= CHUNK);
         // The limit comes first, so that a stream is not read beyond it.
@@ -161,6 +162,7 @@ impl<'a> Input<'a> {
         more > 0
     }
 
+    #[inline]
     fn at_hand(&self) -> &[u8] {
         match &self.window {
             Window::All(bytes) => bytes,
@@ -169,6 +171,7 @@ impl<'a> Input<'a> {
     }
 
     /// Returns the next byte if it is available and may be read.
+    #[inline]
     fn next_at_hand(&self) -> Option<u8> {
         self.at_hand().get(self.read).copied().filter(|_| self.bytes_left > 0)
     }
@@ -178,6 +181,7 @@ impl<'a> Input<'a> {
     /// # Errors
     ///
     /// [`DecodeError`] if there is none.
+    #[inline]
     pub fn byte(&mut self) -> Result<u8, DecodeError> {
         if let Some(byte) = self.next_at_hand() {
             self.read += 1;
@@ -204,6 +208,18 @@ impl<'a> Input<'a> {
         let mut array = [0; N];
         array.copy_from_slice(self.fetch(N)?);
         Ok(array)
+    }
+
+    /// Fills a buffer, without an allocation.
+    ///
+    /// # Errors
+    ///
+    /// [`DecodeError`] if there are too few bytes.
+    #[inline]
+    pub fn fill(&mut self, buffer: &mut [u8]) -> Result<(), DecodeError> {
+        buffer
+            .chunks_mut(CHUNK)
+            .try_for_each(|part| self.fetch(part.len()).map(|it| part.copy_from_slice(it)))
     }
 
     /// Reads `n` bytes. Memory is allocated as they arrive, not as they are announced.

@@ -96,6 +96,7 @@ impl<'a> Output<'a> {
     }
 
     /// Writes a number of elements.
+    #[inline]
     pub fn count(&mut self, n: usize) {
         self.number(n as u128);
     }

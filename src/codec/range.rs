@@ -134,6 +134,11 @@ impl<'a> Changing<'a> {
         Changing { names, rule, changed_keys, has_changed: false, is_combined: false }
     }
 
+    #[cfg(feature = "std")]
+    pub(super) fn only_settles(&self) -> bool {
+        matches!(self.rule, Rule::Settle(_))
+    }
+
     fn only_adds(&self) -> bool {
         matches!(self.rule, Rule::Add)
     }

@@ -24,6 +24,7 @@ mod large;
 mod listed;
 mod marks;
 mod moves;
+mod packed;
 mod pitfalls;
 mod reading;
 mod record;

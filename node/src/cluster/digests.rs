@@ -53,7 +53,7 @@ impl Slice {
         let mut slice = Slice::default();
         for (key, entry) in after(keys, before) {
             slice.add(key);
-            slice.add_value(entry.view());
+            slice.add_value(entry.peek().view());
             if slice.items >= 2 * MAX_ITEMS {
                 slice.last = Some(key.clone());
                 break;

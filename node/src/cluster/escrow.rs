@@ -58,7 +58,7 @@ fn place(key: &[u8]) -> Vec<u8> {
 impl Keyspace {
     /// Returns the accounts of a counter, with their totals.
     fn accounts(&self, key: &[u8]) -> BTreeMap<[ReplicaId; 2], i64> {
-        let hash = self.cluster().get(&*place(key)).and_then(|entry| entry.view().hash());
+        let hash = self.cluster().get(&*place(key)).and_then(|entry| entry.get().view().hash());
         let fields = hash.into_iter().flat_map(rejoin::kernel::DotMap::iter).filter_map(|(name, total)| {
             let ([from, to, ..], _) = name.as_chunks() else { return None };
             Some((

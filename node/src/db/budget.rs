@@ -157,6 +157,10 @@ impl Memory {
         self.limit
     }
 
+    pub(super) fn is_half_full(&self) -> bool {
+        self.limit.is_some_and(|limit| self.measured > limit / 2)
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.is_full
     }

@@ -49,8 +49,9 @@ impl Db {
         while excess > 0 && room > 0 && !self.keys.is_removing() && self.may_write().is_ok() {
             let average = allocated() / self.keys.stored().max(1) as u64;
             let victims = self.keys.victims(excess.div_ceil(average.max(1)).min(MAX_BATCH_KEYS) as usize);
-            let sizes =
-                victims.into_iter().map(|(key, view)| (key.clone(), view.len(), size_from_samples(view, 5)));
+            let sizes = victims
+                .into_iter()
+                .map(|(key, entry)| (key.clone(), entry.view().len(), size_from_samples(entry.view(), 5)));
             let may_go = |key: &Blob| self.keys.is_merged(key) && !self.would_reset(key, &Effect::Replace);
             let victims: Vec<_> = sizes.filter(|(key, ..)| may_go(key)).collect();
             if victims.is_empty() {

@@ -207,8 +207,11 @@ impl<const SHORT: usize> Element for Bytes<SHORT> {
     }
 
     fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
-        let n = input.number()?;
-        input.bytes(n).map(Bytes::from)
+        let (len, mut bytes) = (input.number()?, [0; SHORT]);
+        match u8::try_from(len).ok().zip(bytes.get_mut(..len)) {
+            Some((len, text)) => input.fill(text).map(|()| Bytes(Form::Short { len, bytes })),
+            None => input.bytes(len).map(Bytes::from),
+        }
     }
 }
 

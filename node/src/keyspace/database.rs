@@ -13,6 +13,8 @@ use std::borrow::Cow;
 use std::fmt;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
+use rejoin::codec::Packed;
+
 use super::entry::{Blob, Entry, Keys};
 
 /// The first byte of a prefix. It does not occur in UTF-8.
@@ -60,7 +62,7 @@ impl Database {
         self,
         shard: &'a Keys,
         last: Option<&Blob>,
-    ) -> impl ExactSizeIterator<Item = (&'a Blob, &'a Entry)> + use<'a> {
+    ) -> impl ExactSizeIterator<Item = (&'a Blob, &'a Packed<Entry>)> + use<'a> {
         let (first, end) = ([ESCAPE, self.0], [ESCAPE, self.0 + 1]);
         let first = if self.0 == 0 { Unbounded } else { Included(&first[..]) };
         let first = last.filter(|last| Database::of(last) == self).map_or(first, |last| Excluded(&**last));
@@ -69,7 +71,7 @@ impl Database {
 }
 
 /// Returns the entries of a shard in the databases that clients can select.
-pub(super) fn selectable(shard: &Keys) -> impl ExactSizeIterator<Item = (&Blob, &Entry)> {
+pub(super) fn selectable(shard: &Keys) -> impl ExactSizeIterator<Item = (&Blob, &Packed<Entry>)> {
     shard.range::<[u8]>((Unbounded, Excluded(&[ESCAPE, Database::OBJECTS.0][..])))
 }
 

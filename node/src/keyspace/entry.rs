@@ -1,7 +1,7 @@
 //! The value of a key.
 //!
 //! ```text
-//! Entry   three pointers, in the tree of the keys. A part takes memory only if it is used:
+//! Entry   three pointers, in the tree of the keys, unless it is packed. A part takes memory only if it is used:
 //!   text     64 bytes   the latest SET, with its expiry
 //!   extras   48 bytes   numbers that were added, and the expiry that EXPIRE has set or the time of creation
 //!   more     96 bytes   the members of a set, a hash, a list or a sorted set, or the parts of a large text
@@ -32,6 +32,7 @@ pub(crate) mod stream;
 use std::borrow::Cow;
 
 use rejoin::causality::Ticks;
+use rejoin::codec::Packed;
 use rejoin::kernel::{Boxed, DotMap, Handle, Newtype};
 use rejoin::{Counter, DotStore, Edit, LwwRegister, MvRegister, OrSet, element, record};
 
@@ -50,7 +51,7 @@ pub(crate) use super::blob::{Blob, LongBlob};
 use super::members::Members;
 
 /// All keys of a shard.
-pub(crate) type Keys = DotMap<Blob, Entry>;
+pub(crate) type Keys = DotMap<Blob, Packed<Entry>>;
 
 record! {
     /// The value of a key.
@@ -139,6 +140,8 @@ element! {
     }
 }
 
+/// The maximum number of members of a [packed](super::packing) value. Unpacking takes a step for each.
+const MAX_PACKED_MEMBERS: usize = 16;
 /// The expiry of keys that do not expire.
 pub(crate) const NEVER: u64 = u64::MAX;
 /// Stands for the expiry in an [`Deadline`] that only records when a value began.
@@ -339,6 +342,18 @@ impl<'a> View<'a> {
     /// Returns one of the texts that were set concurrently, without changed pages.
     pub(crate) fn sibling(self, text: &'a StringValue) -> Text<'a> {
         Text::unpaged(Written::new(text, self.large().map(|large| &large.chunks)))
+    }
+
+    /// Returns true if the value is a collection with few members, or a small HyperLogLog.
+    #[inline]
+    pub(crate) fn is_small_collection(self) -> bool {
+        let is_small = |rare: &Rare| {
+            let has_others = !(rare.stream.is_empty() && rare.object.is_empty() && rare.members.is_empty());
+            !has_others && rare.registers.get().is_some_and(Registers::is_small)
+        };
+        self.more.is_some_and(|more| more.large.is_empty())
+            && self.rare().is_none_or(is_small)
+            && self.len() <= MAX_PACKED_MEMBERS
     }
 
     pub(crate) fn rare(self) -> Option<&'a Rare> {
@@ -708,7 +723,7 @@ mod tests {
     }
 
     fn get(keys: &Replica<Keys>, key: &[u8]) -> String {
-        let text = keys.get(key).and_then(|entry| entry.view().read()).unwrap_or_default();
+        let text = keys.get(key).and_then(|entry| entry.get().view().read()).unwrap_or_default();
         String::from_utf8(text.into_owned()).unwrap()
     }
 
@@ -724,7 +739,7 @@ mod tests {
 
     #[test]
     fn an_entry_takes_no_more_than_an_allocator_gives() {
-        assert_eq!((size_of::<(Blob, Entry)>(), size_of::<(Blob, Field)>()), (48, 72));
+        assert_eq!((size_of::<(Blob, Packed<Entry>)>(), size_of::<(Blob, Field)>()), (56, 72));
         let parts = [size_of::<LwwRegister<StringValue>>(), size_of::<Extras>(), size_of::<Collections>()];
         assert_eq!(parts, [64, 48, 96]);
         assert_eq!(size_of::<(ListPosition, Item)>(), 48);
@@ -770,7 +785,7 @@ mod tests {
             keys[0].edit_at(2_000, |keys| write(keys, b"k", |entry| expire(entry, concurrent)));
             keys[1].edit_at(3_000, |keys| write(keys, b"k", |entry| rewrite(entry, &b"ab"[..])));
             merge(&mut keys);
-            let view = keys[0].get(&b"k"[..]).unwrap().view();
+            let view = keys[0].get(&b"k"[..]).unwrap().get().view();
             assert_eq!((&*get(&keys[0], b"k"), view.expires_at()), ("ab", concurrent));
             assert!(!view.is_file() && !view.is_json());
         }
@@ -782,7 +797,7 @@ mod tests {
         keys[0]
             .edit_at(1_000, |keys| write(keys, b"k", |entry| set(entry, StringValue::new(&b"a"[..], 9_000))));
         merge(&mut keys);
-        let expires_at = |keys: &Replica<Keys>| keys.get(&b"k"[..]).unwrap().view().expires_at();
+        let expires_at = |keys: &Replica<Keys>| keys.get(&b"k"[..]).unwrap().get().view().expires_at();
         assert_eq!(expires_at(&keys[1]), 9_000);
 
         keys[0].edit_at(2_000, |keys| write(keys, b"k", |entry| expire(entry, 3_000)));

@@ -2,12 +2,13 @@
 //!
 //! Invisible entries go first. After them, as in Redis, go the worst of some random keys.
 
+use std::borrow::Cow;
 use std::ops::Bound;
 
 use super::Keyspace;
 use super::accesses::Accesses;
 use super::database::selectable;
-use super::entry::{Blob, NEVER, View, clear, expire};
+use super::entry::{Blob, Entry, NEVER, View, clear, expire};
 use super::expiry::{Slot, TOMBSTONE};
 use super::lazy_free::{MAX_REMOVED_MEMBERS, Removal};
 use crate::config::Policy;
@@ -39,12 +40,15 @@ impl Keyspace {
     }
 
     /// Returns at most `n` entries that the policy would evict, the worst one first.
-    pub(crate) fn victims(&self, n: usize) -> Vec<(&Blob, View<'_>)> {
+    pub(crate) fn victims(&self, n: usize) -> Vec<(&Blob, Cow<'_, Entry>)> {
         let expiring_until = |time| {
             let due = self.indexes.iter().flat_map(|index| index.due(Bound::Unbounded, time).take(n));
             let mut due: Vec<&Slot> = due.collect();
             due.sort_unstable();
-            due.into_iter().take(n).filter_map(|(_, key)| Some((key, self.view(key)?))).collect::<Vec<_>>()
+            due.into_iter()
+                .take(n)
+                .filter_map(|(_, key)| Some((key, self.all[self.of(key)].get(key)?.peek())))
+                .collect::<Vec<_>>()
         };
         let needs_expiry = match self.policy {
             Policy::Noeviction => return Vec::new(),
@@ -55,20 +59,21 @@ impl Keyspace {
         let mut found = expiring_until(self.now);
         let samples = if self.accesses.is_some() { MIN_SAMPLES.max(SAMPLES * n) } else { n };
         let drawn = std::iter::from_fn(|| self.draw(selectable)).take(4 * samples);
-        let drawn = drawn.map(|(key, entry)| (key, entry.view()));
+        let drawn = drawn.map(|(key, entry)| (key, entry.peek()));
         let is_candidate =
             |view: View<'_>| view.is_live(self.now) && !(needs_expiry && view.expires_at() == NEVER);
         let rank = |key| self.accesses.as_ref().map_or(0, |accesses| accesses.rank(key));
         let mut ranked: Vec<_> = drawn
-            .filter(|(_, view)| is_candidate(*view))
+            .filter(|(_, entry)| is_candidate(entry.view()))
             .take(if found.len() < n { samples } else { 0 })
-            .map(|(key, view)| (rank(key), key, view))
+            .map(|(key, entry)| (rank(key), key, entry))
             .collect();
         ranked.sort_unstable_by_key(|(rank, key, _)| (*rank, std::ptr::from_ref(*key)));
         ranked.dedup_by_key(|(_, key, _)| *key);
         // If few of the drawn keys are candidates, only the worst of these go.
         let wanted = if self.accesses.is_some() { ranked.len().div_ceil(SAMPLES) } else { n };
-        found.extend(ranked.into_iter().take(wanted.min(n - found.len())).map(|(_, key, view)| (key, view)));
+        found
+            .extend(ranked.into_iter().take(wanted.min(n - found.len())).map(|(_, key, entry)| (key, entry)));
         // Keys with an expiry may be too rare to be drawn.
         if found.is_empty() { expiring_until(NEVER) } else { found }
     }

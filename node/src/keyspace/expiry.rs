@@ -57,7 +57,8 @@ pub(crate) fn deadline_of(entry: View<'_>) -> Option<u64> {
 impl Index {
     /// Indexes all entries of a shard. `O(n)`.
     pub(crate) fn of(keys: &Keys) -> Self {
-        let slots = keys.iter().filter_map(|(key, entry)| Some((deadline_of(entry.view())?, key.clone())));
+        let slots =
+            keys.iter().filter_map(|(key, entry)| Some((deadline_of(entry.peek().view())?, key.clone())));
         let order: BTreeSet<Slot> = slots.collect();
         let deadlines = order.iter().map(|(deadline, key)| (key.clone(), *deadline)).collect();
         let tombstones = count(order.iter().take_while(|(deadline, _)| *deadline == TOMBSTONE));
@@ -91,6 +92,10 @@ impl Index {
             }
         }
         before
+    }
+
+    pub(crate) fn deadline(&self, key: &[u8]) -> Option<u64> {
+        self.deadlines.get(key).copied()
     }
 
     pub(crate) fn len(&self) -> usize {

@@ -76,7 +76,7 @@ enum Place {
 
 impl Place {
     fn find<'a>(&self, keys: &'a Keys, key: &[u8]) -> Option<&'a Added> {
-        let view = keys.get(key)?.view();
+        let view = keys.get(key)?.get().view();
         match self {
             Place::Text => view.added(),
             Place::Field(name) => view.hash()?.get(name)?.added.get(),
@@ -358,7 +358,7 @@ impl Keyspace {
         let mut scratch = Replica::<Keys>::new();
         scratch.edit_at(self.now, |keys| write(&mut keys.entry(key.into())));
         // Without a new value, removing an expired one would be a purge without a round.
-        if scratch.get(key).is_some_and(|entry| entry.view().kind().is_some()) {
+        if scratch.get(key).is_some_and(|entry| entry.get().view().kind().is_some()) {
             self.deferral = Deferral::Deferred;
         }
     }
@@ -426,7 +426,7 @@ impl Keyspace {
     pub(super) fn remove_part(&mut self, key: &Blob, first: usize, seen: Option<&Version>) {
         let (at, now, len) = (self.of(key), self.now, self.part_len(key));
         let shard = &self.all[at];
-        let Some(more) = shard.get(key).and_then(|entry| entry.more.get()) else {
+        let Some(more) = self.entry(at, key).and_then(|entry| entry.more.get()) else {
             return;
         };
         // A counter cannot be reset in part.
@@ -490,7 +490,7 @@ impl Keyspace {
     /// are few.
     pub(crate) fn hide_all(&mut self, database: Database) -> bool {
         let entries = self.all.iter().flat_map(|shard| database.entries(shard, None));
-        let mut sizes = entries.map(|(_, entry)| entry.view().len().max(1));
+        let mut sizes = entries.map(|(_, entry)| entry.peek().view().len().max(1));
         if sizes.try_fold(MAX_REMOVED_MEMBERS, usize::checked_sub).is_some() {
             return false;
         }
@@ -521,7 +521,7 @@ impl Keyspace {
         }
         let mut batch: Vec<Blob> = Vec::new();
         for (key, entry) in keys {
-            let size = entry.view().len().max(1);
+            let size = entry.peek().view().len().max(1);
             if !batch.is_empty() && (size > room || self.hidden.contains_key(key)) {
                 break;
             }

@@ -89,7 +89,7 @@ impl std::fmt::Display for NodeId {
 impl Keyspace {
     pub(crate) fn members(&self) -> &Members {
         static EMPTY: LazyLock<Members> = LazyLock::new(Members::default);
-        let rare = self.cluster.get(KEY).and_then(|entry| entry.view().rare());
+        let rare = self.cluster.get(KEY).and_then(|entry| entry.get().view().rare());
         rare.and_then(|rare| rare.members.get()?.get(&())).unwrap_or(&EMPTY)
     }
 

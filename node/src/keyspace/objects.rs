@@ -25,6 +25,7 @@ pub(crate) mod manifest;
 use std::collections::BTreeSet;
 use std::ops::Bound::{self, Excluded, Included};
 
+use rejoin::codec::Packed;
 use rejoin::kernel::{Handle, Newtype};
 use rejoin::{Codec, Dot, LwwRegister, Version};
 
@@ -103,11 +104,11 @@ impl Sharding {
     }
 }
 
-fn register(entry: &Entry) -> Option<&LwwRegister<Blob>> {
-    entry.view().rare()?.object.get()
+fn register(entry: &Packed<Entry>) -> Option<&LwwRegister<Blob>> {
+    entry.get().view().rare()?.object.get()
 }
 
-fn manifests(entry: &Entry) -> impl Iterator<Item = &Blob> {
+fn manifests(entry: &Packed<Entry>) -> impl Iterator<Item = &Blob> {
     register(entry).into_iter().flat_map(|register| register.inner().values()).map(|(_, bytes)| bytes)
 }
 
@@ -210,7 +211,10 @@ impl Keyspace {
         paths.len()
     }
 
-    fn under<'a>(&'a self, start: &Path) -> impl ExactSizeIterator<Item = (&'a Blob, &'a Entry)> + use<'a> {
+    fn under<'a>(
+        &'a self,
+        start: &Path,
+    ) -> impl ExactSizeIterator<Item = (&'a Blob, &'a Packed<Entry>)> + use<'a> {
         self.between(Included(&start.0), &start.end())
     }
 
@@ -218,7 +222,7 @@ impl Keyspace {
         &'a self,
         start: Bound<&[u8]>,
         end: &[u8],
-    ) -> impl ExactSizeIterator<Item = (&'a Blob, &'a Entry)> + use<'a> {
+    ) -> impl ExactSizeIterator<Item = (&'a Blob, &'a Packed<Entry>)> + use<'a> {
         self.all[self.sharding.of_objects()].range::<[u8]>((start, Excluded(end)))
     }
 

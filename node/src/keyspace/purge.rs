@@ -77,7 +77,7 @@ impl Keyspace {
     fn purge_members(&mut self, permit: &Permit, key: &Blob) -> bool {
         let shard = &self.all[self.of(key)];
         // Each write that has seen the deadline writes it again, so the members need not be visited.
-        let is_covered = shard.get(key).is_some_and(|entry| {
+        let is_covered = self.entry(self.of(key), key).is_some_and(|entry| {
             [shard.token_of(&entry.text), shard.token_of(&entry.extras)]
                 .iter()
                 .all(|token| permit.version.covers(token))

@@ -227,6 +227,7 @@ impl Keyspace {
         self.merging.iter_mut().for_each(|merging| merging.unranked.extend(unranked.iter().cloned()));
         let touched = keys.into_iter().map(|key| self.touch(0, key, &before)).collect();
         self.notify_merged(touched);
+        self.pack_batch();
         self.signal_usable();
     }
 

@@ -83,7 +83,7 @@ impl Keyspace {
     pub(crate) fn swap(&mut self, one: Database, other: Database) {
         let copies = |from, to: Database| {
             let entries = self.iter(from, self.sharding.all());
-            entries.map(move |(key, entry)| (Blob::from(&*to.key(name_of(key))), entry.clone()))
+            entries.map(move |(key, entry)| (Blob::from(&*to.key(name_of(key))), entry.peek().into_owned()))
         };
         let copies: Vec<_> = copies(one, other).chain(copies(other, one)).collect();
         [one, other].into_iter().for_each(|database| self.clear(database, self.sharding.all()));

@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use rejoin::codec::Packed;
 use rejoin::kernel::Newtype;
 use rejoin::observe::{self, Diff};
 use rejoin::persist::History;
@@ -55,7 +56,7 @@ pub(crate) fn log(data: &Path, key: Option<&str>) -> Result<Vec<String>, Storage
                 key.map_or(Database::of(changed) != Database::OBJECTS, |key| changed == key.as_bytes())
             };
             for (changed, diff) in diff.iter().filter(|(changed, _)| is_shown(changed)) {
-                let entry = keys.get(changed);
+                let entry = keys.get(changed).map(Packed::get);
                 for what in describe(changed, diff, entry) {
                     all.push(Written { at: change.at, by: by.join(", "), what });
                 }
@@ -123,7 +124,7 @@ pub(crate) fn blame(data: &Path, key: &str) -> Result<Option<Vec<String>>, Stora
 }
 
 fn entry<'a>(keys: &'a Keys, key: &str) -> Option<&'a Entry> {
-    keys.get(key.as_bytes())
+    keys.get(key.as_bytes()).map(Packed::get)
 }
 
 fn more<'a>(keys: &'a Keys, key: &str) -> Option<&'a Collections> {

@@ -194,6 +194,23 @@ macro_rules! __record_codec {
                 );)*
             }
 
+            // Few records are packed, and inline functions are compiled only where they are used.
+            #[inline]
+            fn write_row(&self, writer: &mut $crate::codec::RowWriter) {
+                let fields = self.__fields();
+                $($crate::codec::Columns::write_row(fields.$field, writer);)*
+            }
+
+            #[inline]
+            fn read_row(
+                reader: &mut $crate::codec::RowReader<'_>,
+            ) -> ::core::result::Result<Self, $crate::codec::DecodeError> {
+                let mut record = <Self as ::core::default::Default>::default();
+                let fields = record.__fields_mut();
+                $(*fields.$field = $crate::codec::Columns::read_row(reader)?;)*
+                ::core::result::Result::Ok(record)
+            }
+
             fn find_places(change: &Self::Change, found: &mut $crate::codec::places::Places) {
                 const NAMES: &[&::core::primitive::str] = &[$($crate::__record! { @name $field $c }),*];
                 $($crate::codec::places::find_in_field::<<Self as __Fields<'static>>::$field>(

@@ -1,5 +1,7 @@
 //! Requests for keys and their values.
 
+use std::borrow::Cow;
+
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::header::{ACCEPT, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, X_CONTENT_TYPE_OPTIONS};
@@ -166,7 +168,7 @@ pub(super) fn page<'a>(
     prefix: &[u8],
     after: Option<&Blob>,
     max: usize,
-) -> Vec<(&'a Blob, &'a Entry)> {
+) -> Vec<(&'a Blob, Cow<'a, Entry>)> {
     use std::ops::Bound::{Excluded, Included, Unbounded};
 
     // `after` may be before the prefix. Then the page begins with the prefix.
@@ -176,7 +178,9 @@ pub(super) fn page<'a>(
         let keys = shard
             .range::<[u8]>((first, Unbounded))
             .take_while(|(key, _)| key.starts_with(prefix) && Database::of(key) == Database::default());
-        keys.filter(|(key, entry)| db.keys.shows(key, entry)).peekable()
+        keys.filter(|(key, entry)| db.keys.shows(key, entry))
+            .map(|(key, entry)| (key, entry.peek()))
+            .peekable()
     };
     // Each shard is sorted, so the next key is the least of their first ones.
     let mut shards: Vec<_> = shards.iter().map(|shard| of_shard(db.keys.replica(*shard))).collect();
@@ -206,10 +210,10 @@ pub(super) async fn list(State(node): State<Node>, mut parts: RequestParts) -> A
         let work = move |db: &mut Db| {
             let after = after.map(|after| Blob::from(after.as_bytes()));
             let mut lease = Lease::default();
-            let one = |(key, entry): (&Blob, &Entry)| {
+            let one = |(key, entry): (&Blob, Cow<'_, Entry>)| {
                 // Redis clients can write keys of any length.
                 lease.add(quoted_len(key))?;
-                let text = to_json(&KeyInfo::new(key, Some(entry), db.keys.now(), MAX_LISTED_BYTES));
+                let text = to_json(&KeyInfo::new(key, Some(&entry), db.keys.now(), MAX_LISTED_BYTES));
                 lease.add(text.len())?;
                 Ok((key.clone(), text))
             };
@@ -372,7 +376,7 @@ pub(super) async fn siblings(State(node): State<Node>, parts: RequestParts) -> A
     let [key] = parts.names()?;
     let (shard, parts) = (node.shard_of(&key), parts.for_key(&key));
     let work = move |db: &mut Db| {
-        let entry = db.keys.replica(shard).get(&key[..]);
+        let entry = db.keys.entry(shard, &key);
         let all = entry.and_then(|entry| Some((entry.view(), entry.text.get()?.inner().values())));
         let mut lease = Lease::default();
         if let Some((view, texts)) = all {

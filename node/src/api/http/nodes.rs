@@ -4,6 +4,7 @@
 //! A browser lets a page send requests only to the node from which it was loaded. So this node asks
 //! the others, and forwards requests to them.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 use std::convert::Infallible;
 use std::sync::{Arc, PoisonError};
@@ -156,7 +157,7 @@ async fn look(node: &Node, parts: &RequestParts) -> Result<(NodeView, Lease), Ap
         // Redis clients can write keys of any length.
         let mut lease = Lease::default();
         lease.add(page.iter().map(|(key, _)| quoted_len(key)).sum())?;
-        let key = |(key, entry): &(&Blob, &Entry)| {
+        let key = |(key, entry): &(&Blob, Cow<'_, Entry>)| {
             let mut info = KeyInfo::new(key, Some(entry), db.keys.now(), MAX_VALUE_BYTES);
             info.siblings = Some(Sibling::all(db, key, MAX_VALUE_BYTES));
             info

@@ -164,7 +164,7 @@ fn find(version: &Version, (writer, last): (&u32, &u64)) -> Option<ReplicaId> {
 }
 
 fn checkpoint(db: &Db, writer: ReplicaId, shard: usize) -> Option<Version> {
-    let hash = db.keys.cluster().get(&*place(writer))?.view().hash()?;
+    let hash = db.keys.cluster().get(&*place(writer))?.get().view().hash()?;
     Version::decode(&hash.get(&field(shard)[..])?.read()).ok()
 }
 

@@ -304,7 +304,7 @@ fn a_majority_frees_values_after_the_grace_and_deadlines_after_the_retention() {
     world.pass(3);
     world.side = 1 << 2;
     let has_value = |world: &mut World, at| {
-        world.keys(at).replica(0).get(&b"rate"[..]).is_some_and(|entry| entry.view().kind().is_some())
+        world.keys(at).replica(0).get(&b"rate"[..]).is_some_and(|entry| entry.get().view().kind().is_some())
     };
     world.pass(20);
     assert!(has_value(&mut world, 0));

@@ -269,7 +269,7 @@ fn all_nodes_combine_increments_at_the_same_entries() {
     let mut group = Group::new();
     (0..40).for_each(|_| drop(group.run(0, write("increment"))));
     let [one, other] = group.nodes.each_ref().map(|node| node.db.keys.replica(0).state());
-    assert!(one == other && one.get(KEY).unwrap().view().added().unwrap().len() <= 16);
+    assert!(one == other && one.get(KEY).unwrap().get().view().added().unwrap().len() <= 16);
 }
 
 #[test]

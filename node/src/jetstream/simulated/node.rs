@@ -121,7 +121,7 @@ impl Shard {
     }
 
     pub(crate) fn read(&self, key: &str) -> Option<Vec<u8>> {
-        Some(self.replica.borrow().get(key.as_bytes())?.view().read()?.into_owned())
+        Some(self.replica.borrow().get(key.as_bytes())?.get().view().read()?.into_owned())
     }
 
     pub(crate) fn has(&self, events: &Version) -> bool {

@@ -131,7 +131,7 @@ mod tests {
     }
 
     fn view(keys: &Replica<Keys>) -> View<'_> {
-        keys.get(&b"k"[..]).unwrap().view()
+        keys.get(&b"k"[..]).unwrap().get().view()
     }
 
     #[test]
@@ -185,7 +185,7 @@ mod tests {
         write(&mut oslo, 1, |entry| set(entry, StringValue::new(bytes(251), NEVER)));
         write(&mut lima, 1, |entry| set(entry, StringValue::new(bytes(241), NEVER)));
         oslo.join_ref(lima.state());
-        let texts = oslo.get(&b"k"[..]).unwrap().text.get().unwrap().inner().values();
+        let texts = oslo.get(&b"k"[..]).unwrap().get().text.get().unwrap().inner().values();
         let mut siblings: Vec<_> = texts.map(|(_, text)| view(&oslo).sibling(text).into_bytes()).collect();
         siblings.sort();
         assert!(siblings == [bytes(241), bytes(251)] && siblings.contains(&view(&oslo).read().unwrap()));

@@ -37,6 +37,11 @@ impl Item {
         self.latest().map(|(_, bytes)| bytes)
     }
 
+    /// Returns the bytes of all concurrent values.
+    pub(crate) fn size(&self) -> usize {
+        self.0.values().map(|written| written.parts().1.len()).sum()
+    }
+
     /// Returns the write with the greatest time; of equal ones, that with the greatest dot.
     fn latest(&self) -> Option<(u64, &Blob)> {
         self.0.values().map(Written::parts).max_by_key(|(time, _)| *time)

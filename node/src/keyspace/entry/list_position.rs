@@ -47,6 +47,11 @@ impl ListPosition {
         }
     }
 
+    /// Returns the number of bytes after the integer.
+    pub(crate) fn size(&self) -> usize {
+        self.parts().1.len()
+    }
+
     /// Returns a place between two others. `None` stands for an end of the list.
     pub(crate) fn between(before: Option<&ListPosition>, after: Option<&ListPosition>) -> Self {
         match (before.map(ListPosition::parts), after.map(ListPosition::parts)) {

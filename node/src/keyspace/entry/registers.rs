@@ -74,6 +74,16 @@ impl Registers {
         }
     }
 
+    /// Returns true if the registers are in few parts, so that [`size`](Self::size) is fast.
+    pub(crate) fn is_small(&self) -> bool {
+        self.parts.len() <= 2
+    }
+
+    /// Returns the bytes of all parts.
+    pub(crate) fn size(&self) -> usize {
+        self.parts.iter().flat_map(|(_, part)| part.values()).map(|part| part.len()).sum()
+    }
+
     fn versions(&self, time: Ticks, index: u8) -> impl Iterator<Item = &Blob> {
         self.parts.get(&(time, index)).into_iter().flat_map(Dots::values)
     }

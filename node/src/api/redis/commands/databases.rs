@@ -125,7 +125,7 @@ fn swap(call: &mut Call<'_>) -> Outcome {
     if both[0] != both[1] {
         call.db.claim(|db| {
             let entries = both.iter().flat_map(|database| db.keys.iter(*database, db.keys.sharding().all()));
-            entries.map(|(key, entry)| key.len() + size_of_value(entry.view())).sum()
+            entries.map(|(key, entry)| key.len() + size_of_value(entry.peek().view())).sum()
         })?;
         call.db.keys.swap(both[0], both[1]);
     }

@@ -1,0 +1,179 @@
+//! Small collections are [packed](rejoin::codec::Packed) into one string, as in Redis's listpacks.
+//!
+//! A request unpacks its keys, and walks such as `SCAN` and snapshots read copies. Packing a value after each
+//! use would double the time of `HGET`. So there are two ways back:
+//!
+//! | the value | is packed |
+//! |---|---|
+//! | is new, is being merged, or memory is short | with the next batch |
+//! | any other | by a sweep, which takes some milliseconds of each tick |
+
+use std::cell::{Cell, RefCell};
+
+use rejoin::codec::Pack;
+use rejoin::kernel::{DotMap, Newtype};
+
+use super::Keyspace;
+use super::entry::{Added, Blob, Entry, Field};
+
+/// The maximum bytes of the members of a packed value.
+const MAX_BYTES: usize = 512;
+/// The bytes that an increment counts as. A hot counter has thousands until they are settled.
+const INCREMENT_BYTES: usize = 16;
+/// The milliseconds for which a value is new. Clients often build one with several commands.
+const NEW_FOR: u64 = 1_000;
+/// The number of keys in a batch. Their paths in the tree are still in the processor's cache.
+const BATCH: usize = if cfg!(test) { 1 } else { 64 };
+/// The work of the sweep in a tick, and that for a collection. Any other key counts as 1.
+const SWEEP_BUDGET: usize = 32_000;
+const COLLECTION_COST: usize = 32;
+
+#[derive(Default)]
+pub(super) struct Packing {
+    batch: RefCell<Vec<Blob>>,
+    is_memory_short: bool,
+    /// True if a value was left to the sweep since the present pass has begun.
+    is_due: Cell<bool>,
+    /// The shard and the index of the next key, during a pass.
+    next: Option<(usize, usize)>,
+}
+
+impl Pack for Entry {
+    fn is_worth_packing(&self) -> bool {
+        let view = self.view();
+        if !view.is_small_collection() || view.kind().is_none() {
+            return false;
+        }
+        let added = |added: Option<&Added>| added.map_or(0, Added::len) * INCREMENT_BYTES;
+        let fields = |fields: &DotMap<Blob, Field>| {
+            let text = |field: &Field| field.text.inner().values().map(|(_, text)| text.len()).sum::<usize>();
+            fields.iter().map(|(name, field)| name.len() + text(field) + added(field.added.get())).sum()
+        };
+        // Concurrent values that readers do not see count too.
+        let texts = self.text.get().into_iter().flat_map(|texts| texts.inner().values());
+        let sizes = [
+            texts.map(|(_, text)| text.bytes.len()).sum::<usize>() + added(view.added()),
+            view.registers().map_or(0, |registers| registers.size()),
+            view.set().into_iter().flat_map(|set| set.iter()).map(|member| member.len()).sum(),
+            view.list().into_iter().flatten().map(|(position, item)| position.size() + item.size()).sum(),
+            view.hash().map_or(0, fields),
+            view.sorted().map_or(0, fields),
+        ];
+        sizes.iter().sum::<usize>() <= MAX_BYTES
+    }
+}
+
+impl Keyspace {
+    pub(crate) fn set_memory_short(&mut self, is_short: bool) {
+        self.packing.is_memory_short = is_short;
+    }
+
+    /// Notes that a small collection, whose value began at a time, is unpacked.
+    pub(super) fn pack_later(&self, key: &[u8], began: u64) {
+        if self.now < began.saturating_add(NEW_FOR) || self.packing.is_memory_short || self.is_merging() {
+            let mut batch = self.packing.batch.borrow_mut();
+            // A queue that is emptied and filled again is new each time.
+            if batch.last().is_none_or(|last| **last != *key) {
+                batch.push(key.into());
+            }
+        } else {
+            self.packing.is_due.set(true);
+        }
+    }
+
+    /// Packs the batch, if it is full.
+    #[inline]
+    pub(super) fn pack_batch(&mut self) {
+        if self.packing.batch.get_mut().len() >= BATCH {
+            for key in self.packing.batch.replace(Vec::with_capacity(BATCH)) {
+                self.all[self.sharding.of(&key)].pack(&key);
+            }
+        }
+    }
+
+    /// Continues the sweep. It is idle while no value waits for it.
+    pub(crate) fn pack_some(&mut self) {
+        if self.packing.next.is_none() && self.packing.is_due.take() {
+            self.packing.next = Some((0, 0));
+        }
+        let mut spent = 0;
+        while let Some((shard, mut index)) = self.packing.next.filter(|_| spent < SWEEP_BUDGET) {
+            let mut unpacked = Vec::new();
+            for (key, entry) in self.all[shard].iter().skip(index) {
+                let is_unpacked = !entry.is_packed() && entry.get().more.get().is_some();
+                unpacked.extend(is_unpacked.then(|| key.clone()));
+                (index, spent) = (index + 1, spent + if is_unpacked { COLLECTION_COST } else { 1 });
+                if spent >= SWEEP_BUDGET {
+                    break;
+                }
+            }
+            unpacked.iter().for_each(|key| self.all[shard].pack(key));
+            let next = if index < self.all[shard].len() { (shard, index) } else { (shard + 1, 0) };
+            self.packing.next = Some(next).filter(|(shard, _)| *shard < self.all.len());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::keyspace::database::Database;
+    use crate::keyspace::entry::{NEVER, StringValue};
+    use crate::keyspace::sharding::Sharding;
+    use crate::keyspace::types::list::End;
+    use crate::keyspace::types::zset::Condition;
+
+    fn packed(keys: &mut Keyspace) -> Vec<String> {
+        keys.end_request();
+        let all = keys.all.iter().flat_map(|shard| shard.iter()).filter(|(_, entry)| entry.is_packed());
+        let mut names: Vec<String> = all.map(|(key, _)| String::from_utf8_lossy(key).into()).collect();
+        names.sort();
+        names
+    }
+
+    #[test]
+    fn small_collections_are_packed_again_after_their_use() {
+        let mut keys = Keyspace::new(Sharding::SIXTEEN);
+        keys.set_fields(b"hash", &[[b"name", b"Alice"]]).unwrap();
+        keys.push(b"list", End::Left, &[b"a", b"b"]).unwrap();
+        keys.add_members(b"set", &[b"a"]).unwrap();
+        keys.set_scores(b"zset", &[(1.5, b"a")], Condition::default()).unwrap();
+        keys.set_string(b"string", StringValue::new(&b"a"[..], NEVER));
+        keys.set_fields(b"long", &[[b"name", &[0; MAX_BYTES]]]).unwrap();
+        keys.push(b"many", End::Left, &[&b"a"[..]; 17]).unwrap();
+        let small = ["hash", "list", "set", "zset"];
+        assert_eq!(packed(&mut keys), small);
+
+        assert_eq!(keys.iter(Database::default(), keys.sharding.all()).count(), 7);
+        assert_eq!(keys.score(b"zset", b"a").unwrap(), Some(1.5));
+        assert_eq!(keys.increment_field(b"hash", b"age", 42).unwrap(), 42);
+        assert_eq!(packed(&mut keys), small);
+
+        keys.now += NEW_FOR;
+        keys.pop(b"many", End::Left, 1).unwrap();
+        keys.push(b"list", End::Left, &[&b"a"[..]; 15]).unwrap();
+        assert!(keys.has(b"set") && keys.iter(Database::default(), keys.sharding.all()).count() == 7);
+        keys.set_memory_short(true);
+        assert!(keys.has(b"zset"));
+        assert_eq!(packed(&mut keys), ["hash", "zset"]);
+        keys.pack_some();
+        assert_eq!(packed(&mut keys), ["hash", "many", "set", "zset"]);
+
+        keys.set_memory_short(false);
+        keys.pop(b"list", End::Left, 1).unwrap();
+        keys.pack_some();
+        assert_eq!(packed(&mut keys), ["hash", "list", "many", "set", "zset"]);
+    }
+
+    #[test]
+    fn a_large_value_that_has_lost_is_not_packed() {
+        let [mut oslo, mut lima] = [(); 2].map(|()| Keyspace::new(Sharding::SIXTEEN));
+        oslo.set_fields(b"hash", &[[b"name", &[0; MAX_BYTES]]]).unwrap();
+        lima.now = oslo.now + 1;
+        lima.set_fields(b"hash", &[[b"name", b"Alice"]]).unwrap();
+        let shard = lima.of(b"hash");
+        lima.all[shard].join_ref(oslo.all[shard].state());
+        assert_eq!(lima.field(b"hash", b"name").unwrap().unwrap(), &b"Alice"[..]);
+        assert!(packed(&mut lima).is_empty());
+    }
+}

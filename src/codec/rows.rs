@@ -1,0 +1,124 @@
+//! One store in a row of bytes, which never leaves the memory of its state.
+//!
+//! ```text
+//! { milk: A2 A5, tea: A1 }       2   milk 2 +2 +3   tea 1 -4   0
+//! ```
+//!
+//! Each map and each leaf begins with its length, and a tag is written as the difference to the previous
+//! one. The last byte is 1 if settling may change the store.
+//!
+//! Unlike the [columns](super::columns), a row has no names of fields or replicas, and is not
+//! validated. So it takes a few instructions for each byte.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+use super::{Columns, DecodeError, DecodeErrorKind, Element, Input, Limits, Output, time};
+use crate::blocks::Few;
+use crate::causality::Tag;
+use crate::kernel::{Boxed, DotMap, Dots, Newtype, Settled};
+use crate::sorted_map::SortedMap;
+
+/// The output for a row.
+#[derive(Debug)]
+pub struct RowWriter {
+    out: Output<'static>,
+    last_tag: u64,
+    facts: usize,
+    may_settle: bool,
+}
+
+/// The input of a row.
+#[derive(Debug)]
+pub struct RowReader<'a> {
+    input: Input<'a>,
+    last_tag: u64,
+}
+
+/// Returns the row of a store that [has ranges](Columns::has_ranges).
+pub(super) fn write<S: Columns>(store: &S) -> Box<[u8]> {
+    let out = Output { base: Some(time::ALONE), ..Output::after(Vec::with_capacity(256)) };
+    let mut writer = RowWriter { out, last_tag: 0, facts: 0, may_settle: false };
+    store.write_row(&mut writer);
+    writer.out.number(writer.may_settle);
+    // Allocators do not shrink a small block, so the bytes are copied.
+    writer.out.finish()[..].into()
+}
+
+pub(super) fn read<S: Columns>(row: &[u8]) -> Result<S, DecodeError> {
+    let limits = Limits { replicas: usize::MAX, depth: u32::MAX, memory: u64::MAX, ..Limits::DEFAULT };
+    let mut reader = RowReader { input: Input::of(row, &limits), last_tag: 0 };
+    reader.input.base = Some(time::ALONE);
+    S::read_row(&mut reader)
+}
+
+pub(super) fn may_settle(row: &[u8]) -> bool {
+    row.last() != Some(&0)
+}
+
+pub(super) fn write_dots<V: Element>(dots: &Dots<V>, writer: &mut RowWriter) {
+    writer.facts += dots.len();
+    writer.out.count(dots.len());
+    for (tag, value) in dots.facts.iter() {
+        writer.out.signed(tag.bits().wrapping_sub(writer.last_tag).cast_signed());
+        writer.last_tag = tag.bits();
+        value.write(&mut writer.out);
+    }
+}
+
+pub(super) fn read_dots<V: Element>(reader: &mut RowReader<'_>) -> Result<Dots<V>, DecodeError> {
+    let len = reader.input.number()?;
+    let mut facts = Few::with_capacity(len);
+    for _ in 0..len {
+        reader.last_tag = reader.last_tag.wrapping_add_signed(reader.input.signed()?);
+        let tag = reader.input.ok(Tag::from_bits(reader.last_tag), DecodeErrorKind::Number)?;
+        facts.push((tag, V::read(&mut reader.input)?));
+    }
+    Ok(Dots { facts: facts.into() })
+}
+
+pub(super) fn write_map<K: Element, S: Columns>(map: &DotMap<K, S>, writer: &mut RowWriter) {
+    writer.out.count(map.len());
+    for (key, child) in map {
+        key.write(&mut writer.out);
+        child.write_row(writer);
+    }
+}
+
+pub(super) fn read_map<K: Element, S: Columns>(
+    reader: &mut RowReader<'_>,
+) -> Result<DotMap<K, S>, DecodeError> {
+    let len = reader.input.number()?;
+    let mut children = Vec::with_capacity(len);
+    for _ in 0..len {
+        children.push((K::read(&mut reader.input)?, S::read_row(reader)?));
+    }
+    Ok(DotMap { children: SortedMap::from_sorted(children) })
+}
+
+pub(super) fn write_boxed<S: Columns>(boxed: &Boxed<S>, writer: &mut RowWriter) {
+    writer.out.number(boxed.get().is_some());
+    boxed.get().into_iter().for_each(|content| content.write_row(writer));
+}
+
+pub(super) fn read_boxed<S: Columns>(reader: &mut RowReader<'_>) -> Result<Boxed<S>, DecodeError> {
+    let content = if reader.input.byte()? == 0 { None } else { Some(Box::new(S::read_row(reader)?)) };
+    Ok(Boxed { content })
+}
+
+pub(super) fn write_newtype<T: Newtype<Inner: Columns>>(store: &T, writer: &mut RowWriter) {
+    let before = writer.facts;
+    store.inner().write_row(writer);
+    writer.may_settle |= match T::SETTLED {
+        Settled::Kept => false,
+        Settled::Dropped => writer.facts > before,
+        Settled::Combined => writer.facts > before + 1,
+    };
+}
+
+pub(super) fn read_newtype<T: Newtype<Inner: Columns>>(reader: &mut RowReader<'_>) -> Result<T, DecodeError> {
+    let mut store = T::default();
+    *store.inner_mut() = T::Inner::read_row(reader)?;
+    store.follow();
+    Ok(store)
+}
