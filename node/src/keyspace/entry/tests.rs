@@ -1,0 +1,90 @@
+use rejoin::Replica;
+
+use super::*;
+
+fn two() -> [Replica<Keys>; 2] {
+    [(); 2].map(|()| Replica::new())
+}
+
+fn get(keys: &Replica<Keys>, key: &[u8]) -> String {
+    let text = keys.get(key).and_then(|entry| entry.get().view().read()).unwrap_or_default();
+    String::from_utf8(text.into_owned()).unwrap()
+}
+
+fn write(keys: &mut Handle<'_, Keys>, key: &[u8], write: impl FnOnce(&mut Handle<'_, Entry>)) {
+    write(&mut keys.entry(key.into()));
+}
+
+fn merge(keys: &mut [Replica<Keys>; 2]) {
+    let [oslo, lima] = keys;
+    oslo.join_ref(lima.state());
+    lima.join_ref(oslo.state());
+}
+
+#[test]
+fn an_entry_takes_no_more_than_an_allocator_gives() {
+    assert_eq!((size_of::<(Blob, Packed<Entry>)>(), size_of::<(Blob, Field)>()), (56, 72));
+    let parts = [size_of::<LwwRegister<StringValue>>(), size_of::<Extras>(), size_of::<Collections>()];
+    assert_eq!(parts, [64, 48, 96]);
+    assert_eq!(size_of::<(ListPosition, Item)>(), 48);
+}
+
+#[test]
+fn a_text_keeps_its_expiry_and_its_form() {
+    for expires_at in [1, LATEST, NEVER] {
+        let text = || StringValue::new(&b"a"[..], expires_at);
+        let forms = [text(), text().json(), text().file()]
+            .map(|text| (text.expires_at(), text.is_json(), text.is_file()));
+        assert_eq!(forms, [(expires_at, false, false), (expires_at, true, false), (expires_at, false, true)]);
+    }
+}
+
+#[test]
+fn a_number_that_is_set_while_another_node_adds_counts_both() {
+    let mut keys = two();
+    keys[0].edit_at(1, |keys| {
+        write(keys, b"n", |entry| entry.extras.edit(|extras| add(&mut extras.added, 1, 0.0)))
+    });
+    merge(&mut keys);
+    keys[0].edit_at(2, |keys| write(keys, b"n", |entry| set(entry, StringValue::new(&b"100"[..], NEVER))));
+    keys[1].edit_at(2, |keys| {
+        write(keys, b"n", |entry| entry.extras.edit(|extras| add(&mut extras.added, 5, 0.5)))
+    });
+    merge(&mut keys);
+    assert_eq!(keys.each_ref().map(|keys| get(keys, b"n")), ["105.5", "105.5"]);
+}
+
+#[test]
+fn an_appended_text_gets_a_concurrent_expiry() {
+    for (first, concurrent) in [(9_000, NEVER), (9_000, 20_000), (NEVER, 5_000)] {
+        let mut keys = two();
+        keys[0]
+            .edit_at(1_000, |keys| write(keys, b"k", |entry| set(entry, StringValue::new(&b"a"[..], first))));
+        merge(&mut keys);
+        keys[0].edit_at(2_000, |keys| write(keys, b"k", |entry| expire(entry, concurrent)));
+        keys[1].edit_at(3_000, |keys| write(keys, b"k", |entry| rewrite(entry, &b"ab"[..])));
+        merge(&mut keys);
+        let view = keys[0].get(&b"k"[..]).unwrap().get().view();
+        assert_eq!((&*get(&keys[0], b"k"), view.expires_at()), ("ab", concurrent));
+        assert!(!view.is_file() && !view.is_json());
+    }
+}
+
+#[test]
+fn an_expiry_applies_to_the_text_that_its_writer_has_seen() {
+    let mut keys = two();
+    keys[0].edit_at(1_000, |keys| write(keys, b"k", |entry| set(entry, StringValue::new(&b"a"[..], 9_000))));
+    merge(&mut keys);
+    let expires_at = |keys: &Replica<Keys>| keys.get(&b"k"[..]).unwrap().get().view().expires_at();
+    assert_eq!(expires_at(&keys[1]), 9_000);
+
+    keys[0].edit_at(2_000, |keys| write(keys, b"k", |entry| expire(entry, 3_000)));
+    keys[1].edit_at(2_000, |keys| write(keys, b"k", |entry| expire(entry, 4_000)));
+    merge(&mut keys);
+    assert_eq!(keys.each_ref().map(expires_at), [4_000; 2], "the longer one");
+
+    keys[0].edit_at(2_500, |keys| write(keys, b"k", |entry| set(entry, StringValue::new(&b"b"[..], NEVER))));
+    keys[1].edit_at(2_600, |keys| write(keys, b"k", |entry| expire(entry, 2_700)));
+    merge(&mut keys);
+    assert_eq!(keys.each_ref().map(expires_at), [NEVER; 2], "the expiry was for the text before");
+}
