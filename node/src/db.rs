@@ -192,9 +192,11 @@ impl Db {
     /// [`Keyspace::disk_error`] says whether they may be confirmed.
     pub(crate) fn commit(&mut self) {
         self.keys.end_request();
-        if !self.keys.unstored().is_empty() {
-            // One notification stands for all writes of the iteration.
+        // One notification stands for all changes of the iteration. Their shard may be stored and closed already.
+        if self.keys.changes_mut().take_has_new() {
             self.pubsub.changed.send_replace(());
+        }
+        if !self.keys.unstored().is_empty() {
             self.waits.wake_behind();
         }
         self.cache.iter_mut().for_each(|cache| cache.wake(&self.keys));

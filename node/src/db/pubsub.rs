@@ -20,7 +20,7 @@ pub(crate) struct PubSub {
     pub(crate) monitors: BTreeSet<usize>,
     /// The requests for them: the database and the client of each, and its words.
     pub(crate) observed: VecDeque<(String, Vec<Blob>)>,
-    /// Notifies tasks that something was written, here or on another node.
+    /// Notifies watchers that a key has changed, here or on another node.
     pub(crate) changed: watch::Sender<()>,
 }
 

@@ -28,6 +28,8 @@ pub(crate) struct Changes {
     last: u64,
     /// All changes after this number are recorded.
     known: u64,
+    /// The number of the latest change for which clients were woken.
+    announced: u64,
     /// The time of the last request; `None` while nothing is recorded.
     requested_at: Option<u64>,
     /// The keys that have not changed since a [`Watch`] began.
@@ -128,6 +130,11 @@ impl Changes {
         self.known = self.last;
         self.keys.clear();
         self.numbers.clear();
+    }
+
+    /// Returns true if there were changes since the last call.
+    pub(crate) fn take_has_new(&mut self) -> bool {
+        std::mem::replace(&mut self.announced, self.last) != self.last
     }
 
     /// Returns true if changes are recorded.

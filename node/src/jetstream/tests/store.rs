@@ -28,6 +28,7 @@ use crate::peers::jetstream::Thread;
 use crate::server::event_loop;
 use crate::storage::disk::Disk;
 use crate::storage::identity::Identity;
+use crate::system::clock;
 use crate::tls::Tls;
 
 /// A node without sockets, with servers of its own.
@@ -71,6 +72,11 @@ impl Node {
         self.handle.run(work).await.unwrap()
     }
 
+    /// Returns a key of shard 0.
+    fn key(&self) -> [u8; 4] {
+        (0..u32::MAX).map(u32::to_be_bytes).find(|key| self.handle.sharding.of(key) == 0).unwrap()
+    }
+
     /// Writes to shard 0, and returns its version.
     async fn write(&self) -> Version {
         self.write_for(NEVER).await
@@ -78,7 +84,7 @@ impl Node {
 
     async fn write_for(&self, millis: u64) -> Version {
         let _pin = self.handle.open(&[0], None).await.unwrap();
-        let key = (0..u32::MAX).map(u32::to_be_bytes).find(|key| self.handle.sharding.of(key) == 0).unwrap();
+        let key = self.key();
         let written = self.run(move |db| {
             let text = StringValue::new(&b"x"[..], db.keys.now().saturating_add(millis));
             db.keys.set_string(&key, text);
@@ -208,6 +214,30 @@ async fn events_from_the_stream_never_keep_a_shard_from_closing() {
         is_clean(db)
     };
     assert!(node.run(merge).await);
+    node.handle.stop().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "memory is only measured on Linux")]
+async fn watchers_are_woken_for_a_shard_that_is_closed_right_after_a_change() {
+    let node = Node::start(true, None);
+    node.published(&node.write().await).await;
+    let _pin = node.handle.open(&[1], None).await.unwrap();
+    until(async || node.run(|db| db.cache.as_ref().unwrap().unpublished(&db.keys) == 0).await).await;
+    let (key, mut other) = (node.key(), Replica::<Keys>::new());
+    let delta =
+        other.edit(|keys| set(&mut keys.entry(key[..].into()), StringValue::new(&b"x"[..], NEVER))).delta;
+    let merge_and_close = move |db: &mut Db| {
+        db.keys.changes_mut().now(0);
+        db.commit();
+        let changed = db.pubsub.changed.subscribe();
+        db.cache.as_mut().unwrap().merge(&mut db.keys, 0, |replica| replica.apply(delta)).unwrap();
+        db.limit_memory(Some(1));
+        db.tick(clock(), [db.cluster.uptime(); 2]);
+        db.commit();
+        (db.cache.as_ref().unwrap().phase(0), changed.has_changed().unwrap())
+    };
+    assert_eq!(node.run(merge_and_close).await, (None, true));
     node.handle.stop().await;
 }
 
