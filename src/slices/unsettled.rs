@@ -17,6 +17,13 @@ type Index<K> = BTreeSet<(K, Place)>;
 /// The maximum number of places that leave the index with their key. Further ones wait for a settlement.
 const MAX_DROPPED_PLACES: usize = 1_024;
 
+/// The cost of the search for a place, which takes as long as the visit of some facts.
+const SEARCH_COST: usize = 4 * FACT_COST;
+/// The budget that a new place adds to the next step. It exceeds its cost, so settling overtakes the writers.
+const CREDIT: usize = 2 * SEARCH_COST;
+/// The maximum budget of a step with credit, as a multiple of the usual one.
+const MAX_STEP: usize = 16;
+
 pub(crate) struct Unsettled<K> {
     places: Index<K>,
     /// The keys from which the last delta has only removed facts.
@@ -27,6 +34,8 @@ pub(crate) struct Unsettled<K> {
     due: Option<(Arc<Version>, Index<K>)>,
     /// The position within the first of those, if it takes several steps.
     cursor: Path,
+    /// The budget that new places have added, and that the running settlement has not used.
+    credit: usize,
 }
 
 impl<K: Ord + Clone> Unsettled<K> {
@@ -37,6 +46,7 @@ impl<K: Ord + Clone> Unsettled<K> {
             events: Version::new(),
             due: None,
             cursor: Path::new(),
+            credit: 0,
         }
     }
 
@@ -51,6 +61,7 @@ impl<K: Ord + Clone> Unsettled<K> {
         for (key, change) in delta.change.iter() {
             let mut found = Places::new();
             S::find_places(change, &mut found);
+            self.credit = self.credit.saturating_add(found.len() * CREDIT);
             self.places.extend(found.into_iter().map(|place| (key.clone(), place)));
             if !self.places.is_empty() {
                 let mut adds = false;
@@ -78,6 +89,7 @@ impl<K: Ord + Clone> Unsettled<K> {
         let is_complete = self.events.covers(&state.horizon().difference(before));
         if is_complete && !self.places.is_empty() {
             self.due = Some((Arc::clone(before), core::mem::take(&mut self.places)));
+            self.credit = 0;
         }
         is_complete
     }
@@ -88,11 +100,12 @@ impl<K: Ord + Clone> Unsettled<K> {
         let (settling, horizon) = (&state.settling_since(before), &state.horizon().clone());
         let (limits, mut cost) = (Limits { memory: u64::MAX, ..Limits::default() }, 0);
         let (store, names) = state.store_mut();
-        while cost < budget
+        let credit = self.credit.min(budget.saturating_mul(MAX_STEP - 1));
+        self.credit -= credit;
+        while cost < budget.saturating_add(credit)
             && let Some((key, place)) = due.pop_first()
         {
             let way = Input::of(&place, &limits);
-            // The search for a place takes as long as the visit of some facts.
             let mut visit = Visit {
                 place: way,
                 names,
@@ -101,7 +114,7 @@ impl<K: Ord + Clone> Unsettled<K> {
                 from: core::mem::take(&mut self.cursor),
                 to: Path::new(),
                 budget,
-                cost: 4 * FACT_COST,
+                cost: SEARCH_COST,
                 has_unsettled: false,
             };
             settle_child(store, &key, &mut visit);
@@ -136,5 +149,20 @@ mod tests {
             }
         }
         assert!(unsettled.places.iter().map(|(key, _)| *key).eq([49, 99]));
+    }
+
+    #[test]
+    fn settling_keeps_pace_with_writers_that_exceed_its_budget() {
+        let mut replica = Replica::<DotMap<u32, Counter>>::with_id(ReplicaId::from_u128(1));
+        // This is the budget for about three counters.
+        replica.use_slices(1 << 10);
+        for round in 0..200 {
+            (0..20)
+                .for_each(|key| _ = replica.edit_at(1, |counters| counters.entry(round * 20 + key).add(1)));
+            replica.settle(&replica.version().clone());
+            replica.work(0);
+            let behind = replica.version().difference(replica.state().horizon()).dot_count();
+            assert!(behind <= 200, "{behind} events in round {round}");
+        }
     }
 }
