@@ -31,7 +31,7 @@ use mio::event::Event;
 use mio::net::TcpListener;
 use mio::{Interest, Registry, Token};
 
-use self::client::{Client, Clients, Session, Step};
+use self::client::{Client, Clients, Session, Silence, Step};
 use self::commands::Call;
 #[cfg(test)]
 pub(crate) use self::commands::would_reset;
@@ -186,19 +186,22 @@ impl Connections {
         }
     }
 
+    /// Notes the end of a connection. It is reported once, and a read may stop before it.
+    pub(crate) fn handle_close(&mut self, event: &Event) {
+        if let Some(mut client) =
+            event.token().0.checked_sub(self.first).and_then(|slot| self.clients.take(slot))
+        {
+            client.has_left = true;
+            self.clients.put(client);
+        }
+    }
+
     /// Handles an event of a client.
     pub(crate) fn handle(&mut self, event: &Event, db: &mut Db) {
         let slot = event.token().0 - self.first;
         if event.is_writable() {
             // The rest of an answer can be sent now.
             self.clients.replied.push(slot);
-        }
-        // The end of a connection is reported once, and a read may stop before it.
-        if event.is_read_closed()
-            && let Some(mut client) = self.clients.take(slot)
-        {
-            client.has_left = true;
-            self.clients.put(client);
         }
         if event.is_readable() || event.is_read_closed() {
             self.serve(slot, db);
@@ -334,7 +337,10 @@ impl Connections {
                     Execution { clients, session, reply, args }.begin(db);
                 });
             }
-            session.silence(reply, before);
+            if session.silence != Silence::Off {
+                session.silence(reply, before);
+                commands::deliver(db, &mut self.clients, Some((session.slot, reply)));
+            }
             // As in Redis, the clients that wait come before the next request, which could take their members.
             if db.blocked_clients() > 0 && !session.must_wait() {
                 self.clients.serve_blocked(db, Some((session.slot, reply)));

@@ -152,6 +152,14 @@ impl Cluster {
         self.quorum_waits.open.retain(|_, wait| !tickets.contains(&wait.ticket));
     }
 
+    /// Lets the wait of a client end in this iteration, with the answers that it has.
+    pub(crate) fn time_out(&mut self, ticket: Ticket) {
+        for (number, wait) in self.quorum_waits.open.iter_mut().filter(|(_, wait)| wait.ticket == ticket) {
+            wait.deadline = 0;
+            self.quorum_waits.due.insert(*number);
+        }
+    }
+
     /// Returns the number of other nodes that must answer.
     fn needed(&self, wanted: Wanted) -> usize {
         match wanted {

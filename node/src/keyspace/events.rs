@@ -13,7 +13,7 @@ pub(super) struct Events {
     /// The letters of the enabled classes, as in `notify-keyspace-events`.
     classes: Vec<u8>,
     /// The notifications that are not published yet: the name of each, and its key.
-    pending: Vec<(&'static str, Blob)>,
+    pub(super) pending: Vec<(&'static str, Blob)>,
     /// True while clients block on keys.
     has_waiters: bool,
     /// The keys that have gained members meanwhile.
@@ -141,6 +141,11 @@ impl Keyspace {
             // that of the usual command for the type.
             let (class, event) = match self.get(&key).and_then(|entry| entry.view().kind()) {
                 None if deadline == Some(TOMBSTONE) => continue,
+                // The value has expired. Its notification follows with the last part of its purge.
+                None if self.view(&key).is_some_and(|view| view.kind().is_some()) => {
+                    self.signal_ready(&key);
+                    continue;
+                }
                 None if deadline.is_some_and(|deadline| deadline <= self.now) => (b'x', "expired"),
                 None => (b'g', "del"),
                 Some(Kind::Text) => (b'$', "set"),

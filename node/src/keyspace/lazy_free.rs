@@ -311,17 +311,19 @@ impl Keyspace {
         is_large
     }
 
-    /// Lets the next request defer its write. It must write to a single key.
-    pub(crate) fn allow_deferral(&mut self) {
+    /// Lets the next request defer its write. It must write to a single key. Returns the number of pending
+    /// notifications, which are those of earlier writes.
+    pub(crate) fn allow_deferral(&mut self) -> usize {
         self.deferral = Deferral::Allowed;
+        self.events.pending.len()
     }
 
     /// Returns true if the write of that request was deferred. Its answer must not be sent then.
-    pub(crate) fn end_deferral(&mut self) -> bool {
+    pub(crate) fn end_deferral(&mut self, notifications: usize) -> bool {
         let is_deferred =
             matches!(std::mem::replace(&mut self.deferral, Deferral::Refused), Deferral::Deferred);
         if is_deferred {
-            self.take_notifications();
+            self.events.pending.truncate(notifications);
         }
         is_deferred
     }
@@ -551,7 +553,7 @@ impl Keyspace {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::keyspace::entry::{NEVER, StringValue};
+    use crate::keyspace::entry::{NEVER, StringValue, expire};
     use crate::keyspace::expiry::Permit;
     use crate::keyspace::members::NodeId;
     use crate::keyspace::sharding::Sharding;
@@ -700,6 +702,40 @@ mod tests {
         assert!(here.remove_some(&KEY.into()) && !here.is_removing());
         assert_eq!(here.members_of(KEY), 1);
         here.assert_invariants();
+    }
+
+    #[test]
+    fn a_deferred_write_drops_only_its_own_notifications() {
+        let mut keys = keyspace();
+        (0..=MAX_REMOVED_MEMBERS).for_each(|n| _ = keys.add_members(KEY, &[&n.to_be_bytes()]).unwrap());
+        keys.set_notified_classes(b"sl".into());
+        keys.add_members(b"earlier", &[b"a"]).unwrap();
+        let notifications = keys.allow_deferral();
+        keys.store_list(KEY, &[b"a".into()], "sortstore");
+        assert!(keys.end_deferral(notifications));
+        assert_eq!(keys.take_notifications(), [("sadd", b"earlier"[..].into())]);
+    }
+
+    #[test]
+    fn a_key_that_another_node_purges_in_parts_expires_once() {
+        let (mut here, mut there) = (keyspace(), keyspace());
+        there.keep_logs();
+        here.keep_logs();
+        (0..3 * MAX_REMOVED_MEMBERS).for_each(|n| _ = there.add_members(KEY, &[&n.to_be_bytes()]).unwrap());
+        let deadline = there.now + 1_000;
+        there.write(KEY, |entry| expire(entry, deadline));
+        merge(&mut here, &there);
+        here.set_notified_classes(b"gsx".into());
+        (here.now, there.now) = (deadline, deadline);
+        for left in [2, 1, 0] {
+            let version = there.all[0].version().clone();
+            there.purge(0, &Permit { version, time: deadline, keeps_deadlines: true }, None, None);
+            let before = here.watch(0);
+            here.all[0].apply(there.all[0].since(&before).unwrap());
+            here.merged(0, &before);
+            assert_eq!(here.members_of(KEY), left * MAX_REMOVED_MEMBERS);
+        }
+        assert_eq!(here.take_notifications(), [("expired", KEY.into())]);
     }
 
     #[test]

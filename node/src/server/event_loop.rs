@@ -177,6 +177,11 @@ impl EventLoop {
     /// Executes the requests that have arrived, first those of Redis clients.
     fn handle_events(&mut self, events: &Events) {
         if let Some(clients) = &mut self.clients {
+            // This comes first, so that no request hands an item to a blocked client that has left.
+            events
+                .iter()
+                .filter(|event| event.is_read_closed())
+                .for_each(|event| clients.handle_close(event));
             clients.resume(self.poll.registry(), &mut self.db);
             for event in events {
                 match event.token() {

@@ -128,6 +128,12 @@ impl Node {
         }
     }
 
+    pub fn signal(&self, name: &str) {
+        assert!(
+            Command::new("kill").args([name, &self.process.id().to_string()]).status().unwrap().success()
+        );
+    }
+
     pub fn kill(mut self) {
         self.process.kill().unwrap();
     }

@@ -61,3 +61,64 @@ fn a_waiting_client_is_served_before_the_next_request_of_a_pipeline() {
     assert_eq!([other.answer(), other.answer()], [":1", "(nil)"]);
     assert_eq!(client.answer(), "[k x]");
 }
+
+#[test]
+fn a_client_that_was_killed_takes_no_item() {
+    let (data, [port, redis]) = (Data::new("blocking-killed"), free_ports());
+    let ((_node, mut other), mut client) = (with_redis(&data, port, redis, &[]), Redis::connect(redis));
+    client.send("BLPOP jobs 0");
+    await_blocked(&mut other);
+    pipeline(&mut other, &["CLIENT KILL TYPE normal USER default", "RPUSH jobs sweep", "LLEN jobs"]);
+    assert_eq!([other.answer(), other.answer(), other.answer(), client.answer()], [":1", ":1", ":1", ""]);
+}
+
+#[test]
+#[cfg(unix)]
+fn a_client_that_has_left_takes_no_item() {
+    let (data, [port, redis]) = (Data::new("blocking-left"), free_ports());
+    let ((node, mut other), mut client) = (with_redis(&data, port, redis, &[]), Redis::connect(redis));
+    client.send("BLPOP jobs 0");
+    await_blocked(&mut other);
+    // The node finds both events in one iteration.
+    node.signal("-STOP");
+    drop(client);
+    other.send("RPUSH jobs sweep");
+    node.signal("-CONT");
+    assert_eq!([other.answer(), other.ask("LPOP jobs")], [":1", "sweep"]);
+}
+
+#[test]
+fn a_client_that_does_not_read_can_be_killed() {
+    let (data, [port, redis]) = (Data::new("blocking-stalled"), free_ports());
+    let ((_node, mut other), mut client) = (with_redis(&data, port, redis, &[]), Redis::connect(redis));
+    client.ask("SUBSCRIBE news");
+    (0..20).for_each(|_| assert_eq!(other.ask(&format!("PUBLISH news {}", "x".repeat(1 << 20))), ":1"));
+    assert!(!other.ask("CLIENT LIST TYPE normal").contains("flags=P"));
+    assert_eq!([other.ask("CLIENT KILL TYPE pubsub"), other.ask("PUBLISH news tea")], [":1", ":0"]);
+}
+
+#[test]
+fn client_unblock_ends_a_wait_for_replicas() {
+    let (data, [port, redis]) = (Data::new("blocking-wait"), free_ports());
+    let ((_node, mut other), mut client) = (with_redis(&data, port, redis, &[]), Redis::connect(redis));
+    let id = client.ask("CLIENT ID");
+    client.ask("SET name Ada");
+    for (how, answer) in [("TIMEOUT", ":0"), ("ERROR", "-UNBLOCKED client unblocked via CLIENT UNBLOCK")] {
+        client.send("WAIT 1 0");
+        while other.ask(&format!("CLIENT UNBLOCK {} {how}", &id[1..])) == ":0" {}
+        assert_eq!(client.answer(), answer);
+    }
+}
+
+#[test]
+fn client_reply_suppresses_no_notification() {
+    let (data, [port, redis]) = (Data::new("blocking-notified"), free_ports());
+    let (_node, mut client) = with_redis(&data, port, redis, &[]);
+    let subscribe = "SUBSCRIBE __keyevent@0__:rpush __keyevent@0__:lpop";
+    pipeline(&mut client, &["RPUSH a x", "CONFIG SET notify-keyspace-events El", "HELLO 3", subscribe]);
+    pipeline(&mut client, &["CLIENT REPLY OFF", "LMOVE a b LEFT RIGHT", "CLIENT REPLY ON", "PING end"]);
+    let lines = std::iter::repeat_with(|| client.line()).take_while(|line| line != "end" && !line.is_empty());
+    let lines: Vec<String> =
+        lines.skip_while(|line| line != "message").filter(|line| line.contains('@')).collect();
+    assert_eq!(lines, ["__keyevent@0__:rpush", "__keyevent@0__:lpop"]);
+}

@@ -67,13 +67,10 @@ fn the_status_shows_all_nodes_and_waits_until_they_agree() {
 fn a_node_that_hangs_is_not_connected() {
     let (place, ports) = (Data::new("hangs"), free_ports::<2>());
     let [one, two] = [0, 1].map(|n| Node::start(&place, ports[n], &[ports[1 - n]]));
-    let signal = |name: &str| {
-        assert!(Command::new("kill").args([name, &two.process.id().to_string()]).status().unwrap().success());
-    };
     one.expect_that("/v1/status", |status| status.contains(r#""lacks": 0"#));
-    signal("-STOP");
+    two.signal("-STOP");
     one.expect_that("/v1/status", |status| status.contains(r#""lacks": null"#));
-    signal("-CONT");
+    two.signal("-CONT");
     one.expect_that("/v1/status", |status| status.contains(r#""lacks": 0"#));
 }
 

@@ -1,7 +1,6 @@
 //! The strong keyspace on real nodes. `tests/cluster` has its long runs with faults.
 
 use std::fs;
-use std::process::Command;
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
@@ -77,16 +76,6 @@ impl Store {
         let leader =
             until(|| (0..3).find(|at| self.nodes[*at].is_some() && self.status(*at)["role"] == "leader"));
         [leader, (leader + 1) % 3, (leader + 2) % 3]
-    }
-
-    fn signal(&self, at: usize, name: &str) {
-        assert!(
-            Command::new("kill")
-                .args([name, &self.node(at).process.id().to_string()])
-                .status()
-                .unwrap()
-                .success()
-        );
     }
 }
 
@@ -237,21 +226,21 @@ fn a_pop_whose_try_is_under_way_does_not_time_out() {
     let [leader, follower, _] = store.roles();
     let mut worker = store.client(follower);
     expect(&mut worker, "RPUSH jobs a -> :1");
-    store.signal(leader, "-STOP");
+    store.node(leader).signal("-STOP");
     worker.send("BLPOP jobs 0.01");
     sleep(Duration::from_millis(300));
-    store.signal(leader, "-CONT");
+    store.node(leader).signal("-CONT");
     assert_eq!(worker.answer(), "[jobs a]");
 
     // A script keeps the leader busy from the push on, so the second try outlasts the timeout.
     worker.send("BLPOP jobs 1");
     sleep(Duration::from_millis(300));
     let (mut producer, mut busy) = (store.client(leader), store.client(leader));
-    store.signal(follower, "-STOP");
+    store.node(follower).signal("-STOP");
     expect(&mut producer, "RPUSH jobs b -> :1");
     busy.send("EVAL while(true)do\tend 0");
     sleep(Duration::from_millis(50));
-    store.signal(follower, "-CONT");
+    store.node(follower).signal("-CONT");
     let answer = worker.answer();
     assert!(busy.answer().starts_with('-'));
     assert_eq!(producer.ask("LLEN jobs"), if answer == "[jobs b]" { ":0" } else { ":1" }, "{answer}");
@@ -441,11 +430,11 @@ fn a_node_that_catches_up_delivers_no_message_from_before_a_subscription() {
     expect(&mut publisher, "PUBLISH news replayed -> :0");
     store.nodes[one] = None;
     expect(&mut publisher, "PUBLISH news missed -> :0");
-    [leader, other].into_iter().for_each(|at| store.signal(at, "-STOP"));
+    [leader, other].into_iter().for_each(|at| store.node(at).signal("-STOP"));
     store.start(one);
     let mut subscriber = store.client(one);
     subscriber.send("SUBSCRIBE news");
-    [leader, other].into_iter().for_each(|at| store.signal(at, "-CONT"));
+    [leader, other].into_iter().for_each(|at| store.node(at).signal("-CONT"));
     assert_eq!(subscriber.answer(), "[subscribe news :1]");
     store.client(one).ask("PUBLISH news new");
     assert_eq!(subscriber.answer(), "[message news new]");

@@ -77,13 +77,15 @@ impl Clients {
     /// to the leader of the strong keyspace.
     fn try_again(&mut self, db: &mut Db, ticket: Ticket, key: &[u8]) -> bool {
         let Some(mut client) = self.take_waiting(ticket) else { return false };
-        let has_left = client.has_left;
+        // Such a client stays in the queue until the end of the iteration, and an item for it would be lost.
+        let is_gone = client.has_left || client.is_broken || client.session.is_over;
         let (session, reply) = (&mut client.session, &mut client.reply);
         let is_due = session.blocked.as_ref().is_some_and(|Blocked { command, args, streams, .. }| {
             let are_usable = || {
                 command.all_keys_of(&borrowed(args)).into_iter().flatten().all(|key| db.keys.is_usable(key))
             };
-            has_members(db, command, streams.as_ref(), key)
+            !is_gone
+                && has_members(db, command, streams.as_ref(), key)
                 && (db.keys.are_all_usable() || are_usable())
                 && !(command.has(Flags::AWAITS_SORTED) && would_reset(db, &borrowed(args)))
         });
@@ -91,7 +93,7 @@ impl Clients {
         let mut is_popping = false;
         if must_propose {
             // Until its answer, the client is not blocked. So no timeout can hide an item that it has popped.
-            if let Some(blocked) = (is_due && !has_left).then(|| session.unblock(db)).flatten() {
+            if let Some(blocked) = is_due.then(|| session.unblock(db)).flatten() {
                 (session.tried, is_popping) =
                     (Some((blocked.rank, blocked.deadline)), blocked.streams.is_none());
                 self.replied.push(session.slot);

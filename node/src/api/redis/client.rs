@@ -44,7 +44,7 @@ pub(super) struct Client {
     /// True if the requests that have arrived are executed although their answers cannot be sent. A strong
     /// pipeline takes many iterations, and a client may close its connection without reading.
     pub(super) finishes_input: bool,
-    /// True if the connection has failed.
+    /// True if the connection has failed, or was killed.
     pub(super) is_broken: bool,
     /// The time since which the connection has accepted nothing of the reply.
     pub(super) stalled_at: Option<Instant>,
@@ -123,6 +123,8 @@ pub(super) enum Step {
     Request(Box<Pending>),
     /// Send the number of nodes that have answered.
     Wait,
+    /// Send an error instead, because of `CLIENT UNBLOCK`.
+    Unblocked,
     /// Confirm that all keys are removed.
     Flush,
     Strong(Box<Proposed>),

@@ -49,7 +49,7 @@ use self::table::{
     ADDS, ALL, COUNTED, COUNTED_AFTER_ONE, DELETES, Growth, Kind, NONE, ONE, REMOVES_MEMBERS, Resets, TWO,
     control, other, read, write,
 };
-use super::client::{Clients, Pending, Session, Step};
+use super::client::{Clients, Pending, Session, Silence, Step};
 use super::multi_shard::Split;
 use super::parser::{borrowed, owned};
 use super::reply::Reply;
@@ -65,6 +65,7 @@ pub(super) type Outcome<T = ()> = Result<T, ErrorReply>;
 
 pub(super) const SYNTAX: &str = "ERR syntax error";
 pub(super) const NO_KEY: &str = "ERR no such key";
+pub(super) const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
 const OUT_OF_RANGE: &str = "ERR value is out of range, must be positive";
 
 /// Arguments of a request.
@@ -140,8 +141,10 @@ pub(super) fn run(call: &mut Call<'_>) {
             call.clients.statistics.reject(call.session.found.map(|command| command.name), &message);
         }
     }
-    // Messages that the command has published follow its answer.
-    deliver(call.db, call.clients, Some((call.session.slot, call.reply)));
+    // Messages that the command has published follow its answer, and must not be suppressed with it.
+    if call.session.silence == Silence::Off {
+        deliver(call.db, call.clients, Some((call.session.slot, call.reply)));
+    }
 }
 
 fn try_run(call: &mut Call<'_>) -> Outcome {
@@ -202,9 +205,9 @@ fn try_run(call: &mut Call<'_>) -> Outcome {
 /// Runs a write to one key. If it replaces a large value, it waits until that is removed in parts.
 fn write_key(call: &mut Call<'_>, command: &Command) -> Outcome {
     let before = call.reply.bytes.len();
-    call.db.keys.allow_deferral();
+    let notifications = call.db.keys.allow_deferral();
     let outcome = execute(call, command);
-    if !call.db.keys.end_deferral() {
+    if !call.db.keys.end_deferral(notifications) {
         return outcome;
     }
     call.reply.bytes.truncate(before);

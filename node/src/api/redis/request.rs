@@ -228,6 +228,7 @@ impl Connections {
                     Call { db, clients, session, reply, args }.end_strong(decided, proposed.deadline);
                 }
                 (Some(Step::Wait), Wake::Quorum(outcome)) => reply.number(outcome.answered),
+                (Some(Step::Unblocked), Wake::Quorum(_)) => reply.error(commands::UNBLOCKED),
                 (Some(Step::Flush), Wake::Removed) => {
                     reply.ok();
                     session.confirm(db, smallvec![0], reply, before);

@@ -85,20 +85,11 @@ impl Keyspace {
         [from, to]: [&[u8]; 2],
         ends: [End; 2],
     ) -> Result<Option<Blob>, Error> {
-        let Some(items) = self.list(from)? else { return Ok(None) };
-        // The item must not be taken if the other key cannot hold it.
-        self.list(to)?;
-        if items.len() == 1 && from == to {
-            // Taking out the only item would remove the key, and its expiry.
-            let only = End::Left.of(items).map(|(_, register)| item(register).into());
-            self.notify(b'l', ends[0].events()[1], from);
-            self.notify(b'l', ends[1].events()[0], to);
-            return Ok(only);
-        }
-        let Some(moved) = self.pop(from, ends[0], 1)?.and_then(|mut taken| taken.pop()) else {
-            return Ok(None);
-        };
+        let Some((_, first)) = self.list(from)?.and_then(|items| ends[0].of(items)) else { return Ok(None) };
+        let moved = first.get().cloned().unwrap_or_default();
+        // The push comes first, as in Redis. It may fail, and a list that is rotated must keep its expiry.
         self.push(to, ends[1], &[&moved])?;
+        self.pop(from, ends[0], 1)?;
         Ok(Some(moved))
     }
 

@@ -1,12 +1,15 @@
 //! Commands about the connection of the client.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::ops::Range;
 
 use subtle::ConstantTimeEq;
 
-use super::{Args, Call, Command, Flags, Outcome, SYNTAX, control, no_subcommand, other, subcommands, whole};
-use crate::api::redis::client::{Session, Silence};
+use super::{
+    Args, Call, Command, Flags, Outcome, SYNTAX, UNBLOCKED, control, no_subcommand, other, subcommands, whole,
+};
+use crate::api::redis::client::{Session, Silence, Step};
 
 pub(super) const COMMANDS: &[Command] = &[
     other("ping", -1, ping).with(Flags::LISTENER).with(Flags::QUICK),
@@ -247,7 +250,7 @@ fn describe(session: &Session, is_resp3: bool, now: u64) -> String {
     let transaction =
         session.transaction.as_ref().map_or(-1, |some| some.requests.len().try_into().unwrap_or(i64::MAX));
     let flags = match () {
-        () if session.blocked.is_some() => "b",
+        () if session.is_blocked() => "b",
         () if session.transaction.is_some() => "x",
         () if session.subscriptions() > 0 => "P",
         () => "N",
@@ -273,23 +276,46 @@ fn describe(session: &Session, is_resp3: bool, now: u64) -> String {
     line
 }
 
+/// The clients that `CLIENT LIST` and `CLIENT KILL` select.
+#[derive(Default)]
+struct Filter<'a> {
+    ids: Option<BTreeSet<i64>>,
+    address: Option<&'a [u8]>,
+    kind: Option<&'static str>,
+}
+
+impl Filter<'_> {
+    fn matches(&self, session: &Session) -> bool {
+        let kind =
+            if session.subscriptions() + session.shard_channels.len() > 0 { "pubsub" } else { "normal" };
+        self.ids.as_ref().is_none_or(|ids| ids.contains(&session.id.cast_signed()))
+            && self.address.is_none_or(|address| session.address.as_bytes() == address)
+            && self.kind.is_none_or(|wanted| wanted == kind)
+    }
+}
+
+fn client_type(name: &[u8]) -> Outcome<&'static str> {
+    let mut types = ["normal", "pubsub", "master", "replica", "slave"].into_iter();
+    let found = types.find(|known| name.eq_ignore_ascii_case(known.as_bytes()));
+    found.ok_or_else(|| format!("ERR Unknown client type '{}'", String::from_utf8_lossy(name)).into())
+}
+
 fn list(call: &mut Call<'_>, options: &[&[u8]]) -> Outcome {
-    let wanted: Option<Vec<i64>> = match options {
-        [] => None,
-        [word, _] if word.eq_ignore_ascii_case(b"type") => None,
+    let mut filter = Filter::default();
+    match options {
+        [] => {}
+        [word, name] if word.eq_ignore_ascii_case(b"type") => filter.kind = Some(client_type(name)?),
         [word, ids @ ..] if word.eq_ignore_ascii_case(b"id") => {
-            Some(ids.iter().map(|id| whole(id)).collect::<Result<_, _>>()?)
+            filter.ids = Some(ids.iter().map(|id| whole(id)).collect::<Result<_, _>>()?);
         }
         _ => return Err(SYNTAX.into()),
-    };
-    let now = call.db.keys.now();
-    let mut lines = vec![(call.session.id, describe(call.session, call.reply.is_resp3, now))];
-    lines.extend(
-        call.clients
-            .iter()
-            .map(|other| (other.session.id, describe(&other.session, other.reply.is_resp3, now))),
-    );
-    lines.retain(|(id, _)| wanted.as_ref().is_none_or(|wanted| wanted.contains(&id.cast_signed())));
+    }
+    let others = call.clients.iter().map(|other| (&other.session, other.reply.is_resp3));
+    let all =
+        others.chain([(&*call.session, call.reply.is_resp3)]).filter(|(session, _)| filter.matches(session));
+    let mut lines: Vec<_> = all
+        .map(|(session, is_resp3)| (session.id, describe(session, is_resp3, call.db.keys.now())))
+        .collect();
     lines.sort_unstable();
     call.reply.text(&lines.into_iter().map(|(_, line)| line).collect::<String>());
     Ok(())
@@ -297,44 +323,39 @@ fn list(call: &mut Call<'_>, options: &[&[u8]]) -> Outcome {
 
 fn kill(call: &mut Call<'_>, options: &[&[u8]]) -> Outcome {
     // With options, a client does not end its own connection by default.
-    let (mut id, mut address, mut spares_itself) = (None, None, true);
-    match options {
-        [only] => (address, spares_itself) = (Some(String::from_utf8_lossy(only).into_owned()), false),
-        pairs => {
-            for pair in pairs.chunks(2) {
-                match pair {
-                    [word, value] if word.eq_ignore_ascii_case(b"id") => {
-                        id = Some(
-                            whole(value)
-                                .ok()
-                                .filter(|id| *id > 0)
-                                .ok_or("ERR client-id should be greater than 0")?,
-                        );
-                    }
-                    [word, value] if word.eq_ignore_ascii_case(b"addr") => {
-                        address = Some(String::from_utf8_lossy(value).into_owned());
-                    }
-                    [word, value] if word.eq_ignore_ascii_case(b"skipme") => {
-                        spares_itself = value.eq_ignore_ascii_case(b"yes");
-                    }
-                    _ => return Err(SYNTAX.into()),
+    let (mut filter, mut spares_itself) = (Filter::default(), true);
+    if let [address] = options {
+        (filter.address, spares_itself) = (Some(*address), false);
+    } else {
+        for pair in options.chunks(2) {
+            let [word, value] = pair else { return Err(SYNTAX.into()) };
+            match &*word.to_ascii_lowercase() {
+                b"id" => {
+                    let id = whole(value).ok().filter(|id| *id > 0);
+                    filter.ids = Some([id.ok_or("ERR client-id should be greater than 0")?].into());
                 }
+                b"addr" => filter.address = Some(value),
+                b"type" => filter.kind = Some(client_type(value)?),
+                b"user" if *value == b"default" => {}
+                b"user" => {
+                    return Err(format!("ERR No such user '{}'", String::from_utf8_lossy(value)).into());
+                }
+                b"skipme" => spares_itself = value.eq_ignore_ascii_case(b"yes"),
+                _ => return Err(SYNTAX.into()),
             }
         }
     }
-    let is_meant = |session: &Session| {
-        id.is_none_or(|id| session.id.cast_signed() == id)
-            && address.as_ref().is_none_or(|address| session.address == *address)
-    };
     let mut killed = Vec::new();
-    for other in call.clients.iter_mut().filter(|other| is_meant(&other.session)) {
-        other.session.is_over = true;
+    for other in call.clients.iter_mut().filter(|other| !other.is_broken && filter.matches(&other.session)) {
+        // It may never read the rest of its reply.
+        (other.session.is_over, other.is_broken) = (true, true);
+        other.session.forget(call.db);
         killed.push(other.session.slot);
     }
     let mut count = killed.len();
-    // Connections are closed after their last answer is sent, so an idle client must be visited, too.
+    // Connections are closed when their answers are sent, so an idle client must be visited, too.
     call.clients.replied.extend(killed);
-    if !spares_itself && is_meant(call.session) {
+    if !spares_itself && filter.matches(call.session) {
         call.session.is_over = true;
         count += 1;
     }
@@ -357,12 +378,17 @@ fn unblock(call: &mut Call<'_>, id: i64, how: &[&[u8]]) -> Outcome {
     let found = call
         .clients
         .iter_mut()
-        .find(|other| other.session.id.cast_signed() == id && other.session.blocked.is_some());
+        .find(|other| other.session.id.cast_signed() == id && other.session.is_blocked());
     let slot = found.map(|other| {
-        other.session.unblock(call.db);
+        if other.session.unblock(call.db).is_none() {
+            // This is a `WAIT`. It gets its answer when its timeout is noticed.
+            call.db.cluster.time_out(other.session.ticket());
+            other.session.step = Some(if is_error { Step::Unblocked } else { Step::Wait });
+            return other.session.slot;
+        }
         let before = other.reply.bytes.len();
         if is_error {
-            other.reply.error("UNBLOCKED client unblocked via CLIENT UNBLOCK");
+            other.reply.error(UNBLOCKED);
         } else {
             other.reply.no_list();
         }
