@@ -148,7 +148,7 @@ impl Connections {
             let stranger = (!session.is_authenticated).then(|| (slot, session.id, Instant::now()));
             self.next_id += 1;
             db.stats.connections += 1;
-            self.clients.put(Box::new(Client::new(stream, session, db.is_strong())));
+            self.clients.put(Box::new(Client::new(stream, session)));
             self.unfinished.push(slot);
             if let Some(stranger) = stranger
                 && let Some((slot, id, _)) =
@@ -192,6 +192,7 @@ impl Connections {
             event.token().0.checked_sub(self.first).and_then(|slot| self.clients.take(slot))
         {
             client.has_left = true;
+            client.session.is_abandoned |= client.has_request;
             self.clients.put(client);
         }
     }
@@ -245,6 +246,7 @@ impl Connections {
         }
         client.session.times[1] = db.keys.now();
         client.has_request = self.execute(&mut client, db);
+        client.session.is_abandoned |= client.has_left;
         // The wait of a blocked client may have no timeout, and ends with the connection.
         let is_done = !client.has_input && !client.has_request || client.session.is_blocked();
         // A client that has closed its side still gets the answers to what it sent before.
@@ -285,7 +287,7 @@ impl Connections {
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => continue,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                Err(error) if client.outlasts(&error) => client.has_left = true,
+                Err(error) if is_reset(&error) => client.has_left = true,
                 Err(_) => client.session.is_over = true,
             }
             client.has_input = false;
@@ -422,7 +424,8 @@ impl Connections {
                 || client.reply.is_too_long
                 || client.reply.bytes.len() > MAX_BACKLOG_BYTES && is_stalled && gets_messages();
             // An ending connection stays open until its last answer is sent.
-            if client.session.is_over && !is_stalled || is_lost {
+            let must_stay = client.session.is_replacing() && db.keys.disk_error().is_none();
+            if (client.session.is_over && !is_stalled || is_lost) && !must_stay {
                 client.stream.close();
                 _ = registry.deregister(&mut client.stream.socket);
                 client.session.forget(db);
@@ -441,7 +444,18 @@ impl Connections {
     }
 }
 
+/// Returns true if an error only means that the client has closed its connection without reading. The requests
+/// that have arrived are still executed, which may take many iterations.
+fn is_reset(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::ConnectionReset)
+}
+
 impl Session {
+    /// Returns true if the old value of a key is being removed for a write that is still to be executed.
+    fn is_replacing(&self) -> bool {
+        matches!(&self.step, Some(Step::Request(pending)) if pending.request.is_replacing())
+    }
+
     /// Returns true during a blocking command, such as `BLPOP` or `WAIT`.
     fn is_blocked(&self) -> bool {
         self.blocked.is_some() || matches!(self.step, Some(Step::Wait))
@@ -454,7 +468,7 @@ impl Session {
 }
 
 impl Client {
-    fn new(stream: Stream, session: Session, finishes_input: bool) -> Self {
+    fn new(stream: Stream, session: Session) -> Self {
         Client {
             stream,
             reader: Reader::default(),
@@ -465,16 +479,10 @@ impl Client {
             has_input: false,
             has_request: false,
             has_left: false,
-            finishes_input,
             is_broken: false,
             stalled_at: None,
             unanswered: None,
         }
-    }
-
-    /// Returns true if an error only means that the client has left, and its remaining requests still count.
-    fn outlasts(&self, error: &io::Error) -> bool {
-        self.finishes_input && matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::ConnectionReset)
     }
 
     fn unsent(&self) -> usize {
@@ -485,7 +493,7 @@ impl Client {
     /// bytes is kept for the next answers.
     fn send(&mut self, spare: usize) -> bool {
         let before = self.sent;
-        let outcome = self.write().or_else(|error| if self.outlasts(&error) { Ok(()) } else { Err(error) });
+        let outcome = self.write().or_else(|error| if is_reset(&error) { Ok(()) } else { Err(error) });
         let since = self.stalled_at.filter(|_| self.sent == before);
         self.stalled_at = outcome.is_err().then(|| since.unwrap_or_else(Instant::now));
         let Client { reply, sent, .. } = self;

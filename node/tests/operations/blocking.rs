@@ -13,6 +13,11 @@ fn await_blocked(client: &mut Redis) {
     while !client.ask("INFO clients").contains("blocked_clients:1") {}
 }
 
+/// Returns a command with so many members that they are removed in parts.
+fn large(command: &str) -> String {
+    (0..40_000).fold(command.into(), |all, n| all + " " + &n.to_string())
+}
+
 #[test]
 fn client_reply_suppresses_the_end_of_a_wait() {
     let (data, [port, redis]) = (Data::new("blocking-silence"), free_ports());
@@ -121,4 +126,46 @@ fn client_reply_suppresses_no_notification() {
     let lines: Vec<String> =
         lines.skip_while(|line| line != "message").filter(|line| line.contains('@')).collect();
     assert_eq!(lines, ["__keyevent@0__:rpush", "__keyevent@0__:lpop"]);
+}
+
+#[test]
+fn a_move_that_is_woken_does_not_push_beneath_a_string() {
+    let (data, [port, redis]) = (Data::new("blocking-beneath"), free_ports());
+    let ((_node, mut other), mut client) = (with_redis(&data, port, redis, &[]), Redis::connect(redis));
+    other.ask(&large("RPUSH done"));
+    client.send("BLMOVE jobs done LEFT LEFT 0");
+    await_blocked(&mut other);
+    ["MULTI", "SET done text", "RPUSH jobs sweep", "EXEC"].iter().for_each(|command| _ = other.ask(command));
+    assert!(client.answer().starts_with("-WRONGTYPE"));
+    assert_eq!(other.ask("LPOP jobs"), "sweep");
+}
+
+#[test]
+#[cfg(unix)]
+fn a_client_that_closes_without_reading_has_its_writes_executed_but_takes_no_item() {
+    let (data, [port, redis]) = (Data::new("blocking-reset"), free_ports());
+    let ((node, mut other), mut client) = (with_redis(&data, port, redis, &[]), Redis::connect(redis));
+    other.ask(&large("SADD large"));
+    other.ask("RPUSH jobs sweep");
+    // An answer that is not read turns the close into a reset.
+    client.send("PING");
+    client.0.get_ref().peek(&mut [0]).unwrap();
+    node.signal("-STOP");
+    pipeline(&mut client, &["INCR n", "DEL large", "INCR n", "BLPOP jobs 0", "INCR n"]);
+    drop(client);
+    node.signal("-CONT");
+    while other.ask("CLIENT LIST").lines().count() > 1 {}
+    assert_eq!(other.ask("GET n"), "3");
+    assert_eq!(other.ask("LPOP jobs"), "sweep");
+}
+
+#[test]
+fn a_client_that_is_killed_finishes_replacing_a_large_key() {
+    let (data, [port, redis]) = (Data::new("blocking-replacing"), free_ports());
+    let ((_node, mut other), mut client) = (with_redis(&data, port, redis, &[]), Redis::connect(redis));
+    other.ask(&large("SADD large"));
+    other.ask("SADD small tea");
+    client.send("SUNIONSTORE large small");
+    while !other.ask("CLIENT LIST").contains("cmd=sunionstore") {}
+    assert_eq!([other.ask("CLIENT KILL TYPE normal"), other.ask("SMEMBERS large")], [":1", "[tea]"]);
 }

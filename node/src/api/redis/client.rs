@@ -41,9 +41,6 @@ pub(super) struct Client {
     pub(super) has_request: bool,
     /// True if the client has closed its side of the connection.
     pub(super) has_left: bool,
-    /// True if the requests that have arrived are executed although their answers cannot be sent. A strong
-    /// pipeline takes many iterations, and a client may close its connection without reading.
-    pub(super) finishes_input: bool,
     /// True if the connection has failed, or was killed.
     pub(super) is_broken: bool,
     /// The time since which the connection has accepted nothing of the reply.
@@ -104,6 +101,8 @@ pub(super) struct Session {
     pub(super) silence: Silence,
     /// True if the client has written since the last time that all data was stored.
     pub(super) has_written: bool,
+    /// True if the client has left while its requests waited. An item that a blocking pop took now would be lost.
+    pub(super) is_abandoned: bool,
     /// True if the connection ends after the reply.
     pub(super) is_over: bool,
 }

@@ -195,6 +195,13 @@ fn try_run(call: &mut Call<'_>) -> Outcome {
         call.reply.simple("QUEUED");
         return Ok(());
     }
+    if call.session.is_abandoned
+        && !call.session.is_in_transaction
+        && (command.has(Flags::AWAITS_LIST) || command.has(Flags::AWAITS_SORTED))
+    {
+        call.reply.no_list();
+        return Ok(());
+    }
     if command.has_one_target(call.args) && !call.db.is_strong() {
         write_key(call, command)
     } else {
