@@ -416,8 +416,9 @@ impl Keyspace {
             let before = deadline_of(view(entry));
             let was_stream = view(entry).stream().is_some();
             let is_expired = before.is_some_and(|deadline| deadline <= now);
-            let is_new = kind == Write::Whole || is_hidden || is_expired || view(entry).kind().is_none();
-            if may_defer && is_new && view(entry).len() > MAX_REMOVED_MEMBERS {
+            let is_invisible = is_hidden || is_expired || view(entry).kind().is_none();
+            let is_new = kind == Write::Whole || is_invisible;
+            if may_defer && is_invisible && view(entry).len() > MAX_REMOVED_MEMBERS {
                 return Err(Unwritten::Deferred(write));
             }
             // Readers do not see what is left of the old value, so this write must not bring it

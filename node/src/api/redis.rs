@@ -424,8 +424,7 @@ impl Connections {
                 || client.reply.is_too_long
                 || client.reply.bytes.len() > MAX_BACKLOG_BYTES && is_stalled && gets_messages();
             // An ending connection stays open until its last answer is sent.
-            let must_stay = client.session.is_replacing() && db.keys.disk_error().is_none();
-            if (client.session.is_over && !is_stalled || is_lost) && !must_stay {
+            if client.session.is_over && !is_stalled || is_lost {
                 client.stream.close();
                 _ = registry.deregister(&mut client.stream.socket);
                 client.session.forget(db);
@@ -451,11 +450,6 @@ fn is_reset(error: &io::Error) -> bool {
 }
 
 impl Session {
-    /// Returns true if the old value of a key is being removed for a write that is still to be executed.
-    fn is_replacing(&self) -> bool {
-        matches!(&self.step, Some(Step::Request(pending)) if pending.request.is_replacing())
-    }
-
     /// Returns true during a blocking command, such as `BLPOP` or `WAIT`.
     fn is_blocked(&self) -> bool {
         self.blocked.is_some() || matches!(self.step, Some(Step::Wait))

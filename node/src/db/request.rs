@@ -83,7 +83,6 @@ pub(crate) struct Request {
     /// True for the later parts of a request for many shards, which must not be refused halfway.
     pub(crate) is_admitted: bool,
     next: Stage,
-    is_deferred: bool,
     /// Keeps the shards in memory while the request waits.
     pin: ShardPin,
 }
@@ -110,12 +109,6 @@ impl Request {
         shards.sort_unstable();
         shards.dedup();
         Request { shards, level, timeout, ..Request::default() }
-    }
-
-    /// Returns true if the request was [deferred](Db::defer), and has not run again. Dropping it would leave its
-    /// key with neither the old value nor the new one.
-    pub(crate) fn is_replacing(&self) -> bool {
-        self.is_deferred && self.next == Stage::Run
     }
 
     fn needs_quorum(&self) -> bool {
@@ -219,11 +212,10 @@ impl Db {
         self.waits.removing.push_back((keys, ticket));
     }
 
-    /// Starts to remove the value of a key whose write was deferred. The write is woken before all requests
-    /// that wait for the key from now on, and has had its read quorum.
-    pub(crate) fn defer(&mut self, ticket: Ticket, request: &mut Request, key: &[u8], sources: &[&[u8]]) {
-        (request.next, request.is_deferred, request.pin) = (Stage::Run, true, self.pin(&request.shards));
-        self.keys.hide_replaced(key, sources);
+    /// Starts to remove the expired value of a key whose write was deferred. The write has had its read quorum.
+    pub(crate) fn defer(&mut self, ticket: Ticket, request: &mut Request, key: &[u8]) {
+        (request.next, request.pin) = (Stage::Run, self.pin(&request.shards));
+        self.keys.hide_expired(key);
         self.waits.unready.push(ticket);
     }
 

@@ -10,7 +10,7 @@ use super::accesses::Accesses;
 use super::database::selectable;
 use super::entry::{Blob, Entry, NEVER, View, clear, expire};
 use super::expiry::{Slot, TOMBSTONE};
-use super::lazy_free::{MAX_REMOVED_MEMBERS, Removal};
+use super::lazy_free::MAX_REMOVED_MEMBERS;
 use crate::config::Policy;
 
 /// The number of keys that are compared for each one that is evicted, and at least.
@@ -87,7 +87,7 @@ impl Keyspace {
             // not take the remaining members for the value.
             self.writer_of(shard).edit_at(now, |keys| expire(&mut keys.entry(key.into()), now));
             self.index(shard, key);
-            self.hidden.insert(key.into(), Removal::default());
+            self.hidden.entry(key.into()).or_default();
             None
         } else {
             self.writer_of(shard).edit_at(now, |keys| clear(&mut keys.entry(key.into())));

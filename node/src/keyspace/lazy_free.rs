@@ -9,8 +9,11 @@
 //! transaction with the other writes of its request. The members are removed afterwards, and all requests for the
 //! key wait for that.
 //!
-//! New members would mix with the old ones. So any other write that replaces a large value, or one that has expired,
-//! is *deferred*: it changes nothing, the value is removed in parts, and the request runs again.
+//! New members would mix with the old ones. So a new collection waits as the *successor* of the removal, and is
+//! written with its last part. Its request has been executed by then, so nothing can refuse it any more.
+//!
+//! A write that finds a large value that has expired is *deferred*: it changes nothing, the value is removed in
+//! parts, and the request runs again.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -39,15 +42,15 @@ pub(super) struct Removal {
     pub(super) seen: Option<Version>,
     /// The number of members that were passed over because of such writes.
     spared: usize,
-    /// True if a deferred write follows. Readers wait for it, since the key is never absent.
-    is_replaced: bool,
-    /// The keys that the deferred write reads. Writes to them wait, since it must not fail afterwards.
-    sources: Vec<Blob>,
+    /// The write of the new value. Readers wait for it, since the key is never absent.
+    successor: Option<Successor>,
 }
+
+type Successor = Box<dyn FnOnce(&mut Keyspace, &[u8]) + Send>;
 
 impl Removal {
     fn delays_reads(&self) -> bool {
-        self.seen.is_some() || self.is_replaced
+        self.seen.is_some() || self.successor.is_some()
     }
 }
 
@@ -110,7 +113,6 @@ impl Keyspace {
         let is_large = || self.view(key).is_some_and(|view| view.len() > MAX_REMOVED_MEMBERS);
         self.hidden.get(key).is_some_and(|removal| is_write || removal.delays_reads())
             || self.overwritten.contains(key)
-            || is_write && self.hidden.values().any(|removal| removal.sources.iter().any(|it| **it == *key))
             || is_write && !self.flushes.is_empty() && is_large() && self.is_flushed(key)
     }
 
@@ -141,9 +143,12 @@ impl Keyspace {
         }
     }
 
-    /// Completes the removal of a hidden key, if another node has written to it.
+    /// Completes the removal of a hidden key, if it has a successor or another node has written to it.
     pub(super) fn reveal(&mut self, key: &[u8]) {
-        if let Some(seen) = self.hidden.get_mut(key).and_then(|removal| removal.seen.take()) {
+        if let Some(successor) = self.hidden.get_mut(key).and_then(|removal| removal.successor.take()) {
+            self.erase(key);
+            successor(self, key);
+        } else if let Some(seen) = self.hidden.get_mut(key).and_then(|removal| removal.seen.take()) {
             self.hidden.remove(key);
             self.remove_seen(key, &seen);
             if self.has(key) {
@@ -311,7 +316,7 @@ impl Keyspace {
         is_large
     }
 
-    /// Lets the next request defer its write. It must write to a single key. Returns the number of pending
+    /// Lets the next request defer its write, or leave it to a removal. It must write to a single key. Returns the number of pending
     /// notifications, which are those of earlier writes.
     pub(crate) fn allow_deferral(&mut self) -> usize {
         self.deferral = Deferral::Allowed;
@@ -328,18 +333,17 @@ impl Keyspace {
         is_deferred
     }
 
-    /// Defers the write that is about to replace a visible key, if that is allowed and the key is large.
-    pub(super) fn defer_if_large(&mut self, key: &[u8]) -> bool {
-        let is_due = matches!(self.deferral, Deferral::Allowed)
+    /// Runs a write that replaces a key: at once, or after a large value is removed in parts.
+    pub(super) fn store(&mut self, key: &[u8], write: impl FnOnce(&mut Self, &[u8]) + Send + 'static) {
+        let is_large = matches!(self.deferral, Deferral::Allowed)
             && self.members_of(key) > MAX_REMOVED_MEMBERS
             && self.has(key);
-        if is_due {
-            self.deferral = Deferral::Deferred;
-        }
-        is_due
+        let Some(unfinished) = self.unfinished.as_mut().filter(|_| is_large) else { return write(self, key) };
+        unfinished.push(key.into());
+        self.hidden.insert(key.into(), Removal { successor: Some(Box::new(write)), ..Removal::default() });
     }
 
-    /// Removes the key of an empty result: in parts, if a result with members could be deferred.
+    /// Removes the key of an empty result: in parts, if a result with members could wait for that.
     pub(super) fn store_nothing(&mut self, key: &[u8]) {
         if matches!(self.deferral, Deferral::Allowed) {
             self.delete_lazily(key)
@@ -365,14 +369,10 @@ impl Keyspace {
         }
     }
 
-    /// Hides the value of a key whose write was deferred.
-    pub(crate) fn hide_replaced(&mut self, key: &[u8], sources: &[&[u8]]) {
-        let is_replaced = self.has(key);
-        if !is_replaced {
-            self.notify_expired(key);
-        }
-        let sources = sources.iter().map(|source| (*source).into()).collect();
-        self.hidden.insert(key.into(), Removal { is_replaced, sources, ..Removal::default() });
+    /// Hides the expired value of a key whose write was deferred.
+    pub(crate) fn hide_expired(&mut self, key: &[u8]) {
+        self.notify_expired(key);
+        self.hidden.insert(key.into(), Removal::default());
     }
 
     /// Removes some members of a hidden or overwritten key. Returns true if its removal is complete.
@@ -387,10 +387,9 @@ impl Keyspace {
         let Some(Removal { seen, spared, .. }) = self.hidden.get(key) else { return true };
         let (seen, spared, len) = (seen.clone(), *spared, self.members_of(key));
         if len <= spared + MAX_REMOVED_MEMBERS {
-            if seen.is_some() {
-                self.reveal(key)
-            } else {
-                self.erase(key)
+            self.reveal(key);
+            if self.hidden.contains_key(key) {
+                self.erase(key);
             }
             return true;
         }
@@ -708,10 +707,11 @@ mod tests {
     fn a_deferred_write_drops_only_its_own_notifications() {
         let mut keys = keyspace();
         (0..=MAX_REMOVED_MEMBERS).for_each(|n| _ = keys.add_members(KEY, &[&n.to_be_bytes()]).unwrap());
+        keys.expire(KEY, 1);
         keys.set_notified_classes(b"sl".into());
         keys.add_members(b"earlier", &[b"a"]).unwrap();
         let notifications = keys.allow_deferral();
-        keys.store_list(KEY, &[b"a".into()], "sortstore");
+        keys.push(KEY, End::Left, &[b"a"]).unwrap();
         assert!(keys.end_deferral(notifications));
         assert_eq!(keys.take_notifications(), [("sadd", b"earlier"[..].into())]);
     }

@@ -181,7 +181,7 @@ impl Keyspace {
         }
     }
 
-    /// Ends the merge and the removal of a key, for a script that has not waited for it.
+    /// Ends the merge and the removal of a key, for a script or a blocked client that has not waited for it.
     pub(crate) fn make_readable(&mut self, key: &[u8]) {
         self.finish_merging(key);
         if self.must_await_removal(Some(key), false) {

@@ -112,6 +112,10 @@ impl Keyspace {
 
     /// Replaces a key by a whole value.
     pub(crate) fn restore(&mut self, key: &[u8], value: Value, expires_at: u64) {
+        self.store(key, move |keys, key| keys.put_value(key, value, expires_at));
+    }
+
+    fn put_value(&mut self, key: &[u8], value: Value, expires_at: u64) {
         self.replace(key, |entry| {
             if let Value::Text(text) = value {
                 return set(entry, StringValue::new(text, expires_at));

@@ -131,14 +131,17 @@ struct EventLoop {
 impl EventLoop {
     fn run(mut self) -> Result<(), ServeError> {
         let mut events = Events::with_capacity(1_024);
-        while !self.is_over {
+        // A stop in the middle of a removal would leave a part of its value.
+        while !self.is_over || self.db.keys.is_removing() && self.db.keys.disk_error().is_none() {
             match self.poll.poll(&mut events, self.timeout()) {
                 // A signal may interrupt the wait. Then this iteration finds nothing to do.
                 Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error.into()),
                 _ => {}
             }
             self.db.set_time(self.uptime(), clock());
-            self.handle_events(&events);
+            if !self.is_over {
+                self.handle_events(&events);
+            }
             if Instant::now() >= self.tick_at {
                 self.tick();
             }

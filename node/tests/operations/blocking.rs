@@ -1,4 +1,4 @@
-//! Clients that wait for members get the answers that redis-server 7.0 gives them.
+//! Clients that wait, leave or are killed get the answers and the effects that redis-server 7.0 gives them.
 
 use std::io::Write;
 
@@ -129,15 +129,23 @@ fn client_reply_suppresses_no_notification() {
 }
 
 #[test]
-fn a_move_that_is_woken_does_not_push_beneath_a_string() {
+fn a_move_that_is_woken_does_not_push_into_a_key_that_is_being_replaced() {
     let (data, [port, redis]) = (Data::new("blocking-beneath"), free_ports());
     let ((_node, mut other), mut client) = (with_redis(&data, port, redis, &[]), Redis::connect(redis));
-    other.ask(&large("RPUSH done"));
-    client.send("BLMOVE jobs done LEFT LEFT 0");
-    await_blocked(&mut other);
-    ["MULTI", "SET done text", "RPUSH jobs sweep", "EXEC"].iter().for_each(|command| _ = other.ask(command));
-    assert!(client.answer().starts_with("-WRONGTYPE"));
-    assert_eq!(other.ask("LPOP jobs"), "sweep");
+    let mut writer = Redis::connect(redis);
+    writer.ask("SADD small tea");
+    for (command, name) in [("SET done text", "cmd=set "), ("SUNIONSTORE done small", "cmd=sunionstore")] {
+        other.ask("DEL done");
+        other.ask(&large("RPUSH done"));
+        client.send("BLMOVE jobs done LEFT LEFT 0");
+        await_blocked(&mut other);
+        writer.send(command);
+        while !other.ask("CLIENT LIST").contains(name) {}
+        other.ask("RPUSH jobs sweep");
+        assert!(client.answer().starts_with("-WRONGTYPE"), "{command}");
+        assert_eq!(other.ask("LPOP jobs"), "sweep");
+        writer.answer();
+    }
 }
 
 #[test]
@@ -151,7 +159,7 @@ fn a_client_that_closes_without_reading_has_its_writes_executed_but_takes_no_ite
     client.send("PING");
     client.0.get_ref().peek(&mut [0]).unwrap();
     node.signal("-STOP");
-    pipeline(&mut client, &["INCR n", "DEL large", "INCR n", "BLPOP jobs 0", "INCR n"]);
+    pipeline(&mut client, &["INCR n", "DEL large", "INCR n", "INCR n", "BLPOP jobs 0", "INCR n"]);
     drop(client);
     node.signal("-CONT");
     while other.ask("CLIENT LIST").lines().count() > 1 {}
@@ -168,4 +176,18 @@ fn a_client_that_is_killed_finishes_replacing_a_large_key() {
     client.send("SUNIONSTORE large small");
     while !other.ask("CLIENT LIST").contains("cmd=sunionstore") {}
     assert_eq!([other.ask("CLIENT KILL TYPE normal"), other.ask("SMEMBERS large")], [":1", "[tea]"]);
+}
+
+#[test]
+fn a_node_that_is_stopped_finishes_replacing_a_large_key() {
+    let (data, [port, redis]) = (Data::new("blocking-stopped"), free_ports());
+    let ((mut node, mut other), mut client) = (with_redis(&data, port, redis, &[]), Redis::connect(redis));
+    other.ask(&large("SADD large"));
+    other.ask("SADD small tea");
+    client.send("SUNIONSTORE large small");
+    while !other.ask("CLIENT LIST").contains("cmd=sunionstore") {}
+    other.send("SHUTDOWN");
+    assert_eq!(client.answer(), ":1");
+    assert!(node.process.wait().unwrap().success());
+    assert_eq!(with_redis(&data, port, redis, &[]).1.ask("SMEMBERS large"), "[tea]");
 }

@@ -106,10 +106,8 @@ impl Clients {
         {
             session.tried = Some((rank, deadline));
             let (args, before) = (borrowed(&args), reply.bytes.len());
-            // The members beneath a new string must not be taken for a list.
-            for key in command.all_keys_of(&args).into_iter().flatten() {
-                db.keys.finish_own_overwriting(Some(key));
-            }
+            // Another key of the request may be in the middle of a replacement.
+            command.all_keys_of(&args).into_iter().flatten().for_each(|key| db.keys.make_readable(key));
             if let Err(error) = (Call { db, clients: self, session, reply, args: &args }).execute(command) {
                 reply.bytes.truncate(before);
                 // The key may still have another type than the command expects. Then the client

@@ -199,17 +199,18 @@ fn try_run(call: &mut Call<'_>) -> Outcome {
         && !call.session.is_in_transaction
         && (command.has(Flags::AWAITS_LIST) || command.has(Flags::AWAITS_SORTED))
     {
-        call.reply.no_list();
+        // The later requests may rely on the item.
+        call.session.is_over = true;
         return Ok(());
     }
-    if command.has_one_target(call.args) && !call.db.is_strong() {
+    if command.has_one_target() && !call.db.is_strong() {
         write_key(call, command)
     } else {
         execute(call, command)
     }
 }
 
-/// Runs a write to one key. If it replaces a large value, it waits until that is removed in parts.
+/// Runs a write to one key. If it finds a large value that has expired, it waits until that is removed in parts.
 fn write_key(call: &mut Call<'_>, command: &Command) -> Outcome {
     let before = call.reply.bytes.len();
     let notifications = call.db.keys.allow_deferral();
@@ -222,9 +223,8 @@ fn write_key(call: &mut Call<'_>, command: &Command) -> Outcome {
     if call.session.multi_shard.is_some() {
         return execute(call, command);
     }
-    let keys = command.keys_of(call.args);
     let mut request = call.session.request(command.shards_of(call.db.keys.sharding(), call.args));
-    call.db.defer(call.session.ticket(), &mut request, keys[0], &keys[1..]);
+    call.db.defer(call.session.ticket(), &mut request, command.keys_of(call.args)[0]);
     let pending = Pending { request, args: owned(call.args), answer: Vec::new() };
     call.session.step = Some(Step::Request(Box::new(pending)));
     Ok(())

@@ -47,10 +47,11 @@ impl Keyspace {
     /// Replaces a value of any type by a set. There are no empty sets, so the key may be deleted.
     pub(crate) fn store_set(&mut self, key: &[u8], members: Vec<Blob>, event: &'static str) {
         if members.is_empty() {
-            self.store_nothing(key);
-        } else if !self.defer_if_large(key) {
-            self.replace(key, |entry| entry.more.edit(|more| more.set.extend(members)));
-            self.notify(b's', event, key);
+            return self.store_nothing(key);
         }
+        self.store(key, move |keys, key| {
+            keys.replace(key, |entry| entry.more.edit(|more| more.set.extend(members)));
+            keys.notify(b's', event, key);
+        });
     }
 }

@@ -164,13 +164,13 @@ impl Keyspace {
         if rows.is_empty() {
             return self.store_nothing(key);
         }
-        if self.defer_if_large(key) {
-            return;
-        }
-        self.remove(key);
-        let pairs: Vec<(f64, &[u8])> = rows.iter().map(|(score, member)| (score.get(), &**member)).collect();
-        self.write_scores(key, &pairs, Condition::default());
-        self.notify(b'z', event, key);
+        let rows = rows.to_vec();
+        self.store(key, move |keys, key| {
+            keys.remove(key);
+            let pairs: Vec<_> = rows.iter().map(|(score, member)| (score.get(), &**member)).collect();
+            keys.write_scores(key, &pairs, Condition::default());
+            keys.notify(b'z', event, key);
+        });
     }
 
     fn update_sorted<R>(&mut self, key: &[u8], write: impl FnOnce(&mut Edit<'_, Sorted>) -> R) -> R {

@@ -349,9 +349,7 @@ fn kill(call: &mut Call<'_>, options: &[&[u8]]) -> Outcome {
     for other in call.clients.iter_mut().filter(|other| !other.is_broken && filter.matches(&other.session)) {
         // It may never read the rest of its reply.
         (other.session.is_over, other.session.is_abandoned, other.is_broken) = (true, true, true);
-        if !other.session.is_replacing() {
-            other.session.forget(call.db);
-        }
+        other.session.forget(call.db);
         killed.push(other.session.slot);
     }
     let mut count = killed.len();

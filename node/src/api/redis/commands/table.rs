@@ -274,13 +274,11 @@ impl Command {
         self.shards.is_none().then(|| self.keys_of(args))
     }
 
-    /// Returns true if a request writes only to its first key, and does not name that among its sources.
-    pub(super) fn has_one_target(&self, args: Args<'_>) -> bool {
-        let is_apart = || self.keys_of(args).split_first().is_some_and(|(first, rest)| !rest.contains(first));
+    /// Returns true if the command writes only to its first key.
+    pub(super) fn has_one_target(&self) -> bool {
         self.is_write()
             && self.shards.is_none()
-            && (self.keys == ONE && self.more_keys.is_none()
-                || matches!(self.resets, Resets::First) && is_apart())
+            && (self.keys == ONE && self.more_keys.is_none() || matches!(self.resets, Resets::First))
     }
 
     pub(crate) fn is_write(&self) -> bool {
