@@ -10,7 +10,8 @@
 //! key wait for that.
 //!
 //! New members would mix with the old ones. So a new collection waits as the *successor* of the removal, and is
-//! written with its last part. Its request has been executed by then, so nothing can refuse it any more.
+//! written with its last part. Its request has been executed by then, so nothing can refuse it any more. It also
+//! replaces what other nodes have written meanwhile.
 //!
 //! A write that finds a large value that has expired is *deferred*: it changes nothing, the value is removed in
 //! parts, and the request runs again.

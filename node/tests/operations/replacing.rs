@@ -88,7 +88,7 @@ fn a_stored_result_replaces_a_large_value_in_parts() {
     }
     assert_eq!(paused, [""; 0]);
 
-    // The result is taken from the sources before the target is removed.
+    // A source is not removed, and may change while the target is.
     fill(&mut client, "SADD", "#");
     assert_eq!(client.ask("SADD s 7; SINTERSTORE k k s; SMEMBERS k"), "7");
     fill(&mut client, "SADD", "#");

@@ -203,7 +203,7 @@ fn try_run(call: &mut Call<'_>) -> Outcome {
         call.session.is_over = true;
         return Ok(());
     }
-    if command.has_one_target() && !call.db.is_strong() {
+    if command.has_one_target(call.args) && !call.db.is_strong() {
         write_key(call, command)
     } else {
         execute(call, command)

@@ -274,11 +274,14 @@ impl Command {
         self.shards.is_none().then(|| self.keys_of(args))
     }
 
-    /// Returns true if the command writes only to its first key.
-    pub(super) fn has_one_target(&self) -> bool {
+    /// Returns true if a request writes only to its first key, and does not name that among its sources.
+    /// A result that waits for a removal replaces what other nodes write meanwhile, so it must not depend on that.
+    pub(super) fn has_one_target(&self, args: Args<'_>) -> bool {
+        let is_apart = || self.keys_of(args).split_first().is_some_and(|(first, rest)| !rest.contains(first));
         self.is_write()
             && self.shards.is_none()
-            && (self.keys == ONE && self.more_keys.is_none() || matches!(self.resets, Resets::First))
+            && (self.keys == ONE && self.more_keys.is_none()
+                || matches!(self.resets, Resets::First) && is_apart())
     }
 
     pub(crate) fn is_write(&self) -> bool {
