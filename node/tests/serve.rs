@@ -494,7 +494,8 @@ fn nodes_with_a_secret_connect_only_with_nodes_that_know_it() {
     assert_eq!(first.ask("SET name Ada"), "+OK");
     assert_eq!(first.ask("WAIT 1 20000"), ":1");
     assert_eq!(second.ask("GET name"), "Ada");
-    assert_eq!(first.ask("WAIT 2 300"), ":1");
+    // On a busy machine, even the second node may not answer in time.
+    assert!([":0", ":1"].contains(&&*first.ask("WAIT 2 300")));
     assert_eq!(third.ask("GET name"), "(nil)");
 }
 
