@@ -17,9 +17,9 @@ use crate::load::Shared;
 use crate::promises::{Access, Action, Answer, Entry, Key, NEVER, Pattern, Request, Session};
 use crate::sandbox::{from_unix, now};
 
-/// The requests per second that a run must average, pauses and faults included. The reads that
+/// The requests per second that a run of a campaign must average, pauses and faults included. The reads that
 /// surround a request for the checker do not count.
-pub(crate) const MIN_RATE: u128 = 1_000;
+const MIN_RATE: u128 = 1_000;
 /// The requests per second that the clients aim at. They catch up after a fault.
 const RATE: u128 = 1_100;
 const PIPELINE: usize = 48;

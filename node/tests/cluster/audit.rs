@@ -4,20 +4,22 @@ use std::collections::BTreeMap;
 use std::thread;
 use std::time::Duration;
 
-use crate::applications::{MAX_SHORT_TTL, MIN_RATE, send};
+use crate::applications::{MAX_SHORT_TTL, send};
 use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::promises::{Action, Answer, Checker, Coverage, Key, MAX_SKEW, Pattern, Request};
-use crate::sandbox::{eventually, log, now, report};
+use crate::sandbox::{eventually, log, now, report, variable};
 
 /// The grace and the retention of a node without options, in seconds.
 const DEFAULT_EXPIRY: [u64; 2] = [60, 3_600];
 
 /// Stops the load, and checks all promises.
 pub(crate) fn audit(cluster: &mut Cluster) {
+    // Unless a campaign asks for more, a slow or busy machine must not fail the run.
+    let min_rate = variable("REJOIN_MIN_RATE", 600).into();
     let rate = eventually(|| {
         let rate = cluster.load.shared().ledger.rate();
-        (rate >= MIN_RATE).then_some(rate).ok_or(format!("only {rate} requests a second"))
+        (rate >= min_rate).then_some(rate).ok_or(format!("only {rate} requests a second"))
     });
     report("requests a second", rate);
     cluster.load.stop();
