@@ -317,8 +317,8 @@ impl Keyspace {
         is_large
     }
 
-    /// Lets the next request defer its write, or leave it to a removal. It must write to a single key. Returns the number of pending
-    /// notifications, which are those of earlier writes.
+    /// Lets the next request defer its write, or leave it to a removal. It must write to a single key.
+    /// Returns the number of pending notifications, which are those of earlier writes.
     pub(crate) fn allow_deferral(&mut self) -> usize {
         self.deferral = Deferral::Allowed;
         self.events.pending.len()
