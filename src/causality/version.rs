@@ -168,6 +168,17 @@ impl Version {
 
     /// Removes the events of a run, of which the set may have some.
     fn remove_run(&mut self, cut: &Run) {
+        // A log removes the beginning of its only run for each delta, which needs no allocation.
+        if let Runs::One(only) = &mut self.runs
+            && cut.meets(only)
+            && cut.first <= only.first
+        {
+            only.first = cut.last + 1;
+            if only.first > only.last {
+                self.runs = Runs::None;
+            }
+            return;
+        }
         self.runs.change(cut.start(), cut.end(), |runs, met| {
             // The events at both ends of the cut stay, as up to two runs.
             let before = runs[met.clone()].first().filter(|met| met.first < cut.first);
@@ -183,7 +194,7 @@ impl Version {
     #[inline]
     pub fn covers(&self, other: &Version) -> bool {
         match (&self.runs, &other.runs) {
-            (Runs::One(mine), Runs::One(run)) => mine.covers(run),
+            (runs, Runs::One(run)) => runs.at(run.start()).is_some_and(|mine| mine.covers(run)),
             // Versions of the same replicas have their runs side by side, and need no search.
             _ => self.runs.are_alike(&other.runs, Run::covers) || self.lacking(other, 1).is_empty(),
         }
@@ -263,6 +274,10 @@ impl Version {
     pub fn subtract(&mut self, other: &Version) {
         // Removing a run copies the block around it if a clone shares that block.
         if !self.intersects(other) {
+            return;
+        }
+        if matches!(self.runs, Runs::One(_)) && other.covers(self) {
+            self.runs = Runs::None;
             return;
         }
         if self.are_few(other.interval_count()) {
