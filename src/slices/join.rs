@@ -204,12 +204,46 @@ impl<S: Columns> Merge<S> {
     }
 }
 
+impl<K: Element + Ord, S> Part<DotMap<K, S>> {
+    fn bounds(&self) -> [Option<K>; 2] {
+        Range { from: &self.from, to: &self.to }.bounds()
+    }
+
+    fn is_before(&self, key: &K) -> bool {
+        matches!(self.bounds(), [_, Some(last)] if last < *key)
+    }
+
+    fn is_after(&self, key: &K) -> bool {
+        matches!(self.bounds(), [Some(first), _] if first > *key)
+    }
+}
+
+impl<K: Element + Ord, S> Staged<DotMap<K, S>> {
+    /// Returns true if it is certain that the sender has none of some facts of a key; `None` until its slice is here.
+    pub(crate) fn lacks(&self, key: &K, dots: &Version) -> Option<bool> {
+        let theirs = self.theirs.as_ref()?;
+        if !dots.intersects(theirs.version()) && !dots.intersects(theirs.ahead()) {
+            return Some(true);
+        }
+        if !self.is_complete && !self.parts.last()?.is_after(key) {
+            return None;
+        }
+        // Other facts would be in the slice, which is not decoded for this.
+        let Omitted { common, settled } = Omitted::new(&self.base, theirs);
+        let would_be_omitted = common.covers(dots) && !dots.intersects(&settled);
+        let later = &self.parts[self.parts.partition_point(|part| part.is_before(key))..];
+        let mut parts = later.iter().take_while(|part| !part.is_after(key));
+        Some(
+            would_be_omitted
+                && parts.all(|part| part.omitted.as_ref().is_some_and(|live| !live.intersects(dots))),
+        )
+    }
+}
+
 impl<K: Element + Ord, S> Merge<DotMap<K, S>> {
     /// Returns the first part that may have facts of a key.
     pub(crate) fn part_of(&self, key: &K) -> Option<usize> {
-        let bounds = |part: &Part<_>| Range { from: &part.from, to: &part.to }.bounds::<K>();
-        let at = self.parts.partition_point(|part| matches!(bounds(part), [_, Some(last)] if last < *key));
-        let [first, _] = bounds(self.parts.get(at)?);
-        first.is_none_or(|first| first <= *key).then_some(at)
+        let at = self.parts.partition_point(|part| part.is_before(key));
+        (!self.parts.get(at)?.is_after(key)).then_some(at)
     }
 }

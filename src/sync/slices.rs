@@ -240,6 +240,15 @@ where
         incoming.chain(outgoing).filter(|transfer| transfer.bytes > 0)
     }
 
+    /// Returns true if the sender of the incoming transfer has none of this replica's facts of a key: it has
+    /// removed them, or never had them. Then a removal of the key changes nothing there, so a cache can make
+    /// room for the slices. Returns `None` without a transfer, and until the slice of the key has arrived. Costs as
+    /// much as cloning the value.
+    pub fn sender_lacks(&self, key: &K) -> Option<bool> {
+        let (_, staged) = self.slices().filter(|slices| slices.is_staging())?.staged.as_ref()?;
+        staged.lacks(key, &self.token(|keys| keys.get(key)))
+    }
+
     /// Begins a snapshot of the present state, in `O(replicas)`. Returns `None` if the replica does not
     /// [use slices](Self::use_slices), or must do its [work](Self::work) first.
     ///
