@@ -158,6 +158,10 @@ impl Keyspace {
                 }
                 self.follow_merge(was_merging);
             }
+            // A step of a merge takes as long as several others.
+            if was_merging {
+                return;
+            }
         }
     }
 

@@ -423,10 +423,34 @@ fn a_snapshot_takes_short_steps_after_a_huge_record_and_large_values_are_transfe
     while world.nodes[0].folder.is_saving() {
         steps += usize::from(world.store(0));
     }
-    assert!((4..8).contains(&steps), "{steps}");
+    assert!((8..16).contains(&steps), "{steps}");
     while world.nodes[1].replica.state() != world.nodes[0].replica.state() {
         world.turn();
     }
+}
+
+#[test]
+fn a_receiver_learns_which_of_its_keys_the_sender_lacks() {
+    let mut world = World::with_keys(1_000);
+    while world.nodes[1].replica.state() != world.nodes[0].replica.state() {
+        world.turn();
+    }
+    world.cut(0, 1);
+    world.nodes[0].replica.edit_at(2, |keys| {
+        for key in (0..1_000).step_by(4) {
+            keys.remove(&key);
+            keys.entry(key + 1).text.set("replaced".into());
+            keys.entry(key + 2).visits.add(1);
+        }
+    });
+    world.nodes[1].replica.edit_at(2, |keys| keys.entry(1_000).visits.add(1));
+    let mut found = alloc::collections::BTreeSet::new();
+    while !world.nodes[1].replica.is_merging() {
+        found.extend((0..=1_000).filter(|key| world.nodes[1].replica.sender_lacks(key) == Some(true)));
+        world.turn();
+    }
+    assert!(found.iter().all(|key| key % 4 < 2), "{found:?}");
+    assert!(found.len() > 300 && found.contains(&1_000), "{found:?}");
 }
 
 #[test]
