@@ -305,6 +305,11 @@ impl Policy {
     pub(crate) fn name(self) -> String {
         self.to_possible_value().map(|value| value.get_name().into()).unwrap_or_default()
     }
+
+    /// Returns true if only keys with an expiry are evicted.
+    pub(crate) fn is_volatile(self) -> bool {
+        matches!(self, Self::VolatileLru | Self::VolatileLfu | Self::VolatileRandom | Self::VolatileTtl)
+    }
 }
 
 /// The number of nodes that take part in a request.

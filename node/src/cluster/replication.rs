@@ -38,6 +38,8 @@ const MAX_QUESTIONS: usize = 10_000;
 const MAX_HELD_FRAMES: usize = 1_024;
 /// The time between two lines in the log about a transfer, in milliseconds.
 const PROGRESS_INTERVAL: u64 = 5_000;
+/// The time for which a transfer can resume after a cut, in milliseconds.
+const RESUME_TIMEOUT: u64 = 30_000;
 
 /// The queues of outgoing frames, by the numbers of their connections.
 pub(crate) trait Outbox {
@@ -86,6 +88,8 @@ pub(super) struct Links {
     ping_at: u64,
     /// The version that was last reported early, and the monotonic time of the next such report.
     reported: (Version, u64),
+    /// The members without a connection, each with the version of this node and the monotonic time when that began.
+    absent: BTreeMap<NodeId, (Version, u64)>,
     /// The peers and directions of the running transfers, each with the time of its next line in the log.
     transfers: BTreeMap<(String, bool), u64>,
 }
@@ -384,9 +388,10 @@ impl Cluster {
         }
     }
 
-    /// Drops the writes from the log that all members have, and lets the members do the same.
+    /// Drops the writes from the log that all members have, and lets the members do the same. A member that has
+    /// missed more than the log holds needs a transfer anyway, so nothing is kept for it.
     fn shorten_logs(&mut self, keys: &mut Keyspace) {
-        let (Links { all, reported: (reported, report_at), .. }, replica) =
+        let (Links { all, reported: (reported, report_at), absent, .. }, replica) =
             (&mut self.links, keys.replica(0));
         let is_alone = all.is_empty() && self.members.is_empty();
         // A report that is delayed until the fsync would arrive late, and the peer would send events twice.
@@ -398,7 +403,14 @@ impl Cluster {
             reported.clone_from(replica.version());
             all.values_mut().for_each(|open| open.links[0].report_version());
         }
-        if self.members.keys().all(|id| all.values().any(|open| open.peer.id == *id)) {
+        let is_connected = |id: &NodeId| all.values().any(|open| open.peer.id == *id);
+        absent.retain(|id, _| self.members.contains_key(id) && !is_connected(id));
+        let mut needs_log = false;
+        for id in self.members.keys().filter(|id| !is_connected(id)) {
+            let (version, at) = absent.entry(*id).or_insert_with(|| (reported.clone(), self.uptime));
+            needs_log |= self.uptime < *at + RESUME_TIMEOUT || replica.reaches(version);
+        }
+        if !needs_log {
             let known = all.values().map(|open| open.links[0].peer_version());
             keys.forget(&known.fold(reported.clone(), |all, version| all.intersection(version)));
         }

@@ -16,8 +16,8 @@ use super::heap::HeapBudget;
 use crate::config::Policy;
 use crate::error::Error;
 use crate::jetstream::ShardCache;
-use crate::keyspace::entry::View;
 use crate::keyspace::entry::stream::Stream;
+use crate::keyspace::entry::{Blob, View};
 use crate::system::{allocated, disable_huge_pages, resident};
 
 /// The estimated memory for an element of a collection, apart from its bytes.
@@ -150,6 +150,8 @@ pub(crate) struct Memory {
     /// The allocated bytes at the last measurement.
     allocated: u64,
     pub(super) heap: HeapBudget,
+    /// The last key that eviction has visited during the incoming transfer.
+    pub(super) searched: Blob,
 }
 
 impl Memory {

@@ -34,6 +34,12 @@ impl Db {
                 && self.keys.replica(0).transfers().any(|it| it.is_incoming == is_incoming)
         };
         let (is_sending, is_receiving) = (has_transfer(false), has_transfer(true));
+        // The other nodes may have removed an expiry that this one still sees.
+        let has_old_expiries =
+            self.keys.policy().is_volatile() && (is_receiving || self.cluster.is_starting());
+        if !is_receiving {
+            self.memory.searched = Blob::EMPTY;
+        }
         let heap = &mut self.memory.heap;
         heap.is_copying = is_sending || self.keys.is_merging() || self.disk.is_saving();
         heap.peers = self.cluster.peers().len();
@@ -44,11 +50,16 @@ impl Db {
         let written = std::mem::take(&mut heap.written);
         let mut excess =
             allocated().saturating_sub(heap.bytes()).min(if heap.is_copying { written } else { u64::MAX });
-        let mut room = MAX_EVICTED;
+        let (mut room, mut visits) = (MAX_EVICTED, MAX_EVICTED);
         // A removal is freeing memory already.
         while excess > 0 && room > 0 && !self.keys.is_removing() && self.may_write().is_ok() {
             let average = allocated() / self.keys.stored().max(1) as u64;
-            let victims = self.keys.victims(excess.div_ceil(average.max(1)).min(MAX_BATCH_KEYS) as usize);
+            let n = excess.div_ceil(average.max(1)).min(MAX_BATCH_KEYS) as usize;
+            let victims = match (has_old_expiries, is_receiving) {
+                (false, _) => self.keys.victims(n),
+                (true, true) => self.keys.victims_for_transfer(n, &mut self.memory.searched, &mut visits),
+                (true, false) => return,
+            };
             let sizes = victims
                 .into_iter()
                 .map(|(key, entry)| (key.clone(), entry.view().len(), size_from_samples(entry.view(), 5)));

@@ -3,14 +3,17 @@
 //! Invisible entries go first. After them, as in Redis, go the worst of some random keys.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use super::Keyspace;
+use rejoin::codec::Packed;
+
 use super::accesses::Accesses;
 use super::database::selectable;
 use super::entry::{Blob, Entry, NEVER, View, clear, expire};
 use super::expiry::{Slot, TOMBSTONE};
 use super::lazy_free::MAX_REMOVED_MEMBERS;
+use super::{Keyspace, after};
 use crate::config::Policy;
 
 /// The number of keys that are compared for each one that is evicted, and at least.
@@ -53,8 +56,7 @@ impl Keyspace {
         let needs_expiry = match self.policy {
             Policy::Noeviction => return Vec::new(),
             Policy::VolatileTtl => return expiring_until(NEVER),
-            Policy::AllkeysLru | Policy::AllkeysLfu | Policy::AllkeysRandom => false,
-            Policy::VolatileLru | Policy::VolatileLfu | Policy::VolatileRandom => true,
+            policy => policy.is_volatile(),
         };
         let mut found = expiring_until(self.now);
         let samples = if self.accesses.is_some() { MIN_SAMPLES.max(SAMPLES * n) } else { n };
@@ -76,6 +78,31 @@ impl Keyspace {
             .extend(ranked.into_iter().take(wanted.min(n - found.len())).map(|(_, key, entry)| (key, entry)));
         // Keys with an expiry may be too rare to be drawn.
         if found.is_empty() { expiring_until(NEVER) } else { found }
+    }
+
+    /// Returns at most `n` entries with an expiry that the sender of the incoming transfer lacks. The search follows
+    /// the slices from `last` on. Random keys come next, since clients create keys behind it.
+    pub(crate) fn victims_for_transfer(
+        &self,
+        n: usize,
+        last: &mut Blob,
+        visits: &mut usize,
+    ) -> Vec<(&Blob, Cow<'_, Entry>)> {
+        let is_victim = |key: &Blob, entry: &Packed<Entry>| {
+            let is_small = |entry: &Entry| entry.view().len() <= MAX_REMOVED_MEMBERS;
+            let has_expiry = self.indexes[0].deadline(key).is_some();
+            if has_expiry && is_small(&entry.peek()) { self.all[0].sender_lacks(key) } else { Some(false) }
+        };
+        let start = last.clone();
+        let in_order = after(&self.all[0], Some(&start)).map_while(|(key, entry)| {
+            is_victim(key, entry).inspect(|_| last.clone_from(key)).map(|is| (is, key, entry))
+        });
+        let drawn = std::iter::from_fn(|| self.draw(selectable)).take(SAMPLES * n);
+        let drawn = drawn.map(|(key, entry)| (is_victim(key, entry) == Some(true), key, entry));
+        let visited = in_order.chain(drawn).take(*visits).inspect(|_| *visits -= 1);
+        let found: BTreeMap<_, _> =
+            visited.filter(|(is, ..)| *is).take(n).map(|(_, key, entry)| (key, entry.peek())).collect();
+        found.into_iter().collect()
     }
 
     /// Removes an entry with its deadline, whether it is visible or not. A large one is only hidden, and

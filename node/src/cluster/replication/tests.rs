@@ -558,6 +558,51 @@ fn a_cache_slows_its_writers_for_a_peer_that_answers() {
 }
 
 #[test]
+fn nothing_is_logged_for_a_member_that_needs_a_transfer_anyway() {
+    let ([mut a, _], ends) = pair();
+    a.db.cluster.disconnect(ends[0]);
+    let mut is_kept = |writes: u8, seconds| {
+        (0..seconds).for_each(|_| a.pass_second());
+        a.iterate();
+        (0..writes).for_each(|n| a.db.keys.set_string(&[n], StringValue::new(&b"new"[..], NEVER)));
+        let before = a.db.keys.replica(0).version().clone();
+        a.db.keys.set_string(b"last", StringValue::new(&b"new"[..], NEVER));
+        a.pass_second();
+        a.iterate();
+        a.db.keys.replica(0).reaches(&before)
+    };
+    assert_eq!([is_kept(1, 1), is_kept(1, 60), is_kept(40, 1)], [true, true, false]);
+}
+
+#[test]
+fn a_node_that_returns_evicts_no_key_whose_expiry_the_others_have_removed() {
+    let (mut sides, old_ends) = pair();
+    let write = |side: &mut Side, keys: std::ops::Range<u16>| {
+        let text = StringValue::new(&b"page"[..], side.db.keys.now() + 1_000_000);
+        keys.for_each(|n| side.db.keys.set_string(&n.to_be_bytes(), text.clone()));
+    };
+    write(&mut sides[0], 0..400);
+    (0..3).for_each(|_| exchange(&mut sides, &old_ends));
+    (0..2).for_each(|at| sides[at].db.cluster.disconnect(old_ends[at]));
+    for n in (0..400_u16).step_by(2) {
+        sides[0].db.keys.expire(&n.to_be_bytes(), NEVER);
+        sides[0].db.keys.delete(&(n + 1).to_be_bytes());
+    }
+    write(&mut sides[0], 400..600);
+    let (ends, mut last, mut evicted) = (ends(&mut sides), crate::keyspace::entry::Blob::EMPTY, 0);
+    sides[1].db.keys.set_policy(crate::config::Policy::VolatileLru);
+    for _ in 0..300 {
+        turn(&mut sides, &ends);
+        let keys = &mut sides[1].db.keys;
+        let victims = keys.victims_for_transfer(64, &mut last, &mut 1_000);
+        let victims: Vec<_> = victims.into_iter().map(|(key, _)| key.clone()).collect();
+        evicted += victims.iter().map(|key| keys.evict(key)).count();
+    }
+    assert!(evicted > 100, "{evicted}");
+    assert_eq!(sides.map(|side| side.db.keys.len()), [400; 2]);
+}
+
+#[test]
 fn the_writes_of_a_node_that_gets_no_reports_do_not_stop_the_writers_that_relay_them() {
     let ([relay, _], _) = transferring();
     let mut sides = [relay, Side::new("far", &["a"])];
