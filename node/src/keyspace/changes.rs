@@ -9,7 +9,7 @@
 //! for each client.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock};
 
 use super::database::Database;
 use super::entry::Blob;
@@ -33,27 +33,37 @@ pub(crate) struct Changes {
     /// The time of the last request; `None` while nothing is recorded.
     requested_at: Option<u64>,
     /// The keys that have not changed since a [`Watch`] began.
-    watched: HashMap<Blob, Arc<()>>,
+    watched: HashMap<Blob, Watch>,
     /// The same for absent keys. Only a write ends their watches, and not the purge of an expired value.
-    absent: HashMap<Blob, Arc<()>>,
+    absent: HashMap<Blob, Watch>,
 }
 
 /// Notices the next change of one key, at no cost that depends on its value.
-pub(crate) struct Watch(Weak<()>);
+#[derive(Clone, Default)]
+pub(crate) struct Watch(Arc<OnceLock<End>>);
+
+/// The reason why a [`Watch`] has ended.
+#[derive(Clone, Copy)]
+pub(crate) enum End {
+    Changed,
+    /// The key may have changed.
+    Unknown,
+}
 
 impl Watch {
-    /// Returns true if the key has changed, or may have.
-    pub(crate) fn has_ended(&self) -> bool {
-        self.0.strong_count() == 0
+    pub(crate) fn end(&self) -> Option<End> {
+        self.0.get().copied()
+    }
+
+    fn set_end(&self, end: End) {
+        _ = self.0.set(end);
     }
 }
 
 impl Changes {
     /// Records a change of a key.
     pub(crate) fn add(&mut self, key: &[u8]) {
-        if !self.watched.is_empty() {
-            self.watched.remove(key);
-        }
+        self.take_watch(key).inspect(|watch| watch.set_end(End::Changed));
         // Recording takes time with each write, and usually no client watches. HTTP has the first database.
         if self.requested_at.is_none() || Database::of(key) != Database::default() {
             return;
@@ -76,14 +86,14 @@ impl Changes {
 
     /// Records that any key may have changed.
     pub(crate) fn add_all(&mut self) {
-        self.watched.clear();
+        self.end_watches(|_| true);
         self.last += 1;
         self.forget();
     }
 
     /// Does the same, and also ends the watches of absent keys.
     pub(super) fn end_all(&mut self) {
-        self.absent.clear();
+        self.absent.drain().for_each(|(_, watch)| watch.set_end(End::Unknown));
         self.add_all();
     }
 
@@ -97,33 +107,37 @@ impl Changes {
     }
 
     pub(crate) fn watch(&mut self, key: &Blob) -> Watch {
-        Watch(Arc::downgrade(self.watched.entry(key.clone()).or_default()))
+        self.watched.entry(key.clone()).or_default().clone()
     }
 
     pub(crate) fn watch_absent(&mut self, key: &Blob) -> Watch {
-        Watch(Arc::downgrade(self.absent.entry(key.clone()).or_default()))
+        self.absent.entry(key.clone()).or_default().clone()
     }
 
     /// Records that a key has, or has had, a new value.
     pub(super) fn end_absence(&mut self, key: &[u8]) {
         if !self.absent.is_empty() {
-            self.absent.remove(key);
+            self.absent.remove(key).inspect(|watch| watch.set_end(End::Changed));
         }
     }
 
-    /// Keeps the watches of a key from ending until the result is dropped.
-    pub(super) fn hold(&self, key: &[u8]) -> Option<Arc<()>> {
-        self.watched.get(key).cloned()
+    /// Takes the watch of a key out, so that no change ends it.
+    pub(super) fn take_watch(&mut self, key: &[u8]) -> Option<Watch> {
+        if self.watched.is_empty() { None } else { self.watched.remove(key) }
     }
 
-    /// Lets the watches that were [held](Self::hold) continue.
-    pub(super) fn resume(&mut self, key: &[u8], watches: Arc<()>) {
-        self.watched.insert(key.into(), watches);
+    /// Puts back a watch that was [taken](Self::take_watch), or ends it.
+    pub(super) fn resume(&mut self, key: &[u8], watch: Watch, has_changed: bool) {
+        if has_changed {
+            watch.set_end(End::Changed);
+        } else {
+            self.watched.insert(key.into(), watch);
+        }
     }
 
     /// Ends the watches of keys whose changes will not be reported.
     pub(super) fn end_watches(&mut self, is_ended: impl Fn(&[u8]) -> bool) {
-        self.watched.retain(|key, _| !is_ended(key));
+        self.watched.extract_if(|key, _| is_ended(key)).for_each(|(_, watch)| watch.set_end(End::Unknown));
     }
 
     fn forget(&mut self) {
@@ -167,8 +181,8 @@ impl Changes {
 
     /// Stops recording if there was no request for a while, and no client waits.
     pub(crate) fn rest(&mut self, time: u64, is_awaited: bool) {
-        self.watched.retain(|_, watch| Arc::weak_count(watch) > 0);
-        self.absent.retain(|_, watch| Arc::weak_count(watch) > 0);
+        self.watched.retain(|_, watch| Arc::strong_count(&watch.0) > 1);
+        self.absent.retain(|_, watch| Arc::strong_count(&watch.0) > 1);
         if is_awaited {
             self.requested_at = self.requested_at.map(|_| time);
         } else if self.requested_at.is_some_and(|requested_at| requested_at + IDLE < time) {

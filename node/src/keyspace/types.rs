@@ -97,10 +97,10 @@ impl Keyspace {
         key: &[u8],
         write: impl FnOnce(&mut Handle<'_, Collections>) -> usize,
     ) -> usize {
-        let watches = self.changes.hold(key);
+        let watch = self.changes.take_watch(key);
         let count = self.update_members(key, write);
-        if let Some(watches) = watches.filter(|_| count == 0) {
-            self.changes.resume(key, watches);
+        if let Some(watch) = watch {
+            self.changes.resume(key, watch, count > 0);
         }
         count
     }
@@ -110,8 +110,11 @@ impl Keyspace {
         self.signal_ready(key);
     }
 
-    /// Replaces a key by a whole value.
+    /// Replaces a key by a whole value. As in Redis, one that has expired only removes the key.
     pub(crate) fn restore(&mut self, key: &[u8], value: Value, expires_at: u64) {
+        if expires_at <= self.now {
+            return self.store_nothing(key);
+        }
         self.store(key, move |keys, key| keys.put_value(key, value, expires_at));
     }
 

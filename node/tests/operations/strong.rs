@@ -471,6 +471,18 @@ fn a_pipeline_is_executed_although_its_client_closes_without_reading() {
 }
 
 #[test]
+fn a_client_that_has_left_before_its_turn_takes_no_item() {
+    let store = Store::new("left", 1);
+    let (mut client, mut other) = (store.client(0), store.client(0));
+    expect(&mut other, "RPUSH jobs sweep -> :1");
+    let pipeline = "MULTI\r\nINCR n\r\nEXEC\r\n".repeat(20) + "BLPOP jobs 0\r\n";
+    std::io::Write::write_all(client.0.get_mut(), pipeline.as_bytes()).unwrap();
+    drop(client);
+    until(|| other.ask("INFO clients").contains("connected_clients:1\r").then_some(()));
+    expect(&mut other, "LLEN jobs -> :1");
+}
+
+#[test]
 fn a_directory_with_only_strong_keys_has_a_backup() {
     let (data, [port, strong]) = (Data::new("strong-only"), free_ports());
     let [old, new, file] = ["old", "new", "backup"].map(|name| data.at(name));

@@ -18,7 +18,7 @@ use crate::db::request::{Request, ShardList};
 use crate::error::Error;
 use crate::jetstream::ShardPin;
 use crate::keyspace::Keyspace;
-use crate::keyspace::changes::Watch;
+use crate::keyspace::changes::{End, Watch};
 use crate::keyspace::database::Database;
 use crate::keyspace::entry::{Added, Blob, View};
 use crate::ticket::Ticket;
@@ -202,10 +202,13 @@ impl Watched {
 
     pub(super) fn is_unchanged(&self, keys: &Keyspace) -> bool {
         let is_same = |(key, seen): (&Blob, &Seen)| match (seen, keys.get(key)) {
-            (Seen::Small(watch, digest), Some(entry)) => {
-                !watch.has_ended() || is_small(entry.view()) && keys.token(key).digest() == *digest
-            }
-            (Seen::Nothing(watch), None) | (Seen::Large(watch), Some(_)) => !watch.has_ended(),
+            (Seen::Small(watch, digest), Some(entry)) => match watch.end() {
+                None => true,
+                // The token would be the same again after a push and a pop.
+                Some(End::Changed) => false,
+                Some(End::Unknown) => is_small(entry.view()) && keys.token(key).digest() == *digest,
+            },
+            (Seen::Nothing(watch), None) | (Seen::Large(watch), Some(_)) => watch.end().is_none(),
             _ => false,
         };
         !self.lease.is_short() && self.keys.iter().all(is_same)
@@ -304,6 +307,13 @@ impl Session {
     /// request.
     pub(super) fn only_shard(&self) -> Option<usize> {
         self.multi_shard.as_ref()?.shard()
+    }
+
+    /// Returns true for a blocking pop of a client that has left.
+    pub(super) fn would_lose_item(&self, command: &Command) -> bool {
+        self.is_abandoned
+            && !self.is_in_transaction
+            && (command.has(Flags::AWAITS_LIST) || command.has(Flags::AWAITS_SORTED))
     }
 
     /// Returns true if the next request has to wait.

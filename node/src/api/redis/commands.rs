@@ -195,10 +195,7 @@ fn try_run(call: &mut Call<'_>) -> Outcome {
         call.reply.simple("QUEUED");
         return Ok(());
     }
-    if call.session.is_abandoned
-        && !call.session.is_in_transaction
-        && (command.has(Flags::AWAITS_LIST) || command.has(Flags::AWAITS_SORTED))
-    {
+    if call.session.would_lose_item(command) {
         // The later requests may rely on the item.
         call.session.is_over = true;
         return Ok(());
@@ -250,6 +247,10 @@ fn execute_admitted(call: &mut Call<'_>, command: &Command) -> Outcome {
         command.keys_of(call.args).iter().for_each(|key| call.db.keys.finish_removal(key));
     }
     call.session.has_written |= command.kind == Kind::Write;
+    // Monitors see a script before its commands.
+    if command.has(Flags::SCRIPT) {
+        call.show_to_monitors(command);
+    }
     let timer = call.clients.statistics.begin(command.name);
     call.db.keys.take_lookup();
     let outcome = call.execute(command);

@@ -102,6 +102,7 @@ impl Call<'_> {
                 }
                 self.transaction()
             }
+            (Some(command), None) if self.session.would_lose_item(command) => return commands::run(self),
             (Some(command), None) if has_effect(command) => self.write().map(Some),
             (Some(command), None) if command.uses_keys() || subscribes(command) => Ok(None),
             _ => return commands::run(self),

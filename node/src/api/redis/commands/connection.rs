@@ -340,7 +340,8 @@ fn kill(call: &mut Call<'_>, options: &[&[u8]]) -> Outcome {
                 b"user" => {
                     return Err(format!("ERR No such user '{}'", String::from_utf8_lossy(value)).into());
                 }
-                b"skipme" => spares_itself = value.eq_ignore_ascii_case(b"yes"),
+                b"skipme" if value.eq_ignore_ascii_case(b"yes") => spares_itself = true,
+                b"skipme" if value.eq_ignore_ascii_case(b"no") => spares_itself = false,
                 _ => return Err(SYNTAX.into()),
             }
         }

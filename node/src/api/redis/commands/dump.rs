@@ -332,7 +332,7 @@ fn restore(call: &mut Call<'_>) -> Outcome {
         match word.to_ascii_lowercase().as_slice() {
             b"replace" => replaces = true,
             b"absttl" => unit = Unit::MillisAt,
-            // These guide the eviction of keys, and nothing is evicted here.
+            // These guide eviction, for which the key counts as just used.
             b"idletime" | b"freq" => _ = rest.next().ok_or(SYNTAX)?,
             _ => return Err(SYNTAX.into()),
         }

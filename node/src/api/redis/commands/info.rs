@@ -56,6 +56,7 @@ pub(super) const COMMANDS: &[Command] = &[
 /// change.
 const SETTINGS: &[(&str, &str, bool)] = &[
     ("appendonly", "yes", false),
+    ("cluster-enabled", "no", false),
     ("databases", "16", false),
     ("hash-max-listpack-entries", "128", true),
     ("hash-max-listpack-value", "64", true),

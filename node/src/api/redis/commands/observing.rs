@@ -75,6 +75,12 @@ impl Call<'_> {
             let client = [self.session.address.clone(), self.session.name.clone()];
             self.db.stats.slow.add(took, &shown(command, self.args), client);
         }
+        if !command.has(Flags::SCRIPT) {
+            self.show_to_monitors(command);
+        }
+    }
+
+    pub(super) fn show_to_monitors(&mut self, command: &Command) {
         if !self.db.pubsub.monitors.is_empty() && !command.has(Flags::ADMIN) {
             let client = if self.session.script_deadline.is_some() { "lua" } else { &self.session.address };
             self.db.observe(self.session.database, client, &shown(command, self.args));

@@ -5,16 +5,18 @@
 //! cursor of SCAN = (number of the last key) * shards + shard      0 at the beginning and at the end
 //! ```
 
+use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::time::Instant;
 
 use rejoin::kernel::{DotMap, Newtype};
 
+use super::sets::sort_integers;
 use super::{Call, Command, NONE, ONE, Outcome, SYNTAX, is_past, matches, positive, read};
 use crate::cluster::quorum::Consistency;
 use crate::db::request::ShardList;
 use crate::keyspace::database::name_of;
-use crate::keyspace::entry::decimal::text_of;
+use crate::keyspace::entry::decimal::{float, text_of};
 use crate::keyspace::entry::{Blob, Kind};
 use crate::keyspace::sharding::Sharding;
 use crate::keyspace::{Position, after};
@@ -25,28 +27,33 @@ pub(super) const COMMANDS: &[Command] = &[
     read("sscan", -3, ONE, |call| {
         scan_members(call, |call, page| {
             let set = call.db.keys.set(call.args[1])?.map(Newtype::inner);
-            Ok(page.of(set, |_, _| None))
+            let (mut found, last) = page.of(set, |_| None);
+            sort_integers(&mut found, |(member, _)| member);
+            Ok((found, last))
         })
     }),
     read("hscan", -3, ONE, |call| {
         scan_members(call, |call, page| {
-            Ok(page.of(call.db.keys.hash(call.args[1])?, |_, field| Some(field.read().into_owned())))
+            Ok(page.of(call.db.keys.hash(call.args[1])?, |field| Some(field.read())))
         })
     }),
     read("zscan", -3, ONE, |call| {
         scan_members(call, |call, page| {
-            Ok(page
-                .of(call.db.keys.sorted(call.args[1])?, |_, field| Some(text_of(field.score()).into_bytes())))
+            let scores = call.db.keys.sorted(call.args[1])?;
+            let (mut found, last) = page.of(scores, |field| Some(text_of(field.score()).into_bytes().into()));
+            // Libraries rely on the order in which Redis returns a small sorted set.
+            let score = |text: &Option<Vec<u8>>| text.as_deref().and_then(float).unwrap_or_default();
+            found.sort_by(|(_, a), (_, b)| score(a).total_cmp(&score(b)));
+            Ok((found, last))
         })
     }),
 ];
 
 /// The keys after which scans continue. Only the latest are kept. A scan whose cursor is gone
 /// begins again.
-#[derive(Default)]
 pub(crate) struct Cursors {
     keys: VecDeque<Blob>,
-    /// The number of keys that were dropped.
+    /// The number before that of the first key.
     first: u64,
     /// The size of the keys, in bytes.
     size: usize,
@@ -54,6 +61,16 @@ pub(crate) struct Cursors {
 
 const MAX_CURSORS: usize = 10_000;
 const MAX_CURSOR_BYTES: usize = 16 << 20;
+/// As in Redis, a collection with this many members and values of this length has one page.
+const MAX_SMALL_MEMBERS: usize = 128;
+const MAX_SMALL_BYTES: usize = 64;
+
+impl Default for Cursors {
+    /// A cursor of another node, or of an earlier run, must not continue some other scan and skip keys.
+    fn default() -> Self {
+        Cursors { keys: VecDeque::new(), first: fastrand::u64(..1 << 30), size: 0 }
+    }
+}
 
 impl Cursors {
     /// Keeps a key. Returns its number, which is never 0: that is the cursor of a finished scan.
@@ -119,17 +136,17 @@ impl<'a> Page<'a> {
     }
 
     /// Returns the next members of a collection.
-    fn of<S>(
-        &self,
-        members: Option<&DotMap<Blob, S>>,
-        value: impl Fn(&Blob, &S) -> Option<Vec<u8>>,
-    ) -> Found {
+    fn of<S>(&self, members: Option<&DotMap<Blob, S>>, value: impl Fn(&S) -> Option<Cow<'_, [u8]>>) -> Found {
         let Some(members) = members else { return (Vec::new(), None) };
         let (mut found, mut last) = (Vec::new(), None);
+        let is_short = |(member, inner): (&Blob, &S)| {
+            member.len().max(value(inner).map_or(0, |value| value.len())) <= MAX_SMALL_BYTES
+        };
+        let is_small = members.len() <= MAX_SMALL_MEMBERS && members.iter().all(is_short);
         let mut rest = after(members, self.last.as_ref());
-        for (member, inner) in rest.by_ref().take(self.max) {
+        for (member, inner) in rest.by_ref().take(if is_small { MAX_SMALL_MEMBERS } else { self.max }) {
             if self.wants(member) {
-                found.push((member.clone(), value(member, inner)));
+                found.push((member.clone(), value(inner).map(Cow::into_owned)));
             }
             // Members that the pattern excludes count as well, so a page takes a bounded time.
             last = Some(member);

@@ -11,6 +11,7 @@ use super::{
 };
 use crate::db::budget::size_of_all;
 use crate::keyspace::entry::Blob;
+use crate::keyspace::entry::decimal::integer;
 use crate::keyspace::random;
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -68,10 +69,20 @@ fn contains_each(call: &mut Call<'_>) -> Outcome {
 }
 
 fn members(call: &mut Call<'_>) -> Outcome {
-    let set = call.db.keys.set(call.args[1])?;
-    call.reply.set(set.map_or(0, OrSet::len));
-    set.into_iter().flat_map(OrSet::iter).for_each(|member| call.reply.bulk(member));
+    let mut members: Vec<&Blob> = call.db.keys.set(call.args[1])?.into_iter().flat_map(OrSet::iter).collect();
+    sort_integers(&mut members, |member| member);
+    call.reply.set(members.len());
+    members.iter().for_each(|member| call.reply.bulk(member));
     Ok(())
+}
+
+/// Sorts some members by their values, if they are few and all are integers. Redis returns such a set in that order.
+pub(super) fn sort_integers<T>(all: &mut [T], member: impl Fn(&T) -> &Blob) {
+    const MAX_INTEGERS: usize = 512;
+
+    if all.len() <= MAX_INTEGERS && all.iter().all(|it| integer(member(it)).is_some()) {
+        all.sort_by_cached_key(|it| integer(member(it)));
+    }
 }
 
 fn any(call: &mut Call<'_>) -> Outcome {
@@ -160,7 +171,8 @@ fn combined(call: &Call<'_>, keys: &[&[u8]], how: Combined, max: usize) -> Outco
 }
 
 fn combine(call: &mut Call<'_>, how: Combined) -> Outcome {
-    let found = combined(call, &call.args[1..], how, usize::MAX)?;
+    let mut found = combined(call, &call.args[1..], how, usize::MAX)?;
+    sort_integers(&mut found, |member| member);
     call.reply.set(found.len());
     found.iter().for_each(|member| call.reply.bulk(member));
     Ok(())

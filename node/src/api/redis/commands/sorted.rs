@@ -29,8 +29,8 @@ pub(super) const COMMANDS: &[Command] = &[
     read("zcard", 2, ONE, len),
     read("zscore", 3, ONE, score),
     read("zmscore", -3, ONE, scores),
-    read("zrank", 3, ONE, |call| rank(call, false)),
-    read("zrevrank", 3, ONE, |call| rank(call, true)),
+    read("zrank", -3, ONE, |call| rank(call, false)),
+    read("zrevrank", -3, ONE, |call| rank(call, true)),
     read("zrandmember", -2, ONE, any),
     read("zrange", -4, ONE, |call| ranges::range(call, None)),
     read("zrevrange", -4, ONE, |call| ranges::range(call, Some((By::Rank, true)))),
@@ -171,15 +171,31 @@ fn scores(call: &mut Call<'_>) -> Outcome {
 
 fn rank(call: &mut Call<'_>, is_backwards: bool) -> Outcome {
     let (key, member) = (call.args[1], call.args[2]);
+    let with_score = match call.args[3..] {
+        [] => false,
+        [word] if word.eq_ignore_ascii_case(b"withscore") => true,
+        _ => return Err(SYNTAX.into()),
+    };
     let score = call.db.keys.score(key, member)?;
     let Some((score, ranks)) = score.zip(call.db.keys.ranks(key)) else {
-        call.reply.null();
+        if with_score {
+            call.reply.no_list()
+        } else {
+            call.reply.null()
+        }
         return Ok(());
     };
     // Members with equal scores are ordered by name.
     let row: Row = (Total::new(score), member.into());
     let rank = ranks.count(|other| *other < row);
-    call.reply.number(if is_backwards { ranks.len() - 1 - rank } else { rank });
+    let rank = if is_backwards { ranks.len() - 1 - rank } else { rank };
+    if with_score {
+        call.reply.list(2);
+        call.reply.number(rank);
+        call.reply.float(score);
+    } else {
+        call.reply.number(rank);
+    }
     Ok(())
 }
 

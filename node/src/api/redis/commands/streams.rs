@@ -228,6 +228,9 @@ impl Options {
     /// Returns how many of the first `count` entries Redis would remove for `~`. It stores them in blocks,
     /// and frees only whole ones. Here that also saves events, since removals share their path.
     fn in_whole_blocks(&self, call: &Call<'_>, stream: &Stream, count: usize) -> usize {
+        const ENTRY_HEADER_BYTES: usize = 10;
+        const TEXT_HEADER_BYTES: usize = 2;
+
         let unless_zero = |number: usize| if number == 0 { usize::MAX } else { number };
         let setting = |name: &str, default: usize| {
             call.clients.settings.get(name).and_then(|value| value.parse().ok()).unwrap_or(default)
@@ -236,8 +239,12 @@ impl Options {
             (setting("stream-node-max-entries", 100), setting("stream-node-max-bytes", 4_096));
         let default_limit = if max_entries == 0 { 10_000 } else { max_entries.min(10_000) * 100 };
         let count = count.min(self.limit.map_or(default_limit, unless_zero));
-        // The first entry stands for the size of all.
-        let size = stream.iter().next().map_or(1, |entry| entry.fields.size().max(1));
+        // The second entry stands for all. Redis leaves out its names if they are those of the first one.
+        let mut entries = stream.iter().map(|entry| entry.fields);
+        let (first, second) = (entries.next().unwrap_or_default(), entries.next().unwrap_or_default());
+        let has_same_names = first.step_by(2).eq(second.step_by(2));
+        let texts = second.skip(has_same_names.into()).step_by(1 + usize::from(has_same_names));
+        let size = ENTRY_HEADER_BYTES + texts.map(|text| text.len() + TEXT_HEADER_BYTES).sum::<usize>();
         let block = (unless_zero(max_bytes) / size).clamp(1, unless_zero(max_entries));
         let gone = (stream.added() as usize).saturating_sub(stream.len());
         if count == stream.len() { count } else { count.saturating_sub(gone.saturating_add(count) % block) }

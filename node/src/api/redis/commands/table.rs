@@ -83,7 +83,7 @@ impl Flags {
     /// Blocks for a sorted set, and not for a list.
     pub(crate) const AWAITS_SORTED: Flags = Flags(1 << 9);
     /// Blocks for a list.
-    pub(super) const AWAITS_LIST: Flags = Flags(1 << 12);
+    pub(crate) const AWAITS_LIST: Flags = Flags(1 << 12);
     /// Publishes a message.
     pub(crate) const PUBLISH: Flags = Flags(1 << 11);
     /// Selects the database of the following requests.

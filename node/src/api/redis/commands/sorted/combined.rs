@@ -121,7 +121,11 @@ fn combine(call: &Call<'_>, at: usize, how: Combined) -> Outcome<(Vec<Row>, bool
         }
     }
     let sets = keys.iter().zip(weights).map(|(key, weight)| Source::of(call, key, weight));
-    let sets: Vec<Source<'_>> = sets.collect::<Outcome<_>>()?;
+    let mut sets: Vec<Source<'_>> = sets.collect::<Outcome<_>>()?;
+    if how != Combined::Difference {
+        // A sum of floats depends on its order, and Redis begins with the smallest set.
+        sets.sort_by_key(Source::len);
+    }
     let row = |(member, score): (&Blob, f64)| (Total::new(score), member.clone());
     let mut rows: Vec<Row> = match how {
         Combined::Union => {

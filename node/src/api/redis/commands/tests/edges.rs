@@ -17,6 +17,13 @@ fn edge_cases_are_answered_as_in_redis() {
         ("SET k 007.50; INCRBYFLOAT k 0", "7.5"),
         ("HSET k f 1e2; HINCRBYFLOAT k f 0; HGET k f", "100"),
         ("SET k 123456789012345678.5; INCRBYFLOAT k 1", "123456789012345679.5"),
+        ("SET k a; DUMP k; RESTORE k 1 $ ABSTTL REPLACE; DBSIZE", "0"),
+        ("ZADD k 2 a 1 b 10 c 1 d; ZSCAN k 0 COUNT 1", "0 b 1 d 1 a 2 c 10"),
+        ("SADD k 10 9 100 -1; SMEMBERS k", "-1 9 10 100"),
+        ("SADD k 10 9 100 -1; SSCAN k 0 COUNT 1", "0 -1 9 10 100"),
+        ("SADD k 10 9 a; SADD l 9 10; SINTER k l", "9 10"),
+        ("ZADD k inf a; ZADD l -inf a 0 b; ZUNION 3 k l k WITHSCORES", "a 0 b 0"),
+        ("ZADD k 1.5 a 2 b; ZREVRANK k a WITHSCORE", "1 1.5"),
         ("GEORADIUSBYMEMBER k a -1 parsec", ""),
         ("MEMORY HELP", "MEMORY DOCTOR MEMORY USAGE"),
         ("ZINCRBY k 1e-18 a", "1e-18"),
@@ -26,6 +33,27 @@ fn edge_cases_are_answered_as_in_redis() {
     ] {
         assert_eq!(Node::new().ask(commands), answer, "{commands}");
     }
+}
+
+#[test]
+fn an_approximate_trim_keeps_about_as_many_entries_as_redis() {
+    // Redis 7.0 keeps 43 and 100.
+    for (first, left) in [("a b", "44"), ("event completed jobId abc returnvalue null prev active", "100")] {
+        let mut node = Node::new();
+        node.run(&format!("XADD s * {first}"));
+        (0..99).for_each(|_| _ = node.run("XADD s * event completed jobId abc returnvalue null prev active"));
+        assert_eq!(node.ask("XTRIM s MAXLEN ~ 20; XLEN s"), left);
+    }
+}
+
+#[test]
+fn the_cursor_of_another_node_skips_no_key() {
+    let [mut node, mut other] = [Node::new(), Node::new()];
+    let page = node.ask("MSET a 1 b 1 c 1 d 1; SCAN 0 COUNT 1");
+    other.run("MSET a 1 b 1 c 1 d 1; SCAN 0 COUNT 3");
+    let (cursor, first) = page.split_once(' ').unwrap();
+    let rest = other.ask(&format!("SCAN {cursor}"));
+    assert!(["a", "b", "c", "d"].iter().all(|key| *key == first || rest.contains(key)), "{page}, {rest}");
 }
 
 #[test]
@@ -44,7 +72,9 @@ fn a_watch_ends_exactly_if_a_reader_could_see_a_change() {
         ("PING", "SET k 1; DEL k", true, "*-1"),
         ("PING", "DEL k; ZADD k XX 1 a; FLUSHALL", false, "PONG"),
         ("SADD k a", "SADD k a", false, "PONG"),
-        ("SADD k a", "SADD k b; SREM k b; SADD k a", false, "*-1"),
+        ("SADD k a", "SADD k b; SREM k b", false, "*-1"),
+        ("RPUSH k a", "RPUSH k b; RPOP k", false, "*-1"),
+        ("RPUSH k a", "RPUSH k b; RPOP k", true, "*-1"),
         ("SADD k a; EXPIRE k 100", "SREM k b", false, "PONG"),
         ("HSET k f a; EXPIRE k 100", "HDEL k g", false, "PONG"),
         ("ZADD k 1 a", "ZADD k 1 a", false, "PONG"),
