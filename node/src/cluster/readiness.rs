@@ -26,6 +26,8 @@ pub(super) struct Readiness {
     pub(super) is_joining: bool,
     /// True while a join continues that an earlier run has begun.
     is_resuming: bool,
+    /// The events that this node still lacks of those that its peers had at its start, or at that of a transfer.
+    missed: Version,
 }
 
 /// The first report of a peer that has events which this node lacks.
@@ -44,6 +46,23 @@ impl Cluster {
 
     pub(crate) fn is_ready(&self) -> bool {
         self.has_started() && self.readiness.targets.is_empty() && !self.readiness.is_resuming
+    }
+
+    /// Returns true until this node has the writes that it has missed, as long as a peer can send them. A transfer
+    /// may be given up for another one meanwhile.
+    pub(crate) fn lacks_old_writes(&mut self, keys: &Keyspace, is_receiving: bool) -> bool {
+        let answers = |id: NodeId| self.peers.iter().any(|peer| peer.id == id && peer.answers);
+        let links = self.links.all.values().filter(|open| answers(open.peer.id));
+        let mut versions = links.map(|open| open.links[0].peer_version());
+        let (is_starting, missed) = (self.catch_up.is_starting, &mut self.readiness.missed);
+        if is_starting || is_receiving && missed.is_empty() {
+            versions.clone().for_each(|version| _ = missed.union(version));
+        }
+        missed.subtract(keys.replica(0).version());
+        if !missed.is_empty() && !versions.any(|version| version.intersects(missed)) {
+            *missed = Version::new();
+        }
+        is_starting || is_receiving || !missed.is_empty()
     }
 
     /// Continues a join that was interrupted.

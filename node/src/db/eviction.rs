@@ -36,7 +36,7 @@ impl Db {
         let (is_sending, is_receiving) = (has_transfer(false), has_transfer(true));
         // The other nodes may have removed an expiry that this one still sees.
         let has_old_expiries =
-            self.keys.policy().is_volatile() && (is_receiving || self.cluster.is_starting());
+            self.keys.policy().is_volatile() && self.cluster.lacks_old_writes(&self.keys, is_receiving);
         if !is_receiving {
             self.memory.searched = Blob::EMPTY;
         }

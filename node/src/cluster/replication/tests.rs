@@ -575,6 +575,20 @@ fn nothing_is_logged_for_a_member_that_needs_a_transfer_anyway() {
 }
 
 #[test]
+fn a_node_lacks_old_writes_also_between_two_transfers() {
+    let (mut sides, ends) = transferring();
+    let lacks = |side: &mut Side, is_receiving| side.db.cluster.lacks_old_writes(&side.db.keys, is_receiving);
+    assert!(lacks(&mut sides[1], true) && lacks(&mut sides[1], false));
+    (0..3).for_each(|_| exchange(&mut sides, &ends));
+    assert!(!lacks(&mut sides[1], false));
+
+    let ([_, mut new], ends) = transferring();
+    assert!(lacks(&mut new, true));
+    new.db.cluster.disconnect(ends[1]);
+    assert!(!lacks(&mut new, false), "no peer can send them");
+}
+
+#[test]
 fn a_node_that_returns_evicts_no_key_whose_expiry_the_others_have_removed() {
     let (mut sides, old_ends) = pair();
     let write = |side: &mut Side, keys: std::ops::Range<u16>| {
