@@ -102,6 +102,8 @@ pub(crate) struct Inner {
     exchange: Exchange,
     /// The room for the chunks that downloads have in memory.
     readings: Semaphore,
+    /// The same for those that uploads are writing to the disk.
+    writings: Arc<Semaphore>,
     /// Each running backup has a clone.
     backups: Arc<()>,
 }
@@ -139,6 +141,7 @@ impl Objects {
             named: Mutex::default(),
             exchange: Exchange::new(peers),
             readings: Semaphore::new(content::MAX_READINGS),
+            writings: Arc::new(Semaphore::new(content::MAX_WRITINGS)),
             backups: Arc::default(),
         }));
         let [starter, collector, sweeper] = [(); 3].map(|()| objects.clone());

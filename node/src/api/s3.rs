@@ -85,6 +85,9 @@ async fn answer(
     Extension(visitor): Extension<Visitor>,
     request: Request,
 ) -> Response {
+    if let Some(correction) = guard::correct_region(request.headers()) {
+        return correction;
+    }
     let ((mut head, body), intake) = (request.into_parts(), Arc::<Intake>::default());
     let answer = match guard::admit(&mut head) {
         Ok(()) => {
@@ -99,7 +102,7 @@ async fn answer(
     let Some(answer) = answer else { return StatusCode::INTERNAL_SERVER_ERROR.into_response() };
     // `s3s` takes this status for an error, and adds a body.
     let has_body = answer.status() != StatusCode::NOT_MODIFIED;
-    let mut answer = answer.map(|body| if has_body { Body::new(body) } else { Body::empty() });
+    let mut answer = answer.map(|body| if has_body { escape_returns(body) } else { Body::empty() });
     // It also ignores the status that an operation has chosen.
     if answer.status() == StatusCode::OK && answer.headers().contains_key(CONTENT_RANGE) {
         *answer.status_mut() = StatusCode::PARTIAL_CONTENT;
@@ -109,6 +112,14 @@ async fn answer(
         answer.headers_mut().insert(CONNECTION, "close".try_into().expect("this is a valid header"));
     }
     answer
+}
+
+/// Escapes the carriage returns in XML, which a parser would turn into line feeds. Objects come as streams, and stay.
+fn escape_returns(body: s3s::Body) -> Body {
+    match body.bytes().filter(|xml| xml.contains(&b'\r')) {
+        Some(xml) => String::from_utf8_lossy(&xml).replace('\r', "&#13;").into(),
+        None => Body::new(body),
+    }
 }
 
 /// Lists the operations. `s3s` answers all others with 501.

@@ -15,10 +15,10 @@ use super::{ChunkError, Hold, Objects};
 use crate::keyspace::objects::manifest::{CHUNK_BYTES, ChunkId, Content, Extent};
 use crate::storage::chunks::Buffer;
 
-/// The number of chunks that an upload writes while it receives the next one.
+/// The number of chunks that an upload writes while it receives the next one, and that of all uploads. So a
+/// slow client takes the memory of one chunk.
 const WRITES: usize = 2;
-/// The memory that it takes.
-pub(crate) const WRITER_BYTES: usize = (WRITES + 1) * CHUNK_BYTES;
+pub(super) const MAX_WRITINGS: usize = 24;
 /// The longest time for which a read fetches missing chunks before it sends its first byte.
 const MAX_PREFETCH: Duration = Duration::from_secs(5);
 /// The maximum number of chunks that downloads have in memory, the longest time for each, and the size in which
@@ -50,7 +50,7 @@ impl Writer {
             (bytes, self.expected) = (rest, self.expected.saturating_sub(next.len() as u64));
             if self.buffer.len() == CHUNK_BYTES {
                 self.await_writes(WRITES - 1).await?;
-                self.begin_write();
+                self.begin_write().await;
             }
         }
         Ok(())
@@ -62,17 +62,20 @@ impl Writer {
             return Ok((Content::Inline(self.buffer[..].into()), self.hold));
         }
         if !self.buffer.is_empty() {
-            self.begin_write();
+            self.begin_write().await;
         }
         self.await_writes(0).await?;
         Ok((Content::chunked(self.hold.ids().iter().copied().zip(self.lengths)), self.hold))
     }
 
-    fn begin_write(&mut self) {
+    async fn begin_write(&mut self) {
+        let room = self.objects.writings.clone().acquire_owned().await;
         let chunk = std::mem::take(&mut self.buffer);
         self.lengths.push(chunk.len());
-        self.writes
-            .push_back(Box::pin(self.objects.blocking(move |all| all.store(ChunkId::of(&chunk), &chunk))));
+        self.writes.push_back(Box::pin(self.objects.blocking(move |all| {
+            let _room = room;
+            all.store(ChunkId::of(&chunk), &chunk)
+        })));
     }
 
     async fn await_writes(&mut self, max_running: usize) -> io::Result<()> {

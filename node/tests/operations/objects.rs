@@ -328,6 +328,29 @@ fn a_backup_has_the_chunks() {
 }
 
 #[test]
+fn keys_keep_their_spaces_pluses_and_carriage_returns() {
+    let place = Data::new("objects-keys");
+    let host = alone(&place);
+    host.ok("PUT /shop/a%20b", b"space");
+    host.ok("PUT /shop/a%2Bb", b"plus");
+    for (source, content) in [("shop/a+b", &b"space"[..]), ("shop/a%2Bb", b"plus")] {
+        assert_eq!(host.ask("PUT /shop/copy", &[("x-amz-copy-source", source)], b"").status, 200);
+        assert_eq!(host.ok("GET /shop/copy", b"").body, content);
+    }
+    host.ok("PUT /shop/Icon%0D", b"a\r\n");
+    assert_eq!(host.ok("GET /shop?prefix=I", b"").elements("Key"), ["Icon&#13;"]);
+    assert_eq!(host.ok("GET /shop/Icon%0D", b"").body, b"a\r\n");
+}
+
+#[test]
+fn a_client_that_signs_for_the_region_us_is_told_another_one() {
+    let place = Data::new("objects-region");
+    let host = alone(&place);
+    let head = host.s3().sign("GET /", &[], 0).replace("/us-east-1/", "/US/");
+    assert_eq!(host.s3().send(&head, b"").unwrap().elements("Region"), ["us-east-1"]);
+}
+
+#[test]
 fn a_presigned_put_cannot_copy() {
     let place = Data::new("objects-presigned");
     let host = alone(&place);

@@ -91,6 +91,13 @@ fn sent_algorithm(headers: &HeaderMap) -> S3Result<Option<&'static str>> {
     }
 }
 
+/// Returns the source of a copy. As with Amazon, a `+` in it is a space; `s3s` would name another object.
+pub(super) fn copy_source(headers: &HeaderMap) -> S3Result<CopySource> {
+    let header = headers.get("x-amz-copy-source").map(|value| String::from_utf8_lossy(value.as_bytes()));
+    CopySource::parse(&header.unwrap_or_default().replace('+', "%20"))
+        .map_err(|_| s3_error!(InvalidArgument, "the source of a copy is a bucket and a key"))
+}
+
 impl Service {
     /// Stores the body of a request. Fails unless it has the length, the MD5 and the checksum that the request names.
     pub(super) async fn receive<T>(

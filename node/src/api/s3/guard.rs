@@ -8,15 +8,16 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use axum::extract::Query;
-use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, IF_MATCH, IF_NONE_MATCH};
+use axum::http::header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, IF_MATCH, IF_NONE_MATCH};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
 use s3s::access::{S3Access, S3AccessContext};
 use s3s::{S3Result, s3_error};
 
-use super::headers::{is_aws_chunked, length};
+use super::headers::{is_aws_chunked, length, text};
 use super::limits::{Budget, MAX_BUFFERED_BYTES};
-use crate::objects::content::WRITER_BYTES;
+use crate::keyspace::objects::manifest::CHUNK_BYTES;
 use crate::peers::strangers::Visitor;
 
 /// The longest life of a presigned URL, as with Amazon.
@@ -87,6 +88,14 @@ pub(super) fn admit(head: &mut Parts) -> S3Result {
         return Err(s3_error!(InvalidURI, "a key cannot contain the byte 0"));
     }
     check_supported(&head.method, &head.headers)
+}
+
+/// Returns the answer to a signature for the region `US`, with which s3cmd begins. It then uses the one named here.
+pub(super) fn correct_region(headers: &HeaderMap) -> Option<Response> {
+    let error = "<Error><Code>AuthorizationHeaderMalformed</Code><Message>the region US is wrong; expecting \
+        us-east-1</Message><Region>us-east-1</Region></Error>";
+    let answer = (StatusCode::BAD_REQUEST, [(CONTENT_TYPE, "application/xml"), (CONNECTION, "close")], error);
+    text(headers, "authorization")?.contains("/US/s3/").then(|| answer.into_response())
 }
 
 /// Fails unless the signature has version 4, and covers all headers that change the meaning of the request.
@@ -209,11 +218,11 @@ impl S3Access for Access {
         }
 
         let bytes = match (operation, length(headers)) {
-            ("CopyObject" | "UploadPartCopy", _) => WRITER_BYTES,
+            ("CopyObject" | "UploadPartCopy", _) => CHUNK_BYTES,
             ("PutObject" | "UploadPart", Some(len)) if !is_aws_chunked(headers) => {
-                len.min(WRITER_BYTES as u64) as usize
+                len.min(CHUNK_BYTES as u64) as usize
             }
-            (_, Some(len)) => len.min((WRITER_BYTES + MAX_BUFFERED_BYTES) as u64) as usize,
+            (_, Some(len)) => len.min((CHUNK_BYTES + MAX_BUFFERED_BYTES) as u64) as usize,
             (_, None) => MAX_BUFFERED_BYTES * usize::from(headers.contains_key("transfer-encoding")),
         };
         let is_presigned = parameters.iter().any(|(name, _)| name == "X-Amz-Signature");

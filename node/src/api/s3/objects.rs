@@ -14,7 +14,7 @@ use s3s::{S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
 
 use tokio::time::sleep;
 
-use super::body::Form;
+use super::body::{Form, copy_source};
 use super::checksum::{self, fields};
 use super::guard::parameters;
 use super::headers::{self, check_conditions, header_map, text};
@@ -136,7 +136,8 @@ pub(super) async fn head(service: &Service, request: S3Request<HeadObjectInput>)
 
 /// Copies an object. The copy shares the chunks of its source.
 pub(super) async fn copy(service: &Service, request: S3Request<CopyObjectInput>) -> Answer<CopyObjectOutput> {
-    let CopyObjectInput { bucket, key, copy_source, checksum_algorithm, .. } = &request.input;
+    let CopyObjectInput { bucket, key, checksum_algorithm, .. } = &request.input;
+    let copy_source = &copy_source(&request.headers)?;
     let replaced = match text(&request.headers, "x-amz-metadata-directive") {
         None | Some("COPY") => None,
         Some("REPLACE") => Some(headers::stored(&request.headers)?),

@@ -11,7 +11,7 @@ use s3s::dto::{
 };
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 
-use super::body::{Form, check_size, hex};
+use super::body::{Form, check_size, copy_source, hex};
 use super::checksum::{self, COMPOSITE, FULL_OBJECT, fields};
 use super::headers;
 use super::lists::page_size;
@@ -120,10 +120,9 @@ pub(super) async fn copy_part(
     service: &Service,
     request: S3Request<UploadPartCopyInput>,
 ) -> Answer<UploadPartCopyOutput> {
-    let UploadPartCopyInput { bucket, key, upload_id, part_number, copy_source, copy_source_range, .. } =
-        &request.input;
+    let UploadPartCopyInput { bucket, key, upload_id, part_number, copy_source_range, .. } = &request.input;
     let part = NewPart::begin(service, bucket, key, upload_id, *part_number).await?;
-    let (source, _) = service.source(copy_source, &request.headers).await?;
+    let (source, _) = service.source(&copy_source(&request.headers)?, &request.headers).await?;
     let range = match copy_source_range.as_deref().map(dto::Range::parse) {
         None => 0..source.head.size,
         Some(Ok(dto::Range::Int { first, last: Some(last) })) if last < source.head.size => first..last + 1,
