@@ -9,6 +9,7 @@
 //! stability     the events that all members have, up to which counters are settled
 //! wire          the frames between nodes
 //! quorum        the consistency levels `quorum` and `all`, and `WAIT`
+//! messages      published messages, on their way to the other nodes
 //! subscribers   the numbers of subscribers on the other nodes
 //! escrow        counters that never fall below zero
 //! expiry        the time of the node, and the rounds that permit a purge
@@ -30,6 +31,7 @@ mod digests;
 pub(crate) mod escrow;
 pub(crate) mod expiry;
 pub(crate) mod membership;
+pub(crate) mod messages;
 pub(crate) mod quorum;
 mod readiness;
 mod relays;
@@ -52,6 +54,7 @@ use self::escrow::Claim;
 use self::expiry::Expiry;
 use self::expiry::rounds::Periods;
 use self::membership::{MemberState, Term};
+use self::messages::Messages;
 use self::quorum::{Outcome, QuorumWaits};
 use self::readiness::Readiness;
 use self::replication::{Links, Peer};
@@ -99,6 +102,7 @@ pub(crate) struct Cluster {
     quorum_waits: QuorumWaits,
     /// The published messages and the requests for rights that are still to be sent to all nodes.
     broadcasts: Vec<Frame<'static>>,
+    messages: Messages,
     subscribers: Subscribers,
     claim: Option<Claim>,
     readiness: Readiness,
@@ -178,6 +182,7 @@ impl Cluster {
             breakers: BTreeMap::new(),
             quorum_waits: QuorumWaits::default(),
             broadcasts: Vec::new(),
+            messages: Messages::default(),
             subscribers: Subscribers::default(),
             claim: None,
             readiness: Readiness::default(),
@@ -239,13 +244,6 @@ impl Cluster {
         }
     }
 
-    /// Queues a message for the other nodes, if there are any.
-    pub(crate) fn broadcast(&mut self, message: &Message) {
-        if message.fits_in_frame() && (!self.peers.is_empty() || self.has_jetstream()) {
-            self.broadcasts.push(Frame::Published(message.clone()));
-        }
-    }
-
     /// Returns the frames that the next call of [`send`](Self::send) passes to all peers.
     pub(crate) fn broadcasts(&self) -> &[Frame<'static>] {
         &self.broadcasts
@@ -280,6 +278,7 @@ impl Cluster {
     pub(crate) fn resume(&mut self, keys: &mut Keyspace) {
         self.survey(keys);
         self.handle_held(keys);
+        self.release_messages(keys);
         self.end_quorum_waits(keys);
         if !keys.is_merging() {
             self.purge(keys);

@@ -227,6 +227,7 @@ impl Db {
         if !self.is_strong() {
             self.cluster.report_subscribers();
         }
+        self.cluster.batch_messages(&mut self.keys);
         self.cache.iter().for_each(|cache| cache.announce(&self.cluster));
         self.cluster.send(&mut self.keys, outbox);
         self.memory.end_iteration();
@@ -272,7 +273,7 @@ impl Db {
     fn handle_events(&mut self) {
         while let Some(event) = self.cluster.poll_event() {
             match event {
-                Event::Published(message) => self.pubsub.messages.push_back(message),
+                Event::Published(message) => self.deliver(message),
                 Event::QuorumEnded(ticket, outcome) => self.waits.wake(ticket, Wake::Quorum(outcome)),
                 // With the former file, the next start is only more cautious.
                 Event::IdentityChanged => {

@@ -36,6 +36,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::ops::{Bound, Range};
 
+use rejoin::causality::Dot;
 use rejoin::codec::Packed;
 use rejoin::kernel::DotMap;
 use rejoin::kernel::Handle;
@@ -72,6 +73,10 @@ pub(crate) struct Keyspace {
     cluster: Replica<Keys>,
     /// The replicas with writes that are not stored yet.
     unstored: Roots,
+    /// Those of them that one request has written together with another one.
+    coupled: BTreeSet<usize>,
+    /// The shards with writes of this node since its last [published message](crate::cluster::messages).
+    unannounced: Roots,
     /// True if something waits until the changes are on the disk.
     is_awaited: bool,
     /// The error of the disk, while it fails.
@@ -136,6 +141,8 @@ impl Keyspace {
             all: sharding.all().map(|_| Replica::new()).collect(),
             cluster: Replica::new(),
             unstored: Roots::default(),
+            coupled: BTreeSet::new(),
+            unannounced: Roots::default(),
             is_awaited: false,
             disk_error: None,
             writes: 0,
@@ -264,10 +271,26 @@ impl Keyspace {
 
     /// Ends a request. Other nodes see all of its writes to a shard, or none.
     pub(crate) fn end_request(&mut self) {
+        if self.written.len() > 1 {
+            let shards = self.written.iter().map(|(shard, _)| *shard);
+            self.coupled.extend(shards.filter(|shard| self.unstored.contains(*shard)));
+        }
         while let Some((shard, position)) = self.written.pop() {
+            self.unannounced.insert(shard);
             self.all[shard].combine_since(position);
         }
         self.pack_batch();
+    }
+
+    /// Returns this node's last write to each shard that it has written since the last call.
+    pub(crate) fn take_last_writes(&mut self) -> Vec<(u16, Dot)> {
+        let mut writes = Vec::new();
+        while let Some(&shard) = self.unannounced.members().last() {
+            self.unannounced.remove(shard);
+            let (id, version) = (self.all[shard].id(), self.all[shard].version());
+            writes.extend(Dot::new(id, version.last(id)).map(|dot| (shard as u16, dot)));
+        }
+        writes
     }
 
     /// Keeps recent writes in a log from now on. The links and the disk need it; a node without
@@ -309,7 +332,7 @@ impl Keyspace {
         self.changes.end_watches(|key| self.sharding.of(key) == shard);
         self.indexes[shard] = Index::default();
         self.loaded.remove(shard);
-        self.unstored.remove(shard);
+        self.appended(shard);
         std::mem::replace(&mut self.all[shard], Replica::new())
     }
 

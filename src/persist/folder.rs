@@ -92,6 +92,7 @@ use crate::replica::{LogBounds, Mark, Replica, Replicated};
 /// | crash | afterwards |
 /// |---|---|
 /// | before the fsync of a write | the write is there or not; no other replica has received it |
+/// | while the changes of several replicas were written | any of them may be there; all or none with [`append_batch`](Self::append_batch) |
 /// | while a record was written | everything before that record is there, and the replicas continue under new ids |
 /// | the disk has changed or lost a file, or durable bytes | [`FolderError::Damaged`], until the folder is [salvaged](Self::salvage) |
 /// | the folder was copied, or restored from a backup | everything is there, and the replicas continue under new ids. A copy of the whole disk is not detected: call [`renew_ids`](Self::renew_ids) before you recover the replicas |
@@ -176,6 +177,8 @@ struct Log {
     end: Option<End>,
     /// The length up to which the log is known to be durable.
     durable: u64,
+    /// The length after the last [batch](Folder::append_batch) that was written.
+    batch_end: u64,
 }
 
 /// A replica in the folder.
@@ -335,6 +338,45 @@ impl Folder {
         self.save_some(name, replica, mark, 2 * (self.grown - grown))
     }
 
+    /// Appends the changes of several replicas atomically: a crash keeps all of them or none. Use it when
+    /// data has moved from one replica to another. Returns their marks, in the same order.
+    ///
+    /// A replica whose [log](Replica::keep_log) no longer has its changes is written whole, in one step.
+    ///
+    /// # Errors
+    ///
+    /// As [`append`](Self::append).
+    pub fn append_batch<D: Replicated>(
+        &mut self,
+        replicas: &mut [(&str, &mut Replica<D>)],
+    ) -> Result<Vec<Mark>, FolderError> {
+        for (name, replica) in &*replicas {
+            self.mark_of(name, replica)?;
+            self.rotate(name)?;
+        }
+        let mut records = Vec::new();
+        for (name, replica) in &mut *replicas {
+            let before = self.mark_of(name, replica)?;
+            let may_continue =
+                self.past.is_some() || self.roots.get(*name).is_some_and(|root| !root.must_save);
+            let record = if may_continue && replica.has_changes_since(before) {
+                replica.record_since(before)
+            } else {
+                Some(replica.whole_record(before.series.records))
+            };
+            records.extend(record.map(|record| (*name, record)));
+        }
+        let written = self.log_batch(&records);
+        for (name, record) in &records {
+            let root = self.roots.entry((*name).to_owned()).or_default();
+            (root.mark, root.must_save) = (Some(record.mark), root.must_save || written.is_err());
+        }
+        self.has_failed |= written.is_err();
+        written?;
+        // These calls write only the snapshots that are due.
+        replicas.iter_mut().map(|(name, replica)| self.append(name, replica)).collect()
+    }
+
     /// Begins another log if the present one is full or has failed. `name` is about to be written.
     fn rotate(&mut self, name: &str) -> Result<(), FolderError> {
         // Snapshots are due when the log has grown as large as they are: then everything is written
@@ -400,7 +442,7 @@ impl Folder {
         if must_report {
             return Err(FolderError::Io(io::Error::other("the last write has failed: append again")));
         }
-        if self.is_dirty && is_always { self.sync_now() } else { Ok(()) }
+        if self.is_dirty && is_always { Ok(self.sync_now()?) } else { Ok(()) }
     }
 
     /// Stores a replica and drops it, so that it can be [recovered](Self::recover) again later: for
@@ -484,7 +526,7 @@ impl Folder {
         Ok(())
     }
 
-    fn sync_now(&mut self) -> Result<(), FolderError> {
+    fn sync_now(&mut self) -> io::Result<()> {
         let synced = self.sync_log();
         self.is_dirty = synced.is_err();
         if synced.is_err() {
@@ -492,7 +534,7 @@ impl Folder {
             self.has_failed = true;
             self.roots.values_mut().for_each(|root| root.must_save = true);
         }
-        Ok(synced?)
+        synced
     }
 }
 

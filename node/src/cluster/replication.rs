@@ -2,6 +2,7 @@
 //! the other [frames](super::wire).
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use rejoin::Version;
@@ -12,10 +13,11 @@ use super::breaker::GRACE;
 use super::expiry::clock::Reading;
 use super::expiry::rounds::MAX_OPEN;
 use super::membership::{Refusal, Term};
+use super::messages::Backlog;
 use super::relays::Relays;
 use super::swim::Liveness;
 use super::wire::{Frame, Question};
-use super::{Cluster, Event, TICK};
+use super::{Cluster, TICK};
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::Keys;
 use crate::keyspace::members::NodeId;
@@ -114,6 +116,8 @@ pub(super) struct Open {
     has_sent_reports: bool,
     /// The frames that are sent before those of links, since clients wait for them.
     urgent: VecDeque<Vec<u8>>,
+    /// The published messages. They are sent after the frames of links, whose writes they may wait for.
+    messages: Backlog,
     /// The peer's questions of quorums and of rounds. Each is answered once its version is on the disk
     /// here.
     owed: Vec<Question>,
@@ -161,6 +165,7 @@ impl Open {
             reports: vec![None; shards],
             has_sent_reports: false,
             urgent: VecDeque::new(),
+            messages: Backlog::default(),
             owed: Vec::new(),
             owed_rounds: Vec::new(),
             next: 0,
@@ -285,7 +290,7 @@ impl Cluster {
     /// Handles one of the [broadcasts](Self::broadcasts) of another node, and ignores other frames.
     pub(crate) fn handle_broadcast(&mut self, keys: &mut Keyspace, frame: Frame<'_>) {
         match frame {
-            Frame::Published(message) => self.events.push_back(Event::Published(message)),
+            Frame::Published(part) => self.handle_part(&part),
             Frame::Subscribers(report) => self.handle_subscribers(report),
             Frame::Rights(request) => self.grant(keys, request),
             _ => {}
@@ -340,7 +345,9 @@ impl Cluster {
 
     /// Passes frames to the connections, as many as there is room for. Links send only durable events.
     pub(crate) fn send(&mut self, keys: &mut Keyspace, outbox: &mut impl Outbox) {
-        let (broadcasts, asks_peers) = (std::mem::take(&mut self.broadcasts), !self.has_jetstream());
+        let (mut broadcasts, asks_peers) = (std::mem::take(&mut self.broadcasts), !self.has_jetstream());
+        let messages = broadcasts.extract_if(.., |frame| matches!(frame, Frame::Published(_)));
+        let messages: Vec<Arc<[u8]>> = messages.map(|frame| frame.encode().into()).collect();
         let rounds: Vec<_> = self.expiry.questions.drain(..).map(Frame::Round).collect();
         self.links.is_late = false;
         self.shorten_logs(keys);
@@ -359,14 +366,8 @@ impl Cluster {
                     open.first_unsent = number + 1;
                 }
             }
-            for frame in &broadcasts {
-                match frame {
-                    // Without room the message is lost, as it is for a slow client.
-                    Frame::Published(_) => outbox.push(connection, frame.encode()),
-                    // A request for rights is repeated when the client tries again.
-                    _ => open.push(frame),
-                }
-            }
+            // A request for rights is repeated when the client tries again.
+            broadcasts.iter().for_each(|frame| open.push(frame));
             while outbox.has_room(connection)
                 && let Some(frame) = open.urgent.pop_front()
             {
@@ -384,6 +385,12 @@ impl Cluster {
                     (open.next, self.links.is_late) = ((root + 1) % open.links.len(), true);
                     break;
                 }
+            }
+            open.messages.extend(&messages, &open.peer.name);
+            while outbox.has_room(connection)
+                && let Some(frame) = open.messages.pop()
+            {
+                outbox.push(connection, frame);
             }
         }
     }

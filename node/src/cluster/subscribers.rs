@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use rejoin::Codec;
 
 use super::Cluster;
-use super::wire::{Frame, MAX_MESSAGE_BYTES, SubscriberCounts, Subscription, Topic};
+use super::wire::{Frame, MAX_PAYLOAD_BYTES, SubscriberCounts, Subscription, Topic};
 use crate::keyspace::entry::Blob;
 use crate::keyspace::members::NodeId;
 
@@ -107,8 +107,8 @@ impl Subscribers {
 impl Cluster {
     /// Records the number of this node's subscribers of a channel or a pattern.
     pub(crate) fn set_subscribers(&mut self, kind: Subscription, name: &Blob, count: usize) {
-        // No message for a longer channel is passed on, either.
-        if name.len() <= MAX_MESSAGE_BYTES {
+        // A report must fit in a frame.
+        if name.len() <= MAX_PAYLOAD_BYTES {
             self.subscribers.set((kind, name.clone()), count as u32);
         }
     }

@@ -21,8 +21,8 @@ const QUESTION: u8 = 0xfe;
 const PUBLISHED: u8 = 0xff;
 const SUBSCRIBERS: u8 = 0xf0;
 
-/// The largest published message that is passed on, in bytes. Noise limits the size of a frame.
-pub(crate) const MAX_MESSAGE_BYTES: usize = 60_000;
+/// The maximum number of a client's bytes in a frame. Noise limits its size.
+pub(crate) const MAX_PAYLOAD_BYTES: usize = 60_000;
 
 pub(crate) enum Frame<'a> {
     /// A frame of a shard's link. The link of the cluster's replica follows those of the shards.
@@ -47,7 +47,7 @@ pub(crate) enum Frame<'a> {
     /// The question of a [quorum](super::quorum), and its answer.
     Question(Question),
     Answer(Question),
-    Published(Message),
+    Published(Part),
     Subscribers(SubscriberCounts),
 }
 
@@ -79,18 +79,24 @@ pub(crate) struct Question {
     pub(crate) version: Version,
 }
 
-/// A message for the subscribers of a channel.
-#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
-pub(crate) struct Message {
-    pub(crate) channel: Blob,
-    pub(crate) text: Blob,
-    /// True if the message is for the subscribers of shard channels.
-    pub(crate) is_shard: bool,
-}
+element! {
+    /// A message for the subscribers of a channel.
+    #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
+    pub(crate) struct Message {
+        pub(crate) channel: Blob,
+        pub(crate) text: Blob,
+        /// True if the message is for the subscribers of shard channels.
+        pub(crate) is_shard: bool,
+    }
 
-impl Message {
-    pub(super) fn fits_in_frame(&self) -> bool {
-        self.channel.len() + self.text.len() <= MAX_MESSAGE_BYTES
+    /// A part of a batch of [messages](super::messages).
+    pub(crate) struct Part {
+        pub(crate) sender: NodeId,
+        /// The number of parts that the sender has sent before.
+        pub(crate) number: u64,
+        pub(crate) is_first: bool,
+        pub(crate) is_last: bool,
+        pub(crate) bytes: Blob,
     }
 }
 
@@ -113,9 +119,7 @@ impl<'a> Frame<'a> {
             Frame::Question(question) => tagged(QUESTION, &fields(question).encode()),
             Frame::Answer(answer) => tagged(ANSWER, &fields(answer).encode()),
             Frame::Subscribers(report) => tagged(SUBSCRIBERS, &report.encode()),
-            Frame::Published(Message { channel, text, is_shard }) => {
-                tagged(PUBLISHED, &(*is_shard, channel.clone(), text.clone()).encode())
-            }
+            Frame::Published(part) => tagged(PUBLISHED, &part.encode()),
         }
     }
 
@@ -145,10 +149,7 @@ impl<'a> Frame<'a> {
             RIGHTS => Frame::Rights(Codec::decode(content).ok()?),
             QUESTION => Frame::Question(question()?),
             ANSWER => Frame::Answer(question()?),
-            PUBLISHED => {
-                let (is_shard, channel, text) = Codec::decode(content).ok()?;
-                Frame::Published(Message { channel, text, is_shard })
-            }
+            PUBLISHED => Frame::Published(Codec::decode(content).ok()?),
         })
     }
 }

@@ -31,7 +31,11 @@ impl Db {
             return messages.push(message);
         }
         self.cluster.broadcast(&message);
-        // In a transaction, the notifications of earlier commands come first.
+        self.deliver(message);
+    }
+
+    /// Queues a message for its subscribers on this node, after the notifications of earlier writes.
+    pub(super) fn deliver(&mut self, message: Message) {
         self.publish_notifications();
         self.pubsub.messages.push_back(message);
     }

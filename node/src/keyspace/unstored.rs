@@ -1,6 +1,9 @@
 //! The writes that are not on the disk yet.
 
+use rejoin::Replica;
+
 use super::Keyspace;
+use super::entry::Keys;
 use crate::error::Cause;
 
 impl Keyspace {
@@ -20,6 +23,16 @@ impl Keyspace {
     /// Records that the changes of a replica are in the write-ahead log.
     pub(crate) fn appended(&mut self, root: usize) {
         self.unstored.remove(root);
+        self.coupled.remove(&root);
+    }
+
+    /// Returns the shards whose changes a crash must keep together. Otherwise it could keep only the removal of
+    /// a `RENAME` or an `LMOVE`.
+    pub(crate) fn coupled(&mut self) -> Vec<(usize, &mut Replica<Keys>)> {
+        let mut all = self.all.iter_mut().enumerate();
+        let mut next = 0;
+        let skips = self.coupled.iter().map(|shard| shard - std::mem::replace(&mut next, shard + 1));
+        skips.filter_map(|skip| all.nth(skip)).collect()
     }
 
     /// Returns the replicas with changes that are not in the write-ahead log.

@@ -193,6 +193,13 @@ impl Disk {
 
     fn try_store(&mut self, keys: &mut Keyspace, now: u64) -> Result<(), FolderError> {
         let is_idle = !keys.unstored().contains(&0);
+        if let Some(folder) = &mut self.folder
+            && let Err(error) = append_coupled(folder, keys)
+        {
+            keys.set_awaited(true);
+            self.sync_at = Some(now + PAUSE);
+            return Err(error);
+        }
         while let Some(&root) = keys.unstored().last() {
             if let Some(folder) = &mut self.folder {
                 let mark = folder.append(&name(root), keys.replica_mut(root));
@@ -265,6 +272,16 @@ impl Disk {
     }
 }
 
+/// Appends the [coupled](Keyspace::coupled) shards in one batch. Their next `append` has the marks.
+fn append_coupled(folder: &mut Folder, keys: &mut Keyspace) -> Result<(), FolderError> {
+    let (names, shards): (Vec<_>, Vec<_>) =
+        keys.coupled().into_iter().map(|(shard, replica)| (name(shard), replica)).unzip();
+    if !names.is_empty() {
+        folder.append_batch(&mut names.iter().map(String::as_str).zip(shards).collect::<Vec<_>>())?;
+    }
+    Ok(())
+}
+
 impl Sharding {
     /// Returns the number that a data directory has; `None` if the directory is new.
     pub(crate) fn read(data: &Path) -> Result<Option<Self>, StorageError> {
@@ -328,6 +345,28 @@ mod tests {
             keys.store_later(shard);
             log.store(&mut keys, 0).unwrap();
             assert_eq!(log.timeout(), Some(MAX_SYNC_DELAY));
+        }
+    }
+
+    #[test]
+    fn a_crash_at_any_byte_of_a_rename_between_shards_leaves_one_key() {
+        let open = |disk: &SimulatedDisk| {
+            let folder = Folder::open_simulated(disk).unwrap();
+            Disk::over(folder, Sharding::SIXTEEN, Durability::Relaxed, false, ReplicaId::random).unwrap()
+        };
+        let disk = SimulatedDisk::default();
+        let (mut log, mut keys) = open(&disk);
+        assert_ne!(keys.of(b"queue"), keys.of(b"done"));
+        keys.set_string(b"queue", StringValue::new(&b"job"[..], NEVER));
+        keys.end_request();
+        [0, MAX_SYNC_DELAY].into_iter().for_each(|now| log.store(&mut keys, now).unwrap());
+        keys.rename(b"queue", b"done");
+        keys.end_request();
+        log.store(&mut keys, MAX_SYNC_DELAY).unwrap();
+        assert!(disk.unsynced() > 0);
+        for len in 0..=disk.unsynced() {
+            let ((_, keys), is_whole) = (open(&disk.crash(|_| len)), len == disk.unsynced());
+            assert_eq!([keys.has(b"queue"), keys.has(b"done")], [!is_whole, is_whole], "{len} bytes");
         }
     }
 

@@ -128,6 +128,19 @@ impl Folder {
         if rest.is_empty() { Ok(()) } else { self.disk.append(rest) }
     }
 
+    /// Appends records that a recovery takes only together.
+    pub(super) fn log_batch(&mut self, records: &[(&str, Record)]) -> io::Result<()> {
+        let mut bytes = Vec::new();
+        self.writer
+            .write(&[&frames::number(frames::BATCH), &frames::number(records.len() as u64)], &mut bytes);
+        self.grown += bytes.len() as u64;
+        self.is_dirty = true;
+        self.disk.append(&bytes)?;
+        records.iter().try_for_each(|(name, record)| self.log(name, record))?;
+        self.logs.last_entry().into_iter().for_each(|mut log| log.get_mut().batch_end = self.writer.len);
+        Ok(())
+    }
+
     /// Appends the time of the following records to `bytes`, if the history is kept.
     fn put_time(&mut self, bytes: &mut Vec<u8>) {
         let Some(past) = &mut self.past else { return };
@@ -185,6 +198,10 @@ impl Folder {
         is_latest: bool,
         put: impl FnOnce(&mut dyn Disk) -> io::Result<()>,
     ) -> io::Result<()> {
+        // A crash must not keep a snapshot with one part of a batch, and lose the other parts.
+        if self.logs.last_key_value().is_some_and(|(_, log)| log.durable < log.batch_end) {
+            self.sync_now()?;
+        }
         let log = self.last_log();
         if self.roots.get(name).and_then(|root| root.snapshot.as_ref()).is_some_and(|(name, ..)| name == file)
         {

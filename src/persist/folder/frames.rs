@@ -37,6 +37,9 @@ pub(super) const TIME: u64 = u64::MAX;
 /// The number in a log before the name of a replica that has got its first snapshot.
 pub(super) const SAVED: u64 = u64::MAX - 1;
 
+/// The number in a log before a count of records, which are void unless all of them follow.
+pub(super) const BATCH: u64 = u64::MAX - 2;
+
 /// The size of a file without frames.
 pub(super) const EMPTY: u64 = HEAD as u64;
 

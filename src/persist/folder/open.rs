@@ -291,11 +291,29 @@ pub(super) fn each_record(
             names.push(String::from_utf8_lossy(&frame[content]).into_owned());
         } else if root == frames::TIME {
             time = frames::split_number(frame, content).map(|(time, _)| time);
+        } else if root == frames::BATCH {
+            let count = frames::split_number(frame, content).map_or(0, |(count, _)| count);
+            if !skip_records(&mut reader, count)? {
+                let end = if reader.end()? == End::Damaged { End::Damaged } else { End::Torn };
+                return Ok((end, positions.start));
+            }
+            reader.at = positions.end;
         } else if let Some(name) = usize::try_from(root - 1).ok().and_then(|at| names.get(at)) {
             visit(name, positions, &frame[content], time);
         }
     }
     Ok((reader.end()?, reader.at))
+}
+
+/// Passes over some records. Returns false if the log ends before.
+fn skip_records(reader: &mut Reader<'_>, mut count: u64) -> io::Result<bool> {
+    while count > 0
+        && let Some((_, frame)) = reader.next_frame()?
+    {
+        let number = frames::split_number(frame, 0..frame.len());
+        count -= u64::from(number.is_some_and(|(number, _)| (1..frames::BATCH).contains(&number)));
+    }
+    Ok(count == 0)
 }
 
 /// Reads the records that [`read_log`] has found, and calls `visit` for each, with the length of its frame.

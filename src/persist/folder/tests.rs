@@ -6,6 +6,7 @@ use core::sync::atomic::{AtomicU64, Ordering};
 use super::damage::salvage;
 use super::disk::Disk;
 use super::{Durability, Folder, FolderError};
+use crate::replica::LogBounds;
 use crate::sim::SimulatedDisk;
 use crate::{Counter, LwwMap, Replica, ReplicaId};
 
@@ -169,6 +170,49 @@ fn any_history_of_writes_crashes_and_failures_loses_nothing_that_was_sent() {
     }
     println!("{cases} histories, {crashes} crashes, {failures} failures");
     assert!(crashes >= cases && failures > 0);
+}
+
+/// Each round moves units between two counters. The process dies at any call of the disk, with any of its bytes.
+#[test]
+fn a_crash_keeps_all_of_a_batch_or_nothing() {
+    let start = |disk: &SimulatedDisk, least, seed: u64| {
+        let mut folder = Folder::on(Box::new(disk.clone()), Durability::Always).unwrap();
+        folder.least = least;
+        folder.set_log_bounds(LogBounds { entries: 4, bytes: 1 << 20 });
+        let mut recover = |name, n| folder.recover_with_ids::<Counter>(name, ids(2 * seed + n)).unwrap();
+        let accounts = [recover("from", 0), recover("to", 1)];
+        (folder, accounts)
+    };
+    let (mut kept, mut dropped) = (0, 0);
+    for seed in 0..300 {
+        let (mut dice, mut disk, mut confirmed, mut moved) = (Dice(seed), SimulatedDisk::default(), 0, 0);
+        let least = [100, 1_000, 1 << 20][usize::try_from(seed % 3).unwrap()];
+        for run in 1..6 {
+            let (mut folder, [mut from, mut to]) = start(&disk, least, seed * 8 + run);
+            assert!(from.get() == -to.get() && to.get() >= confirmed, "seed {seed}");
+            *(if to.get() == moved { &mut kept } else { &mut dropped }) += 1;
+            disk.fail_in(u32::try_from(dice.below(60)).unwrap());
+            for _ in 0..20 {
+                // Some rounds overflow the logs of the replicas.
+                for _ in 0..=dice.below(6) {
+                    from.edit_at(1, |units| units.add(-1));
+                    to.edit_at(1, |units| units.add(1));
+                }
+                moved = to.get();
+                let Ok(marks) = folder.append_batch(&mut [("from", &mut from), ("to", &mut to)]) else {
+                    break;
+                };
+                if dice.below(2) == 0 {
+                    let Ok(()) = folder.sync() else { break };
+                    from.stored(marks[0]);
+                    to.stored(marks[1]);
+                    confirmed = moved;
+                }
+            }
+            disk = disk.crash(|unsynced| usize::try_from(dice.below(unsynced as u64 + 1)).unwrap());
+        }
+    }
+    assert!(kept > 400 && dropped > 100, "{kept} and {dropped}");
 }
 
 /// Otherwise the disk would fill, and each start would take longer.

@@ -7,6 +7,7 @@ use crate::cluster::catch_up::roll_call::Reply;
 use crate::cluster::membership::MemberState;
 use crate::cluster::quorum::{Consistency, Outcome, Wanted};
 use crate::cluster::stability::MIN_EVENTS;
+use crate::cluster::wire::Message;
 use crate::db::Db;
 use crate::db::waits::Wake;
 use crate::keyspace::entry::{NEVER, StringValue};
@@ -175,6 +176,62 @@ fn a_peer_that_asks_and_does_not_read_takes_bounded_memory() {
     // Without the limits, 45,000 frames would wait.
     let open = &a.db.cluster.links.all[&ends[0]];
     assert_eq!((open.urgent.len(), open.owed.len()), (MAX_URGENT_FRAMES, MAX_QUESTIONS));
+}
+
+fn publish(side: &mut Side, text: &[u8]) {
+    side.db.publish(Message { channel: b"news"[..].into(), text: text.into(), is_shard: false });
+}
+
+fn take_messages(side: &mut Side) -> Vec<Vec<u8>> {
+    side.db.pubsub.messages.drain(..).map(|message| message.text.to_vec()).collect()
+}
+
+#[test]
+fn a_burst_of_messages_of_any_size_reaches_the_peer_in_order() {
+    let (mut sides, ends) = pair();
+    let len = |n: usize| if n % 1_000 == 7 { 3 << 20 } else { n % 100 };
+    let sent: Vec<Vec<u8>> = (0..5_000).map(|n| vec![n as u8; len(n)]).collect();
+    sent.iter().for_each(|text| publish(&mut sides[0], text));
+    exchange(&mut sides, &ends);
+    assert!(take_messages(&mut sides[1]) == sent);
+}
+
+#[test]
+fn a_message_is_dropped_whole_if_a_part_is_lost_or_the_peer_is_far_behind() {
+    let (mut sides, ends) = pair();
+    for byte in 0..20 {
+        publish(&mut sides[0], &vec![byte; 4 << 20]);
+        sides[0].iterate();
+    }
+    sides[0].sent.0.get_mut(&ends[0]).unwrap().remove(MAX_FRAMES / 2);
+    exchange(&mut sides, &ends);
+    let received = take_messages(&mut sides[1]).into_iter().map(|text| (text[0], text.len()));
+    assert!(received.eq((1..17).map(|byte| (byte, 4 << 20))));
+}
+
+#[test]
+fn a_message_waits_a_second_for_the_writes_before_it() {
+    for do_writes_arrive in [true, false] {
+        let ([mut a, mut b], ends) = pair();
+        a.db.keys.set_string(b"price", StringValue::new(&b"5"[..], NEVER));
+        for text in [&b"the price has changed"[..], b"later"] {
+            publish(&mut a, text);
+            a.iterate();
+        }
+        let is_message = |frame: &Vec<u8>| matches!(Frame::decode(frame, 1), Some(Frame::Published(_)));
+        let (messages, writes): (Vec<_>, Vec<_>) = a.take_frames(ends[0]).into_iter().partition(is_message);
+        messages.iter().for_each(|frame| b.handle(ends[1], frame));
+        b.iterate();
+        assert!(take_messages(&mut b).is_empty());
+        if do_writes_arrive {
+            writes.iter().for_each(|frame| b.handle(ends[1], frame));
+        } else {
+            b.pass_second();
+        }
+        b.iterate();
+        assert_eq!(take_messages(&mut b), [&b"the price has changed"[..], b"later"]);
+        assert_eq!(b.db.keys.has(b"price"), do_writes_arrive);
+    }
 }
 
 #[test]

@@ -6,7 +6,7 @@ use super::observing::monitor_line;
 use super::{Call, Command, Flags, Outcome, matches, no_subcommand, other, subcommands};
 use crate::api::redis::client::{Clients, Session};
 use crate::api::redis::reply::Reply;
-use crate::cluster::wire::{MAX_MESSAGE_BYTES, Subscription};
+use crate::cluster::wire::{MAX_PAYLOAD_BYTES, Subscription};
 use crate::db::Db;
 use crate::db::budget::{FREE_BYTES, size_of_all};
 use crate::db::pubsub::{Message, PubSub};
@@ -66,8 +66,8 @@ fn subscribe(call: &mut Call<'_>, kind: &Subscriptions) -> Outcome {
         return Err(format!("ERR '{}' command is not allowed in a transaction", call.word(0)).into());
     }
     // The leader would not learn of the subscriber, and `PUBLISH` would not count it.
-    if call.db.is_strong() && call.args.iter().any(|name| name.len() > MAX_MESSAGE_BYTES) {
-        return Err(format!("ERR a channel on the strong port has at most {MAX_MESSAGE_BYTES} bytes").into());
+    if call.db.is_strong() && call.args.iter().any(|name| name.len() > MAX_PAYLOAD_BYTES) {
+        return Err(format!("ERR a channel on the strong port has at most {MAX_PAYLOAD_BYTES} bytes").into());
     }
     // A full node still accepts ordinary subscriptions.
     let size = size_of_all(call.args);
