@@ -34,6 +34,8 @@ pub(crate) enum Error {
     /// A bounded counter has too few units, or this node too few rights to them.
     #[error("{count} are left, and this node may take {here} of them")]
     NotEnough { count: u64, here: u64 },
+    #[error("the name of a bounded counter has at most 60,000 bytes")]
+    NameTooLong,
     #[error("the node uses more memory than its limit")]
     MemoryFull,
     #[error("the write would take far more memory than the limit")]

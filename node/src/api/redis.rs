@@ -178,6 +178,15 @@ impl Connections {
         }
     }
 
+    fn expel_subscribers(&mut self) {
+        let mut slots = Vec::new();
+        for client in self.clients.iter_mut().filter(|client| client.session.is_subscribed()) {
+            client.is_broken = true;
+            slots.push(client.session.slot);
+        }
+        self.clients.replied.extend(slots);
+    }
+
     /// Disconnects a client at the end of the iteration, unless it has authenticated or left.
     fn expel(&mut self, slot: usize, id: u64) {
         if let Some(client) = self.clients.stranger(slot, id) {
@@ -370,6 +379,9 @@ impl Connections {
         if db.is_strong() {
             // A subscription that has waited for the log must not get the messages of earlier entries.
             commands::deliver(db, &mut self.clients, None);
+            if std::mem::take(&mut db.pubsub.has_gap) {
+                self.expel_subscribers();
+            }
         }
         self.resume_steps(db);
         self.clients.time_out_blocked(db);

@@ -26,13 +26,12 @@ use std::collections::BTreeMap;
 use rejoin::{ReplicaId, Version};
 
 pub(super) use self::heirs::Claim;
-use super::wire::{Frame, RightsRequest};
+use super::wire::{Frame, MAX_PAYLOAD_BYTES, RightsRequest};
 use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::decimal::integer;
 use crate::keyspace::entry::set_field;
-use crate::keyspace::members::NodeId;
 
 const NOBODY: ReplicaId = ReplicaId::from_u128(0);
 
@@ -71,6 +70,12 @@ impl Keyspace {
             accounts.entry(holders).and_modify(|most| *most = total.max(*most)).or_insert(total);
             accounts
         })
+    }
+
+    /// Returns the rights that others have ever transferred to a holder.
+    fn received(&self, key: &[u8], holder: ReplicaId) -> u64 {
+        let transfers = self.accounts(key).into_iter().filter(|([from, to], _)| from != to && *to == holder);
+        transfers.fold(0, |sum: u64, (_, total)| sum.saturating_add_signed(total))
     }
 
     /// Returns the events that a reader of a counter sees.
@@ -123,6 +128,10 @@ impl Cluster {
 
     /// Adds units to a counter.
     pub(crate) fn put(&mut self, keys: &mut Keyspace, key: &[u8], n: u64) -> Result<Stock, Error> {
+        // A request for rights must fit in a frame.
+        if key.len() > MAX_PAYLOAD_BYTES {
+            return Err(Error::NameTooLong);
+        }
         let holder = self.holder(keys);
         self.book(keys, key, holder, n)?;
         Ok(self.stock(keys, key))
@@ -141,26 +150,25 @@ impl Cluster {
         // Otherwise no node has more rights, and asking would be in vain.
         if count > here {
             let missing = u64::try_from(missing).unwrap_or(n);
-            self.broadcasts.push(Frame::Rights((
-                key.into(),
-                missing,
-                holder,
-                self.id().0,
-                self.name.clone(),
-            )));
+            let (received, node, address) = (keys.received(key, holder), self.id(), self.name.clone());
+            let request = RightsRequest { key: key.into(), missing, holder, received, node, address };
+            self.broadcasts.push(Frame::Rights(request));
         }
         let [count, here] = [count, here].map(|units| u64::try_from(units).unwrap_or(u64::MAX));
         Err(Error::NotEnough { count, here })
     }
 
     /// Transfers a part of this node's rights to another one.
-    pub(super) fn grant(&mut self, keys: &mut Keyspace, (key, missing, to, node, address): RightsRequest) {
+    pub(super) fn grant(&mut self, keys: &mut Keyspace, request: RightsRequest) {
+        let RightsRequest { key, missing, holder: to, received, node, address } = request;
+        // Each request of a burst asks, before the first transfer has arrived.
+        let missing = missing.saturating_sub(keys.received(&key, to).saturating_sub(received));
         let holder = self.holder(keys);
         let here = u64::try_from(self.stock(keys, &key).here).unwrap_or_default();
         // Half of the rights, so that a node with many customers does not ask for each unit.
         let n = missing.max(here / 2).min(here);
-        if n > 0 && to != holder && to != NOBODY && self.may_write(keys).is_ok() {
-            Self::record_owner(keys, to, NodeId(node), &address);
+        if missing > 0 && n > 0 && to != holder && to != NOBODY && self.may_write(keys).is_ok() {
+            Self::record_owner(keys, to, node, &address);
             // This fails only if the total would exceed an `i64`. Then nothing is transferred.
             _ = self.book(keys, &key, to, n);
         }
@@ -173,6 +181,7 @@ mod tests {
     use crate::cluster::Settings;
     use crate::cluster::membership::MemberState;
     use crate::db::Db;
+    use crate::keyspace::members::NodeId;
     use crate::keyspace::sharding::{CLUSTER, Sharding};
 
     /// Returns one of `count` nodes that name each other in their options.
@@ -295,12 +304,27 @@ mod tests {
     }
 
     #[test]
+    fn a_burst_of_requests_is_granted_once() {
+        let mut nodes = [0, 1].map(|number| db(number, 2));
+        nodes[0].put(b"tea", 1_000).unwrap();
+        for left in [500, 250] {
+            meet(&mut nodes);
+            let here = nodes[1].stock(b"tea").here;
+            nodes[1].take(b"tea", here.try_into().unwrap()).unwrap();
+            assert!((0..50).all(|_| nodes[1].take(b"tea", 1).is_err()));
+            (0..50).for_each(|_| request_rights(&mut nodes, 1, 0));
+            assert_eq!(nodes[0].stock(b"tea").here, left);
+        }
+    }
+
+    #[test]
     fn nobody_is_asked_for_units_that_do_not_exist() {
         let mut db = db(0, 1);
         assert!(db.take(b"tea", 1).is_err() && db.cluster.broadcasts.is_empty());
         db.put(b"tea", 1).unwrap();
         assert!(db.take(b"tea", 2).is_err() && db.cluster.broadcasts.is_empty());
         assert!(db.put(b"tea", u64::MAX).is_err());
+        assert_eq!(db.put(&vec![b'a'; MAX_PAYLOAD_BYTES + 1], 1), Err(Error::NameTooLong));
         assert_eq!(db.stock(b"tea"), Stock { count: 1, here: 1 });
     }
 }

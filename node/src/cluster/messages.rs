@@ -85,7 +85,7 @@ impl Sender {
     }
 }
 
-/// The frames with messages that wait for a connection.
+/// The [broadcasts](Cluster::broadcasts) that wait for a connection.
 #[derive(Default)]
 pub(super) struct Backlog {
     frames: VecDeque<Arc<[u8]>>,

@@ -116,8 +116,8 @@ pub(super) struct Open {
     has_sent_reports: bool,
     /// The frames that are sent before those of links, since clients wait for them.
     urgent: VecDeque<Vec<u8>>,
-    /// The published messages. They are sent after the frames of links, whose writes they may wait for.
-    messages: Backlog,
+    /// These are sent after the frames of links, whose writes a published message may wait for.
+    broadcasts: Backlog,
     /// The peer's questions of quorums and of rounds. Each is answered once its version is on the disk
     /// here.
     owed: Vec<Question>,
@@ -165,7 +165,7 @@ impl Open {
             reports: vec![None; shards],
             has_sent_reports: false,
             urgent: VecDeque::new(),
-            messages: Backlog::default(),
+            broadcasts: Backlog::default(),
             owed: Vec::new(),
             owed_rounds: Vec::new(),
             next: 0,
@@ -345,9 +345,8 @@ impl Cluster {
 
     /// Passes frames to the connections, as many as there is room for. Links send only durable events.
     pub(crate) fn send(&mut self, keys: &mut Keyspace, outbox: &mut impl Outbox) {
-        let (mut broadcasts, asks_peers) = (std::mem::take(&mut self.broadcasts), !self.has_jetstream());
-        let messages = broadcasts.extract_if(.., |frame| matches!(frame, Frame::Published(_)));
-        let messages: Vec<Arc<[u8]>> = messages.map(|frame| frame.encode().into()).collect();
+        let (broadcasts, asks_peers) = (std::mem::take(&mut self.broadcasts), !self.has_jetstream());
+        let broadcasts: Vec<Arc<[u8]>> = broadcasts.iter().map(|frame| frame.encode().into()).collect();
         let rounds: Vec<_> = self.expiry.questions.drain(..).map(Frame::Round).collect();
         self.links.is_late = false;
         self.shorten_logs(keys);
@@ -366,8 +365,6 @@ impl Cluster {
                     open.first_unsent = number + 1;
                 }
             }
-            // A request for rights is repeated when the client tries again.
-            broadcasts.iter().for_each(|frame| open.push(frame));
             while outbox.has_room(connection)
                 && let Some(frame) = open.urgent.pop_front()
             {
@@ -386,9 +383,9 @@ impl Cluster {
                     break;
                 }
             }
-            open.messages.extend(&messages, &open.peer.name);
+            open.broadcasts.extend(&broadcasts, &open.peer.name);
             while outbox.has_room(connection)
-                && let Some(frame) = open.messages.pop()
+                && let Some(frame) = open.broadcasts.pop()
             {
                 outbox.push(connection, frame);
             }

@@ -66,9 +66,18 @@ element! {
     }
 }
 
-/// A request for rights, as it is sent to the other nodes: the counter, the number of missing
-/// rights, the holder that needs them, and the id and the address of its node.
-pub(crate) type RightsRequest = (Blob, u64, ReplicaId, u64, String);
+element! {
+    /// A request for [rights](super::escrow) to a bounded counter.
+    pub(crate) struct RightsRequest {
+        pub(crate) key: Blob,
+        pub(crate) missing: u64,
+        /// The holder that needs them, and the rights that it has received so far.
+        pub(crate) holder: ReplicaId,
+        pub(crate) received: u64,
+        pub(crate) node: NodeId,
+        pub(crate) address: String,
+    }
+}
 
 /// A version of a shard that the receiver must cover before it answers. The answer has the same
 /// number, and the receiver's version.

@@ -16,6 +16,8 @@ pub(crate) struct PubSub {
     pub(crate) patterns: BTreeMap<Blob, BTreeSet<usize>>,
     pub(crate) shards: BTreeMap<Blob, BTreeSet<usize>>,
     pub(crate) messages: VecDeque<Message>,
+    /// True if messages were skipped. The present subscribers are disconnected then, so that they notice.
+    pub(crate) has_gap: bool,
     /// The clients that receive all requests.
     pub(crate) monitors: BTreeSet<usize>,
     /// The requests for them: the database and the client of each, and its words.

@@ -219,6 +219,7 @@ impl Db {
         if next_index > strong.next_index {
             (strong.next_index, strong.head, strong.draft, strong.heard_at) = (next_index, head, None, None);
             strong.requests.skip_entries(&mut self.waits);
+            self.pubsub.has_gap = true;
             self.keys.replace_all(Replica::over(state));
             self.keys.set_now(head.now);
             self.keys.set_lag(head.lag);

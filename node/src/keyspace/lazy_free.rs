@@ -35,6 +35,8 @@ use super::{Keyspace, Position};
 /// The maximum number of members that one iteration of the event loop removes: some milliseconds of
 /// work.
 pub(super) const MAX_REMOVED_MEMBERS: usize = 4_000;
+/// The maximum size of their names, unless there is only one. A removal repeats them in its delta.
+pub(super) const MAX_REMOVED_BYTES: usize = 512 << 10;
 
 /// The removal of a hidden key.
 #[derive(Default)]
@@ -394,7 +396,7 @@ impl Keyspace {
             }
             return true;
         }
-        let part_len = self.part_len(key);
+        let part_len = self.part_len(key, spared);
         self.remove_part(key, spared, seen.as_ref());
         let left = part_len.saturating_sub(len - self.members_of(key));
         self.hidden.get_mut(key).into_iter().for_each(|removal| removal.spared += left);
@@ -414,9 +416,28 @@ impl Keyspace {
         }
     }
 
-    /// Returns the number of members in one part of a key. Those of a sorted set also leave its ranks.
-    fn part_len(&self, key: &[u8]) -> usize {
-        MAX_REMOVED_MEMBERS / if self.view(key).and_then(View::sorted).is_some() { 4 } else { 1 }
+    /// Returns the number of members in the part of a key that begins at an index.
+    pub(super) fn part_len(&self, key: &[u8], first: usize) -> usize {
+        // The members of a sorted set also leave its ranks.
+        let max = MAX_REMOVED_MEMBERS / if self.view(key).and_then(View::sorted).is_some() { 4 } else { 1 };
+        let mut bytes = 0;
+        let overflow = self.name_sizes(key, first).take(max).position(|size| {
+            bytes += size;
+            bytes > MAX_REMOVED_BYTES
+        });
+        overflow.map_or(max, |len| len.max(1))
+    }
+
+    /// Returns the sizes of the names of a key's members, from an index on.
+    pub(super) fn name_sizes(&self, key: &[u8], first: usize) -> impl Iterator<Item = usize> {
+        self.view(key).into_iter().flat_map(move |view| {
+            let members = view.set().into_iter().flat_map(move |set| set.inner().iter().skip(first));
+            let fields = [view.hash(), view.sorted()].into_iter().flatten();
+            let fields = fields.flat_map(move |fields| fields.iter().skip(first));
+            let places = view.list().into_iter().flat_map(move |list| list.iter().skip(first));
+            let names = members.map(|(member, _)| member.len()).chain(fields.map(|(name, _)| name.len()));
+            names.chain(places.map(|(place, _)| place.size()))
+        })
     }
 
     /// Returns the number of members of a key, whether it is visible or not.
@@ -426,7 +447,7 @@ impl Keyspace {
 
     /// Removes the next members of a key from an index on. With `seen`, later facts stay.
     pub(super) fn remove_part(&mut self, key: &Blob, first: usize, seen: Option<&Version>) {
-        let (at, now, len) = (self.of(key), self.now, self.part_len(key));
+        let (at, now, len) = (self.of(key), self.now, self.part_len(key, first));
         let shard = &self.all[at];
         let Some(more) = self.entry(at, key).and_then(|entry| entry.more.get()) else {
             return;

@@ -6,7 +6,7 @@ use std::ops::Bound;
 use super::Keyspace;
 use super::entry::{Blob, NEVER, clear, delete};
 use super::expiry::{Permit, Slot, TOMBSTONE};
-use super::lazy_free::MAX_REMOVED_MEMBERS;
+use super::lazy_free::{MAX_REMOVED_BYTES, MAX_REMOVED_MEMBERS};
 
 /// The maximum number of entries that one iteration of the event loop purges.
 const MAX_PURGED: usize = 1_000;
@@ -36,21 +36,26 @@ impl Keyspace {
         // The time may have gone back since the round.
         let due = self.indexes[shard].due(from, permit.time.min(self.now));
         let mut due: Vec<Slot> = due.take(MAX_PURGED).cloned().collect();
-        let (mut room, len) = (MAX_REMOVED_MEMBERS, due.len());
-        let fit = due
-            .iter()
-            .take_while(|(_, key)| room.checked_sub(self.members_of(key)).map(|left| room = left).is_some())
-            .count();
+        let (mut members, mut bytes, len) = (0, 0, due.len());
+        let fits = |(_, key): &&Slot| {
+            members += self.members_of(key);
+            members <= MAX_REMOVED_MEMBERS && {
+                bytes += key.len() + self.name_sizes(key, 0).sum::<usize>();
+                bytes <= MAX_REMOVED_BYTES
+            }
+        };
+        let fit = due.iter().take_while(fits).count();
         if fit == 0
             && let Some(large) = due.first()
+            && self.members_of(&large.1) > self.part_len(&large.1, 0)
         {
             let is_purged =
                 own.is_none() && !self.hidden.contains_key(&large.1) && self.purge_members(permit, &large.1);
             // The same key follows.
             return Some(if is_purged { (large.0.saturating_sub(1), Blob::EMPTY) } else { large.clone() });
         }
-        due.truncate(fit);
-        let next = due.last().filter(|_| fit < len || len == MAX_PURGED).cloned();
+        due.truncate(fit.max(1));
+        let next = due.last().filter(|_| due.len() < len || len == MAX_PURGED).cloned();
         // The members that have answered may not know a later write, and may prolong the key yet.
         due.retain(|(_, key)| {
             permit.version.covers(&self.token(key))

@@ -441,6 +441,26 @@ fn a_node_that_catches_up_delivers_no_message_from_before_a_subscription() {
 }
 
 #[test]
+fn a_node_that_needs_a_snapshot_disconnects_its_subscribers() {
+    let store = Store::new("gap", 3);
+    let [leader, slow, _] = store.roles();
+    let (mut publisher, mut subscriber) = (store.client(leader), store.client(slow));
+    assert_eq!(subscriber.ask("SUBSCRIBE news"), "[subscribe news :1]");
+    let is_subscribed = || store.client(slow).ask("CLIENT LIST").contains(" sub=1 ");
+    assert!(is_subscribed());
+    store.node(slow).signal("-STOP");
+    let (applied, value) = (store.status(leader)["applied"].as_u64().unwrap(), "x".repeat(50_000));
+    // The leader drops the entries that the node lacks.
+    until(|| {
+        (0..20).for_each(|_| assert_eq!(publisher.ask(&format!("SET key {value}")), "+OK"));
+        let status = store.status(leader);
+        (status["applied"].as_u64()? > applied + 100 + status["log_entries"].as_u64()?).then_some(())
+    });
+    store.node(slow).signal("-CONT");
+    until(|| (!is_subscribed()).then_some(()));
+}
+
+#[test]
 fn expiries_and_waits_behave_as_on_the_other_port() {
     let store = Store::new("waits", 1);
     let (mut client, mut reader) = (store.client(0), store.client(0));

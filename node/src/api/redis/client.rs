@@ -328,7 +328,11 @@ impl Session {
     /// Returns true if the client can only wait for messages. With RESP2, a client could not
     /// distinguish messages from answers.
     pub(super) fn only_listens(&self, is_resp3: bool) -> bool {
-        !is_resp3 && (self.subscriptions() > 0 || !self.shard_channels.is_empty())
+        !is_resp3 && self.is_subscribed()
+    }
+
+    pub(super) fn is_subscribed(&self) -> bool {
+        self.subscriptions() > 0 || !self.shard_channels.is_empty()
     }
 }
 

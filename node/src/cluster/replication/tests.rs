@@ -163,13 +163,7 @@ fn a_peer_that_asks_and_does_not_read_takes_bounded_memory() {
         for number in 0..500 {
             let question = Question { number, shard: 0, version: Version::new() };
             a.handle(ends[0], &Frame::Question(question).encode());
-            a.db.cluster.broadcasts.push(Frame::Rights((
-                b"tea"[..].into(),
-                1,
-                a.db.keys.cluster().id(),
-                1,
-                "a".into(),
-            )));
+            a.handle(ends[0], &Frame::Ping(number).encode());
         }
         a.iterate();
     }

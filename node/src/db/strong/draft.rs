@@ -136,8 +136,9 @@ impl Draft {
         let replica = self.db.keys.replica(0);
         let (before, logged) = (replica.version().clone(), replica.logged_bytes());
         self.purge(&before);
-        // A long purge must not starve the requests.
-        let (begun, mut answered, mut bytes) = (Instant::now(), 0, 0);
+        // A long purge must not starve the requests. One of a huge name has its turn alone, or it might not fit.
+        let mut bytes = self.db.keys.replica(0).logged_bytes().saturating_sub(logged);
+        let (begun, mut answered) = (Instant::now(), 0);
         while bytes < TURN_BYTES
             && begun.elapsed() < TURN_TIME
             && let Some(request) = self.queue.pop_front()

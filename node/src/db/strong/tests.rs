@@ -22,10 +22,17 @@ struct Group {
     log: Vec<Blob>,
 }
 
-/// Increments the key, or sets it with an expiry of a second.
+/// Increments the key, sets it with an expiry of a second, or writes long names that expire.
 fn execute(draft: &mut Db, write: &Write) -> Vec<u8> {
     if *write.content == *b"lock" {
         draft.keys.set_string(KEY, StringValue::new(&b"1"[..], draft.keys.now() + 1_000));
+        return Vec::new();
+    }
+    if let Some(name) = write.content.strip_prefix(b"long ") {
+        let name = name.repeat(100_000);
+        draft.keys.set_string(&name, StringValue::new(&b"1"[..], START + 1_000));
+        draft.keys.add_members(b"set", &[&name]).unwrap();
+        draft.keys.expire(b"set", START + 1_000);
         return Vec::new();
     }
     draft.keys.increment(KEY, 1).unwrap().to_string().into()
@@ -241,6 +248,21 @@ fn a_key_expires_by_the_monotonic_clocks_of_the_leaders() {
     };
     assert_eq!([500, 499, 500].map(&mut is_locked_after), [true, true, false]);
     assert_eq!(group.nodes[0].db.keys.wall_clock(), START + 3_600_000);
+}
+
+/// A purge that did not fit in an entry would be tried again in each epoch, and no request would ever succeed.
+#[test]
+fn expired_keys_and_members_with_long_names_are_purged_in_small_entries() {
+    let mut group = Group::new();
+    (0..30).for_each(|n| drop(group.run(0, write(&format!("long {n}")))));
+    group.nodes[0].pass(1_001);
+    for _ in 0..100 {
+        let records = group.nodes[0].turn();
+        assert!(records.iter().all(|record| record.len() < 1 << 20));
+        group.commit(records);
+    }
+    assert_eq!(group.nodes[1].db.keys.stored(), 0);
+    assert_eq!(group.run(0, write("increment")), done("1"));
 }
 
 #[test]
