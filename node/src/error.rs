@@ -34,8 +34,6 @@ pub(crate) enum Error {
     /// A bounded counter has too few units, or this node too few rights to them.
     #[error("{count} are left, and this node may take {here} of them")]
     NotEnough { count: u64, here: u64 },
-    #[error("the name of a bounded counter has at most 60,000 bytes")]
-    NameTooLong,
     #[error("the node uses more memory than its limit")]
     MemoryFull,
     #[error("the write would take far more memory than the limit")]
@@ -87,7 +85,9 @@ pub(crate) enum Error {
     /// The write may have been committed, or may be yet.
     #[error("the write was sent to the leader, and its answer has not arrived")]
     Unknown,
-    #[error("nothing was done: a strong request has at most 16 MiB, and its effects and its answer 64 MiB")]
+    #[error(
+        "nothing was done: a strong request has at most 16 MiB and 250,000 writes, and its effects and its answer 64 MiB"
+    )]
     EntryTooLarge,
     #[error("this node has stopped serving the strong keyspace: {0}")]
     StrongStopped(Cause),

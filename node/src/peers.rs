@@ -12,6 +12,8 @@
 //! frames: length (4), content         <->       frames: length (4), content
 //! ```
 //!
+//! A message that does not fit in a frame is a series of them, of which only the last one is not full.
+//!
 //! With a secret, both sides prove that they know it, and everything is encrypted (Noise,
 //! `NNpsk0`). The secret may be the password of the clients, which may be weak. So the key for Noise
 //! comes from SPAKE2, which allows one guess for each connection and none offline. Without a secret,
@@ -73,6 +75,10 @@ const HAS_SECRET: u8 = 0;
 
 /// The largest frame that Noise allows, in bytes. Frames of links have at most 16 KiB.
 const MAX_FRAME_BYTES: usize = 65_535;
+/// The content of a full frame. Encryption appends 16 bytes.
+const FULL_BYTES: usize = MAX_FRAME_BYTES - 16;
+/// The largest message: the largest entry of Raft's log, after some smaller ones.
+const MAX_MESSAGE_BYTES: usize = 96 << 20;
 /// The number of bytes that are read or written with one system call.
 const BUFFER_BYTES: usize = 64 << 10;
 /// The largest frame before the other side has proved that it knows the secret.
@@ -352,14 +358,17 @@ impl Peers {
         info!(peer = %name, %id, "peer connected");
         let read = async {
             loop {
-                match timeout(IDLE_TIMEOUT, input.read()).await {
-                    Ok(Ok(frame)) if frame.is_empty() => {}
-                    Ok(Ok(frame)) => handle.send(Message::Frame { connection, frame }).await,
-                    Ok(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => {
+                let mut frame = Vec::new();
+                match input.read_message(&mut frame, IDLE_TIMEOUT).await {
+                    Ok(()) if frame.is_empty() => {}
+                    Ok(()) => handle.send(Message::Frame { connection, frame }).await,
+                    Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
                         return "the other side has closed the connection".into();
                     }
-                    Ok(Err(error)) => return error.to_string(),
-                    Err(_) => return format!("it has sent nothing for {IDLE_TIMEOUT:?}"),
+                    Err(error) if error.kind() == ErrorKind::TimedOut => {
+                        return format!("it has sent nothing for {IDLE_TIMEOUT:?}");
+                    }
+                    Err(error) => return error.to_string(),
                 }
             }
         };
@@ -480,6 +489,13 @@ async fn write_frame(writer: &mut (impl AsyncWrite + Unpin), frame: &[u8]) -> io
     Half::new(writer, None).write(frame).await
 }
 
+/// Returns the contents of the frames of a message.
+fn pieces(message: &[u8]) -> impl Iterator<Item = &[u8]> {
+    (0..=message.len())
+        .step_by(FULL_BYTES)
+        .map(|start| &message[start..message.len().min(start + FULL_BYTES)])
+}
+
 type Halves<S> = (Half<ReadHalf<S>>, Half<WriteHalf<S>>);
 
 /// One direction of a connection.
@@ -507,30 +523,57 @@ impl<S: AsyncRead + Unpin> Half<S> {
         text.truncate(len);
         Ok(text)
     }
+
+    /// Appends the frames of the next message, with a timeout for each.
+    async fn read_message(&mut self, message: &mut Vec<u8>, max_wait: Duration) -> io::Result<()> {
+        while !self.read_piece(message, max_wait).await? {}
+        Ok(())
+    }
+
+    /// Appends the next frame to a message. Returns true if it was the last one.
+    async fn read_piece(&mut self, message: &mut Vec<u8>, max_wait: Duration) -> io::Result<bool> {
+        if message.len() >= MAX_MESSAGE_BYTES {
+            return Err(ErrorKind::InvalidData.into());
+        }
+        let frame = timeout(max_wait, self.read()).await??;
+        let is_last = frame.len() < FULL_BYTES;
+        if message.capacity() == 0 {
+            *message = frame
+        } else {
+            message.extend_from_slice(&frame)
+        }
+        Ok(is_last)
+    }
 }
 
 impl<S: AsyncWrite + Unpin> Half<S> {
     async fn write(&mut self, frame: &[u8]) -> io::Result<usize> {
-        self.write_some(frame, std::iter::empty()).await
-    }
-
-    /// Writes a frame, and as many more as fill a buffer, in one call. Returns the number of bytes.
-    async fn write_some(&mut self, frame: &[u8], more: impl Iterator<Item = Vec<u8>>) -> io::Result<usize> {
         let mut bytes = Vec::new();
         self.append(frame, &mut bytes)?;
-        for frame in more {
+        self.flush(&bytes).await
+    }
+
+    /// Writes a message, and as many more as fill a buffer, in one call. Returns the number of bytes.
+    async fn write_some(&mut self, first: &[u8], more: impl Iterator<Item = Vec<u8>>) -> io::Result<usize> {
+        let mut bytes = Vec::new();
+        pieces(first).try_for_each(|frame| self.append(frame, &mut bytes))?;
+        for message in more {
             // A buffer that doubles would copy the frames again.
-            bytes.reserve(if frame.len() > 1_024 {
+            bytes.reserve(if message.len() > 1_024 {
                 (2 * BUFFER_BYTES).saturating_sub(bytes.len())
             } else {
                 0
             });
-            self.append(&frame, &mut bytes)?;
+            pieces(&message).try_for_each(|frame| self.append(frame, &mut bytes))?;
             if bytes.len() >= BUFFER_BYTES {
                 break;
             }
         }
-        self.stream.write_all(&bytes).await?;
+        self.flush(&bytes).await
+    }
+
+    async fn flush(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.stream.write_all(bytes).await?;
         self.stream.flush().await?;
         Ok(bytes.len())
     }
@@ -550,5 +593,26 @@ impl<S: AsyncWrite + Unpin> Half<S> {
             bytes.extend_from_slice(frame);
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A version of 3,500 writers fills a frame, and each restart of a node may add one.
+    #[tokio::test]
+    async fn a_link_carries_messages_of_any_length() {
+        let messages = [1, FULL_BYTES - 1, FULL_BYTES, 0, 3 * FULL_BYTES + 1].map(|len| vec![7; len]);
+        let (mut output, mut unsent) = (Half::new(Vec::new(), None), messages.clone().into_iter());
+        while let Some(first) = unsent.next() {
+            output.write_some(&first, &mut unsent).await.unwrap();
+        }
+        let mut input = Half::new(&output.stream[..], None);
+        for message in messages {
+            let mut read = Vec::new();
+            input.read_message(&mut read, TIMEOUT).await.unwrap();
+            assert!(read == message);
+        }
     }
 }

@@ -26,7 +26,7 @@ use std::collections::BTreeMap;
 use rejoin::{ReplicaId, Version};
 
 pub(super) use self::heirs::Claim;
-use super::wire::{Frame, MAX_PAYLOAD_BYTES, RightsRequest};
+use super::wire::{Frame, RightsRequest};
 use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::keyspace::Keyspace;
@@ -128,10 +128,6 @@ impl Cluster {
 
     /// Adds units to a counter.
     pub(crate) fn put(&mut self, keys: &mut Keyspace, key: &[u8], n: u64) -> Result<Stock, Error> {
-        // A request for rights must fit in a frame.
-        if key.len() > MAX_PAYLOAD_BYTES {
-            return Err(Error::NameTooLong);
-        }
         let holder = self.holder(keys);
         self.book(keys, key, holder, n)?;
         Ok(self.stock(keys, key))
@@ -324,7 +320,6 @@ mod tests {
         db.put(b"tea", 1).unwrap();
         assert!(db.take(b"tea", 2).is_err() && db.cluster.broadcasts.is_empty());
         assert!(db.put(b"tea", u64::MAX).is_err());
-        assert_eq!(db.put(&vec![b'a'; MAX_PAYLOAD_BYTES + 1], 1), Err(Error::NameTooLong));
         assert_eq!(db.stock(b"tea"), Stock { count: 1, here: 1 });
     }
 }

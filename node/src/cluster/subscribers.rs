@@ -107,7 +107,7 @@ impl Subscribers {
 impl Cluster {
     /// Records the number of this node's subscribers of a channel or a pattern.
     pub(crate) fn set_subscribers(&mut self, kind: Subscription, name: &Blob, count: usize) {
-        // A report must fit in a frame.
+        // Reports stay small.
         if name.len() <= MAX_PAYLOAD_BYTES {
             self.subscribers.set((kind, name.clone()), count as u32);
         }

@@ -21,7 +21,7 @@ const QUESTION: u8 = 0xfe;
 const PUBLISHED: u8 = 0xff;
 const SUBSCRIBERS: u8 = 0xf0;
 
-/// The maximum number of a client's bytes in a frame. Noise limits its size.
+/// The maximum number of a client's bytes in one broadcast. Other frames pass between two of them.
 pub(crate) const MAX_PAYLOAD_BYTES: usize = 60_000;
 
 pub(crate) enum Frame<'a> {

@@ -138,6 +138,8 @@ impl Objects {
         sender: &mpsc::Sender<Result<Bytes, ChunkError>>,
     ) -> Result<(), ChunkError> {
         while !range.is_empty() && sender.reserve().await.is_ok() {
+            // A download that waits for a peer must not take the room of those that need none.
+            self.fetch(id).await?;
             let _reading = self.readings.acquire().await;
             let (chunk, deadline) = (self.read(id).await?, Instant::now() + MAX_READING);
             for piece in chunk.get(range.clone()).ok_or(ChunkError::Unavailable)?.chunks(PIECE_BYTES) {

@@ -19,7 +19,7 @@ use futures_util::future::join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use rejoin::{Codec, Version};
 use serde::{Deserialize, Serialize};
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
@@ -46,6 +46,8 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 const MANIFEST_TIMEOUT: u64 = 10_000;
 /// The time for which a node that cannot connect to a peer waits for its offer, and the pause after a failed offer.
 const OFFER_PAUSE: Duration = Duration::from_secs(1);
+/// The maximum number of chunks that a node fetches at a time. If all shared a slow network, none would finish.
+const MAX_FETCHES: usize = 16;
 /// The maximum number of idle connections with one peer.
 const MAX_IDLE_CONNECTIONS: usize = 16;
 
@@ -83,6 +85,7 @@ pub(super) struct Exchange {
     has_idle: Notify,
     /// A lock for each first byte of a hash, so that a reader and a fetcher do not fetch one chunk twice.
     fetching: [tokio::sync::Mutex<()>; 256],
+    fetches: Semaphore,
 }
 
 impl Exchange {
@@ -94,6 +97,7 @@ impl Exchange {
             idle,
             has_idle,
             fetching: std::array::from_fn(|_| tokio::sync::Mutex::default()),
+            fetches: Semaphore::new(MAX_FETCHES),
         }
     }
 
@@ -239,6 +243,7 @@ impl Objects {
         if self.chunks.is_stored(id) {
             return Ok(None);
         }
+        let _room = self.exchange.fetches.acquire().await;
         let mut peers = self.exchange.answering.borrow().clone();
         fastrand::shuffle(&mut peers);
         // The error that has made the chunk count as missing may have passed.

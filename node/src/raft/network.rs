@@ -31,7 +31,7 @@ use crate::peers::strangers::Visitor;
 use crate::storage::strong::NewFile;
 use crate::tls::Stream;
 
-/// The timeout of a call, and the least bytes per second that lengthen it.
+/// The timeout of each step of a call, and the least bytes per second at which the other node works on it.
 const TIMEOUT: Duration = Duration::from_secs(3);
 const MIN_RATE: u64 = 1 << 20;
 /// The time for which an idle connection is used again. The other side closes it after twice as long.
@@ -172,13 +172,9 @@ impl Network {
         work: u64,
     ) -> io::Result<io::Result<Reply>> {
         self.check(address)?;
-        let both_ways = async {
-            connection.send(message).await?;
-            connection.receive().await
-        };
-        let limit = TIMEOUT + Duration::from_secs((message.len() as u64 + work) / MIN_RATE);
+        let work = Duration::from_secs((message.len() as u64 + work) / MIN_RATE);
         let reply: Result<Reply, String> =
-            decode(&timeout(limit, both_ways).await??).map_err(io::Error::other)?;
+            decode(&connection.call(message, TIMEOUT, work).await?).map_err(io::Error::other)?;
         Ok(reply.map_err(io::Error::other))
     }
 }
@@ -291,13 +287,13 @@ impl Group {
         let Ok(Ok(mut connection)) = timeout(TIMEOUT, self.peers.accept_calls(stream)).await else { return };
         visitor.authenticate();
         let mut snapshot = None;
-        while let Ok(Ok(message)) = timeout(2 * IDLE_TIMEOUT, connection.receive()).await {
+        while let Ok(message) = connection.receive_call(2 * IDLE_TIMEOUT).await {
             let reply = match decode(&message) {
                 Ok((target, call)) => self.answer(target, call, &mut snapshot).await,
                 Err(_) => Err(io::Error::other("it runs another version of rejoin")),
             };
             let reply = encode(&reply.map_err(|error| error.to_string()));
-            if !matches!(timeout(TIMEOUT, connection.send(&reply)).await, Ok(Ok(()))) {
+            if connection.send_within(&reply, TIMEOUT).await.is_err() {
                 return;
             }
         }

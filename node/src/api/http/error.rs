@@ -190,7 +190,6 @@ impl From<Error> for ApiError {
             Error::Unknown => {
                 (StatusCode::GATEWAY_TIMEOUT, "unknown", "read the key before you repeat the write")
             }
-            Error::NameTooLong => (StatusCode::PAYLOAD_TOO_LARGE, "too_large", "choose a shorter name"),
             Error::EntryTooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "too_large", "write less at a time"),
             Error::Stopped => {
                 (StatusCode::SERVICE_UNAVAILABLE, "stopped", "start the node, or ask another one")

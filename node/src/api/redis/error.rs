@@ -37,7 +37,6 @@ impl From<Error> for ErrorReply {
             | Error::Stopped
             | Error::NeedsLinks
             | Error::EntryTooLarge
-            | Error::NameTooLong
             | Error::OtherVersion
             | Error::NotLeader => format!("ERR {error}").into(),
             Error::Unknown => format!("UNKNOWN it may be done: {error}").into(),
