@@ -228,7 +228,7 @@ impl Db {
             self.cluster.report_subscribers();
         }
         self.cluster.batch_messages(&mut self.keys);
-        self.cache.iter().for_each(|cache| cache.announce(&self.cluster));
+        self.cache.iter_mut().for_each(|cache| cache.announce(&self.cluster));
         self.cluster.send(&mut self.keys, outbox);
         self.memory.end_iteration();
     }

@@ -133,6 +133,8 @@ pub struct Folder {
     is_dirty: bool,
     /// True after an error, until a new log has begun.
     has_failed: bool,
+    /// The first log after the last error or the opening. Records may be missing before it.
+    complete_since: u64,
     /// True after the disk has dropped records whose marks were returned, until
     /// [`sync`](Self::sync) has reported it.
     has_dropped: bool,
@@ -357,8 +359,11 @@ impl Folder {
         let mut records = Vec::new();
         for (name, replica) in &mut *replicas {
             let before = self.mark_of(name, replica)?;
-            let may_continue =
-                self.past.is_some() || self.roots.get(*name).is_some_and(|root| !root.must_save);
+            let may_have_gap = |root: &Root| {
+                root.must_save && root.snapshot.as_ref().is_none_or(|(_, log, _)| *log < self.complete_since)
+            };
+            // A recovery could not use a record after a gap. The history needs it nevertheless.
+            let may_continue = self.past.is_some() || !self.roots.get(*name).is_some_and(may_have_gap);
             let record = if may_continue && replica.has_changes_since(before) {
                 replica.record_since(before)
             } else {

@@ -85,9 +85,9 @@ impl Sender {
     }
 }
 
-/// The [broadcasts](Cluster::broadcasts) that wait for a connection.
+/// The [broadcasts](Cluster::broadcasts) that wait for a connection, or for JetStream.
 #[derive(Default)]
-pub(super) struct Backlog {
+pub(crate) struct Backlog {
     frames: VecDeque<Arc<[u8]>>,
     bytes: usize,
     /// True if messages were dropped since the backlog was last empty.
@@ -96,17 +96,17 @@ pub(super) struct Backlog {
 
 impl Backlog {
     /// Queues frames, unless the peer is too far behind.
-    pub(super) fn extend(&mut self, frames: &[Arc<[u8]>], peer: &str) {
+    pub(crate) fn extend(&mut self, frames: &[Arc<[u8]>], peer: &str) {
         self.has_dropped &= self.bytes > 0;
         if self.bytes < MAX_BACKLOG_BYTES {
             self.frames.extend(frames.iter().cloned());
             self.bytes += frames.iter().map(|frame| frame.len()).sum::<usize>();
         } else if !frames.is_empty() && !std::mem::replace(&mut self.has_dropped, true) {
-            tracing::warn!(%peer, "published messages are dropped: the node reads them too slowly");
+            tracing::warn!(%peer, "messages are dropped: the peer reads them too slowly");
         }
     }
 
-    pub(super) fn pop(&mut self) -> Option<Vec<u8>> {
+    pub(crate) fn pop(&mut self) -> Option<Vec<u8>> {
         let frame = self.frames.pop_front()?;
         self.bytes -= frame.len();
         Some(frame.to_vec())

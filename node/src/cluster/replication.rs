@@ -116,7 +116,8 @@ pub(super) struct Open {
     has_sent_reports: bool,
     /// The frames that are sent before those of links, since clients wait for them.
     urgent: VecDeque<Vec<u8>>,
-    /// These are sent after the frames of links, whose writes a published message may wait for.
+    /// The published messages, which follow the writes that they may wait for, and the other broadcasts.
+    messages: Backlog,
     broadcasts: Backlog,
     /// The peer's questions of quorums and of rounds. Each is answered once its version is on the disk
     /// here.
@@ -165,6 +166,7 @@ impl Open {
             reports: vec![None; shards],
             has_sent_reports: false,
             urgent: VecDeque::new(),
+            messages: Backlog::default(),
             broadcasts: Backlog::default(),
             owed: Vec::new(),
             owed_rounds: Vec::new(),
@@ -346,7 +348,10 @@ impl Cluster {
     /// Passes frames to the connections, as many as there is room for. Links send only durable events.
     pub(crate) fn send(&mut self, keys: &mut Keyspace, outbox: &mut impl Outbox) {
         let (broadcasts, asks_peers) = (std::mem::take(&mut self.broadcasts), !self.has_jetstream());
-        let broadcasts: Vec<Arc<[u8]>> = broadcasts.iter().map(|frame| frame.encode().into()).collect();
+        let [messages, broadcasts] = [true, false].map(|is_message| -> Vec<Arc<[u8]>> {
+            let frames = broadcasts.iter().filter(|frame| matches!(frame, Frame::Published(_)) == is_message);
+            frames.map(|frame| frame.encode().into()).collect()
+        });
         let rounds: Vec<_> = self.expiry.questions.drain(..).map(Frame::Round).collect();
         self.links.is_late = false;
         self.shorten_logs(keys);
@@ -365,8 +370,10 @@ impl Cluster {
                     open.first_unsent = number + 1;
                 }
             }
+            open.messages.extend(&messages, &open.peer.name);
+            open.broadcasts.extend(&broadcasts, &open.peer.name);
             while outbox.has_room(connection)
-                && let Some(frame) = open.urgent.pop_front()
+                && let Some(frame) = open.urgent.pop_front().or_else(|| open.broadcasts.pop())
             {
                 outbox.push(connection, frame);
             }
@@ -383,9 +390,8 @@ impl Cluster {
                     break;
                 }
             }
-            open.broadcasts.extend(&broadcasts, &open.peer.name);
             while outbox.has_room(connection)
-                && let Some(frame) = open.broadcasts.pop()
+                && let Some(frame) = open.messages.pop()
             {
                 outbox.push(connection, frame);
             }

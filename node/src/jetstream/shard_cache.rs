@@ -11,6 +11,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::shard_sync::Report;
 use super::stream::{Result, StreamError, stream_of};
+use crate::cluster::messages::Backlog;
 use crate::cluster::wire::{Frame, Question};
 use crate::cluster::{Cluster, Streams};
 use crate::error::Cause;
@@ -43,6 +44,7 @@ pub(crate) struct ShardCache {
     /// The last problem that was printed.
     logged_problem: Option<StreamError>,
     orders: Orders,
+    announcements: Backlog,
     /// The shards whose sync tasks are woken at the end of the window.
     lingering: BTreeSet<usize>,
     /// The number of writes in the previous window and in this one.
@@ -190,6 +192,7 @@ impl ShardCache {
             problems: BTreeMap::new(),
             logged_problem: None,
             orders,
+            announcements: Backlog::default(),
             lingering: BTreeSet::new(),
             writes: [0; 2],
             window_end: Instant::now(),
@@ -364,11 +367,15 @@ impl ShardCache {
 
     /// Sends the broadcasts of this iteration, each with the name of this node if its links carry them
     /// as well.
-    pub(crate) fn announce(&self, cluster: &Cluster) {
-        for frame in cluster.broadcasts() {
-            let name = self.holds_all.then(|| cluster.name().to_owned());
-            // Announcements have no guarantee, and must not pile up while JetStream hangs.
-            _ = self.orders.announce.try_send((name, Blob::from(frame.encode())).encode());
+    pub(crate) fn announce(&mut self, cluster: &Cluster) {
+        let name = || self.holds_all.then(|| cluster.name().to_owned());
+        let encode = |frame: &Frame<'_>| (name(), Blob::from(frame.encode())).encode().into();
+        self.announcements.extend(&cluster.broadcasts().iter().map(encode).collect::<Vec<_>>(), "NATS");
+        while self.orders.announce.capacity() > 0
+            && let Some(bytes) = self.announcements.pop()
+        {
+            // This fails only while the node stops.
+            _ = self.orders.announce.try_send(bytes);
         }
     }
 

@@ -436,7 +436,12 @@ impl Keyspace {
             let fields = fields.flat_map(move |fields| fields.iter().skip(first));
             let places = view.list().into_iter().flat_map(move |list| list.iter().skip(first));
             let names = members.map(|(member, _)| member.len()).chain(fields.map(|(name, _)| name.len()));
-            names.chain(places.map(|(place, _)| place.size()))
+            let parts = view.stream_parts().into_iter().flat_map(move |stream| stream.parts().skip(first));
+            let in_groups = parts.map(|part| match part {
+                Part::Entry(..) => 0,
+                Part::Pending(_, (_, name)) | Part::Consumer(_, name) | Part::Group(name) => name.len(),
+            });
+            names.chain(places.map(|(place, _)| place.size())).chain(in_groups)
         })
     }
 

@@ -23,8 +23,8 @@ use crate::jetstream::stream::{JetStream, SHARDS_IN_STREAM, Stream, StreamError,
 use crate::keyspace::entry::Keys;
 use crate::keyspace::sharding::{CLUSTER, Sharding};
 
-/// The maximum number of announcements that wait for JetStream. They have room for the largest message.
-const MAX_ANNOUNCEMENTS: usize = 2_048;
+/// The maximum number of announcements that wait for JetStream.
+const MAX_ANNOUNCEMENTS: usize = 1_024;
 /// The pause between two shards that are opened for clients that watch all keys.
 const WATCHING: Duration = Duration::from_millis(100);
 /// The pause between two shards that are opened for a purge, and the longest time for one.

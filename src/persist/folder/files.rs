@@ -30,6 +30,7 @@ impl Folder {
             self.has_dropped |= self.is_dirty;
             return Err(error);
         }
+        self.complete_since = if is_whole { self.complete_since } else { number };
         let (name, writer) = (format!("{number}{LOG}"), Writer::new(Kind::Log));
         self.disk.replace(&name, &writer.head())?;
         self.disk.select(&name)?;

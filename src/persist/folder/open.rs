@@ -112,6 +112,7 @@ impl Folder {
             is_dirty: false,
             // No log is selected yet.
             has_failed: true,
+            complete_since: 0,
             has_dropped: false,
             past,
             on_progress: None,

@@ -215,6 +215,26 @@ fn a_crash_keeps_all_of_a_batch_or_nothing() {
     assert!(kept > 400 && dropped > 100, "{kept} and {dropped}");
 }
 
+#[test]
+fn batches_cause_no_more_snapshots_than_single_records() {
+    let [single, batched] = [false, true].map(|is_batch| {
+        let mut folder = Folder::on(Box::new(SimulatedDisk::default()), Durability::Always).unwrap();
+        folder.least = 1_000;
+        let [mut one, mut other] = ["one", "other"].map(|name| folder.recover::<Books>(name).unwrap());
+        for n in 0..3_000_u16 {
+            one.edit_at(1, |books| books.insert(n % 200, n.into()));
+            other.edit_at(1, |books| books.insert(n % 200, n.into()));
+            if is_batch {
+                folder.append_batch(&mut [("one", &mut one), ("other", &mut other)]).unwrap();
+            }
+            folder.store("one", &mut one).and(folder.store("other", &mut other)).unwrap();
+        }
+        folder.last_log()
+    });
+    // A batch has a frame of its own, which counts with records as small as these.
+    assert!(single > 10 && batched < 2 * single, "{single} and {batched} logs");
+}
+
 /// Otherwise the disk would fill, and each start would take longer.
 #[test]
 fn the_log_is_at_most_as_large_as_the_snapshots() {
