@@ -272,7 +272,9 @@ impl Group {
                     && let Some(change) = next_change(&metrics(raft), &running, &list.retired)
                 {
                     info!(?change, "changing the group of the strong keyspace");
-                    if raft.change_membership(change, true).await.is_err() {
+                    // The commit may need a node that only the next look finds. The change stays in the log.
+                    let changed = timeout(HELLO_TIMEOUT, raft.change_membership(change, true)).await;
+                    if !matches!(changed, Ok(Ok(_))) {
                         break;
                     }
                     sleep(PAUSE).await;
