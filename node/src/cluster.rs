@@ -100,7 +100,7 @@ pub(crate) struct Cluster {
     /// The breakers, by the addresses of other nodes.
     breakers: BTreeMap<String, Breaker>,
     quorum_waits: QuorumWaits,
-    /// The published messages and the requests for rights that are still to be sent to all nodes.
+    /// The frames that are still to be sent to all nodes: messages, reports of subscribers, and requests for rights.
     broadcasts: Vec<Frame<'static>>,
     messages: Messages,
     subscribers: Subscribers,

@@ -37,7 +37,7 @@ pub(super) struct Messages {
     senders: BTreeMap<NodeId, Sender>,
 }
 
-/// What has arrived from another node, and is not delivered yet.
+/// The parts and batches of another node that are not delivered yet.
 #[derive(Default)]
 struct Sender {
     /// The beginning of a batch: its bytes, the number of the next part, and the monotonic time of the last one.
