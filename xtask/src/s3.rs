@@ -4,7 +4,7 @@ use std::process::Command;
 
 use crate::Result;
 use crate::node::build;
-use crate::shell::{Run, command, npm, python, require};
+use crate::shell::{Run, npm, python, require};
 
 pub(crate) fn clients(_: &[&str]) -> Result {
     require(&["python3", "npm", "rclone"])?;
@@ -19,7 +19,11 @@ pub(crate) fn kills(args: &[&str]) -> Result {
 }
 
 fn kill(profile: &str, args: &[&str]) -> Result {
-    command("python3 -B node/tests/s3/kills.py").args(args).env("REJOIN", build(profile)?).run()
+    python_with_clients()?
+        .args(["-B", "node/tests/s3/kills.py"])
+        .args(args)
+        .env("REJOIN", build(profile)?)
+        .run()
 }
 
 /// Returns a Python with boto3, in whose directory the `aws` command is.

@@ -1,7 +1,7 @@
 //! The files of chunks. All functions block.
 //!
 //! ```text
-//! objects/3f/3f0a…c2    a chunk, named by its SHA-256
+//! objects/3f/3f0a…c2    a chunk, named by its BLAKE3 hash
 //! objects/new/…         chunks that are being written
 //! ```
 //!

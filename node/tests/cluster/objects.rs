@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
-use crate::common::s3::{S3, chunk_files, content, sha256};
+use crate::common::s3::{S3, chunk_files, chunk_name, content};
 use crate::host::{Host, address};
 use crate::load::Shared;
 
@@ -82,7 +82,7 @@ pub(crate) fn check(hosts: &[Host], confirmed: &Confirmed) -> Result<(), String>
         }
         // Reading would fetch the chunks that the node has failed to fetch by itself.
         let contents = keys.iter().map(|key| content_of(key)).filter(|content| content.len() > 4_096);
-        let named: BTreeSet<String> = contents.map(|content| sha256(&content)).collect();
+        let named: BTreeSet<String> = contents.map(|content| chunk_name(&content)).collect();
         let files =
             chunk_files(host.data()).into_iter().map(|file| file.file_name().unwrap().display().to_string());
         if let Some(chunk) = named.symmetric_difference(&files.collect()).next() {

@@ -117,6 +117,11 @@ pub fn sha256(bytes: &[u8]) -> String {
     hex(digest::digest(&digest::SHA256, bytes).as_ref())
 }
 
+/// Returns the name of the file that has a content of at most one chunk.
+pub fn chunk_name(bytes: &[u8]) -> String {
+    hex(blake3::hash(bytes).as_bytes())
+}
+
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |mut text, byte| {
         _ = write!(text, "{byte:02x}");

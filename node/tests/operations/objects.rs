@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use base64::Engine;
 use ring::hmac;
 
-use crate::common::s3::{Answer, KEYS, S3, chunk_files, content, sha256};
+use crate::common::s3::{Answer, KEYS, S3, chunk_files, chunk_name, content, sha256};
 use crate::common::{Data, Node, free_ports, url};
 use crate::nodes::{rejoin, run};
 
@@ -279,7 +279,7 @@ fn a_damaged_chunk_is_never_served_and_is_fetched_again() {
     let file = chunk_files(&one.data).remove(0);
     fs::write(&file, content(2, 100_000)).unwrap();
     let (status, printed) = rejoin(&["check", &one.data]);
-    assert!(status == 1 && printed.contains(&format!("{} DAMAGED", sha256(&bytes))), "{printed}");
+    assert!(status == 1 && printed.contains(&format!("{} DAMAGED", chunk_name(&bytes))), "{printed}");
     assert_eq!(rejoin(&["backup", &one.data, &place.at("backup")]).0, 1);
 
     one.start(&[], "one");

@@ -13,6 +13,7 @@ import sys
 import threading
 import time
 
+from blake3 import blake3
 from store import CHUNK_BYTES, Client, agree, eventually, nodes
 
 BLOCKS = [random.randbytes(CHUNK_BYTES) for _ in range(12)]
@@ -26,7 +27,7 @@ def content():
 
 def chunks(content):
     starts = range(0, len(content), CHUNK_BYTES) if len(content) > MAX_INLINE_BYTES else []
-    return {hashlib.sha256(content[start : start + CHUNK_BYTES]).hexdigest() for start in starts}
+    return {blake3(content[start : start + CHUNK_BYTES]).hexdigest() for start in starts}
 
 
 class Writer:

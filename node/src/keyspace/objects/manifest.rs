@@ -10,7 +10,6 @@
 use std::fmt;
 use std::ops::Range;
 
-use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
 use crate::keyspace::entry::Blob;
@@ -24,13 +23,13 @@ pub(crate) const MAX_OBJECT_BYTES: u64 = 1 << 40;
 
 const ROW_BYTES: usize = 40;
 
-/// The SHA-256 of a chunk. It is written as 64 hexadecimal digits.
+/// The BLAKE3 hash of a chunk. It is written as 64 hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct ChunkId(pub(crate) [u8; 32]);
 
 impl ChunkId {
     pub(crate) fn of(content: &[u8]) -> Self {
-        ChunkId(digest(&SHA256, content).as_ref().try_into().expect("a SHA-256 has 32 bytes"))
+        ChunkId(blake3::hash(content).into())
     }
 
     pub(crate) fn parse(text: &str) -> Option<Self> {
