@@ -1,0 +1,222 @@
+use super::*;
+use crate::keyspace::entry::{NEVER, StringValue, expire};
+use crate::keyspace::expiry::Permit;
+use crate::keyspace::members::NodeId;
+use crate::keyspace::sharding::Sharding;
+use crate::keyspace::types::list::End;
+use crate::keyspace::types::stream::Assignment;
+
+const KEY: &[u8] = b"large";
+
+fn keyspace() -> Keyspace {
+    Keyspace::new(Sharding::try_from(1).unwrap())
+}
+
+fn merge(to: &mut Keyspace, from: &Keyspace) {
+    let before = to.watch(0);
+    to.all[0].join_ref(from.all[0].state());
+    to.merged(0, &before);
+}
+
+#[test]
+fn a_large_removal_keeps_a_write_that_it_has_not_seen() {
+    let writes: [fn(&mut Keyspace, &[u8]); 6] = [
+        |keys, name| _ = keys.add_members(KEY, &[name]).unwrap(),
+        |keys, name| _ = keys.set_fields(KEY, &[[name, b"x"]]).unwrap(),
+        |keys, name| _ = keys.increment_field(KEY, name, 1).unwrap(),
+        |keys, name| _ = keys.push(KEY, End::Right, &[name]).unwrap(),
+        |keys, name| _ = keys.set_scores(KEY, &[(1.0, name)], Condition::default()).unwrap(),
+        |keys, name| {
+            let seq = usize::from_be_bytes(name.try_into().unwrap()) as u64;
+            keys.add_entry(KEY, NodeId(1), stream::Id { ms: 1, seq }, &[name, b"x"]);
+        },
+    ];
+    let len = |keys: &Keyspace| keys.get(KEY).map(|entry| entry.view().len());
+    let last = 2 * MAX_REMOVED_MEMBERS + 1;
+    for (row, write) in writes.into_iter().enumerate() {
+        let mut full = keyspace();
+        (0..=last).for_each(|n| write(&mut full, &n.to_be_bytes()));
+        // The other node writes a member that the first part leaves, or a new one. Without a log,
+        // this node does not know which keys have changed.
+        for (member, has_log) in [(last, true), (last + 1, false)] {
+            let [mut here, mut there] = [keyspace(), keyspace()];
+            merge(&mut here, &full);
+            merge(&mut there, &full);
+            assert!(here.hide(KEY) && !here.remove_some(&KEY.into()));
+            let before = there.watch(0);
+            there.keep_logs();
+            write(&mut there, &member.to_be_bytes());
+            if has_log {
+                here.keep_logs();
+                let own = here.watch(0);
+                here.all[0].apply(there.all[0].since(&before).unwrap());
+                assert!(here.touched(0, &own).is_some());
+            } else {
+                merge(&mut here, &there);
+            }
+            assert!(here.must_await_removal(Some(KEY), false) && len(&here).is_none());
+            let steps = std::iter::from_fn(|| (!here.remove_some(&KEY.into())).then_some(())).count();
+            assert!((1..=4).contains(&steps) && !here.is_removing(), "row {row}: {steps} steps");
+            assert_eq!(len(&here), Some(1), "row {row}, member {member}");
+            merge(&mut there, &here);
+            assert_eq!([len(&here), len(&there)], [Some(1); 2], "row {row}, member {member}");
+            here.assert_invariants();
+        }
+    }
+}
+
+#[test]
+fn a_write_of_another_node_during_a_flush_brings_nothing_back() {
+    let (mut here, mut there) = (keyspace(), keyspace());
+    let write = |keys: &mut Keyspace, by: i64| {
+        keys.increment(b"count", by).unwrap();
+        keys.increment_field(b"hash", b"f", by).unwrap();
+        keys.increment_score(b"scores", b"m", by as f64 / 2.0, Condition::default()).unwrap();
+        keys.add_members(b"set", &[&by.to_be_bytes()]).unwrap();
+    };
+    (0..=MAX_REMOVED_MEMBERS).for_each(|n| _ = here.increment(&n.to_be_bytes(), 1).unwrap());
+    write(&mut here, 1_000);
+    merge(&mut there, &here);
+    assert!(here.hide_all(Database::default()));
+    write(&mut there, 1);
+    merge(&mut here, &there);
+    assert!(here.must_await_removal(Some(b"set"), false) && !here.has(b"set"));
+    here.remove_any();
+    assert!(!here.must_await_removal(None, false));
+    while !here.flush_some() {}
+    merge(&mut there, &here);
+    for keys in [here, there] {
+        assert_eq!(*keys.text(b"count").unwrap().unwrap(), *b"1");
+        assert_eq!(*keys.field(b"hash", b"f").unwrap().unwrap(), *b"1");
+        assert_eq!(keys.score(b"scores", b"m").unwrap(), Some(0.5));
+        assert_eq!((keys.members_of(b"set"), keys.len()), (1, 4));
+    }
+}
+
+#[test]
+fn a_flush_and_a_purge_remove_a_large_key_in_parts() {
+    for is_flush in [true, false] {
+        let (mut keys, names) =
+            (keyspace(), (0..3 * MAX_REMOVED_MEMBERS).map(usize::to_be_bytes).collect::<Vec<_>>());
+        keys.add_members(KEY, &names.iter().map(|name| &name[..]).collect::<Vec<_>>()).unwrap();
+        let deadline = keys.now + 1;
+        keys.write(KEY, |entry| crate::keyspace::entry::expire(entry, deadline));
+        keys.now += u64::from(!is_flush);
+        let permit =
+            Permit { version: keys.all[0].version().clone(), time: deadline, keeps_deadlines: false };
+        assert!(!is_flush || keys.hide_all(Database::default()) && keys.must_await_removal(Some(KEY), true));
+        let (mut sizes, mut last) = (Vec::new(), None);
+        while keys.members_of(KEY) > 0 {
+            if is_flush {
+                _ = keys.flush_some()
+            } else {
+                last = keys.purge(0, &permit, last.as_ref(), None)
+            }
+            sizes.push(keys.members_of(KEY) / MAX_REMOVED_MEMBERS);
+        }
+        assert_eq!(sizes, [2, 1, 0]);
+        keys.assert_invariants();
+    }
+}
+
+#[test]
+fn nothing_is_left_of_a_stream_beneath_a_string() {
+    let mut keys = keyspace();
+    for seq in 0..=MAX_REMOVED_MEMBERS as u64 {
+        keys.add_entry(KEY, NodeId(1), stream::Id { ms: 1, seq }, &[b"f", b"x"]);
+    }
+    keys.allow_parts();
+    keys.set_string(KEY, StringValue::new(&b"x"[..], NEVER));
+    assert_eq!([(); 2].map(|()| keys.remove_some(&KEY.into())), [false, true]);
+    assert!(keys.get(KEY).is_some_and(|entry| entry.more.get().is_none()));
+}
+
+#[test]
+fn the_removal_beneath_a_string_spares_the_value_after_it() {
+    let (mut here, mut there) = (keyspace(), keyspace());
+    (0..3 * MAX_REMOVED_MEMBERS).for_each(|n| _ = here.add_members(KEY, &[&n.to_be_bytes()]).unwrap());
+    here.allow_parts();
+    here.set_string(KEY, StringValue::new(&b"x"[..], NEVER));
+    assert!(here.take_unfinished().len() == 1 && !here.remove_some(&KEY.into()));
+    assert!(here.must_await_removal(Some(KEY), false));
+    merge(&mut there, &here);
+    assert!(*there.text(KEY).unwrap().unwrap() == *b"x" && there.delete(KEY));
+    there.add_members(KEY, &[b"later"]).unwrap();
+    merge(&mut here, &there);
+    assert!(here.remove_some(&KEY.into()) && !here.is_removing());
+    assert_eq!(here.members_of(KEY), 1);
+    here.assert_invariants();
+}
+
+#[test]
+fn a_deferred_write_drops_only_its_own_notifications() {
+    let mut keys = keyspace();
+    (0..=MAX_REMOVED_MEMBERS).for_each(|n| _ = keys.add_members(KEY, &[&n.to_be_bytes()]).unwrap());
+    keys.expire(KEY, 1);
+    keys.set_notified_classes(b"sl".into());
+    keys.add_members(b"earlier", &[b"a"]).unwrap();
+    let notifications = keys.allow_deferral();
+    keys.push(KEY, End::Left, &[b"a"]).unwrap();
+    assert!(keys.end_deferral(notifications));
+    assert_eq!(keys.take_notifications(), [("sadd", b"earlier"[..].into())]);
+}
+
+#[test]
+fn a_key_that_another_node_purges_in_parts_expires_once() {
+    let (mut here, mut there) = (keyspace(), keyspace());
+    there.keep_logs();
+    here.keep_logs();
+    (0..3 * MAX_REMOVED_MEMBERS).for_each(|n| _ = there.add_members(KEY, &[&n.to_be_bytes()]).unwrap());
+    let deadline = there.now + 1_000;
+    there.write(KEY, |entry| expire(entry, deadline));
+    merge(&mut here, &there);
+    here.set_notified_classes(b"gsx".into());
+    (here.now, there.now) = (deadline, deadline);
+    for left in [2, 1, 0] {
+        let version = there.all[0].version().clone();
+        there.purge(0, &Permit { version, time: deadline, keeps_deadlines: true }, None, None);
+        let before = here.watch(0);
+        here.all[0].apply(there.all[0].since(&before).unwrap());
+        here.merged(0, &before);
+        assert_eq!(here.members_of(KEY), left * MAX_REMOVED_MEMBERS);
+    }
+    assert_eq!(here.take_notifications(), [("expired", KEY.into())]);
+}
+
+#[test]
+fn pending_entries_are_removed_in_parts() {
+    let (mut keys, mut assignment) = (keyspace(), Assignment::default());
+    let ids = (0..2 * MAX_REMOVED_MEMBERS as u64).map(|seq| stream::Id { ms: 1, seq });
+    assignment.pending.extend(ids.map(|id| (id, stream::Delivery::default())));
+    keys.create_group(KEY, NodeId(1), b"group", stream::Mark::default());
+    keys.assign(KEY, b"group", b"consumer", &assignment);
+    assert!(keys.hide(KEY));
+    let sizes = std::iter::from_fn(|| (!keys.remove_some(&KEY.into())).then(|| keys.members_of(KEY)));
+    assert_eq!(sizes.collect::<Vec<_>>(), [MAX_REMOVED_MEMBERS + 2, 2]);
+    assert_eq!(keys.stored(), 0);
+}
+
+#[test]
+fn a_key_that_vanishes_during_a_flush_does_not_stay_hidden() {
+    let (mut here, mut there) = (keyspace(), keyspace());
+    (0..3 * MAX_REMOVED_MEMBERS).for_each(|n| _ = here.add_members(KEY, &[&n.to_be_bytes()]).unwrap());
+    merge(&mut there, &here);
+    assert!(here.hide_all(Database::default()) && !here.flush_some() && there.delete(KEY));
+    merge(&mut here, &there);
+    while !here.flush_some() {}
+    here.remove_any();
+    assert!(!here.is_removing() && !here.must_await_removal(None, true));
+}
+
+#[test]
+fn a_key_that_is_deleted_during_a_flush_is_removed_at_once() {
+    let mut keys = keyspace();
+    for n in 0..=MAX_REMOVED_MEMBERS {
+        keys.set_string(&n.to_be_bytes(), StringValue::new(&b"x"[..], NEVER));
+    }
+    assert!(keys.hide_all(Database::default()));
+    let writes = keys.writes();
+    assert!(!keys.delete(b"absent") && keys.writes() == writes);
+    assert!(!keys.delete(&7_usize.to_be_bytes()));
+    assert!(keys.view(&7_usize.to_be_bytes()).is_none() && keys.writes() > writes);
+}
