@@ -30,7 +30,7 @@ const MIN_POOL_BYTES: usize = 80 << 20;
 const MAX_POOL_BYTES: usize = 2 << 30;
 /// The copies of a write that exist until it is stored: in the shard, a record and a frame, and what
 /// their buffers leave behind as they grow.
-const COPIES: u64 = 4;
+pub(crate) const COPIES: u64 = 4;
 /// The claims after which the memory is measured again.
 const MAX_UNMEASURED_BYTES: u64 = 1 << 20;
 /// The claims of an iteration after which each further client has only one request in it.

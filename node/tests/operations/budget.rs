@@ -195,6 +195,20 @@ fn the_answer_to_a_batch_is_not_copied() {
 }
 
 #[test]
+fn expiries_of_a_long_name_share_the_budget() {
+    let data = Data::new("expiries");
+    let (node, _, mut client) = limited(&data);
+    let key = "k".repeat(200_000);
+    assert_eq!(client.ask(&format!("SET {key} 1")), "+OK");
+    let script = "for\ti=1,1000\tdo\tredis.call('expire',KEYS[1],1000+i)end";
+    assert!(client.ask(&format!("EVAL {script} 1 {key}")).contains("OOM"));
+    client.ask("MULTI");
+    (0..300).for_each(|n| assert_eq!(client.ask(&format!("EXPIRE {key} {}", 5_000 + n)), "+QUEUED"));
+    assert!(client.ask("EXEC").starts_with("-EXECABORT"));
+    assert!(peak(&node) < 200, "{}", peak(&node));
+}
+
+#[test]
 fn watched_keys_share_the_budget() {
     let data = Data::new("watched");
     let (node, _, mut client) = limited(&data);

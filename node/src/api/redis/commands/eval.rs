@@ -228,7 +228,7 @@ impl<'a, 'b> Host<'a, 'b> {
             return Err(Error::RequestTooLarge.into());
         }
         if has_effect || !self.call.db.pubsub.monitors.is_empty() {
-            self.lease.add(bytes + ELEMENT_BYTES)?;
+            self.lease.add(bytes.max(command.unclaimed_bytes(args)) + ELEMENT_BYTES)?;
         }
         Ok(())
     }

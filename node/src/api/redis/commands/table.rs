@@ -8,6 +8,7 @@ use super::subcommands::Subcommands;
 use super::{Args, Call, Outcome, Split, positive};
 use crate::cluster::catch_up::Effect;
 use crate::db::Db;
+use crate::db::budget::COPIES;
 use crate::db::request::ShardList;
 use crate::keyspace::sharding::Sharding;
 
@@ -250,6 +251,13 @@ impl Command {
 
     pub(super) fn adds_data(&self) -> bool {
         self.kind == Kind::Write && !self.has(Flags::FREES)
+    }
+
+    /// Returns the memory that a removal or an expiry takes until the end of its request. Unlike other writes, these
+    /// claim none, but their deltas repeat the names.
+    pub(super) fn unclaimed_bytes(&self, args: Args<'_>) -> usize {
+        let is_unclaimed = self.kind == Kind::Write && self.has(Flags::FREES) && !self.has(Flags::SCRIPT);
+        if is_unclaimed { args.iter().map(|word| word.len() * COPIES as usize).sum() } else { 0 }
     }
 
     /// Returns the positions of the keys among the arguments.

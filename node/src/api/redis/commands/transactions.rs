@@ -5,6 +5,7 @@ use super::{
 };
 use crate::api::redis::client::Transaction;
 use crate::api::redis::error::ErrorReply;
+use crate::db::budget::Lease;
 use crate::error::Error;
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -66,7 +67,10 @@ fn exec(call: &mut Call<'_>) -> Outcome {
         call.reply.no_list();
         return Ok(());
     }
+    let mut lease = Lease::default();
     if call.db.memory.limit().is_some() {
+        let unclaimed = |request: &Vec<Vec<u8>>| Some(find(&request[0])?.unclaimed_bytes(&borrowed(request)));
+        lease.add(transaction.requests.iter().filter_map(unclaimed).sum()).map_err(abort)?;
         let bytes = forecast::written_bytes(call, &transaction.requests);
         call.db.claim_ahead(bytes).map_err(abort)?;
     }
