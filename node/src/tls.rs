@@ -28,6 +28,9 @@ use crate::config::{Address, Serve};
 /// The time between two checks of the files.
 const PAUSE: Duration = Duration::from_secs(1);
 
+/// The largest record on the wire. It can only be decrypted as a whole.
+pub(crate) const MAX_RECORD_BYTES: usize = 5 + (16 << 10) + (2 << 10);
+
 /// The usual files with the authorities that a system trusts.
 const SYSTEM: [&str; 4] = [
     "/etc/ssl/certs/ca-certificates.crt",
@@ -114,12 +117,14 @@ impl Tls {
             sleep(PAUSE).await;
             let content = self.files.read();
             if content.as_ref().is_ok_and(|content| *content == self.current().content) {
+                logged.clear();
                 continue;
             }
             match content.and_then(|content| self.files.settings(content)) {
                 Ok(current) => {
                     *self.current.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(current);
                     tracing::info!("the certificates have changed, and new connections use them");
+                    logged.clear();
                 }
                 // While the files are being replaced, the certificate and the key do not match. The
                 // next attempt finds both. Each error is printed once.

@@ -187,6 +187,58 @@ fn a_client_without_tls_gets_an_error_that_names_the_reason() {
 }
 
 #[test]
+fn the_password_is_found_in_a_full_record() {
+    let (data, [port, redis]) = (Data::new("tls-record"), free_ports());
+    let authority = Authority::new(&data, "ca");
+    let mut options = options(redis, &authority.certify(&data, "node"));
+    std::fs::write(data.at("password"), "tea").unwrap();
+    options.extend(["--password".into(), data.at("password")]);
+    let _node = Node::start_with(&data, port, &[], &options);
+    let body = format!("\"{}\"", "x".repeat(50_000));
+    let head =
+        format!("Host: localhost:{port}\r\nAuthorization: Bearer tea\r\nContent-Length: {}", body.len());
+    let mut stream = authority.connect(port, None);
+    stream.write_all(format!("PUT /v1/keys/long HTTP/1.1\r\n{head}\r\n\r\n{body}").as_bytes()).unwrap();
+    let mut status = [0; 10];
+    stream.read_exact(&mut status).unwrap();
+    assert_eq!(&status, b"HTTP/1.1 2");
+
+    let mut client = authority.redis(redis, None);
+    let requests = format!("AUTH tea\r\n{}", "STRLEN long\r\n".repeat(5_000));
+    client.0.get_mut().write_all(requests.as_bytes()).unwrap();
+    assert_eq!((0..=5_000).map(|_| client.answer()).last().unwrap(), format!(":{}", body.len()));
+}
+
+#[test]
+fn a_close_notify_behind_a_blocking_command_ends_the_wait() {
+    let (data, [port, redis]) = (Data::new("tls-close"), free_ports());
+    let authority = Authority::new(&data, "ca");
+    let _node = Node::start_with(&data, port, &[], &options(redis, &authority.certify(&data, "node")));
+    let mut client = authority.redis(redis, None);
+    assert_eq!(client.ask("PING"), "+PONG");
+    // Both records leave in one segment, and the socket stays open.
+    let stream = client.0.get_mut();
+    stream.conn.writer().write_all(b"BLPOP jobs 0\r\n").unwrap();
+    stream.conn.send_close_notify();
+    stream.conn.write_tls(&mut stream.sock).unwrap();
+    assert_eq!(client.line(), "");
+    let mut other = authority.redis(redis, None);
+    assert_eq!(["RPUSH jobs sweep", "LLEN jobs"].map(|command| other.ask(command)), [":1", ":1"]);
+}
+
+#[test]
+fn all_clients_of_a_burst_of_handshakes_are_served() {
+    let (data, [port, redis]) = (Data::new("tls-burst"), free_ports());
+    let authority = Authority::new(&data, "ca");
+    let _node = Node::start_with(&data, port, &[], &options(redis, &authority.certify(&data, "node")));
+    let mut clients: Vec<_> = (0..100).map(|_| authority.redis(redis, None)).collect();
+    for stream in clients.iter_mut().map(|client| client.0.get_mut()) {
+        stream.conn.write_tls(&mut stream.sock).unwrap();
+    }
+    assert!(clients.iter_mut().all(|client| client.ask("PING") == "+PONG"));
+}
+
+#[test]
 fn a_renewed_certificate_needs_no_restart() {
     let (data, [port, redis]) = (Data::new("tls-renewed"), free_ports());
     let authority = Authority::new(&data, "ca");

@@ -22,6 +22,7 @@ mod statistics;
 mod stream;
 mod strong;
 
+use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Write};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -39,7 +40,7 @@ use self::error::ErrorReply;
 use self::parser::{Reader, borrowed, owned};
 use self::reply::Reply;
 use self::request::Execution;
-use self::stream::Stream;
+use self::stream::{Next, Stream, is_reset};
 pub(crate) use self::strong::Executor;
 use crate::db::Db;
 use crate::db::budget;
@@ -74,6 +75,10 @@ pub(crate) struct Connections {
     unfinished: Vec<usize>,
     /// The clients that had not sent the password at first: slots, ids, and times of connection.
     strangers: Strangers<(usize, u64, Instant)>,
+    /// The time that TLS handshakes have taken in this iteration. They share one time slice.
+    handshake_time: Duration,
+    /// The clients whose handshakes wait for the next one, the oldest first.
+    handshakes: VecDeque<usize>,
     /// True if more clients may wait for a connection.
     has_backlog: bool,
     /// The token of the client in slot 0.
@@ -102,6 +107,8 @@ impl Connections {
             clients,
             unfinished: Vec::new(),
             strangers: Strangers::new(),
+            handshake_time: Duration::ZERO,
+            handshakes: VecDeque::new(),
             has_backlog: false,
             first,
             next_id: 1,
@@ -113,7 +120,8 @@ impl Connections {
     /// Accepts the clients that wait for a connection.
     pub(crate) fn accept(&mut self, registry: &Registry, db: &mut Db) {
         self.has_backlog = false;
-        for _ in 0..strangers::MAX_BURST {
+        // While handshakes wait, a burst stays in the backlog of the system, or it would displace itself.
+        for _ in 0..if self.handshakes.is_empty() { strangers::MAX_BURST } else { 1 } {
             // This fails while too many files are open. The next tick tries again.
             let Ok((mut stream, address)) = self.listener.accept() else { return };
             // Redis answers with the same error.
@@ -221,6 +229,12 @@ impl Connections {
     /// Continues with the clients whose time slice has ended before all of their requests were
     /// executed.
     pub(crate) fn resume(&mut self, registry: &Registry, db: &mut Db) {
+        self.handshake_time = Duration::ZERO;
+        while self.handshake_time < TIME_SLICE
+            && let Some(slot) = self.handshakes.pop_front()
+        {
+            self.serve(slot, db);
+        }
         if self.has_backlog {
             self.accept(registry, db);
         }
@@ -233,12 +247,18 @@ impl Connections {
 
     /// Returns true if some client has requests left, so the event loop must not wait for events.
     pub(crate) fn has_work(&self) -> bool {
-        !self.unfinished.is_empty() || self.has_backlog
+        !self.unfinished.is_empty() || !self.handshakes.is_empty() || self.has_backlog
     }
 
     /// Reads and executes the requests of a client.
     fn serve(&mut self, slot: usize, db: &mut Db) {
         let Some(mut client) = self.clients.take(slot) else { return };
+        if self.handshake_time >= TIME_SLICE && client.is_in_handshake() {
+            if !self.handshakes.contains(&slot) {
+                self.handshakes.push_back(slot);
+            }
+            return self.clients.put(client);
+        }
         // Events are not repeated. Until a read finds nothing more, bytes may have arrived.
         client.has_input = true;
         // Reading continues while a client waits for a key. Otherwise the end of its connection
@@ -280,28 +300,23 @@ impl Connections {
     fn read(&mut self, client: &mut Client) {
         let (mut count, max_bytes) = (0, client.session.limit(MAX_INPUT_BYTES));
         let len = self.buffer.len().min(max_bytes);
-        while count < max_bytes {
-            match client.stream.read(&mut self.buffer[..len]) {
-                Ok(0) => client.has_left = true,
-                Ok(n) => {
-                    client.reader.input.extend_from_slice(&self.buffer[..n]);
-                    count += n;
-                    client.session.is_current = false;
-                    self.clients.statistics.input_bytes += n as u64;
-                    // A read that does not fill the buffer was the last one. Only the end of the
-                    // connection may follow.
-                    if n == len || client.has_left {
-                        continue;
-                    }
-                }
-                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
-                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                Err(error) if is_reset(&error) => client.has_left = true,
-                Err(_) => client.session.is_over = true,
+        let begun = client.is_in_handshake().then(Instant::now);
+        while count < max_bytes && client.has_input {
+            let (n, next) = client.stream.read(&mut self.buffer[..len]);
+            client.reader.input.extend_from_slice(&self.buffer[..n]);
+            count += n;
+            client.session.is_current &= n == 0;
+            self.clients.statistics.input_bytes += n as u64;
+            match next {
+                Next::More if n == len => continue,
+                Next::More => break,
+                Next::Nothing => {}
+                Next::End => client.has_left = true,
+                Next::Failure => client.session.is_over = true,
             }
             client.has_input = false;
-            return;
         }
+        self.handshake_time += begun.map_or(Duration::ZERO, |begun| begun.elapsed());
     }
 
     /// Executes the requests that have arrived. Returns true if more of them may be in the input.
@@ -455,12 +470,6 @@ impl Connections {
     }
 }
 
-/// Returns true if an error only means that the client has closed its connection without reading. The requests
-/// that have arrived are still executed, which may take many iterations.
-fn is_reset(error: &io::Error) -> bool {
-    matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::ConnectionReset)
-}
-
 impl Session {
     /// Returns true during a blocking command, such as `BLPOP` or `WAIT`.
     fn is_blocked(&self) -> bool {
@@ -489,6 +498,11 @@ impl Client {
             stalled_at: None,
             unanswered: None,
         }
+    }
+
+    /// Returns true until a client with TLS has sent the password. So far anybody can cause it costly work.
+    fn is_in_handshake(&self) -> bool {
+        self.stream.is_handshaking() || self.stream.has_tls() && !self.session.is_authenticated
     }
 
     fn unsent(&self) -> usize {

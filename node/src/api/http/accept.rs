@@ -2,7 +2,7 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -13,7 +13,9 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf, copy, sink};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::{self, Runtime};
 use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
 use tokio::time::{Sleep, sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -21,7 +23,7 @@ use tokio_rustls::server::TlsStream;
 use super::ApiError;
 use crate::peers::NEEDS_TLS;
 use crate::peers::strangers::{self, Strangers, Visitor};
-use crate::tls::Tls;
+use crate::tls::{MAX_RECORD_BYTES, Tls};
 
 /// The maximum number of connections at the same time.
 pub(crate) const MAX_CONNECTIONS: usize = 10_000;
@@ -37,6 +39,11 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// The first byte of every connection with TLS.
 const HANDSHAKE: u8 = 22;
+
+/// The thread for TLS handshakes. Each signs for up to milliseconds, so a burst would hold up the links.
+static HANDSHAKES: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
+    runtime::Builder::new_multi_thread().worker_threads(1).thread_name("handshakes").enable_time().build()
+});
 
 /// Marks a request on a connection beyond the limit. The connection ends after it.
 #[derive(Clone, Copy)]
@@ -62,6 +69,10 @@ pub(crate) async fn serve(
     for count in 1_usize.. {
         if count.is_multiple_of(strangers::MAX_BURST) {
             tokio::task::yield_now().await;
+            // The earlier handshakes are ahead in the queue of their thread.
+            if let Some(Ok(thread)) = tls.is_on().then(|| &*HANDSHAKES) {
+                _ = thread.spawn(async {}).await;
+            }
         }
         let Ok((mut stream, _)) = listener.accept().await else {
             sleep(PAUSE).await;
@@ -143,7 +154,13 @@ async fn begin(
         _ = timeout(PAUSE, copy(&mut stream, &mut sink())).await;
         return Err(io::ErrorKind::InvalidData.into());
     }
-    tls.accept(TimedStream::new(stream, TIMEOUT, visitor.clone())).await
+    // Unlike a single task, a set ends when it is dropped.
+    let (mut handshake, thread) = (JoinSet::new(), HANDSHAKES.as_ref().map_err(io::Error::kind)?);
+    handshake.spawn_on(tls.accept(TimedStream::new(stream, TIMEOUT, visitor.clone())), thread.handle());
+    let mut stream = handshake.join_next().await.ok_or(io::ErrorKind::Interrupted)???;
+    // The record with the end of the head, and so with the password, may be filled with the body.
+    stream.get_mut().0.read_quota = strangers::MAX_BYTES + MAX_RECORD_BYTES;
+    Ok(stream)
 }
 
 /// A connection that times out if the other side does not read for too long. Its answer would otherwise

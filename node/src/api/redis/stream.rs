@@ -11,6 +11,7 @@ use mio::net::TcpStream;
 use tokio_rustls::rustls::{Error, InvalidMessage, ServerConfig, ServerConnection};
 
 use crate::peers::strangers;
+use crate::tls::MAX_RECORD_BYTES;
 
 pub(super) struct Stream {
     pub(super) socket: TcpStream,
@@ -20,27 +21,69 @@ pub(super) struct Stream {
     handshake: usize,
 }
 
+/// The state of a connection after a read.
+#[derive(Clone, Copy)]
+pub(super) enum Next {
+    /// More bytes may have arrived, and no event will report them.
+    More,
+    Nothing,
+    /// The client has closed its side.
+    End,
+    Failure,
+}
+
+impl Next {
+    fn after(error: &io::Error) -> Self {
+        match error.kind() {
+            ErrorKind::Interrupted => Next::More,
+            ErrorKind::WouldBlock => Next::Nothing,
+            // Many clients close a connection without announcing it to TLS.
+            ErrorKind::UnexpectedEof => Next::End,
+            _ if is_reset(error) => Next::End,
+            _ => Next::Failure,
+        }
+    }
+}
+
 impl Stream {
     pub(super) fn new(socket: TcpStream, tls: Option<Arc<ServerConfig>>) -> io::Result<Self> {
         let tls = tls.map(ServerConnection::new).transpose().map_err(io::Error::other)?;
         Ok(Stream { socket, tls: tls.map(Box::new), handshake: 0 })
     }
 
-    /// Reads what has arrived. A result smaller than the buffer means that nothing more has
-    /// arrived.
-    pub(super) fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let Some(tls) = &mut self.tls else { return self.socket.read(buffer) };
-        let mut count = 0;
+    pub(super) fn has_tls(&self) -> bool {
+        self.tls.is_some()
+    }
+
+    pub(super) fn is_handshaking(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.is_handshaking())
+    }
+
+    /// Reads what has arrived. Returns the number of bytes, and what follows them.
+    pub(super) fn read(&mut self, buffer: &mut [u8]) -> (usize, Next) {
+        let Some(tls) = &mut self.tls else {
+            return match self.socket.read(buffer) {
+                Ok(0) => (0, Next::End),
+                // A read that does not fill the buffer was the last one.
+                Ok(count) => (count, if count == buffer.len() { Next::More } else { Next::Nothing }),
+                Err(error) => (0, Next::after(&error)),
+            };
+        };
+        let (mut count, mut received) = (0, 0);
         while count < buffer.len() {
-            match read(tls, &mut self.socket, &mut self.handshake, &mut buffer[count..]) {
-                Ok(0) => break,
-                Ok(n) => count += n,
-                Err(error) if count == 0 => return Err(error),
-                // If the connection has failed, the next call returns the error again.
-                Err(_) => break,
+            match tls.reader().read(&mut buffer[count..]) {
+                Ok(0) => return (count, Next::End),
+                Ok(len) => count += len,
+                Err(error) if error.kind() != ErrorKind::WouldBlock => return (count, Next::after(&error)),
+                // Records without text, such as key updates, must not keep the event loop.
+                Err(_) if received > count + MAX_RECORD_BYTES => break,
+                Err(_) => match receive(tls, &mut self.socket, &mut self.handshake) {
+                    Ok(len) => received += len,
+                    Err(error) => return (count, Next::after(&error)),
+                },
             }
         }
-        Ok(count)
+        (count, Next::More)
     }
 
     /// Accepts some of the bytes. With TLS, they may be sent only by [`Self::flush`].
@@ -67,42 +110,33 @@ impl Stream {
     }
 }
 
-/// Reads the next bytes that TLS has decrypted.
-fn read(
-    tls: &mut ServerConnection,
-    socket: &mut TcpStream,
-    handshake: &mut usize,
-    buffer: &mut [u8],
-) -> io::Result<usize> {
-    loop {
-        match tls.reader().read(buffer) {
-            Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-            // Many clients close a connection without announcing it to TLS.
-            Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(0),
-            outcome => return outcome,
-        }
-        if tls.is_handshaking() && *handshake > strangers::MAX_BYTES {
-            return Err(ErrorKind::InvalidData.into());
-        }
-        let len = tls.read_tls(socket)?;
-        *handshake += if tls.is_handshaking() { len } else { 0 };
-        if let Err(error) = tls.process_new_packets() {
-            if tls.is_handshaking() && error == Error::InvalidMessage(InvalidMessage::InvalidContentType) {
-                _ = socket.write(b"-ERR this port speaks TLS: connect with `redis-cli --tls`\r\n");
-                // The alert that TLS would send next would garble the message.
-                _ = socket.shutdown(Shutdown::Write);
-            } else {
-                // This sends the client the reason, as an alert.
-                _ = flush(tls, socket);
-            }
-            return Err(io::Error::new(ErrorKind::InvalidData, error));
-        }
-        // If the client does not read now, it gets the rest of the handshake later.
-        match flush(tls, socket) {
-            Err(error) if error.kind() != ErrorKind::WouldBlock => return Err(error),
-            _ => {}
-        }
+/// Returns true if an error only means that the client has closed its connection without reading. The requests
+/// that have arrived are still executed, which may take many iterations.
+pub(super) fn is_reset(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::ConnectionReset)
+}
+
+/// Passes the next bytes of the socket to TLS. Returns their number.
+fn receive(tls: &mut ServerConnection, socket: &mut TcpStream, handshake: &mut usize) -> io::Result<usize> {
+    if tls.is_handshaking() && *handshake > strangers::MAX_BYTES {
+        return Err(ErrorKind::InvalidData.into());
     }
+    let len = tls.read_tls(socket)?;
+    *handshake += if tls.is_handshaking() { len } else { 0 };
+    if let Err(error) = tls.process_new_packets() {
+        if tls.is_handshaking() && error == Error::InvalidMessage(InvalidMessage::InvalidContentType) {
+            _ = socket.write(b"-ERR this port speaks TLS: connect with `redis-cli --tls`\r\n");
+            // The alert that TLS would send next would garble the message.
+            _ = socket.shutdown(Shutdown::Write);
+        } else {
+            // This sends the client the reason, as an alert.
+            _ = flush(tls, socket);
+        }
+        return Err(io::Error::new(ErrorKind::InvalidData, error));
+    }
+    // The next write sends the rest of the handshake, or finds the error. Requests may still be unread.
+    _ = flush(tls, socket);
+    Ok(len)
 }
 
 fn flush(tls: &mut ServerConnection, socket: &mut TcpStream) -> io::Result<()> {
