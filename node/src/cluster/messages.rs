@@ -25,6 +25,9 @@ const MAX_BACKLOG_BYTES: usize = 64 << 20;
 /// The longest time for which a batch waits for its writes, and for its next part, in milliseconds.
 const MAX_DELAY: u64 = 1_000;
 const PART_TIMEOUT: u64 = 15_000;
+/// The time and the number of parts within which a repeated one is recognised.
+const REPEAT_TIMEOUT: u64 = 600_000;
+const MAX_REPEATED_PARTS: u64 = 1 << 20;
 
 /// The last writes of the sender, each with its shard, and the messages that came after them.
 type Batch = (Vec<(u16, Dot)>, Vec<Message>);
@@ -32,14 +35,16 @@ type Batch = (Vec<(u16, Dot)>, Vec<Message>);
 #[derive(Default)]
 pub(super) struct Messages {
     unsent: VecDeque<Message>,
-    /// The number of the next part.
-    next: u64,
+    /// The number of the next part. Each run begins far from the numbers of earlier ones.
+    next: Option<u64>,
     senders: BTreeMap<NodeId, Sender>,
 }
 
 /// The parts and batches of another node that are not delivered yet.
 #[derive(Default)]
 struct Sender {
+    /// The number of the latest part, and the monotonic time of its arrival.
+    latest: Option<(u64, u64)>,
     /// The beginning of a batch: its bytes, the number of the next part, and the monotonic time of the last one.
     partial: Option<(Vec<u8>, u64, u64)>,
     /// Whole batches, each with its size and the monotonic time of its arrival.
@@ -49,6 +54,11 @@ struct Sender {
 
 impl Sender {
     fn handle_part(&mut self, part: &Part, now: u64) {
+        // A part comes by a link and by JetStream, and the link may end between the two.
+        if self.latest.is_some_and(|(latest, _)| latest.wrapping_sub(part.number) < MAX_REPEATED_PARTS) {
+            return;
+        }
+        self.latest = Some((part.number, now));
         let mut bytes = match self.partial.take() {
             _ if part.is_first => Vec::new(),
             // One message can be as large as the whole backlog.
@@ -135,7 +145,8 @@ impl Cluster {
             let parts = encoded.chunks(MAX_PAYLOAD_BYTES);
             let last = parts.len() - 1;
             for (at, bytes) in parts.enumerate() {
-                let (number, is_first, is_last) = (self.messages.next, at == 0, at == last);
+                let number = self.messages.next.unwrap_or(keys.now().wrapping_mul(MAX_REPEATED_PARTS));
+                let (is_first, is_last) = (at == 0, at == last);
                 self.broadcasts.push(Frame::Published(Part {
                     sender,
                     number,
@@ -143,7 +154,7 @@ impl Cluster {
                     is_last,
                     bytes: bytes.into(),
                 }));
-                self.messages.next += 1;
+                self.messages.next = Some(number.wrapping_add(1));
             }
         }
     }
@@ -159,7 +170,25 @@ impl Cluster {
                 self.events.extend(messages.into_iter().map(Event::Published));
             }
             sender.partial.take_if(|(.., at)| self.uptime > *at + PART_TIMEOUT);
-            sender.partial.is_some() || !sender.held.is_empty()
+            sender.latest.is_some_and(|(_, at)| self.uptime < at + REPEAT_TIMEOUT) || !sender.held.is_empty()
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_repeated_part_is_dropped_and_those_of_another_run_are_not() {
+        let (mut sender, bytes) = (Sender::default(), Batch::default().encode());
+        let run = |millis: u64| millis * MAX_REPEATED_PARTS;
+        let numbers = [run(5), run(5) + 1, run(5), run(5) + 1, run(9), run(2)];
+        let batches = numbers.map(|number| {
+            let bytes = bytes[..].into();
+            sender.handle_part(&Part { sender: NodeId(1), number, is_first: true, is_last: true, bytes }, 0);
+            sender.held.len()
+        });
+        assert_eq!(batches, [1, 2, 2, 2, 3, 4]);
     }
 }

@@ -101,7 +101,7 @@ element! {
     /// A part of a batch of [messages](super::messages).
     pub(crate) struct Part {
         pub(crate) sender: NodeId,
-        /// The number of parts that the sender has sent before.
+        /// One more than that of the sender's part before.
         pub(crate) number: u64,
         pub(crate) is_first: bool,
         pub(crate) is_last: bool,
