@@ -19,11 +19,13 @@
 //!   simulated    the same in memory, with faults
 //! breaker      finds a stream, and notices when it fails or was replaced
 //! shard_sync   a task that keeps one open shard in step with its stream
+//! fragments    deltas that take several messages
 //! shard_cache  the state of each shard, in the event loop
 //! opening      opens and closes shards, within the limit for memory
 //! ```
 
 pub(crate) mod breaker;
+mod fragments;
 #[cfg(feature = "nats")]
 pub(crate) mod nats;
 mod opening;

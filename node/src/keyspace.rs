@@ -327,9 +327,9 @@ impl Keyspace {
         self.signal_all_ready();
     }
 
-    /// Takes a shard out of memory, once it is stored.
+    /// Takes a shard out of memory, once it is stored. Watches of its keys go on: the writes of other nodes end
+    /// them when it is opened again.
     pub(crate) fn unload(&mut self, shard: usize) -> Replica<Keys> {
-        self.changes.end_watches(|key| self.sharding.of(key) == shard);
         self.indexes[shard] = Index::default();
         self.loaded.remove(shard);
         self.appended(shard);
@@ -686,10 +686,7 @@ impl Keyspace {
             let hidden: Vec<Blob> = self.hidden.keys().filter(|key| self.of(key) == shard).cloned().collect();
             hidden.iter().for_each(|key| self.spare(key, before));
             if !self.flushes.is_empty() {
-                let is_new = |key: &&Blob| !before.covers(&self.token(key));
-                let written: Vec<Blob> =
-                    self.all[shard].iter().map(|(key, _)| key).filter(is_new).cloned().collect();
-                for key in &written {
+                for key in &self.written_since(shard, before) {
                     self.record_write(key);
                     self.spare(key, before);
                 }
@@ -699,7 +696,13 @@ impl Keyspace {
         Some(delta.change().iter().map(|(key, _)| self.touch(shard, key.clone(), before)).collect())
     }
 
-    /// Does the same for one key.
+    /// Returns the keys of a shard that have facts beyond a version. It visits all facts.
+    fn written_since(&self, shard: usize, before: &Version) -> Vec<Blob> {
+        let keys = self.all[shard].iter().map(|(key, _)| key);
+        keys.filter(|key| !before.covers(&self.token(key))).cloned().collect()
+    }
+
+    /// Updates the index for one key that another node has written.
     fn touch(&mut self, shard: usize, key: Blob, before: &Version) -> (Blob, Option<u64>) {
         self.record_write(&key);
         self.changed_objects.add(&key);

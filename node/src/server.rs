@@ -260,6 +260,9 @@ pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Resu
     if is_lazy && keys.is_retired(id) {
         return Err(ServeError::Retired);
     }
+    if is_lazy && keys.listed().any(|member| member == id) && keys.listed().count() > 1 {
+        warn!("this node is a member, but takes no links and no votes now: add the address of another node");
+    }
     let [grace, retention] =
         [options.expiry_grace.get(), options.expiry_retention].map(|seconds| u64::from(seconds) * 1_000);
     let periods = Periods { grace, retention: retention.max(grace), delay: 0 };

@@ -96,6 +96,20 @@ const MISTAKES: &[(&str, &str, &str, &str)] = &[
         "false",
     ),
     (
+        "rule 14: a snapshot covers half of a delta",
+        "shard_sync.rs",
+        "self.cursor.min(first - 1)",
+        "self.cursor",
+    ),
+    (
+        "rule 14: a writer ignores snapshots among its fragments",
+        "shard_sync.rs",
+        "it.sequence > first",
+        "false",
+    ),
+    ("rule 14: a void delta counts", "fragments.rs", "(first..sequence).contains(&pointer)", "false"),
+    ("rule 14: the tail is older than the pointer", "shard_sync.rs", "!self.fragments.is_empty()", "false"),
+    (
         "the breaker never opens",
         "breaker.rs",
         "self.state.send_replace(Some(Err(problem)))",

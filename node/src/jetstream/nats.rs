@@ -14,6 +14,7 @@
 
 pub(crate) mod documents;
 mod tail;
+mod window;
 
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -35,12 +36,13 @@ use futures_util::stream::{LocalBoxStream, iter};
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use self::documents::DOCUMENTS;
+use self::window::Window;
 use super::stream::{
-    Delivery, Info, JetStream, MAX_MESSAGE_BYTES, Message, Pace, Result, Stream, StreamError, Subject,
+    Delivery, Info, JetStream, MAX_INLINE_BYTES, MAX_MESSAGE_BYTES, Message, Pace, Result, Stream,
+    StreamError, Subject,
 };
 use crate::config::Serve;
 use crate::error::Cause;
@@ -54,9 +56,8 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const HEADERS: usize = 1 << 10;
 /// The maximum number of messages that wait in a subscription. Later ones are dropped.
 const MAX_WAITING: usize = 2_048;
-/// The maximum number of requests for deltas of one stream at a time. All open shards may read at
-/// once, and a server drops requests when thousands are waiting.
-const MAX_READS: usize = 128;
+/// The maximum number of parts, or other large messages, that are in flight in one direction.
+const MAX_TRANSFERS: usize = 2;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ConnectError {
@@ -74,6 +75,8 @@ pub(crate) struct Nats {
     events: Events,
     /// The end of the message for a failed connection. The client calls all failures of TLS "IO error".
     advice: &'static str,
+    uploads: Rc<Window>,
+    downloads: Rc<Window>,
     pub(crate) sharding: Sharding,
 }
 
@@ -133,7 +136,8 @@ impl Nats {
         let is_tls = servers[0].tls_required();
         let advice =
             if is_tls { ": if it is running, check --tls-ca and the name in its certificate" } else { "" };
-        Ok(Nats { client, context, events, advice, sharding: Sharding::IN_ENGINE })
+        let [uploads, downloads] = [(); 2].map(|()| Window::new(MAX_TRANSFERS).into());
+        Ok(Nats { client, context, events, advice, uploads, downloads, sharding: Sharding::IN_ENGINE })
     }
 
     /// Returns the number of shards of the store in JetStream, if there is one.
@@ -226,7 +230,9 @@ impl JetStream for Nats {
             stream: stream.into(),
             number,
             document: None,
-            reading: Semaphore::new(MAX_READS).into(),
+            uploads: self.uploads.clone(),
+            downloads: self.downloads.clone(),
+            reads: Window::new(1).into(),
         })
     }
 
@@ -255,7 +261,11 @@ pub(crate) struct Log {
     number: usize,
     /// The token that stands for the document in subjects, instead of the number of a shard.
     document: Option<String>,
-    reading: Rc<Semaphore>,
+    uploads: Rc<Window>,
+    /// For parts, which any server may answer. One that hangs must not hold up the other requests.
+    downloads: Rc<Window>,
+    /// For the deltas that are read from the leader of this stream.
+    reads: Rc<Window>,
 }
 
 impl Log {
@@ -357,15 +367,21 @@ impl Stream for Log {
 
     async fn deltas(&self, shard: usize, after: u64, pace: Pace) -> Result<Vec<Message>> {
         let subject = self.subject(shard, Subject::Delta);
-        let last = self.last(&subject).await?.map_or(0, |message| message.sequence);
-        let first_after = async |after: u64| {
-            let _place = self.reading.acquire().await;
-            self.get(json!({ "next_by_subj": subject, "seq": after + 1 })).await
+        let get = async |request| {
+            let _room = self.reads.reserve_estimate().await;
+            let delta = self.get(request).await?;
+            self.reads.observe(delta.as_ref().map_or(0, |delta| delta.payload.len()));
+            Result::Ok(delta)
         };
+        let last = get(json!({ "last_by_subj": subject })).await?.map_or(0, |message| message.sequence);
+        let first_after = async |after: u64| get(json!({ "next_by_subj": subject, "seq": after + 1 })).await;
         tail::read(after, last, pace, first_after).await
     }
 
     async fn append(&self, shard: usize, subject: Subject, payload: Vec<u8>) -> Result<u64> {
+        // A small write does not wait for the snapshots of other shards.
+        let _room =
+            if payload.len() > MAX_INLINE_BYTES { self.uploads.reserve(payload.len()).await } else { None };
         let message = PublishMessage::build().payload(payload.into());
         timely(self.publish(self.subject(shard, subject), message)).await?.map_err(failed)
     }
@@ -381,6 +397,7 @@ impl Stream for Log {
 
     async fn part(&self, shard: usize, snapshot: u64, number: u32) -> Result<Option<Vec<u8>>> {
         let subject = self.subject(shard, Subject::Part { snapshot, number });
+        let _room = self.downloads.reserve(MAX_MESSAGE_BYTES).await;
         // A part never changes, so any server may answer, and does so without base64. Only the
         // leader knows that a part is missing.
         match timely(self.stream.direct_get_last_for_subject(&subject)).await {

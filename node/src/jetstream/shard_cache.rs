@@ -485,7 +485,11 @@ impl Streams for ShardCache {
 
     fn is_reading_all(&self) -> bool {
         let mut loaded = self.all.iter().filter_map(|cached| cached.loaded.as_ref());
-        self.holds_all && self.problem().is_none() && loaded.any(|loaded| loaded.held.is_none())
+        // A new node that has begun to read has most of the data missing, whatever the problem is.
+        let is_joining = self.has_time && loaded.clone().all(|loaded| loaded.at_first.is_empty());
+        self.holds_all
+            && (is_joining || self.problem().is_none())
+            && loaded.any(|loaded| loaded.held.is_none())
     }
 
     fn has_read_all(&self) -> bool {

@@ -27,6 +27,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
 use super::breaker::{Breaker, FIRST_PAUSE, Session, jittered};
+use super::fragments::{Reassembly, split};
 use super::stream::{
     Delivery, MAX_INLINE_BYTES, MAX_MESSAGE_BYTES, Pace, Pointer, Result, Stream, StreamError, Subject,
 };
@@ -205,8 +206,12 @@ pub(crate) async fn is_held<S: Stream>(
     let mut missing = version.difference(&pointer.version);
     if !missing.is_empty() {
         let messages = session.stream.deltas(shard, pointer.covers, Pace::Quick).await?;
-        let deltas = messages.iter().flat_map(|message| Delta::<Keys>::decode(&message.payload));
-        deltas.for_each(|delta| missing.subtract(delta.events()));
+        let (mut fragments, latest) = (Reassembly::default(), message.map_or(0, |pointer| pointer.sequence));
+        let deltas =
+            messages.into_iter().filter_map(|delta| fragments.push(delta.sequence, delta.payload, latest));
+        deltas
+            .flat_map(|bytes| Delta::<Keys>::decode(&bytes))
+            .for_each(|delta| missing.subtract(delta.events()));
     }
     Ok(missing.is_empty())
 }
@@ -247,6 +252,7 @@ struct ShardSync<'a, S, L> {
     tail: u64,
     /// The sequence numbers of own deltas, until the subscription has returned them.
     own: BTreeSet<u64>,
+    fragments: Reassembly,
     /// The number of the last question that was answered.
     answered: u64,
 }
@@ -269,6 +275,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
             pointer: Some(Pointer::default()),
             tail: 0,
             own: BTreeSet::new(),
+            fragments: Reassembly::default(),
             answered: 0,
         };
         sync.read_pointer().await?;
@@ -286,8 +293,12 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
 
     /// Reads the rest of the stream, and publishes what it lacks (rule 10).
     async fn audit(&mut self, wake: &mut watch::Receiver<u64>) -> Result {
-        let question = *wake.borrow_and_update();
+        let (question, mut before) = (*wake.borrow_and_update(), self.latest);
         self.answer(question).await?;
+        // Rule 14: the rest of a delta may lie between the end of the tail and a pointer that was read later.
+        while !self.fragments.is_empty() && std::mem::replace(&mut before, self.latest) != self.latest {
+            self.catch_up(Pace::Quick).await?;
+        }
         self.purge(Pace::Quick).await?;
         // Rule 9: an idle shard needs no tail. A small one then takes a single message.
         if self.is_snapshot_due(1.0) || self.is_idle && self.tail > 0 || !self.publish().await? {
@@ -437,7 +448,9 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
         for (sequence, payload) in messages {
             self.cursor = sequence;
             self.tail += MESSAGE + payload.len() as u64;
-            if !self.own.remove(&sequence) {
+            if !self.own.remove(&sequence)
+                && let Some(payload) = self.fragments.push(sequence, payload, self.latest)
+            {
                 match L::Data::parse::<Delta<L::Data>>(&payload) {
                     // An audit finds little else, and need not burden the event loop.
                     Some(delta) if self.known.covers(delta.events()) => _ = self.held.union(delta.events()),
@@ -515,7 +528,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
     }
 
     /// Publishes all events that the stream lacks as one delta (rule 1), also those of other nodes
-    /// (rule 2). Returns false if that takes a snapshot: they are too many, or not in the log.
+    /// (rule 2). Returns false if that takes a snapshot: they are much of the shard, or not in the log.
     async fn publish(&mut self) -> Result<bool> {
         let held = self.held.clone();
         let delta = self.local.stored(move |replica| replica.since(&held)).await?;
@@ -528,15 +541,24 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
             return Ok(true);
         }
         let payload = delta.encode();
-        if payload.len() > MAX_MESSAGE_BYTES {
+        let is_large = payload.len() > MAX_MESSAGE_BYTES;
+        if is_large && self.pointer.as_ref().is_none_or(|pointer| pointer.size < 2 * payload.len() as u64) {
             return Ok(false);
         }
-        let sequence = self.session.stream.append(self.shard, Subject::Delta, payload).await?;
-        if sequence <= self.cursor {
-            return Err(StreamError::Rewound);
+        let mut first = u64::MAX;
+        for payload in split(payload) {
+            let sequence = self.session.stream.append(self.shard, Subject::Delta, payload).await?;
+            if sequence <= self.cursor {
+                return Err(StreamError::Rewound);
+            }
+            self.own.insert(sequence);
+            first = first.min(sequence);
         }
-        self.own.insert(sequence);
         self.is_writer = true;
+        // Rule 14: the next audit finds out whether the delta is void, and then publishes it again.
+        if is_large && self.session.stream.pointer(self.shard).await?.is_some_and(|it| it.sequence > first) {
+            return Err(StreamError::VoidDelta);
+        }
         self.held.union(delta.events());
         Ok(true)
     }
@@ -557,8 +579,10 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
             stream.append(shard, Subject::Part { snapshot, number }, part.to_vec()).await?;
         }
         let size = state.len() as u64;
-        let pointer =
-            Pointer { covers: self.cursor, version, snapshot, size, inline: inline.into(), earlier };
+        // Rule 14: the beginning of a delta must not be purged while its end may still come.
+        let covers =
+            self.fragments.first_after(self.latest).map_or(self.cursor, |first| self.cursor.min(first - 1));
+        let pointer = Pointer { covers, version, snapshot, size, inline: inline.into(), earlier };
         // Rule 7: a snapshot that another node has written meanwhile may have other events.
         if !stream.replace_pointer(shard, self.latest, pointer.encode()).await? && !parts.is_empty() {
             stream.remove_parts(shard, snapshot).await?;

@@ -62,6 +62,8 @@ pub(crate) enum StreamError {
     NoLeader,
     #[error("the stream has gone back to an earlier state")]
     Rewound,
+    #[error("a snapshot was written among the fragments of a delta")]
+    VoidDelta,
     #[error("the snapshot of shard {0} is damaged: start a node that has a copy")]
     DamagedSnapshot(usize),
     #[error("the stream does not keep the snapshot of shard {0}")]

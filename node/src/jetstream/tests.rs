@@ -10,6 +10,7 @@ use rejoin::{Codec, Replica};
 use tokio::time::{Instant, sleep};
 
 use super::breaker::Times;
+use super::fragments::split;
 use super::simulated::{DELAY, Node, Operation, Servers, Shard, Traffic, run};
 use super::stream::{MAX_INLINE_BYTES, MAX_MESSAGE_BYTES, Pointer, Subject};
 use crate::keyspace::entry::Keys;
@@ -272,6 +273,84 @@ fn rule_11_nodes_leave_a_deleted_stream_for_a_new_one() {
     });
 }
 
+/// Starts a node whose shard is so large that a text of [`MAX_MESSAGE_BYTES`] takes fragments, and no snapshot.
+async fn with_large_shard(servers: &Servers, times: Times) -> (Node, Rc<Shard>) {
+    let (node, shard) = following(servers, times).await;
+    write(&shard, "large", 3 * MAX_MESSAGE_BYTES).await;
+    (node, shard)
+}
+
+#[test]
+fn a_large_write_to_a_larger_shard_takes_no_snapshot() {
+    simulate(async |servers| {
+        let ((_node, oslo), (_other, lima)) =
+            (with_large_shard(servers, TIMES).await, following(servers, RARELY).await);
+        let before = subjects(servers).len();
+        write(&oslo, "a", MAX_MESSAGE_BYTES).await;
+        oslo.close();
+        sleep(2 * TIMES.audit).await;
+        assert_eq!(subjects(servers)[before..], [Subject::Delta; 2]);
+        assert!(!oslo.is_ready(), "the audit of a closed shard finds the write too");
+        assert_eq!([keys(&lima), keys(&*fresh(servers).await)], [["a", "large"]; 2]);
+    });
+}
+
+/// Returns the two fragments of a write that no node of the test has.
+fn fragments_of(key: &str) -> [Vec<u8>; 2] {
+    let delta = opening(&Servers::new(), RARELY).1.write(key, &vec![b'x'; MAX_MESSAGE_BYTES]);
+    split(delta.encode()).try_into().unwrap()
+}
+
+#[test]
+fn rule_14_a_snapshot_spares_a_delta_that_it_has_read_in_part() {
+    for has_rival in [false, true] {
+        simulate(async |servers| {
+            let ((node, oslo), [first, last]) = (with_large_shard(servers, RARELY).await, fragments_of("a"));
+            let pointer = servers.state().messages(0, Subject::Pointer).next_back().unwrap().payload.clone();
+            servers.state().append(0, Subject::Delta, first);
+            node.connection.line().is_deaf = true;
+            node.connection.line().stalled = Some(Operation::Deltas);
+            write(&oslo, "large", 3 * MAX_MESSAGE_BYTES).await;
+            // The audit of the snapshot reads the tail now, and then the pointer.
+            node.connection.line().stalled = Some(Operation::Other);
+            sleep(SECOND).await;
+            servers.state().append(0, Subject::Delta, last);
+            if has_rival {
+                servers.state().append(0, Subject::Pointer, pointer);
+            }
+            node.connection.line().stalled = None;
+            sleep(SECOND).await;
+            assert_eq!(keys(&*fresh(servers).await), ["a", "large"], "{has_rival}");
+        });
+    }
+}
+
+#[test]
+fn rule_14_the_second_snapshot_covers_an_abandoned_delta() {
+    simulate(async |servers| {
+        let (_node, _oslo) = with_large_shard(servers, TIMES).await;
+        let [first, _] = fragments_of("a");
+        servers.state().append(0, Subject::Delta, first);
+        sleep(5 * TIMES.audit + TIMES.sync).await;
+        assert!(!subjects(servers).contains(&Subject::Delta));
+    });
+}
+
+#[test]
+fn rule_14_a_delta_with_a_pointer_among_its_fragments_is_published_again() {
+    simulate(async |servers| {
+        let (node, oslo) = with_large_shard(servers, RARELY).await;
+        let pointer = servers.state().messages(0, Subject::Pointer).next_back().unwrap().payload.clone();
+        node.connection.line().is_deaf = true;
+        oslo.write("a", &vec![b'x'; MAX_MESSAGE_BYTES]);
+        within(SECOND, || subjects(servers).contains(&Subject::Delta)).await;
+        servers.state().append(0, Subject::Pointer, pointer);
+        sleep(SECOND).await;
+        assert_eq!(servers.state().messages(0, Subject::Delta).count(), 4);
+        assert_eq!(keys(&*fresh(servers).await), ["a", "large"]);
+    });
+}
+
 #[test]
 fn a_dropped_message_is_read_at_the_next_one_or_at_a_question() {
     simulate(async |servers| {
@@ -425,6 +504,8 @@ async fn random_faults() -> Traffic {
         ([0, 1].map(|shard| node.open(shard)), node)
     };
     let (mut nodes, mut oracles) = (vec![start(), start(), start()], [0, 1].map(|_| Replica::<Keys>::new()));
+    // Large writes to this shard take fragments, and those to the other one snapshots.
+    oracles[0].apply(nodes[0].0[0].write("large", &vec![0; 3 * MAX_MESSAGE_BYTES]));
     for _ in 0..200 {
         let ((shards, node), at) = (&nodes[fastrand::usize(..nodes.len())], fastrand::usize(..oracles.len()));
         let operations = [Operation::Info, Operation::Deltas, Operation::Append, Operation::ReplacePointer];
@@ -441,7 +522,8 @@ async fn random_faults() -> Traffic {
             12 => _ = servers.state().append(at, Subject::Delta, vec![0xff]),
             13 => _ = servers.state().append(at, Subject::Pointer, vec![0xff]),
             kind => {
-                let text = vec![fastrand::u8(..); if kind == 14 { MAX_INLINE_BYTES } else { 1 }];
+                let sizes = [MAX_INLINE_BYTES, MAX_MESSAGE_BYTES];
+                let text = vec![fastrand::u8(..); sizes.get(usize::from(kind - 14)).copied().unwrap_or(1)];
                 oracles[at].apply(shards[at].write(&fastrand::u8(..20).to_string(), &text));
             }
         }

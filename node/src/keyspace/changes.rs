@@ -136,7 +136,7 @@ impl Changes {
     }
 
     /// Ends the watches of keys whose changes will not be reported.
-    pub(super) fn end_watches(&mut self, is_ended: impl Fn(&[u8]) -> bool) {
+    fn end_watches(&mut self, is_ended: impl Fn(&[u8]) -> bool) {
         self.watched.extract_if(|key, _| is_ended(key)).for_each(|(_, watch)| watch.set_end(End::Unknown));
     }
 

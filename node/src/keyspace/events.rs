@@ -117,7 +117,13 @@ impl Keyspace {
     /// Updates the indexes after other nodes have written since `before`, and records notifications.
     pub(crate) fn merged(&mut self, shard: usize, before: &Version) {
         // If the events came as a state, any key may have changed.
-        let Some(touched) = self.touched(shard, before) else { return self.signal_all_ready() };
+        let touched = self.touched(shard, before).unwrap_or_else(|| {
+            self.signal_all_ready();
+            // With JetStream that is usual for a large write, and the shard is small enough to be searched.
+            let is_searched = !self.uses_slices() && !self.events.classes.is_empty();
+            let written = is_searched.then(|| self.written_since(shard, before));
+            written.into_iter().flatten().filter(|key| self.has(key)).map(|key| (key, None)).collect()
+        });
         self.notify_merged(touched);
     }
 

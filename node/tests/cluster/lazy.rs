@@ -178,6 +178,28 @@ fn waiting_and_watching_clients_hear_of_writes_on_other_nodes() {
 }
 
 #[test]
+fn a_watch_outlasts_the_closing_of_its_shard() {
+    let engine = Engine::start("closing");
+    let ((oslo, mut watcher), (lima, mut writer)) = (engine.node(), engine.node());
+    let items = " item".repeat(100);
+    watcher.ask(&format!("RPUSH {{a}}large{items}"));
+    watcher.ask("RPUSH {a}small item");
+    publish(&oslo);
+    for (watched, answer) in [("{a}small", "*-1"), ("{a}large", "[+PONG]")] {
+        assert_eq!(watcher.ask(&format!("WATCH {watched}")), "+OK");
+        // This walks through all shards, and closes each.
+        assert_eq!(oslo.get("/v1/keys?prefix=none"), lima.get("/v1/keys?prefix=none"));
+        assert_eq!(
+            ["RPUSH {a}small more", "RPOP {a}small"].map(|command| writer.ask(command)),
+            [":2", "more"]
+        );
+        publish(&lima);
+        watcher.ask("REJOIN.CONSISTENCY quorum 20000");
+        assert_eq!(["MULTI", "PING", "EXEC"].map(|command| watcher.ask(command))[2], answer, "{watched}");
+    }
+}
+
+#[test]
 fn a_new_node_takes_the_number_of_shards_from_the_engine() {
     let engine = Engine::start("number");
     let (first, _) = engine.node_with("--shards 600");

@@ -168,7 +168,7 @@ pub(super) struct Watched {
 /// The state of a key when it was watched.
 enum Seen {
     Nothing(Watch),
-    /// With the digest of the token of a small value. Unlike a watch, it outlasts the closing of its shard.
+    /// With the digest of the token of a small value. It decides if the watch cannot, as after a snapshot.
     Small(Watch, u128),
     Large(Watch),
 }
