@@ -16,7 +16,9 @@ pub(crate) mod documents;
 mod tail;
 mod window;
 
+use std::pin::pin;
 use std::rc::Rc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -52,6 +54,8 @@ use crate::system::clock;
 const ANNOUNCEMENTS: &str = "rejoin.announcements";
 /// The time after which a request has failed.
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// The maximum number of such periods for which a request waits behind large messages.
+const MAX_TIMEOUTS: u32 = 15;
 /// The room for the headers of a message, in bytes.
 const HEADERS: usize = 1 << 10;
 /// The maximum number of messages that wait in a subscription. Later ones are dropped.
@@ -132,7 +136,7 @@ impl Nats {
             Some(domain) => jetstream::with_domain(client.clone(), domain),
             None => jetstream::new(client.clone()),
         };
-        context.set_timeout(TIMEOUT);
+        context.set_timeout(MAX_TIMEOUTS * TIMEOUT);
         let is_tls = servers[0].tls_required();
         let advice =
             if is_tls { ": if it is running, check --tls-ca and the name in its certificate" } else { "" };
@@ -146,8 +150,13 @@ impl Nats {
     }
 
     async fn find(&self, number: usize) -> Result<Option<stream::Stream>> {
-        match timely(self.context.stream_by_subject(format!("rejoin.shards.{}.>", label(number)))).await? {
-            Ok(name) => Ok(Some(timely(self.context.get_stream(name)).await?.map_err(failed)?)),
+        match timely(
+            &self.client,
+            self.context.stream_by_subject(format!("rejoin.shards.{}.>", label(number))),
+        )
+        .await?
+        {
+            Ok(name) => Ok(Some(timely(&self.client, self.context.get_stream(name)).await?.map_err(failed)?)),
             Err(error) if error.kind() == GetStreamByNameErrorKind::NotFound => Ok(None),
             Err(error) => Err(failed(error)),
         }
@@ -177,9 +186,10 @@ impl Nats {
             ..Config::default()
         };
         let is_alone = |kind| matches!(kind, CreateStreamErrorKind::JetStream(error) if error.error_code() == ErrorCode::STREAM_REPLICAS_NOT_SUPPORTED);
-        let mut created = timely(self.context.create_stream(config.clone())).await?;
+        let mut created = timely(&self.client, self.context.create_stream(config.clone())).await?;
         if created.as_ref().is_err_and(|error| is_alone(error.kind())) {
-            created = timely(self.context.create_stream(Config { num_replicas: 1, ..config })).await?;
+            created = timely(&self.client, self.context.create_stream(Config { num_replicas: 1, ..config }))
+                .await?;
         }
         created.map(drop).map_err(failed)
     }
@@ -239,7 +249,7 @@ impl JetStream for Nats {
     async fn announce(&self, bytes: Vec<u8>) {
         // The client would keep them, and send them long after their time.
         if self.client.connection_state() == State::Connected {
-            _ = timely(self.client.publish(ANNOUNCEMENTS, bytes.into())).await;
+            _ = timely(&self.client, self.client.publish(ANNOUNCEMENTS, bytes.into())).await;
         }
     }
 
@@ -315,7 +325,7 @@ impl Log {
         }
 
         let subject = format!("STREAM.MSG.GET.{}", self.stream.cached_info().config.name);
-        match timely(self.context.request(subject, &request)).await?.map_err(failed)? {
+        match timely(&self.client, self.context.request(subject, &request)).await?.map_err(failed)? {
             Response::Ok(Found { message }) => Ok(Some(message)),
             Response::Err { error } if error.error_code() == ErrorCode::NO_MESSAGE_FOUND => Ok(None),
             Response::Err { error } => Err(failed(error)),
@@ -335,7 +345,7 @@ impl Log {
 
 impl Stream for Log {
     async fn info(&self) -> Result<Info> {
-        let info = timely(self.stream.get_info()).await?.map_err(failed)?;
+        let info = timely(&self.client, self.stream.get_info()).await?.map_err(failed)?;
         // Without a leader, another server may answer.
         let leader = info.cluster.map(|cluster| cluster.leader.ok_or(StreamError::NoLeader)).transpose()?;
         let term = format!("{} {} {leader:?}", self.events.lock().0, info.created);
@@ -347,8 +357,9 @@ impl Stream for Log {
     }
 
     async fn subscribe(&self, shard: usize) -> Result<LocalBoxStream<'static, Delivery>> {
-        let messages =
-            timely(self.client.subscribe(self.prefix("stored", shard) + ".*")).await?.map_err(failed)?;
+        let messages = timely(&self.client, self.client.subscribe(self.prefix("stored", shard) + ".*"))
+            .await?
+            .map_err(failed)?;
         let delivered = async |message: async_nats::Message| {
             let number = |name| message.headers.as_ref()?.get(name)?.as_str().parse().ok();
             let (previous, sequence) = (number(header::NATS_LAST_SEQUENCE)?, number(header::NATS_SEQUENCE)?);
@@ -383,12 +394,12 @@ impl Stream for Log {
         let _room =
             if payload.len() > MAX_INLINE_BYTES { self.uploads.reserve(payload.len()).await } else { None };
         let message = PublishMessage::build().payload(payload.into());
-        timely(self.publish(self.subject(shard, subject), message)).await?.map_err(failed)
+        timely(&self.client, self.publish(self.subject(shard, subject), message)).await?.map_err(failed)
     }
 
     async fn replace_pointer(&self, shard: usize, last: u64, payload: Vec<u8>) -> Result<bool> {
         let message = PublishMessage::build().payload(payload.into()).expected_last_subject_sequence(last);
-        match timely(self.publish(self.subject(shard, Subject::Pointer), message)).await? {
+        match timely(&self.client, self.publish(self.subject(shard, Subject::Pointer), message)).await? {
             Ok(_) => Ok(true),
             Err(error) if error.kind() == PublishErrorKind::WrongLastSequence => Ok(false),
             Err(error) => Err(failed(error)),
@@ -400,22 +411,29 @@ impl Stream for Log {
         let _room = self.downloads.reserve(MAX_MESSAGE_BYTES).await;
         // A part never changes, so any server may answer, and does so without base64. Only the
         // leader knows that a part is missing.
-        match timely(self.stream.direct_get_last_for_subject(&subject)).await {
+        match timely(&self.client, self.stream.direct_get_last_for_subject(&subject)).await {
             Ok(Ok(message)) => Ok(Some(message.payload.into())),
             _ => Ok(self.last(&subject).await?.map(|message| message.payload)),
         }
     }
 
     async fn count_parts(&self, shard: usize, snapshot: u64) -> Result<usize> {
-        let subjects =
-            timely(self.stream.info_with_subjects(self.parts(shard, snapshot))).await?.map_err(failed)?;
-        timely(futures_util::TryStreamExt::try_fold(subjects, 0, async |count, _| Ok(count + 1)))
+        let subjects = timely(&self.client, self.stream.info_with_subjects(self.parts(shard, snapshot)))
             .await?
-            .map_err(failed)
+            .map_err(failed)?;
+        timely(
+            &self.client,
+            futures_util::TryStreamExt::try_fold(subjects, 0, async |count, _| Ok(count + 1)),
+        )
+        .await?
+        .map_err(failed)
     }
 
     async fn remove_parts(&self, shard: usize, snapshot: u64) -> Result {
-        timely(self.stream.purge().filter(self.parts(shard, snapshot))).await?.map(drop).map_err(failed)
+        timely(&self.client, self.stream.purge().filter(self.parts(shard, snapshot)))
+            .await?
+            .map(drop)
+            .map_err(failed)
     }
 
     async fn purge(&self, shard: usize, last: u64) -> Result {
@@ -425,7 +443,7 @@ impl Stream for Log {
         }
         // JetStream takes the first message that stays.
         let purge = self.stream.purge().filter(self.prefix("shards", shard) + ".>").sequence(last + 1);
-        timely(purge).await?.map(drop).map_err(failed)
+        timely(&self.client, purge).await?.map(drop).map_err(failed)
     }
 }
 
@@ -435,8 +453,23 @@ fn label(number: usize) -> String {
 }
 
 /// Waits for a request. The timeout of the client does not include the wait for room in its queue.
-async fn timely<F: IntoFuture>(request: F) -> Result<F::Output> {
-    timeout(TIMEOUT, request).await.map_err(|_| StreamError::Timeout(TIMEOUT))
+///
+/// No window holds back the messages of subscriptions, and the reply may be behind them. So the timeout begins
+/// anew while large ones arrive. Small ones do not count: they also flow while the leader of a stream hangs.
+async fn timely<F: IntoFuture>(client: &Client, request: F) -> Result<F::Output> {
+    let (mut request, statistics) = (pin!(request.into_future()), client.statistics());
+    let received = || (statistics.in_bytes.load(Relaxed), statistics.in_messages.load(Relaxed));
+    for _ in 0..MAX_TIMEOUTS {
+        let before = received();
+        if let Ok(reply) = timeout(TIMEOUT, &mut request).await {
+            return Ok(reply);
+        }
+        let (bytes, messages) = (received().0 - before.0, received().1 - before.1);
+        if bytes < (MAX_MESSAGE_BYTES as u64).max(messages * MAX_INLINE_BYTES as u64) {
+            break;
+        }
+    }
+    Err(StreamError::Timeout(TIMEOUT))
 }
 
 fn failed(error: impl std::error::Error + Send + Sync + 'static) -> StreamError {

@@ -62,7 +62,7 @@ impl Nats {
     pub(crate) async fn send_presence(&self, name: &str, bytes: Vec<u8>) {
         if self.client.connection_state() == State::Connected {
             let subject = format!("rejoin.presence.{}", URL_SAFE_NO_PAD.encode(name));
-            _ = timely(self.client.publish(subject, bytes.into())).await;
+            _ = timely(&self.client, self.client.publish(subject, bytes.into())).await;
         }
     }
 
@@ -100,7 +100,9 @@ impl Log {
 
     /// Returns the sequence numbers of messages as they are stored, except for parts. Any may be lost.
     pub(crate) async fn notices(&self) -> Result<impl Stream<Item = (u64, Notice)> + use<>> {
-        let messages = timely(self.client.subscribe("rejoin.stored.documents.*.*")).await?.map_err(failed)?;
+        let messages = timely(&self.client, self.client.subscribe("rejoin.stored.documents.*.*"))
+            .await?
+            .map_err(failed)?;
         Ok(messages.filter_map(async |message| {
             let sequence = message.headers?.get(header::NATS_SEQUENCE)?.as_str().parse().ok()?;
             Some((sequence, Notice::of(&message.subject)?))
@@ -126,7 +128,10 @@ impl Log {
     }
 
     pub(crate) async fn mark_deleted(&self) -> Result {
-        timely(self.publish(self.mark(), PublishMessage::build())).await?.map(drop).map_err(failed)
+        timely(&self.client, self.publish(self.mark(), PublishMessage::build()))
+            .await?
+            .map(drop)
+            .map_err(failed)
     }
 
     /// Returns the subject of the mark. A purge of the document does not match it.
