@@ -283,10 +283,11 @@ impl<D> Log<D> {
             || self.share.as_ref().is_some_and(Share::is_exceeded)
     }
 
-    /// Removes the oldest deltas, as long as all their events are in `known`.
-    pub(crate) fn drop_known(&mut self, known: &Version) {
+    /// Removes up to `max` of the oldest deltas, as long as all their events are in `known`.
+    pub(crate) fn drop_known(&mut self, known: &Version, max: u64) {
         // The next record needs the deltas that are not stored.
-        while self.first < self.stored
+        let end = self.stored.min(self.first.saturating_add(max));
+        while self.first < end
             && self.entries.front().is_some_and(|entry| known.covers(&entry.events))
             && let Some(entry) = self.entries.pop_front()
         {
@@ -416,15 +417,15 @@ mod tests {
     #[test]
     fn deltas_that_all_have_are_forgotten_from_the_first_on() {
         let (mut log, sizes) = log(LogBounds::default(), 5);
-        log.drop_known(&events(2, 4));
+        log.drop_known(&events(2, 4), u64::MAX);
         assert_eq!(log.len(), 5, "somebody lacks the first");
-        log.drop_known(&events(1, 3));
+        log.drop_known(&events(1, 3), u64::MAX);
         assert_eq!((log.len(), log.span(), log.bytes()), (2, (3, 5), sizes[3] + sizes[4]));
         assert_eq!(log.appended_bytes(), sizes.iter().sum::<u64>());
         assert!(log.get(2).is_none() && log.get(5).is_none());
         assert_eq!(log.get(3).map(|entry| &entry.events), Some(&events(4, 4)));
         assert_eq!(log.since(&events(1, 4)).events(), &events(5, 5));
-        log.drop_known(&events(1, 5));
+        log.drop_known(&events(1, 5), u64::MAX);
         assert_eq!((log.len(), log.span()), (0, (5, 5)));
     }
 

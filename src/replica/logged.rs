@@ -106,7 +106,12 @@ impl<D: Replicated> Replica<D> {
     /// Removes the oldest deltas from the log, as long as all their events are in `known`: those
     /// that no peer lacks. `O(log replicas)` for each.
     pub fn forget(&mut self, known: &Version) {
-        self.log.drop_known(known);
+        self.forget_at_most(known, u64::MAX);
+    }
+
+    /// Does the same for at most `max` deltas, which bounds the pause after a peer has caught up.
+    pub fn forget_at_most(&mut self, known: &Version, max: u64) {
+        self.log.drop_known(known, max);
     }
 
     /// Returns the deltas that this replica has written under its present id and that are not in

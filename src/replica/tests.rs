@@ -22,6 +22,8 @@ fn a_write_and_a_forgotten_delta_cost_the_same_among_many_replicas() {
     let token = replica.edit_at(0, |counter| counter.add(1)).delta;
     assert!(token.events().dots().map(|dot| dot.replica()).eq([replica.id()]) && replica.has(token.events()));
     let known = replica.version().clone();
+    replica.forget_at_most(&known, 2);
+    assert_eq!(replica.log_len().0 as u64, n - 1);
     let ((), work) = counts::of(|| replica.forget(&known));
     assert!(replica.log_len().0 == 0 && work.moved as u64 <= 64 * n, "{work:?}");
 }

@@ -19,6 +19,8 @@ const SLICE_BYTES: usize = if cfg!(test) { 1 << 10 } else { 128 << 10 };
 /// of them in memory, and eviction cannot make room for those.
 const CACHE_SLICES: u64 = 4_096;
 const MIN_SLICE_BYTES: usize = SLICE_BYTES / 8;
+/// The number of writes that one tick drops from the log: a few milliseconds of work, and more than arrive meanwhile.
+const MAX_FORGOTTEN: u64 = 50_000;
 /// The number of steps in an iteration, in the background and for waiting requests.
 const STEPS: usize = 3;
 /// The number of members of a sorted set that a step ranks.
@@ -235,10 +237,10 @@ impl Keyspace {
         self.signal_usable();
     }
 
-    /// Drops the writes from the log that all members have.
+    /// Drops some writes from the log that all members have.
     pub(crate) fn forget(&mut self, known: &Version) {
         if self.uses_slices() {
-            self.all[0].forget(known);
+            self.all[0].forget_at_most(known, MAX_FORGOTTEN);
         }
     }
 
