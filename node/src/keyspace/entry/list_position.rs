@@ -102,23 +102,39 @@ impl Element for ListPosition {
 
 /// Returns bytes that sort after `before` and before `limit`. At the first difference they are less
 /// than the limit, so they stay before it with any bytes appended.
-fn middle(before: &[u8], limit: Option<&[u8]>) -> Vec<u8> {
-    let (mut found, mut limit) = (Vec::new(), limit);
-    for at in 0.. {
-        let low = before.get(at).copied().map_or(0, u16::from);
-        let high = limit.map_or(256, |limit| limit.get(at).copied().map_or(0, u16::from));
-        // If there is no byte between the two, this one is copied, and the next decides.
-        let digit = if high > low + 1 { u16::midpoint(low, high) } else { low };
-        found.push(u8::try_from(digit).unwrap_or(u8::MAX));
-        if digit > low {
-            break;
+///
+/// Repeated insertions beside one item would take a bit each. They leave a run of `ff` or `00`, and after a run
+/// the bytes are a counter instead. So the places grow with the logarithm of their number.
+fn middle(before: &[u8], mut limit: Option<&[u8]>) -> Vec<u8> {
+    let (mut found, mut run) = (Vec::new(), 0);
+    loop {
+        let at = found.len();
+        let (lower, upper) = (before.get(at..).unwrap_or_default(), limit.and_then(|limit| limit.get(at..)));
+        let low = lower.first().copied().unwrap_or(0);
+        match upper.unwrap_or_default() {
+            [] if low == 0xff => run += 1,
+            [0, ..] if lower.is_empty() => run += 1,
+            [] if run > 0 => return [found, counted(lower, run, 1)].concat(),
+            upper if run > 0 => return [found, counted(upper, run, -1)].concat(),
+            upper => {
+                let high = upper.first().copied().map_or(256, u16::from);
+                if high > u16::from(low) + 1 {
+                    found.push(u16::midpoint(low.into(), high) as u8);
+                    return found;
+                }
+                // No byte is between the two, so the next decides. Below the limit, the rest can be anything.
+                limit = limit.filter(|_| u16::from(low) == high);
+            }
         }
-        if low < high {
-            // The bytes so far are less than the limit already, so the rest can be anything.
-            limit = None;
-        }
+        found.push(low);
     }
-    found
+}
+
+/// Adds a step to the number in the first bytes of a place. It has a byte for each one of the run before it.
+fn counted(bytes: &[u8], run: usize, step: i64) -> Vec<u8> {
+    let width = run.min(4);
+    let number = (0..width).fold(0, |number, at| number << 8 | bytes.get(at).copied().map_or(0, i64::from));
+    (number + step).to_be_bytes()[8 - width..].into()
 }
 
 #[cfg(test)]
@@ -139,5 +155,22 @@ mod tests {
         assert!(places.iter().all(|place| place.parts().1.last() != Some(&0)));
         let longest = places.iter().map(|place| place.parts().1.len()).max().unwrap();
         assert!(longest < 1_000, "{longest}");
+    }
+
+    #[test]
+    fn insertions_beside_one_item_keep_the_places_short() {
+        for (is_ascending, has_one_integer) in [(false, false), (false, true), (true, false), (true, true)] {
+            let first = ListPosition::between(None, None);
+            let mut last = ListPosition::between(Some(&first), None);
+            if has_one_integer {
+                last = ListPosition::between(Some(&first), Some(&last));
+            }
+            let mut gap = [first, last];
+            for _ in 0..100_000 {
+                let place = ListPosition::between(Some(&gap[0]), Some(&gap[1]));
+                assert!(gap[0] < place && place < gap[1] && place.size() <= 32, "{gap:?} {place:?}");
+                gap[usize::from(!is_ascending)] = place;
+            }
+        }
     }
 }
