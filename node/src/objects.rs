@@ -262,7 +262,7 @@ impl Objects {
                 continue;
             };
             if self.check_room().is_ok() {
-                _ = self.fetch(id).await;
+                _ = self.fetch(id, None).await;
             }
             if !self.chunks.is_stored(id) {
                 self.chunks.retry_later(id);
@@ -277,7 +277,9 @@ impl Objects {
             sleep(if position.is_none() { SWEEP_PAUSE } else { TICK }).await;
             let sweep = move |db: &mut Db| {
                 let may_sweep = db.may_write().is_ok() && db.cluster.is_ready() && !db.keys.is_merging();
-                let next = may_sweep.then(|| db.keys.sweep_uploads(position)).flatten();
+                let next = may_sweep
+                    .then(|| db.keys.sweep_uploads(position, db.cluster.has_checked_time()))
+                    .flatten();
                 db.keys.end_request();
                 next
             };

@@ -43,7 +43,7 @@ pub(super) struct Expiry {
     /// The system clock less the monotonic one, and its distance from the node's time, at the last tick.
     system_offset: u64,
     clock_offset: u64,
-    /// True if a majority of the clocks agrees with the time.
+    /// True if a majority of the clocks agrees with the time, or if it is that of JetStream.
     pub(super) has_checked_time: bool,
     /// The nodes whose clocks were logged as wrong.
     wrong_clocks: BTreeSet<NodeId>,
@@ -88,6 +88,11 @@ impl Cluster {
         self.expiry.clock_offset
     }
 
+    /// Returns false while the time in use may be that of one wrong clock.
+    pub(crate) fn has_checked_time(&self) -> bool {
+        self.expiry.has_checked_time
+    }
+
     /// Advances the monotonic time within an iteration. The time of the keys stays.
     pub(crate) fn set_uptime(&mut self, uptime: u64) {
         self.uptime = uptime;
@@ -106,6 +111,7 @@ impl Cluster {
     /// Follows the clock of JetStream, which was read after the monotonic time `sent`.
     pub(crate) fn handle_stream_clock(&mut self, time: u64, sent: u64) {
         self.expiry.clock.follow(Reading::new(time, sent, self.uptime));
+        self.expiry.has_checked_time = true;
     }
 
     fn has_no_others(&self) -> bool {

@@ -181,11 +181,11 @@ impl Keyspace {
     }
 
     /// Removes some uploads that have expired, and some parts without an upload. Returns the position for
-    /// the next call; `None` at the end.
+    /// the next call; `None` at the end. With a wrong clock, all would seem to have expired, so the time must be checked.
     ///
     /// The writer of a part has seen its upload, and links deliver in causal order. So a part without an
     /// upload is one that was concurrent with the end of that.
-    pub(crate) fn sweep_uploads(&mut self, position: Option<Path>) -> Option<Path> {
+    pub(crate) fn sweep_uploads(&mut self, position: Option<Path>, has_checked_time: bool) -> Option<Path> {
         let (mut position, mut room) = (position.unwrap_or_else(|| Path::new(b'p', &[])), MAX_SWEPT);
         // Parts and uploads are the last keys.
         let end = Path::new(b'u', &[]).end();
@@ -194,7 +194,9 @@ impl Keyspace {
             let is_part = key[PREFIX.len()] == b'p';
             let path = Path(key[..key.len() - if is_part { 2 } else { 0 }].into());
             let begun = self.versions(&path.with_kind(b'u')).first().map(|version| version.time);
-            if begun.is_some_and(|begun| self.now.saturating_sub(begun) < UPLOAD_LIFETIME) {
+            if begun
+                .is_some_and(|begun| !has_checked_time || self.now.saturating_sub(begun) < UPLOAD_LIFETIME)
+            {
                 (position, room) = (Path(path.end()), room - 1);
             } else {
                 self.remove_manifests(&path.with_kind(b'u'));

@@ -111,7 +111,7 @@ impl Objects {
             let hold = self.hold(extents.iter().map(|(id, _)| *id).collect());
             // A full disk does not prevent a read.
             if let Ok(Err(error @ ChunkError::Unavailable)) =
-                timeout(MAX_PREFETCH, self.fetch_all(&hold)).await
+                timeout(MAX_PREFETCH, self.fetch_all(&hold, None)).await
             {
                 return Err(error);
             }
@@ -139,7 +139,7 @@ impl Objects {
     ) -> Result<(), ChunkError> {
         while !range.is_empty() && sender.reserve().await.is_ok() {
             // A download that waits for a peer must not take the room of those that need none.
-            self.fetch(id).await?;
+            self.fetch(id, None).await?;
             let _reading = self.readings.acquire().await;
             let (chunk, deadline) = (self.read(id).await?, Instant::now() + MAX_READING);
             for piece in chunk.get(range.clone()).ok_or(ChunkError::Unavailable)?.chunks(PIECE_BYTES) {

@@ -2,11 +2,15 @@
 //! large object delays neither keys nor failure detection.
 //!
 //! ```text
-//! Get(id)            ->   the content, or nothing
-//! Stage(ids)         ->   one byte once these chunks are on the disk. They stay until the next line
-//! Confirm(version)   ->   one byte once the manifests of this version are on the disk
-//! Offer(address)          no reply: from now on, the other side calls
+//! Get(id)               ->   the content, or nothing
+//! Stage(address, ids)   ->   one byte once these chunks are on the disk. They stay until the next line
+//! Confirm(version)      ->   one byte once the manifests of this version are on the disk
+//! Version               ->   the version of the manifests
+//! Offer(address)             no reply: from now on, the other side calls
 //! ```
+//!
+//! If a writer leaves after `Stage`, its manifest may still arrive by way of another node. So the chunks stay until this
+//! node has caught up with the writer.
 //!
 //! A node with chunks keeps one offered connection open to each peer. So a peer that cannot connect to it, as
 //! through a NAT, still gets them.
@@ -20,7 +24,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use rejoin::{Codec, Version};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, Semaphore, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 use super::chunks::lock;
@@ -29,6 +33,7 @@ use crate::cluster::TICK;
 use crate::config::Consistency;
 use crate::db::Db;
 use crate::db::request::{Operation, Request};
+use crate::error::Error;
 use crate::keyspace::entry::Blob;
 use crate::keyspace::objects::manifest::{CHUNK_BYTES, ChunkId};
 use crate::peers::Peers;
@@ -46,6 +51,10 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 const MANIFEST_TIMEOUT: u64 = 10_000;
 /// The time for which a node that cannot connect to a peer waits for its offer, and the pause after a failed offer.
 const OFFER_PAUSE: Duration = Duration::from_secs(1);
+/// The pause before each attempt to catch up with a writer that has left its staged chunks.
+const CATCH_UP_PAUSE: Duration = Duration::from_secs(1);
+/// The time for which a peer is asked last for chunks, after a call has failed.
+const FAILURE_MEMORY: Duration = Duration::from_secs(300);
 /// The maximum number of chunks that a node fetches at a time. If all shared a slow network, none would finish.
 const MAX_FETCHES: usize = 16;
 /// The maximum number of idle connections with one peer.
@@ -54,9 +63,11 @@ const MAX_IDLE_CONNECTIONS: usize = 16;
 #[derive(Serialize, Deserialize)]
 pub(super) enum Call {
     Get(ChunkId),
-    Stage(Vec<ChunkId>),
+    /// The address of the writer, and its chunks.
+    Stage(String, Vec<ChunkId>),
     /// The encoded version of the shard with the objects.
     Confirm(Vec<u8>),
+    Version,
     Offer(String),
 }
 
@@ -65,7 +76,7 @@ impl Call {
     pub(super) async fn send(&self, connection: &mut Connection) -> Option<Buffer> {
         connection.send_within(&postcard::to_stdvec(self).ok()?, TIMEOUT).await.ok()?;
         // The peer fetches the chunks meanwhile, with timeouts of its own.
-        let max_wait = if matches!(self, Call::Stage(_)) { 60 * TIMEOUT } else { TIMEOUT };
+        let max_wait = if matches!(self, Call::Stage(..)) { 60 * TIMEOUT } else { TIMEOUT };
         let mut reply = Buffer::with_capacity(if matches!(self, Call::Get(_)) { CHUNK_BYTES } else { 1 });
         connection.receive_within(&mut reply, max_wait).await.ok().map(|()| reply)
     }
@@ -78,11 +89,12 @@ impl Call {
 }
 
 pub(super) struct Exchange {
-    peers: Peers,
+    pub(super) peers: Peers,
     /// The addresses of the connected nodes that answer.
     answering: watch::Sender<Vec<String>>,
     idle: Mutex<HashMap<String, Vec<Connection>>>,
     has_idle: Notify,
+    failed_at: Mutex<HashMap<String, Instant>>,
     /// A lock for each first byte of a hash, so that a reader and a fetcher do not fetch one chunk twice.
     fetching: [tokio::sync::Mutex<()>; 256],
     fetches: Semaphore,
@@ -90,12 +102,13 @@ pub(super) struct Exchange {
 
 impl Exchange {
     pub(super) fn new(peers: Peers) -> Self {
-        let (answering, idle, has_idle) = Default::default();
+        let (answering, idle, has_idle, failed_at) = Default::default();
         Exchange {
             peers,
             answering,
             idle,
             has_idle,
+            failed_at,
             fetching: std::array::from_fn(|_| tokio::sync::Mutex::default()),
             fetches: Semaphore::new(MAX_FETCHES),
         }
@@ -166,10 +179,23 @@ impl Exchange {
         self.has_idle.notify_waiters();
     }
 
-    async fn get(&self, peer: &str, id: ChunkId) -> Option<Buffer> {
-        let (connection, content) = self.with(peer, self.call(peer, &Call::Get(id))).await?;
+    /// Makes a single call. Returns `None` if it fails, or if the reply is empty.
+    async fn ask(&self, peer: &str, call: &Call) -> Option<Buffer> {
+        let Some((connection, reply)) = self.with(peer, self.call(peer, call)).await else {
+            lock(&self.failed_at).insert(peer.into(), Instant::now());
+            return None;
+        };
         self.put_idle(peer, connection);
-        Some(content).filter(|content| !content.is_empty())
+        Some(reply).filter(|reply| !reply.is_empty())
+    }
+
+    /// Returns the peers in the order in which they are asked for a chunk: first its writer, if that is known.
+    fn sources(&self, writer: Option<&str>) -> Vec<String> {
+        let (mut peers, mut failed_at) = (self.answering.borrow().clone(), lock(&self.failed_at));
+        failed_at.retain(|_, at| at.elapsed() < FAILURE_MEMORY);
+        fastrand::shuffle(&mut peers);
+        peers.sort_by_key(|peer| (Some(&**peer) != writer, failed_at.contains_key(peer)));
+        peers
     }
 
     /// Offers a connection to a peer. Returns it with the peer's first call.
@@ -214,7 +240,7 @@ impl Objects {
         let local = async || self.blocking(move |chunks| chunks.read(id)).await;
         match local().await {
             Some(content) => Ok(content),
-            None => match self.fetch(id).await? {
+            None => match self.fetch(id, None).await? {
                 Some(content) => Ok(content),
                 None => local().await.ok_or(ChunkError::Unavailable),
             },
@@ -222,9 +248,9 @@ impl Objects {
     }
 
     /// Fetches those of some chunks that are not on the disk, and fails unless all are there afterwards.
-    pub(crate) async fn fetch_all(&self, hold: &Hold) -> Result<(), ChunkError> {
+    pub(crate) async fn fetch_all(&self, hold: &Hold, writer: Option<&str>) -> Result<(), ChunkError> {
         let fetch = |id| async move {
-            self.fetch(id).await?;
+            self.fetch(id, writer).await?;
             if self.chunks.is_stored(id) {
                 return Ok(());
             }
@@ -234,8 +260,18 @@ impl Objects {
         stream::iter(hold.ids().to_vec()).map(fetch).buffer_unordered(FETCHERS).try_collect().await
     }
 
+    /// Reads some chunks, after which the damaged ones count as missing. Otherwise a new object could be confirmed
+    /// with the damaged file of another one.
+    pub(crate) async fn verify(&self, ids: Vec<ChunkId>) {
+        self.blocking(|chunks| ids.into_iter().for_each(|id| drop(chunks.read(id)))).await;
+    }
+
     /// Gets a chunk that is not stored, and tries to store it. Returns `None` if it is stored already.
-    pub(super) async fn fetch(&self, id: ChunkId) -> Result<Option<Buffer>, ChunkError> {
+    pub(super) async fn fetch(
+        &self,
+        id: ChunkId,
+        writer: Option<&str>,
+    ) -> Result<Option<Buffer>, ChunkError> {
         if self.chunks.is_stored(id) {
             return Ok(None);
         }
@@ -244,8 +280,7 @@ impl Objects {
             return Ok(None);
         }
         let _room = self.exchange.fetches.acquire().await;
-        let mut peers = self.exchange.answering.borrow().clone();
-        fastrand::shuffle(&mut peers);
+        let mut peers = self.exchange.sources(writer).into_iter();
         // The error that has made the chunk count as missing may have passed.
         let mut content = self.blocking(move |chunks| chunks.files.read(id).ok()).await;
         loop {
@@ -254,7 +289,7 @@ impl Objects {
             {
                 return Ok(Some(content));
             }
-            content = self.exchange.get(&peers.pop().ok_or(ChunkError::Unavailable)?, id).await;
+            content = self.exchange.ask(&peers.next().ok_or(ChunkError::Unavailable)?, &Call::Get(id)).await;
         }
     }
 
@@ -307,23 +342,34 @@ impl Objects {
         }
     }
 
-    async fn serve(self, mut connection: Connection, mut first: Option<Call>) -> Option<()> {
+    async fn serve(self, connection: Connection, first: Option<Call>) {
         let mut staged = Vec::new();
-        let done = |()| {
-            let mut reply = Buffer::default();
-            reply.push(1);
-            reply
-        };
+        self.answer_calls(connection, first, &mut staged).await;
+        if let Some((writer, _)) = staged.first() {
+            self.catch_up_with(writer).await;
+        }
+    }
+
+    /// Answers until the connection ends. `staged` has the unconfirmed chunks, with the address of their writer.
+    async fn answer_calls(
+        &self,
+        mut connection: Connection,
+        mut first: Option<Call>,
+        staged: &mut Vec<(String, Hold)>,
+    ) -> Option<()> {
+        let done = |()| Buffer::from(vec![1]);
         loop {
             let reply =
                 match if first.is_some() { first.take() } else { Call::receive(&mut connection).await }? {
                     // This fetches nothing, or two nodes without the chunk would ask each other forever.
                     Call::Get(id) => self.blocking(move |chunks| chunks.read(id)).await,
-                    Call::Stage(ids) => self.stage(ids).await.map(|hold| staged.push(hold)).map(done),
-                    Call::Confirm(version) => {
-                        let _staged = std::mem::take(&mut staged);
-                        self.await_stored(&version).await.map(done)
+                    Call::Stage(writer, ids) => {
+                        self.stage(&writer, ids).await.map(|hold| staged.push((writer, hold))).map(done)
                     }
+                    Call::Confirm(version) => {
+                        self.await_stored(&version).await.map(|()| staged.clear()).map(done)
+                    }
+                    Call::Version => self.version().await.ok().map(Buffer::from),
                     Call::Offer(peer) => {
                         self.exchange.put_idle(&peer, connection);
                         return None;
@@ -334,11 +380,33 @@ impl Objects {
     }
 
     /// Returns a hold once some chunks are on the disk.
-    async fn stage(&self, ids: Vec<ChunkId>) -> Option<Hold> {
+    async fn stage(&self, writer: &str, ids: Vec<ChunkId>) -> Option<Hold> {
         let hold = self.hold(ids.clone());
-        // The file of another object may be damaged, and this one would be confirmed with it.
-        self.blocking(|chunks| ids.into_iter().for_each(|id| drop(chunks.read(id)))).await;
-        self.fetch_all(&hold).await.ok().map(|()| hold)
+        self.verify(ids).await;
+        self.fetch_all(&hold, Some(writer)).await.ok().map(|()| hold)
+    }
+
+    /// Returns the encoded version of the shard with the manifests.
+    pub(super) async fn version(&self) -> Result<Vec<u8>, Error> {
+        self.handle.run(|db| db.keys.replica(db.keys.sharding().of_objects()).version().encode()).await
+    }
+
+    /// Waits until this node has the manifests that a peer has now, or until that is no member.
+    async fn catch_up_with(&self, peer: &str) {
+        loop {
+            // The writer may be about to write its manifest.
+            sleep(CATCH_UP_PAUSE).await;
+            let name = peer.to_owned();
+            let is_member = self.handle.run(move |db| db.cluster.members().values().any(|it| *it == name));
+            if matches!(is_member.await, Ok(false) | Err(Error::Stopped)) {
+                return;
+            }
+            if let Some(version) = self.exchange.ask(peer, &Call::Version).await
+                && self.await_stored(&version).await.is_some()
+            {
+                return;
+            }
+        }
     }
 
     /// Waits until the manifests of a version are on the disk.

@@ -9,7 +9,6 @@
 
 use std::time::Duration;
 
-use rejoin::Codec;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
@@ -26,7 +25,7 @@ const MAX_STAGED_CHUNKS: usize = 32;
 /// The time for which the peers beyond the quorum may go on. Ending their calls closes their connections.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// Chunks that enough peers hold. They release them if this is dropped.
+/// Chunks that enough peers hold. If this is dropped, they keep only those that a manifest names.
 pub(crate) struct Staged {
     objects: Objects,
     members: Vec<String>,
@@ -83,7 +82,8 @@ impl Objects {
         [staged, confirmed]: [mpsc::UnboundedSender<String>; 2],
     ) -> Option<()> {
         let succeeded = |reply: Buffer| (!reply.is_empty()).then_some(());
-        let mut calls = ids.chunks(MAX_STAGED_CHUNKS).map(|ids| Call::Stage(ids.into()));
+        let stage = |ids: &[ChunkId]| Call::Stage(self.exchange.peers.name.to_string(), ids.into());
+        let mut calls = ids.chunks(MAX_STAGED_CHUNKS).map(stage);
         let (mut connection, reply) = self.exchange.call(peer, &calls.next()?).await?;
         succeeded(reply)?;
         for call in calls {
@@ -93,7 +93,7 @@ impl Objects {
         drop(staged);
         while timeout(TIMEOUT / 2, version.changed()).await.is_err() {
             // Another peer is slower, and this one would close an idle connection.
-            Call::Stage(Vec::new()).send(&mut connection).await?;
+            stage(&[]).send(&mut connection).await?;
         }
         let version = version.borrow().clone()?;
         succeeded(Call::Confirm(version).send(&mut connection).await?)?;
@@ -105,8 +105,7 @@ impl Objects {
 impl Staged {
     /// Waits until enough of the peers with the chunks have all manifests of this node on their disks.
     pub(crate) async fn confirm(mut self) -> Result<(), Error> {
-        let version = |db: &mut Db| db.keys.replica(db.keys.sharding().of_objects()).version().encode();
-        self.version.send_replace(Some(self.objects.handle.run(version).await?));
+        self.version.send_replace(Some(self.objects.version().await?));
         await_peers(&self.members, self.needed, &mut self.confirmed).await.map_err(Error::Unconfirmed)
     }
 }

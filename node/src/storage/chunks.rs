@@ -15,18 +15,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
 pub(crate) use self::buffer::Buffer;
-use super::disk::is_log_busy;
+use super::disk::{MIN_LOG_BYTES, is_log_busy};
 use super::files::sync_directory;
 use super::{StorageError, history};
 use crate::config::Sharding;
 use crate::keyspace::objects::manifest::{CHUNK_BYTES, ChunkId};
 use crate::keyspace::objects::named_chunks;
+use crate::system::allocated;
 
 /// The directory of the chunks in a data directory. It is created with the first one.
 pub(crate) const DIRECTORY: &str = "objects";
 const NEW: &str = "new";
-/// The most space that chunks leave free. A disk of less than 20 times this size keeps a twentieth.
-const MAX_RESERVE_BYTES: u64 = 2 << 30;
+/// The most space that chunks leave free for further keys.
+const MAX_GROWTH_BYTES: u64 = 2 << 30;
 /// The bytes between two fsyncs of a chunk while keys are being written.
 const PACED_BYTES: usize = 64 << 10;
 
@@ -106,8 +107,9 @@ impl ChunkFiles {
     pub(crate) fn check_room(&self) -> io::Result<()> {
         #[cfg(unix)]
         if let Ok(disk) = rustix::fs::statvfs(&self.data)
-            && disk.f_bavail.saturating_mul(disk.f_frsize)
-                < MAX_RESERVE_BYTES.min(disk.f_blocks.saturating_mul(disk.f_frsize) / 20)
+            && let [free, size] =
+                [disk.f_bavail, disk.f_blocks].map(|blocks| blocks.saturating_mul(disk.f_frsize))
+            && free < reserve(size, allocated())
         {
             return Err(io::Error::new(ErrorKind::StorageFull, "the disk is nearly full"));
         }
@@ -156,6 +158,12 @@ impl ChunkFiles {
     fn directories(&self) -> impl Iterator<Item = PathBuf> {
         (0..=u8::MAX).map(|first| self.directory(ChunkId([first; 32]))).filter(|directory| directory.exists())
     }
+}
+
+/// Returns the bytes that chunks leave free on a disk. The log grows to the size of the keys, and the next snapshot
+/// is written beside it.
+fn reserve(disk_bytes: u64, key_bytes: u64) -> u64 {
+    (2 * key_bytes + (disk_bytes / 20).clamp(MIN_LOG_BYTES, MAX_GROWTH_BYTES)).min(disk_bytes / 2)
 }
 
 impl Drop for NewChunk {

@@ -23,7 +23,7 @@ const MAX_SYNC_DELAY: u64 = 50;
 /// The pause between two attempts while the disk fails, in milliseconds.
 const PAUSE: u64 = 1_000;
 /// The size of the log below which a single shard gets no snapshot, as with the append-only file of Redis.
-const MIN_LOG_BYTES: u64 = 64 << 20;
+pub(super) const MIN_LOG_BYTES: u64 = 64 << 20;
 
 /// The times of the last two fsyncs of the log, in milliseconds since the Unix epoch.
 static SYNCED_AT: [AtomicU64; 2] = [const { AtomicU64::new(0) }; 2];

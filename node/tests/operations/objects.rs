@@ -206,6 +206,46 @@ fn a_quorum_has_the_chunks_when_a_put_is_confirmed() {
 }
 
 #[test]
+fn staged_chunks_stay_until_their_node_has_caught_up_with_the_writer() {
+    let place = Data::new("objects-staged");
+    let ([mut writer, mut peer], [port]) = (hosts(&place), free_ports());
+    connect(&mut writer, &mut peer, "all");
+    writer.ok("PUT /shop", b"");
+    let options = ["--durability", "none", "--no-discovery"].map(Into::into);
+    let _diskless = Node::start_with(&place, port, &[writer.ports[0]], &options);
+    run(&["status", &url(port), &url(writer.ports[0]), "--wait", "30"]);
+    assert_eq!(writer.ask("PUT /shop/a", &[], &content(1, 5_000)).status, 503);
+    writer.node = None;
+    // The peer cannot know that no manifest was written.
+    sleep(Duration::from_secs(3));
+    assert_eq!(chunk_files(&peer.data).len(), 1);
+    writer.start(&[peer.ports[0]], "all");
+    peer.expect_chunks(0);
+}
+
+#[test]
+fn downloads_that_are_not_read_share_a_budget() {
+    let place = Data::new("objects-unread");
+    let [host] = hosts(&place);
+    let options = ["--s3", &host.ports[1].to_string(), "--s3-key", &host.key, "--memory", "200M"];
+    let _node = Node::start_in(&host.data, host.ports[0], &[], &options.map(Into::into));
+    host.ok("PUT /shop", b"");
+    host.ok("PUT /shop/a", &content(1, 20 * MIB));
+    let s3 = host.s3();
+    let download = move || s3.begin(&s3.presign("GET /shop/a", 0), b"").unwrap();
+    let mut unread: Vec<_> = (0..32).map(|_| download()).collect();
+    let next = std::thread::spawn(download);
+    assert_eq!(
+        host.ok("GET /shop/a", b"").body.len(),
+        20 * MIB,
+        "signed requests have a budget of their own"
+    );
+    assert!(!next.is_finished());
+    unread.pop();
+    assert_eq!(next.join().unwrap().status, 200);
+}
+
+#[test]
 fn a_peer_does_not_confirm_a_chunk_that_it_has_lost() {
     let place = Data::new("objects-lost");
     let ([mut one, mut two], bytes) = (hosts(&place), content(1, 5_000));
@@ -281,10 +321,14 @@ fn a_damaged_chunk_is_never_served_and_is_fetched_again() {
     let (status, printed) = rejoin(&["check", &one.data]);
     assert!(status == 1 && printed.contains(&format!("{} DAMAGED", chunk_name(&bytes))), "{printed}");
     assert_eq!(rejoin(&["backup", &one.data, &place.at("backup")]).0, 1);
+    assert_eq!(
+        ["backup", "backup.incomplete"].map(|name| fs::exists(place.at(name)).unwrap()),
+        [false, true]
+    );
 
     one.start(&[], "one");
-    assert_eq!(one.ask("GET /shop/a", &[], b"").status, 503);
     assert_eq!(one.ask("PUT /shop/b", &[("x-amz-copy-source", "shop/a")], b"").status, 503);
+    assert_eq!(one.ask("GET /shop/a", &[], b"").status, 503);
     assert!(one.node.as_ref().unwrap().get("/metrics").contains("rejoin_missing_chunks 1\n"));
     let own = url(one.ports[0]);
     assert!(rejoin(&["status", &own, &own]).1.contains("lacks 1 chunks"));

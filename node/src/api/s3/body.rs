@@ -187,7 +187,7 @@ impl Service {
     /// delete the only copy before it learns of the new manifest.
     pub(super) async fn share(&self, content: &Content) -> S3Result<Hold> {
         let hold = self.objects.hold(content.chunks());
-        self.objects.fetch_all(&hold).await?;
+        self.objects.fetch_all(&hold, None).await?;
         Ok(hold)
     }
 }

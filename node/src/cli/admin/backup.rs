@@ -36,7 +36,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// A backup helps if all nodes are lost, or if values were deleted or overwritten by mistake: see
 /// `rejoin restore --help`.
 ///
-/// Exit status: 0 if the backup is complete, 1 if it lacks chunks of objects, 2 if none was written.
+/// Exit status: 0 if the backup is complete, 2 if none was written. With 1, it lacks chunks of objects,
+/// and is in FILE.incomplete.
 #[derive(Debug, PartialEq, Args)]
 #[command(after_help = EXAMPLE)]
 pub(crate) struct Backup {
@@ -65,9 +66,11 @@ fn source(path: PathBuf) -> Result<Source, InvalidValue> {
 
 pub(super) fn run(Backup { from, file, files }: &Backup) -> Result<ExitCode, String> {
     let failed = |error: std::io::Error| format!("{}: {error}", file.display());
-    let mut name = file.clone().into_os_string();
-    name.push(".part");
-    let part = PathBuf::from(name);
+    let [part, incomplete] = [".part", ".incomplete"].map(|suffix| {
+        let mut name = file.clone().into_os_string();
+        name.push(suffix);
+        PathBuf::from(name)
+    });
     // The file is written under another name, so an interrupted backup does not replace an older
     // one.
     // A file that is left there would keep its permissions.
@@ -78,10 +81,11 @@ pub(super) fn run(Backup { from, file, files }: &Backup) -> Result<ExitCode, Str
         let output = output.into_inner().map_err(|error| failed(error.into_error()))?;
         // The content must be on the disk before it replaces an older backup.
         output.sync_all().map_err(failed)?;
+        let file = if lost > 0 { &incomplete } else { file };
         fs::rename(&part, file).map_err(failed)?;
-        Ok((output.metadata().map_err(failed)?.len(), lost))
+        Ok((file, output.metadata().map_err(failed)?.len(), lost))
     });
-    let (size, lost) = written.inspect_err(|_| drop(fs::remove_file(&part)))?;
+    let (file, size, lost) = written.inspect_err(|_| drop(fs::remove_file(&part)))?;
     line(&format!("{}: {}", file.display(), bytes(size)));
     if lost > 0 {
         line(&format!(

@@ -76,12 +76,15 @@ fn uploads_expire_and_parts_without_an_upload_are_removed() {
     (1..=1_500).for_each(|number| put(&mut nodes[1], &aborted.part(number), ""));
     exchange(&mut nodes);
     let sweep = |keys: &mut Keyspace| {
-        std::iter::successors(keys.sweep_uploads(None), |at| keys.sweep_uploads(Some(at.clone()))).count()
+        std::iter::successors(keys.sweep_uploads(None, true), |at| keys.sweep_uploads(Some(at.clone()), true))
+            .count()
     };
     let keys = &mut nodes[0];
     assert_eq!((sweep(keys), keys.replica(0).len()), (1, 2));
     assert!(keys.part_numbers(&open).eq([1]));
     keys.now += UPLOAD_LIFETIME;
+    keys.sweep_uploads(None, false);
+    assert!(keys.part_numbers(&open).eq([1]), "the clock may be wrong");
     sweep(keys);
     assert!(keys.replica(0).is_empty());
 }

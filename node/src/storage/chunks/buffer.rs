@@ -30,6 +30,12 @@ impl Buffer {
     }
 }
 
+impl From<Vec<u8>> for Buffer {
+    fn from(bytes: Vec<u8>) -> Self {
+        Buffer(bytes)
+    }
+}
+
 impl Deref for Buffer {
     type Target = Vec<u8>;
 
