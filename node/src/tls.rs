@@ -13,10 +13,11 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::sleep;
+use tokio_rustls::rustls::client::verify_server_cert_signed_by_trust_anchor;
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use tokio_rustls::rustls::server::{VerifierBuilderError, WebPkiClientVerifier};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use tokio_rustls::rustls::server::{ParsedCertificate, VerifierBuilderError, WebPkiClientVerifier};
 use tokio_rustls::rustls::{
     CertificateError, ClientConfig, ClientConnection, ConfigBuilder, Error, InvalidMessage, RootCertStore,
     ServerConfig, StreamOwned, WantsVerifier,
@@ -106,14 +107,20 @@ impl Tls {
     }
 
     /// Reads the files again whenever they have changed. A change of time stamps is no sign: the
-    /// contents are compared.
+    /// contents are compared. Warns when the certificate has expired.
     pub(crate) async fn follow(self: Arc<Self>) {
         // Without files there is nothing to follow.
         if self.files.own.is_none() && self.files.authority.is_none() {
             return;
         }
-        let mut logged = String::new();
+        let (mut logged, mut warned) = (String::new(), None);
         loop {
+            let problem = self.current().content.own.as_ref().and_then(|[pem, _]| outside_validity(pem));
+            if std::mem::replace(&mut warned, problem) != problem
+                && let Some(problem) = problem
+            {
+                tracing::warn!("the certificate of --tls-cert {problem}, so clients and nodes refuse it");
+            }
             sleep(PAUSE).await;
             let content = self.files.read();
             if content.as_ref().is_ok_and(|content| *content == self.current().content) {
@@ -296,6 +303,20 @@ fn certificates(
     all.ok_or_else(|| TlsError::NoCertificate(option, file.into()))
 }
 
+/// Returns the problem if the present time is outside the validity period of the first certificate in a file.
+fn outside_validity(pem: &[u8]) -> Option<&'static str> {
+    let certificate = CertificateDer::from_pem_slice(pem).ok()?;
+    let (parsed, no_authority) = (ParsedCertificate::try_from(&certificate).ok()?, RootCertStore::empty());
+    // The period is checked before the issuer.
+    match verify_server_cert_signed_by_trust_anchor(&parsed, &no_authority, &[], UnixTime::now(), &[]) {
+        Err(Error::InvalidCertificate(CertificateError::ExpiredContext { .. })) => Some("has expired"),
+        Err(Error::InvalidCertificate(CertificateError::NotValidYetContext { .. })) => {
+            Some("is not valid yet")
+        }
+        _ => None,
+    }
+}
+
 /// Adds advice to an error with a usual cause.
 fn explained(error: io::Error) -> io::Error {
     let text = match error.get_ref().and_then(|error| error.downcast_ref::<Error>()) {
@@ -313,4 +334,21 @@ fn explained(error: io::Error) -> io::Error {
         _ => return error,
     };
     io::Error::new(error.kind(), text)
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{CertificateParams, KeyPair, date_time_ymd};
+
+    use super::*;
+
+    #[test]
+    fn the_validity_period_of_a_certificate_is_checked() {
+        let problems = [[2001, 2002], [2001, 3002], [3001, 3002]].map(|years| {
+            let mut params = CertificateParams::new(["localhost".into()]).unwrap();
+            [params.not_before, params.not_after] = years.map(|year| date_time_ymd(year, 1, 1));
+            outside_validity(params.self_signed(&KeyPair::generate().unwrap()).unwrap().pem().as_bytes())
+        });
+        assert_eq!(problems, [Some("has expired"), None, Some("is not valid yet")]);
+    }
 }

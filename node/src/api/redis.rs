@@ -31,6 +31,7 @@ use std::time::{Duration, Instant};
 use mio::event::Event;
 use mio::net::TcpListener;
 use mio::{Interest, Registry, Token};
+use socket2::{SockRef, TcpKeepalive};
 
 use self::client::{Client, Clients, Session, Silence, Step};
 use self::commands::Call;
@@ -56,13 +57,15 @@ const BUFFER_BYTES: usize = 1 << 18;
 const MAX_OUTPUT_BYTES: usize = 1 << 20;
 /// The same two limits for a client that has not sent the password.
 const MAX_STRANGER_BYTES: usize = 2 << 10;
-/// The time for which a client may read nothing of a large reply while others need the memory.
+/// The time for which a client may read nothing of a large reply, or leave a large transaction open, while others need the memory.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of bytes that a subscriber may leave unread before it is disconnected, and
 /// the number that a client may send while it waits for a key.
 const MAX_BACKLOG_BYTES: usize = 64 << 20;
 /// The longest time for which the requests of one client are executed in one iteration.
 const TIME_SLICE: Duration = Duration::from_millis(20);
+/// The silence after which TCP checks that the client's machine is still there, as in Redis.
+const KEEPALIVE: Duration = Duration::from_secs(300);
 /// The maximum number of clients at the same time.
 const MAX_CLIENTS: usize = 10_000;
 
@@ -138,6 +141,7 @@ impl Connections {
             }
             // Without this, small answers could wait for the acknowledgement of earlier ones.
             _ = stream.set_nodelay(true);
+            _ = SockRef::from(&stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE));
             let Ok(stream) = Stream::new(stream, self.tls.redis()) else {
                 self.clients.free(slot);
                 continue;
@@ -169,12 +173,14 @@ impl Connections {
     }
 
     /// Disconnects the clients that have not sent the password in time, and those that keep memory
-    /// from the others by not reading.
-    pub(crate) fn expel_idle(&mut self) {
+    /// from the others by not reading. Aborts the idle transactions that do so.
+    pub(crate) fn expel_idle(&mut self, now: u64) {
         while let Some((slot, id, _)) = self.strangers.pop_if(|(.., at)| at.elapsed() > strangers::TIMEOUT) {
             self.expel(slot, id);
         }
         if budget::is_scarce() {
+            let since = now.saturating_sub(STALL_TIMEOUT.as_millis() as u64);
+            self.clients.iter_mut().for_each(|client| client.session.abort_if_idle(since));
             let mut stalled = Vec::new();
             for client in
                 self.clients.iter_mut().filter(|client| client.reply.bytes.len() > budget::FREE_BYTES)

@@ -60,7 +60,12 @@ impl Subscribers {
         };
     }
 
+    fn forget_silent(&mut self, now: u64) {
+        self.others.retain(|_, other| now < other.reported_at + TIMEOUT);
+    }
+
     fn poll_report(&mut self, node: NodeId, now: u64) -> Option<SubscriberCounts> {
+        self.forget_silent(now);
         let restarts = self.is_wanted && now >= self.restart_at;
         if restarts {
             (self.is_wanted, self.restart_at, self.next) = (false, now + HEARTBEAT, 0);
@@ -83,7 +88,7 @@ impl Subscribers {
 
     fn handle_report(&mut self, own: NodeId, (node, number, counts, wanted): SubscriberCounts, now: u64) {
         self.is_wanted |= wanted.contains(&own);
-        self.others.retain(|_, other| now < other.reported_at + TIMEOUT);
+        self.forget_silent(now);
         let other = self.others.entry(node).or_default();
         if number == 0 {
             *other = Other::default();
@@ -199,5 +204,6 @@ mod tests {
         }
         assert!(nodes[0].own.len() > 100 && nodes[1].others[&ids[0]].counts == nodes[0].own);
         assert!(nodes[1].poll_report(ids[1], 99_000).is_none(), "a node without subscribers is silent");
+        assert!(nodes[1].others.is_empty(), "the counts of a silent node take no memory");
     }
 }

@@ -243,7 +243,7 @@ impl EventLoop {
             self.settle_at = begun + begun.elapsed() * 50;
         }
         if let Some(clients) = &mut self.clients {
-            clients.expel_idle();
+            clients.expel_idle(self.db.keys.now());
             // Accepting fails while too many files are open. The clients that wait then cause no
             // other event.
             clients.accept(self.poll.registry(), &mut self.db);

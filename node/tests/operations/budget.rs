@@ -221,6 +221,43 @@ fn watched_keys_share_the_budget() {
 }
 
 #[test]
+fn subscriptions_count_as_data() {
+    let data = Data::new("subscriptions");
+    let (node, redis, mut client) = limited(&data);
+    let name = "c".repeat(15_000);
+    let mut answers = (0..20_000).map(|n| client.ask(&format!("SUBSCRIBE {n}{name}")));
+    assert_refused(&answers.find(|answer| answer.starts_with('-')).unwrap_or_default());
+    assert!(peak(&node) < 200, "{}", peak(&node));
+    assert_eq!(Redis::connect(redis).ask("SUBSCRIBE news"), "[subscribe news :1]");
+}
+
+#[test]
+fn idle_transactions_give_their_memory_back() {
+    let data = Data::new("idle-transactions");
+    let (_node, redis, mut client) = limited(&data);
+    client.ask("SETRANGE text 9999999 x");
+    let [mut large, mut small] = [(); 2].map(|()| Redis::connect(redis));
+    assert_eq!([large.ask("MULTI"), small.ask("MULTI"), small.ask("PING")], ["+OK", "+OK", "+QUEUED"]);
+    let echo = format!("ECHO {}", "x".repeat(1 << 20));
+    (0..75).for_each(|_| assert_eq!(large.ask(&echo), "+QUEUED"));
+    assert_refused(&client.ask("GET text"));
+    assert!((0..100).any(|_| {
+        std::thread::sleep(std::time::Duration::from_millis(300));
+        client.ask("GET text").len() > 9_999_999
+    }));
+    assert!(large.ask("EXEC").starts_with("-EXECABORT"));
+    assert_eq!(small.ask("EXEC"), "[+PONG]");
+}
+
+#[test]
+fn a_sample_that_is_too_large_is_refused() {
+    let data = Data::new("samples");
+    let (_node, _, mut client) = limited(&data);
+    client.ask("SADD s a");
+    assert!(client.ask("SRANDMEMBER s -1100000").starts_with("-ERR value is out of range"));
+}
+
+#[test]
 fn backups_that_are_not_read_share_the_budget() {
     let (data, [port, redis]) = (Data::new("unread-backups"), free_ports());
     let options =

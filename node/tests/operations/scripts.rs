@@ -147,6 +147,16 @@ fn an_endless_script_is_stopped() {
         assert!(answer.contains("--script-timeout"), "{script}: {answer:.300}");
         assert!(begun.elapsed() < Duration::from_secs(3), "{script}: {:?}", begun.elapsed());
     }
+    let members: Vec<String> = (0..20_000).map(|n| n.to_string()).collect();
+    client.ask(&format!("SADD s {}", members.join(" ")));
+    for command in ["'ZUNION'", "'ZINTERSTORE', 'to'"] {
+        let script = format!(
+            "local k = {{}} for i = 1, 7000 do k[i] = 's' end redis.call({command}, 7000, unpack(k))"
+        );
+        let (begun, answer) = (Instant::now(), eval(&mut client, &script, "0"));
+        assert!(answer.contains("--script-timeout") && begun.elapsed() < Duration::from_secs(3), "{answer}");
+    }
+    assert_eq!(client.ask("EXISTS to"), ":0");
     // The scripts of a transaction share the timeout.
     client.ask("MULTI");
     (0..100).for_each(|_| assert_eq!(eval(&mut client, "while true do end", "0"), "+QUEUED"));

@@ -13,7 +13,7 @@ use super::scripts::Scripts;
 use super::statistics::Statistics;
 use super::stream::Stream;
 use crate::cluster::quorum::Consistency;
-use crate::db::budget::{ELEMENT_BYTES, Lease, size_of_value};
+use crate::db::budget::{ELEMENT_BYTES, FREE_BYTES, Lease, size_of_value};
 use crate::db::request::{Request, ShardList};
 use crate::error::Error;
 use crate::jetstream::ShardPin;
@@ -282,6 +282,16 @@ impl Session {
     pub(super) fn abort_transaction(&mut self) {
         if let Some(transaction) = &mut self.transaction {
             transaction.is_aborted = true;
+        }
+    }
+
+    /// Aborts a large transaction and frees its requests, if the client has sent nothing since a time.
+    pub(super) fn abort_if_idle(&mut self, since: u64) {
+        let is_idle = self.times[1] < since && !self.must_wait();
+        if let Some(transaction) =
+            self.transaction.as_mut().filter(|it| is_idle && it.lease.added() > FREE_BYTES)
+        {
+            *transaction = Transaction { is_aborted: true, ..Transaction::default() };
         }
     }
 

@@ -158,21 +158,20 @@ pub(super) fn sample_options(call: &Call<'_>, option: Option<&str>) -> Outcome<O
         [count, _] if option == Some(&call.word(3)) => (whole(count)?, true),
         _ => return Err(SYNTAX.into()),
     };
-    // Redis, too, refuses counts near the least integer.
-    if count < -(i64::MAX / if with_values { 4 } else { 2 }) {
-        return Err("ERR value is out of range".into());
+    if count < -MAX_SAMPLES {
+        return Err(format!("ERR value is out of range: a negative count is at least -{MAX_SAMPLES}").into());
     }
     Ok(Some((count, with_values)))
 }
 
 /// The maximum number of members of an answer that may contain a member several times.
-const MAX_SAMPLES: u64 = 1 << 20;
+const MAX_SAMPLES: i64 = 1 << 20;
 
 /// Returns `count` different members at random, or all if there are fewer. With a negative count,
 /// members may be repeated.
 pub(super) fn some<S>(members: &DotMap<Blob, S>, count: i64) -> Vec<(&Blob, &S)> {
     if count < 0 {
-        return (0..count.unsigned_abs().min(MAX_SAMPLES)).filter_map(|_| random(members)).collect();
+        return (count..0).filter_map(|_| random(members)).collect();
     }
     let (len, count) = (members.len(), usize::try_from(count).unwrap_or(usize::MAX));
     if count >= len {

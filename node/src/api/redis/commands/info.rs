@@ -75,6 +75,7 @@ const SETTINGS: &[(&str, &str, bool)] = &[
     ("slowlog-max-len", "128", true),
     ("stream-node-max-bytes", "4096", true),
     ("stream-node-max-entries", "100", true),
+    ("tcp-keepalive", "300", false),
     ("timeout", "0", false),
     ("zset-max-listpack-entries", "128", true),
     ("zset-max-listpack-value", "64", true),

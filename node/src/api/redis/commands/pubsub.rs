@@ -69,16 +69,17 @@ fn subscribe(call: &mut Call<'_>, kind: &Subscriptions) -> Outcome {
     if call.db.is_strong() && call.args.iter().any(|name| name.len() > MAX_PAYLOAD_BYTES) {
         return Err(format!("ERR a channel on the strong port has at most {MAX_PAYLOAD_BYTES} bytes").into());
     }
-    // A full node still accepts ordinary subscriptions.
+    // A full node still accepts a few ordinary subscriptions.
     let size = size_of_all(call.args);
-    if size > FREE_BYTES {
+    if size.saturating_mul(1 + (kind.count)(call.session)) > FREE_BYTES {
         call.db.claim(|_| size)?;
     }
     for channel in &call.args[1..] {
-        (kind.own)(call.session).insert((*channel).into());
-        let subscribers = (kind.all)(&mut call.db.pubsub).entry((*channel).into()).or_default();
+        let name = Blob::from(*channel);
+        (kind.own)(call.session).insert(name.clone());
+        let subscribers = (kind.all)(&mut call.db.pubsub).entry(name.clone()).or_default();
         subscribers.insert(call.session.slot);
-        call.db.cluster.set_subscribers(kind.kind, &(*channel).into(), subscribers.len());
+        call.db.cluster.set_subscribers(kind.kind, &name, subscribers.len());
         confirm(call, kind.words[0], Some(channel), kind);
     }
     Ok(())

@@ -10,6 +10,7 @@ use super::answer;
 use super::ranges::replace;
 use crate::api::redis::commands::sets::Combined;
 use crate::api::redis::commands::{Args, Call, Outcome, SYNTAX, limit_option, whole};
+use crate::api::redis::lua::STOPPED;
 use crate::error::Error;
 use crate::keyspace::entry::decimal::float;
 use crate::keyspace::entry::{Blob, Field};
@@ -84,9 +85,13 @@ impl<'a> Source<'a> {
 }
 
 /// Returns the members that all sets have. The smallest set bounds the number of lookups.
-fn common<'a>(sets: &[Source<'a>], aggregate: Aggregate) -> impl Iterator<Item = (&'a Blob, f64)> {
+fn common<'a>(
+    sets: &[Source<'a>],
+    aggregate: Aggregate,
+    goes_on: impl Fn(&(&Blob, f64)) -> bool,
+) -> impl Iterator<Item = (&'a Blob, f64)> {
     let smallest = sets.iter().min_by_key(|set| set.len());
-    smallest.into_iter().flat_map(Source::iter).filter_map(move |(member, _)| {
+    smallest.into_iter().flat_map(Source::iter).take_while(goes_on).filter_map(move |(member, _)| {
         let mut scores = sets.iter().map(|set| set.score(member));
         let first = scores.next()??;
         Some((member, scores.try_fold(first, |sum, score| Some(aggregate.of(sum, score?)))?))
@@ -127,21 +132,26 @@ fn combine(call: &Call<'_>, at: usize, how: Combined) -> Outcome<(Vec<Row>, bool
         sets.sort_by_key(Source::len);
     }
     let row = |(member, score): (&Blob, f64)| (Total::new(score), member.clone());
+    // A request can name a large set many times.
+    let in_time = |_: &(&Blob, f64)| !call.is_late();
     let mut rows: Vec<Row> = match how {
         Combined::Union => {
             let mut all = BTreeMap::new();
-            for (member, score) in sets.iter().flat_map(Source::iter) {
+            for (member, score) in sets.iter().take_while(|_| !call.is_late()).flat_map(Source::iter) {
                 all.entry(member).and_modify(|sum| *sum = aggregate.of(*sum, score)).or_insert(score);
             }
             all.into_iter().map(row).collect()
         }
-        Combined::Intersection => common(&sets, aggregate).map(row).collect(),
+        Combined::Intersection => common(&sets, aggregate, in_time).map(row).collect(),
         Combined::Difference => {
             let is_left =
                 |(member, _): &(&Blob, f64)| sets[1..].iter().all(|set| set.score(member).is_none());
-            sets[0].iter().filter(is_left).map(row).collect()
+            sets[0].iter().take_while(in_time).filter(is_left).map(row).collect()
         }
     };
+    if call.is_late() {
+        return Err(STOPPED.into());
+    }
     rows.sort_unstable();
     Ok((rows, with_scores))
 }
@@ -165,7 +175,7 @@ pub(super) fn count(call: &mut Call<'_>) -> Outcome {
     // A request can name a large set many times.
     let sets = BTreeSet::from_iter(keys).into_iter().map(|key| Source::of(call, key, 1.0));
     let sets: Vec<Source<'_>> = sets.collect::<Outcome<_>>()?;
-    let count = common(&sets, Aggregate::Sum).take(max).count();
+    let count = common(&sets, Aggregate::Sum, |_| true).take(max).count();
     call.reply.number(count);
     Ok(())
 }
