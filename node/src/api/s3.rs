@@ -40,7 +40,7 @@ use s3s::service::{S3Service, S3ServiceBuilder};
 use s3s::{S3, S3Request, S3Result, dto};
 
 use self::guard::Access;
-use self::limits::{Budgets, Intake, MAX_BUFFERED_BYTES};
+use self::limits::{Budget, Intake, MAX_BUFFERED_BYTES};
 use self::service::{Answer, Service};
 use crate::config::Serve;
 use crate::db::handle::Handle;
@@ -61,7 +61,7 @@ pub(crate) fn routes(
     builder.set_auth(SimpleAuth::from_single(key, secret));
     let own = options.advertise.iter().map(|address| address.host.to_ascii_lowercase());
     builder.set_host(Domains(own.chain(["localhost".into()]).collect()));
-    builder.set_access(Access { budgets: [(); 2].map(|()| Budgets::new(options.memory)) });
+    builder.set_access(Access { budgets: [(); 2].map(|()| Budget::new(options.memory)) });
     Router::new().fallback(answer).with_state(builder.build())
 }
 

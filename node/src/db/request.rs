@@ -141,7 +141,7 @@ impl Db {
                 let error = if request.next == Stage::Answer { Error::Unconfirmed } else { Error::NoQuorum };
                 return Err(error(shortfall));
             }
-            Wake::Quorum(_) | Wake::Retry | Wake::Removed | Wake::Decided(_) => {}
+            Wake::Quorum(_) | Wake::Retry | Wake::Removed | Wake::Decided(_) | Wake::Published(_) => {}
         }
         if request.next == Stage::Admit {
             self.cluster.offers(request.level)?;

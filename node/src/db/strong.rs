@@ -24,7 +24,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use self::draft::Draft;
 use self::requests::Requests;
-use super::proposal::{Batch, Head, Protocol, Record, Request, Turn, Watch, Write, decode, encode};
+use super::proposal::{Answer, Batch, Head, Protocol, Record, Request, Turn, Watch, Write, decode, encode};
 use super::pubsub::Message;
 use super::waits::Wake;
 use super::{Db, Node};
@@ -203,13 +203,18 @@ impl Db {
         settle(&mut self.keys, turn.number, self.cluster.uptime());
         strong.head = Head { number: turn.number, now: turn.now, lag: turn.lag, ..strong.head };
         strong.heard_at = Some(self.cluster.uptime());
-        self.pubsub.messages.extend(turn.messages);
         turn.reports.iter().for_each(|report| self.cluster.handle_logged_report(report));
-        for (id, answer) in turn.answers {
-            if let Some(ticket) = strong.requests.remove(id) {
-                self.waits.wake(ticket, Wake::Decided(Ok(answer)));
-            }
+        let own =
+            turn.answers.into_iter().filter_map(|(id, answer)| Some((strong.requests.remove(id)?, answer)));
+        // Clients publish without waiting for the confirmation of their subscription, so the reads come first.
+        let (reads, writes): (Vec<_>, Vec<_>) = own.partition(|(_, answer)| matches!(answer, Answer::Read));
+        reads.into_iter().for_each(|(ticket, answer)| self.waits.wake(ticket, Wake::Decided(Ok(answer))));
+        if self.waits.woken.is_empty() {
+            self.pubsub.messages.extend(turn.messages);
+        } else if !turn.messages.is_empty() {
+            self.waits.woken.push((Ticket::Node, Wake::Published(turn.messages)));
         }
+        writes.into_iter().for_each(|(ticket, answer)| self.waits.wake(ticket, Wake::Decided(Ok(answer))));
         Ok(())
     }
 
@@ -219,6 +224,8 @@ impl Db {
         if next_index > strong.next_index {
             (strong.next_index, strong.head, strong.draft, strong.heard_at) = (next_index, head, None, None);
             strong.requests.skip_entries(&mut self.waits);
+            // A subscription that is about to begin must not get messages from before the gap.
+            self.waits.woken.retain(|(_, wake)| !matches!(wake, Wake::Published(_)));
             self.pubsub.has_gap = true;
             self.keys.replace_all(Replica::over(state));
             self.keys.set_now(head.now);

@@ -7,6 +7,7 @@ use tokio::sync::oneshot;
 use super::Db;
 use super::proposal::Answer;
 use crate::cluster::quorum::{MAX_WAITING, Outcome};
+use crate::db::pubsub::Message;
 use crate::error::Error;
 use crate::jetstream::ShardPin;
 use crate::keyspace::entry::Blob;
@@ -23,6 +24,8 @@ pub(crate) enum Wake {
     Removed,
     /// The log of the strong keyspace has an answer, or has none in time.
     Decided(Result<Answer, Error>),
+    /// The messages of an entry of that log. They are for the subscriptions that were decided before it.
+    Published(Vec<Message>),
 }
 
 #[derive(Default)]
@@ -31,7 +34,7 @@ pub(super) struct Waits {
     tasks: BTreeMap<Ticket, oneshot::Sender<Wake>>,
     last_task: u64,
     /// The connections of the event loop that were woken.
-    woken: Vec<(Ticket, Wake)>,
+    pub(super) woken: Vec<(Ticket, Wake)>,
     /// The requests that wait until the node has caught up. They retry at each tick.
     pub(super) held: Vec<Ticket>,
     /// The requests that wait for events of other nodes. They also retry after each write.

@@ -423,6 +423,22 @@ fn subscribers_of_all_nodes_are_counted_also_by_a_new_leader() {
 }
 
 #[test]
+fn a_message_does_not_overtake_an_unconfirmed_subscription() {
+    let store = Store::new("early-messages", 3);
+    let (mut subscriber, mut publisher) = (store.client(0), store.client(0));
+    assert_eq!([subscriber.ask("GET a"), publisher.ask("GET a")], ["(nil)"; 2]);
+    for n in 0..20 {
+        subscriber.send("SUBSCRIBE news");
+        // The node has read the subscription once it has answered a later request.
+        publisher.ask("PING");
+        publisher.ask(&format!("PUBLISH news {n}"));
+        assert_eq!(subscriber.answer(), "[subscribe news :1]");
+        assert_eq!(subscriber.ask("UNSUBSCRIBE"), format!("[message news {n}]"));
+        subscriber.answer();
+    }
+}
+
+#[test]
 fn a_node_that_catches_up_delivers_no_message_from_before_a_subscription() {
     let mut store = Store::new("old-messages", 3);
     let [leader, one, other] = store.roles();

@@ -208,6 +208,11 @@ impl Connections {
     /// Continues with the clients whose waits have ended, whether well or not.
     pub(super) fn resume_steps(&mut self, db: &mut Db) {
         for (ticket, wake) in db.take_woken() {
+            if let Wake::Published(messages) = wake {
+                db.pubsub.messages.extend(messages);
+                commands::deliver(db, &mut self.clients, None);
+                continue;
+            }
             let Some(mut client) = self.clients.take_waiting(ticket) else { continue };
             let (session, reply) = (&mut client.session, &mut client.reply);
             let before = reply.bytes.len();

@@ -16,7 +16,7 @@ use s3s::access::{S3Access, S3AccessContext};
 use s3s::{S3Result, s3_error};
 
 use super::headers::{is_aws_chunked, length, text};
-use super::limits::{Budgets, MAX_BUFFERED_BYTES};
+use super::limits::{Budget, MAX_BUFFERED_BYTES};
 use crate::keyspace::objects::manifest::CHUNK_BYTES;
 use crate::peers::strangers::Visitor;
 
@@ -194,7 +194,7 @@ fn lists(words: &str, word: &str) -> bool {
 pub(super) struct Access {
     /// The memory for the bodies of signed requests, and that for presigned URLs. Those are in the hands of the
     /// application's users, who must not hold up the application itself.
-    pub(super) budgets: [Budgets; 2],
+    pub(super) budgets: [Budget; 2],
 }
 
 #[async_trait]
@@ -226,9 +226,7 @@ impl S3Access for Access {
             (_, None) => MAX_BUFFERED_BYTES * usize::from(headers.contains_key("transfer-encoding")),
         };
         let is_presigned = parameters.iter().any(|(name, _)| name == "X-Amz-Signature");
-        let Budgets { uploads, downloads } = &self.budgets[usize::from(is_presigned)];
-        let lease = uploads.lease(bytes).await?;
-        context.extensions_mut().insert(downloads.clone());
+        let lease = self.budgets[usize::from(is_presigned)].lease(bytes).await?;
         context.extensions_mut().insert(Arc::new(lease));
         Ok(())
     }

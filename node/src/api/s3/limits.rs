@@ -1,5 +1,5 @@
-//! The bounds on the bodies of requests and answers. `s3s` buffers an XML body, and each chunk of an `aws-chunked` one,
-//! whatever its size.
+//! The bounds on the bodies of requests. `s3s` buffers an XML body, and each chunk of an `aws-chunked` one, whatever
+//! its size.
 
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -11,7 +11,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, stream};
 use s3s::crypto::{Checksum, Md5};
 use s3s::{S3Error, S3Result, s3_error};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -26,63 +26,30 @@ pub(super) const MAX_BUFFERED_BYTES: usize = 16 << 20;
 const MAX_TAGS: usize = 100_000;
 /// The size below which a frame is copied. Otherwise it would keep a whole buffer of the connection in memory.
 const MIN_SHARED_BYTES: usize = 32 << 10;
-/// The memory that a download takes while its client does not read.
-pub(super) const DOWNLOAD_BYTES: u64 = 1 << 20;
 /// The bounds of a [`Budget`], and the size of the bodies that need none.
-const UPLOAD_BUDGET_BYTES: [u64; 2] = [64 << 20, 256 << 20];
-const DOWNLOAD_BUDGET_BYTES: [u64; 2] = [32 << 20, 1 << 30];
+const BUDGET_BYTES: [u64; 2] = [64 << 20, 256 << 20];
 const FREE_BYTES: usize = 64 << 10;
 /// The longest wait for a lease, and for the next [`MIN_PROGRESS_BYTES`] of a body.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const MIN_PROGRESS_BYTES: usize = 16 << 10;
 
-/// The memory for one kind of clients.
-pub(super) struct Budgets {
-    pub(super) uploads: Budget,
-    pub(super) downloads: Budget,
-}
-
-impl Budgets {
-    /// Each takes a sixteenth of the node's limit.
-    pub(super) fn new(memory: Option<u64>) -> Self {
-        let [uploads, downloads] = [UPLOAD_BUDGET_BYTES, DOWNLOAD_BUDGET_BYTES].map(|[min, max]| {
-            Budget(Arc::new(Semaphore::new((memory.unwrap_or(u64::MAX) / 16).clamp(min, max) as usize)))
-        });
-        Budgets { uploads, downloads }
-    }
-}
-
-#[derive(Clone)]
+/// The memory for the bodies of running requests.
 pub(super) struct Budget(Arc<Semaphore>);
 
 impl Budget {
+    /// Takes a sixteenth of the node's limit.
+    pub(super) fn new(memory: Option<u64>) -> Self {
+        let bytes = (memory.unwrap_or(u64::MAX) / 16).clamp(BUDGET_BYTES[0], BUDGET_BYTES[1]);
+        Budget(Arc::new(Semaphore::new(bytes as usize)))
+    }
+
     pub(super) async fn lease(&self, bytes: usize) -> S3Result<Option<OwnedSemaphorePermit>> {
         if bytes <= FREE_BYTES {
             return Ok(None);
         }
         let permit = timeout(TIMEOUT, self.0.clone().acquire_many_owned(bytes as u32)).await;
-        permit.map(Result::ok).map_err(|_| s3_error!(SlowDown, "too many large transfers are running"))
+        permit.map(Result::ok).map_err(|_| s3_error!(SlowDown, "too many uploads are running"))
     }
-}
-
-/// Keeps a lease until the last piece of a download has left the buffer of its connection.
-pub(super) fn with_lease<E>(
-    pieces: impl Stream<Item = Result<Bytes, E>>,
-    lease: Option<OwnedSemaphorePermit>,
-) -> impl Stream<Item = Result<Bytes, E>> {
-    struct Piece {
-        bytes: Bytes,
-        _lease: Arc<Option<OwnedSemaphorePermit>>,
-    }
-
-    impl AsRef<[u8]> for Piece {
-        fn as_ref(&self) -> &[u8] {
-            &self.bytes
-        }
-    }
-
-    let lease = Arc::new(lease);
-    pieces.map_ok(move |bytes| Bytes::from_owner(Piece { bytes, _lease: lease.clone() }))
 }
 
 /// The state of the body of a request.

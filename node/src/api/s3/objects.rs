@@ -18,7 +18,6 @@ use super::body::{Form, copy_source};
 use super::checksum::{self, fields};
 use super::guard::parameters;
 use super::headers::{self, check_conditions, header_map, text};
-use super::limits::{Budget, DOWNLOAD_BYTES, with_lease};
 use super::service::{Answer, Effect, Service, decode, real_version, timestamp};
 use crate::keyspace::Keyspace;
 use crate::keyspace::objects::Path;
@@ -115,15 +114,13 @@ pub(super) async fn get(service: &Service, request: S3Request<GetObjectInput>) -
     let GetObjectInput { bucket, key, version_id, range, part_number, .. } = &request.input;
     let selection =
         Selection { bucket, key, version: version_id.as_deref(), range: *range, part: *part_number };
-    let budget = request.extensions.get::<Budget>().ok_or(S3ErrorCode::InternalError)?;
     let mut retries = 0..MAX_RETRIES;
     let (body, answer) = loop {
         let (manifest, range, answer) = select(service, &request, selection).await?;
-        let lease = budget.lease((range.end - range.start).min(DOWNLOAD_BYTES) as usize).await?;
         match service.objects.reader(&manifest.content, range).await {
             // The writer may have replaced this version before any other node has fetched it.
             Err(_) if retries.next().is_some() => sleep(RETRY_PAUSE).await,
-            reader => break (StreamingBlob::wrap(with_lease(reader?, lease)), answer),
+            reader => break (StreamingBlob::wrap(reader?), answer),
         }
     };
     Ok(answer.map_output(|()| GetObjectOutput { body: Some(body), ..GetObjectOutput::default() }))
@@ -159,7 +156,6 @@ pub(super) async fn copy(service: &Service, request: S3Request<CopyObjectInput>)
                 .copy(&source.content, 0..source.head.size, Form { algorithm, max_inline: MAX_INLINE_BYTES })
                 .await?
         } else {
-            service.objects.verify(source.content.chunks()).await;
             let hold = service.share(&source.content).await?;
             (source, hold)
         };
