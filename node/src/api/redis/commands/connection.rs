@@ -10,6 +10,7 @@ use super::{
     Args, Call, Command, Flags, Outcome, SYNTAX, UNBLOCKED, control, no_subcommand, other, subcommands, whole,
 };
 use crate::api::redis::client::{Session, Silence, Step};
+use crate::api::redis::reply::Reply;
 
 pub(super) const COMMANDS: &[Command] = &[
     other("ping", -1, ping).with(Flags::LISTENER).with(Flags::QUICK),
@@ -233,7 +234,7 @@ fn client(call: &mut Call<'_>) -> Outcome {
             }
         }
         ("info", []) => {
-            let line = describe(call.session, call.reply.is_resp3, call.db.keys.now());
+            let line = describe(call.session, &Vec::new(), call.reply, call.db.keys.now());
             call.reply.text(&line);
         }
         ("list", options) => list(call, options)?,
@@ -244,8 +245,9 @@ fn client(call: &mut Call<'_>) -> Outcome {
     Ok(())
 }
 
-/// Returns the description of a client, as a line of fields.
-fn describe(session: &Session, is_resp3: bool, now: u64) -> String {
+/// Returns the description of a client, as a line of fields. Libraries expect all those about buffers. Requests are
+/// parsed in place, and a reply is one buffer, so `argv-mem`, `oll` and `omem` are 0.
+fn describe(session: &Session, input: &Vec<u8>, reply: &Reply, now: u64) -> String {
     let mut line = String::new();
     let transaction =
         session.transaction.as_ref().map_or(-1, |some| some.requests.len().try_into().unwrap_or(i64::MAX));
@@ -257,8 +259,8 @@ fn describe(session: &Session, is_resp3: bool, now: u64) -> String {
     };
     _ = writeln!(
         line,
-        "id={} addr={} name={} age={} idle={} flags={flags} db={} sub={} psub={} ssub={} multi={transaction} cmd={} user=default \
-         resp={} lib-name={} lib-ver={}",
+        "id={} addr={} name={} age={} idle={} flags={flags} db={} sub={} psub={} ssub={} multi={transaction} \
+         qbuf={} qbuf-free={} argv-mem=0 obl={} oll=0 omem=0 tot-mem={} cmd={} user=default resp={} lib-name={} lib-ver={}",
         session.id,
         session.address,
         session.name,
@@ -268,8 +270,12 @@ fn describe(session: &Session, is_resp3: bool, now: u64) -> String {
         session.channels.len(),
         session.patterns.len(),
         session.shard_channels.len(),
+        input.len(),
+        input.capacity() - input.len(),
+        reply.bytes.len(),
+        input.capacity() + reply.bytes.capacity(),
         session.command.map_or("", |command| command.name),
-        if is_resp3 { 3 } else { 2 },
+        if reply.is_resp3 { 3 } else { 2 },
         session.library[0],
         session.library[1],
     );
@@ -310,11 +316,13 @@ fn list(call: &mut Call<'_>, options: &[&[u8]]) -> Outcome {
         }
         _ => return Err(SYNTAX.into()),
     }
-    let others = call.clients.iter().map(|other| (&other.session, other.reply.is_resp3));
-    let all =
-        others.chain([(&*call.session, call.reply.is_resp3)]).filter(|(session, _)| filter.matches(session));
+    let (others, no_input) =
+        (call.clients.iter().map(|it| (&it.session, &it.reader.input, &it.reply)), Vec::new());
+    let all = others
+        .chain([(&*call.session, &no_input, &*call.reply)])
+        .filter(|(session, ..)| filter.matches(session));
     let mut lines: Vec<_> = all
-        .map(|(session, is_resp3)| (session.id, describe(session, is_resp3, call.db.keys.now())))
+        .map(|(session, input, reply)| (session.id, describe(session, input, reply, call.db.keys.now())))
         .collect();
     lines.sort_unstable();
     call.reply.text(&lines.into_iter().map(|(_, line)| line).collect::<String>());

@@ -6,7 +6,7 @@
 //! ```
 
 use std::borrow::Cow;
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
 use std::time::Instant;
 
 use rejoin::kernel::{DotMap, Newtype};
@@ -49,18 +49,26 @@ pub(super) const COMMANDS: &[Command] = &[
     }),
 ];
 
-/// The keys after which scans continue. Only the latest are kept. A scan whose cursor is gone
+/// The keys after which scans continue, by their numbers. Only the latest are kept. A scan whose cursor is gone
 /// begins again.
 pub(crate) struct Cursors {
-    keys: VecDeque<Blob>,
-    /// The number before that of the first key.
-    first: u64,
+    /// The cursors that no request has used yet. Clients may abandon a scan, and nothing says so.
+    unused: Latest,
+    /// The others serve repeated requests. They are apart, or a long scan would displace the cursors of all others.
+    used: Latest,
+    last: u64,
+}
+
+#[derive(Default)]
+struct Latest {
+    keys: BTreeMap<u64, Blob>,
     /// The size of the keys, in bytes.
     size: usize,
 }
 
+/// The bounds of each [`Latest`].
 const MAX_CURSORS: usize = 10_000;
-const MAX_CURSOR_BYTES: usize = 16 << 20;
+const MAX_CURSOR_BYTES: usize = 8 << 20;
 /// As in Redis, a collection with this many members and values of this length has one page.
 const MAX_SMALL_MEMBERS: usize = 128;
 const MAX_SMALL_BYTES: usize = 64;
@@ -68,29 +76,37 @@ const MAX_SMALL_BYTES: usize = 64;
 impl Default for Cursors {
     /// A cursor of another node, or of an earlier run, must not continue some other scan and skip keys.
     fn default() -> Self {
-        Cursors { keys: VecDeque::new(), first: fastrand::u64(..1 << 30), size: 0 }
+        Cursors { unused: Latest::default(), used: Latest::default(), last: fastrand::u64(..1 << 30) }
     }
 }
 
 impl Cursors {
     /// Keeps a key. Returns its number, which is never 0: that is the cursor of a finished scan.
     fn keep(&mut self, last: Blob) -> u64 {
-        // Clients may abandon a scan, and nothing says so.
-        self.size += last.len();
-        while (self.keys.len() >= MAX_CURSORS || self.size > MAX_CURSOR_BYTES)
-            && let Some(oldest) = self.keys.pop_front()
-        {
-            self.size -= oldest.len();
-            self.first += 1;
-        }
-        self.keys.push_back(last);
-        self.first + self.keys.len() as u64
+        self.last += 1;
+        self.unused.insert(self.last, last);
+        self.last
     }
 
-    fn find(&self, number: u64) -> Option<&Blob> {
-        // The key may have been dropped, and clients can send any number.
-        let at = number.checked_sub(self.first + 1)?;
-        self.keys.get(usize::try_from(at).ok()?)
+    /// Returns the key of a cursor. It may have been dropped, and clients can send any number.
+    fn follow(&mut self, number: u64) -> Option<Blob> {
+        if let Some(key) = self.unused.keys.remove(&number) {
+            self.unused.size -= key.len();
+            self.used.insert(number, key);
+        }
+        self.used.keys.get(&number).cloned()
+    }
+}
+
+impl Latest {
+    fn insert(&mut self, number: u64, key: Blob) {
+        self.size += key.len();
+        while (self.keys.len() >= MAX_CURSORS || self.size > MAX_CURSOR_BYTES)
+            && let Some((_, oldest)) = self.keys.pop_first()
+        {
+            self.size -= oldest.len();
+        }
+        self.keys.insert(number, key);
     }
 }
 
@@ -171,7 +187,7 @@ fn shard_of_cursor(sharding: Sharding, cursor: &[u8]) -> usize {
 fn scan(call: &mut Call<'_>) -> Outcome {
     let (cursor, page) = (cursor(call, 1)?, Page::read(call, 2)?);
     let shards = call.db.keys.shards().len() as u64;
-    let last = call.clients.cursors.find(cursor / shards).cloned();
+    let last = call.clients.cursors.follow(cursor / shards);
     let mut next: Option<Position> = Some(((cursor % shards) as usize, last));
     let (mut found, mut seen) = (Vec::new(), 0);
     // Only the first shard was opened for this request, and only about it were other nodes asked.
@@ -203,7 +219,7 @@ fn scan(call: &mut Call<'_>) -> Outcome {
 
 fn scan_members(call: &mut Call<'_>, find: fn(&Call<'_>, &Page<'_>) -> Outcome<Found>) -> Outcome {
     let (cursor, mut page) = (cursor(call, 2)?, Page::read(call, 3)?);
-    page.last = call.clients.cursors.find(cursor).cloned();
+    page.last = call.clients.cursors.follow(cursor);
     let (found, last) = find(call, &page)?;
     let cursor = last.map_or(0, |last| call.clients.cursors.keep(last));
     call.reply.list(2);
@@ -216,4 +232,21 @@ fn scan_members(call: &mut Call<'_>, find: fn(&Call<'_>, &Page<'_>) -> Outcome<F
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_scan_displaces_no_other_one() {
+        let (mut cursors, key) = (Cursors::default(), Blob::from(&b"outer"[..]));
+        let outer = cursors.keep(key.clone());
+        for _ in 0..3 * MAX_CURSORS {
+            let inner = cursors.keep(Blob::EMPTY);
+            assert!(cursors.follow(inner).is_some());
+        }
+        assert_eq!([cursors.follow(outer), cursors.follow(outer)], [Some(key.clone()), Some(key)]);
+        assert_eq!((cursors.unused.keys.len(), cursors.used.keys.len()), (0, MAX_CURSORS));
+    }
 }
