@@ -102,8 +102,9 @@ pub(crate) struct Inner {
     exchange: Exchange,
     /// The room for the chunks that downloads have in memory.
     readings: Semaphore,
-    /// The same for those that uploads are writing to the disk.
+    /// The same for those that uploads are writing to the disk, and for the unsent pieces of downloads.
     writings: Arc<Semaphore>,
+    pieces: Arc<Semaphore>,
     /// Each running backup has a clone.
     backups: Arc<()>,
 }
@@ -142,6 +143,7 @@ impl Objects {
             exchange: Exchange::new(peers),
             readings: Semaphore::new(content::MAX_READINGS),
             writings: Arc::new(Semaphore::new(content::MAX_WRITINGS)),
+            pieces: Arc::new(Semaphore::new(content::MAX_PIECES)),
             backups: Arc::default(),
         }));
         let [starter, collector, sweeper] = [(); 3].map(|()| objects.clone());

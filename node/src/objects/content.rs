@@ -3,12 +3,13 @@
 use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt, stream};
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{ChunkError, Hold, Objects};
@@ -21,11 +22,13 @@ const WRITES: usize = 2;
 pub(super) const MAX_WRITINGS: usize = 24;
 /// The longest time for which a read fetches missing chunks before it sends its first byte.
 const MAX_PREFETCH: Duration = Duration::from_secs(5);
-/// The maximum number of chunks that downloads have in memory, the longest time for each, and the size in which
-/// they are passed on.
+/// The maximum number of chunks that downloads have in memory, and the longest time for each.
 pub(super) const MAX_READINGS: usize = 64;
 const MAX_READING: Duration = Duration::from_millis(250);
+/// The size in which they are passed on, the maximum number of such pieces that are unsent, and the size beyond that.
 const PIECE_BYTES: usize = 64 << 10;
+pub(super) const MAX_PIECES: usize = 512;
+const SMALL_PIECE_BYTES: usize = 16 << 10;
 
 /// Splits a content into chunks, and stores them. If it is dropped, they are garbage.
 pub(crate) struct Writer {
@@ -115,12 +118,13 @@ impl Objects {
             {
                 return Err(error);
             }
-            let (objects, sender) = (self.clone(), sender.clone());
+            let (objects, own) = (self.clone(), Arc::new(Semaphore::new(1)));
+            let download = Download { sender: sender.clone(), shared: self.pieces.clone(), own };
             self.runtime.spawn(async move {
                 let _hold = hold;
                 for extent in extents {
-                    if let Err(error) = objects.send_extent(extent, &sender).await {
-                        return drop(sender.send(Err(error)).await);
+                    if let Err(error) = objects.send_extent(extent, &download).await {
+                        return drop(download.sender.send(Err(error)).await);
                     }
                 }
             });
@@ -132,22 +136,58 @@ impl Objects {
 
     /// Sends copies of the pieces of an extent. A slow client does not keep the whole chunk in memory: it is read
     /// again when the client is ready for more.
-    async fn send_extent(
-        &self,
-        (id, mut range): Extent,
-        sender: &mpsc::Sender<Result<Bytes, ChunkError>>,
-    ) -> Result<(), ChunkError> {
-        while !range.is_empty() && sender.reserve().await.is_ok() {
+    async fn send_extent(&self, (id, mut range): Extent, download: &Download) -> Result<(), ChunkError> {
+        while !range.is_empty()
+            && let mut next @ Some(_) = download.reserve().await
+        {
             // A download that waits for a peer must not take the room of those that need none.
             self.fetch(id, None).await?;
             let _reading = self.readings.acquire().await;
             let (chunk, deadline) = (self.read(id).await?, Instant::now() + MAX_READING);
-            for piece in chunk.get(range.clone()).ok_or(ChunkError::Unavailable)?.chunks(PIECE_BYTES) {
-                let Ok(Ok(room)) = timeout_at(deadline, sender.reserve()).await else { break };
-                room.send(Ok(Bytes::copy_from_slice(piece)));
-                range.start += piece.len();
+            while let Some((place, room, len)) = next.take() {
+                let rest = chunk.get(range.clone()).ok_or(ChunkError::Unavailable)?;
+                let bytes = rest[..len.min(rest.len())].to_vec();
+                range.start += bytes.len();
+                place.send(Ok(Bytes::from_owner(Piece { bytes, _room: room })));
+                if !range.is_empty() {
+                    next = timeout_at(deadline, download.reserve()).await.ok().flatten();
+                }
             }
         }
         Ok(())
+    }
+}
+
+/// The way to the client of a download. Many clients that do not read only make the others' pieces smaller.
+struct Download {
+    sender: mpsc::Sender<Result<Bytes, ChunkError>>,
+    /// The room for the pieces of all downloads, and that for one small piece of this one.
+    shared: Arc<Semaphore>,
+    own: Arc<Semaphore>,
+}
+
+/// Bytes that keep their room until they have left the buffer of their connection.
+struct Piece {
+    bytes: Vec<u8>,
+    _room: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for Piece {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl Download {
+    /// Waits until a piece can be sent, and also returns its length. Returns `None` if the client has left.
+    async fn reserve(
+        &self,
+    ) -> Option<(mpsc::Permit<'_, Result<Bytes, ChunkError>>, OwnedSemaphorePermit, usize)> {
+        let place = self.sender.reserve().await.ok()?;
+        tokio::select! {
+            biased;
+            room = self.shared.clone().acquire_owned() => Some((place, room.ok()?, PIECE_BYTES)),
+            room = self.own.clone().acquire_owned() => Some((place, room.ok()?, SMALL_PIECE_BYTES)),
+        }
     }
 }

@@ -2,11 +2,11 @@
 //! large object delays neither keys nor failure detection.
 //!
 //! ```text
-//! Get(id)               ->   the content, or nothing
-//! Stage(address, ids)   ->   one byte once these chunks are on the disk. They stay until the next line
-//! Confirm(version)      ->   one byte once the manifests of this version are on the disk
-//! Version               ->   the version of the manifests
-//! Offer(address)             no reply: from now on, the other side calls
+//! Get(id)            ->   the content, or nothing
+//! Stage(put, ids)    ->   one byte once these chunks are on the disk. They stay until the next line
+//! Confirm(version)   ->   one byte once the manifests of this version are on the disk
+//! Version(put)       ->   the version of the manifests, or nothing while that put is running
+//! Offer(address)          no reply: from now on, the other side calls
 //! ```
 //!
 //! If a writer leaves after `Stage`, its manifest may still arrive by way of another node. So the chunks stay until this
@@ -15,7 +15,7 @@
 //! A node with chunks keeps one offered connection open to each peer. So a peer that cannot connect to it, as
 //! through a NAT, still gets them.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -63,12 +63,18 @@ const MAX_IDLE_CONNECTIONS: usize = 16;
 #[derive(Serialize, Deserialize)]
 pub(super) enum Call {
     Get(ChunkId),
-    /// The address of the writer, and its chunks.
-    Stage(String, Vec<ChunkId>),
+    Stage(Put, Vec<ChunkId>),
     /// The encoded version of the shard with the objects.
     Confirm(Vec<u8>),
-    Version,
     Offer(String),
+    Version(Put),
+}
+
+/// A write that stages chunks: the address of its node, and a random number.
+#[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(super) struct Put {
+    writer: String,
+    number: u64,
 }
 
 impl Call {
@@ -89,12 +95,13 @@ impl Call {
 }
 
 pub(super) struct Exchange {
-    pub(super) peers: Peers,
+    peers: Peers,
     /// The addresses of the connected nodes that answer.
     answering: watch::Sender<Vec<String>>,
     idle: Mutex<HashMap<String, Vec<Connection>>>,
     has_idle: Notify,
     failed_at: Mutex<HashMap<String, Instant>>,
+    running: Mutex<HashSet<Put>>,
     /// A lock for each first byte of a hash, so that a reader and a fetcher do not fetch one chunk twice.
     fetching: [tokio::sync::Mutex<()>; 256],
     fetches: Semaphore,
@@ -102,13 +109,14 @@ pub(super) struct Exchange {
 
 impl Exchange {
     pub(super) fn new(peers: Peers) -> Self {
-        let (answering, idle, has_idle, failed_at) = Default::default();
+        let (answering, idle, has_idle, failed_at, running) = Default::default();
         Exchange {
             peers,
             answering,
             idle,
             has_idle,
             failed_at,
+            running,
             fetching: std::array::from_fn(|_| tokio::sync::Mutex::default()),
             fetches: Semaphore::new(MAX_FETCHES),
         }
@@ -121,6 +129,16 @@ impl Exchange {
             std::mem::swap(known, &mut peers);
             *known != peers
         })
+    }
+
+    pub(super) fn begin_put(&self) -> Put {
+        let put = Put { writer: self.peers.name.to_string(), number: fastrand::u64(..) };
+        lock(&self.running).insert(put.clone());
+        put
+    }
+
+    pub(super) fn end_put(&self, put: &Put) {
+        lock(&self.running).remove(put);
     }
 
     /// Runs `work` for as long as a peer answers.
@@ -262,8 +280,11 @@ impl Objects {
 
     /// Reads some chunks, after which the damaged ones count as missing. Otherwise a new object could be confirmed
     /// with the damaged file of another one.
-    pub(crate) async fn verify(&self, ids: Vec<ChunkId>) {
-        self.blocking(|chunks| ids.into_iter().for_each(|id| drop(chunks.read(id)))).await;
+    pub(crate) async fn verify(&self, hold: &Hold) {
+        for &id in hold.ids() {
+            let _reading = self.readings.acquire().await;
+            self.blocking(move |chunks| drop(chunks.read(id))).await;
+        }
     }
 
     /// Gets a chunk that is not stored, and tries to store it. Returns `None` if it is stored already.
@@ -345,17 +366,17 @@ impl Objects {
     async fn serve(self, connection: Connection, first: Option<Call>) {
         let mut staged = Vec::new();
         self.answer_calls(connection, first, &mut staged).await;
-        if let Some((writer, _)) = staged.first() {
-            self.catch_up_with(writer).await;
+        if let Some((put, _)) = staged.first() {
+            self.catch_up_with(put).await;
         }
     }
 
-    /// Answers until the connection ends. `staged` has the unconfirmed chunks, with the address of their writer.
+    /// Answers until the connection ends. `staged` has the unconfirmed chunks of a put.
     async fn answer_calls(
         &self,
         mut connection: Connection,
         mut first: Option<Call>,
-        staged: &mut Vec<(String, Hold)>,
+        staged: &mut Vec<(Put, Hold)>,
     ) -> Option<()> {
         let done = |()| Buffer::from(vec![1]);
         loop {
@@ -363,13 +384,14 @@ impl Objects {
                 match if first.is_some() { first.take() } else { Call::receive(&mut connection).await }? {
                     // This fetches nothing, or two nodes without the chunk would ask each other forever.
                     Call::Get(id) => self.blocking(move |chunks| chunks.read(id)).await,
-                    Call::Stage(writer, ids) => {
-                        self.stage(&writer, ids).await.map(|hold| staged.push((writer, hold))).map(done)
+                    Call::Stage(put, ids) => {
+                        self.stage(&put.writer, ids).await.map(|hold| staged.push((put, hold))).map(done)
                     }
                     Call::Confirm(version) => {
                         self.await_stored(&version).await.map(|()| staged.clear()).map(done)
                     }
-                    Call::Version => self.version().await.ok().map(Buffer::from),
+                    Call::Version(put) if lock(&self.exchange.running).contains(&put) => None,
+                    Call::Version(_) => self.version().await.ok().map(Buffer::from),
                     Call::Offer(peer) => {
                         self.exchange.put_idle(&peer, connection);
                         return None;
@@ -381,8 +403,8 @@ impl Objects {
 
     /// Returns a hold once some chunks are on the disk.
     async fn stage(&self, writer: &str, ids: Vec<ChunkId>) -> Option<Hold> {
-        let hold = self.hold(ids.clone());
-        self.verify(ids).await;
+        let hold = self.hold(ids);
+        self.verify(&hold).await;
         self.fetch_all(&hold, Some(writer)).await.ok().map(|()| hold)
     }
 
@@ -391,17 +413,16 @@ impl Objects {
         self.handle.run(|db| db.keys.replica(db.keys.sharding().of_objects()).version().encode()).await
     }
 
-    /// Waits until this node has the manifests that a peer has now, or until that is no member.
-    async fn catch_up_with(&self, peer: &str) {
+    /// Waits until this node has any manifest of a put, or until its writer is no member.
+    async fn catch_up_with(&self, put: &Put) {
         loop {
-            // The writer may be about to write its manifest.
             sleep(CATCH_UP_PAUSE).await;
-            let name = peer.to_owned();
+            let name = put.writer.clone();
             let is_member = self.handle.run(move |db| db.cluster.members().values().any(|it| *it == name));
             if matches!(is_member.await, Ok(false) | Err(Error::Stopped)) {
                 return;
             }
-            if let Some(version) = self.exchange.ask(peer, &Call::Version).await
+            if let Some(version) = self.exchange.ask(&put.writer, &Call::Version(put.clone())).await
                 && self.await_stored(&version).await.is_some()
             {
                 return;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
-use super::exchange::{Call, TIMEOUT};
+use super::exchange::{Call, Put, TIMEOUT};
 use super::{Hold, Objects};
 use crate::config::Consistency;
 use crate::db::Db;
@@ -28,6 +28,7 @@ const LINGER: Duration = Duration::from_secs(1);
 /// Chunks that enough peers hold. If this is dropped, they keep only those that a manifest names.
 pub(crate) struct Staged {
     objects: Objects,
+    put: Put,
     members: Vec<String>,
     needed: usize,
     /// The encoded version with the manifest, once that is written.
@@ -51,38 +52,40 @@ impl Objects {
         self.set_peers(answering);
         let ((staged, mut have_staged), (confirm, confirmed)) =
             (mpsc::unbounded_channel(), mpsc::unbounded_channel());
+        let (put, needed) = (self.exchange.begin_put(), level.others(members.len() + 1));
         let version = watch::Sender::new(None);
-        for peer in members.clone() {
+        let all = Staged { objects: self.clone(), put, members, needed, version, confirmed };
+        for peer in all.members.clone() {
             let (objects, ids, reports) =
                 (self.clone(), hold.ids().to_vec(), [staged.clone(), confirm.clone()]);
-            let (version, mut end) = (version.subscribe(), version.subscribe());
+            let (put, version, mut end) = (all.put.clone(), all.version.subscribe(), all.version.subscribe());
             self.runtime.spawn(async move {
                 let linger = async {
                     while end.changed().await.is_ok() {}
                     sleep(LINGER).await;
                 };
                 tokio::select! {
-                    _ = objects.exchange.with(&peer, objects.write_to(&peer, &ids, version, reports)) => {}
+                    _ = objects.exchange.with(&peer, objects.write_to(&peer, put, &ids, version, reports)) => {}
                     () = linger => {}
                 }
             });
         }
         drop((staged, confirm));
-        let needed = level.others(members.len() + 1);
-        await_peers(&members, needed, &mut have_staged).await.map_err(Error::NoQuorum)?;
-        Ok(Some(Staged { objects: self.clone(), members, needed, version, confirmed }))
+        await_peers(&all.members, needed, &mut have_staged).await.map_err(Error::NoQuorum)?;
+        Ok(Some(all))
     }
 
     /// Takes one peer through both steps on one connection, and reports the end of each.
     async fn write_to(
         &self,
         peer: &str,
+        put: Put,
         ids: &[ChunkId],
         mut version: watch::Receiver<Option<Vec<u8>>>,
         [staged, confirmed]: [mpsc::UnboundedSender<String>; 2],
     ) -> Option<()> {
         let succeeded = |reply: Buffer| (!reply.is_empty()).then_some(());
-        let stage = |ids: &[ChunkId]| Call::Stage(self.exchange.peers.name.to_string(), ids.into());
+        let stage = |ids: &[ChunkId]| Call::Stage(put.clone(), ids.into());
         let mut calls = ids.chunks(MAX_STAGED_CHUNKS).map(stage);
         let (mut connection, reply) = self.exchange.call(peer, &calls.next()?).await?;
         succeeded(reply)?;
@@ -107,6 +110,12 @@ impl Staged {
     pub(crate) async fn confirm(mut self) -> Result<(), Error> {
         self.version.send_replace(Some(self.objects.version().await?));
         await_peers(&self.members, self.needed, &mut self.confirmed).await.map_err(Error::Unconfirmed)
+    }
+}
+
+impl Drop for Staged {
+    fn drop(&mut self) {
+        self.objects.exchange.end_put(&self.put);
     }
 }
 

@@ -224,25 +224,18 @@ fn staged_chunks_stay_until_their_node_has_caught_up_with_the_writer() {
 }
 
 #[test]
-fn downloads_that_are_not_read_share_a_budget() {
+#[cfg(target_os = "linux")]
+fn downloads_that_are_not_read_take_little_memory_and_stop_no_other() {
     let place = Data::new("objects-unread");
-    let [host] = hosts(&place);
-    let options = ["--s3", &host.ports[1].to_string(), "--s3-key", &host.key, "--memory", "200M"];
-    let _node = Node::start_in(&host.data, host.ports[0], &[], &options.map(Into::into));
-    host.ok("PUT /shop", b"");
-    host.ok("PUT /shop/a", &content(1, 20 * MIB));
-    let s3 = host.s3();
-    let download = move || s3.begin(&s3.presign("GET /shop/a", 0), b"").unwrap();
-    let mut unread: Vec<_> = (0..32).map(|_| download()).collect();
-    let next = std::thread::spawn(download);
-    assert_eq!(
-        host.ok("GET /shop/a", b"").body.len(),
-        20 * MIB,
-        "signed requests have a budget of their own"
-    );
-    assert!(!next.is_finished());
-    unread.pop();
-    assert_eq!(next.join().unwrap().status, 200);
+    let (host, large) = (alone(&place), content(1, 20 * MIB));
+    host.ok("PUT /shop/a", &large);
+    let begin_many = || {
+        let unread = [(); 100].map(|()| host.s3().begin(&host.s3().presign("GET /shop/a", 0), b"").unwrap());
+        assert!(host.ok("GET /shop/a", b"").body == large);
+        (unread, crate::budget::peak(host.node.as_ref().unwrap()))
+    };
+    let ((_first, before), (_second, after)) = (begin_many(), begin_many());
+    assert!(after < before + 50, "{before} MiB, and then {after}");
 }
 
 #[test]
