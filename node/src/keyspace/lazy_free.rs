@@ -214,7 +214,7 @@ impl Keyspace {
             let whole =
                 whole.filter(|(dot, _)| !seen.contains(*dot)).fold(0, |sum, (_, by)| by.saturating_add(sum));
             let parts = shard.facts(|keys| Some(place.find(keys, key)?.parts.get()?.inner()));
-            let parts: Sum = parts.filter(|(dot, _)| !seen.contains(*dot)).map(|(_, by)| by.get()).collect();
+            let parts: Sum = parts.filter(|(dot, _)| !seen.contains(*dot)).map(|(_, by)| by).collect();
             Some((place, whole, parts.rounded()))
         });
         sums.collect()

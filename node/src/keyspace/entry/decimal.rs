@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 use std::iter;
 
+use rejoin::{Total, element};
+
 /// A decimal number, in units of 10⁻¹⁷. The sum of 0.1 and 0.2 is 0.3, in whatever order they are
 /// added.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -76,56 +78,84 @@ impl fmt::Display for Decimal {
     }
 }
 
-/// A sum of decimal numbers. It does not depend on their order, even if it is rounded.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Sum {
-    total: i128,
-    /// The number of times that the total has wrapped upwards, less those downwards.
-    wraps: i64,
-    /// The numbers that are too large for a decimal, which are integers. The sum at index `n` counts
-    /// `2^(32 n)` times, and has room for 2⁴² of them.
-    large: Option<Box<[i128; 32]>>,
-    /// The sum of the numbers that are not finite.
-    infinite: f64,
-    /// The [fine](is_fine) numbers. The sum with the key `n` counts `2^(32 n - 1074)` times.
-    fine: BTreeMap<i32, i128>,
+element! {
+    /// A sum of decimal numbers. It does not depend on their order, even if it is rounded.
+    #[derive(Clone, Debug, Default, PartialEq, Eq)]
+    pub(crate) struct Sum {
+        total: i128,
+        /// The number of times that the total has wrapped upwards, less those downwards.
+        wraps: i64,
+        /// The numbers that are too large for a decimal, which are integers. The sum with the key `n` counts
+        /// `2^(32 n)` times, and has room for 2⁴² of them.
+        large: BTreeMap<u8, i128>,
+        /// The sum of the numbers that are not finite.
+        infinite: Total<f64>,
+        /// The [fine](is_fine) numbers. The sum with the key `n` counts `2^(32 n - 1074)` times.
+        fine: BTreeMap<u8, i128>,
+    }
+}
+
+/// Adds to one of several sums. Only that of a hostile peer can wrap.
+fn add_at(sums: &mut BTreeMap<u8, i128>, key: u8, number: i128) {
+    let sum = sums.entry(key).or_default();
+    *sum = sum.wrapping_add(number);
 }
 
 impl Sum {
     pub(crate) fn add(&mut self, number: f64) {
+        let bits = number.abs().to_bits();
+        let add_bits = |sums, mantissa: u64, exponent: u64| {
+            add_at(
+                sums,
+                (exponent / 32) as u8,
+                (number.signum() as i128 * i128::from(mantissa)) << (exponent % 32),
+            );
+        };
         if is_fine(number) {
-            let bits = number.abs().to_bits();
             // A subnormal number has the exponent of the least normal one, and no leading bit.
             let exponent = (bits >> 52).saturating_sub(1);
-            *self.fine.entry(exponent as i32 / 32).or_default() +=
-                (number.signum() as i128 * i128::from(bits - (exponent << 52))) << (exponent % 32);
+            add_bits(&mut self.fine, bits - (exponent << 52), exponent);
         } else if let Some(Decimal(number)) = Decimal::of(number) {
-            let (total, has_wrapped) = self.total.overflowing_add(number);
-            self.total = total;
-            self.wraps += if has_wrapped { number.signum() as i64 } else { 0 };
+            self.add_to_total(number);
         } else if number.is_finite() {
-            let bits = number.abs().to_bits();
-            let (mantissa, exponent) = (bits & ((1 << 52) - 1) | 1 << 52, (bits >> 52) as usize - 1_075);
-            self.large.get_or_insert_default()[exponent / 32] +=
-                (number.signum() as i128 * i128::from(mantissa)) << (exponent % 32);
+            add_bits(&mut self.large, bits & ((1 << 52) - 1) | 1 << 52, (bits >> 52) - 1_075);
         } else {
-            self.infinite += number;
+            self.infinite = Total::new(self.infinite.get() + number);
         }
     }
 
+    pub(super) fn add_sum(&mut self, other: &Sum) {
+        self.add_to_total(other.total);
+        self.wraps = self.wraps.wrapping_add(other.wraps);
+        other.large.iter().for_each(|(key, sum)| add_at(&mut self.large, *key, *sum));
+        other.fine.iter().for_each(|(key, sum)| add_at(&mut self.fine, *key, *sum));
+        self.infinite = Total::new(self.infinite.get() + other.infinite.get());
+    }
+
+    fn add_to_total(&mut self, number: i128) {
+        let (total, has_wrapped) = self.total.overflowing_add(number);
+        self.total = total;
+        self.wraps = self.wraps.wrapping_add(if has_wrapped { number.signum() as i64 } else { 0 });
+    }
+
     pub(crate) fn exact(&self) -> Option<Decimal> {
-        (self.wraps == 0 && self.large.is_none() && self.infinite == 0.0 && self.fine.is_empty())
+        (self.wraps == 0 && self.large.is_empty() && self.infinite.get() == 0.0 && self.fine.is_empty())
             .then_some(Decimal(self.total))
     }
 
     pub(crate) fn rounded(&self) -> f64 {
-        let large = self.large.iter().flat_map(|large| large.iter().rev());
-        let large = large.fold(0.0, |higher, sum| higher * 2_f64.powi(32) + *sum as f64);
+        let keys = self.large.last_key_value().into_iter().flat_map(|(last, _)| (0..=*last).rev());
+        let large = keys.map(|key| self.large.get(&key).copied().unwrap_or_default());
+        let large = large.fold(0.0, |higher, sum| higher * 2_f64.powi(32) + sum as f64);
         let wrapped = self.wraps as f64 * 2_f64.powi(128) / ONE as f64;
         let total = float(Decimal(self.total).to_string().as_bytes()).unwrap_or_default();
         // In one step, the power would underflow.
-        let fine = self.fine.iter().map(|(n, sum)| *sum as f64 * 2_f64.powi(32 * n - 537) * 2_f64.powi(-537));
-        if self.infinite == 0.0 { large + wrapped + total + fine.sum::<f64>() } else { self.infinite }
+        let fine = self
+            .fine
+            .iter()
+            .map(|(n, sum)| *sum as f64 * 2_f64.powi(32 * i32::from(*n) - 537) * 2_f64.powi(-537));
+        let infinite = self.infinite.get();
+        if infinite == 0.0 { large + wrapped + total + fine.sum::<f64>() } else { infinite }
     }
 }
 

@@ -4,24 +4,59 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use rejoin::kernel::{Applying, Dots, DotsChange, EditContext, Newtype, Settled, Settling};
 use rejoin::observe::{Comparison, Diff, Observe};
-use rejoin::{DotStore, Edit, Total};
+use rejoin::{DotStore, Edit, Total, element};
 
-use super::decimal::{Decimal, Sum, float, is_fine};
+use super::decimal::Sum;
 
 /// The fewest numbers whose sum is kept. Adding up fewer is as fast.
 const MIN_SUMMED: usize = 4;
 
+element! {
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub(crate) enum Part {
+        Number(Total<f64>) = 0,
+        /// Settled increments whose sum has more digits than a float.
+        Sum(Box<Sum>) = 1,
+    }
+}
+
+impl Part {
+    fn of(sum: Sum) -> Self {
+        let number = sum.rounded();
+        if Sum::from_iter([number]) == sum {
+            Part::Number(Total::new(number))
+        } else {
+            Part::Sum(Box::new(sum))
+        }
+    }
+
+    fn add_to(&self, sum: &mut Sum) {
+        match self {
+            Part::Number(number) => sum.add(number.get()),
+            Part::Sum(other) => sum.add_sum(other),
+        }
+    }
+}
+
+impl<'a> FromIterator<&'a Part> for Sum {
+    fn from_iter<I: IntoIterator<Item = &'a Part>>(parts: I) -> Self {
+        let mut sum = Sum::default();
+        parts.into_iter().for_each(|part| part.add_to(&mut sum));
+        sum
+    }
+}
+
 /// Each increment is a fact until it is settled, so a hot key has many.
 #[derive(Debug, Default)]
 pub(crate) struct Parts {
-    numbers: Dots<Total<f64>>,
+    numbers: Dots<Part>,
     /// A reader computes it, and increments update it. Any other change but settling drops it.
     sum: Mutex<Option<Box<Sum>>>,
 }
 
 impl Parts {
     pub(super) fn sum(&self) -> Sum {
-        let compute = || self.numbers.values().map(|number| number.get()).collect();
+        let compute = || self.numbers.values().collect();
         if self.numbers.len() < MIN_SUMMED {
             return compute();
         }
@@ -30,7 +65,7 @@ impl Parts {
 
     pub(super) fn add(parts: &mut Edit<'_, Parts>, number: f64) {
         let mut sum = parts.kept().take();
-        parts.inner().add(Total::new(number));
+        parts.inner().add(Part::Number(Total::new(number)));
         sum.iter_mut().for_each(|sum| sum.add(number));
         *parts.kept() = sum;
     }
@@ -47,7 +82,7 @@ impl Clone for Parts {
 }
 
 impl Newtype for Parts {
-    type Inner = Dots<Total<f64>>;
+    type Inner = Dots<Part>;
 
     fn inner(&self) -> &Self::Inner {
         &self.numbers
@@ -65,20 +100,15 @@ impl Newtype for Parts {
     const SETTLED: Settled = Settled::Combined;
 
     fn settle_facts(&mut self, settling: &Settling) {
-        // The sum is exact, so it does not depend on which increments are combined first. If it is
-        // no float, they stay apart. So the kept sum stays right.
-        self.numbers.fold(settling, |a, b| {
-            let sum = Decimal::of(a.get())?.checked_add(Decimal::of(b.get())?)?;
-            let float = float(sum.to_string().as_bytes())?;
-            (Decimal::of(float) == Some(sum) && !is_fine(a.get()) && !is_fine(b.get()))
-                .then(|| Total::new(float))
-        });
+        // The sum is exact, so it does not depend on which increments are combined first, and the kept one
+        // stays right.
+        self.numbers.fold(settling, |a, b| Some(Part::of([a, b].into_iter().collect())));
     }
 
-    fn apply_facts(&mut self, change: DotsChange<Total<f64>>, applying: &mut Applying<'_>) {
+    fn apply_facts(&mut self, change: DotsChange<Part>, applying: &mut Applying<'_>) {
         let (mut sum, len) = (self.kept().take(), self.numbers.len() + change.events().len());
-        for number in change.events().filter_map(|event| event.add()) {
-            sum.iter_mut().for_each(|sum| sum.add(number.get()));
+        for part in change.events().filter_map(|event| event.add()) {
+            sum.iter_mut().for_each(|sum| part.add_to(sum));
         }
         self.numbers.apply(change, applying);
         // There are fewer if any event was known, has added nothing, or has removed something.
@@ -86,9 +116,9 @@ impl Newtype for Parts {
     }
 
     /// A leaf has no empty places, and the sum stays.
-    fn tidy_facts(&mut self, _: &mut DotsChange<Total<f64>>, _: &EditContext<'_>) {}
+    fn tidy_facts(&mut self, _: &mut DotsChange<Part>, _: &EditContext<'_>) {}
 
-    fn clear_facts(&mut self, change: &mut DotsChange<Total<f64>>, cx: &EditContext<'_>) {
+    fn clear_facts(&mut self, change: &mut DotsChange<Part>, cx: &EditContext<'_>) {
         // The sum here may consist of numbers that other nodes still have apart. All of them must
         // go.
         self.inner_mut().clear_folded(change, cx);
@@ -96,9 +126,34 @@ impl Newtype for Parts {
 }
 
 impl Observe for Parts {
-    type Diff = Diff<Dots<Total<f64>>>;
+    type Diff = Diff<Dots<Part>>;
 
     fn diff(parts: Comparison<'_, Self>) -> Self::Diff {
         Dots::diff(parts.inner())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rejoin::{Causal, Codec, Replica};
+
+    use super::*;
+
+    #[test]
+    fn any_settled_increments_become_one_with_the_same_sum() {
+        let mut random = fastrand::Rng::with_seed(1);
+        for scales in [&[1.0][..], &[1e-9, 1.0, -1e6, 9e19, 1e200]] {
+            let (mut parts, mut sum) = (Replica::<Parts>::new(), Sum::default());
+            for step in 1..=1_000 {
+                let number = random.f64() * random.choice(scales).unwrap();
+                parts.edit(|parts| Parts::add(parts, number));
+                sum.add(number);
+                if step % 100 == 0 {
+                    parts.settle(&parts.version().clone());
+                }
+            }
+            let stored = Replica::over(Causal::<Parts>::decode(&parts.state().encode()).unwrap());
+            assert_eq!((stored.inner().len(), stored.sum()), (1, sum));
+        }
     }
 }
