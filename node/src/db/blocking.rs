@@ -13,6 +13,8 @@ pub(super) struct Blocking {
     last_rank: u64,
     /// The number of clients, including those that wait for no key.
     count: usize,
+    /// No wait ends before this monotonic time.
+    first_deadline: u64,
 }
 
 impl Db {
@@ -40,6 +42,19 @@ impl Db {
             }
         }
         self.keys.set_has_waiters(!blocking.keys.is_empty());
+    }
+
+    pub(crate) fn record_deadline(&mut self, deadline: u64) {
+        self.blocking.first_deadline = self.blocking.first_deadline.min(deadline);
+    }
+
+    /// Returns true if a wait may have timed out. The caller must then record the remaining deadlines again.
+    pub(crate) fn take_due_deadline(&mut self) -> bool {
+        let is_due = self.blocking.count > 0 && self.blocking.first_deadline <= self.cluster.uptime();
+        if is_due {
+            self.blocking.first_deadline = u64::MAX;
+        }
+        is_due
     }
 
     pub(crate) fn blocked_clients(&self) -> usize {

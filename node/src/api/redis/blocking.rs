@@ -20,6 +20,7 @@ impl Session {
             self.tried.take().map_or((None, deadline), |(rank, deadline)| (Some(rank), deadline));
         let keys: Vec<Blob> = keys.iter().map(|key| (*key).into()).collect();
         let rank = db.block(self.ticket(), &keys, rank);
+        db.record_deadline(deadline);
         let pin = db.pin(&command.shards_of(db.keys.sharding(), args));
         let streams = command.has(Flags::AWAITS_STREAM).then(|| StreamWait::of(args));
         // Strong keys may expire meanwhile.
@@ -138,13 +139,15 @@ impl Clients {
     /// Answers the clients whose timeout has passed.
     pub(super) fn time_out_blocked(&mut self, db: &mut Db) {
         // This runs in every iteration, and a visit to all clients takes time.
-        if db.blocked_clients() == 0 {
+        if !db.take_due_deadline() {
             return;
         }
         let mut over = Vec::new();
         for client in self.iter_mut() {
-            if client.session.blocked.as_ref().is_some_and(|blocked| blocked.deadline <= db.cluster.uptime())
-            {
+            let Some(Blocked { deadline, .. }) = client.session.blocked else { continue };
+            if deadline > db.cluster.uptime() {
+                db.record_deadline(deadline);
+            } else {
                 // A wait without keys is a pause, which does not fail.
                 let has_slept = client.session.unblock(db).is_some_and(|blocked| blocked.keys.is_empty());
                 let before = client.reply.bytes.len();

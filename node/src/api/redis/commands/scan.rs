@@ -69,6 +69,8 @@ struct Latest {
 /// The bounds of each [`Latest`].
 const MAX_CURSORS: usize = 10_000;
 const MAX_CURSOR_BYTES: usize = 8 << 20;
+/// As in Redis, a page of `SCAN` visits at most about this many times its `COUNT`.
+const MAX_ROUNDS: usize = 10;
 /// As in Redis, a collection with this many members and values of this length has one page.
 const MAX_SMALL_MEMBERS: usize = 128;
 const MAX_SMALL_BYTES: usize = 64;
@@ -194,7 +196,11 @@ fn scan(call: &mut Call<'_>) -> Outcome {
     let is_ready = |shard: usize| {
         shard as u64 == cursor % shards || call.session.level == Consistency::One && call.db.has_open(shard)
     };
-    while let Some(place) = next.take_if(|(shard, _)| seen < page.max && is_ready(*shard)) {
+    // Expired keys and tombstones fill no page, and there may be any number of them.
+    let mut rounds = 0..MAX_ROUNDS;
+    while let Some(place) = next.take_if(|(shard, last)| {
+        seen < page.max && is_ready(*shard) && (last.is_none() || rounds.next().is_some())
+    }) {
         let (keys, more) = call.db.keys.page(call.session.database, place, page.max - seen);
         seen += keys.len();
         found.extend(keys.into_iter().filter(|key| page.wants(name_of(key))).cloned());
