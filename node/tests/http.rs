@@ -309,6 +309,63 @@ fn an_outdated_etag_does_not_replace_a_counted_number() {
 }
 
 #[test]
+fn the_etag_of_a_large_collection_is_short() {
+    let (data, [port, redis]) = (Data::new("short-etag"), free_ports());
+    let (node, mut client) = with_redis(&data, port, redis, &[]);
+    (0..200).for_each(|n| _ = ["set", "other"].map(|key| client.ask(&format!("SADD {key} {n}"))));
+    let over =
+        || format!("If-Match: {}\r\n", header(&node.ask("GET", "/v1/keys/set", "", "").1, "etag").unwrap());
+    let outdated = over();
+    assert!(outdated.len() < 100, "{outdated}");
+    client.ask("SADD set later");
+    assert_eq!(node.ask("DELETE", "/v1/keys/set", &outdated, "").0, 412);
+    assert_eq!(node.ask("PUT", "/v1/keys/set", &over(), "1").0, 204);
+    assert_eq!(node.ask("DELETE", "/v1/keys/set", "", "").0, 204);
+    let other =
+        format!("If-Match: {}\r\n", header(&node.ask("GET", "/v1/keys/other", "", "").1, "etag").unwrap());
+    assert_eq!(node.ask("DELETE", "/v1/keys/other", &other, "").0, 204);
+    assert_eq!(client.ask("DBSIZE"), ":0");
+}
+
+#[test]
+fn pages_pass_keys_that_are_not_utf_8() {
+    let (data, [port]) = (Data::new("binary-pages"), free_ports());
+    let node = Node::start(&data, port, &[]);
+    let keys = ["p", "p%80a", "p%C3%A9", "p%F5a", "q"];
+    (0..).zip(keys).for_each(|(n, key)| node.put(key, &format!("{n}")));
+    let mut after = String::new();
+    for n in 0..keys.len() {
+        let page: serde_json::Value =
+            serde_json::from_str(&node.get(&format!("/v1/keys?limit=1&after={after}"))).unwrap();
+        assert_eq!(page["keys"][0]["value"], n);
+        after = page["next"]
+            .as_str()
+            .unwrap_or_default()
+            .bytes()
+            .map(|byte| format!("%{byte:02X}"))
+            .collect::<Vec<_>>()
+            .concat();
+    }
+    assert_eq!(after, "");
+}
+
+#[test]
+fn what_has_no_effect_is_refused_and_answers_are_json() {
+    let (data, [port, redis]) = (Data::new("no-effect"), free_ports());
+    let (node, mut client) = with_redis(&data, port, redis, &[]);
+    for (method, path, head, body) in [
+        ("POST", "/v1/count/n?expires=1", "", "1"),
+        ("PUT", "/v1/keys/n", "If-None-Match: *\r\n", "1"),
+        ("POST", "/v1/batch", "", r#"[{"method": "PUT", "path": "/v1/keys/n?expires=1", "body": 1}]"#),
+    ] {
+        assert_eq!(node.ask(method, path, head, body).0, 400, "{path}");
+    }
+    assert_eq!(client.ask("DBSIZE"), ":0");
+    client.ask("SET n +007");
+    assert_eq!(node.get("/v1/count/n"), "7");
+}
+
+#[test]
 fn a_node_without_room_refuses_what_needs_more() {
     let (data, [port]) = (Data::new("full"), free_ports());
     let node = Node::start(&data, port, &[]);

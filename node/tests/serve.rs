@@ -59,7 +59,10 @@ fn a_write_over_an_etag_replaces_only_what_was_read() {
     let etag = head.lines().find_map(|line| line.strip_prefix("etag: ")).unwrap();
     let if_match = format!("If-Match: {etag}\r\n");
     assert_eq!(node.ask("PUT", "/v1/keys/a/b%20c", &if_match, "2").0, 204);
-    assert_eq!(node.ask("PUT", "/v1/keys/a/b%20c", &if_match, "3").0, 204);
+    let (_, head, _) = node.ask("PUT", "/v1/keys/a/b%20c", &if_match, "9");
+    let own = format!("If-Match: {}\r\n", head.lines().find_map(|line| line.strip_prefix("etag: ")).unwrap());
+    assert_eq!(node.ask("PUT", "/v1/keys/a/b%20c", &own, "3").0, 204);
+    assert!(node.ask("GET", "/v1/keys/a/b%20c", "", "").1.contains("rejoin-siblings: 2"));
     let siblings = node.get("/v1/siblings/a/b%20c");
     assert!(siblings.contains(r#""value": 2"#) && siblings.contains(r#""value": 3"#), "{siblings}");
     assert_eq!(node.ask("DELETE", "/v1/keys/a/b%20c", "", "").0, 204);

@@ -75,7 +75,7 @@ impl Sibling {
     /// Returns the concurrent values of a key, the latest first.
     pub(super) fn all(db: &Db, key: &[u8], max_bytes: usize) -> Vec<Self> {
         let shard = &db.keys.replica(db.keys.of(key));
-        let Some(view) = db.keys.entry(db.keys.of(key), key).map(Entry::view) else { return Vec::new() };
+        let Some(view) = db.keys.get(key).map(Entry::view) else { return Vec::new() };
         let writes = shard.facts(|keys| Some(keys.get(key)?.get().text.get()?.inner()));
         let mut writes: Vec<_> = writes.map(|(dot, (time, text))| (*time, dot.replica(), text)).collect();
         // This is the order in which `LwwRegister` decides, so the first text is the one that clients

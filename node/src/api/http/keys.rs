@@ -39,6 +39,11 @@ const MAX_LISTED_BYTES: usize = 1 << 16;
 /// The maximum number of requests in a batch.
 const MAX_BATCH_REQUESTS: usize = 10_000;
 
+/// The header with the number of concurrent values, if there are several.
+const SIBLINGS: HeaderName = HeaderName::from_static("rejoin-siblings");
+/// The first of the characters for private use that stand for bytes in `next` and `after`.
+const BYTE_CHARS: u32 = 0x10_FE00;
+
 /// The headers of a value. Anyone with the password may have stored it, so a browser must neither
 /// guess another type for it, nor run it as a page of this node.
 pub(super) const INERT: [(HeaderName, HeaderValue); 2] = [
@@ -208,7 +213,7 @@ pub(super) async fn list(State(node): State<Node>, mut parts: RequestParts) -> A
     for shards in node.handle().groups() {
         let (Params { prefix, after, .. }, group) = (parts.params.clone(), shards.clone());
         let work = move |db: &mut Db| {
-            let after = after.map(|after| Blob::from(after.as_bytes()));
+            let after = after.as_deref().map(key_of_cursor);
             let mut lease = Lease::default();
             let one = |(key, entry): (&Blob, Cow<'_, Entry>)| {
                 // Redis clients can write keys of any length.
@@ -227,11 +232,31 @@ pub(super) async fn list(State(node): State<Node>, mut parts: RequestParts) -> A
         found.sort();
         found.truncate(max + 1);
     }
-    let next = found.get(max).map(|_| String::from_utf8_lossy(&found[max - 1].0).into());
+    let next = found.get(max).map(|_| cursor_of_key(&found[max - 1].0));
     // The keys are JSON already, and may be large. They are sent inside the empty array, uncopied.
     let page = to_json(&KeyPage { keys: Vec::new(), next });
     let (start, end) = page.split_at(page.find(']').unwrap_or_default());
     Ok((parts.token, joined(start, found.into_iter().take(max).map(|(_, text)| text), end)).into_response())
+}
+
+/// Returns a key as a text that keeps all its bytes, also those that are not UTF-8.
+fn cursor_of_key(key: &[u8]) -> String {
+    match str::from_utf8(key) {
+        Ok(text) if text.chars().all(|char| byte_of(char).is_none()) => text.into(),
+        _ => key.iter().filter_map(|byte| char::from_u32(BYTE_CHARS + u32::from(*byte))).collect(),
+    }
+}
+
+fn key_of_cursor(cursor: &str) -> Blob {
+    cursor
+        .chars()
+        .map(byte_of)
+        .collect::<Option<Vec<u8>>>()
+        .map_or_else(|| cursor.as_bytes().into(), Blob::from)
+}
+
+fn byte_of(char: char) -> Option<u8> {
+    u32::from(char).checked_sub(BYTE_CHARS)?.try_into().ok()
 }
 
 /// Read a value
@@ -239,7 +264,8 @@ pub(super) async fn list(State(node): State<Node>, mut parts: RequestParts) -> A
     status = 200,
     description = "The value. A value that was stored as bytes is returned as bytes, unless `Accept` asks for \
         `application/octet-stream` or `application/json`.",
-    headers(("ETag", description = "A token of the value that was read: see `If-Match`."), ("Rejoin-Token")),
+    headers(("ETag", description = "A token of the value that was read: see `If-Match`."), ("Rejoin-Token"),
+        ("Rejoin-Siblings", description = "The number of concurrent values, if there are several. The `ETag` covers all.")),
     content((serde_json::Value = "application/json"), ("application/octet-stream")),
 )))]
 pub(super) async fn read(State(node): State<Node>, parts: RequestParts, headers: HeaderMap) -> Answer {
@@ -255,10 +281,11 @@ pub(super) async fn read(State(node): State<Node>, parts: RequestParts, headers:
         db.keys.count_read(db.keys.has(&key));
         let (Some(entry), mut lease) = (db.keys.get(&key), Lease::default()) else { return Ok(None) };
         let value = Value::of(entry.view(), &mut lease)?;
-        Ok(value.map(|value| (value, tag(&db.keys.short_token(&key)), lease)))
+        let texts = entry.text.get().map_or(0, |texts| texts.inner().len());
+        Ok(value.map(|value| (value, tag(&db.keys.short_token(&key)), texts, lease)))
     };
     let (found, token) = node.run(&parts, &[shard], work).await?;
-    let Some((value, tag, mut lease)) = found else {
+    let Some((value, tag, texts, mut lease)) = found else {
         return Ok((token, ApiError::no_such_key()).into_response());
     };
     let (kind, value) = match value {
@@ -270,7 +297,8 @@ pub(super) async fn read(State(node): State<Node>, parts: RequestParts, headers:
         value => ("application/json", (value.json(&mut lease)? + "\n").into_bytes()),
     };
     let (length, body) = answer(value);
-    Ok((token, [(ETAG, tag), (CONTENT_TYPE, HeaderValue::from_static(kind))], length, INERT, body)
+    let siblings = (texts > 1).then(|| [(SIBLINGS, HeaderValue::from(texts))]);
+    Ok((token, [(ETAG, tag), (CONTENT_TYPE, HeaderValue::from_static(kind))], siblings, length, INERT, body)
         .into_response())
 }
 
@@ -290,10 +318,16 @@ pub(super) async fn change(
     let (shard, is_value) = (node.shard_of(request.key()), parts.path().starts_with("/v1/keys/"));
     let name = parts.names::<1>()?;
     let parts = parts.with([request]);
-    let requests = parts.requests.clone();
+    let (requests, keeps_siblings) = (parts.requests.clone(), parts.over.is_some());
     let work = move |db: &mut Db| {
+        // The client has not read the siblings, so its next write must not replace them.
+        let unread = keeps_siblings.then(|| db.keys.replica(shard).version().clone()).unwrap_or_default();
         let mut outcomes = execute(db, &requests, &mut lease)?;
-        Ok((outcomes.pop().flatten(), is_value.then(|| tag(&db.keys.short_token(&name[0]))), lease))
+        Ok((
+            outcomes.pop().flatten(),
+            is_value.then(|| tag(&db.keys.short_token(&name[0]).difference(&unread))),
+            lease,
+        ))
     };
     let ((outcome, tag, _lease), token) = node.run(&parts, &[shard], work).await?;
     let tag = tag.map(|tag| [(ETAG, tag)]);
@@ -325,6 +359,10 @@ pub(super) fn check_batch(items: &[Item]) -> Result<(), ApiError> {
     if items.len() > MAX_BATCH_REQUESTS {
         let message = format!("a batch has at most {MAX_BATCH_REQUESTS} requests");
         return Err(ApiError::bad("too_many", message, "send several batches"));
+    }
+    if items.iter().any(|item| item.path.contains('?')) {
+        let help = "write a question mark in a name as %3F, and `expires` as a field";
+        return Err(ApiError::bad("wrong_parameter", "a path in a batch has no parameters", help));
     }
     Ok(())
 }
@@ -371,19 +409,19 @@ pub(super) async fn batch(
 
 /// Read all values that were written concurrently
 #[utoipa::path(get, path = "/v1/siblings/{*key}", params(Quorum),
-    responses((status = 200, description = "The values, the latest one first.", body = Vec<Sibling>)))]
+    responses((status = 200, description = "The values, the latest one first.", body = Vec<Sibling>, headers(("ETag")))))]
 pub(super) async fn siblings(State(node): State<Node>, parts: RequestParts) -> Answer {
     let [key] = parts.names()?;
     let (shard, parts) = (node.shard_of(&key), parts.for_key(&key));
     let work = move |db: &mut Db| {
-        let entry = db.keys.entry(shard, &key);
+        let entry = db.keys.get(&key);
         let all = entry.and_then(|entry| Some((entry.view(), entry.text.get()?.inner().values())));
         let mut lease = Lease::default();
         if let Some((view, texts)) = all {
             lease.add(texts.map(|(_, text)| quoted_len(&view.sibling(text).into_bytes())).sum())?;
         }
-        Ok((Sibling::all(db, &key, usize::MAX), lease))
+        Ok((Sibling::all(db, &key, usize::MAX), tag(&db.keys.short_token(&key)), lease))
     };
-    let ((siblings, _lease), token) = node.run(&parts, &[shard], work).await?;
-    Ok((token, json(StatusCode::OK, to_json(&siblings))).into_response())
+    let ((siblings, tag, _lease), token) = node.run(&parts, &[shard], work).await?;
+    Ok((token, [(ETAG, tag)], json(StatusCode::OK, to_json(&siblings))).into_response())
 }

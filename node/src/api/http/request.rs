@@ -16,6 +16,7 @@ use std::collections::{HashMap, HashSet};
 use axum::http::StatusCode;
 use percent_encoding::percent_decode_str;
 use rejoin::Version;
+use serde_json::value::RawValue;
 
 use super::ApiError;
 use super::body::Content;
@@ -109,6 +110,14 @@ impl Request {
         let limit = params.limit.map_or(usize::MAX, |limit| limit.max(1));
         let end = if params.at == params::End::Start { End::Left } else { End::Right };
         let score = |text: Vec<u8>| float(&text).unwrap_or_default();
+        if params.expires.is_some() && (resource, method) != ("keys", "PUT") {
+            let help = "use EXPIRE on the Redis port";
+            return Err(ApiError::bad("wrong_parameter", "only PUT /v1/keys/{key} takes `expires`", help));
+        }
+        if over.is_some() && resource != "keys" && method != GET {
+            let help = "use a strong key for a compare-and-set";
+            return Err(ApiError::bad("wrong_token", "If-Match: only /v1/keys/{key} takes it", help));
+        }
         let act = match (resource, has_part, method) {
             ("keys", _, "PUT") => Act::Put(value(content, params)?, over),
             ("keys", _, "DELETE") => Act::Delete(over),
@@ -258,7 +267,7 @@ impl Checked<'_> {
             Act::Delete(over) => {
                 self.check_token(&request.key, over.as_ref())?;
                 // A text that the token does not cover stays.
-                let is_stale = |over: &Version| !over.covers(&self.db.keys.token(&request.key));
+                let is_stale = |over: &Version| !self.covers(over, &request.key);
                 self.value(&request.key)
                     .filter(|_| over.as_ref().is_some_and(is_stale))
                     .map(|_| Found::text(b""))
@@ -278,13 +287,17 @@ impl Checked<'_> {
         Ok(())
     }
 
+    fn covers(&self, token: &Version, key: &[u8]) -> bool {
+        self.db.keys.full_token(key, token).covers(&self.db.keys.token(key))
+    }
+
     /// Checks that a write with a token is possible. Of a number that was added to, no part can be
     /// replaced, so such a value must be unchanged.
     fn check_token(&self, key: &[u8], over: Option<&Version>) -> Result<(), ApiError> {
         let Some(over) = over else { return Ok(()) };
         // Plain texts can always be replaced in part: a later text stays as a sibling.
         let is_plain = self.db.keys.get(key).is_none_or(|entry| entry.view().is_plain());
-        if !self.written.contains(key) && (is_plain || over.covers(&self.db.keys.token(key))) {
+        if !self.written.contains(key) && (is_plain || self.covers(over, key)) {
             return Ok(());
         }
         Err(Error::Stale.into())
@@ -366,7 +379,7 @@ impl Request {
             Act::Delete(None) if is_alone => _ = keys.delete_lazily(key),
             // Other nodes must see the removal together with the other writes of the batch.
             Act::Delete(None) => _ = keys.delete(key),
-            Act::Delete(Some(token)) => keys.delete_over(key, token)?,
+            Act::Delete(Some(token)) => keys.delete_over(key, &keys.full_token(key, token))?,
             Act::AddMember => _ = keys.add_members(key, &[part])?,
             Act::SetField(value) => _ = keys.set_fields(key, &[[part, value]])?,
             Act::SetScore(score) => _ = keys.set_scores(key, &[(*score, part)], Condition::default())?,
@@ -433,7 +446,10 @@ impl Request {
                 // A count that was never written is 0.
                 let text = keys.text(key)?.unwrap_or(b"0".into());
                 let text = finite(&text)?;
-                fits(text.len()).then(|| String::from_utf8_lossy(text).into())
+                // `007` and `+5` are no JSON.
+                let json = || serde_json::from_slice::<&RawValue>(text).map(|json| json.get().into());
+                fits(text.len())
+                    .then(|| json().unwrap_or_else(|_| values::number(float(text).unwrap_or_default())))
             }
         })
     }

@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::extract::{FromRequestParts, Query};
-use axum::http::header::IF_MATCH;
+use axum::http::header::{IF_MATCH, IF_NONE_MATCH};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method};
 use rejoin::{Codec, Version};
@@ -58,6 +58,10 @@ impl FromRequestParts<Node> for RequestParts {
             let help = "use one, quorum or all; strong keys are at /v1/strong/keys/…";
             ApiError::bad("wrong_parameter", "there is no such consistency level", help)
         })?;
+        if !node.is_strong && !parts.method.is_safe() && parts.headers.contains_key(IF_NONE_MATCH) {
+            let message = "If-None-Match: another node could accept the same write";
+            return Err(ApiError::bad("wrong_token", message, "use a strong key: /v1/strong/keys/…"));
+        }
         let (token, over) = (SessionToken::read(&parts.headers)?, token_of(&parts.headers)?);
         // A request may be forwarded to another node, which needs both as they were sent.
         let (path, query) = (parts.uri.path().into(), parts.uri.query().map(Into::into));

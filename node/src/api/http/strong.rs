@@ -135,9 +135,7 @@ async fn batch(node: Node, request: HttpRequest) -> Answer {
     let part = |Item { method, path, body, expires, if_match }| Part {
         must_be_new: must_be_new && method != "GET",
         method,
-        // A path in a batch has no query.
-        uri: path.replace('?', "%3F")
-            + &expires.map(|seconds| format!("?expires={seconds}")).unwrap_or_default(),
+        uri: path + &expires.map(|seconds| format!("?expires={seconds}")).unwrap_or_default(),
         body: body.map(|json| (json.get().as_bytes().into(), true)),
         if_match: if_match.map(|tag| tag.as_bytes().into()),
     };
@@ -230,6 +228,7 @@ impl Part {
             ));
         }
         let Some(read) = self.if_match.as_deref().map(read_tag).transpose()? else { return Ok(request) };
+        let read = keys.full_token(request.key(), &read);
         let is_unchanged = match kind {
             // Each write to a text adds an event, and its tag may have those of other keys.
             Some(Kind::Text) => read.covers(&keys.token(request.key())),

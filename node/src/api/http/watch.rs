@@ -17,7 +17,7 @@ use super::request_parts::RequestParts;
 use super::values::{quoted_len, to_json};
 use super::{Answer, Node};
 use crate::db::Db;
-use crate::db::budget::Lease;
+use crate::db::budget::{Lease, is_scarce};
 
 /// The maximum number of changes that are read in one iteration.
 const MAX_CHANGES: usize = 256;
@@ -109,8 +109,9 @@ fn look(
     prefix: &[u8],
     lease: &mut Lease,
 ) -> (VecDeque<Event>, (u64, u64)) {
-    // The numbers of changes begin anew with each start, so the id of an event also names the run.
-    let (run, now) = (db.node.begun, db.keys.now());
+    // The numbers of changes begin anew with each start, so the id of an event also names the run. Nodes may
+    // start in the same millisecond.
+    let (run, now) = (db.node.begun + (db.cluster.id().0 >> 32), db.keys.now());
     let last = db.keys.changes_mut().now(now);
     let at = |number: u64| format!("{run}-{number}");
     let Some((_, number)) = known.filter(|(known, _)| *known == run) else {
@@ -127,7 +128,9 @@ fn look(
     let (mut events, mut size, mut last) = (VecDeque::new(), 0, number);
     for next in &changes {
         let Some(key) = db.keys.changes().key(*next) else { break };
-        if size > MAX_ITERATION_BYTES || !db.has_open(db.keys.of(key)) {
+        // Each client that does not read keeps its events in memory.
+        let is_full = size > MAX_ITERATION_BYTES || size > 0 && is_scarce();
+        if is_full || !db.has_open(db.keys.of(key)) {
             break;
         }
         last = *next;
@@ -141,6 +144,8 @@ fn look(
             events.push_back(Event::default().id(at(last)).data(text));
         }
     }
+    // The buffer of an event grows to twice its size.
+    lease.set(lease.added() + 2 * size);
     let has_more = changes.len() == MAX_CHANGES || changes.last().is_some_and(|end| *end != last);
     // There may be more changes. This notification makes the next look follow at once.
     if has_more {

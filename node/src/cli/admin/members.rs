@@ -54,7 +54,8 @@ pub(crate) struct Admit {
 /// Retire a stopped node, and admit another one
 ///
 /// If one of the two is refused, nothing changes. A new node at the address of the old one replaces
-/// it without this command.
+/// it without this command. If NEW has a copy of the directory of OLD, let it connect first: afterwards,
+/// the writes that only it has are refused.
 #[derive(Debug, PartialEq, Args)]
 #[command(after_help = EXIT_STATUS)]
 pub(crate) struct Replace {

@@ -7,12 +7,15 @@
 //!
 //! Changes within a large string merge by [pages](crate::keyspace::entry::pages).
 
-use rejoin::Version;
+use rejoin::{Codec, Dot, ReplicaId, Version};
 
 use crate::error::Error;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::pages::{Patch, Text};
 use crate::keyspace::entry::{NEVER, StringValue, View, patch, rewrite, set, set_over_members, view};
+
+/// The most events in the token of a collection or a counter. Beyond that, a digest stands for them.
+const MAX_TOKEN_EVENTS: u128 = 64;
 
 impl Keyspace {
     /// Returns the text or number of a key, to read a part of it.
@@ -27,7 +30,20 @@ impl Keyspace {
         if self.view(key).is_some_and(is_scattered) || self.hidden.contains_key(key) {
             return self.replica(self.of(key)).version().clone();
         }
-        self.token(key)
+        let token = self.token(key);
+        if token.dot_count() > MAX_TOKEN_EVENTS && self.view(key).is_some_and(|view| !view.is_plain()) {
+            return Dot::new(ReplicaId::from_u128(token.digest()), 1).into_iter().collect();
+        }
+        token
+    }
+
+    /// Returns the token for which a [short one](Self::short_token) stands. A digest of an earlier value covers nothing.
+    pub(crate) fn full_token(&self, key: &[u8], short: &Version) -> Version {
+        if short.dot_count() == 1 && *short == self.short_token(key) {
+            self.token(key)
+        } else {
+            short.clone()
+        }
     }
 
     /// Replaces a value of any type by a string.
@@ -50,7 +66,7 @@ impl Keyspace {
             return Ok(());
         }
         let expires_at = value.expires_at();
-        self.write_within(key, token, |entry| set(entry, value))?;
+        self.write_within(key, &self.full_token(key, token), |entry| set(entry, value))?;
         self.notify_set(key, expires_at);
         Ok(())
     }
