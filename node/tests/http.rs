@@ -316,7 +316,7 @@ fn the_etag_of_a_large_collection_is_short() {
     let over =
         || format!("If-Match: {}\r\n", header(&node.ask("GET", "/v1/keys/set", "", "").1, "etag").unwrap());
     let outdated = over();
-    assert!(outdated.len() < 100, "{outdated}");
+    assert!(outdated.len() < 200, "{outdated}");
     client.ask("SADD set later");
     assert_eq!(node.ask("DELETE", "/v1/keys/set", &outdated, "").0, 412);
     assert_eq!(node.ask("PUT", "/v1/keys/set", &over(), "1").0, 204);

@@ -140,7 +140,7 @@ impl Objects {
         while !range.is_empty()
             && let mut next @ Some(_) = download.reserve().await
         {
-            // A download that waits for a peer must not take the room of those that need none.
+            // A download that waits for a peer must not keep those that need none from reading.
             self.fetch(id, None).await?;
             let _reading = self.readings.acquire().await;
             let (chunk, deadline) = (self.read(id).await?, Instant::now() + MAX_READING);

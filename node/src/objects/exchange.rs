@@ -282,7 +282,6 @@ impl Objects {
     /// with the damaged file of another one.
     pub(crate) async fn verify(&self, hold: &Hold) {
         for &id in hold.ids() {
-            let _reading = self.readings.acquire().await;
             self.blocking(move |chunks| drop(chunks.read(id))).await;
         }
     }

@@ -423,6 +423,26 @@ fn subscribers_of_all_nodes_are_counted_also_by_a_new_leader() {
 }
 
 #[test]
+fn a_large_collection_is_compared_and_set_with_a_short_etag() {
+    let store = Store::new("large-etag", 1);
+    let (mut client, node) = (store.client(0), store.node(0));
+    (0..100).for_each(|n| _ = ["set", "other"].map(|key| client.ask(&format!("SADD {key} {n}"))));
+    let if_match = || {
+        let head = node.ask("GET", "/v1/strong/keys/set", "", "").1;
+        format!("If-Match: {}\r\n", head.lines().find_map(|line| line.strip_prefix("etag: ")).unwrap())
+    };
+    let outdated = if_match();
+    client.ask("SREM set 5");
+    let current = if_match();
+    client.ask("SADD other later");
+    assert!(current.len() < 200, "{current}");
+    assert_eq!(
+        [outdated, current].map(|head| node.ask("DELETE", "/v1/strong/keys/set", &head, "").0),
+        [412, 204]
+    );
+}
+
+#[test]
 fn a_message_does_not_overtake_an_unconfirmed_subscription() {
     let store = Store::new("early-messages", 3);
     let (mut subscriber, mut publisher) = (store.client(0), store.client(0));

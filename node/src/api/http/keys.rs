@@ -7,8 +7,8 @@ use axum::extract::State;
 use axum::http::header::{ACCEPT, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use axum::response::IntoResponse;
-use rejoin::Replica;
 use rejoin::kernel::Newtype;
+use rejoin::{Replica, Version};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
@@ -40,7 +40,7 @@ const MAX_LISTED_BYTES: usize = 1 << 16;
 const MAX_BATCH_REQUESTS: usize = 10_000;
 
 /// The header with the number of concurrent values, if there are several.
-const SIBLINGS: HeaderName = HeaderName::from_static("rejoin-siblings");
+pub(super) const SIBLINGS: HeaderName = HeaderName::from_static("rejoin-siblings");
 /// The first of the characters for private use that stand for bytes in `next` and `after`.
 const BYTE_CHARS: u32 = 0x10_FE00;
 
@@ -321,7 +321,7 @@ pub(super) async fn change(
     let (requests, keeps_siblings) = (parts.requests.clone(), parts.over.is_some());
     let work = move |db: &mut Db| {
         // The client has not read the siblings, so its next write must not replace them.
-        let unread = keeps_siblings.then(|| db.keys.replica(shard).version().clone()).unwrap_or_default();
+        let unread = if keeps_siblings { db.keys.replica(shard).version().clone() } else { Version::new() };
         let mut outcomes = execute(db, &requests, &mut lease)?;
         Ok((
             outcomes.pop().flatten(),
@@ -355,10 +355,14 @@ pub(super) struct Item {
     pub(super) if_match: Option<String>,
 }
 
-pub(super) fn check_batch(items: &[Item]) -> Result<(), ApiError> {
+pub(super) fn check_batch(parts: &RequestParts, items: &[Item]) -> Result<(), ApiError> {
     if items.len() > MAX_BATCH_REQUESTS {
         let message = format!("a batch has at most {MAX_BATCH_REQUESTS} requests");
         return Err(ApiError::bad("too_many", message, "send several batches"));
+    }
+    if parts.over.is_some() || parts.params.expires.is_some() {
+        let help = "give `if_match` and `expires` to its requests";
+        return Err(ApiError::bad("wrong_parameter", "a batch takes neither If-Match nor `expires`", help));
     }
     if items.iter().any(|item| item.path.contains('?')) {
         let help = "write a question mark in a name as %3F, and `expires` as a field";
@@ -385,7 +389,7 @@ pub(super) async fn batch(
     body: JsonBody<Vec<Item>>,
 ) -> Answer {
     let items = body.0;
-    check_batch(&items)?;
+    check_batch(&parts, &items)?;
     let request = |(at, item): (usize, Item)| {
         let over = item.if_match.map(|tag| read_tag(tag.as_bytes())).transpose();
         let params = Params { expires: item.expires, ..Params::default() };

@@ -13,7 +13,9 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::http::header::{ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, ETAG, HOST, IF_MATCH};
+use axum::http::header::{
+    ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, ETAG, HOST, IF_MATCH, IF_NONE_MATCH,
+};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::response::sse::Event;
 use axum::response::{IntoResponse, Response};
@@ -27,7 +29,7 @@ use tokio::time::{Instant, sleep, timeout};
 use utoipa::ToSchema;
 
 use super::key_info::{KeyInfo, Sibling};
-use super::keys::{INERT, page};
+use super::keys::{INERT, SIBLINGS, page};
 use super::openapi::Paging;
 use super::request_parts::{RequestParts, hex, unhex};
 use super::session_token::TOKEN;
@@ -397,7 +399,7 @@ pub(super) async fn forward(State(node): State<Node>, request: Request) -> Answe
     let is_json = theirs.headers.get(CONTENT_TYPE).is_some_and(|kind| kind == "application/json");
     let kind = if is_json { "application/json" } else { "application/octet-stream" };
     let mut answer = (theirs.status, [(CONTENT_TYPE, kind)], INERT, Body::new(body)).into_response();
-    for header in [CONTENT_LENGTH, ETAG, TOKEN] {
+    for header in [CONTENT_LENGTH, ETAG, SIBLINGS, TOKEN] {
         answer.headers_mut().extend(theirs.headers.get(&header).map(|value| (header.clone(), value.clone())));
     }
     Ok(answer)
@@ -431,7 +433,7 @@ async fn ask(
 ) -> Result<Response<hyper::body::Incoming>, ApiError> {
     let unreachable = || unreachable(address);
     // The password of the client is sent along, so the other node checks it as well.
-    for header in [ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, IF_MATCH, TOKEN] {
+    for header in [ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, IF_MATCH, IF_NONE_MATCH, TOKEN] {
         if let Some(value) = headers.get(&header) {
             request.headers_mut().insert(header, value.clone());
         }

@@ -16,7 +16,7 @@ use std::collections::{HashMap, HashSet};
 use axum::http::StatusCode;
 use percent_encoding::percent_decode_str;
 use rejoin::Version;
-use serde_json::value::RawValue;
+use serde::de::IgnoredAny;
 
 use super::ApiError;
 use super::body::Content;
@@ -28,7 +28,7 @@ use crate::db::budget::{Lease, size_of_all};
 use crate::error::Error;
 use crate::keyspace::Keyspace;
 use crate::keyspace::database::Database;
-use crate::keyspace::entry::decimal::{Decimal, float, integer};
+use crate::keyspace::entry::decimal::{Decimal, float, integer, respelled};
 use crate::keyspace::entry::{Kind, StringValue};
 use crate::keyspace::ranks::Row;
 use crate::keyspace::types::list::{End, item};
@@ -267,7 +267,7 @@ impl Checked<'_> {
             Act::Delete(over) => {
                 self.check_token(&request.key, over.as_ref())?;
                 // A text that the token does not cover stays.
-                let is_stale = |over: &Version| !self.covers(over, &request.key);
+                let is_stale = |over: &Version| !over.covers(&self.db.keys.token(&request.key));
                 self.value(&request.key)
                     .filter(|_| over.as_ref().is_some_and(is_stale))
                     .map(|_| Found::text(b""))
@@ -287,17 +287,13 @@ impl Checked<'_> {
         Ok(())
     }
 
-    fn covers(&self, token: &Version, key: &[u8]) -> bool {
-        self.db.keys.full_token(key, token).covers(&self.db.keys.token(key))
-    }
-
     /// Checks that a write with a token is possible. Of a number that was added to, no part can be
     /// replaced, so such a value must be unchanged.
     fn check_token(&self, key: &[u8], over: Option<&Version>) -> Result<(), ApiError> {
         let Some(over) = over else { return Ok(()) };
         // Plain texts can always be replaced in part: a later text stays as a sibling.
         let is_plain = self.db.keys.get(key).is_none_or(|entry| entry.view().is_plain());
-        if !self.written.contains(key) && (is_plain || self.covers(over, key)) {
+        if !self.written.contains(key) && (is_plain || over.covers(&self.db.keys.token(key))) {
             return Ok(());
         }
         Err(Error::Stale.into())
@@ -379,7 +375,7 @@ impl Request {
             Act::Delete(None) if is_alone => _ = keys.delete_lazily(key),
             // Other nodes must see the removal together with the other writes of the batch.
             Act::Delete(None) => _ = keys.delete(key),
-            Act::Delete(Some(token)) => keys.delete_over(key, &keys.full_token(key, token))?,
+            Act::Delete(Some(token)) => keys.delete_over(key, token)?,
             Act::AddMember => _ = keys.add_members(key, &[part])?,
             Act::SetField(value) => _ = keys.set_fields(key, &[[part, value]])?,
             Act::SetScore(score) => _ = keys.set_scores(key, &[(*score, part)], Condition::default())?,
@@ -447,9 +443,12 @@ impl Request {
                 let text = keys.text(key)?.unwrap_or(b"0".into());
                 let text = finite(&text)?;
                 // `007` and `+5` are no JSON.
-                let json = || serde_json::from_slice::<&RawValue>(text).map(|json| json.get().into());
-                fits(text.len())
-                    .then(|| json().unwrap_or_else(|_| values::number(float(text).unwrap_or_default())))
+                let is_json = || serde_json::from_slice::<IgnoredAny>(text).is_ok();
+                fits(text.len()).then(|| {
+                    respelled(text)
+                        .filter(|_| !is_json())
+                        .unwrap_or_else(|| String::from_utf8_lossy(text).into())
+                })
             }
         })
     }

@@ -131,7 +131,7 @@ async fn batch(node: Node, request: HttpRequest) -> Answer {
     if items.0.iter().all(|item| item.method == "GET") {
         return keys::batch(State(node), parts, items).await;
     }
-    check_batch(&items.0)?;
+    check_batch(&parts, &items.0)?;
     let part = |Item { method, path, body, expires, if_match }| Part {
         must_be_new: must_be_new && method != "GET",
         method,
@@ -228,12 +228,11 @@ impl Part {
             ));
         }
         let Some(read) = self.if_match.as_deref().map(read_tag).transpose()? else { return Ok(request) };
-        let read = keys.full_token(request.key(), &read);
         let is_unchanged = match kind {
             // Each write to a text adds an event, and its tag may have those of other keys.
             Some(Kind::Text) => read.covers(&keys.token(request.key())),
             // The removal of a member adds none.
-            Some(_) => read == keys.token(request.key()),
+            Some(_) => keys.matches_token(request.key(), &read),
             None => false,
         };
         if is_unchanged { Ok(request) } else { Err(Error::Stale.into()) }

@@ -17,7 +17,7 @@ use super::request_parts::RequestParts;
 use super::values::{quoted_len, to_json};
 use super::{Answer, Node};
 use crate::db::Db;
-use crate::db::budget::{Lease, is_scarce};
+use crate::db::budget::{FREE_BYTES, Lease, is_scarce};
 
 /// The maximum number of changes that are read in one iteration.
 const MAX_CHANGES: usize = 256;
@@ -126,11 +126,12 @@ fn look(
     };
     let changes: Vec<u64> = changes.take(MAX_CHANGES).map(|(number, _)| number).collect();
     let (mut events, mut size, mut last) = (VecDeque::new(), 0, number);
+    // Each client that does not read keeps its events in memory.
+    let (max_bytes, max_value_bytes) =
+        if is_scarce() { (FREE_BYTES / 4, FREE_BYTES / 4) } else { (MAX_ITERATION_BYTES, MAX_VALUE_BYTES) };
     for next in &changes {
         let Some(key) = db.keys.changes().key(*next) else { break };
-        // Each client that does not read keeps its events in memory.
-        let is_full = size > MAX_ITERATION_BYTES || size > 0 && is_scarce();
-        if is_full || !db.has_open(db.keys.of(key)) {
+        if size > max_bytes || !db.has_open(db.keys.of(key)) {
             break;
         }
         last = *next;
@@ -139,7 +140,7 @@ fn look(
             events.push_back(missed().id(at(last)));
             break;
         } else if key.starts_with(prefix) {
-            let text = to_json(&KeyInfo::new(key, db.keys.get(key), now, MAX_VALUE_BYTES));
+            let text = to_json(&KeyInfo::new(key, db.keys.get(key), now, max_value_bytes));
             size += text.len();
             events.push_back(Event::default().id(at(last)).data(text));
         }

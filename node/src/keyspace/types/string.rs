@@ -14,8 +14,13 @@ use crate::keyspace::Keyspace;
 use crate::keyspace::entry::pages::{Patch, Text};
 use crate::keyspace::entry::{NEVER, StringValue, View, patch, rewrite, set, set_over_members, view};
 
-/// The most events in the token of a collection or a counter. Beyond that, a digest stands for them.
-const MAX_TOKEN_EVENTS: u128 = 64;
+/// The number of intervals by which a token may be longer than the version of its shard.
+const MAX_EXTRA_INTERVALS: usize = 64;
+
+/// Returns an event that no node has, and that stands for a token.
+fn digest_of(token: &Version) -> Option<Dot> {
+    Dot::new(ReplicaId::from_u128(token.digest()), 1)
+}
 
 impl Keyspace {
     /// Returns the text or number of a key, to read a part of it.
@@ -23,27 +28,26 @@ impl Keyspace {
         self.part(key, View::text)
     }
 
-    /// Returns a token that covers a key's value. The events of many pages, or of the members that are being
-    /// removed, are scattered, and their own token would be too long for a header.
+    /// Returns a token that covers a key's value. The events of many pages, members or increments are
+    /// scattered, and their own token would be too long for a header. The version of the shard covers them too.
     pub(crate) fn short_token(&self, key: &[u8]) -> Version {
         let is_scattered = |view: View<'_>| view.has_pages() || view.written().is_some() && view.len() > 0;
         if self.view(key).is_some_and(is_scattered) || self.hidden.contains_key(key) {
             return self.replica(self.of(key)).version().clone();
         }
-        let token = self.token(key);
-        if token.dot_count() > MAX_TOKEN_EVENTS && self.view(key).is_some_and(|view| !view.is_plain()) {
-            return Dot::new(ReplicaId::from_u128(token.digest()), 1).into_iter().collect();
+        let (token, all) = (self.token(key), self.replica(self.of(key)).version());
+        if token.interval_count() <= all.interval_count() + MAX_EXTRA_INTERVALS {
+            return token;
         }
-        token
+        let mut short = all.clone();
+        short.extend(digest_of(&token));
+        short
     }
 
-    /// Returns the token for which a [short one](Self::short_token) stands. A digest of an earlier value covers nothing.
-    pub(crate) fn full_token(&self, key: &[u8], short: &Version) -> Version {
-        if short.dot_count() == 1 && *short == self.short_token(key) {
-            self.token(key)
-        } else {
-            short.clone()
-        }
+    /// Returns true if a key has exactly the facts that it had at a [short token](Self::short_token).
+    pub(crate) fn matches_token(&self, key: &[u8], short: &Version) -> bool {
+        let token = self.token(key);
+        *short == token || digest_of(&token).is_some_and(|digest| short.contains(digest))
     }
 
     /// Replaces a value of any type by a string.
@@ -66,7 +70,7 @@ impl Keyspace {
             return Ok(());
         }
         let expires_at = value.expires_at();
-        self.write_within(key, &self.full_token(key, token), |entry| set(entry, value))?;
+        self.write_within(key, token, |entry| set(entry, value))?;
         self.notify_set(key, expires_at);
         Ok(())
     }

@@ -69,7 +69,7 @@ struct Latest {
 /// The bounds of each [`Latest`].
 const MAX_CURSORS: usize = 10_000;
 const MAX_CURSOR_BYTES: usize = 8 << 20;
-/// As in Redis, a page of `SCAN` visits at most about this many times its `COUNT`.
+/// As in Redis, a page of `SCAN` visits at most this many times its `COUNT`; and once more for each shard.
 const MAX_ROUNDS: usize = 10;
 /// As in Redis, a collection with this many members and values of this length has one page.
 const MAX_SMALL_MEMBERS: usize = 128;
