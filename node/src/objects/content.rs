@@ -22,12 +22,14 @@ const WRITES: usize = 2;
 pub(super) const MAX_WRITINGS: usize = 24;
 /// The longest time for which a read fetches missing chunks before it sends its first byte.
 const MAX_PREFETCH: Duration = Duration::from_secs(5);
-/// The maximum number of chunks that downloads have in memory, and the longest time for each.
-pub(super) const MAX_READINGS: usize = 64;
+/// The maximum number of chunks that downloads have in memory. With the writings, they fit in the pool of buffers.
+pub(super) const MAX_READINGS: usize = 24;
+/// The longest time for each, and the longest wait for a client while all are in use.
 const MAX_READING: Duration = Duration::from_millis(250);
+const MAX_CONTENDED_WAIT: Duration = Duration::from_millis(20);
 /// The size in which they are passed on, the maximum number of such pieces that are unsent, and the size beyond that.
 const PIECE_BYTES: usize = 64 << 10;
-pub(super) const MAX_PIECES: usize = 512;
+pub(super) const MAX_PIECES: usize = 256;
 const SMALL_PIECE_BYTES: usize = 16 << 10;
 
 /// Splits a content into chunks, and stores them. If it is dropped, they are garbage.
@@ -150,7 +152,12 @@ impl Objects {
                 range.start += bytes.len();
                 place.send(Ok(Bytes::from_owner(Piece { bytes, _room: room })));
                 if !range.is_empty() {
-                    next = timeout_at(deadline, download.reserve()).await.ok().flatten();
+                    let is_contended = self.readings.available_permits() == 0;
+                    let max_wait = if is_contended { MAX_CONTENDED_WAIT } else { MAX_READING };
+                    next = timeout_at(deadline.min(Instant::now() + max_wait), download.reserve())
+                        .await
+                        .ok()
+                        .flatten();
                 }
             }
         }

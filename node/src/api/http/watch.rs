@@ -3,11 +3,12 @@
 use std::collections::VecDeque;
 use std::convert::Infallible;
 
+use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
-use futures_util::stream;
+use futures_util::{TryStreamExt, stream};
 use tokio::sync::watch::Receiver;
 
 use super::key_info::KeyInfo;
@@ -70,7 +71,28 @@ pub(super) fn events(
     events: impl futures_util::Stream<Item = Result<Event, Infallible>> + Send + 'static,
 ) -> Response {
     // This header tells nginx not to collect events before it sends them.
-    ([("x-accel-buffering", "no")], Sse::new(events).keep_alive(KeepAlive::default())).into_response()
+    let answer = ([("x-accel-buffering", "no")], Sse::new(events).keep_alive(KeepAlive::default()));
+    answer.into_response().map(|body| Body::from_stream(body.into_data_stream().map_ok(Unsent::lease)))
+}
+
+/// An event that keeps a lease until it has left the buffer of its connection.
+struct Unsent {
+    bytes: Bytes,
+    _lease: Lease,
+}
+
+impl Unsent {
+    fn lease(bytes: Bytes) -> Bytes {
+        let mut lease = Lease::default();
+        lease.set(2 * bytes.len());
+        Bytes::from_owner(Unsent { bytes, _lease: lease })
+    }
+}
+
+impl AsRef<[u8]> for Unsent {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 impl Watcher {
