@@ -114,6 +114,24 @@ impl Drop for Lease {
     }
 }
 
+/// Bytes that keep a lease or a permit until they have left the buffer of their connection.
+pub(crate) struct Unsent<B, G> {
+    bytes: B,
+    _guard: G,
+}
+
+impl<B, G> Unsent<B, G> {
+    pub(crate) fn new(bytes: B, guard: G) -> Self {
+        Unsent { bytes, _guard: guard }
+    }
+}
+
+impl<B: AsRef<[u8]>, G> AsRef<[u8]> for Unsent<B, G> {
+    fn as_ref(&self) -> &[u8] {
+        self.bytes.as_ref()
+    }
+}
+
 /// Returns the estimated memory for some elements.
 pub(crate) fn size_of_all<T: AsRef<[u8]>>(elements: impl IntoIterator<Item = T>) -> usize {
     elements.into_iter().map(|element| element.as_ref().len() + ELEMENT_BYTES).sum()

@@ -13,6 +13,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{ChunkError, Hold, Objects};
+use crate::db::budget::Unsent;
 use crate::keyspace::objects::manifest::{CHUNK_BYTES, ChunkId, Content, Extent};
 use crate::storage::chunks::Buffer;
 
@@ -150,7 +151,7 @@ impl Objects {
                 let rest = chunk.get(range.clone()).ok_or(ChunkError::Unavailable)?;
                 let bytes = rest[..len.min(rest.len())].to_vec();
                 range.start += bytes.len();
-                place.send(Ok(Bytes::from_owner(Piece { bytes, _room: room })));
+                place.send(Ok(Bytes::from_owner(Unsent::new(bytes, room))));
                 if !range.is_empty() {
                     let is_contended = self.readings.available_permits() == 0;
                     let max_wait = if is_contended { MAX_CONTENDED_WAIT } else { MAX_READING };
@@ -171,18 +172,6 @@ struct Download {
     /// The room for the pieces of all downloads, and that for one small piece of this one.
     shared: Arc<Semaphore>,
     own: Arc<Semaphore>,
-}
-
-/// Bytes that keep their room until they have left the buffer of their connection.
-struct Piece {
-    bytes: Vec<u8>,
-    _room: OwnedSemaphorePermit,
-}
-
-impl AsRef<[u8]> for Piece {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
 }
 
 impl Download {

@@ -18,7 +18,7 @@ use super::request_parts::RequestParts;
 use super::values::{quoted_len, to_json};
 use super::{Answer, Node};
 use crate::db::Db;
-use crate::db::budget::{FREE_BYTES, Lease, is_scarce};
+use crate::db::budget::{FREE_BYTES, Lease, Unsent, is_scarce};
 
 /// The maximum number of changes that are read in one iteration.
 const MAX_CHANGES: usize = 256;
@@ -72,27 +72,13 @@ pub(super) fn events(
 ) -> Response {
     // This header tells nginx not to collect events before it sends them.
     let answer = ([("x-accel-buffering", "no")], Sse::new(events).keep_alive(KeepAlive::default()));
-    answer.into_response().map(|body| Body::from_stream(body.into_data_stream().map_ok(Unsent::lease)))
+    answer.into_response().map(|body| Body::from_stream(body.into_data_stream().map_ok(leased)))
 }
 
-/// An event that keeps a lease until it has left the buffer of its connection.
-struct Unsent {
-    bytes: Bytes,
-    _lease: Lease,
-}
-
-impl Unsent {
-    fn lease(bytes: Bytes) -> Bytes {
-        let mut lease = Lease::default();
-        lease.set(2 * bytes.len());
-        Bytes::from_owner(Unsent { bytes, _lease: lease })
-    }
-}
-
-impl AsRef<[u8]> for Unsent {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
+fn leased(event: Bytes) -> Bytes {
+    let mut lease = Lease::default();
+    lease.set(2 * event.len());
+    Bytes::from_owner(Unsent::new(event, lease))
 }
 
 impl Watcher {
