@@ -148,6 +148,10 @@ impl Drop for Documents {
     }
 }
 
+/// The memory that a connection without a valid token can take, and the number of those that any node allows.
+const STRANGER_BYTES: u64 = 128 << 10;
+const MIN_STRANGERS: u64 = 64;
+
 fn limits(options: &Serve, max_clients: usize) -> Options {
     let mut limits = Options::default();
     limits.max_document_bytes = options.hub_document_size.unwrap_or(limits.max_document_bytes);
@@ -155,6 +159,10 @@ fn limits(options: &Serve, max_clients: usize) -> Options {
     limits.max_bytes_per_second = options.hub_rate.unwrap_or(limits.max_bytes_per_second);
     // Otherwise strangers could take all places.
     limits.max_strangers = limits.max_strangers.min(max_clients / 2);
+    // Or the memory, for which a cache would evict its keys.
+    let affordable =
+        options.memory.map_or(u64::MAX, |limit| (limit / 16 / STRANGER_BYTES).max(MIN_STRANGERS));
+    limits.max_strangers = affordable.min(limits.max_strangers as u64) as usize;
     limits.linger = options.hub_linger.map_or(limits.linger, |seconds| Duration::from_secs(seconds.into()));
     limits.accept_foreign_edits = options.hub_accept_foreign_edits;
     limits

@@ -177,15 +177,15 @@ fn start_objects(
         let keys =
             keys.filter(|keys| keys.iter().all(|key| !key.is_empty() && !key.contains(char::is_whitespace)));
         let keys = keys.ok_or_else(|| ServeError::S3Key(path.into()))?.map(String::from);
-        let routes = crate::api::s3::routes(peers.handle.clone(), objects.clone(), options, keys);
+        // Chunks, peers and the other ports need file descriptors too.
+        let max = (http::MAX_CONNECTIONS as u64).min(crate::system::raise_file_limit() / 4) as usize;
+        let routes = crate::api::s3::routes(peers.handle.clone(), objects.clone(), options, keys, max);
         // The sockets then wake the threads of the objects, and not that of the links.
         let _entered = objects.runtime.enter();
         let listener = std::net::TcpListener::bind((options.bind, port)).and_then(|listener| {
             listener.set_nonblocking(true).and_then(|()| TcpListener::from_std(listener))
         });
         let listener = listener.map_err(|error| ServeError::listen(port, error))?;
-        // Chunks, peers and the other ports need file descriptors too.
-        let max = (http::MAX_CONNECTIONS as u64).min(crate::system::raise_file_limit() / 4) as usize;
         tasks.spawn(http::serve(listener, routes, peers.tls.clone(), max, true));
         info!(port, "listening for S3 clients");
     }

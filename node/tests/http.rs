@@ -228,6 +228,13 @@ fn a_token_keeps_a_client_from_reading_an_older_state_on_another_node() {
         404,
         "without the token, the node answers with its present state"
     );
+    // An error tells the client something about the data, too.
+    one.ask("POST", "/v1/bounded/stock", "", "1");
+    for (path, body) in [("/v1/bounded/stock", "-2"), ("/v1/count/name", "1")] {
+        let (status, head, _) = one.ask("POST", path, "", body);
+        let with_token = format!("Rejoin-Token: {}\r\n", header(&head, "rejoin-token").unwrap());
+        assert_eq!((status, two.ask("GET", &format!("{path}?timeout_ms=50"), &with_token, "").0), (409, 503));
+    }
     two.kill();
     let two = Node::start(&data, ports[1], &[one.port]);
     let (status, head, body) = two.ask("GET", "/v1/keys/name?timeout_ms=20000", &with_token, "");

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! guard      the requests that are refused
-//! limits     the memory and the time that a body may take
+//! limits     the memory and the time that a body may take, and the connections of presigned URLs
 //! service    the way of a request to the data, and the form of errors
 //! checksum   the checksums of contents and of multipart uploads
 //! headers    the headers that are stored with an object, and conditions
@@ -40,12 +40,12 @@ use s3s::service::{S3Service, S3ServiceBuilder};
 use s3s::{S3, S3Request, S3Result, dto};
 
 use self::guard::Access;
-use self::limits::{Budget, Intake, MAX_BUFFERED_BYTES};
+use self::limits::{Budget, Guests, Intake, MAX_BUFFERED_BYTES};
 use self::service::{Answer, Service};
 use crate::config::Serve;
 use crate::db::handle::Handle;
 use crate::objects::Objects;
-use crate::peers::strangers::Visitor;
+use crate::peers::strangers::{ConnectionPermit, Visitor};
 
 /// Returns the routes of the port, for clients with an access key and its secret.
 pub(crate) fn routes(
@@ -53,6 +53,7 @@ pub(crate) fn routes(
     objects: Objects,
     options: &Serve,
     [key, secret]: [String; 2],
+    max_connections: usize,
 ) -> Router {
     let mut builder = S3ServiceBuilder::new(Service { handle, objects, level: options.s3_consistency });
     let mut config = S3Config::default();
@@ -61,8 +62,12 @@ pub(crate) fn routes(
     builder.set_auth(SimpleAuth::from_single(key, secret));
     let own = options.advertise.iter().map(|address| address.host.to_ascii_lowercase());
     builder.set_host(Domains(own.chain(["localhost".into()]).collect()));
-    builder.set_access(Access { budgets: [(); 2].map(|()| Budget::new(options.memory)) });
-    Router::new().fallback(answer).with_state(builder.build())
+    let guests = Arc::new(Guests::new(max_connections));
+    builder.set_access(Access {
+        budgets: [(); 2].map(|()| Budget::new(options.memory)),
+        guests: guests.clone(),
+    });
+    Router::new().fallback(answer).with_state((builder.build(), guests))
 }
 
 /// The names of the node. A name below one of them is that of a bucket (virtual-hosted style). With any
@@ -81,7 +86,8 @@ impl S3Host for Domains {
 }
 
 async fn answer(
-    State(service): State<S3Service>,
+    State((service, guests)): State<(S3Service, Arc<Guests>)>,
+    Extension(permit): Extension<ConnectionPermit>,
     Extension(visitor): Extension<Visitor>,
     request: Request,
 ) -> Response {
@@ -92,7 +98,7 @@ async fn answer(
     let answer = match guard::admit(&mut head) {
         Ok(()) => {
             head.extensions.insert(intake.clone());
-            let body = intake.clone().limit(&head, body);
+            let body = intake.clone().limit(&head.headers, body);
             let answer = service.call(Request::from_parts(head, body)).await.ok();
             intake.take_refusal().map_or(Ok(answer), Err)
         }
@@ -108,7 +114,7 @@ async fn answer(
         *answer.status_mut() = StatusCode::PARTIAL_CONTENT;
     }
     // Otherwise the timeout for strangers could cut off a later request.
-    if !visitor.is_authenticated() {
+    if !visitor.is_authenticated() || guests.must_close(&permit) {
         answer.headers_mut().insert(CONNECTION, "close".try_into().expect("this is a valid header"));
     }
     answer

@@ -4,10 +4,10 @@
 //! strangers lock out the clients that know the password.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use tokio::sync::watch;
+use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::timeout;
 
 /// The maximum number of bytes of a TLS handshake, and of the input that waits for authentication.
@@ -27,12 +27,12 @@ pub(crate) struct Strangers<T> {
 
 impl<T> Strangers<T> {
     pub(crate) fn new() -> Self {
-        // The disk and the other connections need file descriptors too.
+        // There are four ports, and the disk and the other connections need file descriptors too.
         #[cfg(unix)]
         let files = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
         #[cfg(not(unix))]
         let files: Option<u64> = None;
-        let max = files.map_or(MAX_STRANGERS, |files| MAX_STRANGERS.min(files / 4));
+        let max = files.map_or(MAX_STRANGERS, |files| MAX_STRANGERS.min(files / 16));
         Strangers { queue: VecDeque::new(), max: max as usize }
     }
 
@@ -51,6 +51,9 @@ impl<T> Strangers<T> {
         if self.queue.front().is_some_and(is_overdue) { self.queue.pop_front() } else { None }
     }
 }
+
+/// A permit that a handler may leave with the connection of its request. It is released when that ends.
+pub(crate) type ConnectionPermit = Arc<OnceLock<OwnedSemaphorePermit>>;
 
 /// The authentication of a connection with the HTTP port, which may become a link.
 #[derive(Clone)]

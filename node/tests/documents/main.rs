@@ -317,3 +317,11 @@ async fn clients_of_the_hub_are_no_strangers() {
     };
     assert!((0..100).any(|_| is_counted()) && !status.has_changed().unwrap());
 }
+
+#[test]
+fn connections_without_a_token_get_a_share_of_the_memory() {
+    let (place, [port]) = (Place::new("strangers"), free_ports());
+    let node = place.node(port, &[], "--memory 200M");
+    let _all: Vec<_> = (0..300).map(|_| upgrade(port, "")).collect();
+    assert!((0..100).any(|_| node.ask("GET", "/v1/status", "", "").2.contains(r#""clients": 100,"#)));
+}

@@ -239,6 +239,35 @@ fn downloads_that_are_not_read_take_little_memory_and_stop_no_other() {
 }
 
 #[test]
+fn only_a_few_connections_of_presigned_urls_are_kept_alive() {
+    let place = Data::new("objects-guests");
+    let host = alone(&place);
+    host.ok("PUT /shop/a", b"tea");
+    let guests = [(); 40].map(|()| host.s3().begin(&host.s3().presign("GET /shop/a", 0), b"").unwrap());
+    assert!(guests.iter().all(|guest| guest.status == 200));
+    assert_eq!(guests.iter().filter(|guest| !guest.head.contains("connection: close")).count(), 32);
+    assert!(!host.ok("GET /shop/a", b"").head.contains("connection: close"));
+}
+
+#[test]
+fn a_repeated_completion_succeeds_only_with_the_same_parts() {
+    let place = Data::new("objects-repeated");
+    let host = alone(&place);
+    let id = host.ok("POST /shop/a?uploads=", b"").elements("UploadId").concat();
+    let head = host.ok(&format!("PUT /shop/a?partNumber=1&uploadId={id}"), b"tea").head;
+    let etag = head.lines().find_map(|line| line.strip_prefix("etag: ")).unwrap();
+    let complete = |etag: &str, size: &str| {
+        let part = format!("<Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part>");
+        let xml = format!("<CompleteMultipartUpload>{part}</CompleteMultipartUpload>");
+        host.ask(&format!("POST /shop/a?uploadId={id}"), &[("x-amz-mp-object-size", size)], xml.as_bytes())
+            .status
+    };
+    let other = format!("\"{}\"", "0".repeat(32));
+    let all = [(etag, "3"), (etag, "3"), (etag, "4"), (&other, "3")];
+    assert_eq!(all.map(|(etag, size)| complete(etag, size)), [200, 200, 400, 404]);
+}
+
+#[test]
 fn a_peer_does_not_confirm_a_chunk_that_it_has_lost() {
     let place = Data::new("objects-lost");
     let ([mut one, mut two], bytes) = (hosts(&place), content(1, 5_000));
@@ -435,6 +464,9 @@ fn a_refused_put_leaves_nothing() {
         (("x-amz-date", "20200101T000000Z"), 403),
         (("if-none-match", "*"), 501),
         (("if-match", "\"tag\""), 501),
+        (("if-unmodified-since", "Mon, 01 Jan 2001 00:00:00 GMT"), 501),
+        (("content-range", "bytes 1-5000/5001"), 501),
+        (("x-amz-meta-a", "=?=\u{a0}"), 400),
         (("x-amz-acl", "public-read"), 501),
         (("x-amz-grant-read", "id=1"), 501),
         (("x-amz-server-side-encryption", "AES256"), 501),
@@ -453,6 +485,19 @@ fn a_refused_put_leaves_nothing() {
         assert_eq!(host.ask(request, &[], b"").status, 501, "{request}");
     }
     assert_eq!(host.ask("PUT /shop/a", &[("x-amz-meta-a", "=?=")], b"").status, 400);
+    let part = [("x-amz-copy-source", "shop/b"), ("x-amz-copy-source-range", "bytes=0-1")];
+    assert_eq!(host.ask("PUT /shop/a", &part, b"").status, 501);
+    let configured = |inner: &str| {
+        let xml = format!("<CreateBucketConfiguration>{inner}</CreateBucketConfiguration>");
+        host.ask("PUT /other", &[], xml.as_bytes()).status
+    };
+    let tag = "<Tags><Tag><Key>a</Key><Value>b</Value></Tag></Tags>";
+    let all = [tag, "<Bucket><Type>Directory</Type></Bucket>", &"<a/>".repeat(100_000), ""];
+    assert_eq!(all.map(configured), [501, 501, 400, 200]);
+    let listed = |region| host.ok(&format!("GET /?bucket-region={region}"), b"").elements("Name").len();
+    assert_eq!(["us-east-1", "eu-west-1"].map(listed), [2, 0]);
+    let hashes = host.s3().presign("PUT /shop/a", 0) + &"x-amz-content-sha256: STREAMING-X\r\n".repeat(2);
+    assert!(host.s3().send(&hashes, b"").unwrap().elements("Message")[0].contains("twice"));
     let twice = host.s3().sign("PUT /shop/a", &[], 0).replace("SignedHeaders=", "SignedHeaders=host;");
     assert!(host.s3().send(&twice, b"").unwrap().elements("Message")[0].contains("twice"));
     assert_eq!(host.ask("PUT /shop/a%00", &[], &bytes).status, 400);

@@ -22,7 +22,7 @@ use tokio_rustls::server::TlsStream;
 
 use super::ApiError;
 use crate::peers::NEEDS_TLS;
-use crate::peers::strangers::{self, Strangers, Visitor};
+use crate::peers::strangers::{self, ConnectionPermit, Strangers, Visitor};
 use crate::tls::{MAX_RECORD_BYTES, Tls};
 
 /// The maximum number of connections at the same time.
@@ -123,9 +123,10 @@ async fn answer(
     is_spare: bool,
     visitor: &Visitor,
 ) {
-    let routes = TowerToHyperService::new(routes);
+    let (routes, permit) = (TowerToHyperService::new(routes), ConnectionPermit::default());
     let service = service_fn(|mut request: hyper::Request<_>| {
         request.extensions_mut().insert(visitor.clone());
+        request.extensions_mut().insert(permit.clone());
         if is_spare {
             request.extensions_mut().insert(Spare);
         }

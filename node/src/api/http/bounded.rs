@@ -58,8 +58,9 @@ async fn run(
         let message = "nothing was done: bounded counters have only the level `one`";
         return Err(ApiError::bad("wrong_parameter", message, "leave out `?consistency=`"));
     }
-    let work = move |db: &mut Db| Ok((work(db, &key)?, db.keys.token_of_counter(&key)));
-    let ((Stock { count, here }, events), mut token) = node.run(parts, &[], work).await?;
+    let work = move |db: &mut Db| Ok((work(db, &key), db.keys.token_of_counter(&key)));
+    let ((stock, events), mut token) = node.run(parts, &[], work).await?;
     token.add_of_cluster(&events);
+    let Stock { count, here } = stock.map_err(|error| ApiError::from(error).with_header(token.header()))?;
     Ok((token, json(StatusCode::OK, to_json(&Bounded { count, here }))).into_response())
 }

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use axum::http::header::{ALLOW, RETRY_AFTER, WWW_AUTHENTICATE};
-use axum::http::{HeaderValue, StatusCode};
+use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -21,8 +21,7 @@ pub(crate) struct ApiError {
     message: Cow<'static, str>,
     /// Advice for the client.
     help: Cow<'static, str>,
-    /// The methods of the route, for the header `Allow`.
-    allow: Option<&'static str>,
+    header: Option<Box<(HeaderName, HeaderValue)>>,
 }
 
 /// The body of an error.
@@ -44,7 +43,7 @@ impl ApiError {
         message: impl Into<Cow<'static, str>>,
         help: impl Into<Cow<'static, str>>,
     ) -> Self {
-        ApiError { status, code, message: message.into(), help: help.into(), allow: None }
+        ApiError { status, code, message: message.into(), help: help.into(), header: None }
     }
 
     pub(crate) fn bad(
@@ -80,7 +79,7 @@ impl ApiError {
             "this address has no such method",
             format!("use {allow}"),
         );
-        ApiError { allow: Some(allow), ..error }
+        error.with_header((ALLOW, HeaderValue::from_static(allow)))
     }
 
     pub(super) fn busy(message: &'static str) -> Self {
@@ -97,6 +96,10 @@ impl ApiError {
         let message = "the answer needs more memory than is free for requests";
         let help = "try again, or ask for less: with `?limit=`, or with `Accept: application/octet-stream`";
         ApiError::new(StatusCode::TOO_MANY_REQUESTS, "busy", message, help)
+    }
+
+    pub(super) fn with_header(self, header: (HeaderName, HeaderValue)) -> Self {
+        ApiError { header: Some(Box::new(header)), ..self }
     }
 
     pub(super) fn status(&self) -> StatusCode {
@@ -152,10 +155,15 @@ impl From<Error> for ApiError {
                 (StatusCode::SERVICE_UNAVAILABLE, "retired", "nothing was written: ask another node")
             }
             Error::Behind => (StatusCode::SERVICE_UNAVAILABLE, "behind", "try again, or ask another node"),
-            Error::Starting | Error::TokenAhead => (
+            Error::Starting => (
                 StatusCode::SERVICE_UNAVAILABLE,
                 "behind",
                 "try again, ask another node, or wait longer with `?timeout_ms=`",
+            ),
+            Error::TokenAhead => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "behind",
+                "try again, ask another node, or wait longer with `?timeout_ms=`; drop a token that no node meets",
             ),
             Error::Busy => (StatusCode::TOO_MANY_REQUESTS, "busy", "try again in a second"),
             Error::NoLevelAll => {
@@ -222,9 +230,7 @@ impl IntoResponse for ApiError {
             }
             _ => {}
         }
-        if let Some(allow) = self.allow {
-            headers.insert(ALLOW, HeaderValue::from_static(allow));
-        }
+        headers.extend(self.header.map(|header| *header));
         response
     }
 }

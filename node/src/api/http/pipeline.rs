@@ -103,7 +103,11 @@ impl Node {
         request.load_timeout = load_timeout(parts);
         request.hold_timeout = parts.params.timeout_ms;
         let work = self.handle().submit(request, work).await?;
-        Ok((value.await.map_err(|_| Error::Stopped)??, work.token))
+        match value.await.map_err(|_| Error::Stopped)? {
+            Ok(value) => Ok((value, work.token)),
+            // It may tell the client something about the data.
+            Err(error) => Err(error.with_header(work.token.header())),
+        }
     }
 
     /// Opens shards for several calls of [`run`](Self::run).

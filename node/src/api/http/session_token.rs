@@ -79,6 +79,10 @@ impl SessionToken {
         bytes
     }
 
+    pub(super) fn header(&self) -> (HeaderName, HeaderValue) {
+        (TOKEN, URL_SAFE_NO_PAD.encode(self.encode()).try_into().expect("base64 is a valid header"))
+    }
+
     fn add(&mut self, root: usize, writer: u32, last: u64) {
         let known = self.0.entry(root).or_default().entry(writer).or_default();
         *known = last.max(*known);
@@ -210,9 +214,7 @@ impl IntoResponseParts for SessionToken {
     type Error = std::convert::Infallible;
 
     fn into_response_parts(self, mut parts: ResponseParts) -> Result<ResponseParts, Self::Error> {
-        if let Ok(token) = HeaderValue::try_from(URL_SAFE_NO_PAD.encode(self.encode())) {
-            parts.headers_mut().insert(TOKEN, token);
-        }
+        parts.headers_mut().extend([self.header()]);
         Ok(parts)
     }
 }

@@ -22,6 +22,9 @@ pub(super) async fn create(
     request: S3Request<CreateBucketInput>,
 ) -> Answer<CreateBucketOutput> {
     let CreateBucketInput { bucket, create_bucket_configuration: configuration, .. } = request.input;
+    if configuration.as_ref().is_some_and(|it| it.bucket.is_some() || it.location.is_some()) {
+        return Err(s3_error!(NotImplemented, "this store does not implement directory buckets"));
+    }
     let region = configuration.and_then(|it| it.location_constraint).map(|it| it.as_str().to_owned());
     let (path, region) = (Path::bucket(&bucket), region.unwrap_or_default());
     if region.len() > MAX_LOCATION_BYTES {
@@ -63,10 +66,18 @@ pub(super) async fn list(
     service: &Service,
     request: S3Request<ListBucketsInput>,
 ) -> Answer<ListBucketsOutput> {
-    let ListBucketsInput { continuation_token: after, max_buckets: max, prefix, .. } = request.input;
+    let ListBucketsInput { continuation_token: after, max_buckets: max, prefix, bucket_region } =
+        request.input;
     let max = max.map_or(Ok(usize::MAX), usize::try_from).ok().filter(|max| *max > 0);
     let max = max.ok_or_else(|| s3_error!(InvalidArgument, "max-buckets is at least 1"))?;
-    let all = service.run(Effect::Read, |keys| Ok(keys.buckets())).await?;
+    let read = move |keys: &mut Keyspace| {
+        let mut all = keys.buckets();
+        if let Some(wanted) = bucket_region {
+            all.retain(|name, _| region_of(keys, name).as_deref().unwrap_or("us-east-1") == wanted);
+        }
+        Ok(all)
+    };
+    let all = service.run(Effect::Read, read).await?;
     let mut rest = all.into_iter().filter(|(name, _)| {
         Some(name) > after.as_ref() && name.starts_with(prefix.as_deref().unwrap_or_default())
     });
@@ -86,11 +97,15 @@ pub(super) async fn location(
     service: &Service,
     request: S3Request<GetBucketLocationInput>,
 ) -> Answer<GetBucketLocationOutput> {
-    let read = |keys: &mut Keyspace, bucket: &str| Ok(keys.versions(&Path::bucket(bucket)));
-    let markers = service.in_bucket(&request.input.bucket, Effect::Read, read).await?;
-    let region = markers.first().map(|marker| String::from_utf8_lossy(&marker.bytes).into_owned());
-    let location_constraint = region.filter(|region| !region.is_empty()).map(Into::into);
-    Ok(S3Response::new(GetBucketLocationOutput { location_constraint }))
+    let read = |keys: &mut Keyspace, bucket: &str| Ok(region_of(keys, bucket));
+    let region = service.in_bucket(&request.input.bucket, Effect::Read, read).await?;
+    Ok(S3Response::new(GetBucketLocationOutput { location_constraint: region.map(Into::into) }))
+}
+
+/// Returns the region that was named at the creation of a bucket.
+fn region_of(keys: &Keyspace, bucket: &str) -> Option<String> {
+    let markers = keys.versions(&Path::bucket(bucket));
+    Some(String::from_utf8_lossy(&markers.first()?.bytes).into_owned()).filter(|region| !region.is_empty())
 }
 
 /// Reports that versioning was never enabled: a put replaces all versions that it has seen.

@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use axum::extract::Query;
-use axum::http::header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, IF_MATCH, IF_NONE_MATCH};
+use axum::http::header::{
+    AUTHORIZATION, CONNECTION, CONTENT_TYPE, IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE,
+};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
@@ -16,9 +18,9 @@ use s3s::access::{S3Access, S3AccessContext};
 use s3s::{S3Result, s3_error};
 
 use super::headers::{is_aws_chunked, length, text};
-use super::limits::{Budget, MAX_BUFFERED_BYTES};
+use super::limits::{Budget, Guests, Intake, MAX_BUFFERED_BYTES};
 use crate::keyspace::objects::manifest::CHUNK_BYTES;
-use crate::peers::strangers::Visitor;
+use crate::peers::strangers::{ConnectionPermit, Visitor};
 
 /// The longest life of a presigned URL, as with Amazon.
 const MAX_EXPIRES_SECONDS: u64 = 7 * 24 * 3_600;
@@ -41,6 +43,11 @@ const DEFAULTS: [(&str, &str); 4] = [
 const SIGNATURE: &str = "algorithm content-sha256 credential date expires signature signedheaders";
 /// The other headers that the SDK v2 for JavaScript moves into a presigned URL.
 const MOVED: &str = "cache-control content-md5 content-type";
+
+/// The operations whose body is XML.
+const WITH_XML: [&str; 3] = ["CompleteMultipartUpload", "CreateBucket", "DeleteObjects"];
+/// The headers that ask for a part, with the operations that would write the whole.
+const RANGES: [(&str, &str); 2] = [("content-range", "PutObject"), ("x-amz-copy-source-range", "CopyObject")];
 
 /// Returns the query parameters of an operation; `None` if it is not implemented.
 fn parameters_of(operation: &str) -> Option<&'static str> {
@@ -124,6 +131,10 @@ fn check_signed(headers: &HeaderMap, parameters: &[(String, String)]) -> S3Resul
     if parameter("X-Amz-Expires").and_then(|seconds| seconds.parse().ok()) > Some(MAX_EXPIRES_SECONDS) {
         return Err(s3_error!(InvalidArgument, "a presigned URL is valid for at most 7 days"));
     }
+    // `s3s` would ignore both, and so read a body of another length than the one that is leased.
+    if headers.get_all("x-amz-content-sha256").iter().count() > 1 {
+        return Err(s3_error!(InvalidArgument, "the header x-amz-content-sha256 is there twice"));
+    }
     // The hash of the body can only make a request fail.
     let must_be_signed =
         |name: &str| name == "host" || name.starts_with("x-amz-") && name != "x-amz-content-sha256";
@@ -169,11 +180,13 @@ fn check_supported(method: &Method, headers: &HeaderMap) -> S3Result {
             return Err(s3_error!(NotImplemented, "this store does not implement {name} with this value"));
         }
         // `s3s` panics when it decodes this as a word of RFC 2047.
-        if value.as_bytes().split(u8::is_ascii_whitespace).any(|word| word == b"=?=") {
+        if String::from_utf8_lossy(value.as_bytes()).split_whitespace().any(|word| word == "=?=") {
             return Err(s3_error!(InvalidArgument, "{name} has a malformed encoded word"));
         }
     }
-    if !method.is_safe() && (headers.contains_key(IF_MATCH) || headers.contains_key(IF_NONE_MATCH)) {
+    if !method.is_safe()
+        && [IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE].iter().any(|it| headers.contains_key(it))
+    {
         return Err(s3_error!(
             NotImplemented,
             "conditional writes are refused: another node could accept the same one. For a lock, use a strong key"
@@ -192,18 +205,23 @@ fn lists(words: &str, word: &str) -> bool {
 }
 
 pub(super) struct Access {
-    /// The memory for the bodies of signed requests, and that for presigned URLs. Those are in the hands of the
-    /// application's users, who must not hold up the application itself.
+    /// The memory for the bodies of signed requests, and that for presigned URLs.
     pub(super) budgets: [Budget; 2],
+    pub(super) guests: Arc<Guests>,
 }
 
 #[async_trait]
 impl S3Access for Access {
     async fn check(&self, context: &mut S3AccessContext<'_>) -> S3Result {
         context.credentials().ok_or_else(|| s3_error!(AccessDenied, "the request has no signature"))?;
-        context.extensions_mut().get::<Visitor>().into_iter().for_each(Visitor::authenticate);
-        let (headers, operation, parameters) =
-            (context.headers(), context.s3_op().name(), parameters(context.uri()));
+        let (parameters, extensions) = (parameters(context.uri()), context.extensions_mut());
+        let is_presigned = parameters.iter().any(|(name, _)| name == "X-Amz-Signature");
+        if let Some(permit) = extensions.get::<ConnectionPermit>().filter(|_| is_presigned) {
+            self.guests.admit(permit)?;
+        }
+        extensions.get::<Visitor>().into_iter().for_each(Visitor::authenticate);
+        let intake = extensions.get::<Arc<Intake>>().cloned();
+        let (headers, operation) = (context.headers(), context.s3_op().name());
         let known = parameters_of(operation)
             .ok_or_else(|| s3_error!(NotImplemented, "this store does not implement {operation}"))?;
         for (name, _) in &parameters {
@@ -216,6 +234,14 @@ impl S3Access for Access {
                 ));
             }
         }
+        if let Some((name, _)) =
+            RANGES.iter().find(|(name, own)| *own == operation && headers.contains_key(*name))
+        {
+            return Err(s3_error!(NotImplemented, "{operation} writes a whole object, and has no {name}"));
+        }
+        if let Some(intake) = intake.filter(|_| WITH_XML.contains(&operation)) {
+            intake.expect_xml(operation, headers);
+        }
 
         let bytes = match (operation, length(headers)) {
             ("CopyObject" | "UploadPartCopy", _) => CHUNK_BYTES,
@@ -223,9 +249,11 @@ impl S3Access for Access {
                 len.min(CHUNK_BYTES as u64) as usize
             }
             (_, Some(len)) => len.min((CHUNK_BYTES + MAX_BUFFERED_BYTES) as u64) as usize,
-            (_, None) => MAX_BUFFERED_BYTES * usize::from(headers.contains_key("transfer-encoding")),
+            (_, None) if is_aws_chunked(headers) || headers.contains_key("transfer-encoding") => {
+                MAX_BUFFERED_BYTES
+            }
+            (_, None) => 0,
         };
-        let is_presigned = parameters.iter().any(|(name, _)| name == "X-Amz-Signature");
         let lease = self.budgets[usize::from(is_presigned)].lease(bytes).await?;
         context.extensions_mut().insert(Arc::new(lease));
         Ok(())

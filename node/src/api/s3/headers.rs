@@ -1,7 +1,7 @@
 //! The headers that are stored with an object and sent with it, and the conditions on reading it.
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
-use s3s::dto::{ETagCondition, Timestamp, TimestampFormat};
+use s3s::dto::{ETag, ETagCondition, Timestamp, TimestampFormat};
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
 
 use super::checksum;
@@ -102,11 +102,12 @@ pub(super) fn check_conditions(
     unchanged: S3ErrorCode,
 ) -> S3Result {
     let header = |name: &str| text(headers, &format!("{prefix}if-{name}"));
-    let is_equal = |tag: &str| match tag.trim().parse() {
+    let is_equal = |name, tag: &str| match tag.trim().parse() {
+        Ok(ETagCondition::ETag(ETag::Weak(_))) if name == "match" => false,
         Ok(ETagCondition::ETag(tag)) => tag.value() == head.etag,
         any => any.is_ok(),
     };
-    let matches = |name| header(name).map(|tags| tags.split(',').any(is_equal));
+    let matches = |name| header(name).map(|tags| tags.split(',').any(|tag| is_equal(name, tag)));
     let is_later =
         |name| Some(timestamp(time) > Timestamp::parse(TimestampFormat::HttpDate, header(name)?).ok()?);
     if matches("match").map(|matches| !matches).or(is_later("unmodified-since")) == Some(true) {

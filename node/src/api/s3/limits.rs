@@ -7,8 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::body::{Body, BodyDataStream, Bytes, HttpBody};
-use axum::http::request::Parts;
-use axum::http::{HeaderMap, Method};
+use axum::http::HeaderMap;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::{StreamExt, stream};
@@ -19,6 +18,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::checksum::{self, ALGORITHMS};
 use super::headers::{length, text};
+use crate::peers::strangers::ConnectionPermit;
 
 /// The largest XML body, and the largest chunk of an `aws-chunked` one.
 pub(super) const MAX_BUFFERED_BYTES: usize = 16 << 20;
@@ -32,6 +32,8 @@ const FREE_BYTES: usize = 64 << 10;
 /// The longest wait for a lease, and for the next [`MIN_PROGRESS_BYTES`] of a body.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const MIN_PROGRESS_BYTES: usize = 16 << 10;
+/// The number of [`Guests`] up to which they are kept alive. Each could send 400 kB of a head without any signature.
+const MAX_IDLE_GUESTS: usize = 32;
 
 /// The memory for the bodies of running requests.
 pub(super) struct Budget(Arc<Semaphore>);
@@ -52,6 +54,35 @@ impl Budget {
     }
 }
 
+/// The connections that have used a presigned URL. Those URLs are in the hands of the application's users, who
+/// must not lock out the application itself.
+pub(super) struct Guests {
+    places: Arc<Semaphore>,
+    max: usize,
+}
+
+impl Guests {
+    /// Takes half of the port's connections.
+    pub(super) fn new(max_connections: usize) -> Self {
+        let max = max_connections.div_ceil(2);
+        Guests { places: Arc::new(Semaphore::new(max)), max }
+    }
+
+    pub(super) fn admit(&self, permit: &ConnectionPermit) -> S3Result {
+        if permit.get().is_none() {
+            let place = self.places.clone().try_acquire_owned();
+            _ = permit
+                .set(place.map_err(|_| s3_error!(SlowDown, "too many connections use presigned URLs"))?);
+        }
+        Ok(())
+    }
+
+    /// Returns true if a connection must end after its answer.
+    pub(super) fn must_close(&self, permit: &ConnectionPermit) -> bool {
+        permit.get().is_some() && self.max - self.places.available_permits() > MAX_IDLE_GUESTS
+    }
+}
+
 /// The state of the body of a request.
 #[derive(Default)]
 pub(super) struct Intake {
@@ -59,9 +90,16 @@ pub(super) struct Intake {
     buffered: AtomicUsize,
     /// The reason why the body was cut off. `s3s` would report an internal error.
     refusal: Mutex<Option<S3Error>>,
+    /// For an XML body, the operation and the headers of its request.
+    xml: Mutex<Option<(String, HeaderMap)>>,
 }
 
 impl Intake {
+    /// Has the body checked as a whole, before `s3s` parses it.
+    pub(super) fn expect_xml(&self, operation: &str, headers: &HeaderMap) {
+        _ = self.xml.lock().map(|mut xml| *xml = Some((operation.into(), headers.clone())));
+    }
+
     /// Records that `s3s` has passed bytes on. It reads no more until it has passed on all of a chunk.
     pub(super) fn drain(&self) {
         self.buffered.store(0, Relaxed);
@@ -72,15 +110,12 @@ impl Intake {
     }
 
     /// Returns a body that fails if it breaks a limit.
-    pub(super) fn limit(self: Arc<Self>, head: &Parts, body: Body) -> s3s::Body {
+    pub(super) fn limit(self: Arc<Self>, headers: &HeaderMap, body: Body) -> s3s::Body {
         if body.is_end_stream() {
             return s3s::Body::empty();
         }
-        // With an upload, `x-amz-checksum-*` is that of the object.
-        let is_deletion = head.uri.query().is_some_and(|query| !query.contains("uploadId="));
-        let xml = (head.method == Method::POST).then(|| (head.headers.clone(), is_deletion));
         // The lease of the request is for the length that it names. The last frame may reach beyond its chunk.
-        let len = length(&head.headers).unwrap_or(u64::MAX).min(MAX_BUFFERED_BYTES as u64) as usize;
+        let len = length(headers).unwrap_or(u64::MAX).min(MAX_BUFFERED_BYTES as u64) as usize;
         let max_buffered = len + len / 8 + (1 << 20);
         let frames = Frames {
             inner: body.into_data_stream(),
@@ -88,7 +123,6 @@ impl Intake {
             max_buffered,
             deadline: None,
             progress: 0,
-            xml,
         };
         s3s::Body::http_body_unsync(Body::from_stream(stream::try_unfold(frames, async |mut frames| {
             match frames.next().await {
@@ -109,19 +143,18 @@ struct Frames {
     /// The end of the present wait for progress, and the bytes since its beginning.
     deadline: Option<Instant>,
     progress: usize,
-    /// For an XML body, the headers of its request, and whether their checksum is the body's.
-    xml: Option<(HeaderMap, bool)>,
 }
 
 impl Frames {
     /// Returns the next bytes. An XML body comes in one piece, after it was checked.
     async fn next(&mut self) -> S3Result<Option<Bytes>> {
-        let Some((headers, has_checksum)) = self.xml.take() else { return self.next_frame().await };
+        let expected = self.intake.xml.lock().ok().and_then(|mut xml| xml.take());
+        let Some((operation, headers)) = expected else { return self.next_frame().await };
         let mut xml = Vec::new();
         while let Some(bytes) = self.next_frame().await? {
             xml.extend_from_slice(&bytes);
         }
-        check_xml(&xml, &headers, has_checksum).map(|()| Some(xml.into()))
+        check_xml(&xml, &headers, &operation).map(|()| Some(xml.into()))
     }
 
     async fn next_frame(&mut self) -> S3Result<Option<Bytes>> {
@@ -147,11 +180,17 @@ impl Frames {
     }
 }
 
-fn check_xml(xml: &[u8], headers: &HeaderMap, has_checksum: bool) -> S3Result {
+fn check_xml(xml: &[u8], headers: &HeaderMap, operation: &str) -> S3Result {
     // `s3s` drops the text of a CDATA section, and would delete another key.
     if xml.split(|byte| *byte == b'<').count() > MAX_TAGS || xml.windows(3).any(|start| start == b"<![") {
         return Err(s3_error!(MalformedXML, "the XML has too many elements, or a CDATA section"));
     }
+    // It also skips the elements that it does not know.
+    if operation == "CreateBucket" && xml.windows(5).any(|tag| tag.starts_with(b"<Tag") && tag != b"<Tags") {
+        return Err(s3_error!(NotImplemented, "this store does not implement tags"));
+    }
+    // With an upload, `x-amz-checksum-*` is that of the object.
+    let has_checksum = operation != "CompleteMultipartUpload";
     // The signature may cover these headers, and not the body.
     let is_right = |algorithm| {
         text(headers, &format!("x-amz-checksum-{algorithm}")).is_none_or(|sent| {
@@ -165,4 +204,20 @@ fn check_xml(xml: &[u8], headers: &HeaderMap, has_checksum: bool) -> S3Result {
         return Err(s3_error!(BadDigest, "the body does not match its MD5 or its checksum"));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn guests_leave_half_of_the_connections() {
+        let (guests, [first, second, third]) = (Guests::new(4), <[ConnectionPermit; 3]>::default());
+        assert_eq!(
+            [&first, &second, &third, &first].map(|it| guests.admit(it).is_ok()),
+            [true, true, false, true]
+        );
+        drop(second);
+        assert!(guests.admit(&third).is_ok());
+    }
 }

@@ -166,10 +166,8 @@ pub(super) async fn complete(
     let manifest = match found {
         Ok(found) => {
             let parts = listed.into_iter().zip(parts).map(|(listed, versions)| choose(listed, &versions));
-            let manifest = join(decode(&found)?.head, id, parts.collect::<S3Result<_>>()?, sent)?;
-            if size.is_some_and(|size| u64::try_from(size) != Ok(manifest.head.size)) {
-                return Err(s3_error!(InvalidRequest, "the parts do not add up to x-amz-mp-object-size"));
-            }
+            let manifest = join(decode(&found)?.head, id, parts.collect::<S3Result<_>>()?, sent.as_ref())?;
+            check_expected(&manifest.head, size, sent)?;
             let hold = service.share(&manifest.content).await?;
             let end = move |keys: &mut Keyspace| find(keys, &upload).map(|_| keys.remove_upload(&upload));
             service.publish(&bucket, object, (&manifest, hold), end).await?;
@@ -177,9 +175,12 @@ pub(super) async fn complete(
         }
         // A client repeats the request if it has not got the answer, or if too few nodes have confirmed it.
         Err(error) => {
-            let is_result =
-                |manifest: &Manifest| manifest.head.upload.as_ref().is_some_and(|(own, _)| *own == id);
+            let etag = etag_of(listed.iter().map(|part| part.e_tag.as_ref().map_or("", ETag::value)));
+            let is_result = |Manifest { head, .. }: &Manifest| {
+                head.etag == etag && head.upload.as_ref().is_some_and(|(own, _)| *own == id)
+            };
             let manifest = objects.iter().flat_map(decode).find(is_result).ok_or(error)?;
+            check_expected(&manifest.head, size, sent)?;
             let hold = service.share(&manifest.content).await?;
             if let Some(staged) = service.objects.stage_on_peers(service.level, &hold).await? {
                 staged.confirm().await?;
@@ -221,7 +222,7 @@ fn choose(mut listed: CompletedPart, versions: &[ObjectVersion]) -> S3Result<Man
 }
 
 /// Returns the object that consists of some parts. `sent` is the checksum that the client expects.
-fn join(upload: Head, id: String, parts: Vec<Manifest>, sent: Option<(&str, String)>) -> S3Result<Manifest> {
+fn join(upload: Head, id: String, parts: Vec<Manifest>, sent: Option<&(&str, String)>) -> S3Result<Manifest> {
     let (heads, contents): (Vec<Head>, Vec<Content>) =
         parts.into_iter().map(|part| (part.head, part.content)).unzip();
     if heads.iter().rev().skip(1).any(|head| head.size < MIN_PART_BYTES) {
@@ -231,27 +232,39 @@ fn join(upload: Head, id: String, parts: Vec<Manifest>, sent: Option<(&str, Stri
     let size = sizes.iter().copied().fold(0, u64::saturating_add);
     check_size(size)?;
 
-    let wanted = upload
-        .checksum
-        .or_else(|| sent.as_ref().map(|(name, value)| ((*name).into(), checksum::kind(value).into())));
+    let wanted =
+        upload.checksum.or_else(|| sent.map(|(name, value)| ((*name).into(), checksum::kind(value).into())));
     let checksum = wanted.and_then(|(algorithm, kind)| {
         checksum::combine(&algorithm, &kind, &heads).map(|value| (algorithm, value))
     });
-    let mut md5 = Md5::new();
-    for digits in heads.iter().flat_map(|head| head.etag.as_bytes().chunks(2)) {
+    let etag = etag_of(heads.iter().map(|head| &*head.etag));
+    let head = Head { size, etag, headers: upload.headers, checksum, upload: Some((id, sizes)) };
+    let extents = contents.iter().flat_map(|content| content.extents(0..u64::MAX));
+    Ok(Manifest { head, content: Content::chunked(extents.map(|(id, range)| (id, range.end))) })
+}
+
+/// Returns the `ETag` of an object whose parts have these.
+fn etag_of<'a>(parts: impl ExactSizeIterator<Item = &'a str>) -> String {
+    let (mut md5, count) = (Md5::new(), parts.len());
+    for digits in parts.flat_map(|etag| etag.as_bytes().chunks(2)) {
         md5.update(&[u8::from_str_radix(&String::from_utf8_lossy(digits), 16).unwrap_or_default()]);
     }
-    let etag = format!("{}-{}", hex(&md5.finalize()), heads.len());
-    let head = Head { size, etag, headers: upload.headers, checksum, upload: Some((id, sizes)) };
+    format!("{}-{count}", hex(&md5.finalize()))
+}
+
+/// Fails unless an object has the size and the checksum that the client expects.
+fn check_expected(head: &Head, size: Option<i64>, sent: Option<(&str, String)>) -> S3Result {
     // Clients may leave out the number of parts.
     let is_right = |(algorithm, sent): (&str, String)| {
-        checksum::of(&head, algorithm).is_some_and(|own| own == sent || own.split('-').next() == Some(&sent))
+        checksum::of(head, algorithm).is_some_and(|own| own == sent || own.split('-').next() == Some(&sent))
     };
     if !sent.is_none_or(is_right) {
         return Err(s3_error!(BadDigest, "the parts do not match the checksum of the object"));
     }
-    let extents = contents.iter().flat_map(|content| content.extents(0..u64::MAX));
-    Ok(Manifest { head, content: Content::chunked(extents.map(|(id, range)| (id, range.end))) })
+    if size.is_some_and(|size| u64::try_from(size) != Ok(head.size)) {
+        return Err(s3_error!(InvalidRequest, "the parts do not add up to x-amz-mp-object-size"));
+    }
+    Ok(())
 }
 
 pub(super) async fn abort(

@@ -71,7 +71,10 @@ impl Keyspace {
         {
             let name = String::from_utf8_lossy(&key[root.0.len()..]);
             let rest = name.split('\0').next().and_then(|key| key.get(prefix.len()..)).unwrap_or_default();
-            if let Some(at) = rest.find(delimiter).filter(|_| !delimiter.is_empty()) {
+            // Each search begins with a pass over the delimiter, which may be far longer than any name.
+            if (1..=rest.len()).contains(&delimiter.len())
+                && let Some(at) = rest.find(delimiter)
+            {
                 let common = &name[..prefix.len() + at + delimiter.len()];
                 // An earlier page has had it.
                 found.extend((common > after.as_str()).then(|| Listed::CommonPrefix(common.into())));
