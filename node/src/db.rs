@@ -181,6 +181,7 @@ impl Db {
             self.free_some();
         }
         self.evict();
+        self.keys.reset_pace();
         self.waits.wake_unready();
         if !self.keys.is_backlogged() {
             self.waits.wake_writers();
@@ -196,7 +197,7 @@ impl Db {
         if self.keys.changes_mut().take_has_new() {
             self.pubsub.changed.send_replace(());
         }
-        if !self.keys.unstored().is_empty() {
+        if !self.waits.behind.is_empty() && self.waits.update_received(self.keys.foreign_events()) {
             self.waits.wake_behind();
         }
         self.cache.iter_mut().for_each(|cache| cache.wake(&self.keys));

@@ -17,7 +17,7 @@ pub(crate) mod entry;
 pub(crate) mod events;
 mod eviction;
 pub(crate) mod expiry;
-mod lazy_free;
+pub(crate) mod lazy_free;
 pub(crate) mod members;
 mod murmur;
 #[cfg_attr(not(feature = "s3"), allow(dead_code, reason = "no other protocol writes objects"))]
@@ -89,12 +89,17 @@ pub(crate) struct Keyspace {
     now: u64,
     /// The milliseconds by which that is behind the system clock. Only the time of the strong keys is.
     lag: i64,
+    /// True if no other node writes concurrently. Then a write without effect needs no event.
+    is_sequential: bool,
     /// The budget that the logs of the shards share; `None` while there are no logs.
     logs: Option<LogBudget>,
     /// Keys that are being removed, and that readers no longer see.
     hidden: BTreeMap<Blob, Removal>,
     /// Keys with a new string, and with members of their former value that are being removed.
     overwritten: BTreeSet<Blob>,
+    /// The one of these keys that has had the last turn.
+    last_removed: Blob,
+    pace: CleanupPace,
     /// The databases whose keys are all being removed.
     flushes: BTreeMap<Database, Flush>,
     deferral: Deferral,
@@ -118,6 +123,15 @@ pub(crate) struct Keyspace {
     merging: Option<Merging>,
     /// The shards to which the present request has written, with the positions of their logs before.
     written: SmallVec<[(usize, u64); 2]>,
+}
+
+/// The additional work of eviction and of the purge in this iteration. With fixed steps, clients would outrun them.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct CleanupPace {
+    /// The events of clients' writes: about one for each key or member.
+    pub(crate) written: usize,
+    /// The number of keys and members that the purge should visit for them.
+    pub(crate) to_purge: usize,
 }
 
 /// The part of a value that a write replaces.
@@ -149,9 +163,12 @@ impl Keyspace {
             loaded: sharding.all().chain([CLUSTER]).collect(),
             now: clock(),
             lag: 0,
+            is_sequential: false,
             logs: None,
             hidden: BTreeMap::new(),
             overwritten: BTreeSet::new(),
+            last_removed: Blob::EMPTY,
+            pace: CleanupPace::default(),
             flushes: BTreeMap::new(),
             deferral: Deferral::Refused,
             unfinished: None,
@@ -173,6 +190,11 @@ impl Keyspace {
     /// Creates a keyspace whose shards are not in memory.
     pub(crate) fn unloaded(sharding: Sharding) -> Self {
         Keyspace { loaded: Roots::from_iter([CLUSTER]), ..Keyspace::new(sharding) }
+    }
+
+    /// Creates a keyspace to which no other node writes concurrently.
+    pub(crate) fn sequential() -> Self {
+        Keyspace { is_sequential: true, ..Keyspace::new(Sharding::default()) }
     }
 
     pub(crate) fn sharding(&self) -> Sharding {
@@ -202,6 +224,17 @@ impl Keyspace {
         &self.loaded
     }
 
+    /// Returns the number of events of other writers in the replicas that are in memory.
+    pub(crate) fn foreign_events(&self) -> u64 {
+        let foreign = self
+            .loaded
+            .members()
+            .iter()
+            .map(|root| self.replica(*root))
+            .flat_map(|replica| replica.version().intervals().filter(|(id, ..)| *id != replica.id()));
+        foreign.fold(0, |sum, (_, first, last)| sum.wrapping_add(last - first + 1))
+    }
+
     pub(crate) fn now(&self) -> u64 {
         self.now
     }
@@ -221,6 +254,15 @@ impl Keyspace {
     /// Returns the present time as clients name it.
     pub(crate) fn wall_clock(&self) -> u64 {
         self.now.saturating_add_signed(self.lag)
+    }
+
+    pub(crate) fn pace(&self) -> CleanupPace {
+        self.pace
+    }
+
+    /// Ends the background work of an iteration.
+    pub(crate) fn reset_pace(&mut self) {
+        self.pace = CleanupPace::default();
     }
 
     pub(crate) fn changes(&self) -> &Changes {
@@ -460,8 +502,10 @@ impl Keyspace {
             let ends_stream = was_stream && (is_new || view(entry).stream().is_none());
             Ok((value, before, deadline_of(view(entry)), ends_stream, began))
         });
+        let events = written.as_ref().map_or(0, |commit| commit.events().dot_count() as usize);
+        self.pace.written += events;
         // A request that has changed nothing must not abort the transactions that watch the key.
-        if written.as_ref().is_ok_and(|commit| !commit.events().is_empty()) {
+        if events > 0 {
             self.record_write(key);
             self.changes.end_absence(key);
         }
@@ -474,6 +518,8 @@ impl Keyspace {
                 if before != after {
                     self.indexes[shard].set(key, after);
                 }
+                // The purge visits a key twice, and needs a margin to catch up. Other members may get an expiry later.
+                self.pace.to_purge += if after.is_some() { 2 * (1 + events) } else { events };
                 if !is_hidden && before.is_some_and(|deadline| deadline != TOMBSTONE && deadline <= now) {
                     self.notify_expired(key);
                 }
@@ -500,8 +546,9 @@ impl Keyspace {
     /// if another node concurrently removes the expired key, this write survives the removal, and
     /// must expire as well.
     fn update<R>(&mut self, key: &[u8], write: impl FnOnce(&mut Handle<'_, Entry>) -> R) -> R {
+        let is_sequential = self.is_sequential;
         self.write(key, |entry| {
-            let expires_at = view(entry).expires_at();
+            let expires_at = if is_sequential { NEVER } else { view(entry).expires_at() };
             let value = write(entry);
             // The write has removed the last member.
             if view(entry).kind().is_none() {
@@ -687,8 +734,8 @@ impl Keyspace {
             hidden.iter().for_each(|key| self.spare(key, before));
             if !self.flushes.is_empty() {
                 for key in &self.written_since(shard, before) {
-                    self.record_write(key);
                     self.spare(key, before);
+                    self.record_write(key);
                 }
             }
             return None;
@@ -704,6 +751,7 @@ impl Keyspace {
 
     /// Updates the index for one key that another node has written.
     fn touch(&mut self, shard: usize, key: Blob, before: &Version) -> (Blob, Option<u64>) {
+        self.spare(&key, before);
         self.record_write(&key);
         self.changed_objects.add(&key);
         let deadline = self.index(shard, &key);
@@ -711,7 +759,6 @@ impl Keyspace {
         if deadline.is_none() {
             self.changes.end_absence(&key);
         }
-        self.spare(&key, before);
         (key, deadline)
     }
 

@@ -250,16 +250,19 @@ impl Cluster {
         purges.retain(|(shard, ..)| keys.loaded().contains(*shard));
     }
 
-    /// Purges some entries: a few milliseconds of work.
+    /// Purges some entries: a few milliseconds of work, or as much as it takes to keep pace with the writes.
     pub(super) fn purge(&mut self, keys: &mut Keyspace) {
-        let Some((shard, permit, last)) = self.expiry.purges.pop_front() else { return };
-        if self.may_write(keys).is_err() {
-            return;
-        }
-        let own = self.own_writers(keys).cloned();
-        let last = keys.purge(shard, &permit, last.as_ref(), own.as_ref());
-        if last.is_some() {
-            self.expiry.purges.push_back((shard, permit, last));
+        while let Some((shard, permit, last)) = self.expiry.purges.pop_front()
+            && self.may_write(keys).is_ok()
+        {
+            let own = self.own_writers(keys).cloned();
+            let last = keys.purge(shard, &permit, last.as_ref(), own.as_ref());
+            if last.is_some() {
+                self.expiry.purges.push_back((shard, permit, last));
+            }
+            if keys.pace().to_purge == 0 {
+                break;
+            }
         }
     }
 }

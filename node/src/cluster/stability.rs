@@ -30,10 +30,6 @@ impl Cluster {
         if self.store_has_jetstream(keys) || self.own_writers(keys).is_some() {
             return false;
         }
-        // A removal must tell the increments that it has seen from later ones.
-        if keys.is_removing() {
-            return false;
-        }
         let (links, shards) = (&mut self.links, keys.shards().len());
         // A peer that has not received a retirement may still apply events of the retired node.
         let is_informed = |open: &Open| {
@@ -44,8 +40,9 @@ impl Cluster {
             return false;
         }
         for shard in (self.stability.next..shards).chain(0..self.stability.next) {
+            let all = keys.replica(shard).version().clone();
+            let mut stable = keys.removed_versions(shard).fold(all, |stable, seen| stable.intersection(seen));
             let (uses_slices, replica) = (keys.uses_slices(), keys.replica_mut(shard));
-            let mut stable = replica.version().clone();
             for open in links.all.values_mut() {
                 // This node covers the report now. So every event that is still to arrive was
                 // written by a node that already had the events of the report.

@@ -11,7 +11,7 @@ use crate::system::allocated;
 
 /// The maximum number of keys that are chosen together.
 const MAX_BATCH_KEYS: u64 = 64;
-/// The maximum number of keys and members that one iteration evicts: some milliseconds of work.
+/// The keys and members that one iteration evicts beyond those that it has written: some milliseconds of work.
 const MAX_EVICTED: usize = 4_000;
 
 impl Db {
@@ -43,6 +43,7 @@ impl Db {
         let heap = &mut self.memory.heap;
         heap.is_copying = is_sending || self.keys.is_merging() || self.disk.is_saving();
         heap.peers = self.cluster.peers().len();
+        heap.absent = self.cluster.members().len().saturating_sub(heap.peers);
         let keys = self.keys.stored();
         heap.turnover += keys.abs_diff(std::mem::replace(&mut heap.keys, keys));
         // Meanwhile eviction may free nothing, and would go on until the cache is empty. So it only makes
@@ -50,24 +51,35 @@ impl Db {
         let written = std::mem::take(&mut heap.written);
         let mut excess =
             allocated().saturating_sub(heap.bytes()).min(if heap.is_copying { written } else { u64::MAX });
-        let (mut room, mut visits) = (MAX_EVICTED, MAX_EVICTED);
-        // A removal is freeing memory already.
-        while excess > 0 && room > 0 && !self.keys.is_removing() && self.may_write().is_ok() {
+        let (mut room, mut visits) = (MAX_EVICTED + self.keys.pace().written, MAX_EVICTED);
+        let is_over = excess > 0;
+        if is_over {
+            // Removals are freeing memory already.
+            let sizes =
+                self.keys.removed_values().map(|all| all.map(|view| size_from_samples(view, 5) as u64));
+            excess = excess.saturating_sub(sizes.map_or(u64::MAX, Iterator::sum));
+        }
+        while excess > 0 && room > 0 && self.may_write().is_ok() {
             let average = allocated() / self.keys.stored().max(1) as u64;
             let n = excess.div_ceil(average.max(1)).min(MAX_BATCH_KEYS) as usize;
+            let (keys, cluster) = (&self.keys, &self.cluster);
+            let may_go = |key: &Blob| {
+                keys.is_merged(key)
+                    && !keys.is_removing_key(key)
+                    && !cluster.would_reset(keys, key, &Effect::Replace)
+            };
             let victims = match (has_old_expiries, is_receiving) {
-                (false, _) => self.keys.victims(n),
-                (true, true) => self.keys.victims_for_transfer(n, &mut self.memory.searched, &mut visits),
+                (false, _) => keys.victims(n, may_go),
+                (true, true) => keys.victims_for_transfer(n, &mut self.memory.searched, &mut visits),
                 (true, false) => return,
             };
             let sizes = victims
                 .into_iter()
                 .map(|(key, entry)| (key.clone(), entry.view().len(), size_from_samples(entry.view(), 5)));
-            let may_go = |key: &Blob| self.keys.is_merged(key) && !self.would_reset(key, &Effect::Replace);
             let victims: Vec<_> = sizes.filter(|(key, ..)| may_go(key)).collect();
             if victims.is_empty() {
-                let is_over = allocated() > self.memory.heap.steady;
-                self.memory.heap.is_exhausted = is_over && !self.keys.is_merging() && !is_receiving;
+                let is_busy = self.keys.is_merging() || self.keys.is_removing() || is_receiving;
+                self.memory.heap.is_exhausted = allocated() > self.memory.heap.steady && !is_busy;
                 return;
             }
             for (key, members, bytes) in victims {
@@ -80,6 +92,7 @@ impl Db {
             }
             self.memory.heap.keys = self.keys.stored();
         }
-        self.memory.heap.is_behind = excess > 0 && self.may_write().is_ok();
+        self.memory.heap.is_behind =
+            (excess > 0 || is_over && self.keys.is_removing()) && self.may_write().is_ok();
     }
 }

@@ -45,6 +45,8 @@ pub(super) struct HeapBudget {
     pub(super) keys: usize,
     /// The number of other nodes that send writes.
     pub(super) peers: usize,
+    /// The number of absent members. With any, the log takes up to a quarter of the limit.
+    pub(super) absent: usize,
     /// True if the last iteration has not evicted all that it could and should.
     pub(super) is_behind: bool,
     /// True during an outgoing transfer, a merge or a snapshot. These take memory for a while, and keep what is evicted.
@@ -67,7 +69,7 @@ impl HeapBudget {
         let [target, alarm] =
             [TARGET_PERCENT, ALARM_PERCENT].map(|share| (limit / 100 * share).saturating_sub(reserve));
         // Memory that is not in keys, or only for a moment, must not empty the cache.
-        let (floor, mut bytes) = (limit / 8, self.bytes());
+        let (floor, mut bytes) = (limit / 8 + if self.absent > 0 { limit / 4 } else { 0 }, self.bytes());
         if resident <= target {
             bytes = bytes.max(allocated + (target - resident) / 2);
             self.steady = self.steady.max(bytes);
@@ -133,6 +135,12 @@ mod tests {
         assert_eq!(after(budget, [(5_000, 4_700)]), [575], "a peak");
         budget.is_copying = true;
         assert_eq!(after(budget, [(6_000, 900)]), [575]);
+    }
+
+    #[test]
+    fn the_log_for_an_absent_member_leaves_room_for_keys() {
+        let budget = &mut HeapBudget { absent: 1, ..HeapBudget::default() };
+        assert_eq!(after(budget, [(680, 300), (960, 400)]), [400, 375]);
     }
 
     #[test]

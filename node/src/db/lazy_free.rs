@@ -4,7 +4,9 @@
 
 use super::Db;
 use super::waits::Wake;
+use crate::config::Policy;
 use crate::keyspace::database::Database;
+use crate::keyspace::lazy_free::MAX_REMOVED_MEMBERS;
 use crate::ticket::Ticket;
 
 impl Db {
@@ -24,18 +26,23 @@ impl Db {
 
     /// Removes the next members: some milliseconds of work.
     pub(super) fn free_some(&mut self) {
-        let Db { keys, waits, .. } = self;
+        let Db { keys, waits, cluster, .. } = self;
         if !waits.flushing.is_empty() && keys.flush_some() {
             std::mem::take(&mut waits.flushing)
                 .into_iter()
                 .for_each(|ticket| waits.wake(ticket, Wake::Removed));
         }
-        let Some((unfinished, _)) = waits.removing.front_mut() else { return keys.remove_any() };
-        unfinished.pop_if(|key| keys.remove_some(key));
-        if unfinished.is_empty()
-            && let Some((_, ticket)) = waits.removing.pop_front()
-        {
-            waits.wake(ticket, Wake::Removed);
+        // No client waits for the keys that are evicted.
+        let extra = if keys.policy() == Policy::Noeviction { 0 } else { keys.pace().written };
+        keys.remove_any(MAX_REMOVED_MEMBERS + extra);
+        waits
+            .removing
+            .iter_mut()
+            .for_each(|(unfinished, _)| unfinished.retain(|key| keys.is_removing_key(key)));
+        if cluster.uptime() >= waits.removals_held_until {
+            let ended: Vec<_> =
+                waits.removing.extract_if(.., |(unfinished, _)| unfinished.is_empty()).collect();
+            ended.into_iter().for_each(|(_, ticket)| waits.wake(ticket, Wake::Removed));
         }
     }
 }

@@ -29,6 +29,9 @@ use crate::jetstream::ShardPin;
 use crate::keyspace::entry::Blob;
 use crate::ticket::Ticket;
 
+/// The time in which a request that waits for its keys is tried again, also from another thread, in milliseconds.
+const RETRY_TIME: u64 = 10;
+
 pub(crate) type ShardList = SmallVec<[usize; 4]>;
 
 /// The part of a request that its protocol supplies.
@@ -209,7 +212,7 @@ impl Db {
     /// Lets a request that was executed wait for the removals that it has begun.
     pub(crate) fn await_removal(&mut self, ticket: Ticket, request: &mut Request, keys: Vec<Blob>) {
         (request.next, request.pin) = (Stage::Remove, self.pin(&request.shards));
-        self.waits.removing.push_back((keys, ticket));
+        self.waits.removing.push((keys, ticket));
     }
 
     /// Starts to remove the expired value of a key whose write was deferred. The write has had its read quorum.
@@ -282,7 +285,11 @@ impl Db {
             Some(used) => {
                 used.iter().any(|key| !keys.merge(key) || keys.must_await_removal(Some(key), is_write))
             }
-            None => !keys.are_all_usable() || keys.must_await_removal(None, is_write),
+            None if keys.must_await_removal(None, is_write) => {
+                self.waits.removals_held_until = self.cluster.uptime() + RETRY_TIME;
+                true
+            }
+            None => !keys.are_all_usable(),
         };
         if !(is_unready || is_write && keys.is_backlogged()) {
             return Ok(false);

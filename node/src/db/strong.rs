@@ -33,7 +33,6 @@ use crate::cluster::subscribers::MAX_REPORTS;
 use crate::error::{Cause, Error};
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::{Blob, Keys};
-use crate::keyspace::sharding::Sharding;
 use crate::storage::disk::Disk;
 use crate::ticket::Ticket;
 
@@ -84,7 +83,7 @@ impl Db {
     }
 
     fn in_role(role: Role, replica: Replica<Keys>, node: Node) -> Self {
-        let keys = Keyspace::new(Sharding::default());
+        let keys = Keyspace::sequential();
         let mut db = Db { role, ..Db::new(Disk::none(), keys, None, Settings::default(), node) };
         db.keys.replace_all(replica);
         db

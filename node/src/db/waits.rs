@@ -1,6 +1,6 @@
 //! The clients that wait, by their tickets, and the events that wake them.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::sync::oneshot;
 
@@ -37,16 +37,21 @@ pub(super) struct Waits {
     pub(super) woken: Vec<(Ticket, Wake)>,
     /// The requests that wait until the node has caught up. They retry at each tick.
     pub(super) held: Vec<Ticket>,
-    /// The requests that wait for events of other nodes. They also retry after each write.
+    /// The requests that wait for events of other nodes. They also retry when any have arrived.
     pub(super) behind: Vec<Ticket>,
+    /// The number of those events at their last retry.
+    received: u64,
     /// The requests that wait until their keys are merged or removed. They retry in each iteration.
     pub(super) unready: Vec<Ticket>,
     /// The writes that wait for a transfer or a snapshot (backpressure).
     pub(super) writers: Vec<Ticket>,
     /// The large keys that are being removed for each request, and the clients that wait until all
     /// keys are removed.
-    pub(super) removing: VecDeque<(Vec<Blob>, Ticket)>,
+    pub(super) removing: Vec<(Vec<Blob>, Ticket)>,
     pub(super) flushing: Vec<Ticket>,
+    /// The monotonic time until which the requests in `removing` get no answer. Their clients would begin further removals, and a
+    /// request for all keys waits for a moment without any.
+    pub(super) removals_held_until: u64,
     /// The clients that have left since the last tick.
     abandoned: BTreeSet<Ticket>,
 }
@@ -66,6 +71,11 @@ impl Waits {
 
     pub(super) fn wake_behind(&mut self) {
         std::mem::take(&mut self.behind).into_iter().for_each(|ticket| self.wake(ticket, Wake::Retry));
+    }
+
+    /// Records the number of events of other nodes. Returns true if it has changed.
+    pub(super) fn update_received(&mut self, received: u64) -> bool {
+        std::mem::replace(&mut self.received, received) != received
     }
 
     pub(super) fn wake_unready(&mut self) {

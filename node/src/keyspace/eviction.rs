@@ -11,7 +11,7 @@ use rejoin::codec::Packed;
 use super::accesses::Accesses;
 use super::database::selectable;
 use super::entry::{Blob, Entry, NEVER, View, clear, expire};
-use super::expiry::{Slot, TOMBSTONE};
+use super::expiry::{Slot, TOMBSTONE, deadline_of};
 use super::lazy_free::MAX_REMOVED_MEMBERS;
 use super::{Keyspace, after};
 use crate::config::Policy;
@@ -19,6 +19,8 @@ use crate::config::Policy;
 /// The number of keys that are compared for each one that is evicted, and at least.
 const SAMPLES: usize = 5;
 const MIN_SAMPLES: usize = 16;
+/// The maximum number of keys that are visited for each candidate.
+const DRAWS: usize = 4;
 
 impl Keyspace {
     pub(crate) fn policy(&self) -> Policy {
@@ -42,42 +44,46 @@ impl Keyspace {
         }
     }
 
-    /// Returns at most `n` entries that the policy would evict, the worst one first.
-    pub(crate) fn victims(&self, n: usize) -> Vec<(&Blob, Cow<'_, Entry>)> {
-        let expiring_until = |time| {
-            let due = self.indexes.iter().flat_map(|index| index.due(Bound::Unbounded, time).take(n));
-            let mut due: Vec<&Slot> = due.collect();
+    /// Returns at most `n` entries that may go and that the policy would evict, the worst one first.
+    pub(crate) fn victims(&self, n: usize, may_go: impl Fn(&Blob) -> bool) -> Vec<(&Blob, Cow<'_, Entry>)> {
+        let expiring_until = |time, n: usize| {
+            let due = self.indexes.iter().map(|index| index.due(Bound::Unbounded, time).take(DRAWS * n));
+            let mut due: Vec<&Slot> =
+                due.flat_map(|due| due.filter(|(_, key)| may_go(key)).take(n)).collect();
             due.sort_unstable();
             due.into_iter()
                 .take(n)
                 .filter_map(|(_, key)| Some((key, self.all[self.of(key)].get(key)?.peek())))
-                .collect::<Vec<_>>()
         };
-        let needs_expiry = match self.policy {
+        let mut found: Vec<_> = match self.policy {
             Policy::Noeviction => return Vec::new(),
-            Policy::VolatileTtl => return expiring_until(NEVER),
-            policy => policy.is_volatile(),
+            Policy::VolatileTtl => expiring_until(NEVER, n).collect(),
+            _ => expiring_until(self.now, n).collect(),
         };
-        let mut found = expiring_until(self.now);
         let samples = if self.accesses.is_some() { MIN_SAMPLES.max(SAMPLES * n) } else { n };
-        let drawn = std::iter::from_fn(|| self.draw(selectable)).take(4 * samples);
+        let is_candidate = |view: View<'_>| match deadline_of(view) {
+            None => view.is_live(self.now) && !self.policy.is_volatile(),
+            Some(_) => true,
+        };
+        let drawn = std::iter::from_fn(|| self.draw(selectable)).take(DRAWS * samples);
         let drawn = drawn.map(|(key, entry)| (key, entry.peek()));
-        let is_candidate =
-            |view: View<'_>| view.is_live(self.now) && !(needs_expiry && view.expires_at() == NEVER);
+        let drawn = drawn.filter(|(key, entry)| is_candidate(entry.view()) && may_go(key));
+        // Keys with an expiry may be too rare to be drawn.
+        let soonest = std::iter::once_with(|| expiring_until(NEVER, samples)).flatten();
         let rank = |key| self.accesses.as_ref().map_or(0, |accesses| accesses.rank(key));
         let mut ranked: Vec<_> = drawn
-            .filter(|(_, entry)| is_candidate(entry.view()))
+            .chain(soonest)
+            .filter(|(key, _)| found.iter().all(|(other, _)| other != key))
             .take(if found.len() < n { samples } else { 0 })
-            .map(|(key, entry)| (rank(key), key, entry))
+            .map(|(key, entry)| ((entry.view().is_live(self.now), rank(key)), key, entry))
             .collect();
-        ranked.sort_unstable_by_key(|(rank, key, _)| (*rank, std::ptr::from_ref(*key)));
+        ranked.sort_unstable_by_key(|(rank, key, _)| (*rank, *key));
         ranked.dedup_by_key(|(_, key, _)| *key);
-        // If few of the drawn keys are candidates, only the worst of these go.
+        // If there are few candidates, only the worst of these go.
         let wanted = if self.accesses.is_some() { ranked.len().div_ceil(SAMPLES) } else { n };
         found
             .extend(ranked.into_iter().take(wanted.min(n - found.len())).map(|(_, key, entry)| (key, entry)));
-        // Keys with an expiry may be too rare to be drawn.
-        if found.is_empty() { expiring_until(NEVER) } else { found }
+        found
     }
 
     /// Returns at most `n` entries with an expiry that the sender of the incoming transfer lacks. The search follows
@@ -152,7 +158,7 @@ mod tests {
                 hot(&keys);
             }
             if keys.stored() > 200 {
-                let victim = keys.victims(1)[0].0.clone();
+                let victim = keys.victims(1, |_| true)[0].0.clone();
                 keys.evict(&victim);
             }
         }
@@ -174,12 +180,38 @@ mod tests {
     }
 
     #[test]
+    fn keys_that_must_stay_do_not_stop_the_eviction_of_others() {
+        for policy in [Policy::AllkeysLru, Policy::VolatileTtl, Policy::VolatileRandom] {
+            let mut keys = Keyspace::new(Sharding::default());
+            keys.set_policy(policy);
+            for n in 0..=255 {
+                keys.set_string(&[n], StringValue::new(&b"x"[..], keys.now + 1 + u64::from(n)));
+            }
+            keys.now += 50;
+            let victims = keys.victims(8, |key| key[0] >= 50);
+            assert!(!victims.is_empty() && victims.iter().all(|(key, _)| key[0] >= 50), "{policy:?}");
+        }
+    }
+
+    #[test]
+    fn a_rare_key_with_an_expiry_stays_while_it_is_in_use() {
+        let mut keys = Keyspace::new(Sharding::default());
+        keys.set_policy(Policy::VolatileLru);
+        for n in 0..2_000_u64 {
+            let expires_at = if n < 10 { keys.now + 1_000 + n } else { NEVER };
+            keys.set_string(&n.to_be_bytes(), StringValue::new(&b"x"[..], expires_at));
+        }
+        let hot = 0_u64.to_be_bytes();
+        assert!(keys.has(&hot) && (0..50).all(|_| **keys.victims(1, |_| true)[0].0 != hot));
+    }
+
+    #[test]
     fn an_expired_key_goes_before_any_other() {
         let mut keys = Keyspace::new(Sharding::SIXTEEN);
         keys.set_policy(Policy::AllkeysLru);
         (0..100_u8)
             .for_each(|n| keys.set_string(&[n], StringValue::new(&b"x"[..], keys.now + 1 + u64::from(n))));
         keys.now += 2;
-        assert!(keys.victims(2).iter().map(|(key, _)| key[0]).eq([0, 1]));
+        assert!(keys.victims(2, |_| true).iter().map(|(key, _)| key[0]).eq([0, 1]));
     }
 }

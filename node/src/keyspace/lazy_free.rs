@@ -17,26 +17,27 @@
 //! parts, and the request runs again.
 
 use std::collections::BTreeSet;
+use std::ops::Bound::{self, Excluded, Unbounded};
 use std::ops::Range;
 
 use rejoin::kernel::{DotMap, Handle, Newtype};
 use rejoin::{Replica, Version};
 
 use super::database::Database;
-use super::entry::decimal::Sum;
 use super::entry::stream::{self, Part, Stream};
 use super::entry::{
     Added, Blob, Collections, Entry, Field, Keys, ListPosition, Sorted, View, clear_increments, delete,
     edit_rare, edit_stream, view,
 };
-use super::types::zset::Condition;
 use super::{Keyspace, Position};
 
 /// The maximum number of members that one iteration of the event loop removes: some milliseconds of
 /// work.
-pub(super) const MAX_REMOVED_MEMBERS: usize = 4_000;
+pub(crate) const MAX_REMOVED_MEMBERS: usize = 4_000;
 /// The maximum size of their names, unless there is only one. A removal repeats them in its delta.
 pub(super) const MAX_REMOVED_BYTES: usize = 512 << 10;
+/// The maximum number of parts of one key in an iteration, while other nodes add members to it.
+const MAX_PARTS: usize = 16;
 
 /// The removal of a hidden key.
 #[derive(Default)]
@@ -45,6 +46,8 @@ pub(super) struct Removal {
     pub(super) seen: Option<Version>,
     /// The number of members that were passed over because of such writes.
     spared: usize,
+    /// The number of the others after the last part.
+    left: Option<usize>,
     /// The write of the new value. Readers wait for it, since the key is never absent.
     successor: Option<Successor>,
 }
@@ -69,26 +72,9 @@ pub(super) struct Flush {
     before: Vec<Version>,
     /// The position of the next keys to remove.
     next: Position,
-    /// The keys that were written since it began. No others are visible.
+    /// The keys that were written since it began. No others are visible. They are hidden, or have no older facts.
     pub(super) written: BTreeSet<Blob>,
-}
-
-/// The place of a counter in a key.
-enum Place {
-    Text,
-    Field(Blob),
-    Score(Blob),
-}
-
-impl Place {
-    fn find<'a>(&self, keys: &'a Keys, key: &[u8]) -> Option<&'a Added> {
-        let view = keys.get(key)?.get().view();
-        match self {
-            Place::Text => view.added(),
-            Place::Field(name) => view.hash()?.get(name)?.added.get(),
-            Place::Score(name) => view.sorted()?.get(name)?.added.get(),
-        }
-    }
+    written_at_last_step: usize,
 }
 
 impl Keyspace {
@@ -97,15 +83,21 @@ impl Keyspace {
         !self.hidden.is_empty() || !self.overwritten.is_empty() || !self.flushes.is_empty()
     }
 
+    /// Returns true while members of one key are removed.
+    pub(crate) fn is_removing_key(&self, key: &[u8]) -> bool {
+        self.hidden.contains_key(key) || self.overwritten.contains(key)
+    }
+
+    /// Returns the values whose members are being removed; `None` during a flush.
+    pub(crate) fn removed_values(&self) -> Option<impl Iterator<Item = View<'_>>> {
+        let keys = self.hidden.keys().chain(&self.overwritten);
+        self.flushes.is_empty().then(|| keys.filter_map(|key| self.view(key)))
+    }
+
     /// Returns true if a removal of all keys is under way that has not reached this one, and
     /// nothing was written to the key since it began.
     pub(super) fn is_flushed(&self, key: &[u8]) -> bool {
-        self.flushes.get(&Database::of(key)).is_some_and(|flush| self.is_old(flush, key))
-    }
-
-    fn is_old(&self, flush: &Flush, key: &[u8]) -> bool {
-        // A token takes as long as the key is large.
-        !flush.written.contains(key) || flush.before[self.of(key)].covers(&self.token(key))
+        self.flushes.get(&Database::of(key)).is_some_and(|flush| !flush.written.contains(key))
     }
 
     /// Returns true if a request for a key, or for all keys, must wait for a removal.
@@ -130,14 +122,17 @@ impl Keyspace {
         }
     }
 
-    /// Records that another node may have written to a key since `before`.
+    /// Records that another node may have written to a key since `before`. Call it before the write is recorded.
     pub(super) fn spare(&mut self, key: &[u8], before: &Version) {
         if let Some(removal) = self.hidden.get_mut(key) {
             removal.seen.get_or_insert_with(|| before.clone());
         } else if let Some(flush) = self.flushes.get(&Database::of(key)) {
             // The write must not show the old value with it.
             let (shard, (next, last)) = (self.of(key), &flush.next);
-            if (shard, Some(key)) > (*next, last.as_deref()) {
+            let may_be_old = || {
+                self.members_of(key) > MAX_REMOVED_MEMBERS || self.token(key).intersects(&flush.before[shard])
+            };
+            if (shard, Some(key)) > (*next, last.as_deref()) && !flush.written.contains(key) && may_be_old() {
                 self.hidden.insert(
                     key.into(),
                     Removal { seen: Some(flush.before[shard].clone()), ..Removal::default() },
@@ -160,64 +155,54 @@ impl Keyspace {
         }
     }
 
-    /// Removes the facts of a key that a version covers. A counter cannot be reset in part, so one that also
-    /// has later increments is reset as a whole, and their sum is added again.
+    /// Removes the facts of a key that a version covers.
     fn remove_seen(&mut self, key: &[u8], seen: &Version) {
-        let (later, now) = (self.later_increments(key, seen), self.now);
-        if !later.is_empty() {
-            self.writer_of(self.of(key)).edit_at(now, |keys| {
+        self.reset_mixed(key, seen, 0..usize::MAX);
+        let removed = self.write_within(key, seen, delete);
+        debug_assert!(removed.is_ok(), "only a counter with later increments can be stale");
+    }
+
+    /// Resets the [mixed](Self::is_mixed) counters among some members of a key, since none can be reset in part. Their
+    /// later increments were added to the old value, so they come before the removal.
+    fn reset_mixed(&mut self, key: &[u8], seen: &Version, members: Range<usize>) {
+        let (shard, now) = (self.of(key), self.now);
+        let counted = |fields: Option<&DotMap<Blob, Field>>| -> Vec<Blob> {
+            let all = fields.into_iter().flat_map(|all| all.iter().skip(members.start).take(members.len()));
+            let mixed =
+                all.filter(|(_, field)| field.added.get().is_some_and(|it| self.is_mixed(key, it, seen)));
+            mixed.map(|(name, _)| name.clone()).collect()
+        };
+        let view = self.view(key);
+        let has_number = view.and_then(View::added).is_some_and(|added| self.is_mixed(key, added, seen));
+        let (fields, scores) = (counted(view.and_then(View::hash)), counted(view.and_then(View::sorted)));
+        if has_number || !fields.is_empty() || !scores.is_empty() {
+            self.writer_of(shard).edit_at(now, |keys| {
                 let entry = &mut keys.entry(key.into());
-                later.iter().for_each(|(place, ..)| match place {
-                    Place::Text => clear_increments(entry),
-                    Place::Field(name) => entry.more.edit(|more| more.hash.entry(name.clone()).added.clear()),
-                    Place::Score(name) => entry.more.edit(|more| {
-                        more.sorted.edit(|sorted| sorted.inner().entry(name.clone()).added.clear());
-                    }),
+                if has_number {
+                    clear_increments(entry);
+                }
+                entry.more.edit(|more| {
+                    fields.into_iter().for_each(|name| more.hash.entry(name).added.clear());
+                    more.sorted.edit(|sorted| {
+                        scores.into_iter().for_each(|name| sorted.inner().entry(name).added.clear());
+                    });
                 });
             });
         }
-        let removed = self.write_within(key, seen, delete);
-        debug_assert!(removed.is_ok(), "only a counter with later increments can be stale");
-        // An increment fails only if a later write has made it invisible anyway.
-        for (place, whole, part) in later {
-            match place {
-                Place::Text => {
-                    _ = self.increment(key, whole);
-                    _ = (part != 0.0).then(|| self.increment_float(key, part).is_ok());
-                }
-                Place::Field(name) => {
-                    _ = self.increment_field(key, &name, whole);
-                    _ = (part != 0.0).then(|| self.increment_field_float(key, &name, part).is_ok());
-                }
-                Place::Score(name) => {
-                    _ = self.increment_score(key, &name, whole as f64 + part, Condition::default())
-                }
-            }
-        }
     }
 
-    /// Returns the counters of a key that have increments both within a version and beyond it, with the sums
-    /// of the latter.
-    fn later_increments(&self, key: &[u8], seen: &Version) -> Vec<(Place, i64, f64)> {
-        let (Some(view), shard) = (self.view(key), &self.all[self.of(key)]) else { return Vec::new() };
-        let counted = |fields: Option<&DotMap<Blob, Field>>, place: fn(Blob) -> Place| -> Vec<Place> {
-            let counted = fields.into_iter().flatten().filter(|(_, field)| field.added.get().is_some());
-            counted.map(|(name, _)| place(name.clone())).collect()
-        };
-        let places = [Place::Text].into_iter().chain(counted(view.hash(), Place::Field));
-        let sums = places.chain(counted(view.sorted(), Place::Score)).filter_map(|place| {
-            let token = shard.token_of(place.find(shard, key)?);
-            if seen.covers(&token) || token.intersection(seen).is_empty() {
-                return None;
-            }
-            let whole = shard.facts(|keys| Some(place.find(keys, key)?.whole.inner()));
-            let whole =
-                whole.filter(|(dot, _)| !seen.contains(*dot)).fold(0, |sum, (_, by)| by.saturating_add(sum));
-            let parts = shard.facts(|keys| Some(place.find(keys, key)?.parts.get()?.inner()));
-            let parts: Sum = parts.filter(|(dot, _)| !seen.contains(*dot)).map(|(_, by)| by).collect();
-            Some((place, whole, parts.rounded()))
-        });
-        sums.collect()
+    /// Returns true if a counter in a key has increments both within a version and beyond it.
+    fn is_mixed(&self, key: &[u8], added: &Added, seen: &Version) -> bool {
+        let token = self.all[self.of(key)].token_of(added);
+        !seen.covers(&token) && token.intersects(seen)
+    }
+
+    /// Returns the versions at which the removals in a shard have begun. They must tell earlier increments from later
+    /// ones, so those cannot be combined yet.
+    pub(crate) fn removed_versions(&self, shard: usize) -> impl Iterator<Item = &Version> {
+        let own = self.hidden.iter().filter(move |(key, _)| self.of(key) == shard);
+        let flushed = self.flushes.values().map(move |flush| &flush.before[shard]);
+        own.filter_map(|(_, removal)| removal.seen.as_ref()).chain(flushed)
     }
 
     /// Lets the next request begin removals in parts.
@@ -387,33 +372,50 @@ impl Keyspace {
             }
             self.finish_overwriting(key);
         }
-        let Some(Removal { seen, spared, .. }) = self.hidden.get(key) else { return true };
-        let (seen, spared, len) = (seen.clone(), *spared, self.members_of(key));
-        if len <= spared + MAX_REMOVED_MEMBERS {
-            self.reveal(key);
-            if self.hidden.contains_key(key) {
-                self.erase(key);
+        let Some(Removal { seen, spared, left, .. }) = self.hidden.get(key) else { return true };
+        let (seen, mut spared) = (seen.clone(), *spared);
+        // Other nodes may add members faster than one part in each iteration visits them.
+        let last_left = left.unwrap_or(usize::MAX);
+        let mut left = self.members_of(key).saturating_sub(spared);
+        for _ in 0..MAX_PARTS {
+            if left <= MAX_REMOVED_MEMBERS {
+                self.reveal(key);
+                if self.hidden.contains_key(key) {
+                    self.erase(key);
+                }
+                return true;
             }
-            return true;
+            let (len, part_len) = (self.members_of(key), self.part_len(key, spared));
+            self.remove_part(key, spared, seen.as_ref());
+            spared += part_len.saturating_sub(len - self.members_of(key));
+            left = self.members_of(key).saturating_sub(spared);
+            if left + part_len / 2 <= last_left {
+                break;
+            }
         }
-        let part_len = self.part_len(key, spared);
-        self.remove_part(key, spared, seen.as_ref());
-        let left = part_len.saturating_sub(len - self.members_of(key));
-        self.hidden.get_mut(key).into_iter().for_each(|removal| removal.spared += left);
+        self.hidden
+            .entry(key.clone())
+            .and_modify(|removal| (removal.spared, removal.left) = (spared, Some(left)));
         false
     }
 
-    /// Removes some members of any hidden keys: those that were evicted, or that other nodes have written to
-    /// during a flush. A flush also leaves one behind if the key has vanished, or if another flush has replaced it.
-    pub(crate) fn remove_any(&mut self) {
-        let mut room = MAX_REMOVED_MEMBERS;
+    /// Removes about a number of members of the hidden and overwritten keys. They take turns, so a huge one holds
+    /// up no other.
+    pub(crate) fn remove_any(&mut self, mut room: usize) {
         while room > 0
-            && let Some(key) = self.hidden.keys().next().cloned()
+            && let Some(key) =
+                self.next_removal(Excluded(&self.last_removed)).or_else(|| self.next_removal(Unbounded))
         {
             // A key of its own costs as much as several members.
-            room = room.saturating_sub(8 + self.members_of(&key));
+            room = room.saturating_sub(8 + self.members_of(&key).min(MAX_REMOVED_MEMBERS));
             self.remove_some(&key);
+            self.last_removed = key;
         }
+    }
+
+    fn next_removal(&self, from: Bound<&Blob>) -> Option<Blob> {
+        let hidden = self.hidden.range::<Blob, _>((from, Unbounded)).next().map(|(key, _)| key);
+        hidden.into_iter().chain(self.overwritten.range::<Blob, _>((from, Unbounded)).next()).min().cloned()
     }
 
     /// Returns the number of members in the part of a key that begins at an index.
@@ -453,6 +455,7 @@ impl Keyspace {
     /// Removes the next members of a key from an index on. With `seen`, later facts stay.
     pub(super) fn remove_part(&mut self, key: &Blob, first: usize, seen: Option<&Version>) {
         let (at, now, len) = (self.of(key), self.now, self.part_len(key, first));
+        seen.into_iter().for_each(|seen| self.reset_mixed(key, seen, first..first + len));
         let shard = &self.all[at];
         let Some(more) = self.entry(at, key).and_then(|entry| entry.more.get()) else {
             return;
@@ -523,8 +526,16 @@ impl Keyspace {
             return false;
         }
         drop(sizes);
-        let before = self.all.iter().map(|shard| shard.version().clone()).collect();
-        self.flushes.insert(database, Flush { before, next: (0, None), written: BTreeSet::new() });
+        let before: Vec<Version> = self.all.iter().map(|shard| shard.version().clone()).collect();
+        // The writes that earlier removals have spared must go as well.
+        for (key, removal) in self.hidden.iter_mut().filter(|(key, _)| Database::of(key) == database) {
+            removal.seen.iter_mut().for_each(|seen| seen.clone_from(&before[self.sharding.of(key)]));
+            (removal.spared, removal.left) = (0, None);
+        }
+        self.flushes.insert(
+            database,
+            Flush { before, next: (0, None), written: BTreeSet::new(), written_at_last_step: 0 },
+        );
         self.changes.add_database(database);
         self.signal_all_ready();
         true
@@ -535,43 +546,42 @@ impl Keyspace {
         let Some((&database, flush)) = self.flushes.first_key_value() else { return true };
         let (shard, mut room) = (flush.next.0, MAX_REMOVED_MEMBERS);
         let mut keys = database.entries(&self.all[shard], flush.next.1.as_ref()).peekable();
+        let is_old = |key: &Blob| !flush.written.contains(key);
         if let Some((key, _)) = keys.peek()
-            && (self.hidden.contains_key(*key) || self.members_of(key) > room)
+            && (self.hidden.contains_key(*key) || is_old(key) && self.members_of(key) > room)
         {
             let key = (*key).clone();
             drop(keys);
-            let seen = flush.written.contains(&key).then(|| flush.before[shard].clone());
-            self.hidden.entry(key.clone()).or_insert(Removal { seen, ..Removal::default() });
+            self.hidden.entry(key.clone()).or_default();
             if self.remove_some(&key) {
                 self.flushes.entry(database).and_modify(|flush| flush.next.1 = Some(key));
             }
             return false;
         }
-        let mut batch: Vec<Blob> = Vec::new();
-        for (key, entry) in keys {
-            let size = entry.peek().view().len().max(1);
-            if !batch.is_empty() && (size > room || self.hidden.contains_key(key)) {
+        let (mut old, mut last, written) = (Vec::new(), None, flush.written.len());
+        // Clients may create keys ahead of the flush faster than a fixed step passes them.
+        for (key, entry) in keys.take(room + written - flush.written_at_last_step) {
+            let size = if is_old(key) { entry.peek().view().len().max(1) } else { 0 };
+            if size > room || self.hidden.contains_key(key) {
                 break;
             }
-            batch.push(key.clone());
-            room = room.saturating_sub(size);
+            old.extend(is_old(key).then(|| key.clone()));
+            (room, last) = (room - size, Some(key));
         }
-        let keys = batch;
-        let (old, newer): (Vec<&Blob>, Vec<&Blob>) = keys.iter().partition(|key| self.is_old(flush, key));
-        let Some(Flush { before, written, .. }) = self.flushes.remove(&database) else { return true };
-        let now = self.now;
+        let has_more = database.entries(&self.all[shard], last.or(flush.next.1.as_ref())).next().is_some();
+        let (now, next) = (self.now, if has_more { (shard, last.cloned()) } else { (shard + 1, None) });
         if !old.is_empty() {
             self.writer_of(shard)
-                .edit_at(now, |keys| old.iter().for_each(|key| delete(&mut keys.entry((*key).clone()))));
+                .edit_at(now, |keys| old.iter().for_each(|key| delete(&mut keys.entry(key.clone()))));
             old.iter().for_each(|key| _ = self.index(shard, key));
         }
-        // The writes since the flush began stay, and the older parts of their keys are removed.
-        newer.into_iter().for_each(|key| self.remove_seen(key, &before[shard]));
-        let next = match keys.last() {
-            Some(last) => (shard, Some(last.clone())),
-            None => (shard + 1, None),
-        };
-        self.flushes.extend((next.0 < self.all.len()).then_some((database, Flush { before, next, written })));
+        if next.0 < self.all.len() {
+            self.flushes
+                .entry(database)
+                .and_modify(|flush| (flush.next, flush.written_at_last_step) = (next, written));
+        } else {
+            self.flushes.remove(&database);
+        }
         self.flushes.is_empty()
     }
 }

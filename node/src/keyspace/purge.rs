@@ -8,7 +8,7 @@ use super::entry::{Blob, NEVER, clear, delete};
 use super::expiry::{Permit, Slot, TOMBSTONE};
 use super::lazy_free::{MAX_REMOVED_BYTES, MAX_REMOVED_MEMBERS};
 
-/// The maximum number of entries that one iteration of the event loop purges.
+/// The maximum number of entries that one step purges.
 const MAX_PURGED: usize = 1_000;
 
 impl Keyspace {
@@ -45,6 +45,11 @@ impl Keyspace {
             }
         };
         let fit = due.iter().take_while(fits).count();
+        let visits = match due.first() {
+            Some((_, large)) if fit == 0 => self.part_len(large, 0),
+            _ => (fit + members.min(MAX_REMOVED_MEMBERS)).max(1),
+        };
+        self.pace.to_purge = self.pace.to_purge.saturating_sub(visits);
         if fit == 0
             && let Some(large) = due.first()
             && self.members_of(&large.1) > self.part_len(&large.1, 0)

@@ -1,5 +1,7 @@
 //! Requests that [wait for members](crate::db::Db::block) of a key, such as `BLPOP`.
 
+use std::collections::HashMap;
+
 use super::client::{Blocked, Clients, Session};
 use super::commands::{Call, Command, Flags, StreamWait, deliver, find, would_reset};
 use super::error::ErrorReply;
@@ -34,10 +36,19 @@ impl Session {
     }
 }
 
+/// For each consumer group of one stream, the number of reads that travel to the leader and have taken no entries yet.
+type GroupReads = HashMap<Blob, usize>;
+
 /// Returns true if a key has the members for which a request waits.
-fn has_members(db: &Db, command: &Command, streams: Option<&StreamWait>, key: &[u8]) -> bool {
+fn has_members(
+    db: &Db,
+    command: &Command,
+    streams: Option<&StreamWait>,
+    key: &[u8],
+    reads: &GroupReads,
+) -> bool {
     if let Some(streams) = streams {
-        streams.is_over(db, key)
+        streams.is_over(db, key, streams.group().and_then(|name| reads.get(name)).map_or(0, |count| *count))
     } else if command.has(Flags::AWAITS_SORTED) {
         matches!(db.keys.sorted(key), Ok(Some(_)))
     } else {
@@ -59,6 +70,7 @@ impl Clients {
                 // The pops that travel to the leader take no members from these keys yet.
                 let view = db.keys.get(&key).map(|entry| entry.view()).filter(|view| view.stream().is_none());
                 let mut members = view.map_or(usize::MAX, |view| view.len());
+                let mut reads = GroupReads::new();
                 for ticket in db.blocked_on(&key) {
                     // An earlier client may have taken the last member.
                     let is_there = db.keys.has(&key);
@@ -67,7 +79,7 @@ impl Clients {
                     {
                         break;
                     }
-                    members = members.saturating_sub(self.try_again(db, ticket, &key).into());
+                    members = members.saturating_sub(self.try_again(db, ticket, &key, &mut reads).into());
                     deliver(db, self, own.as_mut().map(|(slot, reply)| (*slot, &mut **reply)));
                 }
             }
@@ -76,7 +88,7 @@ impl Clients {
 
     /// Tries the request of a client again, if it waits for a key of this type. Returns true if it has sent a pop
     /// to the leader of the strong keyspace.
-    fn try_again(&mut self, db: &mut Db, ticket: Ticket, key: &[u8]) -> bool {
+    fn try_again(&mut self, db: &mut Db, ticket: Ticket, key: &[u8], reads: &mut GroupReads) -> bool {
         let Some(mut client) = self.take_waiting(ticket) else { return false };
         // Such a client stays in the queue until the end of the iteration, and an item for it would be lost.
         let is_gone = client.has_left || client.is_broken || client.session.is_over;
@@ -86,7 +98,7 @@ impl Clients {
                 command.all_keys_of(&borrowed(args)).into_iter().flatten().all(|key| db.keys.is_usable(key))
             };
             !is_gone
-                && has_members(db, command, streams.as_ref(), key)
+                && has_members(db, command, streams.as_ref(), key, reads)
                 && (db.keys.are_all_usable() || are_usable())
                 && !(command.has(Flags::AWAITS_SORTED) && would_reset(db, &borrowed(args)))
         });
@@ -97,6 +109,9 @@ impl Clients {
             if let Some(blocked) = is_due.then(|| session.unblock(db)).flatten() {
                 (session.tried, is_popping) =
                     (Some((blocked.rank, blocked.deadline)), blocked.streams.is_none());
+                if let Some(group) = blocked.streams.as_ref().and_then(StreamWait::group) {
+                    *reads.entry(group.clone()).or_default() += 1;
+                }
                 self.replied.push(session.slot);
                 let before = reply.bytes.len();
                 Call { db, clients: self, session, reply, args: &borrowed(&blocked.args) }.begin_strong();
@@ -113,7 +128,7 @@ impl Clients {
                 reply.bytes.truncate(before);
                 // The key may still have another type than the command expects. Then the client
                 // continues to wait.
-                if keys.iter().any(|key| has_members(db, command, streams.as_ref(), key)) {
+                if keys.iter().any(|key| has_members(db, command, streams.as_ref(), key, reads)) {
                     reply.error(&error);
                 } else {
                     session.block(db, &args, &keys.iter().map(|key| &**key).collect::<Vec<_>>(), deadline);

@@ -187,8 +187,15 @@ impl Draft {
     /// Removes some expired keys. No other node can have prolonged them.
     fn purge(&mut self, version: &Version) {
         let permit = Permit { version: version.clone(), time: self.head.now, keeps_deadlines: false };
-        self.is_purging =
-            self.db.keys.has_invisible(0) && self.db.keys.purge(0, &permit, None, None).is_some();
+        let max_bytes = self.db.keys.replica(0).logged_bytes() + TURN_BYTES / 4;
+        while self.db.keys.replica(0).logged_bytes() < max_bytes {
+            self.is_purging =
+                self.db.keys.has_invisible(0) && self.db.keys.purge(0, &permit, None, None).is_some();
+            if !self.is_purging || self.db.keys.pace().to_purge == 0 {
+                break;
+            }
+        }
+        self.db.keys.reset_pace();
     }
 
     /// Returns true if the watched keys are certainly unchanged. The present turn began at `before`.

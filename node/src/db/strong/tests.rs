@@ -4,6 +4,7 @@
 use super::*;
 use crate::db::proposal::{Answer, Protocol};
 use crate::keyspace::entry::StringValue;
+use crate::keyspace::types::zset::Condition;
 
 const KEY: &[u8] = b"key";
 const CLIENT: Ticket = Ticket::Client { slot: 0, id: 1 };
@@ -22,7 +23,7 @@ struct Group {
     log: Vec<Blob>,
 }
 
-/// Increments the key, sets it with an expiry of a second, or writes long names that expire.
+/// Increments the key, sets it with an expiry of a second, adds members, or writes long names that expire.
 fn execute(draft: &mut Db, write: &Write) -> Vec<u8> {
     if *write.content == *b"lock" {
         draft.keys.set_string(KEY, StringValue::new(&b"1"[..], draft.keys.now() + 1_000));
@@ -33,6 +34,14 @@ fn execute(draft: &mut Db, write: &Write) -> Vec<u8> {
         draft.keys.set_string(&name, StringValue::new(&b"1"[..], START + 1_000));
         draft.keys.add_members(b"set", &[&name]).unwrap();
         draft.keys.expire(b"set", START + 1_000);
+        return Vec::new();
+    }
+    if *write.content == *b"members" {
+        let (keys, later) = (&mut draft.keys, START + 9_000);
+        let is_new = keys.add_members(b"set", &[b"a"]).unwrap() > 0;
+        keys.set_scores(b"sorted", &[(1.0, b"a")], Condition::default()).unwrap();
+        keys.remove_members(b"set", &[b"absent"], "srem").unwrap();
+        [&b"set"[..], b"sorted"].into_iter().filter(|_| is_new).for_each(|key| keys.expire(key, later));
         return Vec::new();
     }
     draft.keys.increment(KEY, 1).unwrap().to_string().into()
@@ -284,6 +293,15 @@ fn a_watch_fails_for_writes_that_its_node_has_not_seen() {
     group.commit(idle);
     assert_eq!(group.run(0, third.clone()), [Ok(Answer::Stale)], "once the write is forgotten");
     assert_eq!(group.run(0, watched(&group)), done("3"));
+}
+
+#[test]
+fn a_watch_outlasts_writes_without_effect() {
+    let mut group = Group::new();
+    group.run(0, write("members"));
+    let watch = group.nodes[0].db.watch([&b"set"[..], b"sorted"].map(Blob::from).iter());
+    group.run(0, write("members"));
+    assert_eq!(group.run(0, Write { watch, ..write("increment") }), done("1"));
 }
 
 #[test]

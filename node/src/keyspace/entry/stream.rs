@@ -194,6 +194,10 @@ impl Stream {
         self.merged(move |writer| group.undelivered_of(writer), false)
     }
 
+    pub(crate) fn undelivered_len(&self, group: &Group) -> usize {
+        self.logs.iter().map(|(writer, log)| log.range::<Id>(group.undelivered_of(*writer)).len()).sum()
+    }
+
     pub(crate) fn group(&self, name: &[u8]) -> Option<&Group> {
         self.groups.get(name).filter(|group| !group.creations.is_empty())
     }
@@ -207,9 +211,7 @@ impl Stream {
         let (summary, Mark { id, count }) = (self.summary(), group.position());
         // Counting along works only if entries arrive in the order of their ids.
         if self.heads.len() > 1 || self.logs.len() > 1 {
-            let left =
-                self.logs.iter().map(|(writer, log)| log.range::<Id>(group.undelivered_of(*writer)).len());
-            let lag = left.sum::<usize>() as u64;
+            let lag = self.undelivered_len(group) as u64;
             return (Some(summary.added.saturating_sub(lag)), Some(lag.into()));
         }
         let read = count.filter(|_| summary.added > 0 && !summary.has_gaps_from(id));

@@ -5,6 +5,7 @@ use crate::keyspace::members::NodeId;
 use crate::keyspace::sharding::Sharding;
 use crate::keyspace::types::list::End;
 use crate::keyspace::types::stream::Assignment;
+use crate::keyspace::types::zset::Condition;
 
 const KEY: &[u8] = b"large";
 
@@ -23,7 +24,10 @@ fn a_large_removal_keeps_a_write_that_it_has_not_seen() {
     let writes: [fn(&mut Keyspace, &[u8]); 6] = [
         |keys, name| _ = keys.add_members(KEY, &[name]).unwrap(),
         |keys, name| _ = keys.set_fields(KEY, &[[name, b"x"]]).unwrap(),
-        |keys, name| _ = keys.increment_field(KEY, name, 1).unwrap(),
+        |keys, name| {
+            keys.remove_fields(KEY, &[name]).unwrap();
+            keys.increment_field(KEY, name, 1).unwrap();
+        },
         |keys, name| _ = keys.push(KEY, End::Right, &[name]).unwrap(),
         |keys, name| _ = keys.set_scores(KEY, &[(1.0, name)], Condition::default()).unwrap(),
         |keys, name| {
@@ -72,6 +76,7 @@ fn a_write_of_another_node_during_a_flush_brings_nothing_back() {
         keys.increment(b"count", by).unwrap();
         keys.increment_field(b"hash", b"f", by).unwrap();
         keys.increment_score(b"scores", b"m", by as f64 / 2.0, Condition::default()).unwrap();
+        keys.increment_field(b"hash", &by.to_be_bytes(), by).unwrap();
         keys.add_members(b"set", &[&by.to_be_bytes()]).unwrap();
     };
     (0..=MAX_REMOVED_MEMBERS).for_each(|n| _ = here.increment(&n.to_be_bytes(), 1).unwrap());
@@ -81,15 +86,13 @@ fn a_write_of_another_node_during_a_flush_brings_nothing_back() {
     write(&mut there, 1);
     merge(&mut here, &there);
     assert!(here.must_await_removal(Some(b"set"), false) && !here.has(b"set"));
-    here.remove_any();
+    here.remove_any(MAX_REMOVED_MEMBERS);
     assert!(!here.must_await_removal(None, false));
     while !here.flush_some() {}
     merge(&mut there, &here);
     for keys in [here, there] {
-        assert_eq!(*keys.text(b"count").unwrap().unwrap(), *b"1");
-        assert_eq!(*keys.field(b"hash", b"f").unwrap().unwrap(), *b"1");
-        assert_eq!(keys.score(b"scores", b"m").unwrap(), Some(0.5));
-        assert_eq!((keys.members_of(b"set"), keys.len()), (1, 4));
+        assert_eq!(*keys.field(b"hash", &1_i64.to_be_bytes()).unwrap().unwrap(), *b"1");
+        assert_eq!((keys.members_of(b"hash"), keys.members_of(b"set"), keys.len()), (1, 1, 2));
     }
 }
 
@@ -204,7 +207,7 @@ fn a_key_that_vanishes_during_a_flush_does_not_stay_hidden() {
     assert!(here.hide_all(Database::default()) && !here.flush_some() && there.delete(KEY));
     merge(&mut here, &there);
     while !here.flush_some() {}
-    here.remove_any();
+    here.remove_any(MAX_REMOVED_MEMBERS);
     assert!(!here.is_removing() && !here.must_await_removal(None, true));
 }
 
@@ -219,4 +222,110 @@ fn a_key_that_is_deleted_during_a_flush_is_removed_at_once() {
     assert!(!keys.delete(b"absent") && keys.writes() == writes);
     assert!(!keys.delete(&7_usize.to_be_bytes()));
     assert!(keys.view(&7_usize.to_be_bytes()).is_none() && keys.writes() > writes);
+}
+
+/// The flush and the removal of hidden keys take turns, so either may make the last step for a key.
+#[test]
+fn a_flush_ends_although_large_keys_are_written_meanwhile() {
+    for (parts, is_remote) in [(1, false), (1, true), (2, true)] {
+        let (mut here, mut there) = (keyspace(), keyspace());
+        (0..=MAX_REMOVED_MEMBERS).for_each(|n| _ = here.increment(&n.to_be_bytes(), 1).unwrap());
+        here.add_members(KEY, &[b"old"]).unwrap();
+        merge(&mut there, &here);
+        assert!(here.hide_all(Database::default()));
+        let names: Vec<_> = (0..=parts * MAX_REMOVED_MEMBERS).map(usize::to_be_bytes).collect();
+        let writer = if is_remote { &mut there } else { &mut here };
+        writer.add_members(KEY, &names.iter().map(|name| &name[..]).collect::<Vec<_>>()).unwrap();
+        merge(&mut here, &there);
+        let has_ended = (0..10).any(|_| {
+            let has_ended = here.flush_some();
+            here.remove_any(MAX_REMOVED_MEMBERS);
+            let visits = rejoin::sim::visits();
+            assert!(here.has(KEY) != here.must_await_removal(Some(KEY), false));
+            assert!(rejoin::sim::visits() - visits < 100);
+            has_ended
+        });
+        assert!(has_ended && !here.is_removing());
+        assert_eq!((here.len(), here.members_of(KEY)), (1, names.len()));
+    }
+}
+
+#[test]
+fn a_flush_removes_the_writes_that_an_earlier_removal_has_spared() {
+    let (mut here, mut there) = (keyspace(), keyspace());
+    (0..3 * MAX_REMOVED_MEMBERS).for_each(|n| _ = here.add_members(KEY, &[&n.to_be_bytes()]).unwrap());
+    there.add_members(KEY, &[b""]).unwrap();
+    assert!(here.hide(KEY));
+    merge(&mut here, &there);
+    assert!(!here.remove_some(&KEY.into()) && here.hide_all(Database::default()));
+    while !here.flush_some() {}
+    assert_eq!(here.stored(), 0);
+}
+
+#[test]
+fn removals_on_two_nodes_repeat_no_increment() {
+    let [mut writer, mut one, mut other] = [(); 3].map(|()| keyspace());
+    (0..=MAX_REMOVED_MEMBERS).for_each(|n| _ = writer.increment_field(KEY, &n.to_be_bytes(), 1).unwrap());
+    writer.increment_field(KEY, b"count", 100).unwrap();
+    for keys in [&mut one, &mut other] {
+        merge(keys, &writer);
+        assert!(keys.hide(KEY));
+    }
+    writer.increment_field(KEY, b"count", 5).unwrap();
+    for keys in [&mut one, &mut other] {
+        merge(keys, &writer);
+        keys.remove_any(usize::MAX);
+    }
+    writer.increment_field(KEY, b"count", 1).unwrap();
+    [one, other].iter().for_each(|keys| merge(&mut writer, keys));
+    assert_eq!(*writer.field(KEY, b"count").unwrap().unwrap(), *b"1");
+}
+
+#[test]
+fn a_removal_overtakes_another_node_that_appends() {
+    let (mut here, mut there, items) = (keyspace(), keyspace(), vec![&b"x"[..]; 2 * MAX_REMOVED_MEMBERS]);
+    [&mut here, &mut there].into_iter().for_each(Keyspace::keep_logs);
+    let mut append = |here: &mut Keyspace| {
+        let before = here.watch(0);
+        let seen = there.all[0].version().clone();
+        there.push(KEY, End::Right, &items).unwrap();
+        here.all[0].apply(there.all[0].since(&seen).unwrap());
+        here.merged(0, &before);
+    };
+    append(&mut here);
+    assert!(here.hide(KEY) && !here.remove_some(&KEY.into()));
+    let appends = (1..4).find(|_| {
+        append(&mut here);
+        here.remove_some(&KEY.into())
+    });
+    assert_eq!(appends.map(|appends| appends * items.len()), Some(here.members_of(KEY)));
+}
+
+#[test]
+fn a_flush_overtakes_clients_that_create_keys_ahead_of_it() {
+    let (mut keys, mut names) = (keyspace(), (0_usize..).map(usize::to_be_bytes));
+    let mut create = |keys: &mut Keyspace| {
+        for name in names.by_ref().take(MAX_REMOVED_MEMBERS + 1) {
+            keys.set_string(&name, StringValue::new(&b"x"[..], NEVER));
+        }
+    };
+    create(&mut keys);
+    assert!(keys.hide_all(Database::default()));
+    let steps = (1..8).find(|_| {
+        create(&mut keys);
+        keys.flush_some()
+    });
+    assert_eq!(steps.map(|steps| steps * (MAX_REMOVED_MEMBERS + 1)), Some(keys.stored()));
+}
+
+#[test]
+fn hidden_keys_take_turns() {
+    let mut keys = keyspace();
+    for (key, parts) in [(b"a", 4), (b"b", 1)] {
+        (0..=parts * MAX_REMOVED_MEMBERS)
+            .for_each(|n| _ = keys.add_members(key, &[&n.to_be_bytes()]).unwrap());
+        assert!(keys.hide(key));
+    }
+    (0..4).for_each(|_| keys.remove_any(1));
+    assert!(keys.is_removing_key(b"a") && !keys.is_removing_key(b"b"));
 }

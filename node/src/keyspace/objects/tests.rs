@@ -156,6 +156,6 @@ fn redis_clients_neither_see_nor_remove_objects() {
     (0..500).for_each(|n| put(keys, &Path::object("shop", &n.to_string()), ""));
     keys.set_string(b"cached", StringValue::new(&b"x"[..], NEVER));
     keys.set_policy(Policy::AllkeysLru);
-    assert!(keys.victims(10).iter().map(|(key, _)| &key[..]).eq([b"cached"]));
+    assert!(keys.victims(10, |_| true).iter().map(|(key, _)| &key[..]).eq([b"cached"]));
     assert_eq!(read(keys, &path), ["kept"]);
 }

@@ -12,7 +12,10 @@ use crate::keyspace::entry::Blob;
 impl Keyspace {
     /// Adds members. Returns the number of new ones.
     pub(crate) fn add_members(&mut self, key: &[u8], members: &[&[u8]]) -> Result<usize, Error> {
-        self.set(key)?;
+        let old = self.set(key)?.filter(|_| self.is_sequential);
+        if old.is_some_and(|old| members.iter().all(|member| old.contains(*member))) {
+            return Ok(0);
+        }
         // Members that are already present are added again. Otherwise a concurrent removal on another
         // node would remove them.
         let new = self.change_members(key, |more| {

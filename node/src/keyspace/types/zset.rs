@@ -9,6 +9,7 @@
 use std::sync::MutexGuard;
 
 use rejoin::Edit;
+use rejoin::kernel::DotMap;
 
 use crate::error::Error;
 use crate::keyspace::Keyspace;
@@ -76,7 +77,14 @@ impl Keyspace {
         pairs: &[(f64, &[u8])],
         condition: Condition,
     ) -> Result<(usize, usize), Error> {
-        self.sorted(key)?;
+        let is_unchanged = |all: &DotMap<Blob, Field>, &(score, member): &(f64, &[u8])| {
+            let old = all.get(member).map(Field::score);
+            old == Some(score) || !condition.allows(old, score)
+        };
+        let old = self.sorted(key)?.filter(|_| self.is_sequential);
+        if old.is_some_and(|old| pairs.iter().all(|pair| is_unchanged(old, pair))) {
+            return Ok((0, 0));
+        }
         let (new, changed) = self.write_scores(key, pairs, condition);
         if new + changed > 0 {
             self.notify(b'z', "zadd", key);

@@ -29,6 +29,8 @@ struct Forecast<'a> {
     searched: HashSet<&'a [u8]>,
     /// The keys that may have become lists with unknown items.
     copies: HashSet<&'a [u8]>,
+    /// The keys to which earlier requests write.
+    changed: HashSet<&'a [u8]>,
     /// The number of requests, and so of the items that can be moved from one end.
     depth: usize,
 }
@@ -36,8 +38,17 @@ struct Forecast<'a> {
 impl<'a> Forecast<'a> {
     /// Adds the next request, and returns the bytes that it writes.
     fn add(&mut self, call: &mut Call<'_>, args: &[&'a [u8]]) -> usize {
-        let Some(command) = find(args[0]).filter(|command| command.adds_data()) else { return 0 };
+        let Some(command) = find(args[0]).filter(|command| command.is_write()) else { return 0 };
         let (keys, own) = (command.keys_of(args), size_of_all(args));
+        let is_unchanged = keys.last().is_some_and(|source| !self.changed.contains(source));
+        self.changed.extend(keys.iter().take(if matches!(command.growth, Growth::Found(_)) {
+            1
+        } else {
+            keys.len()
+        }));
+        if !command.adds_data() {
+            return 0;
+        }
         let (Some(&first), Some(&last)) = (keys.first(), keys.last()) else { return own };
         let shards = &call.db.keys;
         let (target, size) = match command.growth {
@@ -51,7 +62,15 @@ impl<'a> Forecast<'a> {
             }
             Growth::Copy => (last, self.size(shards, first)),
             Growth::FirstSource => (first, self.sizes(shards, &keys).next().unwrap_or(0)),
-            Growth::Smallest => (first, self.sizes(shards, &keys).min().unwrap_or(0)),
+            Growth::Smallest => {
+                // Each source is a bound, so a large one need not be measured.
+                let len = |key: &&&[u8]| shards.get(key).map_or(0, |entry| entry.view().len());
+                (first, keys[1..].iter().min_by_key(len).map_or(0, |key| self.size(shards, key)))
+            }
+            Growth::Found(size) => {
+                let found = is_unchanged.then(|| size(call, args).ok()).flatten();
+                (first, found.unwrap_or_else(|| self.size(shards, last)))
+            }
             Growth::Largest => (first, self.sizes(shards, &keys).max().unwrap_or(0)),
             Growth::Sum => (first, self.sizes(shards, &keys).fold(0, usize::saturating_add)),
             Growth::Restore => (first, dump::restored_size(args[3])),

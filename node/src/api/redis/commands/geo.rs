@@ -24,7 +24,7 @@ pub(super) const COMMANDS: &[Command] = &[
     read("geosearch", -7, ONE, |call| search(call, Form::Search, false)),
     write("geosearchstore", -8, TWO, |call| search(call, Form::Search, true))
         .resets(Resets::First)
-        .grows(Growth::FirstSource),
+        .grows(Growth::Found(stored_size)),
     read("georadius_ro", -6, ONE, |call| search(call, Form::Radius, false)),
     write("georadius", -6, ONE, |call| search(call, Form::Radius, true))
         .more_keys(|args| target(args, 6))
@@ -275,11 +275,17 @@ impl<'a> Search<'a> {
     }
 }
 
-fn search(call: &mut Call<'_>, form: Form, may_store: bool) -> Outcome {
+/// Reads a request, and returns it with the members that it finds.
+fn find<'a>(
+    call: &Call<'_>,
+    args: Args<'a>,
+    form: Form,
+    may_store: bool,
+) -> Outcome<(Search<'a>, Vec<(f64, Row)>)> {
     // `GEOSEARCHSTORE` names its target first.
-    let target = (form == Form::Search && may_store).then_some(call.args[1]);
+    let target = (form == Form::Search && may_store).then_some(args[1]);
     let at = 1 + usize::from(target.is_some());
-    let (key, name) = (call.args[at], String::from_utf8_lossy(call.args[0]));
+    let (key, name) = (args[at], String::from_utf8_lossy(args[0]));
     let members = call.db.keys.sorted(key)?;
     // As in Redis, a search in a missing key finds nothing, wherever it begins.
     let locate = |member: &[u8]| {
@@ -287,9 +293,9 @@ fn search(call: &mut Call<'_>, form: Form, may_store: bool) -> Outcome {
         let field = members.get(member).ok_or("ERR could not decode requested zset member")?;
         Ok(Some(Position::of(field.score())))
     };
-    let search = Search::read(&call.args[at + 1..], form, may_store, locate)?;
-    let target = target.or(search.target);
-    if target.is_some() && search.details() > 0 {
+    let mut search = Search::read(&args[at + 1..], form, may_store, locate)?;
+    search.target = target.or(search.target);
+    if search.target.is_some() && search.details() > 0 {
         let what = if form == Form::Search { "GEOSEARCHSTORE" } else { "STORE option in GEORADIUS" };
         return Err(
             format!("ERR {what} is not compatible with WITHDIST, WITHHASH and WITHCOORD options").into()
@@ -302,7 +308,16 @@ fn search(call: &mut Call<'_>, form: Form, may_store: bool) -> Outcome {
         return Err("ERR the ANY argument requires COUNT argument".into());
     }
     let found = search.find(call, key, Area { center, shape }, unit);
-    let Some(target) = target else {
+    Ok((search, found))
+}
+
+fn stored_size(call: &Call<'_>, args: Args<'_>) -> Outcome<usize> {
+    Ok(size_of_all(find(call, args, Form::Search, true)?.1.iter().map(|(_, (_, member))| member)))
+}
+
+fn search(call: &mut Call<'_>, form: Form, may_store: bool) -> Outcome {
+    let (search, found) = find(call, call.args, form, may_store)?;
+    let Some(target) = search.target else {
         search.answer(call.reply, &found);
         return Ok(());
     };

@@ -38,7 +38,9 @@ pub(super) const COMMANDS: &[Command] = &[
     read("zrevrangebyscore", -4, ONE, |call| ranges::range(call, Some((By::Score, true)))),
     read("zrangebylex", -4, ONE, |call| ranges::range(call, Some((By::Name, false)))),
     read("zrevrangebylex", -4, ONE, |call| ranges::range(call, Some((By::Name, true)))),
-    write("zrangestore", -5, super::TWO, ranges::store).resets(Resets::First).grows(Growth::FirstSource),
+    write("zrangestore", -5, super::TWO, ranges::store)
+        .resets(Resets::First)
+        .grows(Growth::Found(ranges::stored_size)),
     read("zcount", 4, ONE, |call| ranges::count(call, By::Score)),
     read("zlexcount", 4, ONE, |call| ranges::count(call, By::Name)),
     write("zremrangebyrank", 4, ONE, |call| ranges::remove(call, By::Rank, "zremrangebyrank"))

@@ -128,6 +128,8 @@ pub(super) enum Growth {
     Smallest,
     Largest,
     Sum,
+    /// To its first key, some members of the second. The function returns the size of those that it finds now.
+    Found(fn(&Call<'_>, Args<'_>) -> Outcome<usize>),
     Restore,
     Sort,
     /// An item, from its first key to its last one.

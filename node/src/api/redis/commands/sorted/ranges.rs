@@ -6,7 +6,7 @@ use rejoin::Total;
 
 use super::answer;
 use crate::api::redis::commands::{
-    self, Call, Outcome, SYNTAX, count_option, numbered_keys, optional_count, whole,
+    self, Args, Call, Outcome, SYNTAX, count_option, numbered_keys, optional_count, whole,
 };
 use crate::db::budget::size_of_all;
 use crate::keyspace::entry::decimal::float;
@@ -184,21 +184,28 @@ pub(super) fn range(call: &mut Call<'_>, fixed: Option<(By, bool)>) -> Outcome {
 }
 
 pub(super) fn store(call: &mut Call<'_>) -> Outcome {
-    let (to, from) = (call.args[1], call.args[2]);
-    let wanted = Wanted::read(None, &call.args[5..])?;
+    let rows = stored_rows(call, call.args)?;
+    replace(call, call.args[1], &rows, "zrangestore")?;
+    call.reply.number(rows.len());
+    Ok(())
+}
+
+pub(super) fn stored_size(call: &Call<'_>, args: Args<'_>) -> Outcome<usize> {
+    Ok(size_of_all(stored_rows(call, args)?.iter().map(|(_, member)| member)))
+}
+
+fn stored_rows(call: &Call<'_>, args: Args<'_>) -> Outcome<Vec<Row>> {
+    let (from, wanted) = (args[2], Wanted::read(None, &args[5..])?);
     // As in Redis, this option is refused, since the scores are always stored.
     if wanted.with_scores {
         return Err(SYNTAX.into());
     }
-    let ends = wanted.ends(call.args[3], call.args[4])?;
+    let ends = wanted.ends(args[3], args[4])?;
     call.db.keys.sorted(from)?;
-    let rows: Vec<Row> = call.db.keys.ranks(from).map_or_else(Vec::new, |ranks| {
+    Ok(call.db.keys.ranks(from).map_or_else(Vec::new, |ranks| {
         let range = wanted.find(&ends, &ranks);
         ranks.rows(range).cloned().collect()
-    });
-    replace(call, to, &rows, "zrangestore")?;
-    call.reply.number(rows.len());
-    Ok(())
+    }))
 }
 
 /// Replaces the value of a key by a sorted set.

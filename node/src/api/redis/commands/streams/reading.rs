@@ -186,14 +186,19 @@ impl StreamWait {
         StreamWait::After(starts.filter_map(|(key, text)| Some((Blob::from(*key), id(text).ok()?))).collect())
     }
 
-    /// Returns true if the request gets an answer because of a key: entries, or the end of its group.
-    pub(in crate::api::redis) fn is_over(&self, db: &Db, key: &[u8]) -> bool {
+    pub(in crate::api::redis) fn group(&self) -> Option<&Blob> {
+        if let StreamWait::Group(name) = self { Some(name) } else { None }
+    }
+
+    /// Returns true if the request gets an answer because of a key: entries, or the end of its group. Other
+    /// readers of the group are about to take at least `taken` entries.
+    pub(in crate::api::redis) fn is_over(&self, db: &Db, key: &[u8], taken: usize) -> bool {
         match (self, db.keys.stream(key).ok().flatten()) {
             (StreamWait::After(starts), stream) => stream
                 .zip(starts.get(key))
                 .is_some_and(|(stream, start)| stream.after(*start).next().is_some()),
             (StreamWait::Group(name), Some(stream)) => {
-                stream.group(name).is_none_or(|group| stream.undelivered(group).next().is_some())
+                stream.group(name).is_none_or(|group| stream.undelivered_len(group) > taken)
             }
             (StreamWait::Group(_), None) => true,
         }

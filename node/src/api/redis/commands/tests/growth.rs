@@ -75,6 +75,8 @@ const FLAT: &str = "\
     PEXPIRE set 1000000|EXPIREAT list 9999999999|PEXPIREAT hash 9999999999999|TTL set|PTTL set|\
     EXPIRETIME set|PEXPIRETIME set|OBJECT ENCODING text|OBJECT ENCODING set|OBJECT ENCODING hash|\
     OBJECT ENCODING sorted|MEMORY USAGE hash|MEMORY USAGE text|WATCH hash; MULTI; HSET hash m1 x; EXEC|\
+    MULTI; ZRANGESTORE new sorted 0 2; SINTERSTORE new set few; EXEC|\
+    MULTI; GEOSEARCHSTORE new places FROMLONLAT 0 0 BYRADIUS 1 km; EXEC|\
     WATCH text list whole real scores; MULTI; EXEC|REJOIN.BOUNDED INCRBY stock 1|\
     EVAL redis.call('hset',KEYS[1],'m1','x') 1 hash|EVAL_RO redis.call('llen','list') 0|\
     SCRIPT LOAD redis.call('incr',KEYS[1]); EVALSHA $ 1 whole|SCRIPT LOAD return; EVALSHA_RO $ 0";
@@ -120,6 +122,8 @@ struct Pair {
 impl Pair {
     fn new(size: usize) -> Self {
         let [mut first, mut second] = [Node::new(), Node::new()];
+        // With a limit, requests estimate their memory.
+        [&mut first, &mut second].into_iter().for_each(|node| node.db.limit_memory(Some(1 << 50)));
         first.run(&repeated("MSET", "key:# x", size));
         first.call(&[b"SET", b"text", &vec![b'x'; 512 * size]]);
         first.run("SADD few m1 m2 x");
