@@ -518,8 +518,8 @@ impl Keyspace {
                 if before != after {
                     self.indexes[shard].set(key, after);
                 }
-                // The purge visits a key twice, and needs a margin to catch up. Other members may get an expiry later.
-                self.pace.to_purge += if after.is_some() { 2 * (1 + events) } else { events };
+                // The purge visits a key twice, and needs a margin to catch up. Any key may get an expiry later.
+                self.pace.to_purge += 2 * (events + usize::from(after.is_some()));
                 if !is_hidden && before.is_some_and(|deadline| deadline != TOMBSTONE && deadline <= now) {
                     self.notify_expired(key);
                 }

@@ -420,8 +420,12 @@ impl Keyspace {
 
     /// Returns the number of members in the part of a key that begins at an index.
     pub(super) fn part_len(&self, key: &[u8], first: usize) -> usize {
-        // The members of a sorted set also leave its ranks.
-        let max = MAX_REMOVED_MEMBERS / if self.view(key).and_then(View::sorted).is_some() { 4 } else { 1 };
+        // The members of a sorted set also leave its ranks, and counters enter the index for settling.
+        let is_costly = |view: View<'_>| {
+            let field = view.hash().and_then(|fields| fields.iter().nth(first));
+            view.sorted().is_some() || field.is_some_and(|(_, field)| field.added.get().is_some())
+        };
+        let max = MAX_REMOVED_MEMBERS / if self.view(key).is_some_and(is_costly) { 4 } else { 1 };
         let mut bytes = 0;
         let overflow = self.name_sizes(key, first).take(max).position(|size| {
             bytes += size;

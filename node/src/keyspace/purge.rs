@@ -47,9 +47,9 @@ impl Keyspace {
         let fit = due.iter().take_while(fits).count();
         let visits = match due.first() {
             Some((_, large)) if fit == 0 => self.part_len(large, 0),
-            _ => (fit + members.min(MAX_REMOVED_MEMBERS)).max(1),
+            _ => due[..fit].iter().map(|(_, key)| 1 + self.members_of(key)).sum(),
         };
-        self.pace.to_purge = self.pace.to_purge.saturating_sub(visits);
+        self.pace.to_purge = self.pace.to_purge.saturating_sub(visits.max(1));
         if fit == 0
             && let Some(large) = due.first()
             && self.members_of(&large.1) > self.part_len(&large.1, 0)
