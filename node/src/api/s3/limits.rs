@@ -54,8 +54,7 @@ impl Budget {
     }
 }
 
-/// The connections that have used a presigned URL. Those URLs are in the hands of the application's users, who
-/// must not lock out the application itself.
+/// The connections that have used a presigned URL. A limit on their number leaves room for signed requests.
 pub(super) struct Guests {
     places: Arc<Semaphore>,
     max: usize,

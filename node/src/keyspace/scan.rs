@@ -1,0 +1,104 @@
+//! Listing, counting and sampling the keys of a database.
+
+use std::ops::Range;
+
+use rejoin::codec::Packed;
+
+use super::database::{self, Database};
+use super::entry::{Blob, Entry, Keys, NEVER};
+use super::{Keyspace, Position};
+
+impl Keyspace {
+    /// Returns the keys of a database that have not expired, shard by shard, and in order within each.
+    pub(crate) fn iter(
+        &self,
+        database: Database,
+        shards: Range<usize>,
+    ) -> impl Iterator<Item = (&Blob, &Packed<Entry>)> {
+        let entries = self.all[shards].iter().flat_map(move |shard| database.entries(shard, None));
+        entries.filter(|(key, entry)| self.shows(key, entry))
+    }
+
+    /// Returns the number of entries, including the invisible ones, and without objects.
+    pub(crate) fn stored(&self) -> usize {
+        self.all.iter().map(|shard| database::selectable(shard).len()).sum()
+    }
+
+    /// Returns the number of visible keys in all databases.
+    pub(crate) fn len(&self) -> usize {
+        Database::all().map(|database| self.count(database, self.sharding.all())).sum()
+    }
+
+    /// Returns the number of a database's visible keys in some shards.
+    pub(crate) fn count(&self, database: Database, shards: Range<usize>) -> usize {
+        let is_here = |key: &[u8]| Database::of(key) == database && shards.contains(&self.of(key));
+        if let Some(flush) = self.flushes.get(&database) {
+            return flush.written.iter().filter(|key| is_here(key) && self.has(key)).count();
+        }
+        let is_counted =
+            |key: &&Blob| is_here(key) && self.view(key).is_some_and(|view| view.is_live(self.now));
+        let hidden = self.hidden.keys().filter(is_counted).count();
+        // During a merge, the index may still have a key that is gone.
+        let visible = |shard: usize| {
+            let invisible = self.indexes[shard].invisible(self.now)[database.index()];
+            database.entries(&self.all[shard], None).len().saturating_sub(invisible)
+        };
+        shards.filter(|shard| !self.all[*shard].is_empty()).map(visible).sum::<usize>().saturating_sub(hidden)
+    }
+
+    /// Returns the number of a database's visible keys that have a deadline.
+    pub(crate) fn expiring(&self, database: Database) -> usize {
+        if let Some(flush) = self.flushes.get(&database) {
+            let entries = flush.written.iter().filter_map(|key| self.get(key));
+            return entries.filter(|entry| entry.view().expires_at() != NEVER).count();
+        }
+        self.indexes.iter().map(|index| index.expiring(database, self.now)).sum()
+    }
+
+    /// Returns at most `max` keys after a position, and the position of the next page.
+    pub(crate) fn page(
+        &self,
+        database: Database,
+        (shard, last): Position,
+        max: usize,
+    ) -> (Vec<&Blob>, Option<Position>) {
+        let mut keys = database.entries(&self.all[shard], last.as_ref());
+        let (mut found, mut seen) = (Vec::new(), None);
+        for (key, entry) in keys.by_ref().take(max) {
+            seen = Some(key);
+            if self.shows(key, entry) {
+                found.push(key);
+            }
+        }
+        let next = match seen.filter(|_| keys.next().is_some()) {
+            Some(last) => Some((shard, Some(last.clone()))),
+            None => Some((shard + 1, None)).filter(|(shard, _)| *shard < self.all.len()),
+        };
+        (found, next)
+    }
+
+    /// Returns a random key of a database.
+    pub(crate) fn random(&self, database: Database) -> Option<&Blob> {
+        // A drawn key may have expired. Then another one is drawn.
+        let drawn = std::iter::from_fn(|| self.draw(|shard| database.entries(shard, None))).take(100);
+        // If nearly all keys have expired, the first one that has not is as good as any.
+        let visible = drawn.filter(|(key, entry)| self.shows(key, entry));
+        visible.chain(self.iter(database, self.sharding.all())).next().map(|(key, _)| key)
+    }
+
+    /// Returns a random one of some entries of each shard. All are equally likely.
+    pub(super) fn draw<'a, I: ExactSizeIterator>(
+        &'a self,
+        entries: impl Fn(&'a Keys) -> I,
+    ) -> Option<I::Item> {
+        let shards = || self.all.iter().map(|shard| entries(shard));
+        let mut at = fastrand::usize(..shards().map(|entries| entries.len()).sum::<usize>().max(1));
+        shards().find_map(|mut entries| {
+            let len = entries.len();
+            entries.nth(at).or_else(|| {
+                at -= len;
+                None
+            })
+        })
+    }
+}
