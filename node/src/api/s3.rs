@@ -28,7 +28,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use axum::Router;
-use axum::body::Body;
+use axum::body::{Body, HttpBody};
 use axum::extract::{Extension, Request, State};
 use axum::http::StatusCode;
 use axum::http::header::{CONNECTION, CONTENT_RANGE};
@@ -95,6 +95,7 @@ async fn answer(
         return correction;
     }
     let ((mut head, body), intake) = (request.into_parts(), Arc::<Intake>::default());
+    let has_content = !body.is_end_stream();
     let answer = match guard::admit(&mut head) {
         Ok(()) => {
             head.extensions.insert(intake.clone());
@@ -113,8 +114,12 @@ async fn answer(
     if answer.status() == StatusCode::OK && answer.headers().contains_key(CONTENT_RANGE) {
         *answer.status_mut() = StatusCode::PARTIAL_CONTENT;
     }
-    // Otherwise the timeout for strangers could cut off a later request.
-    if !visitor.is_authenticated() || guests.must_close(&permit) {
+    // A body that was not read ends the connection, and so could the timeout for strangers. The client must not
+    // send another request on it.
+    if has_content && !answer.status().is_success()
+        || !visitor.is_authenticated()
+        || guests.must_close(&permit)
+    {
         answer.headers_mut().insert(CONNECTION, "close".try_into().expect("this is a valid header"));
     }
     answer

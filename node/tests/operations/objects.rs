@@ -321,11 +321,39 @@ fn a_deletion_of_several_objects_checks_its_body() {
     for (header, body, code) in [
         (("content-md5", "1B2M2Y8AsgTpgAmY7PhCfg=="), xml("a"), "BadDigest"),
         (("x-amz-checksum-crc32", "AAAAAA=="), xml("a"), "BadDigest"),
+        (("x-amz-content-sha256", &*sha256(b"other")), xml("a"), "BadDigest"),
         (("accept", "*/*"), xml("a<![CDATA[/b]]>"), "MalformedXML"),
     ] {
         assert_eq!(host.ask("POST /shop?delete=", &[header], body.as_bytes()).elements("Code"), [code]);
     }
     assert_eq!(host.ok("GET /shop/a", b"").body, b"kept");
+}
+
+#[test]
+fn the_metadata_and_the_checksum_that_a_put_asks_for_are_returned() {
+    let place = Data::new("objects-metadata");
+    let host = alone(&place);
+    host.ask("PUT /shop/a", &[("x-amz-meta-author", "José"), ("x-amz-checksum-algorithm", "CRC32")], b"");
+    let head = host.ask("GET /shop/a", &[("x-amz-checksum-mode", "ENABLED")], b"").head;
+    assert!(head.contains("x-amz-meta-author: José") && head.contains("crc32: AAAAAA=="), "{head}");
+}
+
+#[test]
+fn an_upload_with_a_damaged_part_replaces_nothing() {
+    let place = Data::new("objects-part");
+    let (host, bytes) = (alone(&place), content(1, 100_000));
+    host.ok("PUT /shop/a", b"former");
+    let id = host.ok("POST /shop/a?uploads=", b"").elements("UploadId").concat();
+    let put = || host.ok(&format!("PUT /shop/a?partNumber=1&uploadId={id}"), &bytes);
+    put();
+    let etag = host.ok(&format!("GET /shop/a?uploadId={id}"), b"").elements("ETag").concat();
+    let parts = format!("<Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part>");
+    let parts = format!("<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>");
+    let complete = || host.ask(&format!("POST /shop/a?uploadId={id}"), &[], parts.as_bytes()).status;
+    fs::write(chunk_files(&host.data).remove(0), content(2, 100_000)).unwrap();
+    assert_eq!((complete(), &*host.ok("GET /shop/a", b"").body), (503, &b"former"[..]));
+    put();
+    assert!(complete() == 200 && host.ok("GET /shop/a", b"").body == bytes);
 }
 
 #[test]
@@ -460,6 +488,7 @@ fn a_refused_put_leaves_nothing() {
         (("x-amz-checksum-crc32", "AAAAAA=="), 400),
         (("x-amz-content-sha256", &*sha256(b"other")), 400),
         (("x-amz-trailer", "x-amz-checksum-crc32"), 400),
+        (("x-amz-decoded-content-length", "4990"), 400),
         (("x-amz-meta-long", &"x".repeat(9_000)), 400),
         (("x-amz-date", "20200101T000000Z"), 403),
         (("if-none-match", "*"), 501),

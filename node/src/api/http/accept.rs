@@ -82,8 +82,10 @@ pub(crate) async fn serve(
         let is_spare = place.is_err();
         let Ok(place) = place.or_else(|_| spare.clone().try_acquire_owned()) else {
             let full = last("503 Service Unavailable\r\nRetry-After: 1", &ApiError::too_many_connections());
-            // The answer must not hold up the next connection.
-            tokio::spawn(async move { timeout(PAUSE, stream.write_all(full.as_bytes())).await });
+            // The answer must not hold up the next connection, and with TLS it would need a handshake.
+            if !tls.is_on() {
+                tokio::spawn(async move { timeout(PAUSE, stream.write_all(full.as_bytes())).await });
+            }
             continue;
         };
         // Small answers must not wait for the acknowledgement of earlier ones.

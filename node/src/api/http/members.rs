@@ -51,6 +51,12 @@ pub(super) async fn change(
             objects.missing
         ));
     }
+    if is_retiring && node.objects.is_none() && node.admin().run(|db| db.keys.object_count()).await? > 0 {
+        plan.effects.push(
+            "Careful: this node keeps no chunks of objects. Ask one with a disk whether any would be lost."
+                .into(),
+        );
+    }
     Ok(json(StatusCode::OK, to_json(&plan)))
 }
 

@@ -1,8 +1,8 @@
 //! Stores the content of a request, or a copy of an object's, and computes its checksums.
 
-use std::fmt::Write;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::http::HeaderMap;
 use base64::Engine;
@@ -12,15 +12,19 @@ use s3s::checksum::ChecksumHasher;
 use s3s::crypto::{Checksum, Md5};
 use s3s::dto::{CopySource, StreamingBlob};
 use s3s::{S3ErrorCode, S3Request, S3Result, s3_error};
+use tokio::time::timeout;
 
 use super::checksum::{self, ALGORITHMS};
-use super::headers::{check_conditions, length, text};
+use super::headers::{check_conditions, hex, length, text};
 use super::limits::Intake;
 use super::service::{Service, decode};
 use crate::keyspace::objects::ObjectVersion;
 use crate::keyspace::objects::manifest::{Content, Head, MAX_OBJECT_BYTES, Manifest};
 use crate::objects::Hold;
 use crate::objects::content::Writer;
+
+/// The longest time for which a new manifest waits for the check of the chunks that it shares.
+const MAX_VERIFICATION: Duration = Duration::from_secs(20);
 
 /// The form that a content is to get.
 #[derive(Clone, Copy)]
@@ -61,13 +65,6 @@ impl Sink {
         let (content, hold) = self.writer.finish(max_inline).await?;
         Ok((Manifest { head: Head { size: self.size, etag, checksum, ..Head::default() }, content }, hold))
     }
-}
-
-pub(super) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        _ = write!(text, "{byte:02x}");
-        text
-    })
 }
 
 pub(super) fn check_size(size: u64) -> S3Result {
@@ -120,8 +117,12 @@ impl Service {
         let md5 =
             headers.get("content-md5").map(|md5| STANDARD.decode(md5).ok().filter(|md5| md5.len() == 16));
         let md5 = md5.map(|md5| md5.ok_or(S3ErrorCode::InvalidDigest)).transpose()?;
+        // A client may name an algorithm, and leave the value to the node.
+        let named =
+            ["x-amz-checksum-algorithm", "x-amz-sdk-checksum-algorithm"].map(|name| text(headers, name));
+        let named = named.into_iter().flatten().next().map(checksum::algorithm).transpose()?;
 
-        let mut sink = Sink::new(self, len, sent.or(algorithm));
+        let mut sink = Sink::new(self, len, sent.or(algorithm).or(named));
         let mut body = body.unwrap_or_else(|| s3s::Body::empty().into());
         while let Some(bytes) = body.next().await {
             let bytes =
@@ -183,10 +184,12 @@ impl Service {
         sink.finish(form.max_inline).await
     }
 
-    /// Holds the chunks of a content, and fetches those that this node lacks. Otherwise another node could
-    /// delete the only copy before it learns of the new manifest.
+    /// Holds the chunks of a content, and fetches those that are missing or damaged. Otherwise another node could
+    /// delete the only copy before it learns of the new manifest, or a broken object would replace a whole one.
     pub(super) async fn share(&self, content: &Content) -> S3Result<Hold> {
         let hold = self.objects.hold(content.chunks());
+        // The client would give up on a very large object.
+        _ = timeout(MAX_VERIFICATION, self.objects.verify(&hold)).await;
         self.objects.fetch_all(&hold, None).await?;
         Ok(hold)
     }

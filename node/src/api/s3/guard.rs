@@ -47,7 +47,11 @@ const MOVED: &str = "cache-control content-md5 content-type";
 /// The operations whose body is XML.
 const WITH_XML: [&str; 3] = ["CompleteMultipartUpload", "CreateBucket", "DeleteObjects"];
 /// The headers that ask for a part, with the operations that would write the whole.
-const RANGES: [(&str, &str); 2] = [("content-range", "PutObject"), ("x-amz-copy-source-range", "CopyObject")];
+const RANGES: [(&str, &str); 3] = [
+    ("content-range", "PutObject"),
+    ("content-range", "UploadPart"),
+    ("x-amz-copy-source-range", "CopyObject"),
+];
 
 /// Returns the query parameters of an operation; `None` if it is not implemented.
 fn parameters_of(operation: &str) -> Option<&'static str> {
@@ -158,8 +162,10 @@ fn move_to_headers(parameters: &[(String, String)], headers: &mut HeaderMap) -> 
         let is_placeholder = name == "x-amz-checksum-crc32" && value == "AAAAAA==";
         if is_header && !is_placeholder {
             let invalid = || s3_error!(InvalidArgument, "a parameter is not a valid header");
-            let (name, value) =
-                HeaderName::try_from(name).ok().zip(HeaderValue::try_from(value).ok()).ok_or_else(invalid)?;
+            let (name, value) = HeaderName::try_from(name)
+                .ok()
+                .zip(HeaderValue::from_bytes(value.as_bytes()).ok())
+                .ok_or_else(invalid)?;
             headers.try_insert(name, value).map_err(|_| invalid())?;
         }
     }
@@ -190,6 +196,14 @@ fn check_supported(method: &Method, headers: &HeaderMap) -> S3Result {
         return Err(s3_error!(
             NotImplemented,
             "conditional writes are refused: another node could accept the same one. For a lock, use a strong key"
+        ));
+    }
+    // The framing would be stored as the content.
+    let decoded = text(headers, "x-amz-decoded-content-length");
+    if !is_aws_chunked(headers) && decoded.is_some_and(|len| Some(len) != text(headers, "content-length")) {
+        return Err(s3_error!(
+            InvalidRequest,
+            "an aws-chunked body needs an x-amz-content-sha256 of STREAMING-…"
         ));
     }
     let is_form = |kind: &str| kind.to_ascii_lowercase().contains("multipart/form-data");
@@ -237,9 +251,16 @@ impl S3Access for Access {
         if let Some((name, _)) =
             RANGES.iter().find(|(name, own)| *own == operation && headers.contains_key(*name))
         {
-            return Err(s3_error!(NotImplemented, "{operation} writes a whole object, and has no {name}"));
+            return Err(s3_error!(NotImplemented, "{operation} writes a whole content, and has no {name}"));
         }
         if let Some(intake) = intake.filter(|_| WITH_XML.contains(&operation)) {
+            // `s3s` would take the body for incomplete.
+            if is_aws_chunked(headers) {
+                return Err(s3_error!(
+                    NotImplemented,
+                    "only PutObject and UploadPart take an aws-chunked body"
+                ));
+            }
             intake.expect_xml(operation, headers);
         }
 

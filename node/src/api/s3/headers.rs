@@ -1,5 +1,7 @@
 //! The headers that are stored with an object and sent with it, and the conditions on reading it.
 
+use std::fmt::Write;
+
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use s3s::dto::{ETag, ETagCondition, Timestamp, TimestampFormat};
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
@@ -58,8 +60,9 @@ pub(super) fn stored(headers: &HeaderMap) -> S3Result<Vec<(String, String)>> {
 pub(super) fn header_map(all: impl IntoIterator<Item = (impl AsRef<str>, impl AsRef<str>)>) -> HeaderMap {
     let mut headers = HeaderMap::new();
     for (name, value) in all {
+        // A value that is made from a string must be ASCII.
         if let (Ok(name), Ok(value)) =
-            (HeaderName::try_from(name.as_ref()), HeaderValue::try_from(value.as_ref()))
+            (HeaderName::try_from(name.as_ref()), HeaderValue::from_bytes(value.as_ref().as_bytes()))
         {
             headers.insert(name, value);
         }
@@ -121,4 +124,11 @@ pub(super) fn check_conditions(
         return Err(error);
     }
     Ok(())
+}
+
+pub(super) fn hex(bytes: &[u8]) -> String {
+    bytes.iter().fold(String::new(), |mut text, byte| {
+        _ = write!(text, "{byte:02x}");
+        text
+    })
 }

@@ -11,13 +11,13 @@ use axum::http::HeaderMap;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::{StreamExt, stream};
-use s3s::crypto::{Checksum, Md5};
+use s3s::crypto::{Checksum, Md5, Sha256};
 use s3s::{S3Error, S3Result, s3_error};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::checksum::{self, ALGORITHMS};
-use super::headers::{length, text};
+use super::headers::{hex, length, text};
 use crate::peers::strangers::ConnectionPermit;
 
 /// The largest XML body, and the largest chunk of an `aws-chunked` one.
@@ -187,6 +187,11 @@ fn check_xml(xml: &[u8], headers: &HeaderMap, operation: &str) -> S3Result {
     // It also skips the elements that it does not know.
     if operation == "CreateBucket" && xml.windows(5).any(|tag| tag.starts_with(b"<Tag") && tag != b"<Tags") {
         return Err(s3_error!(NotImplemented, "this store does not implement tags"));
+    }
+    // `s3s` would report an internal error.
+    let sent = text(headers, "x-amz-content-sha256").filter(|sent| sent.len() == 64);
+    if sent.is_some_and(|sent| !sent.eq_ignore_ascii_case(&hex(&Sha256::checksum(xml)))) {
+        return Err(s3_error!(BadDigest, "the body does not match its x-amz-content-sha256"));
     }
     // With an upload, `x-amz-checksum-*` is that of the object.
     let has_checksum = operation != "CompleteMultipartUpload";

@@ -12,7 +12,7 @@ use s3s::dto::{
 };
 use s3s::{S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
 
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::body::{Form, copy_source};
 use super::checksum::{self, fields};
@@ -28,8 +28,6 @@ const MAX_DELETED: usize = 1_000;
 /// How often a read looks for a later version if it cannot get the chunks, and the pause before each time.
 const MAX_RETRIES: usize = 3;
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// The longest time for which a copy checks the chunks of its source.
-const MAX_VERIFICATION: Duration = Duration::from_secs(20);
 
 pub(super) async fn put(
     service: &Service,
@@ -158,10 +156,7 @@ pub(super) async fn copy(service: &Service, request: S3Request<CopyObjectInput>)
                 .copy(&source.content, 0..source.head.size, Form { algorithm, max_inline: MAX_INLINE_BYTES })
                 .await?
         } else {
-            let hold = service.objects.hold(source.content.chunks());
-            // The client would give up on a very large object.
-            _ = timeout(MAX_VERIFICATION, service.objects.verify(&hold)).await;
-            service.objects.fetch_all(&hold, None).await?;
+            let hold = service.share(&source.content).await?;
             (source, hold)
         };
     manifest.head.headers = headers;

@@ -11,7 +11,7 @@ use s3s::dto::{
 };
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 
-use super::body::{Form, check_size, copy_source, hex};
+use super::body::{Form, check_size, copy_source};
 use super::checksum::{self, COMPOSITE, FULL_OBJECT, fields};
 use super::headers;
 use super::lists::page_size;
@@ -144,7 +144,12 @@ pub(super) async fn complete(
     service: &Service,
     mut request: S3Request<CompleteMultipartUploadInput>,
 ) -> Answer<CompleteMultipartUploadOutput> {
-    let sent = checksum::take(fields!(request.input)).next();
+    let mut sums: Vec<_> = checksum::take(fields!(request.input)).collect();
+    let sent = sums.pop();
+    if !sums.is_empty() {
+        return Err(s3_error!(InvalidRequest, "a request has at most one checksum"));
+    }
+    let kind = headers::text(&request.headers, "x-amz-checksum-type");
     let listed = request.input.multipart_upload.take().and_then(|it| it.parts).unwrap_or_default();
     let CompleteMultipartUploadInput { bucket, key, upload_id: id, mpu_object_size: size, .. } =
         request.input;
@@ -167,7 +172,7 @@ pub(super) async fn complete(
         Ok(found) => {
             let parts = listed.into_iter().zip(parts).map(|(listed, versions)| choose(listed, &versions));
             let manifest = join(decode(&found)?.head, id, parts.collect::<S3Result<_>>()?, sent.as_ref())?;
-            check_expected(&manifest.head, size, sent)?;
+            check_expected(&manifest.head, size, kind, sent)?;
             let hold = service.share(&manifest.content).await?;
             let end = move |keys: &mut Keyspace| find(keys, &upload).map(|_| keys.remove_upload(&upload));
             service.publish(&bucket, object, (&manifest, hold), end).await?;
@@ -180,7 +185,7 @@ pub(super) async fn complete(
                 head.etag == etag && head.upload.as_ref().is_some_and(|(own, _)| *own == id)
             };
             let manifest = objects.iter().flat_map(decode).find(is_result).ok_or(error)?;
-            check_expected(&manifest.head, size, sent)?;
+            check_expected(&manifest.head, size, kind, sent)?;
             let hold = service.share(&manifest.content).await?;
             if let Some(staged) = service.objects.stage_on_peers(service.level, &hold).await? {
                 staged.confirm().await?;
@@ -249,17 +254,25 @@ fn etag_of<'a>(parts: impl ExactSizeIterator<Item = &'a str>) -> String {
     for digits in parts.flat_map(|etag| etag.as_bytes().chunks(2)) {
         md5.update(&[u8::from_str_radix(&String::from_utf8_lossy(digits), 16).unwrap_or_default()]);
     }
-    format!("{}-{count}", hex(&md5.finalize()))
+    format!("{}-{count}", headers::hex(&md5.finalize()))
 }
 
 /// Fails unless an object has the size and the checksum that the client expects.
-fn check_expected(head: &Head, size: Option<i64>, sent: Option<(&str, String)>) -> S3Result {
+fn check_expected(
+    head: &Head,
+    size: Option<i64>,
+    kind: Option<&str>,
+    sent: Option<(&str, String)>,
+) -> S3Result {
     // Clients may leave out the number of parts.
     let is_right = |(algorithm, sent): (&str, String)| {
         checksum::of(head, algorithm).is_some_and(|own| own == sent || own.split('-').next() == Some(&sent))
     };
     if !sent.is_none_or(is_right) {
         return Err(s3_error!(BadDigest, "the parts do not match the checksum of the object"));
+    }
+    if head.checksum.as_ref().zip(kind).is_some_and(|((_, value), kind)| checksum::kind(value) != kind) {
+        return Err(s3_error!(BadDigest, "the upload was created for a checksum of another type"));
     }
     if size.is_some_and(|size| u64::try_from(size) != Ok(head.size)) {
         return Err(s3_error!(InvalidRequest, "the parts do not add up to x-amz-mp-object-size"));
