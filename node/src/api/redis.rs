@@ -59,6 +59,8 @@ const MAX_OUTPUT_BYTES: usize = 1 << 20;
 const MAX_STRANGER_BYTES: usize = 2 << 10;
 /// The time for which a client may read nothing of a large reply, or leave a large transaction open, while others need the memory.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time for which a client must have read nothing before its requests are read ahead.
+const READ_AHEAD_DELAY: Duration = Duration::from_millis(50);
 /// The maximum number of bytes that a subscriber may leave unread before it is disconnected, and
 /// the number that a client may send while it waits for a key.
 const MAX_BACKLOG_BYTES: usize = 64 << 20;
@@ -76,6 +78,8 @@ pub(crate) struct Connections {
     clients: Clients,
     /// The clients whose requests were not all executed in their time slice.
     unfinished: Vec<usize>,
+    /// The clients whose requests wait until they read their answers. They are served again at the next tick.
+    stalled: Vec<usize>,
     /// The clients that had not sent the password at first: slots, ids, and times of connection.
     strangers: Strangers<(usize, u64, Instant)>,
     /// The time that TLS handshakes have taken in this iteration. They share one time slice.
@@ -109,6 +113,7 @@ impl Connections {
             tls,
             clients,
             unfinished: Vec::new(),
+            stalled: Vec::new(),
             strangers: Strangers::new(),
             handshake_time: Duration::ZERO,
             handshakes: VecDeque::new(),
@@ -175,6 +180,7 @@ impl Connections {
     /// Disconnects the clients that have not sent the password in time, and those that keep memory
     /// from the others by not reading. Aborts the idle transactions that do so.
     pub(crate) fn expel_idle(&mut self, now: u64) {
+        self.unfinished.append(&mut self.stalled);
         while let Some((slot, id, _)) = self.strangers.pop_if(|(.., at)| at.elapsed() > strangers::TIMEOUT) {
             self.expel(slot, id);
         }
@@ -185,7 +191,10 @@ impl Connections {
             for client in
                 self.clients.iter_mut().filter(|client| client.reply.bytes.len() > budget::FREE_BYTES)
             {
-                client.is_broken |= client.stalled_at.is_some_and(|at| at.elapsed() > STALL_TIMEOUT);
+                if client.stalled_at.is_some_and(|at| at.elapsed() > STALL_TIMEOUT) {
+                    client.is_broken = true;
+                    tracing::warn!(client = %client.session.address, "disconnected: it reads no answers, and the memory for requests is scarce");
+                }
                 stalled.push(client.session.slot);
             }
             self.clients.replied.extend(stalled);
@@ -293,7 +302,7 @@ impl Connections {
         // would keep the event loop from sleeping.
         let has_room =
             client.reply.has_room(client.session.limit(MAX_OUTPUT_BYTES)) && client.session.step.is_none();
-        if client.has_input && has_room && !client.session.is_over {
+        if client.has_input && !client.session.is_over && (has_room || self.read_ahead(&mut client)) {
             self.unfinished.push(slot);
         }
         self.clients.replied.push(slot);
@@ -323,6 +332,18 @@ impl Connections {
             client.has_input = false;
         }
         self.handshake_time += begun.map_or(Duration::ZERO, |begun| begun.elapsed());
+    }
+
+    /// Keeps further requests of a client that reads nothing. Many libraries write a whole pipeline before they read,
+    /// and both sides would wait forever. Returns true if more bytes may have arrived.
+    fn read_ahead(&mut self, client: &mut Client) -> bool {
+        let is_stalled = client.stalled_at.is_some_and(|at| at.elapsed() > READ_AHEAD_DELAY);
+        if !is_stalled || !client.session.is_authenticated || budget::is_scarce() {
+            return false;
+        }
+        let next = client.stream.read_ahead(&mut self.buffer);
+        client.session.is_over |= matches!(next, Next::Failure);
+        matches!(next, Next::More)
     }
 
     /// Executes the requests that have arrived. Returns true if more of them may be in the input.
@@ -467,6 +488,8 @@ impl Connections {
             // The requests that waited for room in the reply can be executed now.
             if !is_stalled && client.has_request && !client.session.must_wait() {
                 self.unfinished.push(slot);
+            } else if is_stalled && client.has_input {
+                self.stalled.push(slot);
             }
             self.clients.put(client);
         }

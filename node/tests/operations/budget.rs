@@ -290,6 +290,21 @@ fn clients_that_do_not_read_share_one_budget() {
 }
 
 #[test]
+fn a_client_may_write_a_whole_pipeline_before_it_reads() {
+    let data = Data::new("pipeline");
+    let (node, _, mut client) = limited(&data);
+    client.0.get_ref().set_write_timeout(Some(std::time::Duration::from_secs(30))).unwrap();
+    let text = |n: usize| format!("{n:0>50000}");
+    (0..700).for_each(|n| client.send(&format!("ECHO {}", text(n))));
+    assert!((0..700).all(|n| client.answer() == text(n)));
+    // Beyond the memory for requests, the client is disconnected instead of waiting forever.
+    let request = format!("ECHO {}\r\n", text(0));
+    let error = (0..10_000).find_map(|_| client.0.get_mut().write_all(request.as_bytes()).err());
+    assert!(error.is_some_and(|error| error.kind() != std::io::ErrorKind::WouldBlock));
+    assert!(peak(&node) < 150);
+}
+
+#[test]
 fn extreme_arguments() {
     let data = Data::new("extreme");
     let (node, _, mut client) = limited(&data);

@@ -3,13 +3,15 @@
 //! Reading and writing never block. TLS buffers at most a few records in each direction, so the
 //! limits on requests and replies hold as without it.
 
-use std::io::{self, ErrorKind, Read, Write};
+use std::collections::VecDeque;
+use std::io::{self, Cursor, ErrorKind, Read, Write};
 use std::net::Shutdown;
 use std::sync::Arc;
 
 use mio::net::TcpStream;
 use tokio_rustls::rustls::{Error, InvalidMessage, ServerConfig, ServerConnection};
 
+use crate::db::budget::{ELEMENT_BYTES, Lease};
 use crate::peers::strangers;
 use crate::tls::MAX_RECORD_BYTES;
 
@@ -19,6 +21,10 @@ pub(super) struct Stream {
     tls: Option<Box<ServerConnection>>,
     /// The number of bytes of the handshake that have arrived.
     handshake: usize,
+    /// The bytes that were [read ahead](Self::read_ahead). In one buffer, each request would move all others.
+    ahead: VecDeque<Cursor<Box<[u8]>>>,
+    ahead_bytes: usize,
+    lease: Lease,
 }
 
 /// The state of a connection after a read.
@@ -48,7 +54,8 @@ impl Next {
 impl Stream {
     pub(super) fn new(socket: TcpStream, tls: Option<Arc<ServerConfig>>) -> io::Result<Self> {
         let tls = tls.map(ServerConnection::new).transpose().map_err(io::Error::other)?;
-        Ok(Stream { socket, tls: tls.map(Box::new), handshake: 0 })
+        let (ahead, lease) = Default::default();
+        Ok(Stream { socket, tls: tls.map(Box::new), handshake: 0, ahead, ahead_bytes: 0, lease })
     }
 
     pub(super) fn has_tls(&self) -> bool {
@@ -61,6 +68,36 @@ impl Stream {
 
     /// Reads what has arrived. Returns the number of bytes, and what follows them.
     pub(super) fn read(&mut self, buffer: &mut [u8]) -> (usize, Next) {
+        if self.ahead.is_empty() {
+            return self.read_socket(buffer);
+        }
+        let mut count = 0;
+        while let Some(block) = self.ahead.front_mut().filter(|_| count < buffer.len()) {
+            count += block.read(&mut buffer[count..]).unwrap_or_default();
+            if block.position() == block.get_ref().len() as u64 {
+                self.ahead_bytes -= block.get_ref().len() + ELEMENT_BYTES;
+                self.ahead.pop_front();
+            }
+        }
+        if self.ahead.is_empty() {
+            self.ahead.shrink_to_fit();
+        }
+        self.lease.set(self.ahead_bytes);
+        (count, Next::More)
+    }
+
+    /// Takes what has arrived from the socket, and keeps it for [`read`](Self::read).
+    pub(super) fn read_ahead(&mut self, buffer: &mut [u8]) -> Next {
+        let (count, next) = self.read_socket(buffer);
+        if count > 0 {
+            self.ahead.push_back(Cursor::new(buffer[..count].into()));
+            self.ahead_bytes += count + ELEMENT_BYTES;
+            self.lease.set(self.ahead_bytes);
+        }
+        next
+    }
+
+    fn read_socket(&mut self, buffer: &mut [u8]) -> (usize, Next) {
         let Some(tls) = &mut self.tls else {
             return match self.socket.read(buffer) {
                 Ok(0) => (0, Next::End),
