@@ -4,6 +4,9 @@
 //! ```text
 //! cursor of SCAN = (number of the last key) * shards + shard      0 at the beginning and at the end
 //! ```
+//!
+//! Names often ascend with time, and writers may add them faster than a client scans. So the pages grow once a scan
+//! has visited as many names as there were at its beginning, and it ends.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -59,9 +62,16 @@ pub(crate) struct Cursors {
     last: u64,
 }
 
+#[derive(Clone, Debug, PartialEq)]
+struct Cursor {
+    last: Blob,
+    /// The number of names at the beginning, less those that were visited.
+    left: isize,
+}
+
 #[derive(Default)]
 struct Latest {
-    keys: BTreeMap<u64, Blob>,
+    keys: BTreeMap<u64, Cursor>,
     /// The size of the keys, in bytes.
     size: usize,
 }
@@ -82,39 +92,44 @@ impl Default for Cursors {
     }
 }
 
+/// Returns the size of a page, given its `COUNT` and the names that were [left](Cursor::left).
+fn page_size(count: usize, left: isize) -> usize {
+    count.saturating_add(left.min(0).unsigned_abs() / 8)
+}
+
 impl Cursors {
-    /// Keeps a key. Returns its number, which is never 0: that is the cursor of a finished scan.
-    fn keep(&mut self, last: Blob) -> u64 {
+    /// Keeps a cursor. Returns its number, which is never 0: that is the cursor of a finished scan.
+    fn keep(&mut self, cursor: Cursor) -> u64 {
         self.last += 1;
-        self.unused.insert(self.last, last);
+        self.unused.insert(self.last, cursor);
         self.last
     }
 
-    /// Returns the key of a cursor. It may have been dropped, and clients can send any number.
-    fn follow(&mut self, number: u64) -> Option<Blob> {
-        if let Some(key) = self.unused.keys.remove(&number) {
-            self.unused.size -= key.len();
-            self.used.insert(number, key);
+    /// Returns the cursor with a number. It may have been dropped, and clients can send any number.
+    fn follow(&mut self, number: u64) -> Option<Cursor> {
+        if let Some(cursor) = self.unused.keys.remove(&number) {
+            self.unused.size -= cursor.last.len();
+            self.used.insert(number, cursor);
         }
         self.used.keys.get(&number).cloned()
     }
 }
 
 impl Latest {
-    fn insert(&mut self, number: u64, key: Blob) {
-        self.size += key.len();
+    fn insert(&mut self, number: u64, cursor: Cursor) {
+        self.size += cursor.last.len();
         while (self.keys.len() >= MAX_CURSORS || self.size > MAX_CURSOR_BYTES)
             && let Some((_, oldest)) = self.keys.pop_first()
         {
-            self.size -= oldest.len();
+            self.size -= oldest.last.len();
         }
-        self.keys.insert(number, key);
+        self.keys.insert(number, cursor);
     }
 }
 
 /// The options of a request for a page.
 struct Page<'a> {
-    last: Option<Blob>,
+    cursor: Option<Cursor>,
     max: usize,
     pattern: Option<&'a [u8]>,
     kind: Option<String>,
@@ -122,14 +137,14 @@ struct Page<'a> {
     deadline: Option<Instant>,
 }
 
-/// The members of a page, each with its value if it has one; and the last member, unless the
+/// The members of a page, each with its value if it has one; and the next cursor, unless the
 /// collection ends there.
-type Found = (Vec<(Blob, Option<Vec<u8>>)>, Option<Blob>);
+type Found = (Vec<(Blob, Option<Vec<u8>>)>, Option<Cursor>);
 
 impl<'a> Page<'a> {
     fn read(call: &Call<'a>, at: usize) -> Outcome<Self> {
         let mut page =
-            Page { last: None, max: 10, pattern: None, kind: None, deadline: call.session.script_deadline };
+            Page { cursor: None, max: 10, pattern: None, kind: None, deadline: call.session.script_deadline };
         for pair in call.args[at..].chunks(2) {
             match pair {
                 [word, pattern] if word.eq_ignore_ascii_case(b"match") => page.pattern = Some(pattern),
@@ -161,8 +176,10 @@ impl<'a> Page<'a> {
             member.len().max(value(inner).map_or(0, |value| value.len())) <= MAX_SMALL_BYTES
         };
         let is_small = members.len() <= MAX_SMALL_MEMBERS && members.iter().all(is_short);
-        let mut rest = after(members, self.last.as_ref());
-        for (member, inner) in rest.by_ref().take(if is_small { MAX_SMALL_MEMBERS } else { self.max }) {
+        let left = self.cursor.as_ref().map_or(members.len().cast_signed(), |cursor| cursor.left);
+        let max = if is_small { MAX_SMALL_MEMBERS } else { page_size(self.max, left) };
+        let mut rest = after(members, self.cursor.as_ref().map(|cursor| &cursor.last));
+        for (member, inner) in rest.by_ref().take(max) {
             if self.wants(member) {
                 found.push((member.clone(), value(inner).map(Cow::into_owned)));
             }
@@ -171,7 +188,7 @@ impl<'a> Page<'a> {
         }
         // A cursor of 0 tells the client that the collection ends here.
         let last = last.filter(|_| rest.next().is_some()).cloned();
-        (found, last)
+        (found, last.map(|last| Cursor { last, left: left.saturating_sub_unsigned(max) }))
     }
 }
 
@@ -189,7 +206,9 @@ fn shard_of_cursor(sharding: Sharding, cursor: &[u8]) -> usize {
 fn scan(call: &mut Call<'_>) -> Outcome {
     let (cursor, page) = (cursor(call, 1)?, Page::read(call, 2)?);
     let shards = call.db.keys.shards().len() as u64;
-    let last = call.clients.cursors.follow(cursor / shards);
+    let (last, left) = call.clients.cursors.follow(cursor / shards).map(|it| (it.last, it.left)).unzip();
+    let (mut left, database) = (left.unwrap_or_default(), call.session.database);
+    let max = page_size(page.max, left);
     let mut next: Option<Position> = Some(((cursor % shards) as usize, last));
     let (mut found, mut seen) = (Vec::new(), 0);
     // Only the first shard was opened for this request, and only about it were other nodes asked.
@@ -199,9 +218,13 @@ fn scan(call: &mut Call<'_>) -> Outcome {
     // Expired keys and tombstones fill no page, and there may be any number of them.
     let mut rounds = 0..MAX_ROUNDS;
     while let Some(place) = next.take_if(|(shard, last)| {
-        seen < page.max && is_ready(*shard) && (last.is_none() || rounds.next().is_some())
+        seen < max && is_ready(*shard) && (last.is_none() || rounds.next().is_some())
     }) {
-        let (keys, more) = call.db.keys.page(call.session.database, place, page.max - seen);
+        if let (shard, None) = place {
+            left = database.entries(call.db.keys.replica(shard), None).len().cast_signed();
+        }
+        left = left.saturating_sub_unsigned(max - seen);
+        let (keys, more) = call.db.keys.page(database, place, max - seen);
         seen += keys.len();
         found.extend(keys.into_iter().filter(|key| page.wants(name_of(key))).cloned());
         next = more;
@@ -214,7 +237,7 @@ fn scan(call: &mut Call<'_>) -> Outcome {
     }
     // At the beginning of a shard there is no last key, and 0 stands for its number.
     let cursor = next.map_or(0, |(shard, last)| {
-        last.map_or(0, |last| call.clients.cursors.keep(last)) * shards + shard as u64
+        last.map_or(0, |last| call.clients.cursors.keep(Cursor { last, left })) * shards + shard as u64
     });
     call.reply.list(2);
     call.reply.bulk(cursor.to_string().as_bytes());
@@ -225,9 +248,9 @@ fn scan(call: &mut Call<'_>) -> Outcome {
 
 fn scan_members(call: &mut Call<'_>, find: fn(&Call<'_>, &Page<'_>) -> Outcome<Found>) -> Outcome {
     let (cursor, mut page) = (cursor(call, 2)?, Page::read(call, 3)?);
-    page.last = call.clients.cursors.follow(cursor);
-    let (found, last) = find(call, &page)?;
-    let cursor = last.map_or(0, |last| call.clients.cursors.keep(last));
+    page.cursor = call.clients.cursors.follow(cursor);
+    let (found, next) = find(call, &page)?;
+    let cursor = next.map_or(0, |next| call.clients.cursors.keep(next));
     call.reply.list(2);
     call.reply.bulk(cursor.to_string().as_bytes());
     call.reply.list(found.iter().map(|(_, value)| 1 + usize::from(value.is_some())).sum());
@@ -246,10 +269,10 @@ mod tests {
 
     #[test]
     fn a_long_scan_displaces_no_other_one() {
-        let (mut cursors, key) = (Cursors::default(), Blob::from(&b"outer"[..]));
+        let (mut cursors, key) = (Cursors::default(), Cursor { last: b"outer"[..].into(), left: 1 });
         let outer = cursors.keep(key.clone());
         for _ in 0..3 * MAX_CURSORS {
-            let inner = cursors.keep(Blob::EMPTY);
+            let inner = cursors.keep(Cursor { last: Blob::EMPTY, left: 0 });
             assert!(cursors.follow(inner).is_some());
         }
         assert_eq!([cursors.follow(outer), cursors.follow(outer)], [Some(key.clone()), Some(key)]);

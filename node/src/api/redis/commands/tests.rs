@@ -370,3 +370,24 @@ fn a_large_flush_leaves_the_other_databases() {
     }
     assert_eq!(node.db.keys.stored(), 2);
 }
+
+#[test]
+fn a_scan_ends_although_ascending_names_are_replaced_faster() {
+    for (scan, add, remove) in [("SCAN", "INCR ", "DEL "), ("SSCAN k", "SADD k ", "SREM k ")] {
+        let (mut node, mut names, mut cursor) = (Node::new(), 100_000..100_500, "0".to_owned());
+        names.clone().for_each(|name| _ = node.run(&format!("{add}{name}")));
+        node.run(&format!("{add}user"));
+        let last = (0..300).find_map(|_| {
+            let page = node.ask(&format!("{scan} {cursor}"));
+            let mut words = page.split(' ');
+            cursor = words.next()?.into();
+            for _ in 0..2 * words.count().max(5) {
+                node.run(&format!("{remove}{}; {add}{}", names.start, names.end));
+                names = names.start + 1..names.end + 1;
+                assert!(names.end < 200_000, "{scan} does not end");
+            }
+            (cursor == "0").then_some(page)
+        });
+        assert!(last.is_some_and(|page| page.ends_with("user")), "{scan}");
+    }
+}
