@@ -213,6 +213,11 @@ impl Db {
         self.keys.set_disk_error(stored.err().map(Cause::new));
     }
 
+    /// Lets the commit of this iteration fsync all writes. Returns false if the node has no disk.
+    pub(crate) fn request_sync(&mut self) -> bool {
+        self.is_strong() || self.disk.request_sync()
+    }
+
     /// Returns true if everything is on the disk after a commit. With relaxed durability, some events
     /// may not be there yet.
     pub(crate) fn is_durable(&self) -> bool {

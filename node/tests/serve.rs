@@ -453,7 +453,7 @@ fn a_quorum_sees_what_another_quorum_has_written() {
         assert_eq!(second.ask("INCR count"), format!(":{}", 2 * round + 1));
         assert_eq!(third.ask("INCR count"), format!(":{}", 2 * round + 2));
     }
-    assert_eq!(first.ask("WAIT 2 20000"), ":2");
+    assert_eq!([first.ask("WAIT 2 20000"), first.ask("WAITAOF 1 2 20000")], [":2", "[:1 :2]"]);
     assert_eq!(first.ask("SCAN 0 COUNT 1000"), "[0 [count name]]");
 
     // Two of three nodes are enough for `quorum`, but not for `all`.

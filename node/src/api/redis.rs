@@ -502,7 +502,7 @@ impl Connections {
 impl Session {
     /// Returns true during a blocking command, such as `BLPOP` or `WAIT`.
     fn is_blocked(&self) -> bool {
-        self.blocked.is_some() || matches!(self.step, Some(Step::Wait))
+        self.blocked.is_some() || matches!(self.step, Some(Step::Wait(_)))
     }
 
     /// Returns a limit in bytes, or a far lower one before the password.

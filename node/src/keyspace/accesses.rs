@@ -62,6 +62,12 @@ impl Accesses {
         self.find(self.hasher.hash_one(key)).1
     }
 
+    /// Returns the number of a key's uses that still count, at most [`MAX_BONUSES`]; `None` without LFU.
+    pub(super) fn frequency(&self, key: &[u8]) -> Option<u64> {
+        let bonus = (self.buckets.len() * SLOTS) as u64;
+        self.counts_uses.then(|| self.rank(key).saturating_sub(self.clock.get()).div_ceil(bonus))
+    }
+
     /// Returns the slot of a key, or else the one that it would take, and the rank of the key.
     fn find(&self, hash: u64) -> (&Cell<u64>, u64) {
         let bucket = &self.buckets[hash as usize & (self.buckets.len() - 1)];

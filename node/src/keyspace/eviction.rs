@@ -37,6 +37,11 @@ impl Keyspace {
         }
     }
 
+    /// Returns how often a key was used lately, if the policy counts that.
+    pub(crate) fn frequency(&self, key: &[u8]) -> Option<u64> {
+        self.accesses.as_ref()?.frequency(key)
+    }
+
     /// Lets the table of accesses follow the number of keys.
     pub(crate) fn reserve_accesses(&mut self) {
         if let Some(accesses) = &mut self.accesses {
@@ -176,6 +181,20 @@ mod tests {
         for policy in [Policy::VolatileLru, Policy::VolatileLfu, Policy::VolatileRandom, Policy::VolatileTtl]
         {
             assert_eq!(hot_keys_left(policy, 5_000), 50);
+        }
+    }
+
+    #[test]
+    fn only_lfu_has_frequencies() {
+        for (policy, frequencies) in
+            [(Policy::AllkeysLfu, [Some(5), Some(0)]), (Policy::AllkeysLru, [None; 2])]
+        {
+            let mut keys = Keyspace::new(Sharding::default());
+            keys.set_policy(policy);
+            for key in [b"a", b"b"].repeat(5) {
+                keys.set_string(key, StringValue::new(&b"x"[..], NEVER));
+            }
+            assert_eq!([b"a", b"c"].map(|key| keys.frequency(key)), frequencies);
         }
     }
 

@@ -186,6 +186,15 @@ impl Disk {
         stored
     }
 
+    /// Lets the next call of [`store`](Self::store) fsync, also with relaxed durability. Returns false without a disk.
+    pub(crate) fn request_sync(&mut self) -> bool {
+        // After a failure, the time is that of the retry.
+        if self.folder.is_some() && self.retry_at == 0 {
+            self.sync_at = Some(0);
+        }
+        self.folder.is_some()
+    }
+
     /// Returns true for a while after a retry has failed. Each one writes a whole snapshot.
     pub(crate) fn is_pausing(&self, now: u64) -> bool {
         now < self.retry_at
@@ -346,6 +355,20 @@ mod tests {
             log.store(&mut keys, 0).unwrap();
             assert_eq!(log.timeout(), Some(MAX_SYNC_DELAY));
         }
+    }
+
+    #[test]
+    fn a_requested_sync_is_immediate_with_relaxed_durability() {
+        let disk = SimulatedDisk::default();
+        let (mut log, mut keys) = open(&disk);
+        log.durability = Durability::Relaxed;
+        for is_requested in [false, true] {
+            keys.set_string(b"a", StringValue::new(&b"1"[..], NEVER));
+            assert!(!is_requested || log.request_sync());
+            log.store(&mut keys, 0).unwrap();
+            assert_eq!(disk.unsynced() == 0, is_requested);
+        }
+        assert!(!Disk::none().request_sync());
     }
 
     #[test]

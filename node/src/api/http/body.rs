@@ -173,7 +173,7 @@ async fn read(headers: &HeaderMap, body: Body, max: usize, lease: &mut Lease) ->
         return Err(ApiError::busy("too many large values are on their way"));
     }
     let help = if max < MAX_BODY_BYTES {
-        "send a larger value as application/octet-stream"
+        "send a larger value as application/octet-stream, and split a larger batch"
     } else {
         "split it, and store the parts under several keys"
     };

@@ -120,8 +120,8 @@ pub(super) enum Silence {
 /// removed.
 pub(super) enum Step {
     Request(Box<Pending>),
-    /// Send the number of nodes that have answered.
-    Wait,
+    /// Send the number of nodes that have answered. `WAITAOF` first says whether this node has a disk.
+    Wait(Option<bool>),
     /// Send an error instead, because of `CLIENT UNBLOCK`.
     Unblocked,
     /// Confirm that all keys are removed.

@@ -15,7 +15,7 @@ use crate::peers::strangers;
 
 /// The maximum number of bytes and parts of a request.
 const MAX_REQUEST_BYTES: usize = 64 << 20;
-const MAX_PARTS: i64 = 1 << 20;
+const MAX_PARTS: i64 = 1 << 22;
 /// The limit for clients that have not sent the password. It is that of Redis.
 const MAX_PARTS_UNAUTHENTICATED: i64 = 10;
 const MAX_LINE_BYTES: usize = 1 << 16;
@@ -159,6 +159,9 @@ impl Reader {
         if self.input.capacity() > spare && self.input.len() < self.input.capacity() / 4 {
             // Unlike `shrink_to`, a copy leaves no small block among the large ones.
             self.input = self.input.clone();
+        }
+        if self.missing == 0 && self.parts.capacity() * size_of::<Range<usize>>() > spare {
+            self.parts = Vec::new();
         }
         self.at -= done;
         self.parts

@@ -92,6 +92,15 @@ impl Reply {
         self.number(u8::from(is_true));
     }
 
+    /// Appends the answer to `WAIT`, or that to `WAITAOF`.
+    pub(super) fn waited(&mut self, has_disk: Option<bool>, others: usize) {
+        if let Some(has_disk) = has_disk {
+            self.list(2);
+            self.flag(has_disk);
+        }
+        self.number(others);
+    }
+
     pub(super) fn bulk(&mut self, bytes: &[u8]) {
         self.head(b'$', bytes.len());
         self.put(bytes);

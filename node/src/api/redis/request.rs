@@ -232,7 +232,9 @@ impl Connections {
                     let (clients, args) = (&mut self.clients, &borrowed(&proposed.args));
                     Call { db, clients, session, reply, args }.end_strong(decided, proposed.deadline);
                 }
-                (Some(Step::Wait), Wake::Quorum(outcome)) => reply.number(outcome.answered),
+                (Some(Step::Wait(has_disk)), Wake::Quorum(outcome)) => {
+                    reply.waited(has_disk, outcome.answered)
+                }
                 (Some(Step::Unblocked), Wake::Quorum(_)) => reply.error(commands::UNBLOCKED),
                 (Some(Step::Flush), Wake::Removed) => {
                     reply.ok();

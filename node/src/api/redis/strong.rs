@@ -58,10 +58,10 @@ fn subscribes(command: &Command) -> bool {
     matches!(command.name(), "subscribe" | "psubscribe" | "ssubscribe")
 }
 
-/// Returns true for a write that needs nothing else of this node, and never waits.
+/// Returns true for a write or a message that needs nothing else of this node, and never waits.
 fn may_batch(args: Args<'_>) -> bool {
     let is_plain =
-        |command: &Command| command.is_write() && !command.has(Flags::SCRIPT) && !command.may_block();
+        |command: &Command| has_effect(command) && !command.has(Flags::SCRIPT) && !command.may_block();
     args.first().and_then(|name| find(name)).is_some_and(|command| command.accepts(args) && is_plain(command))
 }
 

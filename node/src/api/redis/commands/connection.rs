@@ -392,7 +392,9 @@ fn unblock(call: &mut Call<'_>, id: i64, how: &[&[u8]]) -> Outcome {
         if other.session.unblock(call.db).is_none() {
             // This is a `WAIT`. It gets its answer when its timeout is noticed.
             call.db.cluster.time_out(other.session.ticket());
-            other.session.step = Some(if is_error { Step::Unblocked } else { Step::Wait });
+            if is_error {
+                other.session.step = Some(Step::Unblocked);
+            }
             return other.session.slot;
         }
         let before = other.reply.bytes.len();

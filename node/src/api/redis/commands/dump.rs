@@ -24,6 +24,9 @@ const HASH: u8 = 4;
 const SORTED: u8 = 5;
 // The following types have all members in one block.
 const INTEGER_SET: u8 = 11;
+const ZIPPED_SORTED: u8 = 12;
+const ZIPPED_HASH: u8 = 13;
+const ZIPPED_LIST: u8 = 14;
 const PACKED_HASH: u8 = 16;
 const PACKED_SORTED: u8 = 17;
 const PACKED_LIST: u8 = 18;
@@ -31,6 +34,8 @@ const PACKED_SET: u8 = 20;
 
 /// The version of the format that is written, and the newest one that is read.
 const VERSIONS: [u16; 2] = [10, 12];
+/// The version of Valkey 9, in which the types above are the same.
+const VALKEY_VERSION: u16 = 80;
 
 fn checksum(bytes: &[u8]) -> u64 {
     // The polynomial of CRC-64/Jones, which Redis uses, with its bits reversed.
@@ -160,6 +165,7 @@ impl<'a> Input<'a> {
     /// Reads a value. The lease covers what it takes beyond the input.
     fn value(&mut self, writer: NodeId, lease: &mut Lease) -> Option<Value> {
         let [kind] = self.array()?;
+        let block = if kind < PACKED_HASH { zipped } else { packed };
         Some(match kind {
             TEXT => Value::Text(self.text(lease)?),
             LIST | SET => {
@@ -179,11 +185,18 @@ impl<'a> Input<'a> {
             }
             INTEGER_SET => Value::Set(integers(&self.text(lease)?, lease)?),
             PACKED_SET => Value::Set(packed(&self.text(lease)?, lease)?),
-            PACKED_HASH => Value::Hash(packed(&self.text(lease)?, lease)?),
-            PACKED_SORTED => {
-                let all = packed(&self.text(lease)?, lease)?;
+            PACKED_HASH | ZIPPED_HASH => Value::Hash(block(&self.text(lease)?, lease)?),
+            PACKED_SORTED | ZIPPED_SORTED => {
+                let all = block(&self.text(lease)?, lease)?;
                 let pairs = all.chunks_exact(2).map(|pair| Some((super::float(&pair[1])?, pair[0].clone())));
                 Value::Sorted(pairs.collect::<Option<_>>()?)
+            }
+            ZIPPED_LIST => {
+                let mut all = Vec::new();
+                for _ in 0..self.count()? {
+                    all.extend(zipped(&self.text(lease)?, lease)?);
+                }
+                Value::List(all)
             }
             PACKED_LIST => {
                 let mut all = Vec::new();
@@ -291,6 +304,36 @@ fn packed(bytes: &[u8], lease: &mut Lease) -> Option<Vec<Vec<u8>>> {
     }
 }
 
+/// Reads a block of Redis 6 and earlier (a "ziplist"). Each element begins with the length of the one before.
+fn zipped(bytes: &[u8], lease: &mut Lease) -> Option<Vec<Vec<u8>>> {
+    let (mut input, mut all) = (Input(bytes), Vec::new());
+    input.take(10)?;
+    loop {
+        lease.add(ELEMENT_BYTES).ok()?;
+        match input.array()? {
+            [0xff] => return input.0.is_empty().then_some(all),
+            [0xfe] => _ = input.take(4)?,
+            _ => {}
+        }
+        // Texts have the lengths of the outer format.
+        if *input.0.first()? <= 0x80 {
+            let len = input.len()?.ok()?;
+            all.push(input.take(len)?.to_vec());
+            continue;
+        }
+        let number: i64 = match input.array()? {
+            [0xc0] => i16::from_le_bytes(input.array()?).into(),
+            [0xd0] => i32::from_le_bytes(input.array()?).into(),
+            [0xe0] => i64::from_le_bytes(input.array()?),
+            [0xf0] => input.array().map(|[a, b, c]| i32::from_le_bytes([0, a, b, c]) >> 8)?.into(),
+            [0xfe] => i8::from_le_bytes(input.array()?).into(),
+            [small @ 0xf1..=0xfd] => (small - 0xf1).into(),
+            _ => return None,
+        };
+        all.push(number.to_string().into());
+    }
+}
+
 /// Returns the size of the length after an element, which has seven bits in each byte. These limits are
 /// those of Redis.
 fn digits_after(len: usize) -> usize {
@@ -309,7 +352,8 @@ fn parse(bytes: &[u8], writer: NodeId, lease: &mut Lease) -> Outcome<Value> {
     let (value, version) = content.split_last_chunk::<2>().ok_or(wrong)?;
     // Servers that compute no checksum write 0.
     let has_sum = [0, checksum(content)].contains(&u64::from_le_bytes(*sum));
-    if u16::from_le_bytes(*version) > VERSIONS[1] || !has_sum {
+    let version = u16::from_le_bytes(*version);
+    if version > VERSIONS[1] && version != VALKEY_VERSION || !has_sum {
         return Err(wrong.into());
     }
     let mut input = Input(value);
@@ -381,6 +425,14 @@ mod tests {
             (b"\x00\xc3\x05\x0a\x00a\xe0\x00\x00", Value::Text(b"aaaaaaaaaa".to_vec())),
             (b"\x0b\x0c\x02\x00\x00\x00\x02\x00\x00\x00\x01\x00\xff\xff", Value::Set(texts(&["1", "-1"]))),
             (b"\x10\x0d\x0d\x00\x00\x00\x02\x00\x81f\x02\xdf\xff\x02\xff", Value::Hash(texts(&["f", "-1"]))),
+            (
+                b"\x0d\x16\x16\0\0\0\x12\0\0\0\x04\0\0\x01a\x03\xf8\x02\x01b\x03\xfe\x9c\xff",
+                Value::Hash(texts(&["a", "7", "b", "-100"])),
+            ),
+            (
+                b"\x0e\x01\x14\x14\0\0\0\x0e\0\0\0\x02\0\0\xc0\x2c\x01\x04\xf0\x70\x11\x01\xff",
+                Value::List(texts(&["300", "70000"])),
+            ),
         ] {
             assert_eq!(parse(&dumped(value)).unwrap(), expected, "{value:?}");
         }
@@ -397,7 +449,7 @@ mod tests {
         }
         let mut random = fastrand::Rng::with_seed(5);
         for _ in 0..100_000 {
-            let kind = [0, 1, 2, 4, 5, 11, 15, 16, 17, 18, 19, 20, 21][random.usize(..13)];
+            let kind = [0, 1, 2, 4, 5, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21][random.usize(..16)];
             let value: Vec<u8> =
                 core::iter::once(kind).chain((0..random.usize(..40)).map(|_| random.u8(..))).collect();
             _ = parse(&dumped(&value));

@@ -43,7 +43,8 @@ pub(super) const COMMANDS: &[Command] = &[
     other("acl", -2, acl).with(Flags::ADMIN),
     other("cluster", -2, |_| Err("ERR This instance has cluster support disabled".into())),
     other("module", -2, module).with(Flags::ADMIN),
-    other("wait", 3, wait),
+    other("wait", 3, |call| wait(call, call.args[1], call.args[2], None)),
+    other("waitaof", 4, wait_for_disks),
     other("rejoin.consistency", -1, consistency),
     read("memory", -2, (2, 2, 1), memory).subcommands(subcommands::MEMORY),
     read("lolwut", -1, NONE, |call| {
@@ -125,13 +126,15 @@ fn config(call: &mut Call<'_>) -> Outcome {
                 let name = given.replace("ziplist", "listpack");
                 // Redis refuses unknown names, too.
                 let found = SETTINGS.iter().find(|(known, ..)| *known == name);
-                let Some((name, _, can_change)) = found else {
+                let Some((name, default, can_change)) = found else {
                     return Err(format!(
                         "ERR Unknown option or number of arguments for CONFIG SET - '{given}'"
                     )
                     .into());
                 };
-                if !can_change || name.starts_with("maxmemory") && call.db.is_strong() {
+                if !can_change && pair[1] != default.as_bytes()
+                    || name.starts_with("maxmemory") && call.db.is_strong()
+                {
                     return Err(format!("ERR CONFIG SET failed (possibly related to argument '{given}') - can't set immutable config").into());
                 }
                 changes.push((*name, String::from_utf8_lossy(pair[1]).into_owned()));
@@ -295,6 +298,7 @@ fn role(call: &mut Call<'_>) -> Outcome {
 
 /// Reports success: every write is on the disk before it is answered.
 fn saved(call: &mut Call<'_>, answer: &str) -> Outcome {
+    call.session.has_written |= call.db.request_sync();
     call.reply.simple(answer);
     Ok(())
 }
@@ -362,9 +366,23 @@ fn module(call: &mut Call<'_>) -> Outcome {
     Ok(())
 }
 
+fn wait_for_disks(call: &mut Call<'_>) -> Outcome {
+    let local = whole(call.args[1])?;
+    if !(0..=1).contains(&local) {
+        return Err("ERR value is out of range, value must between 0 and 1".into());
+    }
+    let has_disk = call.db.request_sync();
+    if local == 1 && !has_disk {
+        return Err("ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.".into());
+    }
+    // The answer fails if the fsync does.
+    call.session.has_written |= has_disk;
+    wait(call, call.args[2], call.args[3], Some(has_disk))
+}
+
 /// Answers with the number of nodes that have on their disks everything that this node has written.
-fn wait(call: &mut Call<'_>) -> Outcome {
-    let (wanted, timeout) = (positive(call.args[1])?, whole(call.args[2])?);
+fn wait(call: &mut Call<'_>, wanted: &[u8], timeout: &[u8], has_disk: Option<bool>) -> Outcome {
+    let (wanted, timeout) = (positive(wanted)?, whole(timeout)?);
     let timeout = u64::try_from(timeout).map_err(|_| "ERR timeout is negative")?;
     // As in Redis, 0 means to wait without a limit.
     let timeout = if timeout == 0 { u64::MAX } else { timeout };
@@ -372,20 +390,20 @@ fn wait(call: &mut Call<'_>) -> Outcome {
     let shards: BTreeMap<usize, Version> = versions.filter(|(_, version)| !version.is_empty()).collect();
     // A transaction cannot wait. Redis answers at once as well.
     if call.session.is_in_transaction {
-        call.reply.number(0);
+        call.reply.waited(has_disk, 0);
         return Ok(());
     }
     if let Some(strong) = call.db.strong() {
-        call.reply.number(strong.replicas());
+        call.reply.waited(has_disk, strong.replicas());
         return Ok(());
     }
     // Without writes, every connected node has everything.
     if shards.is_empty() {
-        call.reply.number(if call.db.cache.is_some() { 1 } else { call.db.cluster.peers().len() });
+        call.reply.waited(has_disk, if call.db.cache.is_some() { 1 } else { call.db.cluster.peers().len() });
         return Ok(());
     }
     call.db.admit_wait().map_err(|error| format!("BUSY {error}"))?;
-    call.session.step = Some(Step::Wait);
+    call.session.step = Some(Step::Wait(has_disk));
     call.db.ask(call.session.ticket(), shards, Wanted::Nodes(wanted), timeout);
     Ok(())
 }

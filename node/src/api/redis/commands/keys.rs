@@ -92,6 +92,7 @@ pub(super) fn claim_copy(call: &mut Call<'_>, key: &[u8]) -> Outcome<bool> {
 
 fn object(call: &mut Call<'_>) -> Outcome {
     let (what, Some(key)) = (call.word(1), call.args.get(2)) else { return no_subcommand(call) };
+    let frequency = call.db.keys.frequency(key);
     // Redis answers so for a missing key.
     let Some(entry) = call.db.keys.get(key) else {
         call.reply.null();
@@ -106,7 +107,8 @@ fn object(call: &mut Call<'_>) -> Outcome {
         "refcount" => call.reply.number(1),
         "idletime" => call.reply.number(0),
         "freq" => {
-            return Err("ERR An LFU maxmemory policy is not selected, access frequency not tracked.".into());
+            let untracked = "ERR An LFU maxmemory policy is not selected, access frequency not tracked.";
+            call.reply.number(frequency.ok_or(untracked)?);
         }
         _ => return no_subcommand(call),
     }
