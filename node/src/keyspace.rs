@@ -686,7 +686,7 @@ impl Keyspace {
 
     /// Builds the index of a shard anew.
     fn reindex(&mut self, shard: usize) {
-        self.indexes[shard] = Index::of(&self.all[shard]);
+        self.indexes[shard] = Index::of(&self.all[shard], self.now);
         if shard == self.sharding.of_objects() {
             self.changed_objects = ChangedObjects::ALL;
         }

@@ -5,10 +5,11 @@
 //!          tombstone   expired      now  expiring
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
+use std::collections::BTreeMap;
+use std::ops::{Bound, RangeBounds};
 
 use rejoin::Version;
+use rejoin::kernel::SortedMap;
 
 use crate::keyspace::database::Database;
 use crate::keyspace::entry::{Blob, Keys, NEVER, View};
@@ -33,7 +34,7 @@ type Counts = [usize; Database::COUNT];
 
 #[derive(Default)]
 pub(crate) struct Index {
-    order: BTreeSet<Slot>,
+    order: SortedMap<Slot, ()>,
     /// The same by key. After a write of another node, the entry no longer has its former deadline.
     /// A hash table would pause the clients when it grows.
     deadlines: BTreeMap<Blob, u64>,
@@ -56,19 +57,17 @@ pub(crate) fn deadline_of(entry: View<'_>) -> Option<u64> {
 
 impl Index {
     /// Indexes all entries of a shard. `O(n)`.
-    pub(crate) fn of(keys: &Keys) -> Self {
+    pub(crate) fn of(keys: &Keys, now: u64) -> Self {
         let slots =
             keys.iter().filter_map(|(key, entry)| Some((deadline_of(entry.peek().view())?, key.clone())));
-        let order: BTreeSet<Slot> = slots.collect();
-        let deadlines = order.iter().map(|(deadline, key)| (key.clone(), *deadline)).collect();
-        let tombstones = count(order.iter().take_while(|(deadline, _)| *deadline == TOMBSTONE));
-        Index {
-            indexed: count(order.iter()),
-            order,
-            deadlines,
-            counted: (TOMBSTONE, tombstones),
-            quiet_until: 0,
-        }
+        let mut index = Index { order: slots.map(|slot| (slot, ())).collect(), ..Index::default() };
+        let until = |time| index.due(Bound::Unbounded, time);
+        (index.deadlines, index.indexed, index.counted) = (
+            until(NEVER).map(|(deadline, key)| (key.clone(), *deadline)).collect(),
+            count(until(NEVER)),
+            (now, count(until(now))),
+        );
+        index
     }
 
     /// Sets the deadline of a key, and returns the former one.
@@ -85,7 +84,7 @@ impl Index {
                 self.indexed[database] -= 1;
             }
             if let Some(deadline) = deadline {
-                self.order.insert((deadline, key.into()));
+                self.order.insert((deadline, key.into()), ());
                 self.counted.1[database] += usize::from(deadline <= self.counted.0);
                 self.indexed[database] += 1;
                 self.quiet_until = self.quiet_until.min(deadline);
@@ -107,15 +106,22 @@ impl Index {
         self.indexed[database.index()] - self.invisible(now)[database.index()]
     }
 
-    /// Returns the numbers of invisible entries. It visits those that have expired since the last
+    /// Returns the numbers of invisible entries. It takes a step for each deadline that has passed since the last
     /// call of [`advance`](Self::advance).
     pub(crate) fn invisible(&self, now: u64) -> Counts {
         let (time, counts) = self.counted;
         if (time..self.quiet_until).contains(&now) {
             return counts;
         }
-        let after = |time: u64| (time.saturating_add(1), Blob::EMPTY);
-        let between = count(self.order.range(after(time.min(now))..after(time.max(now))));
+        let (mut between, mut at) = (Counts::default(), self.rank_after(time.min(now)));
+        // Millions of keys may have one deadline. They are in the order of their databases.
+        let run = |(deadline, key): &Slot| (*deadline, Database::of(key));
+        while let Some((deadline, database)) = self.order.iter().nth(at).map(|(slot, ())| run(slot))
+            && deadline <= time.max(now)
+        {
+            let end = self.order.partition_point(|slot| run(slot) <= (deadline, database));
+            between[database.index()] += end - std::mem::replace(&mut at, end);
+        }
         std::array::from_fn(
             |at| if now >= time { counts[at] + between[at] } else { counts[at] - between[at] },
         )
@@ -124,21 +130,34 @@ impl Index {
     pub(crate) fn advance(&mut self, now: u64) {
         if !(self.counted.0..self.quiet_until).contains(&now) {
             self.counted = (now, self.invisible(now));
-            let next = self.order.range((now.saturating_add(1), Blob::EMPTY)..).next();
-            self.quiet_until = next.map_or(NEVER, |(deadline, _)| *deadline);
+            let next = self.order.iter().nth(self.rank_after(now));
+            self.quiet_until = next.map_or(NEVER, |((deadline, _), ())| *deadline);
         }
     }
 
+    fn rank_after(&self, time: u64) -> usize {
+        self.order.partition_point(|(deadline, _)| *deadline <= time)
+    }
+
     /// Returns the entries from a position on whose deadline is not after `time`.
-    pub(crate) fn due(&self, from: Bound<&Slot>, time: u64) -> impl Iterator<Item = &Slot> {
-        self.order.range((from, Bound::Unbounded)).take_while(move |(deadline, _)| *deadline <= time)
+    pub(crate) fn due(&self, from: Bound<&Slot>, time: u64) -> impl Iterator<Item = &Slot> + use<'_> {
+        let first = self.order.partition_point(|slot| !(from, Bound::Unbounded).contains(slot));
+        self.order
+            .iter()
+            .skip(first)
+            .map(|(slot, ())| slot)
+            .take_while(move |(deadline, _)| *deadline <= time)
     }
 
     /// Checks that the index equals one that is built anew.
     #[cfg(test)]
     pub(crate) fn assert_invariants(&self, keys: &Keys, now: u64) {
-        let new = Index::of(keys);
-        assert!(self.order == new.order && self.deadlines == new.deadlines && self.indexed == new.indexed);
+        let new = Index::of(keys, now);
+        assert!(
+            self.order.iter().eq(new.order.iter())
+                && self.deadlines == new.deadlines
+                && self.indexed == new.indexed
+        );
         assert_eq!(self.invisible(now), count(new.due(Bound::Unbounded, now)));
     }
 }
@@ -147,4 +166,21 @@ fn count<'a>(slots: impl Iterator<Item = &'a Slot>) -> Counts {
     let mut counts = Counts::default();
     slots.for_each(|(_, key)| counts[Database::of(key).index()] += 1);
     counts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_with_one_deadline_are_counted_without_a_visit_to_each() {
+        let mut index = Index::default();
+        for (n, database) in (0..30_000_u32).zip([0, 0, 7].into_iter().cycle().filter_map(Database::new)) {
+            index.set(&database.key(&n.to_le_bytes()), Some(1_000 + u64::from(n % 2)));
+        }
+        let visits = rejoin::sim::visits();
+        let counts = [999, 1_000, 1_001].map(|now| index.invisible(now)).map(|all| (all[0], all[7]));
+        assert_eq!(counts, [(0, 0), (10_000, 5_000), (20_000, 10_000)]);
+        assert!(rejoin::sim::visits() - visits < 1_000);
+    }
 }
