@@ -175,9 +175,14 @@ impl Db {
         self.load_shards(false);
         self.keys.set_memory_short(self.memory.is_half_full());
         self.keys.work(self.cluster.uptime(), false);
+        // Removals add to the backlog of a transfer or a backup. They would take all room from the waiting writers.
+        self.waits.is_writers_turn =
+            !self.waits.is_writers_turn && self.waits.has_writers() && !self.keys.is_backlogged();
+        if self.waits.is_writers_turn {
+            self.keys.pause_cleanup();
+        }
         self.cluster.resume(&mut self.keys);
-        // A removal must see all members of its keys.
-        if !self.keys.is_merging() {
+        if !self.waits.is_writers_turn {
             self.free_some();
         }
         self.evict();

@@ -28,6 +28,7 @@ pub(crate) mod ranks;
 mod scan;
 pub(crate) mod sharding;
 pub(crate) mod slices;
+pub(crate) mod trim;
 pub(crate) mod types;
 mod unstored;
 
@@ -56,11 +57,12 @@ use crate::keyspace::entry::{
 };
 use crate::keyspace::events::{Events, Stats};
 use crate::keyspace::expiry::{Index, TOMBSTONE, deadline_of};
-use crate::keyspace::lazy_free::{Deferral, Flush, MAX_REMOVED_MEMBERS, Removal};
+use crate::keyspace::lazy_free::{Deferral, Flush, Removal};
 use crate::keyspace::objects::ChangedObjects;
 use crate::keyspace::packing::Packing;
 use crate::keyspace::sharding::{CLUSTER, Roots, Sharding};
 use crate::keyspace::slices::Merging;
+use crate::keyspace::trim::Trim;
 use crate::system::clock;
 
 /// The size of the logs of recent writes of several shards, in bytes. In memory they take about four times
@@ -98,6 +100,8 @@ pub(crate) struct Keyspace {
     hidden: BTreeMap<Blob, Removal>,
     /// Keys with a new string, and with members of their former value that are being removed.
     overwritten: BTreeSet<Blob>,
+    /// Keys from which some members are being removed.
+    trims: BTreeMap<Blob, Trim>,
     /// The one of these keys that has had the last turn.
     last_removed: Blob,
     pace: CleanupPace,
@@ -133,6 +137,8 @@ pub(crate) struct CleanupPace {
     pub(crate) written: usize,
     /// The number of keys and members that the purge should visit for them.
     pub(crate) to_purge: usize,
+    /// True if removals and the purge skip this iteration.
+    pub(crate) is_paused: bool,
 }
 
 /// The part of a value that a write replaces.
@@ -168,6 +174,7 @@ impl Keyspace {
             logs: None,
             hidden: BTreeMap::new(),
             overwritten: BTreeSet::new(),
+            trims: BTreeMap::new(),
             last_removed: Blob::EMPTY,
             pace: CleanupPace::default(),
             flushes: BTreeMap::new(),
@@ -259,6 +266,10 @@ impl Keyspace {
 
     pub(crate) fn pace(&self) -> CleanupPace {
         self.pace
+    }
+
+    pub(crate) fn pause_cleanup(&mut self) {
+        self.pace.is_paused = true;
     }
 
     /// Ends the background work of an iteration.
@@ -484,7 +495,7 @@ impl Keyspace {
             let is_expired = before.is_some_and(|deadline| deadline <= now);
             let is_invisible = is_hidden || is_expired || view(entry).kind().is_none();
             let is_new = kind == Write::Whole || is_invisible;
-            if may_defer && is_invisible && view(entry).len() > MAX_REMOVED_MEMBERS {
+            if may_defer && is_invisible && view(entry).is_large() {
                 return Err(Unwritten::Deferred(write));
             }
             // Readers do not see what is left of the old value, so this write must not bring it
@@ -641,8 +652,9 @@ impl Keyspace {
         let Some(delta) = self.all[shard].since(before) else {
             self.changes.add_all();
             self.reindex(shard);
-            let hidden: Vec<Blob> = self.hidden.keys().filter(|key| self.of(key) == shard).cloned().collect();
-            hidden.iter().for_each(|key| self.spare(key, before));
+            let removed = self.hidden.keys().chain(self.trims.keys()).filter(|key| self.of(key) == shard);
+            let removed: Vec<Blob> = removed.cloned().collect();
+            removed.iter().for_each(|key| self.spare(key, before));
             if !self.flushes.is_empty() {
                 for key in &self.written_since(shard, before) {
                     self.spare(key, before);

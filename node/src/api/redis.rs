@@ -426,8 +426,8 @@ impl Connections {
             }
         }
         self.resume_steps(db);
-        self.clients.time_out_blocked(db);
         self.clients.serve_blocked(db, None);
+        self.clients.time_out_blocked(db);
         commands::deliver(db, &mut self.clients, None);
     }
 

@@ -73,9 +73,9 @@ impl Db {
                 (true, true) => keys.victims_for_transfer(n, &mut self.memory.searched, &mut visits),
                 (true, false) => return,
             };
-            let sizes = victims
-                .into_iter()
-                .map(|(key, entry)| (key.clone(), entry.view().len(), size_from_samples(entry.view(), 5)));
+            let sizes = victims.into_iter().map(|(key, entry)| {
+                (key.clone(), entry.view().removal_cost(0), size_from_samples(entry.view(), 5))
+            });
             let victims: Vec<_> = sizes.filter(|(key, ..)| may_go(key)).collect();
             if victims.is_empty() {
                 let is_busy = self.keys.is_merging() || self.keys.is_removing() || is_receiving;

@@ -27,7 +27,7 @@ impl Db {
     /// Removes the next members: some milliseconds of work.
     pub(super) fn free_some(&mut self) {
         let Db { keys, waits, cluster, .. } = self;
-        if !waits.flushing.is_empty() && keys.flush_some() {
+        if !waits.flushing.is_empty() && !keys.is_merging() && keys.flush_some() {
             std::mem::take(&mut waits.flushing)
                 .into_iter()
                 .for_each(|ticket| waits.wake(ticket, Wake::Removed));

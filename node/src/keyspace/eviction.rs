@@ -12,7 +12,6 @@ use super::accesses::Accesses;
 use super::database::selectable;
 use super::entry::{Blob, Entry, NEVER, View, clear, expire};
 use super::expiry::{Slot, TOMBSTONE, deadline_of};
-use super::lazy_free::MAX_REMOVED_MEMBERS;
 use super::{Keyspace, after};
 use crate::config::Policy;
 
@@ -100,9 +99,12 @@ impl Keyspace {
         visits: &mut usize,
     ) -> Vec<(&Blob, Cow<'_, Entry>)> {
         let is_victim = |key: &Blob, entry: &Packed<Entry>| {
-            let is_small = |entry: &Entry| entry.view().len() <= MAX_REMOVED_MEMBERS;
             let has_expiry = self.indexes[0].deadline(key).is_some();
-            if has_expiry && is_small(&entry.peek()) { self.all[0].sender_lacks(key) } else { Some(false) }
+            if has_expiry && !entry.peek().view().is_large() {
+                self.all[0].sender_lacks(key)
+            } else {
+                Some(false)
+            }
         };
         let start = last.clone();
         let in_order = after(&self.all[0], Some(&start)).map_while(|(key, entry)| {
@@ -120,7 +122,7 @@ impl Keyspace {
     /// removed a part at a time.
     pub(crate) fn evict(&mut self, key: &[u8]) {
         let (shard, now) = (self.of(key), self.now);
-        let deadline = if self.members_of(key) > MAX_REMOVED_MEMBERS {
+        let deadline = if self.is_large(key) {
             // No client waits for the end of this removal. So other nodes, and this one after a crash, must
             // not take the remaining members for the value.
             self.writer_of(shard).edit_at(now, |keys| expire(&mut keys.entry(key.into()), now));

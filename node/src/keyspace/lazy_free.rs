@@ -36,6 +36,9 @@ use super::{Keyspace, Position};
 pub(crate) const MAX_REMOVED_MEMBERS: usize = 4_000;
 /// The maximum size of their names, unless there is only one. A removal repeats them in its delta.
 pub(super) const MAX_REMOVED_BYTES: usize = 512 << 10;
+/// The bytes of names that take as long as a member, and those that an unsettled increment counts for.
+const BYTES_PER_MEMBER: usize = 512;
+const INCREMENT_BYTES: usize = 24;
 /// The maximum number of parts of one key in an iteration, while other nodes add members to it.
 const MAX_PARTS: usize = 16;
 
@@ -60,6 +63,28 @@ impl Removal {
     }
 }
 
+/// The members that one step removes.
+#[derive(Default)]
+pub(super) struct RemovedPart {
+    set: Vec<Blob>,
+    hash: Vec<Blob>,
+    pub(super) sorted: Vec<Blob>,
+    pub(super) list: Vec<ListPosition>,
+    pub(super) stream: Vec<Part>,
+}
+
+impl RemovedPart {
+    pub(super) fn remove_from(&self, more: &mut Handle<'_, Collections>) {
+        self.set.iter().for_each(|member| _ = more.set.remove(member));
+        self.hash.iter().for_each(|name| _ = more.hash.remove(name));
+        more.sorted.edit(|sorted| self.sorted.iter().for_each(|member| _ = Sorted::remove(sorted, member)));
+        self.list.iter().for_each(|place| _ = more.list.remove(place));
+        if !self.stream.is_empty() {
+            edit_stream(more, |from| self.stream.iter().for_each(|part| stream::remove(from, part)));
+        }
+    }
+}
+
 pub(super) enum Deferral {
     Refused,
     Allowed,
@@ -74,18 +99,52 @@ pub(super) struct Flush {
     next: Position,
     /// The keys that were written since it began. No others are visible. They are hidden, or have no older facts.
     pub(super) written: BTreeSet<Blob>,
-    written_at_last_step: usize,
+    /// The number of those for which a step was lengthened.
+    credited: usize,
+}
+
+impl View<'_> {
+    /// Returns true if the value is removed in parts.
+    pub(super) fn is_large(self) -> bool {
+        self.removal_cost(0) > MAX_REMOVED_MEMBERS
+    }
+
+    /// Returns the number of members from an index on, or more if they have long names or many increments.
+    pub(crate) fn removal_cost(self, first: usize) -> usize {
+        match self.len().saturating_sub(first) {
+            len @ 2..=MAX_REMOVED_MEMBERS => {
+                len.max(self.removed_sizes(first).sum::<usize>() / BYTES_PER_MEMBER)
+            }
+            len => len,
+        }
+    }
+
+    /// Returns the bytes that the removal of each member from an index on repeats: its name and its increments.
+    fn removed_sizes(self, first: usize) -> impl Iterator<Item = usize> {
+        let members = self.set().into_iter().flat_map(move |set| set.inner().iter().skip(first));
+        let fields = [self.hash(), self.sorted()].into_iter().flatten();
+        let fields = fields.flat_map(move |fields| fields.iter().skip(first));
+        let fields = fields
+            .map(|(name, field)| name.len() + INCREMENT_BYTES * field.added.get().map_or(0, Added::len));
+        let places = self.list().into_iter().flat_map(move |list| list.iter().skip(first));
+        let parts = self.stream_parts().into_iter().flat_map(move |stream| stream.parts().skip(first));
+        let names = members.map(|(member, _)| member.len()).chain(fields);
+        names.chain(places.map(|(place, _)| place.size())).chain(parts.map(|part| part.name_size()))
+    }
 }
 
 impl Keyspace {
     /// Returns true while keys are removed a part at a time.
     pub(crate) fn is_removing(&self) -> bool {
-        !self.hidden.is_empty() || !self.overwritten.is_empty() || !self.flushes.is_empty()
+        !(self.hidden.is_empty()
+            && self.overwritten.is_empty()
+            && self.trims.is_empty()
+            && self.flushes.is_empty())
     }
 
     /// Returns true while members of one key are removed.
     pub(crate) fn is_removing_key(&self, key: &[u8]) -> bool {
-        self.hidden.contains_key(key) || self.overwritten.contains(key)
+        self.hidden.contains_key(key) || self.overwritten.contains(key) || self.is_trimming(key)
     }
 
     /// Returns the values whose members are being removed; `None` during a flush.
@@ -103,17 +162,20 @@ impl Keyspace {
     /// Returns true if a request for a key, or for all keys, must wait for a removal.
     pub(crate) fn must_await_removal(&self, key: Option<&[u8]>, is_write: bool) -> bool {
         let Some(key) = key else {
-            return !self.overwritten.is_empty() || self.hidden.values().any(Removal::delays_reads);
+            return !self.overwritten.is_empty()
+                || !self.trims.is_empty()
+                || self.hidden.values().any(Removal::delays_reads);
         };
-        let is_large = || self.view(key).is_some_and(|view| view.len() > MAX_REMOVED_MEMBERS);
         self.hidden.get(key).is_some_and(|removal| is_write || removal.delays_reads())
             || self.overwritten.contains(key)
-            || is_write && !self.flushes.is_empty() && is_large() && self.is_flushed(key)
+            || self.is_trimming(key)
+            || is_write && self.is_flushed(key) && self.is_large(key)
     }
 
     /// Completes the removal of a key, if one is under way. A write calls this before it relies on the
     /// absence of a value: otherwise it would confirm a removal that a crash can still undo.
     pub(crate) fn finish_removal(&mut self, key: &[u8]) {
+        self.finish_trim(key);
         self.finish_overwriting(key);
         self.reveal(key);
         let has_value = || self.view(key).is_some_and(|view| view.kind().is_some());
@@ -124,14 +186,15 @@ impl Keyspace {
 
     /// Records that another node may have written to a key since `before`. Call it before the write is recorded.
     pub(super) fn spare(&mut self, key: &[u8], before: &Version) {
+        if let Some(trim) = self.trims.get_mut(key) {
+            trim.seen.get_or_insert_with(|| before.clone());
+        }
         if let Some(removal) = self.hidden.get_mut(key) {
             removal.seen.get_or_insert_with(|| before.clone());
         } else if let Some(flush) = self.flushes.get(&Database::of(key)) {
             // The write must not show the old value with it.
             let (shard, (next, last)) = (self.of(key), &flush.next);
-            let may_be_old = || {
-                self.members_of(key) > MAX_REMOVED_MEMBERS || self.token(key).intersects(&flush.before[shard])
-            };
+            let may_be_old = || self.is_large(key) || self.token(key).intersects(&flush.before[shard]);
             if (shard, Some(key)) > (*next, last.as_deref()) && !flush.written.contains(key) && may_be_old() {
                 self.hidden.insert(
                     key.into(),
@@ -200,9 +263,11 @@ impl Keyspace {
     /// Returns the versions at which the removals in a shard have begun. They must tell earlier increments from later
     /// ones, so those cannot be combined yet.
     pub(crate) fn removed_versions(&self, shard: usize) -> impl Iterator<Item = &Version> {
-        let own = self.hidden.iter().filter(move |(key, _)| self.of(key) == shard);
+        let hidden = self.hidden.iter().map(|(key, removal)| (key, &removal.seen));
+        let all = hidden.chain(self.trims.iter().map(|(key, trim)| (key, &trim.seen)));
+        let own = all.filter(move |(key, _)| self.of(key) == shard);
         let flushed = self.flushes.values().map(move |flush| &flush.before[shard]);
-        own.filter_map(|(_, removal)| removal.seen.as_ref()).chain(flushed)
+        own.filter_map(|(_, seen)| seen.as_ref()).chain(flushed)
     }
 
     /// Lets the next request begin removals in parts.
@@ -234,8 +299,7 @@ impl Keyspace {
     ) {
         let may_wait = self.unfinished.is_some();
         let has_members = self.write(key, |entry| {
-            let is_large =
-                may_wait && view(entry).len() > MAX_REMOVED_MEMBERS && !view(entry).has_text_parts();
+            let is_large = may_wait && view(entry).is_large() && !view(entry).has_text_parts();
             if is_large {
                 write_over(entry, value)
             } else {
@@ -294,7 +358,7 @@ impl Keyspace {
     /// Hides a key with many members, so that it can be removed a part at a time. Returns false if
     /// it has few.
     pub(crate) fn hide(&mut self, key: &[u8]) -> bool {
-        let is_large = self.get(key).is_some_and(|entry| entry.view().len() > MAX_REMOVED_MEMBERS);
+        let is_large = self.get(key).is_some_and(|entry| entry.view().is_large());
         if is_large {
             self.hidden.insert(key.into(), Removal::default());
             self.changes.add(key);
@@ -323,9 +387,7 @@ impl Keyspace {
 
     /// Runs a write that replaces a key: at once, or after a large value is removed in parts.
     pub(super) fn store(&mut self, key: &[u8], write: impl FnOnce(&mut Self, &[u8]) + Send + 'static) {
-        let is_large = matches!(self.deferral, Deferral::Allowed)
-            && self.members_of(key) > MAX_REMOVED_MEMBERS
-            && self.has(key);
+        let is_large = matches!(self.deferral, Deferral::Allowed) && self.is_large(key) && self.has(key);
         let Some(unfinished) = self.unfinished.as_mut().filter(|_| is_large) else { return write(self, key) };
         unfinished.push(key.into());
         self.hidden.insert(key.into(), Removal { successor: Some(Box::new(write)), ..Removal::default() });
@@ -363,10 +425,18 @@ impl Keyspace {
         self.hidden.insert(key.into(), Removal::default());
     }
 
-    /// Removes some members of a hidden or overwritten key. Returns true if its removal is complete.
+    /// Removes some members of a hidden, overwritten or trimmed key. Returns true if its removal is complete.
     pub(crate) fn remove_some(&mut self, key: &Blob) -> bool {
+        let is_trimming = self.is_trimming(key);
+        if is_trimming && self.merge(key) {
+            self.trim_some(key);
+        }
+        // The other removals must see all members of their keys.
+        if is_trimming || self.is_merging() {
+            return !self.is_removing_key(key);
+        }
         if self.overwritten.contains(key) {
-            if self.has_string(key) && self.members_of(key) > MAX_REMOVED_MEMBERS {
+            if self.has_string(key) && self.is_large(key) {
                 self.remove_part(key, 0, None);
                 return false;
             }
@@ -376,9 +446,9 @@ impl Keyspace {
         let (seen, mut spared) = (seen.clone(), *spared);
         // Other nodes may add members faster than one part in each iteration visits them.
         let last_left = left.unwrap_or(usize::MAX);
-        let mut left = self.members_of(key).saturating_sub(spared);
+        let mut left = last_left;
         for _ in 0..MAX_PARTS {
-            if left <= MAX_REMOVED_MEMBERS {
+            if self.removal_cost(key, spared) <= MAX_REMOVED_MEMBERS {
                 self.reveal(key);
                 if self.hidden.contains_key(key) {
                     self.erase(key);
@@ -399,15 +469,15 @@ impl Keyspace {
         false
     }
 
-    /// Removes about a number of members of the hidden and overwritten keys. They take turns, so a huge one holds
-    /// up no other.
+    /// Removes about a number of members of the hidden, overwritten and trimmed keys. They take turns, so a huge
+    /// one holds up no other.
     pub(crate) fn remove_any(&mut self, mut room: usize) {
         while room > 0
             && let Some(key) =
                 self.next_removal(Excluded(&self.last_removed)).or_else(|| self.next_removal(Unbounded))
         {
             // A key of its own costs as much as several members.
-            room = room.saturating_sub(8 + self.members_of(&key).min(MAX_REMOVED_MEMBERS));
+            room = room.saturating_sub(8 + self.removal_cost(&key, 0).min(MAX_REMOVED_MEMBERS));
             self.remove_some(&key);
             self.last_removed = key;
         }
@@ -415,7 +485,9 @@ impl Keyspace {
 
     fn next_removal(&self, from: Bound<&Blob>) -> Option<Blob> {
         let hidden = self.hidden.range::<Blob, _>((from, Unbounded)).next().map(|(key, _)| key);
-        hidden.into_iter().chain(self.overwritten.range::<Blob, _>((from, Unbounded)).next()).min().cloned()
+        let trimmed = self.trims.range::<Blob, _>((from, Unbounded)).next().map(|(key, _)| key);
+        let overwritten = self.overwritten.range::<Blob, _>((from, Unbounded)).next();
+        [hidden, trimmed, overwritten].into_iter().flatten().min().cloned()
     }
 
     /// Returns the number of members in the part of a key that begins at an index.
@@ -427,28 +499,25 @@ impl Keyspace {
         };
         let max = MAX_REMOVED_MEMBERS / if self.view(key).is_some_and(is_costly) { 4 } else { 1 };
         let mut bytes = 0;
-        let overflow = self.name_sizes(key, first).take(max).position(|size| {
+        let overflow = self.removed_sizes(key, first).take(max).position(|size| {
             bytes += size;
             bytes > MAX_REMOVED_BYTES
         });
         overflow.map_or(max, |len| len.max(1))
     }
 
-    /// Returns the sizes of the names of a key's members, from an index on.
-    pub(super) fn name_sizes(&self, key: &[u8], first: usize) -> impl Iterator<Item = usize> {
-        self.view(key).into_iter().flat_map(move |view| {
-            let members = view.set().into_iter().flat_map(move |set| set.inner().iter().skip(first));
-            let fields = [view.hash(), view.sorted()].into_iter().flatten();
-            let fields = fields.flat_map(move |fields| fields.iter().skip(first));
-            let places = view.list().into_iter().flat_map(move |list| list.iter().skip(first));
-            let names = members.map(|(member, _)| member.len()).chain(fields.map(|(name, _)| name.len()));
-            let parts = view.stream_parts().into_iter().flat_map(move |stream| stream.parts().skip(first));
-            let in_groups = parts.map(|part| match part {
-                Part::Entry(..) => 0,
-                Part::Pending(_, (_, name)) | Part::Consumer(_, name) | Part::Group(name) => name.len(),
-            });
-            names.chain(places.map(|(place, _)| place.size())).chain(in_groups)
-        })
+    /// Returns the [sizes](View::removed_sizes) of a key's members, from an index on.
+    pub(super) fn removed_sizes(&self, key: &[u8], first: usize) -> impl Iterator<Item = usize> {
+        self.view(key).into_iter().flat_map(move |view| view.removed_sizes(first))
+    }
+
+    /// Returns the [cost](View::removal_cost) of a key's members from an index on, whether it is visible or not.
+    fn removal_cost(&self, key: &[u8], first: usize) -> usize {
+        self.view(key).map_or(0, |view| view.removal_cost(first))
+    }
+
+    pub(super) fn is_large(&self, key: &[u8]) -> bool {
+        self.view(key).is_some_and(View::is_large)
     }
 
     /// Returns the number of members of a key, whether it is visible or not.
@@ -472,24 +541,16 @@ impl Keyspace {
                 .map(|(name, _)| name.clone())
                 .collect()
         };
-        let (fields, ranked) = (names(&more.hash), more.sorted.get().map(|sorted| names(sorted.inner())));
-        let members = more.set.inner().iter().skip(first).take(len);
-        let members: Vec<Blob> = members.map(|(member, _)| member.clone()).collect();
-        let places = more.list.iter().skip(first).take(len);
-        let places: Vec<ListPosition> = places.map(|(place, _)| place.clone()).collect();
-        let parts = self.view(key).and_then(View::stream_parts).into_iter().flat_map(Stream::parts);
-        let parts: Vec<Part> = parts.skip(first).take(len).collect();
-        let write = |more: &mut Handle<'_, Collections>| {
-            members.iter().for_each(|member| _ = more.set.remove(member));
-            fields.iter().for_each(|name| _ = more.hash.remove(name));
-            more.sorted
-                .edit(|sorted| ranked.iter().flatten().for_each(|member| _ = Sorted::remove(sorted, member)));
-            places.iter().for_each(|place| _ = more.list.remove(place));
-            if !parts.is_empty() {
-                edit_stream(more, |from| parts.iter().for_each(|part| stream::remove(from, part)));
-            }
+        let stream = self.view(key).and_then(View::stream_parts).into_iter().flat_map(Stream::parts);
+        let part = RemovedPart {
+            set: more.set.inner().iter().skip(first).take(len).map(|(member, _)| member.clone()).collect(),
+            hash: names(&more.hash),
+            sorted: more.sorted.get().map(|sorted| names(sorted.inner())).unwrap_or_default(),
+            list: more.list.iter().skip(first).take(len).map(|(place, _)| place.clone()).collect(),
+            stream: stream.skip(first).take(len).collect(),
         };
-        let write = |keys: &mut Handle<'_, Keys>| keys.entry(key.clone()).more.edit(write);
+        let write =
+            |keys: &mut Handle<'_, Keys>| keys.entry(key.clone()).more.edit(|more| part.remove_from(more));
         self.writer_of(at).edit_at(now, |keys| match seen {
             Some(seen) => keys.replacing(seen, write),
             None => write(keys),
@@ -525,7 +586,7 @@ impl Keyspace {
     /// are few.
     pub(crate) fn hide_all(&mut self, database: Database) -> bool {
         let entries = self.all.iter().flat_map(|shard| database.entries(shard, None));
-        let mut sizes = entries.map(|(_, entry)| entry.peek().view().len().max(1));
+        let mut sizes = entries.map(|(_, entry)| entry.peek().view().removal_cost(0).max(1));
         if sizes.try_fold(MAX_REMOVED_MEMBERS, usize::checked_sub).is_some() {
             return false;
         }
@@ -536,10 +597,8 @@ impl Keyspace {
             removal.seen.iter_mut().for_each(|seen| seen.clone_from(&before[self.sharding.of(key)]));
             (removal.spared, removal.left) = (0, None);
         }
-        self.flushes.insert(
-            database,
-            Flush { before, next: (0, None), written: BTreeSet::new(), written_at_last_step: 0 },
-        );
+        self.flushes
+            .insert(database, Flush { before, next: (0, None), written: BTreeSet::new(), credited: 0 });
         self.changes.add_database(database);
         self.signal_all_ready();
         true
@@ -552,7 +611,7 @@ impl Keyspace {
         let mut keys = database.entries(&self.all[shard], flush.next.1.as_ref()).peekable();
         let is_old = |key: &Blob| !flush.written.contains(key);
         if let Some((key, _)) = keys.peek()
-            && (self.hidden.contains_key(*key) || is_old(key) && self.members_of(key) > room)
+            && (self.hidden.contains_key(*key) || is_old(key) && self.is_large(key))
         {
             let key = (*key).clone();
             drop(keys);
@@ -562,10 +621,11 @@ impl Keyspace {
             }
             return false;
         }
-        let (mut old, mut last, written) = (Vec::new(), None, flush.written.len());
-        // Clients may create keys ahead of the flush faster than a fixed step passes them.
-        for (key, entry) in keys.take(room + written - flush.written_at_last_step) {
-            let size = if is_old(key) { entry.peek().view().len().max(1) } else { 0 };
+        // Clients may create keys ahead of the flush faster than a fixed step passes them. A join adds many at once.
+        let extra = (flush.written.len() - flush.credited).min(4 * room + self.pace.written);
+        let (mut old, mut last, credited) = (Vec::new(), None, flush.credited + extra);
+        for (key, entry) in keys.take(room + extra) {
+            let size = if is_old(key) { entry.peek().view().removal_cost(0).max(1) } else { 0 };
             if size > room || self.hidden.contains_key(key) {
                 break;
             }
@@ -580,9 +640,7 @@ impl Keyspace {
             old.iter().for_each(|key| _ = self.index(shard, key));
         }
         if next.0 < self.all.len() {
-            self.flushes
-                .entry(database)
-                .and_modify(|flush| (flush.next, flush.written_at_last_step) = (next, written));
+            self.flushes.entry(database).and_modify(|flush| (flush.next, flush.credited) = (next, credited));
         } else {
             self.flushes.remove(&database);
         }

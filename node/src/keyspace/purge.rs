@@ -40,7 +40,7 @@ impl Keyspace {
         let fits = |(_, key): &&Slot| {
             members += self.members_of(key);
             members <= MAX_REMOVED_MEMBERS && {
-                bytes += key.len() + self.name_sizes(key, 0).sum::<usize>();
+                bytes += key.len() + self.removed_sizes(key, 0).sum::<usize>();
                 bytes <= MAX_REMOVED_BYTES
             }
         };

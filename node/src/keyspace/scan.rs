@@ -1,5 +1,6 @@
 //! Listing, counting and sampling the keys of a database.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use rejoin::codec::Packed;
@@ -7,6 +8,9 @@ use rejoin::codec::Packed;
 use super::database::{self, Database};
 use super::entry::{Blob, Entry, Keys, NEVER};
 use super::{Keyspace, Position};
+
+/// The maximum number of keys that are looked up to count those that were written during a flush.
+const MAX_COUNTED: usize = 20_000;
 
 impl Keyspace {
     /// Returns the keys of a database that have not expired, shard by shard, and in order within each.
@@ -33,7 +37,7 @@ impl Keyspace {
     pub(crate) fn count(&self, database: Database, shards: Range<usize>) -> usize {
         let is_here = |key: &[u8]| Database::of(key) == database && shards.contains(&self.of(key));
         if let Some(flush) = self.flushes.get(&database) {
-            return flush.written.iter().filter(|key| is_here(key) && self.has(key)).count();
+            return count_in(&flush.written, |key| is_here(key) && self.has(key));
         }
         let is_counted =
             |key: &&Blob| is_here(key) && self.view(key).is_some_and(|view| view.is_live(self.now));
@@ -49,8 +53,9 @@ impl Keyspace {
     /// Returns the number of a database's visible keys that have a deadline.
     pub(crate) fn expiring(&self, database: Database) -> usize {
         if let Some(flush) = self.flushes.get(&database) {
-            let entries = flush.written.iter().filter_map(|key| self.get(key));
-            return entries.filter(|entry| entry.view().expires_at() != NEVER).count();
+            return count_in(&flush.written, |key| {
+                self.get(key).is_some_and(|it| it.view().expires_at() != NEVER)
+            });
         }
         self.indexes.iter().map(|index| index.expiring(database, self.now)).sum()
     }
@@ -101,4 +106,11 @@ impl Keyspace {
             })
         })
     }
+}
+
+/// Returns the number of keys that meet a condition. For many, it is extrapolated from a sample.
+fn count_in(keys: &BTreeSet<Blob>, is_counted: impl Fn(&Blob) -> bool) -> usize {
+    let sample = keys.iter().step_by(keys.len().div_ceil(MAX_COUNTED).max(1));
+    let size = sample.len().max(1);
+    sample.filter(|key| is_counted(key)).count() * keys.len() / size
 }

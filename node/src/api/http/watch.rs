@@ -143,6 +143,10 @@ fn look(
             break;
         }
         last = *next;
+        // The last part of a trim is a change of its own.
+        if db.keys.is_trimming(key) {
+            continue;
+        }
         // Redis clients can write keys of any length.
         if key.starts_with(prefix) && key.len() > MAX_KEY_BYTES && lease.add(quoted_len(key)).is_err() {
             events.push_back(missed().id(at(last)));

@@ -36,6 +36,14 @@ impl Session {
     }
 }
 
+impl Blocked {
+    /// Returns true if a key of the request meets a condition, also one for which it does not wait.
+    fn has_key(&self, condition: impl FnMut(&[u8]) -> bool) -> bool {
+        let args = borrowed(&self.args);
+        self.command.all_keys_of(&args).into_iter().flatten().any(condition)
+    }
+}
+
 /// For each consumer group of one stream, the number of reads that travel to the leader and have taken no entries yet.
 type GroupReads = HashMap<Blob, usize>;
 
@@ -93,15 +101,15 @@ impl Clients {
         // Such a client stays in the queue until the end of the iteration, and an item for it would be lost.
         let is_gone = client.has_left || client.is_broken || client.session.is_over;
         let (session, reply) = (&mut client.session, &mut client.reply);
-        let is_due = session.blocked.as_ref().is_some_and(|Blocked { command, args, streams, .. }| {
-            let are_usable = || {
-                command.all_keys_of(&borrowed(args)).into_iter().flatten().all(|key| db.keys.is_usable(key))
-            };
-            !is_gone
-                && has_members(db, command, streams.as_ref(), key, reads)
-                && (db.keys.are_all_usable() || are_usable())
-                && !(command.has(Flags::AWAITS_SORTED) && would_reset(db, &borrowed(args)))
-        });
+        let is_due =
+            session.blocked.as_ref().is_some_and(|blocked @ Blocked { command, args, streams, .. }| {
+                let is_unusable = |key: &[u8]| !db.keys.is_usable(key) || db.keys.is_trimming(key);
+                let are_usable = || !db.keys.may_delay() || !blocked.has_key(is_unusable);
+                !is_gone
+                    && has_members(db, command, streams.as_ref(), key, reads)
+                    && are_usable()
+                    && !(command.has(Flags::AWAITS_SORTED) && would_reset(db, &borrowed(args)))
+            });
         let must_propose = db.is_strong() && session.blocked.as_ref().is_some_and(|it| it.command.is_write());
         let mut is_popping = false;
         if must_propose {
@@ -159,9 +167,10 @@ impl Clients {
         }
         let mut over = Vec::new();
         for client in self.iter_mut() {
-            let Some(Blocked { deadline, .. }) = client.session.blocked else { continue };
-            if deadline > db.cluster.uptime() {
-                db.record_deadline(deadline);
+            let Some(blocked) = &client.session.blocked else { continue };
+            // A client that is passed over may have its answer already.
+            if blocked.deadline > db.cluster.uptime() || blocked.has_key(|key| db.keys.is_trimming(key)) {
+                db.record_deadline(blocked.deadline);
             } else {
                 // A wait without keys is a pause, which does not fail.
                 let has_slept = client.session.unblock(db).is_some_and(|blocked| blocked.keys.is_empty());

@@ -273,6 +273,11 @@ impl Call<'_> {
         }
     }
 
+    /// Returns true if a number of members should be [removed in parts](crate::keyspace::trim).
+    pub(super) fn trims_in_parts(&self, count: usize) -> bool {
+        self.db.keys.may_trim_in_parts(count) && !self.session.is_in_transaction
+    }
+
     /// Returns the ticket of this client, if it can wait for a large flush.
     pub(super) fn ticket_for_flush(&self) -> Option<Ticket> {
         // Transactions, requests in parts and strong ones cannot wait. A quorum is asked afterwards, for the

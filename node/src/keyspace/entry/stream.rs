@@ -189,6 +189,15 @@ impl Stream {
         self.logs.iter().map(|(_, log)| log.range::<Id>(..id).len()).sum()
     }
 
+    /// Returns the entry at an index, by a binary search for its id.
+    pub(crate) fn nth(&self, index: usize) -> Option<StreamEntry<'_>> {
+        let id_of = |bits: u128| Id { ms: (bits >> 64) as u64, seq: bits as u64 };
+        let id = id_of((0..u128::BITS).rev().fold(0, |bits, at| {
+            if self.count_before(id_of(bits | 1 << at)) <= index { bits | 1 << at } else { bits }
+        }));
+        self.range(id..=id, false).nth(index - self.count_before(id))
+    }
+
     /// Returns the entries that a group has not delivered yet.
     pub(crate) fn undelivered<'a>(&'a self, group: &'a Group) -> impl Iterator<Item = StreamEntry<'a>> {
         self.merged(move |writer| group.undelivered_of(writer), false)
@@ -221,18 +230,13 @@ impl Stream {
 
     /// Returns the number of [parts](Self::parts). `O(writers + groups)`.
     pub(crate) fn parts_len(&self) -> usize {
-        let groups = self.groups.iter().map(|(_, group)| group.owners.len() + group.consumers.len() + 1);
+        let groups = self.groups.iter().map(|(_, group)| group.parts_len());
         self.len() + groups.sum::<usize>()
     }
 
     /// Returns all members, each after those that it contains.
     pub(crate) fn parts(&self) -> impl Iterator<Item = Part> {
-        let groups = self.groups.iter().flat_map(|(name, group)| {
-            let pending = group.owners.iter().map(move |owner| Part::Pending(name.clone(), owner.clone()));
-            let consumers =
-                group.consumers.iter().map(move |(its, _)| Part::Consumer(name.clone(), its.clone()));
-            pending.chain(consumers).chain([Part::Group(name.clone())])
-        });
+        let groups = self.groups.iter().flat_map(|(name, group)| group.parts(name));
         self.iter().map(|entry| Part::Entry(entry.writer, entry.id)).chain(groups)
     }
 
@@ -331,6 +335,17 @@ impl Group {
         self.pending(id..=id).map(|pending| pending.delivery).max()
     }
 
+    pub(crate) fn parts_len(&self) -> usize {
+        self.owners.len() + self.consumers.len() + 1
+    }
+
+    /// Returns the pending entries, the consumers, and the group itself.
+    pub(crate) fn parts<'a>(&'a self, name: &'a Blob) -> impl Iterator<Item = Part> {
+        let pending = self.owners.iter().map(|owner| Part::Pending(name.clone(), owner.clone()));
+        let consumers = self.consumers.iter().map(|(its, _)| Part::Consumer(name.clone(), its.clone()));
+        pending.chain(consumers).chain([Part::Group(name.clone())])
+    }
+
     fn start(&self) -> Mark {
         self.current(&self.start).min().unwrap_or_default()
     }
@@ -355,6 +370,21 @@ impl Group {
 impl Consumer {
     pub(crate) fn seen_at(&self) -> u64 {
         self.seen_at.get().copied().unwrap_or_default()
+    }
+
+    /// Returns the pending entries, and the consumer itself.
+    pub(crate) fn parts<'a>(&'a self, group: &'a Blob, name: &'a Blob) -> impl Iterator<Item = Part> {
+        let pending = self.pending.iter().map(|(id, _)| Part::Pending(group.clone(), (*id, name.clone())));
+        pending.chain([Part::Consumer(group.clone(), name.clone())])
+    }
+}
+
+impl Part {
+    pub(crate) fn name_size(&self) -> usize {
+        match self {
+            Part::Entry(..) => 0,
+            Part::Pending(_, (_, name)) | Part::Consumer(_, name) | Part::Group(name) => name.len(),
+        }
     }
 }
 

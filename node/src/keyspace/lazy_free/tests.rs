@@ -329,3 +329,33 @@ fn hidden_keys_take_turns() {
     (0..4).for_each(|_| keys.remove_any(1));
     assert!(keys.is_removing_key(b"a") && !keys.is_removing_key(b"b"));
 }
+
+#[test]
+fn few_members_with_long_names_or_many_increments_are_removed_in_parts() {
+    let writes: [fn(&mut Keyspace, u8); 2] = [
+        |keys, n| _ = keys.add_members(KEY, &[&vec![n; 30_000]]).unwrap(),
+        |keys, n| (0..1_250).for_each(|_| _ = keys.increment_field(KEY, &[n], 1).unwrap()),
+    ];
+    for write in writes {
+        let mut keys = keyspace();
+        (0..100).for_each(|n| write(&mut keys, n));
+        assert!(keys.hide(KEY));
+        let sizes = std::iter::from_fn(|| (!keys.remove_some(&KEY.into())).then(|| keys.members_of(KEY)));
+        assert_eq!(sizes.collect::<Vec<_>>(), [83, 66]);
+        assert_eq!(keys.stored(), 0);
+    }
+}
+
+#[test]
+fn a_flush_passes_the_keys_of_a_join_in_several_steps_and_counts_them() {
+    let (mut keys, len) = (keyspace(), 12 * MAX_REMOVED_MEMBERS);
+    let set =
+        |keys: &mut Keyspace, n: usize| keys.set_string(&n.to_be_bytes(), StringValue::new(&b"x"[..], NEVER));
+    (len..=len + MAX_REMOVED_MEMBERS).for_each(|n| set(&mut keys, n));
+    assert!(keys.hide_all(Database::default()));
+    (0..len).for_each(|n| set(&mut keys, n));
+    keys.reset_pace();
+    assert_eq!(keys.len(), len);
+    assert_eq!(std::iter::from_fn(|| (!keys.flush_some()).then_some(())).count(), 3);
+    assert_eq!(keys.stored(), len);
+}

@@ -146,17 +146,13 @@ impl Keyspace {
         Ok(owners.chunk_by(|a, b| a.0 == b.0).count())
     }
 
-    /// Removes a consumer, if there is one. Returns the number of entries that were pending for it.
-    pub(crate) fn remove_consumer(&mut self, key: &[u8], group: &[u8], name: &[u8]) -> usize {
+    /// Removes a consumer, if there is one.
+    pub(crate) fn remove_consumer(&mut self, key: &[u8], group: &[u8], name: &[u8]) {
         let found =
             self.stream(key).ok().flatten().and_then(|stream| stream.group(group)?.consumers.get(name));
-        let Some(consumer) = found else { return 0 };
-        let (group, name) = (Blob::from(group), Blob::from(name));
-        let pending =
-            consumer.pending.iter().map(|(id, _)| Part::Pending(group.clone(), (*id, name.clone())));
-        let parts: Vec<Part> = pending.chain([Part::Consumer(group.clone(), name.clone())]).collect();
+        let Some(consumer) = found else { return };
+        let parts: Vec<Part> = consumer.parts(&group.into(), &name.into()).collect();
         self.remove_parts(key, &parts, "xgroup-delconsumer");
-        parts.len() - 1
     }
 
     fn remove_parts(&mut self, key: &[u8], parts: &[Part], event: &'static str) {

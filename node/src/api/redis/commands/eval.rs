@@ -247,14 +247,15 @@ impl<'a, 'b> Host<'a, 'b> {
                 pass the key in KEYS, or give it the {tag} of one of them"
                 .into());
         }
-        match command.all_keys_of(args) {
-            Some(keys) => keys.iter().for_each(|key| db.keys.make_readable(key)),
-            None if db.keys.is_merging() || db.keys.must_await_removal(None, command.is_write()) => {
-                return Err(
-                    "TRYAGAIN Script attempted to access all keys while some are merged or removed".into()
-                );
-            }
-            None => {}
+        if let Some(keys) = command.all_keys_of(args) {
+            keys.iter().for_each(|key| db.keys.make_readable(key));
+            return Ok(());
+        }
+        db.keys.finish_all_trims();
+        if db.keys.is_merging() || db.keys.must_await_removal(None, command.is_write()) {
+            return Err(
+                "TRYAGAIN Script attempted to access all keys while some are merged or removed".into()
+            );
         }
         Ok(())
     }

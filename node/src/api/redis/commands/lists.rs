@@ -9,6 +9,7 @@ use super::{
     read, whole, write,
 };
 use crate::keyspace::entry::{Item, ListPosition};
+use crate::keyspace::trim::Trimmed;
 use crate::keyspace::types::list::{End, Items, item};
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -184,10 +185,14 @@ fn trim(call: &mut Call<'_>) -> Outcome {
     let (key, start, end) = (call.args[1], whole(call.args[2])?, whole(call.args[3])?);
     if let Some(items) = call.db.keys.list(key)? {
         let stays: Range<usize> = range(start, end, items.len()).unwrap_or(0..0);
-        let gone = items.iter().take(stays.start).chain(items.iter().skip(stays.end));
-        let places: Vec<ListPosition> = gone.map(|(place, _)| place.clone()).collect();
-        // As in Redis, the event is published even if all items stay.
-        call.db.keys.remove_items(key, &places, "ltrim");
+        if call.trims_in_parts(items.len() - stays.len()) {
+            call.db.keys.begin_trim(key, Trimmed::outside_of(items, stays));
+        } else {
+            let gone = items.iter().take(stays.start).chain(items.iter().skip(stays.end));
+            let places: Vec<ListPosition> = gone.map(|(place, _)| place.clone()).collect();
+            // As in Redis, the event is published even if all items stay.
+            call.db.keys.remove_items(key, &places, "ltrim");
+        }
     }
     call.reply.ok();
     Ok(())

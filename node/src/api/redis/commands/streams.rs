@@ -15,6 +15,8 @@ use super::{
 };
 use crate::api::redis::reply::Reply;
 use crate::keyspace::entry::stream::{Id, Mark, Stream, StreamEntry};
+use crate::keyspace::members::NodeId;
+use crate::keyspace::trim::Trimmed;
 
 /// The key follows a subcommand.
 const SECOND: (i32, i32, i32) = (2, 2, 1);
@@ -219,7 +221,12 @@ impl Options {
         if self.is_approximate && count > 0 {
             count = self.in_whole_blocks(call, stream, count);
         }
-        if count > 0 {
+        if call.trims_in_parts(count)
+            && let Some(last) = stream.nth(count - 1)
+        {
+            let entries = (Id::MIN, NodeId(0))..=(last.id, last.writer);
+            call.db.keys.begin_trim(call.args[1], Trimmed::Entries(entries));
+        } else if count > 0 {
             call.db.keys.trim_stream(call.args[1], count);
         }
         Ok(count)

@@ -6,6 +6,7 @@ mod estimates;
 #[cfg(debug_assertions)]
 mod growth;
 mod streams;
+mod trims;
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

@@ -11,6 +11,7 @@ use crate::api::redis::commands::{
 use crate::db::budget::size_of_all;
 use crate::keyspace::entry::decimal::float;
 use crate::keyspace::ranks::{Ranks, Row};
+use crate::keyspace::trim::Trimmed;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum By {
@@ -226,14 +227,24 @@ pub(super) fn count(call: &mut Call<'_>, by: By) -> Outcome {
 pub(super) fn remove(call: &mut Call<'_>, by: By, event: &'static str) -> Outcome {
     let (key, ends) = (call.args[1], Ends::read(by, call.args[2], call.args[3])?);
     call.db.keys.sorted(key)?;
-    let rows: Vec<Row> = call
-        .db
-        .keys
-        .ranks(key)
-        .map_or_else(Vec::new, |ranks| ranks.rows(ends.find(&ranks)).cloned().collect());
-    let members: Vec<&[u8]> = rows.iter().map(|(_, member)| &**member).collect();
-    call.db.keys.remove_scores(key, &members, event)?;
-    call.reply.number(members.len());
+    let (mut count, mut bounds, mut found) = (0, None, Vec::new());
+    if let Some(ranks) = call.db.keys.ranks(key) {
+        let range = ends.find(&ranks);
+        count = range.len();
+        let mut rows = ranks.rows(range).cloned();
+        if call.trims_in_parts(count) {
+            bounds = rows.next().zip(rows.next_back());
+        } else {
+            found.extend(rows);
+        }
+    }
+    if let Some((first, last)) = bounds {
+        call.db.keys.begin_trim(key, Trimmed::Rows(first..=last, event));
+    } else {
+        let members: Vec<&[u8]> = found.iter().map(|(_, member)| &**member).collect();
+        call.db.keys.remove_scores(key, &members, event)?;
+    }
+    call.reply.number(count);
     Ok(())
 }
 

@@ -9,6 +9,7 @@ use crate::keyspace::Keyspace;
 use crate::keyspace::database::name_of;
 use crate::keyspace::entry::decimal::integer;
 use crate::keyspace::entry::stream::{Delivery, Group, Id, MAX_NAME_BYTES, Mark, Stream, StreamEntry};
+use crate::keyspace::trim::Trimmed;
 use crate::keyspace::types::stream::Assignment;
 
 const HELP: &[&str] = &[
@@ -103,8 +104,13 @@ pub(super) fn manage(call: &mut Call<'_>) -> Outcome {
             call.reply.ok();
         }
         ("destroy", None) => call.reply.flag(false),
-        ("destroy", Some(_)) => {
-            call.db.keys.destroy_group(key, name);
+        ("destroy", Some(group)) => {
+            let len = group.parts_len();
+            if call.trims_in_parts(len) {
+                call.db.keys.begin_trim(key, Trimmed::Group { name: name.into(), consumer: None, len });
+            } else {
+                call.db.keys.destroy_group(key, name);
+            }
             call.reply.flag(true);
         }
         (_, None) => return Err(no_group(args)),
@@ -124,7 +130,16 @@ pub(super) fn manage(call: &mut Call<'_>) -> Outcome {
             }
             call.reply.flag(is_new);
         }
-        (_, Some(_)) => call.reply.number(call.db.keys.remove_consumer(key, name, args[4])),
+        (_, Some(group)) => {
+            let len = group.consumers.get(args[4]).map_or(0, |consumer| consumer.pending.len());
+            if call.trims_in_parts(len) {
+                let consumer = Some(args[4].into());
+                call.db.keys.begin_trim(key, Trimmed::Group { name: name.into(), consumer, len });
+            } else {
+                call.db.keys.remove_consumer(key, name, args[4]);
+            }
+            call.reply.number(len);
+        }
     }
     Ok(())
 }

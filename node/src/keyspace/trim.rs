@@ -1,0 +1,203 @@
+//! The removal of many members from a value that stays, as by `LTRIM`, `XTRIM`, `ZREMRANGEBYSCORE` or `XGROUP DESTROY`.
+//!
+//! As with [a whole value](super::lazy_free), each iteration of the event loop removes a part. The answer waits for
+//! the last one, and so do all requests for the key. The range is fixed by its first and last member, since other
+//! nodes change the indexes meanwhile. Members that they add or change stay.
+
+use std::ops::{Range, RangeInclusive};
+
+use rejoin::{DotStore, Replica, Version};
+
+use super::Keyspace;
+use super::entry::stream::{Id, Part};
+use super::entry::{Blob, Keys, ListPosition, View, delete, view};
+use super::lazy_free::{MAX_REMOVED_BYTES, MAX_REMOVED_MEMBERS, RemovedPart};
+use super::members::NodeId;
+use super::ranks::Row;
+use super::types::list::{End, Items};
+
+/// The least share of [`MAX_REMOVED_BYTES`] that a member takes.
+const MEMBER_BYTES: usize = MAX_REMOVED_BYTES / MAX_REMOVED_MEMBERS;
+
+/// The members that a trim has yet to visit.
+pub(crate) enum Trimmed {
+    /// The items at both ends of a list. The outermost go first, so the list never has a gap.
+    Items(Vec<(End, RangeInclusive<ListPosition>)>),
+    /// The rows of a sorted set, and the name of the notification.
+    Rows(RangeInclusive<Row>, &'static str),
+    /// The entries of a stream, by their ids and writers.
+    Entries(RangeInclusive<(Id, NodeId)>),
+    /// A consumer group, or one of its consumers, with the number of parts that it had.
+    Group { name: Blob, consumer: Option<Blob>, len: usize },
+}
+
+impl Trimmed {
+    /// Returns the items before and after some indexes of a list.
+    pub(crate) fn outside_of(items: &Items, stays: Range<usize>) -> Self {
+        let at = |index| items.iter().nth(index).map(|(position, _)| position.clone());
+        let ends = [(End::Left, 0..stays.start), (End::Right, stays.end..items.len())];
+        let ends = ends.into_iter().filter(|(_, gone)| !gone.is_empty());
+        Trimmed::Items(
+            ends.filter_map(|(end, gone)| Some((end, at(gone.start)?..=at(gone.end - 1)?))).collect(),
+        )
+    }
+
+    /// Returns the class and the name of the notification.
+    fn event(&self) -> (u8, &'static str) {
+        match self {
+            Trimmed::Items(_) => (b'l', "ltrim"),
+            Trimmed::Rows(_, event) => (b'z', event),
+            Trimmed::Entries(_) => (b't', "xtrim"),
+            Trimmed::Group { consumer: None, .. } => (b't', "xgroup-destroy"),
+            Trimmed::Group { consumer: Some(_), .. } => (b't', "xgroup-delconsumer"),
+        }
+    }
+
+    /// Returns the next part, and the rest if there is one; `None` if another node has removed the value.
+    fn next_part(self, view: View<'_>, unchanged: Unchanged<'_>) -> Option<(RemovedPart, Option<Self>)> {
+        let mut part = RemovedPart::default();
+        let rest = match self {
+            Trimmed::Items(mut ends) => {
+                let (end, range) = ends.pop()?;
+                let mut items = view.list()?.range::<ListPosition>(range.clone());
+                let items =
+                    std::iter::from_fn(|| if end == End::Left { items.next() } else { items.next_back() });
+                let items =
+                    items.map(|(at, item)| (unchanged.has(|| Some(item)).then(|| at.size()), at.clone()));
+                let (next, (first, last)) = (take_part(items, &mut part.list), range.into_inner());
+                ends.extend(
+                    next.map(|next| (end, if end == End::Left { next..=last } else { first..=next })),
+                );
+                (!ends.is_empty()).then_some(Trimmed::Items(ends))
+            }
+            Trimmed::Rows(range, event) => {
+                let (scores, ranks, (first, last)) =
+                    (view.sorted()?, view.ranked()?.ranks(), range.into_inner());
+                let rows = ranks.rows(ranks.count(|row| *row < first)..ranks.count(|row| *row <= last));
+                // A member also leaves the ranks.
+                let size = |name: &Blob| {
+                    unchanged.has(|| scores.get(name)).then(|| name.len().max(4 * MEMBER_BYTES))
+                };
+                let mut taken = Vec::new();
+                let next = take_part(rows.map(|row| (size(&row.1), row)), &mut taken);
+                part.sorted.extend(taken.into_iter().map(|(_, member)| member.clone()));
+                next.map(|next| Trimmed::Rows(next.clone()..=last, event))
+            }
+            Trimmed::Entries(range) => {
+                let stream = view.stream()?;
+                let entries =
+                    stream.range(range.start().0..=range.end().0, false).map(|it| (it.id, it.writer));
+                let size = |(id, writer): (Id, NodeId)| {
+                    unchanged.has(|| stream.logs.get(&writer)?.get(&id)).then_some(0)
+                };
+                let mut taken = Vec::new();
+                let next =
+                    take_part(entries.filter(|it| range.contains(it)).map(|it| (size(it), it)), &mut taken);
+                part.stream.extend(taken.into_iter().map(|(id, writer)| Part::Entry(writer, id)));
+                next.map(|next| Trimmed::Entries(next..=*range.end()))
+            }
+            // The group or consumer exists until the last step, which takes what other nodes have delivered meanwhile.
+            Trimmed::Group { name, consumer, len } => {
+                let group = view.stream()?.group(&name)?;
+                let mut parts: Box<dyn Iterator<Item = Part>> = match &consumer {
+                    Some(its) => Box::new(group.consumers.get(its)?.parts(&name, its)),
+                    None => Box::new(group.parts(&name)),
+                };
+                let sized = parts.by_ref().take(len).map(|part| (Some(part.name_size()), part));
+                let is_last = take_part(sized, &mut part.stream).is_none();
+                part.stream.extend(parts.take_while(|_| is_last));
+                (!is_last).then(|| Trimmed::Group { name, consumer, len: len - part.stream.len() })
+            }
+        };
+        Some((part, rest))
+    }
+}
+
+/// The test for the members to which no other node has written since a trim began.
+#[derive(Clone, Copy)]
+struct Unchanged<'a> {
+    shard: &'a Replica<Keys>,
+    seen: Option<&'a Version>,
+}
+
+impl Unchanged<'_> {
+    fn has<'a, S: DotStore + 'a>(self, member: impl FnOnce() -> Option<&'a S>) -> bool {
+        self.seen.is_none_or(|seen| member().is_some_and(|member| seen.covers(&self.shard.token_of(member))))
+    }
+}
+
+pub(super) struct Trim {
+    rest: Trimmed,
+    /// The version before the first write of another node to the key, if there was one.
+    pub(super) seen: Option<Version>,
+}
+
+impl Keyspace {
+    /// Returns true if the present request may remove this many members in parts.
+    pub(crate) fn may_trim_in_parts(&self, count: usize) -> bool {
+        count > MAX_REMOVED_MEMBERS && self.unfinished.is_some()
+    }
+
+    /// Begins to remove members in parts. The answer of the present request must wait for that.
+    pub(crate) fn begin_trim(&mut self, key: &[u8], rest: Trimmed) {
+        self.trims.insert(key.into(), Trim { rest, seen: None });
+        self.unfinished.get_or_insert_default().push(key.into());
+        self.changes.add(key);
+    }
+
+    pub(crate) fn is_trimming(&self, key: &[u8]) -> bool {
+        !self.trims.is_empty() && self.trims.contains_key(key)
+    }
+
+    /// Completes the trim of a key, if one is under way.
+    pub(super) fn finish_trim(&mut self, key: &[u8]) {
+        while self.is_trimming(key) {
+            self.finish_merging(key);
+            self.trim_some(key);
+        }
+    }
+
+    pub(crate) fn finish_all_trims(&mut self) {
+        while let Some(key) = self.trims.keys().next().cloned() {
+            self.finish_trim(&key);
+        }
+    }
+
+    /// Removes the next part of a key that is merged. It may have expired meanwhile, and be prolonged by another node.
+    pub(super) fn trim_some(&mut self, key: &[u8]) {
+        let Some((key, Trim { rest, seen })) = self.trims.remove_entry(key) else { return };
+        let (shard, now, (class, event)) = (self.of(&key), self.now, rest.event());
+        let unchanged = Unchanged { shard: &self.all[shard], seen: seen.as_ref() };
+        let next = self.view(&key).and_then(|view| rest.next_part(view, unchanged));
+        self.changes.add(&key);
+        if let Some((part, rest)) = next {
+            self.writer_of(shard).edit_at(now, |keys| {
+                let entry = &mut keys.entry(key.clone());
+                entry.more.edit(|more| part.remove_from(more));
+                if view(entry).kind().is_none() {
+                    delete(entry);
+                }
+            });
+            self.index(shard, &key);
+            if let Some(rest) = rest {
+                self.trims.insert(key, Trim { rest, seen });
+                return;
+            }
+            self.notify_removal(class, event, &key);
+        }
+        // Blocked clients with this key were passed over, also for their other keys.
+        self.signal_all_ready();
+    }
+}
+
+/// Moves the next members into a part, and returns the first one after it. Each comes with the size of its name, or
+/// with `None` if it stays. Passing over those takes little room, so other nodes cannot add them faster.
+fn take_part<T>(mut members: impl Iterator<Item = (Option<usize>, T)>, part: &mut Vec<T>) -> Option<T> {
+    let mut room = MAX_REMOVED_BYTES;
+    while room > 0 {
+        let (size, member) = members.next()?;
+        room = room.saturating_sub(size.map_or(MEMBER_BYTES / 4, |size| size.max(MEMBER_BYTES)));
+        part.extend(size.map(|_| member));
+    }
+    members.next().map(|(_, member)| member)
+}
