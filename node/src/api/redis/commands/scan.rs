@@ -94,7 +94,7 @@ impl Default for Cursors {
 
 /// Returns the size of a page, given its `COUNT` and the names that were [left](Cursor::left).
 fn page_size(count: usize, left: isize) -> usize {
-    count.saturating_add(left.min(0).unsigned_abs() / 8)
+    count.saturating_add(left.min(0).unsigned_abs() / 2)
 }
 
 impl Cursors {
