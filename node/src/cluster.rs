@@ -280,7 +280,7 @@ impl Cluster {
         self.handle_held(keys);
         self.release_messages(keys);
         self.end_quorum_waits(keys);
-        if !keys.is_merging() && !keys.pace().is_paused {
+        if !keys.is_merging() && !keys.is_cleanup_paused() {
             self.purge(keys);
         }
     }

@@ -176,13 +176,9 @@ impl Db {
         self.keys.set_memory_short(self.memory.is_half_full());
         self.keys.work(self.cluster.uptime(), false);
         // Removals add to the backlog of a transfer or a backup. They would take all room from the waiting writers.
-        self.waits.is_writers_turn =
-            !self.waits.is_writers_turn && self.waits.has_writers() && !self.keys.is_backlogged();
-        if self.waits.is_writers_turn {
-            self.keys.pause_cleanup();
-        }
+        self.keys.pause_cleanup_if(self.waits.has_writers() && !self.keys.is_backlogged());
         self.cluster.resume(&mut self.keys);
-        if !self.waits.is_writers_turn {
+        if !self.keys.is_cleanup_paused() {
             self.free_some();
         }
         self.evict();

@@ -105,6 +105,7 @@ pub(crate) struct Keyspace {
     /// The one of these keys that has had the last turn.
     last_removed: Blob,
     pace: CleanupPace,
+    is_cleanup_paused: bool,
     /// The databases whose keys are all being removed.
     flushes: BTreeMap<Database, Flush>,
     deferral: Deferral,
@@ -137,8 +138,6 @@ pub(crate) struct CleanupPace {
     pub(crate) written: usize,
     /// The number of keys and members that the purge should visit for them.
     pub(crate) to_purge: usize,
-    /// True if removals and the purge skip this iteration.
-    pub(crate) is_paused: bool,
 }
 
 /// The part of a value that a write replaces.
@@ -177,6 +176,7 @@ impl Keyspace {
             trims: BTreeMap::new(),
             last_removed: Blob::EMPTY,
             pace: CleanupPace::default(),
+            is_cleanup_paused: false,
             flushes: BTreeMap::new(),
             deferral: Deferral::Refused,
             unfinished: None,
@@ -268,8 +268,13 @@ impl Keyspace {
         self.pace
     }
 
-    pub(crate) fn pause_cleanup(&mut self) {
-        self.pace.is_paused = true;
+    /// Lets removals and the purge skip this iteration, unless they have skipped the last one.
+    pub(crate) fn pause_cleanup_if(&mut self, is_wanted: bool) {
+        self.is_cleanup_paused = is_wanted && !self.is_cleanup_paused;
+    }
+
+    pub(crate) fn is_cleanup_paused(&self) -> bool {
+        self.is_cleanup_paused
     }
 
     /// Ends the background work of an iteration.

@@ -178,7 +178,7 @@ impl Connections {
     }
 
     /// Disconnects the clients that have not sent the password in time, and those that keep memory
-    /// from the others by not reading. Aborts the idle transactions that do so.
+    /// from the others by not reading. Aborts the idle transactions that do so. The other stalled clients are served again.
     pub(crate) fn expel_idle(&mut self, now: u64) {
         self.unfinished.append(&mut self.stalled);
         while let Some((slot, id, _)) = self.strangers.pop_if(|(.., at)| at.elapsed() > strangers::TIMEOUT) {

@@ -45,8 +45,6 @@ pub(super) struct Waits {
     pub(super) unready: Vec<Ticket>,
     /// The writes that wait for a transfer or a snapshot (backpressure).
     pub(super) writers: Vec<Ticket>,
-    /// True if they come before the removals in this iteration.
-    pub(super) is_writers_turn: bool,
     /// The large keys that are being removed for each request, and the clients that wait until all
     /// keys are removed.
     pub(super) removing: Vec<(Vec<Blob>, Ticket)>,
