@@ -106,7 +106,9 @@ pub(crate) struct Slices<K, S> {
     captures: Vec<Running<DotMap<K, S>>>,
     pub(crate) staged: Option<Claimed<Staged<DotMap<K, S>>>>,
     /// The slices of transfers that were given up. Freeing gigabytes takes many steps.
-    pub(crate) abandoned: Vec<Staged<DotMap<K, S>>>,
+    abandoned: Vec<Staged<DotMap<K, S>>>,
+    /// The same for the saved facts of captures.
+    abandoned_captures: Vec<Capture<DotMap<K, S>>>,
     pub(crate) merge: Option<Merge<DotMap<K, S>>>,
     pub(crate) settlement: Option<Settlement>,
     pub(crate) unsettled: Unsettled<K>,
@@ -137,6 +139,7 @@ impl<K: Element + Ord + Clone, S: Columns> Slices<K, S> {
             captures,
             staged,
             abandoned,
+            abandoned_captures: Vec::new(),
             merge: None,
             settlement: None,
             unsettled: Unsettled::new(),
@@ -149,6 +152,11 @@ impl<K: Element + Ord + Clone, S: Columns> Slices<K, S> {
     /// Returns true if all slices of a state have arrived.
     pub(crate) fn is_join_due(&self) -> bool {
         self.staged.as_ref().is_some_and(|(_, staged)| staged.is_complete())
+    }
+
+    /// Returns true if work that was given up still takes memory.
+    pub(crate) fn is_freeing(&self) -> bool {
+        !self.abandoned.is_empty() || !self.abandoned_captures.is_empty()
     }
 
     pub(crate) fn is_backlogged(&self) -> bool {
@@ -167,9 +175,11 @@ impl<K: Element + Ord + Clone, S: Columns> Slices<K, S> {
     pub(crate) fn expire(&mut self, now: u64) {
         let timeout =
             if self.is_backlogged() || self.is_join_due() { BLOCKING_TIMEOUT } else { IDLE_TIMEOUT };
-        self.captures.retain_mut(|Running { claim, idle_since, .. }| {
-            claim.strong_count() > 0 && now.saturating_sub(*idle_since.get_or_insert(now)) < timeout
+        let expired = self.captures.extract_if(.., |Running { claim, idle_since, .. }| {
+            claim.strong_count() == 0 || now.saturating_sub(*idle_since.get_or_insert(now)) >= timeout
         });
+        self.abandoned_captures.extend(expired.map(|running| running.capture));
+        self.abandoned_captures.retain_mut(|capture| !capture.free_some(self.budget));
         let abandoned = self.staged.take_if(|(claim, _)| claim.strong_count() == 0);
         self.abandoned.extend(abandoned.map(|(_, staged)| staged));
         self.abandoned.retain_mut(|staged| !staged.free_some());

@@ -78,7 +78,7 @@ impl<S: Columns> Capture<S> {
         let saved = self.saved.copy_range(Range::ALL, &mut walk);
         let (mut cost, mut end) = (walk.cost, walk.into_stop().unwrap_or_default());
         if self.backlog > MAX_SAVED_SLICES * budget {
-            self.drop_saved(state, &end, cost);
+            self.drop_saved(&end, cost);
             self.cursor = Some(from);
             return (Slice { facts: self.encode(saved), ..Slice::default() }, Vec::new());
         }
@@ -96,7 +96,7 @@ impl<S: Columns> Capture<S> {
         let mut walk = Copying::new(names, usize::MAX, &mut select);
         add(&mut facts, saved.copy_range(Range { from: &[], to: &end }, &mut walk), names);
         cost = walk.cost;
-        self.drop_saved(state, &end, cost);
+        self.drop_saved(&end, cost);
         self.cursor = Some(end.clone());
         // A sweep saves facts that it may leave alive.
         omitted.sort_unstable();
@@ -104,8 +104,18 @@ impl<S: Columns> Capture<S> {
         (Slice { facts: self.encode(facts), end: Some(end), omitted: None }, omitted)
     }
 
-    fn drop_saved(&mut self, state: &Causal<S>, end: &Path, cost: usize) {
-        remove(&mut self.saved, state.names(), Range { from: &[], to: end });
+    /// Frees a slice of the saved facts of a capture that was given up. Returns true if none is left.
+    pub(crate) fn free_some(&mut self, budget: usize) -> bool {
+        let mut all = |_, _| true;
+        let mut walk = Copying::new(self.context.names(), budget, &mut all);
+        self.saved.copy_range(Range::ALL, &mut walk);
+        let (cost, end) = (walk.cost, walk.into_stop().unwrap_or_default());
+        self.drop_saved(&end, cost);
+        end.is_empty()
+    }
+
+    fn drop_saved(&mut self, end: &Path, cost: usize) {
+        remove(&mut self.saved, self.context.names(), Range { from: &[], to: end });
         self.backlog = if self.saved.is_empty() { 0 } else { self.backlog.saturating_sub(cost) };
     }
 

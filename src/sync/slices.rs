@@ -129,7 +129,7 @@ where
         let (Some(slices), transfers) = (self.slices(), &self.shared.transfers) else { return false };
         let may_begin = |source: &Source| matches!(source, Source::Requested(..)) && !slices.is_join_due();
         !slices.is_finished()
-            || !slices.abandoned.is_empty()
+            || slices.is_freeing()
             || slices.is_join_due() && !slices.is_capturing() && !transfers.is_ending(None)
             || transfers.incoming.as_ref().is_some_and(Incoming::has_work)
             || transfers.outgoing.values().any(|outgoing| outgoing.has_room() || may_begin(&outgoing.source))

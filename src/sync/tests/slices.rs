@@ -395,6 +395,10 @@ fn writers_that_outrun_a_transfer_are_told_to_wait_and_a_stalled_one_is_given_up
     assert!(replica.is_backlogged());
     replica.work(5_000);
     assert!(!replica.is_backlogged() && replica.next_slice(&mut snapshot).is_none() && !snapshot.is_done());
+    (0..100).for_each(|_| replica.work(5_000));
+    assert!(replica.has_work(), "the saved facts are freed in steps");
+    (0..2_000).for_each(|_| replica.work(5_000));
+    assert!(!replica.has_work());
 }
 
 #[test]
