@@ -40,7 +40,7 @@ use super::sharding::Sharding;
 const PREFIX: &[u8] = b"\xff\x10{o}";
 /// The time after which an unfinished upload is removed, in milliseconds.
 const UPLOAD_LIFETIME: u64 = 7 * 24 * 3_600_000;
-/// The maximum number of uploads that one iteration examines, and of parts that it removes.
+/// The maximum number of buckets or uploads that one iteration examines, and of uploads or parts that it removes.
 const MAX_SWEPT: usize = 1_000;
 
 /// The key of a register.
@@ -157,16 +157,19 @@ impl Keyspace {
         self.under(&Path::object(bucket, "")).len() > 0
     }
 
-    /// Removes the marker of a bucket, and its uploads.
-    pub(crate) fn remove_bucket(&mut self, bucket: &str) {
-        self.remove_manifests(&Path::bucket(bucket));
-        self.remove_under(&Path::new(b'u', &[bucket, "/"]), usize::MAX);
+    /// Removes some uploads of a bucket, and after the last one its marker. Returns true if that is done.
+    pub(crate) fn remove_bucket(&mut self, bucket: &str) -> bool {
+        let is_done = self.remove_under(&Path::new(b'u', &[bucket, "/"]), MAX_SWEPT) < MAX_SWEPT;
+        if is_done {
+            self.remove_manifests(&Path::bucket(bucket));
+        }
+        is_done
     }
 
-    /// Removes an upload with its parts.
+    /// Removes an upload with its first parts. The [sweep](Self::sweep_uploads) removes the others.
     pub(crate) fn remove_upload(&mut self, upload: &Path) {
         self.remove_manifests(upload);
-        self.remove_under(&upload.with_kind(b'p'), usize::MAX);
+        self.remove_under(&upload.with_kind(b'p'), MAX_SWEPT);
     }
 
     /// Returns the numbers of the parts of an upload, in order.
@@ -184,7 +187,7 @@ impl Keyspace {
     /// the next call; `None` at the end. With a wrong clock, all would seem to have expired, so the time must be checked.
     ///
     /// The writer of a part has seen its upload, and links deliver in causal order. So a part without an
-    /// upload is one that was concurrent with the end of that.
+    /// upload was left at the end of that, or was concurrent with it.
     pub(crate) fn sweep_uploads(&mut self, position: Option<Path>, has_checked_time: bool) -> Option<Path> {
         let (mut position, mut room) = (position.unwrap_or_else(|| Path::new(b'p', &[])), MAX_SWEPT);
         // Parts and uploads are the last keys.

@@ -55,6 +55,8 @@ const OFFER_PAUSE: Duration = Duration::from_secs(1);
 const CATCH_UP_PAUSE: Duration = Duration::from_secs(1);
 /// The time for which a peer is asked last for chunks, after a call has failed.
 const FAILURE_MEMORY: Duration = Duration::from_secs(300);
+/// The longest time for which a node checks the chunks of one put. Clients give up after a minute.
+const MAX_VERIFICATION: Duration = Duration::from_secs(20);
 /// The maximum number of chunks that a node fetches at a time. If all shared a slow network, none would finish.
 const MAX_FETCHES: usize = 16;
 /// The maximum number of idle connections with one peer.
@@ -279,10 +281,14 @@ impl Objects {
     }
 
     /// Reads some chunks, after which the damaged ones count as missing. Otherwise a new object could be confirmed
-    /// with the damaged file of another one.
-    pub(crate) async fn verify(&self, hold: &Hold) {
+    /// with the damaged file of another one. `spent` is the time that this has taken for the same put.
+    pub(crate) async fn verify(&self, hold: &Hold, spent: &mut Duration) {
         for &id in hold.ids() {
-            self.blocking(move |chunks| drop(chunks.read(id))).await;
+            if *spent < MAX_VERIFICATION {
+                let begun = Instant::now();
+                self.blocking(move |chunks| drop(chunks.read(id))).await;
+                *spent += begun.elapsed();
+            }
         }
     }
 
@@ -377,14 +383,16 @@ impl Objects {
         mut first: Option<Call>,
         staged: &mut Vec<(Put, Hold)>,
     ) -> Option<()> {
-        let done = |()| Buffer::from(vec![1]);
+        let (done, mut verification) = (|()| Buffer::from(vec![1]), Duration::ZERO);
         loop {
             let reply =
                 match if first.is_some() { first.take() } else { Call::receive(&mut connection).await }? {
                     // This fetches nothing, or two nodes without the chunk would ask each other forever.
                     Call::Get(id) => self.blocking(move |chunks| chunks.read(id)).await,
                     Call::Stage(put, ids) => {
-                        self.stage(&put.writer, ids).await.map(|hold| staged.push((put, hold))).map(done)
+                        verification = if staged.is_empty() { Duration::ZERO } else { verification };
+                        let hold = self.stage(&put.writer, ids, &mut verification).await;
+                        hold.map(|hold| staged.push((put, hold))).map(done)
                     }
                     Call::Confirm(version) => {
                         self.await_stored(&version).await.map(|()| staged.clear()).map(done)
@@ -401,9 +409,9 @@ impl Objects {
     }
 
     /// Returns a hold once some chunks are on the disk.
-    async fn stage(&self, writer: &str, ids: Vec<ChunkId>) -> Option<Hold> {
+    async fn stage(&self, writer: &str, ids: Vec<ChunkId>, verification: &mut Duration) -> Option<Hold> {
         let hold = self.hold(ids);
-        self.verify(&hold).await;
+        self.verify(&hold, verification).await;
         self.fetch_all(&hold, Some(writer)).await.ok().map(|()| hold)
     }
 

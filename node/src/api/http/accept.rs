@@ -3,7 +3,7 @@
 use std::io;
 use std::pin::Pin;
 use std::sync::{Arc, LazyLock};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use axum::Router;
@@ -11,6 +11,7 @@ use hyper::server::conn::http1::Builder;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf, copy, sink};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{self, Runtime};
@@ -183,14 +184,22 @@ impl TimedStream {
         TimedStream { stream, max_wait, limit: None, visitor, read_quota: strangers::MAX_BYTES }
     }
 
-    fn limited<T>(&mut self, poll: Poll<io::Result<T>>, context: &mut Context<'_>) -> Poll<io::Result<T>> {
-        // Progress of any size ends the wait, so a slow client is not cut off.
+    /// Returns the outcome of a write of `parts`, or an error once the socket has taken nothing for too long.
+    fn limited(
+        &mut self,
+        poll: Poll<io::Result<usize>>,
+        parts: &[io::IoSlice<'_>],
+        context: &mut Context<'_>,
+    ) -> Poll<io::Result<usize>> {
         if poll.is_ready() {
             self.limit = None;
             return poll;
         }
-        let limit = self.limit.get_or_insert_with(|| Box::pin(sleep(self.max_wait)));
-        limit.as_mut().poll(context).map(|()| Err(io::ErrorKind::TimedOut.into()))
+        ready!(self.limit.get_or_insert_with(|| Box::pin(sleep(self.max_wait))).as_mut().poll(context));
+        self.limit = None;
+        // Linux reports room only when a third of the buffer is free, which takes a slow client minutes.
+        let sent = SockRef::from(&self.stream).send_vectored(parts);
+        Poll::Ready(sent.map_err(|_| io::ErrorKind::TimedOut.into()))
     }
 }
 
@@ -219,7 +228,7 @@ impl AsyncWrite for TimedStream {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let poll = Pin::new(&mut self.stream).poll_write(context, bytes);
-        self.limited(poll, context)
+        self.limited(poll, &[io::IoSlice::new(bytes)], context)
     }
 
     fn poll_write_vectored(
@@ -228,7 +237,7 @@ impl AsyncWrite for TimedStream {
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let poll = Pin::new(&mut self.stream).poll_write_vectored(context, parts);
-        self.limited(poll, context)
+        self.limited(poll, parts, context)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -260,6 +269,20 @@ mod tests {
             TimedStream::new(listener.accept().await.unwrap().0, Duration::from_millis(50), Visitor::new());
         let error = stream.write_all(&vec![0; 100 << 20]).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_takes_less_than_a_third_of_the_buffer_stays() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let mut stream = TimedStream::new(listener.accept().await.unwrap().0, TIMEOUT, Visitor::new());
+        let piece = vec![0; 1 << 16];
+        while stream.write(&piece).await.is_ok() {}
+        for _ in 0..3 {
+            io::Read::read_exact(&mut client, &mut vec![0; 1 << 18]).unwrap();
+            std::thread::sleep(Duration::from_millis(100));
+            stream.write_all(&piece).await.unwrap();
+        }
     }
 
     #[tokio::test]

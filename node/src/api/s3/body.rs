@@ -12,7 +12,6 @@ use s3s::checksum::ChecksumHasher;
 use s3s::crypto::{Checksum, Md5};
 use s3s::dto::{CopySource, StreamingBlob};
 use s3s::{S3ErrorCode, S3Request, S3Result, s3_error};
-use tokio::time::timeout;
 
 use super::checksum::{self, ALGORITHMS};
 use super::headers::{check_conditions, hex, length, text};
@@ -22,9 +21,6 @@ use crate::keyspace::objects::ObjectVersion;
 use crate::keyspace::objects::manifest::{Content, Head, MAX_OBJECT_BYTES, Manifest};
 use crate::objects::Hold;
 use crate::objects::content::Writer;
-
-/// The longest time for which a new manifest waits for the check of the chunks that it shares.
-const MAX_VERIFICATION: Duration = Duration::from_secs(20);
 
 /// The form that a content is to get.
 #[derive(Clone, Copy)]
@@ -188,8 +184,7 @@ impl Service {
     /// delete the only copy before it learns of the new manifest, or a broken object would replace a whole one.
     pub(super) async fn share(&self, content: &Content) -> S3Result<Hold> {
         let hold = self.objects.hold(content.chunks());
-        // The client would give up on a very large object.
-        _ = timeout(MAX_VERIFICATION, self.objects.verify(&hold)).await;
+        self.objects.verify(&hold, &mut Duration::default()).await;
         self.objects.fetch_all(&hold, None).await?;
         Ok(hold)
     }

@@ -1,11 +1,13 @@
 //! The operations on buckets.
 
+use std::collections::BTreeMap;
+
 use s3s::dto::{
     Bucket, CreateBucketInput, CreateBucketOutput, DeleteBucketInput, DeleteBucketOutput,
     GetBucketLocationInput, GetBucketLocationOutput, GetBucketVersioningInput, GetBucketVersioningOutput,
     HeadBucketInput, HeadBucketOutput, ListBucketsInput, ListBucketsOutput,
 };
-use s3s::{S3Request, S3Response, s3_error};
+use s3s::{S3Request, S3Response, S3Result, s3_error};
 
 use super::service::{Answer, Effect, Service, owner, timestamp};
 use crate::keyspace::Keyspace;
@@ -56,10 +58,10 @@ pub(super) async fn delete(
         if keys.has_objects_in(bucket) {
             return Err(s3_error!(BucketNotEmpty, "the bucket has objects"));
         }
-        keys.remove_bucket(bucket);
-        Ok(DeleteBucketOutput {})
+        Ok(keys.remove_bucket(bucket))
     };
-    service.in_bucket(&request.input.bucket, Effect::Remove, delete).await.map(S3Response::new)
+    while !service.in_bucket(&request.input.bucket, Effect::Remove, delete).await? {}
+    Ok(S3Response::new(DeleteBucketOutput {}))
 }
 
 pub(super) async fn list(
@@ -70,14 +72,7 @@ pub(super) async fn list(
         request.input;
     let max = max.map_or(Ok(usize::MAX), usize::try_from).ok().filter(|max| *max > 0);
     let max = max.ok_or_else(|| s3_error!(InvalidArgument, "max-buckets is at least 1"))?;
-    let read = move |keys: &mut Keyspace| {
-        let mut all = keys.buckets();
-        if let Some(wanted) = bucket_region {
-            all.retain(|name, _| region_of(keys, name).as_deref().unwrap_or("us-east-1") == wanted);
-        }
-        Ok(all)
-    };
-    let all = service.run(Effect::Read, read).await?;
+    let all = all_in(service, bucket_region).await?;
     let mut rest = all.into_iter().filter(|(name, _)| {
         Some(name) > after.as_ref() && name.starts_with(prefix.as_deref().unwrap_or_default())
     });
@@ -91,6 +86,27 @@ pub(super) async fn list(
         owner: Some(owner()),
         prefix,
     }))
+}
+
+/// Returns the buckets of a region, or all, each with the time of its marker, or else of its first object.
+async fn all_in(service: &Service, region: Option<String>) -> S3Result<BTreeMap<String, u64>> {
+    let (mut all, mut position) = (BTreeMap::new(), None);
+    loop {
+        let region = region.clone();
+        let read = move |keys: &mut Keyspace| {
+            let (mut found, next) = keys.buckets(position);
+            if let Some(wanted) = region {
+                found.retain(|(name, _)| region_of(keys, name).as_deref().unwrap_or("us-east-1") == wanted);
+            }
+            Ok((found, next))
+        };
+        let (found, next) = service.run(Effect::Read, read).await?;
+        found.into_iter().for_each(|(name, time)| _ = all.entry(name).or_insert(time));
+        if next.is_none() {
+            return Ok(all);
+        }
+        position = next;
+    }
 }
 
 pub(super) async fn location(

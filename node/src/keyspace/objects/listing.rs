@@ -1,9 +1,8 @@
 //! Lists of buckets, objects and uploads, in the order of their names.
 
-use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included};
 
-use super::{ObjectVersion, Path};
+use super::{MAX_SWEPT, ObjectVersion, PREFIX, Path};
 use crate::keyspace::Keyspace;
 
 /// The names that a page of a list has.
@@ -24,27 +23,22 @@ pub(crate) enum Listed {
     CommonPrefix(String),
 }
 
-impl Listed {
-    pub(crate) fn name(&self) -> &str {
-        let (Listed::Entry(name, _) | Listed::CommonPrefix(name)) = self;
-        name
-    }
-}
-
 impl Keyspace {
-    /// Returns each bucket with the time of its marker, or else of its first object. `O(buckets log n)`.
-    pub(crate) fn buckets(&self) -> BTreeMap<String, u64> {
-        let query = Query { delimiter: "/".into(), max: usize::MAX, ..Query::default() };
-        let listed = [b'o', b'b'].into_iter().flat_map(|kind| {
-            let time = move |name: &str| {
-                let first = self.under(&Path::new(kind, &[name])).next()?.0;
-                Some(self.versions(&Path(first.to_vec())).first()?.time)
+    /// Returns some buckets from a position on, and the next position; `None` at the end. Each occurs with the time
+    /// of its marker, and later again with that of its first object.
+    pub(crate) fn buckets(&self, position: Option<Path>) -> (Vec<(String, u64)>, Option<Path>) {
+        let (mut position, mut found) = (position.unwrap_or_else(|| Path::bucket("")), Vec::new());
+        let end = Path::new(b'o', &[]).end();
+        for _ in 0..MAX_SWEPT {
+            let Some((key, _)) = self.between(Excluded(&position.0), &end).next() else {
+                return (found, None);
             };
-            let all = self.list_under(&Path::new(kind, &[]), &query).into_iter();
-            all.filter_map(move |it| Some((it.name().trim_end_matches('/').into(), time(it.name())?)))
-        });
-        // Of two entries with one name, the later one stays.
-        listed.collect()
+            let (first, rest) = (Path(key.to_vec()), String::from_utf8_lossy(&key[PREFIX.len() + 1..]));
+            let name = rest.split('/').next().unwrap_or_default();
+            found.extend(self.versions(&first).first().map(|version| (name.into(), version.time)));
+            position = if name == rest { first } else { Path(Path::object(name, "").end().max(first.0)) };
+        }
+        (found, Some(position))
     }
 
     /// Returns the number of markers of buckets.

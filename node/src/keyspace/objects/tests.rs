@@ -5,6 +5,13 @@ use super::*;
 use crate::config::Policy;
 use crate::keyspace::entry::{NEVER, StringValue};
 
+impl Listed {
+    fn name(&self) -> &str {
+        let (Listed::Entry(name, _) | Listed::CommonPrefix(name)) = self;
+        name
+    }
+}
+
 fn node(sharding: Sharding) -> Keyspace {
     let mut keys = Keyspace::new(sharding);
     keys.keep_logs();
@@ -61,7 +68,22 @@ fn a_put_survives_the_concurrent_deletion_of_its_object_and_its_bucket() {
     put(&mut nodes[1], &path, "new");
     exchange(&mut nodes);
     assert_eq!(read(&nodes[0], &path), ["new"]);
-    assert!(nodes[0].has_bucket("shop") && nodes[0].buckets().keys().eq(["shop"]));
+    assert!(nodes[0].has_bucket("shop") && nodes[0].buckets(None).0.iter().map(|it| &it.0).eq(["shop"]));
+}
+
+#[test]
+fn many_buckets_are_listed_and_many_uploads_are_removed_in_steps() {
+    let keys = &mut node(Sharding::default());
+    for name in (0..700).map(|n| n.to_string()) {
+        let upload = Path::upload("1", "a", &name);
+        let paths = [Path::bucket(&name), Path::object(&name, "a"), Path::object(&name, "b/c"), upload];
+        paths.iter().chain([&Path::upload("1", "b", &name)]).for_each(|path| put(keys, path, ""));
+    }
+    let (first, position) = keys.buckets(None);
+    let (second, end) = keys.buckets(position);
+    assert_eq!((first.len(), second.len(), end), (MAX_SWEPT, 2 * 700 - MAX_SWEPT, None));
+    assert!(!keys.remove_bucket("1") && keys.bucket_count() == 700);
+    assert!(keys.remove_bucket("1") && keys.bucket_count() == 699);
 }
 
 #[test]
