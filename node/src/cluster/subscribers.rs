@@ -124,12 +124,17 @@ impl Cluster {
         self.other_counts().filter_map(|counts| counts.get(&topic)).map(|count| *count as usize).sum()
     }
 
-    /// Returns the channels or patterns that have subscribers on other nodes, with their number on each node.
-    pub(crate) fn other_subscriptions(&self, kind: Subscription) -> impl Iterator<Item = (&Blob, usize)> {
-        let from = self.other_counts().map(move |counts| counts.range((kind, Blob::EMPTY)..));
-        from.flat_map(move |counts| {
-            counts
-                .map_while(move |((other, name), count)| (*other == kind).then_some((name, *count as usize)))
+    /// Returns the channels or patterns with a prefix that have subscribers on other nodes, with their number on each node.
+    pub(crate) fn other_subscriptions(
+        &self,
+        kind: Subscription,
+        prefix: Blob,
+    ) -> impl Iterator<Item = (&Blob, usize)> {
+        self.other_counts().flat_map(move |counts| {
+            let prefix = prefix.clone();
+            counts.range((kind, prefix.clone())..).map_while(move |((other, name), count)| {
+                (*other == kind && name.starts_with(&prefix)).then_some((name, *count as usize))
+            })
         })
     }
 

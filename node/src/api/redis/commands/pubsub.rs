@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use smallvec::SmallVec;
+
 use super::observing::monitor_line;
 use super::{Call, Command, Flags, Outcome, matches, no_subcommand, other, subcommands};
 use crate::api::redis::client::{Clients, Session};
@@ -135,20 +137,49 @@ fn other_receivers(db: &Db, Message { channel, is_shard, .. }: &Message) -> usiz
     if *is_shard {
         return db.cluster.other_subscribers(Subscription::ShardChannel, channel);
     }
-    let patterns = db.cluster.other_subscriptions(Subscription::Pattern);
+    let patterns =
+        candidates(channel, |prefix| db.cluster.other_subscriptions(Subscription::Pattern, prefix));
     let matching = patterns.filter(|(pattern, _)| matches(pattern, channel)).map(|(_, count)| count);
     db.cluster.other_subscribers(Subscription::Channel, channel) + matching.sum::<usize>()
 }
 
+/// Returns each pattern that may match a channel once. `starting_with` finds the patterns with a prefix.
+///
+/// The bytes before the first wildcard of a pattern begin every channel that it matches. So this descends the sorted
+/// patterns like a trie, and thousands such as `user:7:*` cost as much as one.
+fn candidates<I: Iterator>(
+    channel: &[u8],
+    starting_with: impl Fn(Blob) -> I,
+) -> impl Iterator<Item = I::Item> {
+    const WILDCARDS: &[u8] = b"*?[\\";
+    const MAX_DEPTH: usize = 128;
+    /// The number of patterns that it is faster to match than to search.
+    const FEW: usize = 16;
+
+    let mut groups = SmallVec::<[I; 1]>::new();
+    for len in 0..=channel.len() {
+        let prefix = &channel[..len];
+        let next = channel.get(len).filter(|next| len < MAX_DEPTH && !WILDCARDS.contains(next));
+        if next.is_none() || starting_with(prefix.into()).nth(FEW).is_none() {
+            groups.push(starting_with(prefix.into()));
+            break;
+        }
+        groups.extend(WILDCARDS.iter().map(|wildcard| starting_with([prefix, &[*wildcard]].concat().into())));
+    }
+    groups.into_iter().flatten()
+}
+
 impl PubSub {
+    fn patterns_starting_with(&self, prefix: Blob) -> impl Iterator<Item = (&Blob, &BTreeSet<usize>)> {
+        self.patterns.range(prefix.clone()..).take_while(move |(pattern, _)| pattern.starts_with(&prefix))
+    }
+
     /// Returns the clients that receive a message. Those that subscribe to a pattern come with it.
     fn receivers<'a>(&'a self, message: &'a Message) -> impl Iterator<Item = (usize, Option<&'a Blob>)> {
         let exact = if message.is_shard { &self.shards } else { &self.exact };
         let exact = exact.get(&message.channel).into_iter().flatten().map(|slot| (*slot, None));
         // As in Redis, patterns do not apply to shard channels.
-        let patterns = self
-            .patterns
-            .iter()
+        let patterns = candidates(&message.channel, |prefix| self.patterns_starting_with(prefix))
             .filter(|(pattern, _)| !message.is_shard && matches(pattern, &message.channel));
         exact
             .chain(patterns.flat_map(|(pattern, slots)| slots.iter().map(move |slot| (*slot, Some(pattern)))))
@@ -208,7 +239,7 @@ impl Session {
 
 /// Returns the channels or patterns that have subscribers on any node.
 fn subscribed<'a>(db: &'a mut Db, kind: &Subscriptions) -> BTreeSet<&'a Blob> {
-    let others = db.cluster.other_subscriptions(kind.kind).map(|(name, _)| name);
+    let others = db.cluster.other_subscriptions(kind.kind, Blob::EMPTY).map(|(name, _)| name);
     (kind.all)(&mut db.pubsub).keys().chain(others).collect()
 }
 
@@ -233,4 +264,33 @@ fn pubsub(call: &mut Call<'_>) -> Outcome {
         _ => return no_subcommand(call),
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with_patterns(patterns: impl Iterator<Item = Vec<u8>>) -> PubSub {
+        PubSub { patterns: patterns.map(|it| (it.into(), [0].into())).collect(), ..PubSub::default() }
+    }
+
+    #[test]
+    fn a_message_reaches_each_matching_pattern_once() {
+        let mut random = fastrand::Rng::with_seed(1);
+        let mut text =
+            || (0..random.usize(..7)).map(|_| b"aaabbb*?[]\\"[random.usize(..11)]).collect::<Vec<_>>();
+        let pubsub = with_patterns((0..3_000).map(|_| text()));
+        for _ in 0..300 {
+            let message = Message { channel: text().into(), text: Blob::EMPTY, is_shard: false };
+            let mut found: Vec<_> = pubsub.receivers(&message).filter_map(|(_, pattern)| pattern).collect();
+            found.sort_unstable();
+            assert!(found.into_iter().eq(pubsub.patterns.keys().filter(|it| matches(it, &message.channel))));
+        }
+    }
+
+    #[test]
+    fn patterns_with_other_prefixes_are_not_matched() {
+        let pubsub = with_patterns((0..10_000).map(|n| format!("user:{n}:*").into()));
+        assert_eq!(candidates(b"user:77:mail", |prefix| pubsub.patterns_starting_with(prefix)).count(), 1);
+    }
 }
