@@ -338,7 +338,7 @@ impl Connections {
     /// and both sides would wait forever. Returns true if more bytes may have arrived.
     fn read_ahead(&mut self, client: &mut Client) -> bool {
         let is_stalled = client.stalled_at.is_some_and(|at| at.elapsed() > READ_AHEAD_DELAY);
-        if !is_stalled || !client.session.is_authenticated || budget::is_scarce() {
+        if !is_stalled || !client.session.is_authenticated {
             return false;
         }
         let next = client.stream.read_ahead(&mut self.buffer);

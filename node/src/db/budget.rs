@@ -53,6 +53,11 @@ pub(crate) fn is_scarce() -> bool {
     LEASED.load(Relaxed) > POOL.load(Relaxed) / 2
 }
 
+/// Returns the bytes of the pool that are not leased.
+pub(crate) fn room() -> usize {
+    POOL.load(Relaxed).saturating_sub(LEASED.load(Relaxed))
+}
+
 /// A share of the pool, until it is dropped.
 #[derive(Default)]
 pub(crate) struct Lease {
@@ -95,7 +100,7 @@ impl Lease {
 
     /// Returns the size to which the lease could grow now.
     pub(crate) fn limit(&self) -> usize {
-        MAX_LEASE_BYTES.min(self.taken + POOL.load(Relaxed).saturating_sub(LEASED.load(Relaxed)))
+        MAX_LEASE_BYTES.min(self.taken + room())
     }
 
     pub(crate) fn added(&self) -> usize {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use mio::net::TcpStream;
 use tokio_rustls::rustls::{Error, InvalidMessage, ServerConfig, ServerConnection};
 
-use crate::db::budget::{ELEMENT_BYTES, Lease};
+use crate::db::budget::{self, ELEMENT_BYTES, Lease};
 use crate::peers::strangers;
 use crate::tls::MAX_RECORD_BYTES;
 
@@ -86,8 +86,12 @@ impl Stream {
         (count, Next::More)
     }
 
-    /// Takes what has arrived from the socket, and keeps it for [`read`](Self::read).
+    /// Takes what has arrived from the socket, and keeps it for [`read`](Self::read). A client gets at most as much of
+    /// the pool as it leaves for the others.
     pub(super) fn read_ahead(&mut self, buffer: &mut [u8]) -> Next {
+        if self.ahead_bytes >= budget::room() {
+            return Next::Nothing;
+        }
         let (count, next) = self.read_socket(buffer);
         if count > 0 {
             self.ahead.push_back(Cursor::new(buffer[..count].into()));
