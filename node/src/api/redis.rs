@@ -15,6 +15,7 @@ mod error;
 mod lua;
 mod multi_shard;
 mod parser;
+mod quorum;
 mod reply;
 mod request;
 mod scripts;
@@ -279,12 +280,10 @@ impl Connections {
         // Reading continues while a client waits for a key. Otherwise the end of its connection
         // would not be noticed.
         let is_waiting = client.session.blocked.is_some();
-        // A single request may be larger than `MAX_INPUT_BYTES`, and is complete only if reading
-        // continues.
-        if client.reader.input.len() < client.session.limit(MAX_INPUT_BYTES)
-            || !client.has_request
-            || is_waiting
-        {
+        // Further bytes would need a new quorum, and the requests that have arrived would wait for it.
+        let max_bytes = if client.session.is_current { 1 } else { client.session.limit(MAX_INPUT_BYTES) };
+        // A single request may be larger, and is complete only if reading continues.
+        if client.reader.input.len() < max_bytes || !client.has_request || is_waiting {
             self.read(&mut client);
             client.session.is_over |= is_waiting && client.reader.input.len() > MAX_BACKLOG_BYTES;
         }
@@ -356,6 +355,7 @@ impl Connections {
             count += 1;
             if count.is_multiple_of(4) && db.stats.slow.begin() - begun > TIME_SLICE
                 || count > 1 && db.memory.is_congested()
+                || !session.unconfirmed.is_empty() && !reader.is_next(|args| session.shares_quorums(db, args))
             {
                 break;
             }
@@ -399,6 +399,7 @@ impl Connections {
                 self.clients.serve_blocked(db, Some((session.slot, reply)));
             }
         }
+        session.confirm_pipeline(db);
         if requests > 0 {
             // A request also waits for those before it in the iteration.
             client.unanswered.get_or_insert((*self.begun.get_or_insert(begun), 0)).1 += requests;
@@ -449,7 +450,12 @@ impl Connections {
                 // No answer of this iteration may confirm a write that is not stored.
                 client.reply.bytes.truncate(client.answered);
                 client.reply.error(&ErrorReply::from(Error::NotStored(cause.clone())));
+                client.session.unconfirmed.clear();
                 client.session.is_over = true;
+            }
+            if !client.session.unconfirmed.is_empty() && !client.is_broken {
+                self.clients.put(client);
+                continue;
             }
             let is_blocked = client.session.is_blocked();
             if let Some((begun, count)) =

@@ -85,6 +85,8 @@ pub(crate) struct Request {
     behind_until: Option<u64>,
     /// True for the later parts of a request for many shards, which must not be refused halfway.
     pub(crate) is_admitted: bool,
+    /// True if the request had arrived before the read quorum of an earlier one, for the same shards.
+    pub(crate) has_read_quorum: bool,
     next: Stage,
     /// Keeps the shards in memory while the request waits.
     pin: ShardPin,
@@ -114,7 +116,7 @@ impl Request {
         Request { shards, level, timeout, ..Request::default() }
     }
 
-    fn needs_quorum(&self) -> bool {
+    pub(crate) fn needs_quorum(&self) -> bool {
         self.level != Consistency::One && !self.shards.is_empty()
     }
 }
@@ -162,7 +164,7 @@ impl Db {
         }
         if request.next == Stage::ReadQuorum {
             request.next = Stage::Run;
-            if request.needs_quorum() {
+            if request.needs_quorum() && !request.has_read_quorum {
                 return Ok(self.await_quorum(ticket, request, |_, _| Version::new()));
             }
         }

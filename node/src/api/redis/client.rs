@@ -1,6 +1,7 @@
 //! The clients, and the state of each connection.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Instant;
 
 use rejoin::Codec;
@@ -95,8 +96,10 @@ pub(super) struct Session {
     pub(super) multi_shard: Option<Box<MultiShard>>,
     /// On the strong port: the writes that travel with the present one.
     pub(super) batch: Vec<Vec<Vec<u8>>>,
-    /// On the strong port: true if no bytes have arrived since a request was last sent to the leader.
+    /// True if no bytes have been read since the last read quorum began, or a request was sent to the leader.
     pub(super) is_current: bool,
+    /// The answers in the reply whose writes [wait for a quorum](super::quorum). Nothing is sent meanwhile.
+    pub(super) unconfirmed: Vec<Range<usize>>,
     /// The answers that `CLIENT REPLY` suppresses.
     pub(super) silence: Silence,
     /// True if the client has written since the last time that all data was stored.
@@ -124,6 +127,8 @@ pub(super) enum Step {
     Wait(Option<bool>),
     /// Send an error instead, because of `CLIENT UNBLOCK`.
     Unblocked,
+    /// Send the answers of a pipeline.
+    Confirm,
     /// Confirm that all keys are removed.
     Flush,
     Strong(Box<Proposed>),

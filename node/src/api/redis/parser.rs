@@ -145,6 +145,16 @@ impl Reader {
         request
     }
 
+    /// Returns true if the request after a complete one has arrived and is wanted. It is not taken.
+    pub(super) fn is_next(&mut self, mut is_wanted: impl FnMut(&[&[u8]]) -> bool) -> bool {
+        let mut is_next = false;
+        self.request_if(|args| {
+            is_next = is_wanted(args);
+            false
+        });
+        is_next
+    }
+
     /// Removes the bytes of the requests that have been read. The positions in an incomplete one
     /// move with the bytes. A buffer of up to `spare` bytes is kept for the next requests.
     pub(super) fn forget(&mut self, spare: usize) {

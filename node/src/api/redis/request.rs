@@ -68,13 +68,20 @@ impl Operation for Execution<'_> {
     fn run(&mut self, db: &mut Db, _: &[usize]) -> bool {
         // Only the writes of this request need a confirmation.
         let (before, earlier) = (self.reply.bytes.len(), std::mem::take(&mut self.session.has_written));
+        let shares_quorums = self.session.shares_quorums(db, self.args);
         self.execute(db);
         let has_written = self.session.has_written;
         // Earlier writes of this iteration still need the disk.
         self.session.has_written |= earlier;
         // An error confirms nothing, so it need not wait for the other nodes. A request that blocks, or
         // removes in parts, is confirmed when it has its answer.
-        has_written && self.reply.bytes.get(before) != Some(&b'-') && !self.session.must_wait()
+        let confirms =
+            has_written && self.reply.bytes.get(before) != Some(&b'-') && !self.session.must_wait();
+        if confirms && shares_quorums && !db.keys.has_unfinished() {
+            self.session.unconfirmed.push(before..self.reply.bytes.len());
+            return false;
+        }
+        confirms
     }
 }
 
@@ -84,6 +91,7 @@ impl Execution<'_> {
         if db.runs_inline(self.session.level) && !self.must_yield() {
             return self.execute_inline(db);
         }
+        let was_current = std::mem::take(&mut self.session.is_current);
         let Some(shards) = self.shards(db.keys.sharding()) else { return self.execute(db) };
         if db.should_split(&shards) {
             let split = find(self.args[0]).and_then(|command| command.split);
@@ -93,6 +101,8 @@ impl Execution<'_> {
         if !self.queue_next_part(db, false) {
             let mut request = self.session.request(shards);
             request.held_until = self.session.held_until;
+            self.session.is_current = request.needs_quorum() && self.session.shares_quorums(db, self.args);
+            request.has_read_quorum = was_current && self.session.is_current;
             self.advance(db, request, Wake::Retry, &[]);
         }
     }
@@ -199,6 +209,7 @@ impl Execution<'_> {
         if self.session.transaction.take().is_some() {
             self.session.watched.clear();
         }
+        self.session.is_current = false;
         let is_partial = self.session.multi_shard.take().is_some();
         self.reply.error(&if is_partial { ErrorReply::partial(error) } else { error.into() });
     }
@@ -226,7 +237,12 @@ impl Connections {
                     let mut execution =
                         Execution { clients: &mut self.clients, session, reply, args: &borrowed(&args) };
                     execution.advance(db, request, wake, &answer);
+                    // Without further requests, the question leaves together with the write.
+                    if client.reader.input.is_empty() {
+                        session.confirm_pipeline(db);
+                    }
                 }
+                (Some(Step::Confirm), Wake::Quorum(outcome)) => session.handle_confirmation(outcome, reply),
                 (Some(Step::Strong(proposed)), Wake::Decided(decided)) => {
                     db.stats.slow.begin();
                     let (clients, args) = (&mut self.clients, &borrowed(&proposed.args));
