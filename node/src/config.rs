@@ -75,7 +75,8 @@ pub(crate) struct Serve {
     /// The keys that are evicted to stay within --memory
     #[arg(long, value_name = "POLICY", value_enum, default_value_t)]
     pub(crate) maxmemory_policy: Policy,
-    /// The time after which a Lua script is stopped. The node does nothing else while one runs
+    /// The CPU time after which a Lua script is stopped; one that keeps writing gets ten times as much.
+    /// The node does nothing else while one runs
     #[arg(long, value_name = "MILLISECONDS", default_value = "2000")]
     pub(crate) script_timeout: NonZeroU32,
     /// Refuse Lua scripts: EVAL, EVALSHA and SCRIPT

@@ -19,7 +19,7 @@ mod eviction;
 pub(crate) mod expiry;
 pub(crate) mod lazy_free;
 pub(crate) mod members;
-mod murmur;
+pub(crate) mod murmur;
 #[cfg_attr(not(feature = "s3"), allow(dead_code, reason = "no other protocol writes objects"))]
 pub(crate) mod objects;
 mod packing;
@@ -754,7 +754,7 @@ pub(crate) type Position = (usize, Option<Blob>);
 pub(crate) fn after<'a, S>(
     keys: &'a DotMap<Blob, S>,
     last: Option<&Blob>,
-) -> impl Iterator<Item = (&'a Blob, &'a S)> {
+) -> impl ExactSizeIterator<Item = (&'a Blob, &'a S)> + use<'a, S> {
     let first = last.map_or(Bound::Unbounded, |last| Bound::Excluded(&**last));
     keys.range::<[u8]>((first, Bound::Unbounded))
 }

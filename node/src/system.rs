@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::sync::OnceLock;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The allocator. It takes less memory and time than the system's: see `docs/decisions/server.md`.
 /// Unit tests have that of `allocation_counter`.
@@ -67,6 +67,17 @@ pub(crate) fn cpu_seconds() -> [f64; 2] {
     // The name of the program may contain spaces. The times are in hundredths of a second.
     let mut times = about.rsplit(')').next().unwrap_or_default().split_whitespace().skip(11);
     [(); 2].map(|()| times.next().and_then(|time| time.parse::<f64>().ok()).unwrap_or_default() / 100.0)
+}
+
+/// Returns the CPU time of the calling thread; on systems other than Unix, the time since the first call.
+pub(crate) fn thread_time() -> Duration {
+    #[cfg(unix)]
+    return rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime).try_into().unwrap_or_default();
+    #[cfg(not(unix))]
+    {
+        static START: OnceLock<std::time::Instant> = OnceLock::new();
+        START.get_or_init(std::time::Instant::now).elapsed()
+    }
 }
 
 /// Returns a file in `/proc/self`. It stays open, so a reading takes one system call, and no further descriptor.

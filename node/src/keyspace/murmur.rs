@@ -1,6 +1,6 @@
 //! Austin Appleby's `MurmurHash64A`, with the seed of Redis. It is equal on all nodes.
 
-pub(super) fn murmur(bytes: &[u8]) -> u64 {
+pub(crate) fn murmur(bytes: &[u8]) -> u64 {
     const SEED: u64 = 0xadc8_3b19;
     const FACTOR: u64 = 0xc6a4_a793_5bd1_e995;
 

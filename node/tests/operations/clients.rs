@@ -1,9 +1,10 @@
 //! What frameworks and monitors ask a node: its subscribers, its statistics, and its consistency level.
 
+use std::io::Write;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use super::common::{Data, Node, free_ports};
+use super::common::{self, Data, Node, free_ports};
 use super::nodes::{Redis, with_redis};
 
 fn expect(client: &mut Redis, command: &str, answer: &str) {
@@ -66,4 +67,59 @@ fn an_option_sets_the_level_of_clients_that_choose_none() {
         ["/v1/keys/k?timeout_ms=50", "/v1/keys/k?consistency=one", "/v1/bounded/k"].map(status),
         [504, 200, 200]
     );
+}
+
+#[test]
+fn a_pipeline_shares_its_quorums_and_is_answered_after_them() {
+    let (data, [one, two, first, second]) = (Data::new("pipelined-quorums"), free_ports());
+    let (_here, mut client) = common::with_redis(&data, one, first, &[two]);
+    let (there, mut other) = with_redis(&data, two, second, &[one]);
+    client.ask("REJOIN.CONSISTENCY all 15000");
+    while client.ask("SET ready 1") != "+OK" {}
+    let members: Vec<String> = (0..5_000).map(|n| n.to_string()).collect();
+    client.ask(&format!("SADD large {}", members.join(" ")));
+
+    // The removal in parts waits by itself, and the answers before the pop do not wait for that.
+    let pairs = "INCR n\r\nGET n\r\n".repeat(500);
+    let requests = format!("{pairs}DEL large\r\n{pairs}PING\r\n{pairs}BLPOP jobs 0\r\n");
+    client.0.get_mut().write_all(requests.as_bytes()).unwrap();
+    for n in 1..=1_500 {
+        assert_eq!([client.answer(), client.answer()], [format!(":{n}"), n.to_string()]);
+        match n {
+            1 => assert!(other.ask("GET n").parse::<u32>().unwrap() > 1, "one write had its own quorum"),
+            500 => assert_eq!(client.answer(), ":1"),
+            1_000 => assert_eq!(client.answer(), "+PONG"),
+            _ => {}
+        }
+    }
+    assert_eq!([other.ask("GET n"), other.ask("EXISTS large")], ["1500", "0"]);
+    other.ask("RPUSH jobs a");
+    assert_eq!(client.answer(), "[jobs a]");
+
+    // A later request needs a read quorum of its own.
+    assert_eq!(["REJOIN.CONSISTENCY all 1000", "GET n"].map(|it| client.ask(it)), ["+all", "1500"]);
+    there.signal("-STOP");
+    assert!(client.ask("GET n").starts_with("-NOQUORUM"));
+}
+
+#[test]
+fn a_scan_ends_although_each_page_comes_from_another_node() {
+    let (data, [one, two, first, second]) = (Data::new("spread-scan"), free_ports());
+    let ((_here, client), (_there, other)) =
+        (with_redis(&data, one, first, &[two]), with_redis(&data, two, second, &[one]));
+    let mut clients = [client, other];
+    let pairs: Vec<String> = (100..400).map(|n| format!("{n} {n}")).collect();
+    clients[0].ask(&format!("MSET {0}; SELECT 1; SADD s {0}; SELECT 0", pairs.join(" ")));
+    clients[1].ask("SELECT 1");
+    expect(&mut clients[1], "SCARD s", "300");
+    for (database, scan) in [(0, "SCAN"), (1, "SSCAN s")] {
+        let (mut cursor, mut found) = ("0".to_owned(), Vec::new());
+        for at in 0..30 {
+            let page = clients[at % 2].ask(&format!("SELECT {database}; {scan} {cursor}"));
+            let mut words = page.split(' ').map(str::to_owned);
+            cursor = words.next().unwrap();
+            found.extend(words);
+        }
+        assert!(cursor == "0" && found.into_iter().eq((100..400).map(|n| n.to_string())), "{scan}");
+    }
 }

@@ -166,6 +166,26 @@ fn an_endless_script_is_stopped() {
 }
 
 #[test]
+fn a_script_outlasts_its_timeout_while_it_writes_or_the_process_is_paused() {
+    let data = Data::new("long-scripts");
+    let (node, mut client, _) = start(&data, "--script-timeout 500", &[]);
+    let for_a_second = |body: &str| {
+        format!(
+            "local function now() local t = redis.call('time') return t[1] + t[2] / 1e6 end \
+             local stop = now() + 1 while now() < stop do {body} end return 1"
+        )
+    };
+    let writing = for_a_second("for i = 1, 1e4 do end redis.call('incr', 'n')");
+    assert_eq!(eval(&mut client, &writing, "0"), ":1");
+    client.send(&format!("EVAL {} 0", for_a_second("").replace(' ', "\t")));
+    std::thread::sleep(Duration::from_millis(50));
+    node.signal("-STOP");
+    std::thread::sleep(Duration::from_secs(1));
+    node.signal("-CONT");
+    assert_eq!(client.answer(), ":1");
+}
+
+#[test]
 fn peers_and_other_scripts_are_served_between_endless_scripts() {
     let (data, [port, redis]) = (Data::new("scripts-and-peers"), free_ports());
     let (one, mut client, first) = start(&data, "--script-timeout 200", &[]);

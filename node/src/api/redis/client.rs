@@ -7,6 +7,7 @@ use std::time::Instant;
 use rejoin::Codec;
 
 use super::commands::{Command, Cursors, Flags, StreamWait};
+use super::lua::Deadline;
 use super::multi_shard::MultiShard;
 use super::parser::{Reader, owned};
 use super::reply::Reply;
@@ -77,7 +78,7 @@ pub(super) struct Session {
     /// True while the requests of a transaction are executed.
     pub(super) is_in_transaction: bool,
     /// The timeout of the running script. A script counts as a transaction too.
-    pub(super) script_deadline: Option<Instant>,
+    pub(super) script_deadline: Option<Deadline>,
     pub(super) watched: Watched,
     pub(super) channels: BTreeSet<Blob>,
     pub(super) patterns: BTreeSet<Blob>,

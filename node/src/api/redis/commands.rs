@@ -43,13 +43,13 @@ pub(super) use self::table::{Command, Flags};
 use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::sync::LazyLock;
-use std::time::Instant;
 
 use self::table::{
     ADDS, ALL, COUNTED, COUNTED_AFTER_ONE, DELETES, Growth, Kind, NONE, ONE, REMOVES_MEMBERS, Resets, TWO,
     control, other, read, write,
 };
 use super::client::{Clients, Pending, Session, Silence, Step};
+use super::lua::Deadline;
 use super::multi_shard::Split;
 use super::parser::{borrowed, owned};
 use super::reply::Reply;
@@ -363,7 +363,7 @@ impl Call<'_> {
 
     /// Returns true if a script calls this command, and its time is over. Matching many keys takes long.
     fn is_late(&self) -> bool {
-        is_past(self.session.script_deadline)
+        self.session.script_deadline.as_ref().is_some_and(Deadline::is_past)
     }
 
     /// Returns true for a further try of a blocking command. As in Redis, a pop then passes over the keys that
@@ -376,10 +376,6 @@ impl Call<'_> {
     fn word(&self, at: usize) -> String {
         String::from_utf8_lossy(self.args.get(at).copied().unwrap_or_default()).to_lowercase()
     }
-}
-
-fn is_past(deadline: Option<Instant>) -> bool {
-    deadline.is_some_and(|deadline| Instant::now() > deadline)
 }
 
 fn whole(text: &[u8]) -> Outcome<i64> {

@@ -15,12 +15,12 @@ mod base;
 mod bit;
 mod cjson;
 mod cmsgpack;
+mod deadline;
 mod resp;
 mod run;
 mod structs;
 
 use std::cell::RefCell;
-use std::time::Instant;
 
 use mlua::{
     Error, Function, HookTriggers, Lua, LuaOptions, LuaString, MultiValue, RegistryKey, StdLib, Value,
@@ -28,6 +28,7 @@ use mlua::{
 };
 
 pub(super) use self::base::sha1;
+pub(super) use self::deadline::Deadline;
 use self::run::{Refusal, Run};
 use super::error::ErrorReply;
 use super::reply::Reply;
@@ -56,8 +57,8 @@ pub(super) struct Interpreter {
 
 /// The time at which a script is stopped, and the memory that it may allocate.
 #[derive(Clone, Copy)]
-pub(super) struct Limits {
-    pub(super) deadline: Instant,
+pub(super) struct Limits<'a> {
+    pub(super) deadline: &'a Deadline,
     pub(super) bytes: usize,
 }
 
@@ -100,7 +101,12 @@ impl Interpreter {
         self.lua.used_memory()
     }
 
-    pub(super) fn compile(&self, source: &[u8], hash: &str, limits: Limits) -> Result<Compiled, ErrorReply> {
+    pub(super) fn compile(
+        &self,
+        source: &[u8],
+        hash: &str,
+        limits: Limits<'_>,
+    ) -> Result<Compiled, ErrorReply> {
         // A collection would hide a part of the growth.
         self.lua.gc_stop();
         let before = self.used_bytes();
@@ -126,7 +132,7 @@ impl Interpreter {
         &self,
         script: &Compiled,
         [keys, args]: [&[&[u8]]; 2],
-        limits: Limits,
+        limits: Limits<'_>,
         host: Host<'_>,
         reply: &mut Reply,
     ) -> Result<(), ErrorReply> {
@@ -155,7 +161,7 @@ impl Interpreter {
         });
         let error = match outcome {
             Ok((true, result)) => return reported(&result).map_or(Ok(()), |error| Err(error.into())),
-            _ if Instant::now() >= limits.deadline => return Err(STOPPED.into()),
+            _ if limits.deadline.is_past() => return Err(STOPPED.into()),
             Ok((false, error)) => error,
             Err(error) => Value::Error(error.into()),
         };
@@ -176,9 +182,9 @@ impl Interpreter {
         }
     }
 
-    fn limited<R>(&self, limits: Limits, work: impl FnOnce() -> mlua::Result<R>) -> mlua::Result<R> {
+    fn limited<R>(&self, limits: Limits<'_>, work: impl FnOnce() -> mlua::Result<R>) -> mlua::Result<R> {
         self.lua.set_memory_limit(self.used_bytes() + limits.bytes)?;
-        Run::with(&self.lua, |run| *run = Run::new(limits.deadline, limits.bytes));
+        Run::with(&self.lua, |run| *run = Run::new(limits.deadline.clone(), limits.bytes));
         let result = work();
         Run::with(&self.lua, |run| run.deadline = None);
         self.lua.set_memory_limit(0)?;

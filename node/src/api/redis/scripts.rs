@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use super::error::ErrorReply;
-use super::lua::{Compiled, Interpreter, Limits, sha1};
+use super::lua::{Compiled, Deadline, Interpreter, Limits, sha1};
 use crate::db::budget::Lease;
 use crate::keyspace::entry::Blob;
 
@@ -28,6 +28,8 @@ pub(super) struct Scripts {
     uses: u64,
     /// The time that scripts have taken in this iteration.
     spent: Duration,
+    /// The deadline of the last script.
+    deadline: Option<Deadline>,
 }
 
 pub(super) struct Script {
@@ -61,7 +63,7 @@ impl Scripts {
     }
 
     pub(super) fn flush(&mut self) {
-        *self = Scripts { spent: self.spent, ..Scripts::default() };
+        *self = Scripts { spent: self.spent, deadline: self.deadline.take(), ..Scripts::default() };
     }
 
     /// Returns true if the scripts of this iteration have had their time.
@@ -74,13 +76,19 @@ impl Scripts {
     }
 
     /// Calls `work` with the limits of the next script, and then frees its garbage.
-    pub(super) fn limited<R>(&mut self, timeout: Duration, work: impl FnOnce(&mut Self, Limits) -> R) -> R {
+    pub(super) fn limited<R>(
+        &mut self,
+        timeout: Duration,
+        work: impl FnOnce(&mut Self, Limits<'_>) -> R,
+    ) -> R {
         let begun = Instant::now();
         // Only the scripts of one transaction begin after the slice, and these share the timeout.
-        let deadline = begun + timeout.saturating_sub(self.spent.saturating_sub(TIME_SLICE));
+        let shared = self.deadline.take().filter(|_| self.must_yield());
+        let deadline = shared.unwrap_or_else(|| Deadline::after(timeout));
         // The other half is for the answers of its commands, and its own.
         let bytes = (Lease::default().limit() / 2).max(MIN_SCRIPT_BYTES);
-        let result = work(self, Limits { deadline, bytes });
+        let result = work(self, Limits { deadline: &deadline, bytes });
+        self.deadline = Some(deadline);
         self.interpreter.iter().for_each(|interpreter| interpreter.shrink(2 * self.bytes + MIN_SCRIPT_BYTES));
         self.spent += begun.elapsed();
         result
@@ -91,7 +99,7 @@ impl Scripts {
         &mut self,
         source: &[u8],
         is_loaded: bool,
-        limits: Limits,
+        limits: Limits<'_>,
     ) -> Result<String, ErrorReply> {
         let hash = sha1(source);
         if let Some(script) = self.all.get_mut(&hash) {

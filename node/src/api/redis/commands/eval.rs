@@ -10,7 +10,7 @@ use super::{
     Args, COUNTED_AFTER_ONE, Call, Command, DELETES, Flags, Kind, Outcome, execute_admitted, find,
     no_subcommand, other, read, subcommands, whole, with_keys, write,
 };
-use crate::api::redis::lua::STOPPED;
+use crate::api::redis::lua::{Deadline, STOPPED};
 use crate::api::redis::reply::Reply;
 use crate::api::redis::scripts::Shebang;
 use crate::cluster::quorum::Consistency;
@@ -75,7 +75,7 @@ fn eval(call: &mut Call<'_>, given: Given, is_read_only: bool) -> Outcome {
             Given::Hash => call.word(1),
         };
         let (interpreter, script) = scripts.get(&hash).ok_or(NO_SCRIPT)?;
-        call.session.script_deadline = Some(limits.deadline);
+        call.session.script_deadline = Some(limits.deadline.clone());
         let mut host = Host::new(call, keys, script.shebang, is_read_only)?;
         let run = &mut |args: &[&[u8]], to: &mut Reply| host.run(args, to);
         let outcome = interpreter.run(&script.compiled, [&names, rest], limits, run, &mut reply);
@@ -182,8 +182,11 @@ impl<'a, 'b> Host<'a, 'b> {
         if command.kind == Kind::Read && self.call.is_late() {
             return Err(STOPPED.into());
         }
-        // As in Redis, a full node does not stop a script halfway.
-        self.is_admitted |= command.is_write();
+        if command.is_write() {
+            // As in Redis, a full node does not stop a script halfway.
+            self.is_admitted = true;
+            self.call.session.script_deadline.iter().for_each(Deadline::record_write);
+        }
         Ok(())
     }
 

@@ -1,9 +1,10 @@
 //! The state of the running script, and the parts that all libraries share.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
 
 use mlua::{Error, FromLuaMulti, IntoLuaMulti, Lua, Result, Table, Value};
+
+use super::Deadline;
 
 /// The maximum nesting of a value that is encoded or decoded. Each level takes frames of the stack.
 pub(super) const MAX_DEPTH: usize = 1_000;
@@ -13,7 +14,7 @@ pub(super) const MAX_RESULTS: usize = 8_000;
 /// Everything that a script can change apart from keys. The next script begins with a new one.
 #[derive(Default)]
 pub(super) struct Run {
-    pub(super) deadline: Option<Instant>,
+    pub(super) deadline: Option<Deadline>,
     max_bytes: usize,
     /// True after `redis.setresp(3)`.
     pub(super) is_resp3: bool,
@@ -26,7 +27,7 @@ pub(super) struct Run {
 }
 
 impl Run {
-    pub(super) fn new(deadline: Instant, max_bytes: usize) -> Self {
+    pub(super) fn new(deadline: Deadline, max_bytes: usize) -> Self {
         Run { deadline: Some(deadline), max_bytes, seed: fastrand::u64(..), ..Run::default() }
     }
 
@@ -37,8 +38,8 @@ impl Run {
 
     /// Fails after the deadline.
     pub(super) fn check(lua: &Lua) -> Result<()> {
-        let deadline = Run::with(lua, |run| run.deadline);
-        if deadline.is_some_and(|deadline| Instant::now() >= deadline) { fail("timeout") } else { Ok(()) }
+        let is_past = Run::with(lua, |run| run.deadline.as_ref().is_some_and(Deadline::is_past));
+        if is_past { fail("timeout") } else { Ok(()) }
     }
 }
 
