@@ -453,9 +453,12 @@ impl Connections {
                 client.session.unconfirmed.clear();
                 client.session.is_over = true;
             }
-            if !client.session.unconfirmed.is_empty() && !client.is_broken {
-                self.clients.put(client);
-                continue;
+            if let Some(first) = client.session.unconfirmed.first() {
+                if !client.is_broken {
+                    self.clients.put(client);
+                    continue;
+                }
+                client.reply.bytes.truncate(first.start);
             }
             let is_blocked = client.session.is_blocked();
             if let Some((begun, count)) =

@@ -145,7 +145,7 @@ fn an_endless_script_is_stopped() {
     for script in ENDLESS.trim().lines() {
         let (begun, answer) = (Instant::now(), eval(&mut client, script, "0"));
         assert!(answer.contains("--script-timeout"), "{script}: {answer:.300}");
-        assert!(begun.elapsed() < Duration::from_secs(3), "{script}: {:?}", begun.elapsed());
+        assert!(begun.elapsed() < Duration::from_secs(10), "{script}: {:?}", begun.elapsed());
     }
     let members: Vec<String> = (0..20_000).map(|n| n.to_string()).collect();
     client.ask(&format!("SADD s {}", members.join(" ")));

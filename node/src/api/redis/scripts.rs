@@ -75,16 +75,21 @@ impl Scripts {
         self.spent = Duration::ZERO;
     }
 
-    /// Calls `work` with the limits of the next script, and then frees its garbage.
+    /// Calls `work` with the limits of the next script, and then frees its garbage. `is_queued` is true in a transaction.
     pub(super) fn limited<R>(
         &mut self,
         timeout: Duration,
+        is_queued: bool,
         work: impl FnOnce(&mut Self, Limits<'_>) -> R,
     ) -> R {
         let begun = Instant::now();
-        // Only the scripts of one transaction begin after the slice, and these share the timeout.
-        let shared = self.deadline.take().filter(|_| self.must_yield());
-        let deadline = shared.unwrap_or_else(|| Deadline::after(timeout));
+        let deadline = match self.deadline.take().filter(|_| self.must_yield()) {
+            None => Deadline::after(timeout),
+            // The scripts of a transaction share the timeout.
+            Some(shared) if is_queued => shared,
+            // Only reads of strong keys do not wait for the next iteration.
+            Some(_) => Deadline::after(timeout.saturating_sub(self.spent).max(TIME_SLICE)),
+        };
         // The other half is for the answers of its commands, and its own.
         let bytes = (Lease::default().limit() / 2).max(MIN_SCRIPT_BYTES);
         let result = work(self, Limits { deadline: &deadline, bytes });

@@ -69,7 +69,7 @@ fn eval(call: &mut Call<'_>, given: Given, is_read_only: bool) -> Outcome {
     call.session.is_in_transaction = true;
     // The limit for answers applies, since a script can repeat a value without an end.
     reply.is_vital = false;
-    let outcome = scripts.limited(timeout, |scripts, limits| {
+    let outcome = scripts.limited(timeout, was_in_transaction, |scripts, limits| {
         let hash = match given {
             Given::Source => scripts.add(args[1], false, limits)?,
             Given::Hash => call.word(1),
@@ -104,7 +104,7 @@ impl Call<'_> {
         let name = if command.is_write() { "eval" } else { "eval_ro" };
         if command.name == name {
             // The other node reports a wrong one.
-            _ = scripts.limited(timeout, |scripts, limits| scripts.add(args[1], false, limits));
+            _ = scripts.limited(timeout, false, |scripts, limits| scripts.add(args[1], false, limits));
             return Ok(None);
         }
         let source = scripts.source(&String::from_utf8_lossy(args[1]).to_lowercase());
@@ -172,6 +172,7 @@ impl<'a, 'b> Host<'a, 'b> {
     fn execute(&mut self, command: Option<&Command>, args: Args<'_>, reply: &mut Reply) -> Outcome {
         let command = command.ok_or(UNKNOWN)?;
         self.admit(command, args)?;
+        let writes = self.call.db.keys.writes();
         with_keys(self.call.session.database, args, |args| {
             self.prepare(command, args)?;
             let Call { db, clients, session, .. } = &mut *self.call;
@@ -182,9 +183,9 @@ impl<'a, 'b> Host<'a, 'b> {
         if command.kind == Kind::Read && self.call.is_late() {
             return Err(STOPPED.into());
         }
-        if command.is_write() {
-            // As in Redis, a full node does not stop a script halfway.
-            self.is_admitted = true;
+        // As in Redis, a full node does not stop a script halfway.
+        self.is_admitted |= command.is_write();
+        if self.call.db.keys.writes() != writes {
             self.call.session.script_deadline.iter().for_each(Deadline::record_write);
         }
         Ok(())
@@ -268,8 +269,11 @@ fn script(call: &mut Call<'_>) -> Outcome {
     let timeout = timeout(call)?;
     match (call.word(1).as_str(), &call.args[2..]) {
         ("load", [source]) => {
-            let hash =
-                call.clients.scripts.limited(timeout, |scripts, limits| scripts.add(source, true, limits))?;
+            let hash = call.clients.scripts.limited(
+                timeout,
+                call.session.is_in_transaction,
+                |scripts, limits| scripts.add(source, true, limits),
+            )?;
             call.reply.bulk(hash.as_bytes());
         }
         ("exists", hashes @ [_, ..]) => {

@@ -6,10 +6,12 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::system::thread_time;
+use crate::system::{allocated, thread_time};
 
 /// The maximum number of timeouts for a script that writes in each.
 const MAX_PERIODS: u32 = 10;
+/// The growth of the heap after which a script gets no further one. All its writes stay in memory until it ends.
+const MAX_GROWTH_BYTES: u64 = 512 << 20;
 
 /// The interpreter and the commands of a script share it.
 #[derive(Clone)]
@@ -23,23 +25,22 @@ struct Period {
     /// The earliest moment of that. Reading the CPU time takes a system call.
     earliest: Instant,
     has_written: bool,
-}
-
-impl Period {
-    fn begin(number: u32, timeout: Duration) -> Self {
-        Period {
-            number,
-            timeout,
-            end: thread_time() + timeout,
-            earliest: Instant::now() + timeout,
-            has_written: false,
-        }
-    }
+    /// The allocated bytes from which on no further period begins.
+    max_bytes: u64,
 }
 
 impl Deadline {
     pub(crate) fn after(timeout: Duration) -> Self {
-        Deadline(Arc::new(Mutex::new(Period::begin(1, timeout))))
+        let (end, earliest, max_bytes) =
+            (thread_time() + timeout, Instant::now() + timeout, allocated() + MAX_GROWTH_BYTES);
+        Deadline(Arc::new(Mutex::new(Period {
+            number: 1,
+            timeout,
+            end,
+            earliest,
+            has_written: false,
+            max_bytes,
+        })))
     }
 
     pub(crate) fn record_write(&self) {
@@ -54,8 +55,9 @@ impl Deadline {
         let left = period.end.saturating_sub(thread_time());
         if !left.is_zero() {
             period.earliest = now + left;
-        } else if period.has_written && period.number < MAX_PERIODS {
-            *period = Period::begin(period.number + 1, period.timeout);
+        } else if period.has_written && period.number < MAX_PERIODS && allocated() < period.max_bytes {
+            (period.number, period.has_written) = (period.number + 1, false);
+            (period.end, period.earliest) = (thread_time() + period.timeout, now + period.timeout);
         }
         period.earliest <= now
     }

@@ -23,8 +23,8 @@ const UNIT_NAMES: usize = 64;
 const FIRST_UNIT: u64 = 1 << (31 - HASH_BITS);
 const MAX_UNITS: u64 = 1 << 20;
 /// The distances from its former place within which a name is searched, and the bytes that each search may hash.
-const DISTANCES: [usize; 2] = [2 * UNIT_NAMES, 4_096];
-const MAX_SEARCHED_BYTES: usize = 1 << 20;
+const DISTANCES: [usize; 2] = [UNIT_NAMES, 4_096];
+const MAX_SEARCHED_BYTES: usize = 8 << 20;
 
 /// The positions of the latest scans, by their numbers.
 pub(crate) struct Cursors {
@@ -65,7 +65,8 @@ impl Cursors {
     /// Keeps a cursor, if possible under its [`portable`] number. Returns its number, which is never 0: that is the
     /// cursor of a finished scan.
     pub(super) fn keep(&mut self, cursor: Cursor, portable: Option<u64>) -> u64 {
-        let is_same = |(_, other): &(u64, Cursor)| (other.scope, &other.last) == (cursor.scope, &cursor.last);
+        // An earlier cursor with the same number and scope has had the same next name.
+        let is_same = |(_, other): &(u64, Cursor)| other.scope == cursor.scope;
         let is_free =
             |number: &u64| [&self.unused, &self.used].iter().all(|it| it.all.get(number).is_none_or(is_same));
         let number = portable.filter(is_free).unwrap_or(self.count + 1);
@@ -192,13 +193,12 @@ mod tests {
     }
 
     #[test]
-    fn two_positions_never_share_a_number() {
-        let (mut cursors, [a, b]) =
+    fn a_number_stays_portable_after_a_change_and_is_not_shared_by_two_collections() {
+        let (mut cursors, [old, new]) =
             (Cursors::default(), [b"a", b"b"].map(|name| cursor(&name[..].into(), 0)));
-        let numbers = [&a, &b, &a].map(|it| cursors.keep(it.clone(), Some(1 << 40)));
-        assert_eq!(
-            numbers.map(|number| cursors.follow(number, 7, || entries(&[]))),
-            [&a, &b, &a].map(|it| Some(it.clone()))
-        );
+        let other = Cursor { scope: 8, ..old.clone() };
+        let numbers = [old, new.clone(), other].map(|it| cursors.keep(it, Some(1 << 40)));
+        assert_eq!(numbers.map(|number| number == 1 << 40), [true, true, false]);
+        assert_eq!(cursors.follow(1 << 40, 7, || entries(&[])), Some(new));
     }
 }
