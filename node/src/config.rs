@@ -75,6 +75,10 @@ pub(crate) struct Serve {
     /// The keys that are evicted to stay within --memory
     #[arg(long, value_name = "POLICY", value_enum, default_value_t)]
     pub(crate) maxmemory_policy: Policy,
+    /// The keyspace notifications of both Redis ports, in the letters of Redis: Ex for expired keys [default: none]
+    #[arg(long, value_name = "CLASSES", default_value = "", hide_default_value = true)]
+    #[serde(deserialize_with = "file::parsed")]
+    pub(crate) notify_keyspace_events: EventClasses,
     /// The CPU time after which a Lua script is stopped; one that keeps writing gets ten times as much.
     /// The node does nothing else while one runs
     #[arg(long, value_name = "MILLISECONDS", default_value = "2000")]
@@ -217,6 +221,35 @@ impl Serve {
 impl Default for Serve {
     fn default() -> Self {
         Serve::parse_from(["serve"])
+    }
+}
+
+/// The letters of `notify-keyspace-events`, in the order of Redis and with `A` spelt out.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct EventClasses(pub(crate) Vec<u8>);
+
+impl EventClasses {
+    /// The classes for which `A` stands.
+    const ALL: &str = "g$lshzxetd";
+}
+
+impl FromStr for EventClasses {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let known = [Self::ALL, "KEnm"].concat();
+        if let Some(wrong) = text.chars().find(|class| *class != 'A' && !known.contains(*class)) {
+            return Err(format!("Invalid event class character '{wrong}'. Use 'Ag$lshzxeKEtmdn'."));
+        }
+        let alias = if text.contains('A') { Self::ALL } else { "" };
+        let is_named = |class: &u8| [text, alias].iter().any(|it| it.as_bytes().contains(class));
+        Ok(EventClasses(known.bytes().filter(is_named).collect()))
+    }
+}
+
+impl fmt::Display for EventClasses {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&String::from_utf8_lossy(&self.0).replace(Self::ALL, "A"))
     }
 }
 

@@ -36,10 +36,12 @@ mod slowlog;
 pub(crate) mod strong;
 pub(crate) mod waits;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use rejoin::persist::folder::FolderError;
-use tracing::{error, info};
+use tokio::sync::Notify;
+use tracing::{error, info, warn};
 
 use self::blocking::Blocking;
 use self::budget::Memory;
@@ -69,6 +71,8 @@ pub(crate) struct Db {
     pub(crate) memory: Memory,
     pub(crate) stats: Stats,
     pub(crate) node: Node,
+    /// True while the node finishes the requests that it has begun, and refuses others.
+    pub(crate) is_stopping: bool,
 }
 
 /// The settings of a node that concern its clients.
@@ -84,6 +88,8 @@ pub(crate) struct Node {
     pub(crate) consistency: Consistency,
     /// The time of the start, in milliseconds since the Unix epoch.
     pub(crate) begun: u64,
+    /// Asks the process to stop, as a signal does.
+    pub(crate) shutdown: Arc<Notify>,
 }
 
 #[derive(Default)]
@@ -125,6 +131,7 @@ impl Db {
             memory,
             stats,
             node,
+            is_stopping: false,
         };
         db.handle_events();
         db
@@ -145,6 +152,17 @@ impl Db {
             self.cluster.set_uptime(uptime);
         } else {
             self.cluster.set_time(&mut self.keys, uptime, system_clock);
+        }
+    }
+
+    /// Handles a pause of the event loop, as after `SIGSTOP`. The answers of other nodes may be unread, so it counts for
+    /// no timeout.
+    pub(crate) fn handle_pause(&mut self, millis: u64) {
+        if self.is_strong() {
+            self.postpone_strong(millis);
+        } else {
+            warn!(millis, "the event loop was paused");
+            self.cluster.handle_pause(&self.keys, millis);
         }
     }
 

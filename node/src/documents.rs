@@ -22,7 +22,7 @@ use self::token::AccessKey;
 use crate::config::{Durability, Origin, Serve};
 use crate::error::Error;
 use crate::storage::files::DOCUMENTS;
-use crate::system::raise_file_limit;
+use crate::system::file_limit;
 
 /// The name of the threads.
 pub(crate) const THREAD: &str = "hub";
@@ -64,7 +64,7 @@ impl Documents {
         let threads = Builder::new_multi_thread().thread_name(THREAD).enable_all().build()?;
         let (runtime, directory) = (threads.handle().clone(), data.join(DOCUMENTS));
         // The disk and the other connections need file descriptors too.
-        let max_clients = MAX_CLIENTS.min(raise_file_limit() / 2) as usize;
+        let max_clients = MAX_CLIENTS.min(file_limit() / 2) as usize;
         let (engine, queues) = options.nats.is_some().then(Engine::new).unzip();
         let opened = {
             let engine = engine.clone();

@@ -53,7 +53,7 @@ pub(crate) enum Error {
          another node"
     )]
     Behind,
-    #[error("nothing was done: this node has just started, and waits for the other members")]
+    #[error("nothing was done: this node has just started or resumed, and waits for the other members")]
     Starting,
     #[error("this node has not received yet what the Rejoin-Token stands for")]
     TokenAhead,
@@ -103,6 +103,8 @@ pub(crate) enum Error {
     OtherVersion,
     #[error("only the leader writes strong keys")]
     NotLeader,
+    #[error("nothing was done: the node is stopping")]
+    Stopping,
     /// The operation may have been executed.
     #[error("the node is stopping")]
     Stopped,

@@ -20,6 +20,7 @@ mod tests;
 use std::convert::Infallible;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::{fmt, io};
@@ -55,6 +56,9 @@ const ELECTION_TIMEOUT: [u64; 2] = [400, 600];
 /// The pause after a failed attempt, and the one before Raft starts again after an error.
 const PAUSE: Duration = Duration::from_millis(20);
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
+/// The longest waits for a leader: of a node that starts before it is ready, and of a leader that stops.
+const START_TIMEOUT: Duration = Duration::from_secs(3);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The size of the requests for the leader after which the others follow in another call, in bytes.
 const BATCH_BYTES: usize = 1 << 20;
 
@@ -96,6 +100,8 @@ pub(crate) struct Inner {
     damage: Option<Cause>,
     network: Network,
     task: Mutex<Option<JoinHandle<()>>>,
+    /// True from the start until the files are read, and a leader is found or has failed to appear.
+    is_starting: AtomicBool,
 }
 
 /// The state of the strong keyspace on a node.
@@ -156,7 +162,10 @@ impl Group {
     /// Starts Raft if the node has a group. Otherwise it does nothing until it gets one.
     pub(crate) fn start(Stored { directory, voter, damage }: Stored, peers: Peers, handle: Handle) -> Self {
         NewFile::remove_all(&directory);
+        let is_starting =
+            peers.handle.takes_links() && voter.as_ref().is_some_and(|voter| voter.group.is_some());
         let group = Group(Arc::new(Inner {
+            is_starting: is_starting.into(),
             handle,
             id: voter.as_ref().map_or_else(random_id, |voter| voter.next_id(&directory)),
             group: watch::Sender::new(voter.and_then(|voter| voter.group)),
@@ -176,6 +185,23 @@ impl Group {
             *lock(&group.task) = Some(tokio::spawn(group.clone().supervise()));
         }
         group
+    }
+
+    pub(crate) fn is_starting(&self) -> bool {
+        self.is_starting.load(Relaxed)
+    }
+
+    /// Transfers the leadership, if this node has it. The others would notice its end only after a second.
+    pub(crate) async fn hand_over(&self) {
+        let Some(raft) = self.raft.borrow().clone() else { return };
+        let RaftMetrics { replication, membership_config, .. } = metrics(&raft);
+        let others = membership_config.voter_ids().filter(|id| *id != self.id);
+        let Some(next) = replication.and_then(|matched| others.max_by_key(|id| matched.get(id))) else {
+            return;
+        };
+        _ = raft.trigger().transfer_leader(next).await;
+        let has_left = |it: &RaftMetrics<Types>| it.current_leader.is_some_and(|leader| leader != self.id);
+        _ = raft.wait(Some(HANDOVER_TIMEOUT)).metrics(has_left, "a new leader").await;
     }
 
     pub(crate) async fn stop(&self) {
@@ -221,6 +247,7 @@ impl Group {
         let mut is_stored = false;
         loop {
             let Err(error) = self.run(group, &mut is_stored).await;
+            self.is_starting.store(false, Relaxed);
             self.stop_raft().await;
             if lock(&self.problem).replace(error.to_string()) != Some(error.to_string()) {
                 error!("this node has stopped serving the strong keyspace: {error}");
@@ -276,7 +303,20 @@ impl Group {
             never = self.follow_members(&raft, group) => Ok(never),
             never = self.forward(&raft, group, batches) => Ok(never),
             never = compact => Ok(never),
+            never = self.end_start() => Ok(never),
         }
+    }
+
+    /// Ends the start once an entry has arrived. Without a majority, the node still serves the eventual keys.
+    async fn end_start(&self) -> Infallible {
+        let begun = Instant::now();
+        while begun.elapsed() < START_TIMEOUT
+            && self.handle.of(Class::Admin).run(|db| db.has_leader()).await == Ok(false)
+        {
+            sleep(PAUSE).await;
+        }
+        self.is_starting.store(false, Relaxed);
+        std::future::pending().await
     }
 
     /// Begins an epoch whenever this node is the leader and has none, and appends the entries of its draft.
@@ -369,9 +409,7 @@ impl Group {
                 ..StrongStatus::default()
             });
         };
-        let look = |db: &mut crate::db::Db| {
-            (db.keys.len(), db.strong().is_some_and(|strong| strong.has_leader(db.cluster.uptime())))
-        };
+        let look = |db: &mut crate::db::Db| (db.keys.len(), db.has_leader());
         let (keys, has_leader) = self.handle.of(Class::Admin).run(look).await.unwrap_or_default();
         let (group, role, problem) = (format!("{group:016x}"), "joining".into(), lock(&self.problem).clone());
         let status = StrongStatus { group, role, keys, problem, ..StrongStatus::default() };

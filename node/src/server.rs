@@ -11,9 +11,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::join;
 use rejoin::persist::folder::FolderError;
 use tokio::net::TcpListener;
+use tokio::sync::Notify;
 use tokio::task::{JoinError, JoinSet};
+use tokio::time::timeout;
 use tracing::{info, warn};
 
 use self::event_loop::{LoopThread, Stopped};
@@ -36,11 +39,13 @@ use crate::storage::disk::{self, Disk};
 use crate::storage::files::DOCUMENTS;
 use crate::storage::identity::Identity;
 use crate::storage::{StorageError, private};
-use crate::system::clock;
+use crate::system::{clock, file_limit};
 use crate::tls::{Tls, TlsError};
 
 /// The least size of a secret. Other machines can try one with each connection.
 const MIN_SECRET_BYTES: usize = 16;
+/// The longest time for which a node that stops waits for its requests. Docker kills it after 10 s.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The reason why a node does not start, or has stopped.
 #[derive(Debug, thiserror::Error)]
@@ -103,11 +108,12 @@ pub(crate) fn serve(options: Serve) -> Result<(), ServeError> {
         crate::system::disable_huge_pages();
     }
     log::start(options.log_format, options.log_level);
+    file_limit();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime?.block_on(run(options))
 }
 
-/// Serves until a signal or `SHUTDOWN`, answers the requests that have arrived, and closes the data.
+/// Serves until a signal or `SHUTDOWN`, finishes the requests that have begun, and closes the data.
 /// Fails if the event loop or one of the tasks has failed.
 async fn run(options: Serve) -> Result<(), ServeError> {
     info!(version = %env!("CARGO_PKG_VERSION"), pid = std::process::id(), "starting");
@@ -116,7 +122,12 @@ async fn run(options: Serve) -> Result<(), ServeError> {
     // Port 0 asks the system for a free port, so the real one is known only now.
     let port = listener.local_addr().map_or(options.port, |address| address.port());
     let password = options.password.as_deref().map(own_password).transpose()?;
-    let Opened { peers, group, others, data, stopped } = open(&options, port, password.clone())?;
+    let Opened { peers, group, others, data, shutdown, stopped } = open(&options, port, password.clone())?;
+    // `logrotate` sends this signal to many servers. In a terminal it means that the window was closed.
+    #[cfg(unix)]
+    if !io::IsTerminal::is_terminal(&io::stderr()) {
+        _ = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup());
+    }
     let (handle, name, tls) = (peers.handle.clone(), peers.name.clone(), peers.tls.clone());
     let documents = peers.documents.clone();
 
@@ -133,9 +144,13 @@ async fn run(options: Serve) -> Result<(), ServeError> {
     _ = writeln!(io::stdout(), "rejoin: {name}, data in {}", data.display());
 
     let signal = async {
-        stop().await;
-        info!("stopping after a signal");
-        // Nothing is flushed here: confirmed writes are on the disk already.
+        tokio::select! {
+            () = stop() => info!("stopping after a signal"),
+            () = shutdown.notified() => {}
+        }
+        // Otherwise a job could be popped, and never be delivered.
+        _ = timeout(DRAIN_TIMEOUT, join(handle.drain(), group.handle.drain())).await;
+        group.hand_over().await;
         handle.stop().await;
         std::future::pending().await
     };
@@ -178,7 +193,7 @@ fn start_objects(
             keys.filter(|keys| keys.iter().all(|key| !key.is_empty() && !key.contains(char::is_whitespace)));
         let keys = keys.ok_or_else(|| ServeError::S3Key(path.into()))?.map(String::from);
         // Chunks, peers and the other ports need file descriptors too.
-        let max = (http::MAX_CONNECTIONS as u64).min(crate::system::raise_file_limit() / 4) as usize;
+        let max = (http::MAX_CONNECTIONS as u64).min(file_limit() / 4) as usize;
         let routes = crate::api::s3::routes(peers.handle.clone(), objects.clone(), options, keys, max);
         // The sockets then wake the threads of the objects, and not that of the links.
         let _entered = objects.runtime.enter();
@@ -199,6 +214,7 @@ pub(crate) struct Opened {
     /// The other nodes that the options name.
     pub(crate) others: Vec<Address>,
     pub(crate) data: PathBuf,
+    pub(crate) shutdown: Arc<Notify>,
     pub(crate) stopped: Stopped,
 }
 
@@ -276,10 +292,15 @@ pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Resu
         script_timeout,
         consistency: options.consistency,
         begun: clock(),
+        shutdown: Arc::default(),
     };
+    let shutdown = node.shutdown.clone();
     let (begun, stored) = (Instant::now(), Stored::read(&data)?);
     let refusal = if is_lazy { Some(Error::NeedsLinks) } else { stored.refusal() };
-    let committed = Db::committed(node.clone(), memory, refusal);
+    let mut committed = Db::committed(node.clone(), memory, refusal);
+    for keys in [&mut keys, &mut committed.keys] {
+        keys.set_notified_classes(options.notify_keyspace_events.0.clone());
+    }
     let [strong, redis] = [strong, redis].map(|port| port.map(|port| (bind, port).into()));
     let strong = event_loop::start(LoopThread::spawn("strong-loop")?, committed, begun, strong, tls.clone())?;
     keys.set_now(node.begun);
@@ -294,12 +315,12 @@ pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Resu
     let (callers, logged, sent) = Default::default();
     let peers = Peers { handle, id, name, secret, tls, documents, callers, logged, sent };
     let group = start_group(stored, &peers, strong);
-    Ok(Opened { peers, group, others, data, stopped })
+    Ok(Opened { peers, group, others, data, shutdown, stopped })
 }
 
 fn start_group(stored: Stored, peers: &Peers, (handle, stopped): (Handle, Stopped)) -> Group {
     let eventual = peers.handle.clone();
-    // `SHUTDOWN` on the strong port stops the whole node.
+    // The end of one event loop stops the whole node.
     tokio::spawn(async move {
         _ = stopped.await;
         eventual.stop().await;

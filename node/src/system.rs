@@ -28,8 +28,25 @@ pub(crate) fn clock() -> u64 {
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Raises the limit on open files as far as the system allows, and returns it. It often begins at 1,024.
-pub(crate) fn raise_file_limit() -> u64 {
+/// Returns the limit on open files. The first call raises it as far as the system allows: it often begins at 1,024.
+pub(crate) fn file_limit() -> u64 {
+    static LIMIT: OnceLock<u64> = OnceLock::new();
+    *LIMIT.get_or_init(raise_file_limit)
+}
+
+/// Returns true if a new connection has one of the last file descriptors, which the disk and the peers need. The system
+/// assigns the lowest free one, so this covers the clients of all ports.
+#[cfg(unix)]
+pub(crate) fn is_reserved(connection: &impl std::os::fd::AsRawFd) -> bool {
+    u64::from(connection.as_raw_fd().unsigned_abs()) >= file_limit() - (file_limit() / 4).min(256)
+}
+
+#[cfg(not(unix))]
+pub(crate) fn is_reserved<T>(_: &T) -> bool {
+    false
+}
+
+fn raise_file_limit() -> u64 {
     #[cfg(unix)]
     {
         use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};

@@ -48,6 +48,7 @@ use crate::db::Db;
 use crate::db::budget;
 use crate::error::Error;
 use crate::peers::strangers::{self, Strangers};
+use crate::system::is_reserved;
 use crate::tls::Tls;
 
 /// The maximum number of bytes that are read from a client in one iteration.
@@ -134,7 +135,7 @@ impl Connections {
             // This fails while too many files are open. The next tick tries again.
             let Ok((mut stream, address)) = self.listener.accept() else { return };
             // Redis answers with the same error.
-            if self.clients.len() >= MAX_CLIENTS {
+            if self.clients.len() >= MAX_CLIENTS || is_reserved(&stream) {
                 _ = stream.write(b"-ERR max number of clients reached\r\n");
                 self.clients.statistics.rejected_connections += 1;
                 continue;
@@ -269,6 +270,10 @@ impl Connections {
     /// Reads and executes the requests of a client.
     fn serve(&mut self, slot: usize, db: &mut Db) {
         let Some(mut client) = self.clients.take(slot) else { return };
+        if db.is_stopping {
+            client.session.confirm_pipeline(db);
+            return self.clients.put(client);
+        }
         if self.handshake_time >= TIME_SLICE && client.is_in_handshake() {
             if !self.handshakes.contains(&slot) {
                 self.handshakes.push_back(slot);
@@ -432,9 +437,12 @@ impl Connections {
         commands::deliver(db, &mut self.clients, None);
     }
 
-    /// Returns true if a client has asked to stop the node.
-    pub(crate) fn wants_shutdown(&self) -> bool {
-        self.clients.wants_shutdown
+    /// Returns true if all requests that have begun are answered, apart from those that block.
+    pub(crate) fn is_drained(&self) -> bool {
+        let is_answered = |session: &Session| {
+            session.is_blocked() || session.step.is_none() && session.unconfirmed.is_empty()
+        };
+        self.clients.iter().all(|client| is_answered(&client.session) && client.unsent() == 0)
     }
 
     /// Sends the answers of this iteration. If the disk fails, clients that have written

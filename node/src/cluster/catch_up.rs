@@ -2,7 +2,7 @@
 //!
 //! **After a restart**, a key may look expired that the others have prolonged, and a write would replace
 //! it. So a node with expiring keys holds its clients until a majority has answered a
-//! [round](super::expiry::rounds), and has confirmed its time.
+//! [round](super::expiry::rounds), and has confirmed its time. It does the same after a pause of its process.
 //!
 //! **An older copy** of a directory, a backup or an empty directory lacks increments that the node has
 //! reported before. The others may have combined them with earlier ones since, and a reset that names only
@@ -30,6 +30,9 @@ const CALL_TIMEOUT: u64 = HOLD_TIMEOUT - 500;
 pub(super) struct CatchUp {
     /// True while all requests for data are held.
     pub(super) is_starting: bool,
+    /// The monotonic time at which that began, and the last round before it.
+    held_since: u64,
+    stale_round: u64,
     /// True if this start is the first one from a copy or a backup.
     is_restored: bool,
     roll_call: RollCall,
@@ -80,6 +83,21 @@ impl Cluster {
         self.resume_joining(keys);
     }
 
+    /// Postpones the timeouts by the length of a pause, and holds the requests for data. A node that was cut off
+    /// before would wait in vain.
+    pub(crate) fn handle_pause(&mut self, keys: &Keyspace, millis: u64) {
+        self.quorum_waits.postpone(millis);
+        let answering = self.peers.iter().filter(|peer| peer.answers).count();
+        let had_majority = answering >= self.members.len().div_ceil(2).max(1);
+        if had_majority && keys.has_deadlines() && !self.has_jetstream() {
+            self.catch_up.stale_round = self.next_round() - 1;
+            // With a very slow disk each iteration is a pause, and the hold must still time out.
+            if !std::mem::replace(&mut self.catch_up.is_starting, true) {
+                self.catch_up.held_since = self.uptime;
+            }
+        }
+    }
+
     /// Returns true if this node may lack events that it has once reported.
     pub(super) fn is_older_copy(&self, keys: &Keyspace) -> bool {
         // With JetStream, increments are never combined.
@@ -107,11 +125,14 @@ impl Cluster {
     pub(super) fn update_catch_up(&mut self, keys: &mut Keyspace, streams: Option<&dyn Streams>) {
         if self.catch_up.is_starting {
             let (rounds, mut shards) = (&self.expiry.rounds, keys.sharding().all());
-            let with_majority = shards.all(|at| rounds.get(&at).is_some_and(|of| of.last_with_majority > 0));
+            let with_majority = shards.all(|at| {
+                rounds.get(&at).is_some_and(|of| of.last_with_majority > self.catch_up.stale_round)
+            });
+            let millis = self.uptime - self.catch_up.held_since;
             let has_answers =
                 streams.map_or(with_majority && self.expiry.has_checked_time, Streams::has_read_all);
-            if has_answers || self.uptime >= HOLD_TIMEOUT {
-                info!(has_answers, millis = self.uptime, "serving clients");
+            if has_answers || millis >= HOLD_TIMEOUT {
+                info!(has_answers, millis, "serving clients");
                 self.catch_up.is_starting = false;
             }
         }

@@ -93,6 +93,10 @@ impl QuorumWaits {
         self.due.extend(self.open.keys());
     }
 
+    pub(super) fn postpone(&mut self, millis: u64) {
+        self.open.values_mut().for_each(|wait| wait.deadline = wait.deadline.saturating_add(millis));
+    }
+
     /// Records the answer of another node: its version of a shard.
     pub(super) fn handle_answer(&mut self, id: NodeId, name: &str, answer: Question) {
         // An answer may arrive after the timeout.

@@ -528,6 +528,13 @@ impl Cluster {
         }
     }
 
+    /// Returns true if the peers that answer have acknowledged all writes of this node.
+    pub(crate) fn has_delivered(&self, keys: &Keyspace) -> bool {
+        let answering = self.links.all.values().filter(|open| open.answers(&self.liveness));
+        let mut each = answering.flat_map(|open| open.links.iter().zip(keys.shards()));
+        each.all(|(link, shard)| link.peer_version().last(shard.id()) >= shard.version().last(shard.id()))
+    }
+
     /// Updates the peers, the members and the breakers, if they may have changed.
     pub(super) fn survey(&mut self, keys: &mut Keyspace) {
         if std::mem::replace(&mut self.links.is_surveyed, true) {

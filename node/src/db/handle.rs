@@ -92,6 +92,8 @@ pub(crate) enum Message {
     Closed {
         connection: u64,
     },
+    /// Takes no further requests, and answers once those that have begun are finished.
+    Drain(oneshot::Sender<()>),
     Stop,
 }
 
@@ -264,6 +266,13 @@ impl Handle {
         self.send(Message::Connected { peer, frames, answer }).await;
         let connected = result.await.unwrap_or(Ok(None))?;
         Ok(connected.map(|(number, messages)| (number, Handle { messages, ..self.clone() })))
+    }
+
+    /// Waits until the event loop has finished its requests. It takes no others from now on.
+    pub(crate) async fn drain(&self) {
+        let (sender, drained) = oneshot::channel();
+        self.send(Message::Drain(sender)).await;
+        _ = drained.await;
     }
 
     /// Ends the event loop after this iteration.

@@ -149,6 +149,9 @@ impl Db {
             Wake::Quorum(_) | Wake::Retry | Wake::Removed | Wake::Decided(_) | Wake::Published(_) => {}
         }
         if request.next == Stage::Admit {
+            if self.is_stopping && !request.is_admitted {
+                return Err(Error::Stopping);
+            }
             self.cluster.offers(request.level)?;
             if self.must_hold(request, operation)? {
                 return self.hold(ticket, request);

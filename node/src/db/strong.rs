@@ -101,6 +101,10 @@ impl Db {
         if let Role::Committed(strong) = &self.role { Some(strong) } else { None }
     }
 
+    pub(crate) fn has_leader(&self) -> bool {
+        self.strong().is_some_and(|strong| strong.has_leader(self.cluster.uptime()))
+    }
+
     /// Returns true while there is no group, and so no periodic work.
     pub(crate) fn is_dormant(&self) -> bool {
         self.strong().is_some_and(|strong| strong.refusal.is_some())
@@ -115,7 +119,7 @@ impl Db {
         deadline: u64,
     ) -> Result<(), Error> {
         let strong = self.role.strong();
-        strong.refusal.clone().map_or(Ok(()), Err)?;
+        strong.refusal.clone().or(self.is_stopping.then_some(Error::Stopping)).map_or(Ok(()), Err)?;
         strong.requests.add(ticket, write, deadline)
     }
 
@@ -289,6 +293,11 @@ impl Db {
             _ => strong.requests.drop_withdrawn(&mut self.waits),
         }
         strong.draft.take_if(|draft| !draft.take_turn(number, now, system_clock(), execute));
+    }
+
+    /// Lets the requests wait for some more milliseconds.
+    pub(super) fn postpone_strong(&mut self, millis: u64) {
+        self.role.strong().requests.postpone(millis);
     }
 
     /// Does the periodic work of the committed keys.

@@ -28,11 +28,7 @@ pub(crate) struct Strangers<T> {
 impl<T> Strangers<T> {
     pub(crate) fn new() -> Self {
         // There are four ports, and the disk and the other connections need file descriptors too.
-        #[cfg(unix)]
-        let files = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
-        #[cfg(not(unix))]
-        let files: Option<u64> = None;
-        let max = files.map_or(MAX_STRANGERS, |files| MAX_STRANGERS.min(files / 16));
+        let max = MAX_STRANGERS.min(crate::system::file_limit() / 16);
         Strangers { queue: VecDeque::new(), max: max as usize }
     }
 

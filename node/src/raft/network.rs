@@ -12,7 +12,8 @@ use std::time::{Duration, Instant};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::VoteOf;
 use serde::{Deserialize, Serialize};
@@ -60,6 +61,7 @@ pub(super) enum Call {
         batch: [u64; 2],
         requests: Vec<Request>,
     },
+    TransferLeader(TransferLeaderRequest<Types>),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -69,6 +71,7 @@ pub(super) enum Reply {
     Voted(VoteResponse<Types>),
     Received(bool),
     Installed(SnapshotResponse<Types>),
+    Transferred(TransferLeaderResponse<Types>),
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -264,6 +267,15 @@ impl RaftNetworkV2<Types> for Client {
         self.call(Call::PreVote(request), voted).await
     }
 
+    async fn transfer_leader(
+        &mut self,
+        request: TransferLeaderRequest<Types>,
+        _: RPCOption,
+    ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
+        let read = |reply| if let Reply::Transferred(response) = reply { Some(response) } else { None };
+        self.call(Call::TransferLeader(request), read).await
+    }
+
     async fn full_snapshot(
         &mut self,
         vote: VoteOf<Types>,
@@ -327,6 +339,9 @@ impl Group {
                 raft.pre_vote(request).await.map(Reply::Voted).map_err(io::Error::other)
             }
             Call::Vote(request) => raft.vote(request).await.map(Reply::Voted).map_err(io::Error::other),
+            Call::TransferLeader(request) => {
+                raft.handle_transfer_leader(request).await.map(Reply::Transferred).map_err(io::Error::other)
+            }
             Call::Chunk(chunk) => {
                 let mut new = snapshot.take().map_or_else(|| NewFile::create(&self.directory), Ok)?;
                 *snapshot = Some(blocking(move || new.output().write_all(&chunk).map(|()| new)).await?);

@@ -39,6 +39,10 @@ const MAX_BATCH_MESSAGES: usize = 1_024;
 const MAX_ITERATION: Duration = Duration::from_millis(20);
 /// The time for the frames of one link after which the clients are served first.
 const MAX_LINK_TIME: Duration = Duration::from_millis(10);
+/// The delay of a tick from which on it counts as a pause.
+const MIN_PAUSE: Duration = Duration::from_secs(2);
+/// The longest time for which a node that stops waits for its peers to acknowledge its writes.
+const MAX_DELIVERY: Duration = Duration::from_secs(1);
 
 /// The size of the stack. A script can nest 200 calls of C functions, with buffers of 8 KiB and more.
 const STACK_BYTES: usize = 32 << 20;
@@ -102,6 +106,7 @@ pub(crate) fn start(
         begun,
         tick_at: begun,
         settle_at: begun,
+        drain: None,
         is_over: false,
     };
     jobs.send(Box::new(move || _ = end.send(event_loop.run()))).map_err(|_| ServeError::Panicked)?;
@@ -125,6 +130,8 @@ struct EventLoop {
     /// The time of the next tick, and the earliest one for settling a shard.
     tick_at: Instant,
     settle_at: Instant,
+    /// The task that waits for the last requests, and since when.
+    drain: Option<(oneshot::Sender<()>, Instant)>,
     is_over: bool,
 }
 
@@ -139,6 +146,7 @@ impl EventLoop {
                 _ => {}
             }
             self.db.set_time(self.uptime(), clock());
+            self.notice_pause();
             if !self.is_over {
                 self.handle_events(&events);
             }
@@ -160,12 +168,33 @@ impl EventLoop {
             self.db.commit();
             self.answer();
             self.replicate();
+            self.end_drain();
         }
         Ok(self.db.close()?)
     }
 
     fn uptime(&self) -> u64 {
         self.begun.elapsed().as_millis() as u64
+    }
+
+    fn notice_pause(&mut self) {
+        let late = self.tick_at.elapsed();
+        if late >= MIN_PAUSE {
+            self.tick_at = Instant::now();
+            self.db.cluster.set_uptime(self.uptime());
+            self.db.handle_pause(late.as_millis() as u64);
+        }
+    }
+
+    fn end_drain(&mut self) {
+        let is_drained = self.drain.as_ref().is_some_and(|(_, since)| {
+            self.clients.as_ref().is_none_or(Connections::is_drained)
+                && !self.db.has_waiting_tasks()
+                && (self.db.cluster.has_delivered(&self.db.keys) || since.elapsed() > MAX_DELIVERY)
+        });
+        if let Some((task, _)) = self.drain.take_if(|_| is_drained) {
+            _ = task.send(());
+        }
     }
 
     fn timeout(&self) -> Option<Duration> {
@@ -227,12 +256,14 @@ impl EventLoop {
             }
             Message::Written => {}
             Message::Closed { connection } => self.db.cluster.disconnect(connection),
+            Message::Drain(task) => (self.db.is_stopping, self.drain) = (true, Some((task, Instant::now()))),
             Message::Stop => self.is_over = true,
         }
     }
 
     /// Does the periodic work, which need not be done in every iteration.
     fn tick(&mut self) {
+        self.notice_pause();
         self.tick_at = Instant::now() + TICK;
         let (before, time, after) = (self.uptime(), clock(), self.uptime());
         self.db.tick(time, [before, after]);
@@ -254,7 +285,6 @@ impl EventLoop {
     fn answer(&mut self) {
         if let Some(clients) = &mut self.clients {
             clients.answer(self.poll.registry(), &mut self.db);
-            self.is_over |= clients.wants_shutdown();
         }
         self.answers.drain(..).for_each(|answer| answer(self.db.keys.disk_error()));
         if self.db.is_durable() {

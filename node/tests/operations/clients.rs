@@ -1,6 +1,7 @@
 //! What frameworks and monitors ask a node: its subscribers, its statistics, and its consistency level.
 
-use std::io::Write;
+use std::io::{Read, Write};
+use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -103,6 +104,21 @@ fn a_pipeline_shares_its_quorums_and_is_answered_after_them() {
 }
 
 #[test]
+fn a_client_that_is_killed_gets_no_answer_to_an_unconfirmed_write() {
+    let (data, [one, two, first, second]) = (Data::new("killed-quorum"), free_ports());
+    let (_here, mut client) = common::with_redis(&data, one, first, &[two]);
+    let (there, _) = with_redis(&data, two, second, &[one]);
+    client.ask("REJOIN.CONSISTENCY all 15000");
+    while client.ask("SET ready 1") != "+OK" {}
+    // The peer is stopped between the two quorums.
+    client.send("EVAL local\tt=redis.call('time')[1]+2;repeat\tredis.call('set','k','a')until(redis.call('time')[1]+0>=t) 0");
+    sleep(Duration::from_millis(500));
+    there.signal("-STOP");
+    assert_eq!(Redis::connect(first).ask("CLIENT KILL TYPE normal"), "1");
+    assert_eq!(client.line(), "");
+}
+
+#[test]
 fn a_scan_ends_although_each_page_comes_from_another_node() {
     let (data, [one, two, first, second]) = (Data::new("spread-scan"), free_ports());
     let ((_here, client), (_there, other)) =
@@ -122,4 +138,34 @@ fn a_scan_ends_although_each_page_comes_from_another_node() {
         }
         assert!(cursor == "0" && found.into_iter().eq((100..400).map(|n| n.to_string())), "{scan}");
     }
+}
+
+#[test]
+#[cfg(unix)]
+fn notifications_can_be_turned_on_at_the_start_and_a_hangup_is_ignored() {
+    let (data, [port, redis]) = (Data::new("notify-option"), free_ports());
+    let node =
+        super::log::start(&data, port, &["--redis", &redis.to_string(), "--notify-keyspace-events", "EA"]);
+    node.signal("-HUP");
+    let [mut client, mut listener] = [redis; 2].map(common::Redis::connect);
+    assert_eq!(client.ask("CONFIG GET notify-keyspace-events"), "[notify-keyspace-events AE]");
+    listener.ask("SUBSCRIBE __keyevent@0__:set");
+    client.ask("SET k a");
+    assert_eq!(listener.answer(), "[message __keyevent@0__:set k]");
+}
+
+#[test]
+#[cfg(unix)]
+fn clients_leave_file_descriptors_for_the_disk_and_for_health_checks() {
+    let (data, [port, redis]) = (Data::new("descriptors"), free_ports());
+    let script =
+        format!(r#"ulimit -Sn 64; ulimit -Hn 200; exec "$0" serve {port} --redis {redis} --data "$1""#);
+    let mut command = Command::new("sh");
+    command.args(["-c", &script, env!("CARGO_BIN_EXE_rejoin"), &data.at("node")]).stdout(Stdio::piped());
+    let mut node = Node { port, process: command.spawn().unwrap() };
+    node.process.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+    let mut clients: Vec<_> = (0..250).map(|_| common::Redis::connect(redis)).collect();
+    assert_eq!(clients[249].line(), "-ERR max number of clients reached");
+    assert_eq!(clients[100].ask("SET k a"), "+OK");
+    assert_eq!(node.get("/health/live").trim(), "ok");
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
 
-use super::common::{Data, Node, free_ports, url};
+use super::common::{self, Data, Node, free_ports, url};
 use super::copies::{copy, files};
 use super::nodes::{Redis, rejoin, run};
 
@@ -335,4 +335,18 @@ fn a_disk_that_was_rolled_back_fails_the_status_until_it_is_replaced() {
     store.start(1, &[0, 2]);
     store.agree();
     store.assert_all("GET k", "2");
+}
+
+#[test]
+#[cfg(unix)]
+fn a_node_that_was_paused_replaces_no_session_that_was_prolonged_meanwhile() {
+    let store = Store::new("paused", &[]);
+    let (deadline, mut client) = (store.write_sessions(4), common::Redis::connect(store.redis[0]));
+    assert_eq!(client.ask("PING"), "+PONG");
+    store.node(0).signal("-STOP");
+    store.prolong_sessions();
+    client.send("HSET hash seen 1");
+    sleep_until(deadline);
+    store.node(0).signal("-CONT");
+    assert_eq!([client.answer(), client.ask("HGETALL hash")], [":1", "[seen 1 user ada]"]);
 }

@@ -1,6 +1,7 @@
 //! The strong keyspace on real nodes. `tests/cluster` has its long runs with faults.
 
 use std::fs;
+use std::io::{BufRead, Write};
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
@@ -217,6 +218,51 @@ fn clients_of_other_nodes_see_only_a_delay_when_the_leader_dies() {
     store.nodes[one] = None;
     (0..3).for_each(|at| store.start(at));
     expect(&mut store.client(leader), "GET count -> 100");
+}
+
+#[test]
+#[cfg(unix)]
+fn a_rolling_restart_loses_no_job_and_repeats_none() {
+    let mut store = Store::new("rolling", 3);
+    let [leader, follower, other] = store.roles();
+    for at in [follower, leader] {
+        let jobs: Vec<String> = (0..5_000).map(|n| n.to_string()).collect();
+        let mut watcher = store.client(other);
+        assert_eq!(watcher.ask(&format!("RPUSH jobs{at} {}", jobs.join(" "))), ":5000");
+        let work = |mut worker: Redis| {
+            let pop = move || {
+                worker.0.get_mut().write_all(format!("LPOP jobs{at}\r\n").as_bytes()).ok()?;
+                let mut lines = String::new();
+                (0..2).all(|_| worker.0.read_line(&mut lines).is_ok_and(|len| len > 0)).then_some(())
+            };
+            thread::spawn(move || std::iter::from_fn(pop).count())
+        };
+        let workers = [(); 8].map(|()| work(store.client(at)));
+        until(|| (watcher.ask(&format!("LLEN jobs{at}")) != ":5000").then_some(()));
+        store.node(at).signal("-TERM");
+        assert!(store.nodes[at].take().unwrap().process.wait().unwrap().success());
+        let delivered: usize = workers.into_iter().map(|worker| worker.join().unwrap()).sum();
+        assert_eq!(watcher.ask(&format!("LLEN jobs{at}")), format!(":{}", 5_000 - delivered));
+        store.start(at);
+        store.settle();
+    }
+}
+
+#[test]
+#[cfg(unix)]
+fn a_pause_of_a_node_does_not_count_for_the_timeouts_of_its_requests() {
+    let store = Store::new("paused", 3);
+    let [leader, follower, _] = store.roles();
+    let mut worker = store.client(follower);
+    expect(&mut worker, "RPUSH jobs a -> :1 \n REJOIN.CONSISTENCY strong 5000 -> +strong");
+    store.node(leader).signal("-STOP");
+    worker.send("LPOP jobs");
+    sleep(Duration::from_millis(100));
+    store.node(follower).signal("-STOP");
+    store.node(leader).signal("-CONT");
+    sleep(Duration::from_millis(5_500));
+    store.node(follower).signal("-CONT");
+    assert_eq!(worker.answer(), "a");
 }
 
 #[test]

@@ -24,6 +24,7 @@ use tokio_rustls::server::TlsStream;
 use super::ApiError;
 use crate::peers::NEEDS_TLS;
 use crate::peers::strangers::{self, ConnectionPermit, Strangers, Visitor};
+use crate::system::is_reserved;
 use crate::tls::{MAX_RECORD_BYTES, Tls};
 
 /// The maximum number of connections at the same time.
@@ -79,9 +80,9 @@ pub(crate) async fn serve(
             sleep(PAUSE).await;
             continue;
         };
-        let place = room.clone().try_acquire_owned();
-        let is_spare = place.is_err();
-        let Ok(place) = place.or_else(|_| spare.clone().try_acquire_owned()) else {
+        let place = room.clone().try_acquire_owned().ok().filter(|_| !is_reserved(&stream));
+        let is_spare = place.is_none();
+        let Some(place) = place.or_else(|| spare.clone().try_acquire_owned().ok()) else {
             let full = last("503 Service Unavailable\r\nRetry-After: 1", &ApiError::too_many_connections());
             // The answer must not hold up the next connection, and with TLS it would need a handshake.
             if !tls.is_on() {

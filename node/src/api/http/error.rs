@@ -199,7 +199,7 @@ impl From<Error> for ApiError {
                 (StatusCode::GATEWAY_TIMEOUT, "unknown", "read the key before you repeat the write")
             }
             Error::EntryTooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "too_large", "write less at a time"),
-            Error::Stopped => {
+            Error::Stopping | Error::Stopped => {
                 (StatusCode::SERVICE_UNAVAILABLE, "stopped", "start the node, or ask another one")
             }
         };

@@ -16,6 +16,7 @@ use super::{Answer, ApiError, Node, json};
 use crate::cluster::TICK;
 use crate::cluster::replication::Progress;
 use crate::db::Db;
+use crate::error::Error;
 use crate::keyspace::entry::Keys;
 use crate::keyspace::members::NodeId;
 use crate::metrics::Metrics;
@@ -245,8 +246,10 @@ pub(super) async fn ready(State(node): State<Node>) -> Result<&'static str, ApiE
         tokio::time::sleep(TICK).await;
     }
     // This also fails if the event loop has ended.
-    let ready = node.admin().run(|db| db.may_write().map(|()| db.cluster.is_ready())).await?;
-    if ready? {
+    let check = |db: &mut Db| {
+        if db.is_stopping { Err(Error::Stopping) } else { db.may_write().map(|()| db.cluster.is_ready()) }
+    };
+    if node.admin().run(check).await?? && !node.group().is_starting() {
         return Ok("ok\n");
     }
     let message = "this node is catching up with the others";

@@ -99,7 +99,7 @@ impl Clients {
     fn try_again(&mut self, db: &mut Db, ticket: Ticket, key: &[u8], reads: &mut GroupReads) -> bool {
         let Some(mut client) = self.take_waiting(ticket) else { return false };
         // Such a client stays in the queue until the end of the iteration, and an item for it would be lost.
-        let is_gone = client.has_left || client.is_broken || client.session.is_over;
+        let is_gone = client.has_left || client.is_broken || client.session.is_over || db.is_stopping;
         let (session, reply) = (&mut client.session, &mut client.reply);
         let is_due =
             session.blocked.as_ref().is_some_and(|blocked @ Blocked { command, args, streams, .. }| {

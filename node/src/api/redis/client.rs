@@ -368,8 +368,6 @@ pub(super) struct Clients {
     pub(super) cursors: Cursors,
     pub(super) scripts: Scripts,
     pub(super) statistics: Statistics,
-    /// True if a client has asked to stop the node.
-    pub(super) wants_shutdown: bool,
 }
 
 impl Clients {

@@ -48,7 +48,9 @@ impl From<Error> for ErrorReply {
             Error::RequestTooLarge => format!("OOM {error}").into(),
             Error::DiskFailed(_) => format!("MISCONF {error}").into(),
             Error::Retired | Error::Returning => format!("READONLY {error}").into(),
-            Error::Behind | Error::Starting | Error::TokenAhead => format!("TRYAGAIN {error}").into(),
+            Error::Behind | Error::Starting | Error::Stopping | Error::TokenAhead => {
+                format!("TRYAGAIN {error}").into()
+            }
             Error::Busy => format!("BUSY nothing was done: {error}").into(),
             // Redis uses this code while it reads its data. Clients try again later.
             Error::NotLoaded(_) => format!("LOADING nothing was done: {error}").into(),

@@ -100,6 +100,10 @@ impl Requests {
         }
     }
 
+    pub(super) fn postpone(&mut self, millis: u64) {
+        self.all.values_mut().for_each(|pending| pending.deadline = pending.deadline.saturating_add(millis));
+    }
+
     pub(super) fn expire(&mut self, now: u64, waits: &mut Waits) {
         self.fail(|pending| pending.deadline <= now, waits);
         let is_late = |at: u64| at + READ_INTERVAL <= now;

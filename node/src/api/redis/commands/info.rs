@@ -15,7 +15,7 @@ use super::{
 use crate::api::redis::client::Step;
 use crate::api::redis::statistics::Statistics;
 use crate::cluster::quorum::{Consistency, Wanted};
-use crate::config::{Policy, bytes};
+use crate::config::{EventClasses, Policy, bytes};
 use crate::db::Db;
 use crate::db::budget::size_from_samples;
 
@@ -87,6 +87,7 @@ fn setting(call: &Call<'_>, name: &str, default: &str) -> String {
         // `--memory` sets the limit as well, so the node has the present value.
         "maxmemory" => call.db.memory.limit().unwrap_or_default().to_string(),
         "maxmemory-policy" => call.db.keys.policy().name(),
+        "notify-keyspace-events" => EventClasses(call.db.keys.notified_classes().into()).to_string(),
         _ => call.clients.settings.get(name).map_or(default, String::as_str).to_owned(),
     }
 }
@@ -141,7 +142,12 @@ fn config(call: &mut Call<'_>) -> Outcome {
             }
             for (name, mut value) in changes {
                 match name {
-                    "notify-keyspace-events" => value = listen(call.db, &value)?,
+                    "notify-keyspace-events" => {
+                        let failed = |error| {
+                            format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {error}")
+                        };
+                        call.db.keys.set_notified_classes(value.parse::<EventClasses>().map_err(failed)?.0);
+                    }
                     "maxmemory" => {
                         // As in Redis, a unit may end in `b`.
                         let text = value.trim_end_matches(['b', 'B']);
@@ -190,28 +196,6 @@ fn set_policy(db: &mut Db, name: &str) -> Outcome {
         Some(policy) => db.keys.set_policy(policy),
     }
     Ok(())
-}
-
-/// Sets the classes of events that are published. Returns them in the order that Redis uses.
-fn listen(db: &mut Db, classes: &str) -> Outcome<String> {
-    const EACH: &[u8] = b"g$lshzxetd";
-
-    if let Some(wrong) = classes.bytes().find(|class| !b"AKEnm".contains(class) && !EACH.contains(class)) {
-        return Err(format!("ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') - Invalid event class character '{}'. Use 'Ag$lshzxeKEtmdn'.", char::from(wrong)).into());
-    }
-    let mut events: Vec<u8> = classes.bytes().collect();
-    // As in Redis, `A` stands for all classes except `m` and `n`.
-    if events.contains(&b'A') {
-        events.extend(EACH);
-    }
-    let has_all = EACH.iter().all(|class| events.contains(class));
-    let order = if has_all { b"A".iter().chain(b"KEnm") } else { EACH.iter().chain(b"KEnm") };
-    let text = order
-        .filter(|class| **class == b'A' || events.contains(class))
-        .map(|class| char::from(*class))
-        .collect();
-    db.keys.set_notified_classes(events);
-    Ok(text)
 }
 
 fn command(call: &mut Call<'_>) -> Outcome {
@@ -304,13 +288,13 @@ fn saved(call: &mut Call<'_>, answer: &str) -> Outcome {
 }
 
 fn shut_down(call: &mut Call<'_>) -> Outcome {
-    // A node stops at once, so there is never a shutdown to call off.
+    // A node that is stopping executes no request, so there is never a shutdown to call off.
     if call.args.len() > 1 && call.word(1) == "abort" {
         return Err("ERR No shutdown in progress.".into());
     }
     // As in Redis, the client gets no answer, and its connection ends.
     tracing::info!(client = %call.session.address, "stopping after SHUTDOWN");
-    call.clients.wants_shutdown = true;
+    call.db.node.shutdown.notify_one();
     call.session.is_over = true;
     Ok(())
 }
