@@ -237,7 +237,7 @@ impl FromStr for EventClasses {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let known = [Self::ALL, "KEnm"].concat();
+        let known = [Self::ALL, "nKEm"].concat();
         if let Some(wrong) = text.chars().find(|class| *class != 'A' && !known.contains(*class)) {
             return Err(format!("Invalid event class character '{wrong}'. Use 'Ag$lshzxeKEtmdn'."));
         }

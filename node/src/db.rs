@@ -155,14 +155,14 @@ impl Db {
         }
     }
 
-    /// Handles a pause of the event loop, as after `SIGSTOP`. The answers of other nodes may be unread, so it counts for
-    /// no timeout.
-    pub(crate) fn handle_pause(&mut self, millis: u64) {
+    /// Handles a pause of the event loop. The milliseconds for which it was `suspended`, as by `SIGSTOP`, count for no
+    /// timeout: the answers of other nodes may be unread.
+    pub(crate) fn handle_pause(&mut self, millis: u64, suspended: u64) {
         if self.is_strong() {
-            self.postpone_strong(millis);
+            self.postpone_strong(suspended);
         } else {
             warn!(millis, "the event loop was paused");
-            self.cluster.handle_pause(&self.keys, millis);
+            self.cluster.handle_pause(&self.keys, suspended);
         }
     }
 
@@ -241,6 +241,12 @@ impl Db {
     /// may not be there yet.
     pub(crate) fn is_durable(&self) -> bool {
         self.keys.disk_error().is_none() && self.disk.timeout().is_none()
+    }
+
+    /// Returns true if JetStream and the peers that answer have all writes of this node.
+    pub(crate) fn has_delivered(&self) -> bool {
+        self.cluster.has_delivered(&self.keys)
+            && self.cache.as_ref().is_none_or(|cache| cache.unpublished(&self.keys) == 0)
     }
 
     /// Ends an iteration: answers the other nodes, and sends them the durable events that they lack.

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::future::join;
+use futures_util::future::join3;
 use rejoin::persist::folder::FolderError;
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
@@ -117,17 +117,17 @@ pub(crate) fn serve(options: Serve) -> Result<(), ServeError> {
 /// Fails if the event loop or one of the tasks has failed.
 async fn run(options: Serve) -> Result<(), ServeError> {
     info!(version = %env!("CARGO_PKG_VERSION"), pid = std::process::id(), "starting");
+    // `logrotate` sends this signal to many servers. In a terminal it means that the window was closed.
+    #[cfg(unix)]
+    if !io::IsTerminal::is_terminal(&io::stderr()) {
+        _ = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup());
+    }
     let listener = TcpListener::bind((options.bind, options.port)).await;
     let listener = listener.map_err(|error| ServeError::listen(options.port, error))?;
     // Port 0 asks the system for a free port, so the real one is known only now.
     let port = listener.local_addr().map_or(options.port, |address| address.port());
     let password = options.password.as_deref().map(own_password).transpose()?;
     let Opened { peers, group, others, data, shutdown, stopped } = open(&options, port, password.clone())?;
-    // `logrotate` sends this signal to many servers. In a terminal it means that the window was closed.
-    #[cfg(unix)]
-    if !io::IsTerminal::is_terminal(&io::stderr()) {
-        _ = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup());
-    }
     let (handle, name, tls) = (peers.handle.clone(), peers.name.clone(), peers.tls.clone());
     let documents = peers.documents.clone();
 
@@ -149,7 +149,7 @@ async fn run(options: Serve) -> Result<(), ServeError> {
             () = shutdown.notified() => {}
         }
         // Otherwise a job could be popped, and never be delivered.
-        _ = timeout(DRAIN_TIMEOUT, join(handle.drain(), group.handle.drain())).await;
+        _ = timeout(DRAIN_TIMEOUT, join3(handle.drain(), group.handle.drain(), http::drain())).await;
         group.hand_over().await;
         handle.stop().await;
         std::future::pending().await

@@ -70,6 +70,8 @@ const MAX_BACKLOG_BYTES: usize = 64 << 20;
 const TIME_SLICE: Duration = Duration::from_millis(20);
 /// The silence after which TCP checks that the client's machine is still there, as in Redis.
 const KEEPALIVE: Duration = Duration::from_secs(300);
+/// The silence of the clients after which a node that stops exits.
+const LINGER: Duration = Duration::from_millis(200);
 /// The maximum number of clients at the same time.
 const MAX_CLIENTS: usize = 10_000;
 
@@ -96,6 +98,8 @@ pub(crate) struct Connections {
     buffer: Vec<u8>,
     /// The time when the first request of this iteration was read.
     begun: Option<Instant>,
+    /// While the node stops: the last time that a client has sent bytes, or has got its last answer.
+    active_at: Instant,
 }
 
 impl Connections {
@@ -124,12 +128,16 @@ impl Connections {
             next_id: 1,
             buffer: vec![0; BUFFER_BYTES],
             begun: None,
+            active_at: Instant::now(),
         })
     }
 
     /// Accepts the clients that wait for a connection.
     pub(crate) fn accept(&mut self, registry: &Registry, db: &mut Db) {
         self.has_backlog = false;
+        if db.is_stopping {
+            return;
+        }
         // While handshakes wait, a burst stays in the backlog of the system, or it would displace itself.
         for _ in 0..if self.handshakes.is_empty() { strangers::MAX_BURST } else { 1 } {
             // This fails while too many files are open. The next tick tries again.
@@ -271,6 +279,7 @@ impl Connections {
     fn serve(&mut self, slot: usize, db: &mut Db) {
         let Some(mut client) = self.clients.take(slot) else { return };
         if db.is_stopping {
+            self.discard(&mut client);
             client.session.confirm_pipeline(db);
             return self.clients.put(client);
         }
@@ -437,12 +446,33 @@ impl Connections {
         commands::deliver(db, &mut self.clients, None);
     }
 
-    /// Returns true if all requests that have begun are answered, apart from those that block.
-    pub(crate) fn is_drained(&self) -> bool {
-        let is_answered = |session: &Session| {
-            session.is_blocked() || session.step.is_none() && session.unconfirmed.is_empty()
-        };
-        self.clients.iter().all(|client| is_answered(&client.session) && client.unsent() == 0)
+    /// Ends the connections whose requests are answered, or block. Returns true once all clients have left or are silent.
+    /// Input that arrives after the exit would reset its connection, and discard the answers in the send buffer.
+    pub(crate) fn drain(&mut self) -> bool {
+        let mut is_answered = true;
+        for client in self.clients.iter_mut() {
+            let session = &client.session;
+            let is_running =
+                !session.is_blocked() && (session.step.is_some() || !session.unconfirmed.is_empty());
+            if is_running || client.unsent() > 0 {
+                is_answered = false;
+            } else if client.stream.finish() {
+                self.active_at = Instant::now();
+            }
+        }
+        is_answered
+            && (self.clients.iter().all(|client| client.has_left) || self.active_at.elapsed() > LINGER)
+    }
+
+    /// Drops the input of a client while the node stops.
+    fn discard(&mut self, client: &mut Client) {
+        client.has_input = true;
+        self.read(client);
+        if !std::mem::take(&mut client.reader).input.is_empty() {
+            self.active_at = Instant::now();
+        }
+        client.has_request = false;
+        self.unfinished.extend(client.has_input.then_some(client.session.slot));
     }
 
     /// Sends the answers of this iteration. If the disk fails, clients that have written

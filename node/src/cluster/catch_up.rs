@@ -83,7 +83,7 @@ impl Cluster {
         self.resume_joining(keys);
     }
 
-    /// Postpones the timeouts by the length of a pause, and holds the requests for data. A node that was cut off
+    /// Postpones the timeouts after a pause, and holds the requests for data. A node that was cut off
     /// before would wait in vain.
     pub(crate) fn handle_pause(&mut self, keys: &Keyspace, millis: u64) {
         self.quorum_waits.postpone(millis);

@@ -114,10 +114,6 @@ impl Db {
         Ticket::Task(self.waits.last_task)
     }
 
-    pub(crate) fn has_waiting_tasks(&self) -> bool {
-        !self.waits.tasks.is_empty()
-    }
-
     /// Returns the channel that wakes a task. Call it in the iteration in which the wait begins. Dropping
     /// the receiver cancels the wait.
     pub(crate) fn subscribe(&mut self, ticket: Ticket) -> oneshot::Receiver<Wake> {

@@ -30,7 +30,7 @@ use crate::db::Db;
 use crate::db::handle::{Answer, Handle, Message, NARROW_LANE};
 use crate::db::inbox::Inbox;
 use crate::db::proposal::Protocol;
-use crate::system::clock;
+use crate::system::{clock, thread_time};
 use crate::tls::Tls;
 
 /// The maximum number of messages that one iteration handles before its fsync.
@@ -106,6 +106,7 @@ pub(crate) fn start(
         begun,
         tick_at: begun,
         settle_at: begun,
+        tick_cpu: Duration::ZERO,
         drain: None,
         is_over: false,
     };
@@ -130,6 +131,8 @@ struct EventLoop {
     /// The time of the next tick, and the earliest one for settling a shard.
     tick_at: Instant,
     settle_at: Instant,
+    /// The CPU time of the thread at the last tick.
+    tick_cpu: Duration,
     /// The task that waits for the last requests, and since when.
     drain: Option<(oneshot::Sender<()>, Instant)>,
     is_over: bool,
@@ -182,15 +185,15 @@ impl EventLoop {
         if late >= MIN_PAUSE {
             self.tick_at = Instant::now();
             self.db.cluster.set_uptime(self.uptime());
-            self.db.handle_pause(late.as_millis() as u64);
+            let suspended = late.saturating_sub(thread_time().saturating_sub(self.tick_cpu));
+            self.db.handle_pause(late.as_millis() as u64, suspended.as_millis() as u64);
         }
     }
 
     fn end_drain(&mut self) {
         let is_drained = self.drain.as_ref().is_some_and(|(_, since)| {
-            self.clients.as_ref().is_none_or(Connections::is_drained)
-                && !self.db.has_waiting_tasks()
-                && (self.db.cluster.has_delivered(&self.db.keys) || since.elapsed() > MAX_DELIVERY)
+            self.clients.as_mut().is_none_or(Connections::drain)
+                && (self.db.has_delivered() || since.elapsed() > MAX_DELIVERY)
         });
         if let Some((task, _)) = self.drain.take_if(|_| is_drained) {
             _ = task.send(());
@@ -264,7 +267,7 @@ impl EventLoop {
     /// Does the periodic work, which need not be done in every iteration.
     fn tick(&mut self) {
         self.notice_pause();
-        self.tick_at = Instant::now() + TICK;
+        (self.tick_at, self.tick_cpu) = (Instant::now() + TICK, thread_time());
         let (before, time, after) = (self.uptime(), clock(), self.uptime());
         self.db.tick(time, [before, after]);
         let begun = Instant::now();

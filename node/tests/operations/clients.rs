@@ -156,6 +156,28 @@ fn notifications_can_be_turned_on_at_the_start_and_a_hangup_is_ignored() {
 
 #[test]
 #[cfg(unix)]
+fn a_node_that_is_stopped_completes_large_answers_although_their_clients_keep_sending() {
+    let (data, [port, redis]) = (Data::new("stop-answers"), free_ports());
+    let (mut node, mut client) = common::with_redis(&data, port, redis, &[]);
+    client.ask(&format!("SET large {}", "x".repeat(12_000_001)));
+    let mut http = common::Redis::connect(port);
+    http.0.get_mut().write_all(b"GET /v1/keys/large HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
+    assert_eq!(http.line(), "HTTP/1.1 200 OK");
+    client.send("GET large");
+    assert_eq!(client.line(), "$12000001");
+    node.signal("-TERM");
+    for _ in 0..120 {
+        client.0.read_exact(&mut vec![0; 100_000]).unwrap();
+        client.send("PING");
+    }
+    assert_eq!(client.line(), "x");
+    let mut rest = Vec::new();
+    http.0.read_to_end(&mut rest).unwrap();
+    assert!(rest.len() > 12_000_000 && node.process.wait().unwrap().success(), "{}", rest.len());
+}
+
+#[test]
+#[cfg(unix)]
 fn clients_leave_file_descriptors_for_the_disk_and_for_health_checks() {
     let (data, [port, redis]) = (Data::new("descriptors"), free_ports());
     let script =

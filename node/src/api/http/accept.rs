@@ -1,7 +1,7 @@
 //! The connections of HTTP clients: their number, their timeouts, and TLS.
 
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -15,7 +15,7 @@ use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf, copy, sink};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{self, Runtime};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Sleep, sleep, timeout};
 use tokio_rustls::TlsAcceptor;
@@ -24,13 +24,13 @@ use tokio_rustls::server::TlsStream;
 use super::ApiError;
 use crate::peers::NEEDS_TLS;
 use crate::peers::strangers::{self, ConnectionPermit, Strangers, Visitor};
-use crate::system::is_reserved;
+use crate::system::{file_limit, is_reserved};
 use crate::tls::{MAX_RECORD_BYTES, Tls};
 
 /// The maximum number of connections at the same time.
 pub(crate) const MAX_CONNECTIONS: usize = 10_000;
 /// The further connections for health checks, the status and other nodes, and their timeout.
-const MAX_SPARE_CONNECTIONS: usize = 64;
+const MAX_SPARE_CONNECTIONS: u64 = 64;
 const SPARE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for the head of a request, for an idle connection, and for a client that does not
 /// read its answer.
@@ -46,6 +46,9 @@ const HANDSHAKE: u8 = 22;
 static HANDSHAKES: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
     runtime::Builder::new_multi_thread().worker_threads(1).thread_name("handshakes").enable_time().build()
 });
+
+/// True once the process stops. Each connection that it waits for has a receiver.
+static STOPPING: LazyLock<watch::Sender<bool>> = LazyLock::new(watch::Sender::default);
 
 /// Marks a request on a connection beyond the limit. The connection ends after it.
 #[derive(Clone, Copy)]
@@ -66,7 +69,8 @@ pub(crate) async fn serve(
     max: usize,
     has_password: bool,
 ) {
-    let [room, spare] = [max, MAX_SPARE_CONNECTIONS.min(max)].map(|places| Arc::new(Semaphore::new(places)));
+    let spare = MAX_SPARE_CONNECTIONS.min(file_limit() / 16) as usize;
+    let [room, spare] = [max, spare.min(max)].map(|places| Arc::new(Semaphore::new(places)));
     let mut strangers = Strangers::new();
     for count in 1_usize.. {
         if count.is_multiple_of(strangers::MAX_BURST) {
@@ -138,9 +142,30 @@ async fn answer(
     });
     let mut builder = Builder::new();
     builder.timer(TokioTimer::new()).header_read_timeout(max_wait(is_spare)).keep_alive(!is_spare);
+    let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service).with_upgrades());
+    // A node that is stopping still takes the calls of Raft, and does not wait for their connections.
+    let mut stop = Some(STOPPING.subscribe()).filter(|stop| !*stop.borrow());
+    if let Some(stop) = &mut stop {
+        tokio::select! {
+            biased;
+            _ = &mut connection => return,
+            _ = stop.changed() => connection.as_mut().graceful_shutdown(),
+        }
+    }
     // An error means that the client has left in the middle of a request, which is nothing to
     // report.
-    _ = builder.serve_connection(TokioIo::new(stream), service).with_upgrades().await;
+    _ = connection.await;
+}
+
+/// Closes the connections of all ports, each after the answer that it has begun.
+pub(crate) async fn drain() {
+    STOPPING.send_replace(true);
+    STOPPING.closed().await;
+}
+
+/// Waits until the process begins to stop.
+pub(super) async fn stopping() {
+    _ = STOPPING.subscribe().wait_for(|is_stopping| *is_stopping).await;
 }
 
 /// Begins TLS. A client that speaks plain HTTP receives an error that says so.

@@ -8,9 +8,10 @@ use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
-use futures_util::{TryStreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::sync::watch::Receiver;
 
+use super::accept::stopping;
 use super::key_info::KeyInfo;
 use super::openapi::Watching;
 use super::request::MAX_KEY_BYTES;
@@ -66,12 +67,15 @@ pub(super) async fn watch(State(node): State<Node>, parts: RequestParts, headers
     Ok(events(stream::unfold(watcher, |watcher| watcher.next())))
 }
 
-/// Returns an answer that continues until the client leaves.
+/// Returns an answer that continues until the client leaves, or the node stops.
 pub(super) fn events(
     events: impl futures_util::Stream<Item = Result<Event, Infallible>> + Send + 'static,
 ) -> Response {
     // This header tells nginx not to collect events before it sends them.
-    let answer = ([("x-accel-buffering", "no")], Sse::new(events).keep_alive(KeepAlive::default()));
+    let answer = (
+        [("x-accel-buffering", "no")],
+        Sse::new(events.take_until(stopping())).keep_alive(KeepAlive::default()),
+    );
     answer.into_response().map(|body| Body::from_stream(body.into_data_stream().map_ok(leased)))
 }
 

@@ -25,6 +25,7 @@ pub(super) struct Stream {
     ahead: VecDeque<Cursor<Box<[u8]>>>,
     ahead_bytes: usize,
     lease: Lease,
+    is_finished: bool,
 }
 
 /// The state of a connection after a read.
@@ -55,7 +56,15 @@ impl Stream {
     pub(super) fn new(socket: TcpStream, tls: Option<Arc<ServerConfig>>) -> io::Result<Self> {
         let tls = tls.map(ServerConnection::new).transpose().map_err(io::Error::other)?;
         let (ahead, lease) = Default::default();
-        Ok(Stream { socket, tls: tls.map(Box::new), handshake: 0, ahead, ahead_bytes: 0, lease })
+        Ok(Stream {
+            socket,
+            tls: tls.map(Box::new),
+            handshake: 0,
+            ahead,
+            ahead_bytes: 0,
+            lease,
+            is_finished: false,
+        })
     }
 
     pub(super) fn has_tls(&self) -> bool {
@@ -140,6 +149,16 @@ impl Stream {
     /// Sends the records that TLS has buffered.
     pub(super) fn flush(&mut self) -> io::Result<()> {
         self.tls.as_mut().map_or(Ok(()), |tls| flush(tls, &mut self.socket))
+    }
+
+    /// Ends the output after the bytes that were written. Returns false if that was done before.
+    pub(super) fn finish(&mut self) -> bool {
+        let is_first = !std::mem::replace(&mut self.is_finished, true);
+        if is_first {
+            self.close();
+            _ = self.socket.shutdown(Shutdown::Write);
+        }
+        is_first
     }
 
     /// Sends the `close_notify` of TLS, by which the client distinguishes an end from an interruption.
