@@ -512,6 +512,7 @@ def eviction():
         "the same with `EX`": (lambda n: ("SET", n, page, "EX", 3_600), 1_000),
         "`HSET` of two fields": (lambda n: ("HSET", n, "a", page, "b", page), 2_000),
         "`SET` of 100 kB": (lambda n: ("SET", n, 100 * page), 100_000),
+        "`SET` of 3 kB, then of 50 kB": (lambda n: ("SET", n, (3 if n < 40_000 else 50) * page), 20_000),
     }
     for count, (name, row) in itertools.product((1, 3), loads.items()):
         peak = once(caches(count), lambda servers: flood(servers, *row))

@@ -105,6 +105,12 @@ impl Backlog {
 }
 
 impl Cluster {
+    /// Returns the number of members for which the log grows without backpressure: those that are away, or silent.
+    pub(crate) fn absent_members(&self) -> usize {
+        let heard = self.links.all.values().filter(|open| open.silence < MAX_SILENCE);
+        self.members().len().saturating_sub(heard.count())
+    }
+
     /// Reports the steps of an incoming transfer, and limits the writers for those of the peers.
     pub(super) fn apply_backpressure(&mut self, keys: &mut Keyspace) {
         let (Backpressure { backlogs, reported, next_at }, now) = (&mut self.backpressure, self.uptime);

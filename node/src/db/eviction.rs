@@ -25,9 +25,9 @@ impl Db {
     pub(super) fn evict(&mut self) {
         self.keys.reserve_accesses();
         (self.memory.heap.is_behind, self.memory.heap.is_exhausted) = (false, false);
-        if self.keys.policy() == Policy::Noeviction || self.memory.limit().is_none() {
-            return;
-        }
+        let Some(limit) = self.memory.limit().filter(|_| self.keys.policy() != Policy::Noeviction) else {
+            return self.keys.hold_writers(false);
+        };
         // The slices of an incoming transfer become keys, so old keys make room for them.
         let has_transfer = |is_incoming| {
             self.keys.uses_slices()
@@ -41,16 +41,19 @@ impl Db {
             self.memory.searched = Blob::EMPTY;
         }
         let heap = &mut self.memory.heap;
-        heap.is_copying = is_sending || self.keys.is_merging() || self.disk.is_saving();
+        heap.is_transferring = is_sending || self.keys.is_merging();
         heap.peers = self.cluster.peers().len();
-        heap.absent = self.cluster.members().len().saturating_sub(heap.peers);
+        heap.absent = self.cluster.absent_members();
         let keys = self.keys.stored();
         heap.turnover += keys.abs_diff(std::mem::replace(&mut heap.keys, keys));
-        // Meanwhile eviction may free nothing, and would go on until the cache is empty. So it only makes
-        // room for new writes.
         let written = std::mem::take(&mut heap.written);
+        let is_ahead =
+            heap.outruns_snapshot(limit, written, self.disk.is_saving().then(|| self.keys.slice_bytes()));
+        self.keys.hold_writers(is_ahead && self.keys.disk_error().is_none());
+        // During a copy eviction may free nothing, and would go on until the cache is empty. So it only makes
+        // room for new writes.
         let mut excess =
-            allocated().saturating_sub(heap.bytes()).min(if heap.is_copying { written } else { u64::MAX });
+            allocated().saturating_sub(heap.bytes()).min(if heap.is_copying() { written } else { u64::MAX });
         let (mut room, mut visits) = (MAX_EVICTED + self.keys.pace().written, MAX_EVICTED);
         let is_over = excess > 0;
         if is_over {

@@ -8,6 +8,7 @@
 //! resident < target      the budget grows by half of the room that is left
 //! resident > target      it shrinks as the resident memory reaches new peaks
 //! resident > alarm       a part of it is withheld for a while, if fragmentation grows
+//! resident > critical    any growth counts as that
 //! ```
 //!
 //! Buffers come and go, so the resident memory crosses the target again and again. If each crossing counted as a new
@@ -15,15 +16,20 @@
 //!
 //! Fragmentation grows when the values change their size. The allocator has pages for each size, and reuses a page for
 //! another one only when it is empty. Until then, new values take new pages, however many old ones are evicted.
+//! A snapshot keeps the old ones until it ends, so above the alarm the writers must not outrun it.
 
 /// The target for the resident memory, in percent of the limit. The rest is for one iteration's writes.
 const TARGET_PERCENT: u64 = 88;
 /// The resident memory above which fragmentation is counted, in percent of the limit.
 const ALARM_PERCENT: u64 = 92;
+/// The same for any growth, whatever else may explain it.
+const CRITICAL_PERCENT: u64 = 94;
 /// The resident memory below which former peaks are forgotten, in percent of the limit.
 const LOW_PERCENT: u64 = 75;
 /// The bytes that are withheld for each byte of new fragmentation. A page becomes empty only after many evictions.
 const WITHHELD_PER_BYTE: u64 = 16;
+/// The bytes of a snapshot for each byte that is written meanwhile, above the alarm.
+const SAVED_PER_BYTE: u64 = 16;
 /// The room for the messages of peers, which arrive before anything is evicted for them.
 const PEER_BYTES: u64 = 4 << 20;
 
@@ -49,8 +55,10 @@ pub(super) struct HeapBudget {
     pub(super) absent: usize,
     /// True if the last iteration has not evicted all that it could and should.
     pub(super) is_behind: bool,
-    /// True during an outgoing transfer, a merge or a snapshot. These take memory for a while, and keep what is evicted.
-    pub(super) is_copying: bool,
+    /// True during an outgoing transfer, or a merge.
+    pub(super) is_transferring: bool,
+    /// The bytes that the snapshot owes for the writes above the alarm; `None` while none is written.
+    debt: Option<u64>,
     /// The bytes that the writes of clients have added since the last eviction.
     pub(super) written: u64,
     /// True if the last iteration has found no key to evict.
@@ -61,6 +69,18 @@ impl HeapBudget {
     /// Returns the bytes that may be allocated now.
     pub(super) fn bytes(&self) -> u64 {
         self.steady - self.withheld
+    }
+
+    /// Returns true while memory is taken for a while, and what is evicted is kept.
+    pub(super) fn is_copying(&self) -> bool {
+        self.is_transferring || self.debt.is_some()
+    }
+
+    /// Counts the writes of an iteration, and its bytes of a snapshot. Returns true if writers must wait for further ones.
+    pub(super) fn outruns_snapshot(&mut self, limit: u64, written: u64, saved: Option<u64>) -> bool {
+        let owed = if self.last[0] > limit / 100 * ALARM_PERCENT { SAVED_PER_BYTE * written } else { 0 };
+        self.debt = saved.map(|saved| (self.debt.unwrap_or(0) + owed).saturating_sub(saved));
+        self.debt > Some(limit / 16)
     }
 
     /// Adjusts the budget after a measurement.
@@ -82,15 +102,19 @@ impl HeapBudget {
                 self.steady.min(allocated + self.withheld + limit / 25)
             };
             let step = (resident - self.peak.max(target)).min(limit / 64);
-            if self.peak == 0 || !self.is_copying {
+            if self.peak == 0 || !self.is_copying() {
                 self.steady = steady.saturating_sub(step).max(floor);
                 bytes = self.steady.saturating_sub(self.withheld).max(floor);
             }
             self.peak = resident;
         }
         let growth = resident.saturating_sub(self.recent_peak.max(alarm));
-        let fragmentation = self.fragmentation(growth, allocated, bytes);
+        let is_critical = resident > limit / 100 * CRITICAL_PERCENT;
+        let fragmentation = self.fragmentation(growth, allocated, bytes, is_critical);
         if fragmentation > 0 {
+            // The last old value goes when new ones fill the budget. Until then they need room below the limit.
+            let room = limit.saturating_sub(resident).clamp(limit / 32, limit / 8);
+            let floor = if self.absent > 0 { floor } else { room };
             bytes -= (WITHHELD_PER_BYTE * fragmentation).min(limit / 8).min(bytes.saturating_sub(floor));
         } else if resident <= self.last[0] {
             bytes += (self.steady - bytes).div_ceil(64);
@@ -100,12 +124,13 @@ impl HeapBudget {
     }
 
     /// Returns the part of a growth of the resident memory that has no other cause.
-    fn fragmentation(&self, growth: u64, allocated: u64, budget: u64) -> u64 {
+    fn fragmentation(&self, growth: u64, allocated: u64, budget: u64, is_critical: bool) -> u64 {
         let [last_resident, last_allocated] = self.last;
         // Many evictions at once need buffers. If these counted, the nodes would drive each other to evict everything.
         let has_evicted = last_allocated.saturating_sub(allocated) > growth;
+        let is_explained = !is_critical && (self.debt.is_some() || has_evicted);
         // If the same keys are only written again, the growth ends by itself.
-        if last_resident == 0 || self.is_copying || has_evicted || self.turnover == 0 {
+        if last_resident == 0 || self.is_transferring || is_explained || self.turnover == 0 {
             return 0;
         }
         growth.saturating_sub(allocated.saturating_sub(last_allocated.max(budget)))
@@ -133,7 +158,7 @@ mod tests {
         assert_eq!(after(budget, [(890, 600), (890, 590), (885, 100)]), [590; 3]);
         assert_eq!(after(budget, [(880, 590), (890, 590), (880, 590), (890, 590)]), [590; 4]);
         assert_eq!(after(budget, [(5_000, 4_700)]), [575], "a peak");
-        budget.is_copying = true;
+        budget.is_transferring = true;
         assert_eq!(after(budget, [(6_000, 900)]), [575]);
     }
 
@@ -151,5 +176,24 @@ mod tests {
         assert_eq!(after(budget, [(930, 500); 100])[99], 580);
         budget.follow(1_000, 940, 580);
         assert_eq!(budget.bytes(), 570, "no key was created");
+    }
+
+    #[test]
+    fn near_the_limit_the_budget_falls_to_the_room_that_is_left() {
+        let budget = &mut HeapBudget::default();
+        after(budget, [(680, 500), (941, 500), (947, 400), (953, 300), (959, 200), (965, 100)]);
+        assert_eq!(after(budget, [(975, 50), (985, 40)])[1], 31);
+    }
+
+    #[test]
+    fn writers_wait_for_a_snapshot_only_above_the_alarm() {
+        for (resident, waits) in [(900, [false; 4]), (930, [true, true, false, false])] {
+            let budget = &mut HeapBudget { last: [resident, 0], ..HeapBudget::default() };
+            let iterations = [(10, Some(40)), (0, Some(40)), (0, Some(40)), (10, None)];
+            assert_eq!(
+                iterations.map(|(written, saved)| budget.outruns_snapshot(1_000, written, saved)),
+                waits
+            );
+        }
     }
 }

@@ -49,6 +49,8 @@ pub(super) struct Merging {
     extra_log_bytes: u64,
     /// The weight of the log beyond which writers wait.
     max_weight: Option<u64>,
+    /// True while they wait in any case.
+    holds_writers: bool,
 }
 
 impl Keyspace {
@@ -98,8 +100,18 @@ impl Keyspace {
 
     /// Returns true if writers must wait for transfers and snapshots.
     pub(crate) fn is_backlogged(&self) -> bool {
-        let max_weight = self.merging.as_ref().and_then(|merging| merging.max_weight);
-        self.all[0].is_backlogged() || max_weight.is_some_and(|max| self.log_weight() > max)
+        let must_wait = |merging: &Merging| {
+            merging.holds_writers || merging.max_weight.is_some_and(|max| self.log_weight() > max)
+        };
+        self.all[0].is_backlogged() || self.merging.as_ref().is_some_and(must_wait)
+    }
+
+    pub(crate) fn hold_writers(&mut self, must_wait: bool) {
+        self.merging.iter_mut().for_each(|merging| merging.holds_writers = must_wait);
+    }
+
+    pub(crate) fn slice_bytes(&self) -> u64 {
+        self.merging.as_ref().map_or(0, |merging| merging.slice_bytes as u64)
     }
 
     /// Returns the size of all writes that were ever logged. It counts against both bounds of the log.
@@ -110,8 +122,7 @@ impl Keyspace {
     /// Returns the [weight](Self::log_weight) of the writes that a step of a peer's transfer permits. A slice takes
     /// three steps, so the backlog stays below a twentieth of the keys.
     pub(crate) fn credit_per_step(&self) -> u64 {
-        let slice_bytes = self.merging.as_ref().map_or(0, |merging| merging.slice_bytes);
-        if cfg!(test) { BYTES_PER_ENTRY / 4 } else { slice_bytes as u64 / 64 }
+        if cfg!(test) { BYTES_PER_ENTRY / 4 } else { self.slice_bytes() / 64 }
     }
 
     pub(crate) fn received_steps(&self) -> u64 {
