@@ -51,9 +51,10 @@ fn execute(command: Command) -> Result<ExitCode, String> {
         Command::Plots(options) => return options.run(),
         Command::Admin(operation) => return operation.run(),
         Command::Serve(options) => {
-            if let Err(error) = crate::server::serve(*options) {
-                // The log may be JSON.
-                tracing::error!("{error}");
+            // The log may be JSON.
+            let served = crate::server::serve(*options).inspect_err(|error| tracing::error!("{error}"));
+            crate::server::log::flush();
+            if served.is_err() {
                 return Ok(ExitCode::from(FAILED));
             }
         }

@@ -1,14 +1,19 @@
 //! The log of a node: one line on stderr for each event of `tracing`, as text or JSON.
 //!
 //! Fields may contain text from clients and peers. So control characters are escaped, and each
-//! statement may write only so many lines a minute.
+//! statement may write only so many lines a minute. A thread of its own writes them: a pipe that nobody reads
+//! must not stop the node.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+use std::io::Write;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use std::{io, panic, process, thread};
 
 use tracing::callsite::Identifier;
+use tracing::subscriber::set_global_default;
 use tracing::{Event, Level, Subscriber, error, warn};
 use tracing_subscriber::field::MakeExt;
 use tracing_subscriber::filter::Targets;
@@ -24,22 +29,71 @@ const MAX_LINES: u32 = 100;
 const WINDOW: Duration = Duration::from_secs(60);
 /// The maximum number of characters of a field in a line of text.
 const MAX_FIELD_CHARS: usize = 1_000;
+/// The maximum number of lines that wait for stderr.
+const MAX_QUEUED_LINES: usize = 1_000;
+/// The longest time for which the end of the process waits for them.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// The exit status after a panic, as in other Rust programs.
 const PANIC_STATUS: i32 = 101;
 
 /// Starts the log. From now on a panic is logged, and ends the process unless it is on the calling
 /// thread, or one of the hub or of the objects, where `tokio` confines it to one connection or document.
 pub(crate) fn start(format: LogFormat, level: Level) {
-    _ = tracing::subscriber::set_global_default(subscriber(format, level, io::stderr));
+    let (sender, lines) = sync_channel::<Vec<u8>>(MAX_QUEUED_LINES);
+    let write = move || {
+        for line in lines {
+            _ = io::stderr().write_all(&line);
+            // The report needs room in the queue.
+            let dropped = if QUEUED.load(Relaxed) == 1 { DROPPED.swap(0, Relaxed) } else { 0 };
+            if dropped > 0 {
+                warn!(dropped, "stderr was too slow for some lines");
+            }
+            QUEUED.fetch_sub(1, Relaxed);
+        }
+    };
+    _ = match thread::Builder::new().name("log".into()).spawn(write) {
+        Ok(_) => set_global_default(subscriber(format, level, Arc::new(Queue(sender)))),
+        Err(_) => set_global_default(subscriber(format, level, io::stderr)),
+    };
     let main = thread::current().id();
     panic::set_hook(Box::new(move |panic| {
         let thread = thread::current();
         error!("the thread {} has {panic}", thread.name().unwrap_or_default());
+        flush();
         // Without its event loop or engine, the node would pass health checks and serve nothing.
         if thread.id() != main && ![documents::THREAD, objects::THREAD].map(Some).contains(&thread.name()) {
             process::exit(PANIC_STATUS);
         }
     }));
+}
+
+/// Waits until the queued lines are written.
+pub(crate) fn flush() {
+    let begun = Instant::now();
+    while QUEUED.load(Relaxed) > 0 && begun.elapsed() < FLUSH_TIMEOUT {
+        thread::sleep(Duration::from_millis(1));
+    }
+}
+
+/// The lines that are not written yet, and those that have found no room since the last report.
+static QUEUED: AtomicUsize = AtomicUsize::new(0);
+static DROPPED: AtomicUsize = AtomicUsize::new(0);
+
+struct Queue(SyncSender<Vec<u8>>);
+
+impl Write for &Queue {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        QUEUED.fetch_add(1, Relaxed);
+        if self.0.try_send(line.into()).is_err() {
+            QUEUED.fetch_sub(1, Relaxed);
+            DROPPED.fetch_add(1, Relaxed);
+        }
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 fn subscriber<W>(format: LogFormat, level: Level, writer: W) -> impl Subscriber + Send + Sync

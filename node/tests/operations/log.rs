@@ -90,3 +90,16 @@ fn a_cut_connection_is_not_blamed_on_the_secret() {
     let log = logged(&data, &node, "the connection has ended during the handshake");
     assert!(!log.contains("secret"), "{log}");
 }
+
+#[test]
+fn a_log_that_nobody_reads_does_not_stop_the_node() {
+    let (data, [port]) = (Data::new("log-unread"), free_ports());
+    let (_reader, writer) = std::io::pipe().unwrap();
+    let mut filler = writer.try_clone().unwrap();
+    std::thread::spawn(move || while filler.write_all(b"x").is_ok() {});
+    sleep(Duration::from_millis(500));
+    let mut command = Command::new(env!("CARGO_BIN_EXE_rejoin"));
+    command.args(["serve", &port.to_string(), "--data", &data.at("data")]);
+    let _node = Node { port, process: command.stdout(Stdio::null()).stderr(writer).spawn().unwrap() };
+    crate::nodes::run(&["status", &url(port), "--wait", "30"]);
+}
