@@ -124,7 +124,7 @@ fn a_scan_ends_although_each_page_comes_from_another_node() {
     let ((_here, client), (_there, other)) =
         (with_redis(&data, one, first, &[two]), with_redis(&data, two, second, &[one]));
     let mut clients = [client, other];
-    let pairs: Vec<String> = (100..400).map(|n| format!("{n} {n}")).collect();
+    let pairs: Vec<String> = (100..400).map(|n| format!("k{n} k{n}")).collect();
     clients[0].ask(&format!("MSET {0}; SELECT 1; SADD s {0}; SELECT 0", pairs.join(" ")));
     clients[1].ask("SELECT 1");
     expect(&mut clients[1], "SCARD s", "300");
@@ -136,7 +136,7 @@ fn a_scan_ends_although_each_page_comes_from_another_node() {
             cursor = words.next().unwrap();
             found.extend(words);
         }
-        assert!(cursor == "0" && found.into_iter().eq((100..400).map(|n| n.to_string())), "{scan}");
+        assert!(cursor == "0" && found.into_iter().eq((100..400).map(|n| format!("k{n}"))), "{scan}");
     }
 }
 

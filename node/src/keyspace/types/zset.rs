@@ -49,7 +49,8 @@ pub(super) fn put(
         // An equal score is written as well. Otherwise a concurrent removal on another node would remove
         // the member.
         if condition.allows(old, score) {
-            set_field(scores, member, text_of(score).into_bytes());
+            // The addition turns -0 into 0.
+            set_field(scores, member, text_of(score + 0.0).into_bytes());
         }
     })
 }

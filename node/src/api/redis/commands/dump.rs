@@ -377,7 +377,7 @@ fn restore(call: &mut Call<'_>) -> Outcome {
             b"replace" => replaces = true,
             b"absttl" => unit = Unit::MillisAt,
             // These guide eviction, for which the key counts as just used.
-            b"idletime" | b"freq" => _ = rest.next().ok_or(SYNTAX)?,
+            b"idletime" | b"freq" => _ = super::positive(rest.next().ok_or(SYNTAX)?)?,
             _ => return Err(SYNTAX.into()),
         }
     }

@@ -15,7 +15,7 @@ use super::{
 use crate::api::redis::client::Step;
 use crate::api::redis::statistics::Statistics;
 use crate::cluster::quorum::{Consistency, Wanted};
-use crate::config::{EventClasses, Policy, bytes};
+use crate::config::{EventClasses, Policy};
 use crate::db::Db;
 use crate::db::budget::size_from_samples;
 
@@ -59,7 +59,7 @@ const SETTINGS: &[(&str, &str, bool)] = &[
     ("appendonly", "yes", false),
     ("cluster-enabled", "no", false),
     ("databases", "16", false),
-    ("hash-max-listpack-entries", "128", true),
+    ("hash-max-listpack-entries", "512", true),
     ("hash-max-listpack-value", "64", true),
     ("hll-sparse-max-bytes", "3000", true),
     ("list-compress-depth", "0", true),
@@ -149,10 +149,8 @@ fn config(call: &mut Call<'_>) -> Outcome {
                         call.db.keys.set_notified_classes(value.parse::<EventClasses>().map_err(failed)?.0);
                     }
                     "maxmemory" => {
-                        // As in Redis, a unit may end in `b`.
-                        let text = value.trim_end_matches(['b', 'B']);
-                        let limit = bytes(text)
-                            .map_err(|_| "ERR CONFIG SET failed - argument must be a memory value")?;
+                        let limit = memory_value(&value)
+                            .ok_or("ERR CONFIG SET failed - argument must be a memory value")?;
                         call.db.limit_memory(Some(limit).filter(|limit| *limit > 0));
                         value = limit.to_string();
                     }
@@ -183,6 +181,22 @@ fn config(call: &mut Call<'_>) -> Outcome {
         _ => return no_subcommand(call),
     }
     Ok(())
+}
+
+/// Reads a number of bytes. As in Redis, `1k` is 1,000 and `1kb` is 1,024.
+fn memory_value(text: &str) -> Option<u64> {
+    let (digits, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
+    let factor = match &*unit.to_ascii_lowercase() {
+        "" | "b" => 1,
+        "k" => 1_000,
+        "m" => 1_000_000,
+        "g" => 1_000_000_000,
+        "kb" => 1 << 10,
+        "mb" => 1 << 20,
+        "gb" => 1 << 30,
+        _ => return None,
+    };
+    digits.parse::<u64>().ok()?.checked_mul(factor)
 }
 
 fn set_policy(db: &mut Db, name: &str) -> Outcome {

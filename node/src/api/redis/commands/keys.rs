@@ -125,7 +125,8 @@ fn encoding(call: &Call<'_>, entry: &Entry) -> &'static str {
             let value = call.clients.settings.get(name.as_str()).and_then(|value| value.parse().ok());
             value.unwrap_or(default)
         };
-        len <= limit("entries", 128_usize) && sizes.max().unwrap_or_default() <= limit("value", 64)
+        len <= limit("entries", if kind == "hash" { 512_usize } else { 128 })
+            && sizes.max().unwrap_or_default() <= limit("value", 64)
     };
     if let Some(text) = view.text() {
         return match text.len() {

@@ -22,7 +22,7 @@ use crate::cluster::quorum::Consistency;
 use crate::db::Db;
 use crate::db::request::ShardList;
 use crate::keyspace::database::name_of;
-use crate::keyspace::entry::decimal::{float, text_of};
+use crate::keyspace::entry::decimal::{float, integer, text_of};
 use crate::keyspace::entry::{Blob, Kind};
 use crate::keyspace::murmur::murmur;
 use crate::keyspace::sharding::Sharding;
@@ -33,18 +33,26 @@ pub(super) const COMMANDS: &[Command] = &[
         .shards(|sharding, args| ShardList::from_elem(shard_of_cursor(sharding, args[1]), 1)),
     read("sscan", -3, ONE, |call| {
         scan_members(call, |db, key, page| {
-            let (mut found, next) = page.of(db.keys.set(key)?.map(Newtype::inner), |_| None);
+            let set = db.keys.set(key)?;
+            let is_numeric = set.is_some_and(|set| {
+                set.len() <= MAX_SMALL_FIELDS && set.iter().all(|it| integer(it).is_some())
+            });
+            let max_small = if is_numeric { MAX_SMALL_FIELDS } else { MAX_SMALL_MEMBERS };
+            let (mut found, next) = page.of(set.map(Newtype::inner), max_small, |_| None);
             sort_integers(&mut found, |(member, _)| member);
             Ok((found, next))
         })
     }),
     read("hscan", -3, ONE, |call| {
-        scan_members(call, |db, key, page| Ok(page.of(db.keys.hash(key)?, |field| Some(field.read()))))
+        scan_members(call, |db, key, page| {
+            Ok(page.of(db.keys.hash(key)?, MAX_SMALL_FIELDS, |field| Some(field.read())))
+        })
     }),
     read("zscan", -3, ONE, |call| {
         scan_members(call, |db, key, page| {
             let scores = db.keys.sorted(key)?;
-            let (mut found, next) = page.of(scores, |field| Some(text_of(field.score()).into_bytes().into()));
+            let (mut found, next) =
+                page.of(scores, MAX_SMALL_MEMBERS, |field| Some(text_of(field.score()).into_bytes().into()));
             // Libraries rely on the order in which Redis returns a small sorted set.
             let score = |text: &Option<Vec<u8>>| text.as_deref().and_then(float).unwrap_or_default();
             found.sort_by(|(_, a), (_, b)| score(a).total_cmp(&score(b)));
@@ -58,6 +66,8 @@ const MAX_ROUNDS: usize = 10;
 /// As in Redis, a collection with this many members and values of this length has one page.
 const MAX_SMALL_MEMBERS: usize = 128;
 const MAX_SMALL_BYTES: usize = 64;
+/// The same number for a hash, and for a set of integers.
+const MAX_SMALL_FIELDS: usize = 512;
 
 /// Returns the size of a page, given its `COUNT` and the names that were [left](Cursor::left).
 fn page_size(count: usize, left: isize) -> usize {
@@ -137,6 +147,7 @@ impl<'a> Page<'a> {
     fn of<S>(
         &mut self,
         members: Option<&DotMap<Blob, S>>,
+        max_small: usize,
         value: impl Fn(&S) -> Option<Cow<'_, [u8]>>,
     ) -> Found {
         let Some(members) = members else { return (Vec::new(), 0) };
@@ -145,9 +156,9 @@ impl<'a> Page<'a> {
         let is_short = |(member, inner): (&Blob, &S)| {
             member.len().max(value(inner).map_or(0, |value| value.len())) <= MAX_SMALL_BYTES
         };
-        let is_small = members.len() <= MAX_SMALL_MEMBERS && members.iter().all(is_short);
+        let is_small = members.len() <= max_small && members.iter().all(is_short);
         let left = cursor.as_ref().map_or(members.len().cast_signed(), |cursor| cursor.left);
-        let max = if is_small { MAX_SMALL_MEMBERS } else { page_size(self.max, left) };
+        let max = if is_small { max_small } else { page_size(self.max, left) };
         let mut rest = after(members, cursor.as_ref().map(|cursor| &cursor.last));
         for (member, inner) in rest.by_ref().take(max) {
             if self.wants(member) {

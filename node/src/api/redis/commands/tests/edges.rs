@@ -26,6 +26,9 @@ fn edge_cases_are_answered_as_in_redis() {
         ("ZADD k 1.5 a 2 b; ZREVRANK k a WITHSCORE", "1 1.5"),
         ("GEORADIUSBYMEMBER k a -1 parsec", ""),
         ("MEMORY HELP", "MEMORY DOCTOR MEMORY USAGE"),
+        ("ZADD k -0 a; ZSCORE k a", "0"),
+        ("CONFIG SET maxmemory 9g; CONFIG GET maxmemory", "maxmemory 9000000000"),
+        ("CONFIG SET maxmemory 9GB; CONFIG GET maxmemory", "maxmemory 9663676416"),
         ("ZINCRBY k 1e-18 a", "1e-18"),
         ("ZINCRBY k 0.012345678901234567 a; RENAME k z; ZSCORE z a", "0.012345678901234567"),
         ("ZADD k 1e-300 a; ZINCRBY k 0.5 a; ZINCRBY k -0.5 a", "1e-300"),
@@ -43,6 +46,21 @@ fn an_approximate_trim_keeps_about_as_many_entries_as_redis() {
         node.run(&format!("XADD s * {first}"));
         (0..99).for_each(|_| _ = node.run("XADD s * event completed jobId abc returnvalue null prev active"));
         assert_eq!(node.ask("XTRIM s MAXLEN ~ 20; XLEN s"), left);
+    }
+}
+
+#[test]
+fn small_collections_have_one_page_up_to_the_sizes_of_redis() {
+    for (write, member, scan, max) in
+        [("HSET", "f# v", "HSCAN", 512), ("SADD", "#", "SSCAN", 512), ("ZADD", "1 m#", "ZSCAN", 128)]
+    {
+        let mut node = Node::new();
+        for n in 1..=max + 1 {
+            node.run(&format!("{write} k {}", member.replace('#', &n.to_string())));
+            if n >= max {
+                assert_eq!(node.ask(&format!("{scan} k 0")).starts_with("0 "), n == max, "{scan}");
+            }
+        }
     }
 }
 
