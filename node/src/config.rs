@@ -231,6 +231,11 @@ pub(crate) struct EventClasses(pub(crate) Vec<u8>);
 impl EventClasses {
     /// The classes for which `A` stands.
     const ALL: &str = "g$lshzxetd";
+
+    /// Returns all classes of writes. `A` leaves out that of new keys.
+    pub(crate) fn all() -> Self {
+        EventClasses([Self::ALL, "n"].concat().into())
+    }
 }
 
 impl FromStr for EventClasses {

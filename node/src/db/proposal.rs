@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::wire::Message;
 use crate::keyspace::entry::Blob;
+use crate::keyspace::events::Notification;
 
 /// A random number for each start of a node, and a counter.
 pub(crate) type RequestId = (u64, u64);
@@ -76,6 +77,8 @@ pub(super) struct Turn {
     pub(super) delta: Blob,
     pub(super) answers: Vec<(RequestId, Answer)>,
     pub(super) messages: Vec<Message>,
+    /// Those of all classes, since each node has its own setting.
+    pub(super) notifications: Vec<Notification>,
     /// The reports of subscribers.
     pub(super) reports: Vec<Blob>,
 }

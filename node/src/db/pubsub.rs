@@ -8,6 +8,7 @@ use super::{Db, Role};
 pub(crate) use crate::cluster::wire::Message;
 use crate::keyspace::database::{Database, name_of};
 use crate::keyspace::entry::Blob;
+use crate::keyspace::events::Notification;
 
 /// The subscribers, by the slots of their connections, and the messages that are not delivered yet.
 #[derive(Default)]
@@ -44,7 +45,11 @@ impl Db {
 
     /// Queues the pending keyspace notifications for their subscribers.
     pub(crate) fn publish_notifications(&mut self) {
-        for (event, key) in self.keys.take_notifications() {
+        // Those of a draft go into the log, as its messages do.
+        if let Role::Draft(_) = self.role {
+            return;
+        }
+        for Notification { event, key, .. } in self.keys.take_notifications() {
             let (database, key) = (Database::of(&key), name_of(&key));
             // The letters K and E in the setting enable these two kinds of channels.
             let kinds =

@@ -30,6 +30,7 @@ use super::waits::Wake;
 use super::{Db, Node};
 use crate::cluster::Settings;
 use crate::cluster::subscribers::MAX_REPORTS;
+use crate::config::EventClasses;
 use crate::error::{Cause, Error};
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::{Blob, Keys};
@@ -202,6 +203,7 @@ impl Db {
             self.keys.replica_mut(0).try_apply(delta).map_err(|error| error.to_string())?;
             self.keys.merged(0, &before);
         }
+        self.keys.add_notifications(turn.notifications);
         debug_assert_eq!(self.keys.replica(0).version().last(self.keys.replica(0).id()), 0, "a local write");
         settle(&mut self.keys, turn.number, self.cluster.uptime());
         strong.head = Head { number: turn.number, now: turn.now, lag: turn.lag, ..strong.head };
@@ -253,6 +255,7 @@ impl Db {
         if (strong.head.epoch, strong.head.number) == (epoch, 0) {
             let mut db = Db::in_role(Role::Draft(Vec::new()), self.keys.replica(0).fork(), self.node.clone());
             db.limit_memory(strong.memory);
+            db.keys.set_notified_classes(EventClasses::all().0);
             db.cluster.fork_subscribers(&self.cluster);
             strong.draft = Some(Box::new(Draft::new(db, strong.head, self.cluster.uptime(), sender)));
         }

@@ -1,19 +1,30 @@
 //! The effects of operations on other clients: keyspace notifications, keys that blocked clients may
 //! wait for, and statistics.
 
+use std::borrow::Cow;
+
 use rejoin::Version;
+use serde::{Deserialize, Serialize};
 
 use super::Keyspace;
 use super::database::Database;
 use super::entry::{Blob, Kind};
 use super::expiry::TOMBSTONE;
 
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Notification {
+    /// Its letter in `notify-keyspace-events`.
+    class: u8,
+    pub(crate) event: Cow<'static, str>,
+    pub(crate) key: Blob,
+}
+
 #[derive(Default)]
 pub(super) struct Events {
     /// The letters of the enabled classes, as in `notify-keyspace-events`.
     classes: Vec<u8>,
-    /// The notifications that are not published yet: the name of each, and its key.
-    pub(super) pending: Vec<(&'static str, Blob)>,
+    /// The notifications that are not published yet.
+    pub(super) pending: Vec<Notification>,
     /// True while clients block on keys.
     has_waiters: bool,
     /// The keys that have gained members meanwhile.
@@ -54,9 +65,15 @@ impl Keyspace {
         self.events.classes = classes;
     }
 
-    /// Takes the notifications since the last call: the name of each, and its key.
-    pub(crate) fn take_notifications(&mut self) -> Vec<(&'static str, Blob)> {
+    /// Takes the notifications since the last call.
+    pub(crate) fn take_notifications(&mut self) -> Vec<Notification> {
         std::mem::take(&mut self.events.pending)
+    }
+
+    /// Records those notifications of the leader's writes whose classes are enabled here.
+    pub(crate) fn add_notifications(&mut self, mut all: Vec<Notification>) {
+        all.retain(|notification| self.events.is_enabled(notification.class));
+        self.events.pending.append(&mut all);
     }
 
     /// Starts or stops recording the keys that gain members.
@@ -88,7 +105,10 @@ impl Keyspace {
     /// Records a notification, if its class is enabled. By default none is.
     pub(super) fn notify(&mut self, class: u8, event: &'static str, key: &[u8]) {
         if self.events.is_enabled(class) {
-            self.events.pending.push((event, key.into()));
+            // A write may have several, which share a long name.
+            let last = self.events.pending.last().filter(|last| *last.key == *key);
+            let key = last.map_or_else(|| key.into(), |last| last.key.clone());
+            self.events.pending.push(Notification { class, event: event.into(), key });
         }
     }
 
@@ -131,6 +151,10 @@ impl Keyspace {
     pub(super) fn notify_merged(&mut self, touched: Vec<(Blob, Option<u64>)>) {
         if !self.events.has_waiters && self.events.classes.is_empty() {
             return;
+        }
+        // The notifications of the strong keys come with the entries of their log.
+        if self.is_sequential {
+            return touched.iter().for_each(|(key, _)| self.signal_ready(key));
         }
         for (key, deadline) in touched {
             // The notification of a hidden key follows when its removal is complete.

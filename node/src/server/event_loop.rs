@@ -157,10 +157,12 @@ impl EventLoop {
                 self.tick();
             }
             self.db.resume();
-            match &mut self.clients {
-                Some(clients) => clients.resume_waiting(&mut self.db),
-                // Without a Redis port, no client takes the messages of other nodes.
-                None => self.db.pubsub.messages.clear(),
+            if let Some(clients) = &mut self.clients {
+                clients.resume_waiting(&mut self.db);
+            } else {
+                // Without a Redis port, no client takes notifications, or the messages of other nodes.
+                self.db.pubsub.messages.clear();
+                self.db.keys.take_notifications();
             }
             self.db.cluster.set_uptime(self.uptime());
             self.db.propose(clock, &mut |draft, write| match write.protocol {

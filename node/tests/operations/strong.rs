@@ -600,3 +600,19 @@ fn a_directory_with_only_strong_keys_has_a_backup() {
     let _node = Node::start_in(&new, port, &[], &options);
     until(|| (Redis::connect(strong).ask("GET a") == "1").then_some(()));
 }
+
+#[test]
+fn each_node_notifies_of_the_commands_that_the_leader_has_executed() {
+    let store = Store::new("notifications", 3);
+    let [_, writer, reader] = store.roles();
+    let mut subscriber = store.client(reader);
+    subscriber.ask("CONFIG SET notify-keyspace-events Kglx");
+    subscriber.ask("SUBSCRIBE __keyspace@0__:a");
+    let mut client = store.client(writer);
+    for command in ["SET a 1 EX 100", "PERSIST a", "RENAME a b", "LPUSH a x y", "RPOP a", "PEXPIRE a 50"] {
+        client.ask(command);
+    }
+    for event in ["expire", "persist", "rename_from", "lpush", "rpop", "expire", "expired"] {
+        assert_eq!(subscriber.answer(), format!("[message __keyspace@0__:a {event}]"));
+    }
+}

@@ -466,7 +466,7 @@ fn a_write_that_replaces_an_expired_value_publishes_its_end_on_all_nodes() {
     world.members[1].db.keys.merged(0, &before);
     let mut events = |at: usize| -> Vec<String> {
         let pending = world.keys(at).take_notifications().into_iter();
-        pending.map(|(event, key)| format!("{event} {}", key.escape_ascii())).collect()
+        pending.map(|it| format!("{} {}", it.event, it.key.escape_ascii())).collect()
     };
     assert_eq!(events(0), ["expired replaced", "incrby replaced"]);
     assert_eq!(events(1), ["set extended", "expired replaced", "set replaced"]);

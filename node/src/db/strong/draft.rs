@@ -138,7 +138,7 @@ impl Draft {
         self.purge(&before);
         // A long purge must not starve the requests. One of a huge name has its turn alone, or it might not fit.
         let mut bytes = self.db.keys.replica(0).logged_bytes().saturating_sub(logged);
-        let (begun, mut answered) = (Instant::now(), 0);
+        let (begun, mut answered, mut notified) = (Instant::now(), 0, self.move_notifications(turn));
         while bytes < TURN_BYTES
             && begun.elapsed() < TURN_TIME
             && let Some(request) = self.queue.pop_front()
@@ -163,14 +163,21 @@ impl Draft {
             answered +=
                 size_of::<Answer>() + if let Answer::Done(answer) = &answer { answer.len() } else { 0 };
             turn.messages.append(messages);
+            let earlier = turn.notifications.len();
+            notified += self.move_notifications(turn);
             let replica = self.db.keys.replica(0);
             bytes = replica.logged_bytes().saturating_sub(logged) + answered as u64;
             if bytes > MAX_ENTRY_BYTES || !replica.reaches(&before) {
                 turn.answers = vec![(request.id, Answer::TooLarge)];
-                (turn.messages, turn.reports) = Default::default();
+                (turn.messages, turn.notifications, turn.reports) = Default::default();
                 return false;
             }
             turn.answers.push((request.id, answer));
+            bytes += notified;
+            // A request is not refused for its notifications. No subscriber could take so many at once.
+            if bytes > MAX_ENTRY_BYTES {
+                turn.notifications.truncate(earlier);
+            }
         }
         let version = self.db.keys.replica(0).version().clone();
         if version != before {
@@ -182,6 +189,14 @@ impl Draft {
         settle(&mut self.db.keys, turn.number, 0);
         self.db.memory.end_iteration();
         true
+    }
+
+    /// Moves the notifications of the last writes into a turn. Returns their bytes.
+    fn move_notifications(&mut self, turn: &mut Turn) -> u64 {
+        let mut all = self.db.keys.take_notifications();
+        let bytes = all.iter().map(|it| (it.event.len() + it.key.len()) as u64).sum();
+        turn.notifications.append(&mut all);
+        bytes
     }
 
     /// Removes some expired keys. No other node can have prolonged them.

@@ -161,7 +161,9 @@ fn a_deferred_write_drops_only_its_own_notifications() {
     let notifications = keys.allow_deferral();
     keys.push(KEY, End::Left, &[b"a"]).unwrap();
     assert!(keys.end_deferral(notifications));
-    assert_eq!(keys.take_notifications(), [("sadd", b"earlier"[..].into())]);
+    assert!(
+        keys.take_notifications().iter().map(|it| (&*it.event, &*it.key)).eq([("sadd", &b"earlier"[..])])
+    );
 }
 
 #[test]
@@ -183,7 +185,7 @@ fn a_key_that_another_node_purges_in_parts_expires_once() {
         here.merged(0, &before);
         assert_eq!(here.members_of(KEY), left * MAX_REMOVED_MEMBERS);
     }
-    assert_eq!(here.take_notifications(), [("expired", KEY.into())]);
+    assert!(here.take_notifications().iter().map(|it| (&*it.event, &*it.key)).eq([("expired", KEY)]));
 }
 
 #[test]

@@ -76,7 +76,7 @@ fn a_trim_in_parts_has_the_answer_the_result_and_the_notifications_of_one_step()
         node.db.keys.set_notified_classes(b"glzt".into());
         assert_eq!(node.begin(command), control.ask(command));
         node.finish();
-        let notified: Vec<_> = node.db.keys.take_notifications().iter().map(|(event, _)| *event).collect();
+        let notified: Vec<_> = node.db.keys.take_notifications().into_iter().map(|it| it.event).collect();
         assert_eq!(notified.join(" "), events);
         assert!(node.ask(read) == control.ask(read), "{command}");
     }
