@@ -263,7 +263,7 @@ impl Objects {
                 sleep(TICK).await;
                 continue;
             };
-            if self.check_room().is_ok() {
+            if self.chunks.check_writable().is_ok() {
                 _ = self.fetch(id, None).await;
             }
             if !self.chunks.is_stored(id) {

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::future::join3;
+use futures_util::future::{OptionFuture, join, join3};
 use rejoin::persist::folder::FolderError;
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
@@ -138,7 +138,7 @@ async fn run(options: Serve) -> Result<(), ServeError> {
     tasks.spawn(peers.clone().dismiss_clients());
     let objects = start_objects(&options, &data, &peers, &mut tasks)?;
     let has_password = password.is_some();
-    let routes = http::routes(http::Node::new(peers, group.clone(), objects, others, password, None));
+    let routes = http::routes(http::Node::new(peers, group.clone(), objects.clone(), others, password, None));
     tasks.spawn(http::serve(listener, routes, tls, http::MAX_CONNECTIONS, has_password));
     // A closed stdout must not stop the node.
     _ = writeln!(io::stdout(), "rejoin: {name}, data in {}", data.display());
@@ -148,8 +148,13 @@ async fn run(options: Serve) -> Result<(), ServeError> {
             () = stop() => info!("stopping after a signal"),
             () = shutdown.notified() => {}
         }
-        // Otherwise a job could be popped, and never be delivered.
-        _ = timeout(DRAIN_TIMEOUT, join3(handle.drain(), group.handle.drain(), http::drain())).await;
+        let drain = async {
+            // Otherwise a job could be popped, and never be delivered.
+            join3(handle.drain(), group.handle.drain(), http::drain()).await;
+            // An upload may have ended after the first delivery.
+            join(handle.drain(), OptionFuture::from(objects.as_ref().map(Objects::hand_over))).await;
+        };
+        _ = timeout(DRAIN_TIMEOUT, drain).await;
         group.hand_over().await;
         handle.stop().await;
         std::future::pending().await
@@ -194,7 +199,14 @@ fn start_objects(
         let keys = keys.ok_or_else(|| ServeError::S3Key(path.into()))?.map(String::from);
         // Chunks, peers and the other ports need file descriptors too.
         let max = (http::MAX_CONNECTIONS as u64).min(file_limit() / 4) as usize;
-        let routes = crate::api::s3::routes(peers.handle.clone(), objects.clone(), options, keys, max);
+        let routes = crate::api::s3::routes(
+            peers.handle.clone(),
+            objects.clone(),
+            options,
+            keys,
+            max,
+            http::is_stopping,
+        );
         // The sockets then wake the threads of the objects, and not that of the links.
         let _entered = objects.runtime.enter();
         let listener = std::net::TcpListener::bind((options.bind, port)).and_then(|listener| {

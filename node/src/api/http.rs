@@ -64,7 +64,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use self::accept::Spare;
-pub(crate) use self::accept::{MAX_CONNECTIONS, drain, serve};
+pub(crate) use self::accept::{MAX_CONNECTIONS, drain, is_stopping, serve};
 pub(crate) use self::error::ApiError;
 pub(crate) use self::nodes::Demo;
 #[cfg(feature = "demo")]

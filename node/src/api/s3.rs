@@ -44,6 +44,7 @@ use self::limits::{Budget, Guests, Intake, MAX_BUFFERED_BYTES};
 use self::service::{Answer, Service};
 use crate::config::Serve;
 use crate::db::handle::Handle;
+use crate::error::Error;
 use crate::objects::Objects;
 use crate::peers::strangers::{ConnectionPermit, Visitor};
 
@@ -54,6 +55,7 @@ pub(crate) fn routes(
     options: &Serve,
     [key, secret]: [String; 2],
     max_connections: usize,
+    is_stopping: fn() -> bool,
 ) -> Router {
     let mut builder = S3ServiceBuilder::new(Service { handle, objects, level: options.s3_consistency });
     let mut config = S3Config::default();
@@ -67,7 +69,14 @@ pub(crate) fn routes(
         budgets: [(); 2].map(|()| Budget::new(options.memory)),
         guests: guests.clone(),
     });
-    Router::new().fallback(answer).with_state((builder.build(), guests))
+    Router::new().fallback(answer).with_state(Port { service: builder.build(), guests, is_stopping })
+}
+
+#[derive(Clone)]
+struct Port {
+    service: S3Service,
+    guests: Arc<Guests>,
+    is_stopping: fn() -> bool,
 }
 
 /// The names of the node. A name below one of them is that of a bucket (virtual-hosted style). With any
@@ -86,7 +95,7 @@ impl S3Host for Domains {
 }
 
 async fn answer(
-    State((service, guests)): State<(S3Service, Arc<Guests>)>,
+    State(Port { service, guests, is_stopping }): State<Port>,
     Extension(permit): Extension<ConnectionPermit>,
     Extension(visitor): Extension<Visitor>,
     request: Request,
@@ -97,6 +106,7 @@ async fn answer(
     let ((mut head, body), intake) = (request.into_parts(), Arc::<Intake>::default());
     let has_content = !body.is_end_stream();
     let answer = match guard::admit(&mut head) {
+        Ok(()) if is_stopping() => Err(Error::Stopping.into()),
         Ok(()) => {
             head.extensions.insert(intake.clone());
             let body = intake.clone().limit(&head.headers, body);

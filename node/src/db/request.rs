@@ -132,6 +132,12 @@ impl Db {
             && !self.keys.may_delay()
     }
 
+    /// Returns true if the node is stopping, and refuses a client of the event loop. HTTP and S3 refuse their requests on
+    /// arrival, since the body of an earlier one may still be on its way.
+    pub(super) fn is_closed_to(&self, ticket: Ticket) -> bool {
+        self.is_stopping && matches!(ticket, Ticket::Client { .. })
+    }
+
     /// Takes a request as far as it can go now. The first call has [`Wake::Retry`].
     pub(crate) fn advance(
         &mut self,
@@ -149,7 +155,7 @@ impl Db {
             Wake::Quorum(_) | Wake::Retry | Wake::Removed | Wake::Decided(_) | Wake::Published(_) => {}
         }
         if request.next == Stage::Admit {
-            if self.is_stopping && !request.is_admitted {
+            if self.is_closed_to(ticket) && !request.is_admitted {
                 return Err(Error::Stopping);
             }
             self.cluster.offers(request.level)?;
@@ -319,6 +325,9 @@ impl Db {
     }
 
     fn hold(&mut self, ticket: Ticket, request: &mut Request) -> Result<Progress, Error> {
+        if self.is_stopping && !request.is_admitted {
+            return Err(Error::Stopping);
+        }
         let now = self.cluster.uptime();
         let held = now - *request.held_since.get_or_insert(now);
         if request.hold_timeout.is_some_and(|timeout| held >= timeout) {

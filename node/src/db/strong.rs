@@ -119,8 +119,8 @@ impl Db {
         write: Option<Write>,
         deadline: u64,
     ) -> Result<(), Error> {
-        let strong = self.role.strong();
-        strong.refusal.clone().or(self.is_stopping.then_some(Error::Stopping)).map_or(Ok(()), Err)?;
+        let (is_closed, strong) = (self.is_closed_to(ticket), self.role.strong());
+        strong.refusal.clone().or(is_closed.then_some(Error::Stopping)).map_or(Ok(()), Err)?;
         strong.requests.add(ticket, write, deadline)
     }
 

@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError, mpsc};
+use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use tracing::warn;
@@ -15,11 +16,16 @@ use tracing::warn;
 use crate::keyspace::objects::manifest::ChunkId;
 use crate::storage::chunks::{Buffer, ChunkFiles};
 
+/// The time for which the disk counts as failing after a chunk could not be stored.
+const FAILURE_MEMORY: Duration = Duration::from_secs(5);
+
 pub(super) struct Chunks {
     pub(super) files: ChunkFiles,
     table: Mutex<Table>,
     /// Locked while a file gets or loses its name, so that a deletion cannot hit a chunk that is stored again.
     naming: Mutex<()>,
+    /// The time and the error of the last attempt to store a chunk, if that has failed.
+    failure: Mutex<Option<(Instant, io::ErrorKind)>>,
     dropped: (mpsc::Sender<Vec<ChunkId>>, Mutex<mpsc::Receiver<Vec<ChunkId>>>),
 }
 
@@ -35,6 +41,8 @@ struct Table {
 #[derive(Default)]
 struct Entry {
     holds: usize,
+    /// True if a client has uploaded it, and no peer has fetched it since.
+    is_unsent: bool,
     state: State,
 }
 
@@ -116,6 +124,7 @@ impl Chunks {
             files,
             table: Mutex::default(),
             naming: Mutex::default(),
+            failure: Mutex::default(),
             dropped: (sender, receiver.into()),
         };
         let hold = chunks.hold(found.iter().map(|(id, _)| *id).collect());
@@ -148,6 +157,15 @@ impl Chunks {
 
     pub(super) fn counts(&self) -> Counts {
         lock(&self.table).counts
+    }
+
+    pub(super) fn set_unsent(&self, id: ChunkId, is_unsent: bool) {
+        lock(&self.table).all.entry(id).and_modify(|entry| entry.is_unsent = is_unsent);
+    }
+
+    /// Returns the uploaded chunks that may be on no other node.
+    pub(super) fn unsent(&self) -> Vec<ChunkId> {
+        lock(&self.table).all.iter().filter(|(_, entry)| entry.is_unsent).map(|(id, _)| *id).collect()
     }
 
     /// Returns the stored chunks whose hashes begin with a byte.
@@ -208,14 +226,26 @@ impl Chunks {
         let hold = self.hold(vec![id]);
         // The file of an earlier upload may be damaged, and this one would be confirmed with it.
         if self.read(id).is_none() {
-            let new = self.files.prepare(content)?;
-            let naming = lock(&self.naming);
-            self.files.publish(&new, id)?;
-            drop(naming);
-            self.files.sync(id)?;
+            let written = self.write(id, content);
+            *lock(&self.failure) = written.as_ref().err().map(|error| (Instant::now(), error.kind()));
+            written?;
             lock(&self.table).set(id, State::Stored(content.len() as u64));
         }
         Ok(hold)
+    }
+
+    fn write(&self, id: ChunkId, content: &[u8]) -> io::Result<()> {
+        let new = self.files.prepare(content)?;
+        let naming = lock(&self.naming);
+        self.files.publish(&new, id)?;
+        drop(naming);
+        self.files.sync(id)
+    }
+
+    /// Fails if a chunk that is fetched now could probably not be stored.
+    pub(super) fn check_writable(&self) -> io::Result<()> {
+        let failure = lock(&self.failure).filter(|(at, _)| at.elapsed() < FAILURE_MEMORY);
+        failure.map_or_else(|| self.files.check_room(), |(_, kind)| Err(kind.into()))
     }
 
     /// Takes the chunks of the holds that were dropped.

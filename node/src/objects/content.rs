@@ -80,7 +80,13 @@ impl Writer {
         self.lengths.push(chunk.len());
         self.writes.push_back(Box::pin(self.objects.blocking(move |all| {
             let _room = room;
-            all.store(ChunkId::of(&chunk), &chunk)
+            let id = ChunkId::of(&chunk);
+            let is_new = !all.is_stored(id);
+            all.store(id, &chunk).inspect(|_| {
+                if is_new {
+                    all.set_unsent(id, true);
+                }
+            })
         })));
     }
 

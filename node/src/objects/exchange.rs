@@ -274,7 +274,7 @@ impl Objects {
             if self.chunks.is_stored(id) {
                 return Ok(());
             }
-            self.chunks.files.check_room()?;
+            self.chunks.check_writable()?;
             Err(ChunkError::Unavailable)
         };
         stream::iter(hold.ids().to_vec()).map(fetch).buffer_unordered(FETCHERS).try_collect().await
@@ -388,7 +388,12 @@ impl Objects {
             let reply =
                 match if first.is_some() { first.take() } else { Call::receive(&mut connection).await }? {
                     // This fetches nothing, or two nodes without the chunk would ask each other forever.
-                    Call::Get(id) => self.blocking(move |chunks| chunks.read(id)).await,
+                    Call::Get(id) => {
+                        let content = self.blocking(move |chunks| chunks.read(id)).await;
+                        connection.send_within(&content.unwrap_or_default(), TIMEOUT).await.ok()?;
+                        self.chunks.set_unsent(id, false);
+                        continue;
+                    }
                     Call::Stage(put, ids) => {
                         verification = if staged.is_empty() { Duration::ZERO } else { verification };
                         let hold = self.stage(&put.writer, ids, &mut verification).await;

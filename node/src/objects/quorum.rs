@@ -75,6 +75,15 @@ impl Objects {
         Ok(Some(all))
     }
 
+    /// Passes the last uploads on, before this node stops. The peers could not serve these objects otherwise, and have
+    /// deleted the versions that they replace.
+    pub(crate) async fn hand_over(&self) {
+        let hold = self.hold(self.chunks.unsent());
+        if let Ok(Some(staged)) = self.stage_on_peers(Consistency::Quorum, &hold).await {
+            _ = staged.confirm().await;
+        }
+    }
+
     /// Takes one peer through both steps on one connection, and reports the end of each.
     async fn write_to(
         &self,

@@ -28,6 +28,9 @@ pub(crate) const DIRECTORY: &str = "objects";
 const NEW: &str = "new";
 /// The most space that chunks leave free for further keys.
 const MAX_GROWTH_BYTES: u64 = 2 << 30;
+/// The inodes that they leave free. Small chunks use these up before the space. A file system without a limit reports none.
+#[cfg(unix)]
+const RESERVED_INODES: u64 = 1_024;
 /// The bytes between two fsyncs of a chunk while keys are being written.
 const PACED_BYTES: usize = 64 << 10;
 
@@ -109,7 +112,7 @@ impl ChunkFiles {
         if let Ok(disk) = rustix::fs::statvfs(&self.data)
             && let [free, size] =
                 [disk.f_bavail, disk.f_blocks].map(|blocks| blocks.saturating_mul(disk.f_frsize))
-            && free < reserve(size, allocated())
+            && (free < reserve(size, allocated()) || disk.f_favail < RESERVED_INODES.min(disk.f_files / 2))
         {
             return Err(io::Error::new(ErrorKind::StorageFull, "the disk is nearly full"));
         }

@@ -206,6 +206,47 @@ fn a_quorum_has_the_chunks_when_a_put_is_confirmed() {
 }
 
 #[test]
+#[cfg(unix)]
+fn a_node_that_is_stopped_finishes_its_uploads_and_passes_their_chunks_on() {
+    use std::io::Write;
+
+    let place = Data::new("objects-stop");
+    let ([mut one, mut two], bytes) = (hosts(&place), content(1, MIB + 1));
+    connect(&mut one, &mut two, "one");
+    one.ok("PUT /shop", b"");
+    let mut upload = std::net::TcpStream::connect(one.s3().0).unwrap();
+    let head = one.s3().sign("PUT /shop/a", &[], bytes.len()) + "\r\n";
+    upload.write_all(&[head.as_bytes(), &bytes[..MIB]].concat()).unwrap();
+    sleep(Duration::from_secs(1));
+    let mut node = one.node.take().unwrap();
+    node.signal("-TERM");
+    while one.ask("GET /shop", &[], b"").status != 503 {
+        sleep(Duration::from_millis(20));
+    }
+    upload.write_all(&bytes[MIB..]).unwrap();
+    let mut answer = String::new();
+    upload.read_to_string(&mut answer).unwrap();
+    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    node.process.wait().unwrap();
+    assert!(two.ok("GET /shop/a", b"").body == bytes);
+}
+
+#[test]
+fn a_node_that_cannot_store_chunks_serves_those_of_its_peers() {
+    let place = Data::new("objects-unwritable");
+    let ([mut one, mut two], bytes) = (hosts(&place), content(1, 5_000));
+    connect(&mut one, &mut two, "one");
+    fs::write(format!("{}/objects", two.data), "not a directory").unwrap();
+    one.ok("PUT /shop", b"");
+    one.ok("PUT /shop/a", &bytes);
+    two.node.as_ref().unwrap().expect_that("/v1/status", |status| status.contains(r#""missing": 1"#));
+    assert_eq!(two.ok("GET /shop?list-type=2&metadata=true", b"").elements("Key"), ["a"]);
+    assert!(two.ok("GET /shop/a", b"").body == bytes);
+    fs::remove_file(format!("{}/objects", two.data)).unwrap();
+    two.expect_chunks(1);
+}
+
+#[test]
 fn staged_chunks_stay_until_their_node_has_caught_up_with_the_writer() {
     let place = Data::new("objects-staged");
     let ([mut writer, mut peer], [port]) = (hosts(&place), free_ports());

@@ -163,6 +163,11 @@ pub(crate) async fn drain() {
     STOPPING.closed().await;
 }
 
+/// Returns true once the process has begun to stop.
+pub(crate) fn is_stopping() -> bool {
+    *STOPPING.borrow()
+}
+
 /// Waits until the process begins to stop.
 pub(super) async fn stopping() {
     _ = STOPPING.subscribe().wait_for(|is_stopping| *is_stopping).await;

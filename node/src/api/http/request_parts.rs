@@ -12,9 +12,10 @@ use rejoin::{Codec, Version};
 use super::params::Params;
 use super::request::{Request, names};
 use super::session_token::SessionToken;
-use super::{ApiError, Node};
+use super::{ApiError, Node, is_stopping};
 use crate::cluster::quorum::Consistency;
 use crate::db::strong;
+use crate::error::Error;
 use crate::keyspace::entry::Blob;
 
 /// The longest timeout that a client can set for other nodes, and the default.
@@ -47,6 +48,9 @@ impl FromRequestParts<Node> for RequestParts {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, node: &Node) -> Result<Self, ApiError> {
+        if is_stopping() {
+            return Err(Error::Stopping.into());
+        }
         let Query(params) = Query::<Params>::try_from_uri(&parts.uri).map_err(|error| {
             ApiError::bad("wrong_parameter", error.body_text(), "GET /openapi.json lists the parameters")
         })?;

@@ -68,8 +68,9 @@ fn parameters_of(operation: &str) -> Option<&'static str> {
         "DeleteObjects" => "delete",
         "GetObjectTagging" => "tagging versionId",
         "ListObjects" => "delimiter encoding-type marker max-keys prefix",
+        // MinIO's client asks for `metadata`, and does without it, as with Amazon.
         "ListObjectsV2" => {
-            "continuation-token delimiter encoding-type fetch-owner list-type max-keys prefix start-after"
+            "continuation-token delimiter encoding-type fetch-owner list-type max-keys metadata prefix start-after"
         }
         "ListObjectVersions" => {
             "delimiter encoding-type key-marker max-keys prefix version-id-marker versions"
