@@ -8,7 +8,7 @@
 //! resident < target      the budget grows by half of the room that is left
 //! resident > target      it shrinks as the resident memory reaches new peaks
 //! resident > alarm       a part of it is withheld for a while, if fragmentation grows
-//! resident > critical    any growth counts as that
+//! resident > critical    growth during a snapshot, or beside many evictions, counts too
 //! ```
 //!
 //! Buffers come and go, so the resident memory crosses the target again and again. If each crossing counted as a new
@@ -22,7 +22,7 @@
 const TARGET_PERCENT: u64 = 88;
 /// The resident memory above which fragmentation is counted, in percent of the limit.
 const ALARM_PERCENT: u64 = 92;
-/// The same for any growth, whatever else may explain it.
+/// The resident memory above which neither a snapshot nor many evictions explain a growth, in percent of the limit.
 const CRITICAL_PERCENT: u64 = 94;
 /// The resident memory below which former peaks are forgotten, in percent of the limit.
 const LOW_PERCENT: u64 = 75;

@@ -66,7 +66,7 @@ const MAX_ROUNDS: usize = 10;
 /// As in Redis, a collection with this many members and values of this length has one page.
 const MAX_SMALL_MEMBERS: usize = 128;
 const MAX_SMALL_BYTES: usize = 64;
-/// The same number for a hash, and for a set of integers.
+/// The number of members up to which a hash, or a set of integers, has one page.
 const MAX_SMALL_FIELDS: usize = 512;
 
 /// Returns the size of a page, given its `COUNT` and the names that were [left](Cursor::left).
