@@ -121,7 +121,7 @@ element! {
     /// A text that was set.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub(crate) struct StringValue {
-        /// The text. In an entry they may stand for its [`chunks`]: read those with a [`View`].
+        /// The text. In an entry they may stand for its [`chunks`] or [`registers`]: read those with a [`View`].
         pub(crate) bytes: LongBlob,
         /// The expiry in milliseconds since the Unix epoch, shifted left by one bit; 0 if there is
         /// none. The lowest bit marks a JSON value other than a string, the highest one a file, and the
@@ -153,6 +153,8 @@ const FILE: u64 = 1 << 63;
 const CHUNKED: u64 = 1 << 62;
 /// The terms of a text that continues an earlier value, whose expiries still apply. No file is JSON.
 const CONTINUED: u64 = FILE | 1;
+/// The terms of a text that `PFADD` has created. A continued text has no expiry, so that bit is free.
+const IMPLICIT: u64 = CONTINUED | 2;
 
 impl StringValue {
     /// Creates a text that expires at a time before [`LATEST`], or [`NEVER`].
@@ -183,14 +185,19 @@ impl StringValue {
         self.terms & CONTINUED == FILE
     }
 
-    /// Returns the text of a HyperLogLog that `PFADD` creates. No client has set it, so it loses against each
-    /// concurrent text, and cancels no concurrent expiry.
-    pub(crate) fn implicit() -> Self {
-        StringValue { bytes: hyperloglog::EMPTY.into(), terms: CONTINUED }
+    /// Returns the text of a new HyperLogLog, with its first registers in order. No client has set it, so it
+    /// loses against each concurrent text, and cancels no concurrent expiry.
+    pub(crate) fn implicit(registers: &[Register]) -> Self {
+        StringValue { bytes: hyperloglog::list(registers.iter().copied()).into(), terms: IMPLICIT }
     }
 
     fn is_implicit(&self) -> bool {
-        self.terms == CONTINUED && *self.bytes == *hyperloglog::EMPTY
+        self.terms == IMPLICIT
+    }
+
+    /// Returns the bytes without the registers of an implicit text.
+    fn base(&self) -> &[u8] {
+        if self.is_implicit() { hyperloglog::EMPTY } else { &self.bytes }
     }
 
     fn is_chunked(&self) -> bool {
@@ -199,7 +206,7 @@ impl StringValue {
 
     pub(crate) fn expires_at(&self) -> u64 {
         let expires_at = self.terms >> 1 & LATEST;
-        if expires_at == 0 { NEVER } else { expires_at }
+        if expires_at == 0 || self.is_implicit() { NEVER } else { expires_at }
     }
 }
 
@@ -318,7 +325,7 @@ impl<'a> View<'a> {
     /// Returns the text or number. One with chunks or changed pages is copied: see [`text`](Self::text).
     pub(crate) fn read(self) -> Option<Cow<'a, [u8]>> {
         let Some(text) = self.in_parts().map(Text::into_bytes) else {
-            return read(self.written().map(|text| &*text.bytes), self.added());
+            return read(self.written().map(StringValue::base), self.added());
         };
         let sum = self.added().filter(|added| !added.is_empty()).and_then(|added| added.to(&text));
         Some(sum.map_or(text, |sum| sum.into_bytes().into()))
@@ -336,7 +343,7 @@ impl<'a> View<'a> {
 
     /// Returns true if there is nothing beside a text that was set.
     pub(crate) fn is_plain(self) -> bool {
-        self.extras.is_none() && (self.more.is_none() || self.len() == 0 && !self.has_pages())
+        self.extras.is_none() && self.len() == 0 && !self.has_pages()
     }
 
     /// Returns one of the texts that were set concurrently, without changed pages.
@@ -372,9 +379,18 @@ impl<'a> View<'a> {
         self.rare()?.registers.get().filter(|registers| !registers.is_empty())
     }
 
+    /// Returns true if registers were raised, also by the write that has created the text.
+    pub(crate) fn has_registers(self) -> bool {
+        self.implicit_texts().next().is_some() || self.registers().is_some()
+    }
+
+    fn implicit_texts(self) -> impl Iterator<Item = &'a (Ticks, StringValue)> {
+        self.text.into_iter().flat_map(|texts| texts.inner().values()).filter(|(_, text)| text.is_implicit())
+    }
+
     /// Returns the text if it has chunks, changed pages or raised registers.
     fn in_parts(self) -> Option<Text<'a>> {
-        let raised = self.registers().and_then(|_| Sketch::of(self).ok()?.changed_string());
+        let raised = self.has_registers().then(|| Sketch::of(self).ok()?.changed_string()).flatten();
         raised.map(|bytes| Text::plain(bytes.into())).or_else(|| self.in_pages())
     }
 
@@ -385,12 +401,12 @@ impl<'a> View<'a> {
 
     /// Returns true if there are chunks, changed pages or registers, of this text or of a former one.
     pub(crate) fn has_text_parts(self) -> bool {
-        self.more.is_some_and(|more| !more.large.is_empty()) || self.registers().is_some()
+        self.more.is_some_and(|more| !more.large.is_empty()) || self.has_registers()
     }
 
     /// Returns true if there are changed pages or registers, of this text or of a former one.
     pub(crate) fn has_pages(self) -> bool {
-        self.large().is_some_and(|large| !large.pages.is_empty()) || self.registers().is_some()
+        self.large().is_some_and(|large| !large.pages.is_empty()) || self.has_registers()
     }
 
     fn has_increments(self) -> bool {
@@ -474,23 +490,26 @@ impl<'a> View<'a> {
     /// Returns the expiry, or [`NEVER`].
     pub(crate) fn expires_at(self) -> u64 {
         let text = self.written().map_or(NEVER, StringValue::expires_at);
-        let Some(extras) = self.extras else { return text };
-        let (since, mut longest, mut birth) = (self.deadlines_since(), None, None);
-        for deadline in extras.expires_at.values().filter(|deadline| deadline.seen >= since) {
-            match deadline.at {
-                BIRTH => birth = birth.max(Some(deadline.seen)),
-                // Two nodes may have set an expiry concurrently. The longer one counts.
-                at => longest = longest.max(Some(at)),
-            }
-        }
+        let (mut longest, mut birth) = (None, None);
+        self.deadlines().for_each(|deadline| match deadline.at {
+            BIRTH => birth = birth.max(Some(deadline.seen)),
+            // Two nodes may have set an expiry concurrently. The longer one counts.
+            at => longest = longest.max(Some(at)),
+        });
         let deadline = longest.unwrap_or(text);
         // A deadline that had passed when the value began was that of an earlier value.
-        if birth.is_some_and(|birth| birth >= deadline) { NEVER } else { deadline }
+        if deadline == NEVER || birth.max(self.implicit_birth()) >= Some(deadline) { NEVER } else { deadline }
+    }
+
+    /// Returns the time at which `PFADD` has created the value, unless an expiry was set for that value.
+    fn implicit_birth(self) -> Option<u64> {
+        let birth = self.implicit_texts().map(|(time, _)| time.millis()).max()?;
+        self.deadlines().all(|deadline| deadline.seen < birth).then_some(birth)
     }
 
     /// Returns the expiries that apply to the value.
     fn deadlines(self) -> impl Iterator<Item = &'a Deadline> {
-        let since = self.deadlines_since();
+        let since = self.extras.map_or(0, |_| self.deadlines_since());
         let all = self.extras.into_iter().flat_map(|extras| extras.expires_at.values());
         all.filter(move |deadline| deadline.seen >= since)
     }
@@ -498,20 +517,16 @@ impl<'a> View<'a> {
     /// Returns the earliest beginning that the writer of an expiry may have seen. A later SET has an
     /// expiry of its own, or none, so an EXPIRE before it no longer applies.
     fn deadlines_since(self) -> u64 {
-        self.text.filter(|_| !self.is_implicit()).map_or(0, |_| self.began())
-    }
-
-    fn is_implicit(self) -> bool {
-        self.written().is_some_and(StringValue::is_implicit)
+        self.written().filter(|text| !text.is_implicit()).map_or(0, |_| self.began())
     }
 
     /// Returns the time at which the value began.
     pub(crate) fn began(self) -> u64 {
+        let seen = || self.extras?.expires_at.values().map(|deadline| deadline.seen).max();
         match self.text.and_then(winner) {
+            Some((time, text)) if text.is_implicit() => seen().max(Some(time.millis())),
             Some((time, text)) if text.terms & !CHUNKED != CONTINUED => Some(time.millis()),
-            _ => {
-                self.extras.and_then(|extras| extras.expires_at.values().map(|deadline| deadline.seen).max())
-            }
+            _ => seen(),
         }
         .unwrap_or_default()
     }
@@ -542,8 +557,8 @@ impl<'a> View<'a> {
 
     /// Returns an expiry that applies to the present value.
     fn expiry(self, at: u64) -> Deadline {
-        let began = self.deadlines().map(|deadline| deadline.seen).fold(self.began(), u64::max);
-        Deadline { at, seen: began }
+        let seen = self.deadlines().map(|deadline| deadline.seen).chain(self.implicit_birth());
+        Deadline { at, seen: seen.fold(self.began(), u64::max) }
     }
 }
 
@@ -602,7 +617,7 @@ pub(crate) fn patch(entry: &mut Handle<'_, Entry>, patches: &[Patch<'_>]) {
         return rewrite(entry, text.patched(patches));
     }
     let (pages, expires_at) = (text.patched_pages(patches), old.expires_at());
-    if old.written().is_none() || old.has_increments() || old.registers().is_some() {
+    if old.written().is_none() || old.has_increments() || old.has_registers() {
         // Pages apply to a text that was set, and not to one that is computed.
         rewrite(entry, text.into_bytes().into_owned());
     } else if expires_at != NEVER {
@@ -636,7 +651,7 @@ pub(crate) fn clear_increments(entry: &mut Handle<'_, Entry>) {
 
 /// Records when a new value began, so that no earlier deadline applies to it. A text has its own time.
 pub(crate) fn begin(entry: &mut Handle<'_, Entry>, now: u64) {
-    if entry.text.is_empty() || view(entry).is_implicit() {
+    if entry.text.is_empty() {
         let at = Some(view(entry).expires_at()).filter(|expires_at| *expires_at != NEVER).unwrap_or(BIRTH);
         entry.extras.edit(|extras| extras.expires_at.set(Deadline { at, seen: now }));
     }

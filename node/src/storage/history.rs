@@ -94,7 +94,7 @@ pub(crate) fn blame(data: &Path, key: &str) -> Result<Option<Vec<String>>, Stora
     if value.view().registers().is_some() {
         let events = history.blame(|keys| entry(keys, key)?.view().registers());
         add(dots(events), "added to the HyperLogLog".into());
-    } else if value.view().has_pages() {
+    } else if value.view().has_pages() && !value.view().has_registers() {
         add(
             dots(history.blame(|keys| Some(&more(keys, key)?.large.get()?.pages))),
             "changed a part of the text".into(),

@@ -33,7 +33,7 @@ pub(super) enum Written<'a> {
 impl<'a> Written<'a> {
     pub(super) fn new(text: &'a StringValue, chunks: Option<&'a Chunks>) -> Self {
         if !text.is_chunked() {
-            return Written::Whole(Cow::Borrowed(&text.bytes));
+            return Written::Whole(Cow::Borrowed(text.base()));
         }
         let (id, len) = <(u64, u32)>::decode(&text.bytes).unwrap_or_default();
         Written::Chunked { chunks, id, len: MAX_CHUNKED_BYTES.min(len as usize) }

@@ -192,11 +192,7 @@ impl HyperLogLog {
                 values.iter().for_each(|value| histogram[usize::from(value & 63)] += 1);
             }
         }
-        let (all, histogram) = (REGISTERS as f64, histogram.map(f64::from));
-        let highest = all * tau((all - histogram[MAX_VALUE]) / all);
-        let sum = histogram[1..MAX_VALUE].iter().rev().fold(highest, |sum, count| f64::midpoint(sum, *count));
-        let alpha = 0.5 / std::f64::consts::LN_2;
-        (alpha * all * all / (sum + all * sigma(histogram[0] / all))).round() as i64
+        estimate(histogram)
     }
 
     /// Returns the string. Its cached count is always marked as stale.
@@ -229,6 +225,23 @@ impl Default for HyperLogLog {
     fn default() -> Self {
         HyperLogLog { values: vec![0; REGISTERS], is_dense: false }
     }
+}
+
+/// Estimates the number of different elements from the only registers that are not 0.
+pub(super) fn count_of(registers: &[Register]) -> i64 {
+    let mut histogram = [0; 64];
+    histogram[0] = REGISTERS.saturating_sub(registers.len()) as u32;
+    registers.iter().for_each(|(_, value)| histogram[usize::from(value & 63)] += 1);
+    estimate(histogram)
+}
+
+/// Estimates the number of different elements from the number of registers with each value.
+fn estimate(histogram: [u32; 64]) -> i64 {
+    let (all, histogram) = (REGISTERS as f64, histogram.map(f64::from));
+    let highest = all * tau((all - histogram[MAX_VALUE]) / all);
+    let sum = histogram[1..MAX_VALUE].iter().rev().fold(highest, |sum, count| f64::midpoint(sum, *count));
+    let alpha = 0.5 / std::f64::consts::LN_2;
+    (alpha * all * all / (sum + all * sigma(histogram[0] / all))).round() as i64
 }
 
 /// The correction for the share of registers that are 0.

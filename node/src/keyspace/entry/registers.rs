@@ -1,10 +1,10 @@
 //! The registers that `PFADD` has raised. A HyperLogLog is a string, so its entry has a text, which is
-//! [`EMPTY`](super::hyperloglog::EMPTY) unless a client has set it. Readers see the maximum of each register.
+//! [implicit](super::StringValue::implicit) unless a client has set it. Readers see the maximum of each register.
 //!
 //! ```text
 //! first    [ a list ]                         up to 127 registers, so that a small value has one part
 //! blocks   [ 0 ]     [ 2 ] [ 3 ]      [ 31 ]  512 registers each: a list, or packed once that is shorter
-//! text     [ the string that was set       ]
+//! text     [ the string that was set       ]  or a list of the few registers with which it was created
 //! ```
 //!
 //! A write replaces one part of at most 384 bytes. Concurrent versions of a part all stay until the next
@@ -21,7 +21,7 @@ use rejoin::observe::{Comparison, Diff, Observe};
 use smallvec::SmallVec;
 
 use super::hyperloglog::{
-    DENSE_BYTES, HyperLogLog, Register, Run, entries, list, pack, raise, raise_packed, used,
+    DENSE_BYTES, HyperLogLog, Register, Run, count_of, entries, list, pack, raise, raise_packed, used,
 };
 use super::{Blob, View};
 use crate::error::Error;
@@ -112,6 +112,7 @@ pub(crate) fn highest(mut registers: Vec<Register>) -> Vec<Register> {
 pub(crate) struct Sketch<'a> {
     text: Run<'a>,
     times: Times,
+    view: View<'a>,
     registers: Option<&'a Registers>,
     has_changed_text: bool,
 }
@@ -125,15 +126,15 @@ impl<'a> Sketch<'a> {
         let paged = view.in_pages();
         let has_changed_text = paged.is_some();
         // A sparse string has at most two bytes for each register, so more of a long text need not be copied.
-        let bytes =
-            paged.map_or((*written.bytes).into(), |text| text.get(0..3 * DENSE_BYTES).to_vec().into());
+        let bytes = paged.map_or(written.base().into(), |text| text.get(0..3 * DENSE_BYTES).to_vec().into());
         let times = text.inner().values().map(|(time, _)| *time).collect();
-        Ok(Sketch { text: Run::decode(bytes)?, times, registers: view.registers(), has_changed_text })
+        Ok(Sketch { text: Run::decode(bytes)?, times, view, registers: view.registers(), has_changed_text })
     }
 
     /// Returns the value of a register. `O(log n)`.
     pub(crate) fn get(&self, index: u16) -> u8 {
-        let mut value = self.text.get(index);
+        let created = self.created().map(|bytes| Run::Listed(bytes.into()).get(index));
+        let mut value = created.fold(self.text.get(index), u8::max);
         let Some(registers) = self.registers else { return value };
         for time in &self.times {
             for part in [block_of(index), FIRST] {
@@ -159,6 +160,9 @@ impl<'a> Sketch<'a> {
 
     /// Estimates the number of different elements. `O(1)` unless a register has changed since the last call.
     pub(crate) fn count(&self) -> i64 {
+        if let (None, Run::Listed(text)) = (self.registers, &self.text) {
+            return count_of(&highest(self.created().chain([&**text]).flat_map(entries).collect()));
+        }
         let Some(registers) = self.registers.filter(|_| !self.has_changed_text) else {
             return self.read().count();
         };
@@ -172,10 +176,17 @@ impl<'a> Sketch<'a> {
         self.runs().next().map(|_| self.read().encode())
     }
 
-    fn runs(&self) -> impl Iterator<Item = Run<'a>> {
+    /// Returns the lists of the registers with which nodes have created the key.
+    fn created(&self) -> impl Iterator<Item = &[u8]> {
+        self.view.implicit_texts().map(|(_, text)| &*text.bytes).filter(|list| !list.is_empty())
+    }
+
+    fn runs(&self) -> impl Iterator<Item = Run<'_>> {
         let all = self.registers.into_iter().flat_map(|registers| registers.parts.iter());
         let applying = all.filter(|((time, _), _)| self.times.contains(time));
-        applying.flat_map(|((_, index), versions)| versions.values().map(|part| run(*index, part)))
+        let raised =
+            applying.flat_map(|((_, index), versions)| versions.values().map(|part| run(*index, part)));
+        self.created().map(|list| Run::Listed(list.into())).chain(raised)
     }
 }
 

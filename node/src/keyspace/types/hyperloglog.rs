@@ -14,6 +14,9 @@ use crate::keyspace::entry::hyperloglog::Register;
 use crate::keyspace::entry::registers::{Sketch, highest};
 use crate::keyspace::entry::{StringValue, raise_registers, set};
 
+/// The maximum number of registers in the text of a new key. With so few, its creation is one event.
+const MAX_CREATED_REGISTERS: usize = 12;
+
 impl Keyspace {
     pub(crate) fn sketch(&self, key: &[u8]) -> Result<Option<Sketch<'_>>, Error> {
         self.get(key).map(|entry| Sketch::of(entry.view())).transpose()
@@ -34,11 +37,14 @@ impl Keyspace {
         if !is_new && registers.is_empty() {
             return Ok(false);
         }
+        let registers = highest(registers);
+        let fits = is_new && registers.len() <= MAX_CREATED_REGISTERS;
+        let (created, raised) = registers.split_at(if fits { registers.len() } else { 0 });
         self.update(key, |entry| {
             if is_new {
-                set(entry, StringValue::implicit());
+                set(entry, StringValue::implicit(created));
             }
-            raise_registers(entry, &highest(registers));
+            raise_registers(entry, raised);
         });
         self.notify(b'$', "pfadd", key);
         Ok(true)

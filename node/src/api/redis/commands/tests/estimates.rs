@@ -61,6 +61,32 @@ fn a_change_of_the_string_applies_to_the_raised_registers() {
 }
 
 #[test]
+fn a_key_with_few_elements_is_created_in_one_event_and_has_the_same_string() {
+    for count in [0, 1, 12, 13] {
+        let mut node = Node::new();
+        node.run(&repeated("PFADD h", "#", count));
+        assert_eq!(node.version().dot_count(), if count <= 12 { 1 } else { 2 });
+        node.run(&format!("PFADD later; {}", repeated("PFADD later", "#", count)));
+        assert!(node.run("GET h") == node.run("GET later"));
+        assert_eq!(node.ask(&repeated("PFADD h", "#", count)), "0");
+        let expected = [count.to_string(), "-1".into(), (count + 1).to_string()];
+        assert_eq!(["PFCOUNT h", "TTL h", "PFADD h new; PFCOUNT h"].map(|it| node.ask(it)), expected);
+    }
+}
+
+#[test]
+fn an_expiry_applies_to_a_new_key_unless_it_had_passed_unseen() {
+    let [mut oslo, mut lima] = [(); 2].map(|()| Node::new());
+    let now = oslo.db.keys.now();
+    oslo.db.keys.set_now(now + 10_000);
+    oslo.run("PFADD seen a; PFADD unseen a");
+    lima.run("PFADD unseen b; EXPIRE unseen 5");
+    lima.join(&oslo);
+    assert_eq!(lima.ask("TTL unseen"), "-1");
+    assert_eq!(lima.ask("EXPIRE seen 5; TTL seen"), "5", "the clock of the creator is ahead");
+}
+
+#[test]
 fn an_addition_sends_one_block() {
     let mut node = Node::new();
     node.run(&repeated("PFADD h", "#", 20_000));
