@@ -444,10 +444,13 @@ static int luaB_newproxy (lua_State *L) {
 }
 
 
-/* rejoin: freeze(table, flag). The sandbox keeps this function to itself. */
+/* rejoin: freeze(flag, tables...). The sandbox keeps this function to itself. */
 static int luaB_freeze (lua_State *L) {
-  luaL_checktype(L, 1, LUA_TTABLE);
-  lua_freeze(L, 1, lua_toboolean(L, 2));
+  int i;
+  for (i = 2; i <= lua_gettop(L); i++) {
+    luaL_checktype(L, i, LUA_TTABLE);
+    lua_freeze(L, i, lua_toboolean(L, 1));
+  }
   return 0;
 }
 

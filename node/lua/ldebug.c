@@ -213,7 +213,8 @@ static int auxgetinfo (lua_State *L, const char *what, lua_Debug *ar,
       }
       case 'n': {
         ar->namewhat = (ci) ? getfuncname(L, ci, &ar->name) : NULL;
-        if (ar->namewhat == NULL) {
+        /* rejoin: each error of `mlua' has a traceback with these names */
+        if (ar->namewhat == NULL || strlen(ar->name) > 200) {
           ar->namewhat = "";  /* not found */
           ar->name = NULL;
         }

@@ -297,11 +297,7 @@ int luaD_precall (lua_State *L, StkId func, int nresults) {
     for (st = L->top; st < ci->top; st++)
       setnilvalue(st);
     L->top = ci->top;
-    if (L->hookmask & LUA_MASKCALL) {
-      L->savedpc++;  /* hooks assume 'pc' is already incremented */
-      luaD_callhook(L, LUA_HOOKCALL, -1);
-      L->savedpc--;  /* correct 'pc' */
-    }
+    /* rejoin: no call hook, since the count hook covers Lua functions */
     return PCRLUA;
   }
   else {  /* if is a C function, call it */
@@ -428,8 +424,12 @@ LUA_API int lua_resume (lua_State *L, int nargs) {
   status = luaD_rawrunprotected(L, resume, L->top - nargs);
   if (status != 0) {  /* error? */
     L->status = cast_byte(status);  /* mark thread as `dead' */
-    luaD_seterrorobj(L, status, L->top);
-    L->ci->top = L->top;
+    /* rejoin: the frames are dropped, since an error of `mlua' in them holds
+       memory that Lua does not count */
+    L->ci = L->base_ci;
+    L->base = L->ci->base;
+    luaF_close(L, L->base);
+    luaD_seterrorobj(L, status, L->base);
   }
   else {
     lua_assert(L->nCcalls == L->baseCcalls);

@@ -77,9 +77,17 @@
 #define luaC_white(g)	cast(lu_byte, (g)->currentwhite & WHITEBITS)
 
 
+/*
+** rejoin: a step may call a finalizer. Near the limits of the stacks that call
+** would raise an error, which `mlua' does not expect from an allocation.
+*/
+#define mayfinalize(L) \
+	(L->nCcalls < LUAI_MAXCCALLS - 8 && \
+	 (L->end_ci - L->ci > 8 || 2*L->size_ci <= LUAI_MAXCALLS))
+
 #define luaC_checkGC(L) { \
   condhardstacktests(luaD_reallocstack(L, L->stacksize - EXTRA_STACK - 1)); \
-  if (G(L)->totalbytes >= G(L)->GCthreshold) \
+  if (G(L)->totalbytes >= G(L)->GCthreshold && mayfinalize(L)) \
 	luaC_step(L); }
 
 

@@ -13,6 +13,8 @@ return redis.call('incr', 'a') => -ERR value is not an integer or out of range s
 return redis.call('incr', 'a') => , on @user_script:1.
 return {select(2, pcall(redis.call, 'lpop', 'a'))} => [WRONGTYPE Operation
 return {xpcall(function() redis.call('incr') end, function(e) return e.err end)} => [(nil) ERR Wrong number of args
+return {redis.pcall({}, 'ping').err, (pcall(redis.call, {}, 'ping'))} => must be strings or integers (nil)]
+return redis.pcall().err => Please specify at least one argument
 return redis.pcall('multi').err => ERR This Redis command is not allowed from script
 redis.setresp(3) redis.call('zadd', 'z', 1.5, 'm') return {redis.call('zscore', 'z', 'm').double * 2, redis.call('get', 'd') == nil} => [:3 :1]
 error({err='MINE it failed'}) => -MINE it failed script:
@@ -37,6 +39,7 @@ return {struct.unpack('>I2c0sb<!4i', struct.pack('>I2c0sb<!4i', 2, 'ab', 'cd', -
 return {struct.size('!bdh'), struct.pack('>i3', 258):byte(1, -1)} => [:18 :0 :1 :2]
 return {('a=1, b=2'):gsub('(%w+)=(%w+)', '%2:%1')} => [1:a, 2:b :2]
 local t = {} for i = 1, 7990 do t[i] = 'm' .. i end return redis.call('sadd', 's', unpack(t)) => :7990
+local get local c = coroutine.create(function() local x = 5 get = function() return x end error('a') end) return {select(2, coroutine.resume(c)), get(), select(2, coroutine.resume(c))} => [user_script:1: a :5 cannot resume dead coroutine]
 local pieces = {'return ', '7'} return load(function() return table.remove(pieces, 1) end)() => :7
 "#;
 
@@ -68,6 +71,10 @@ return cmsgpack.unpack(('\1'):rep(1e4)) => too many return values
 return struct.pack('i99999999999', 1) => integral size overflow
 return struct.unpack('b', 'x', 2^62) => data string too short
 local t = {} t[1] = t return t => -ERR reached lua stack limit
+redis.call = nil => readonly table
+local k, t = {}, {} for i = 1, 2000 do k[i] = 'k' end while true do t[#t + 1] = redis.call('mget', unpack(k)) end => not enough memory
+local function f() redis.call('ping') return 1 + f() end return f() => stack overflow
+local function f() redis.call('ping') string.gsub('a', 'a', f) end f() => stack overflow
 local s = 'x' while true do s = s .. s end => not enough memory
 local s, t = ('x'):rep(1e5), {} for i = 1, 1000 do t[i] = s end return cmsgpack.pack(t) => not enough memory
 local s, t = ('x'):rep(1e5), {} for i = 1, 1000 do t[i] = s end return t => answer is too long
@@ -83,6 +90,8 @@ while true do pcall(function() while true do end end) end
 local function f() while true do end end while true do xpcall(f, f) end
 while true do coroutine.resume(coroutine.create(function() while true do end end)) end
 while true do redis.pcall('ping') end
+local function f(n) if n > 0 then f(n - 1) f(n - 1) end end f(60)
+local function f() while true do coroutine.yield() end end local next = coroutine.wrap(f) while true do next() end
 while true do loadstring('return 1') end
 return ('a'):rep(100):find(('a*'):rep(20) .. 'b')
 return ('a'):rep(1e5):find('[' .. ('b'):rep(1e5) .. 'a]*c')
@@ -134,8 +143,22 @@ fn a_script_cannot_escape_or_exhaust_the_node() {
     check(&mut client, REFUSED);
     eval(&mut client, "cjson.encode_number_precision(1) redis.setresp(3) collectgarbage('stop')", "0");
     assert_eq!(eval(&mut client, "return {cjson.encode(123), false}", "0"), "[123 (nil)]");
+    let deep = "local s = ('x'):rep(1e5) local function f(n) if n > 0 then return 1 + f(n - 1) end \
+        for i = 1, 1000 do local garbage = s .. i end return 0 end return f(12000)";
+    assert_eq!(eval(&mut client, deep, "0"), ":12000");
     let kib: usize = eval(&mut client, "return gcinfo()", "0")[1..].parse().unwrap();
     assert!(kib < 5_000, "{kib} KiB of garbage");
+}
+
+#[test]
+fn the_errors_of_a_script_do_not_fill_the_node() {
+    let data = Data::new("script-errors");
+    let (_node, mut client, _) = start(&data, "--script-timeout 20000 --memory 160M", &[]);
+    let script = "local n, kept = ('a'):rep(8000), {} \
+        local f = loadstring(('local function N(d) if d == 0 then redis.call() end N(d - 1) end N(18)'):gsub('N', n)) \
+        for i = 1, 3000 do kept[i] = coroutine.create(f) assert(not coroutine.resume(kept[i])) end \
+        return {coroutine.status(kept[1]), tonumber(redis.call('info'):match('used_memory:(%d+)')) < 1e8}";
+    assert_eq!(eval(&mut client, script, "0"), "[dead :1]");
 }
 
 #[test]

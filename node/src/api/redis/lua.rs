@@ -8,7 +8,7 @@
 //! base, bit, cjson, cmsgpack, structs    the libraries
 //! ```
 //!
-//! A hook reads the clock at each call and every few instructions. `docs/decisions/scripts.md` has the
+//! A hook reads the clock at each call of a library, and every few instructions. `docs/decisions/scripts.md` has the
 //! patches by which it also runs inside of Lua's own loops.
 
 mod base;
@@ -20,16 +20,16 @@ mod resp;
 mod run;
 mod structs;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
 use mlua::{
-    Error, Function, HookTriggers, Lua, LuaOptions, LuaString, MultiValue, RegistryKey, StdLib, Value,
-    VmState,
+    Either, Error, Function, HookTriggers, Lua, LuaOptions, LuaString, MultiValue, RegistryKey, StdLib,
+    Value, VmState,
 };
 
 pub(super) use self::base::sha1;
 pub(super) use self::deadline::Deadline;
-use self::run::{Refusal, Run};
+use self::run::{MAX_ERROR_BYTES, Refusal, Run, converting};
 use super::error::ErrorReply;
 use super::reply::Reply;
 
@@ -37,7 +37,8 @@ use super::reply::Reply;
 const HOOK_PERIOD: u32 = 100;
 /// The name of a script in error messages.
 const SOURCE: &str = "@user_script";
-const MAX_ERROR_BYTES: usize = 16 << 10;
+/// The texts of errors after which the garbage is collected. They are outside of Lua's heap, which does not count them.
+const MAX_ERROR_GARBAGE_BYTES: usize = 16 << 20;
 pub(super) const STOPPED: &str =
     "ERR the script has exceeded --script-timeout and was stopped; its writes so far remain";
 
@@ -46,8 +47,12 @@ pub(super) type Host<'a> = &'a mut dyn FnMut(&[&[u8]], &mut Reply) -> Result<(),
 
 pub(super) struct Interpreter {
     lua: Lua,
-    /// Sets `KEYS`, `ARGV`, `redis.call` and `redis.pcall`.
+    /// Sets `KEYS`, `ARGV` and `redis.call`.
     bind: Function,
+    /// The first argument by which `redis.pcall` marks its call. No script can reach it.
+    protected: Value,
+    /// Returns an error as a script sees it.
+    caught: Function,
     /// The functions of Lua, without the wrappers of the sandbox.
     xpcall: Function,
     loadstring: Function,
@@ -78,7 +83,9 @@ impl Interpreter {
         }
         let (xpcall, loadstring) = (lua.globals().get("xpcall")?, lua.globals().get("loadstring")?);
         let sandbox = lua.load(include_str!("lua/sandbox.lua")).set_name("=sandbox");
-        let bind = sandbox.call(lua.create_function(caught)?)?;
+        let (protected, garbage) = (Value::Table(lua.create_table()?), Cell::new(0));
+        let caught = lua.create_function(move |lua, error| caught(lua, error, &garbage))?;
+        let bind = sandbox.call((&caught, &protected))?;
         let locate = lua.create_function(|lua, error: Value| {
             let line_at = |level| {
                 let line = lua.inspect_stack(level, |frame| {
@@ -94,7 +101,7 @@ impl Interpreter {
         // Coroutines inherit a global hook.
         let triggers = HookTriggers::ON_CALLS.every_nth_instruction(HOOK_PERIOD);
         lua.set_global_hook(triggers, |lua, _| Run::check(lua).map(|()| VmState::Continue))?;
-        Ok(Interpreter { lua, bind, xpcall, loadstring, locate })
+        Ok(Interpreter { lua, bind, protected, caught, xpcall, loadstring, locate })
     }
 
     pub(super) fn used_bytes(&self) -> usize {
@@ -139,22 +146,28 @@ impl Interpreter {
         let (lua, host) = (&self.lua, RefCell::new(host));
         let list = |words: &[&[u8]]| {
             let table = lua.create_table_with_capacity(words.len(), 0)?;
-            words.iter().try_for_each(|word| table.raw_push(lua.create_string(word)?)).map(|()| table)
+            (1..)
+                .zip(words)
+                .try_for_each(|(at, word)| table.raw_set(at, lua.create_string(word)?))
+                .map(|()| table)
         };
+        let bytes = keys.iter().chain(args).map(|word| word.len() + 2).sum();
         let outcome = lua.scope(|scope| {
-            let call = scope.create_function(|lua, args| command(lua, args, *host.borrow_mut()))?;
-            let pcall = scope.create_function(|lua, args| {
-                command(lua, args, *host.borrow_mut()).or_else(|error| match error.downcast_ref() {
-                    Some(Refusal(message)) => resp::tagged(lua, "err", message.as_str()),
-                    None => Err(error),
+            let call = scope.create_function(|lua, mut args: MultiValue| {
+                let is_protected = args.front() == Some(&self.protected);
+                args.drain(..usize::from(is_protected));
+                command(lua, &args, *host.borrow_mut()).or_else(|error| match error.downcast_ref() {
+                    Some(Refusal(message)) if is_protected => resp::tagged(lua, "err", message.as_str()),
+                    _ => Err(error),
                 })
             })?;
             self.limited(limits, || {
-                self.bind.call::<()>((list(keys)?, list(args)?, call, pcall))?;
+                converting(lua, bytes, || self.bind.call::<()>((list(keys)?, list(args)?, call)))?;
                 let function: Function = lua.registry_value(&script.function)?;
                 let (has_returned, value): (bool, Value) = self.xpcall.call((function, &self.locate))?;
                 if has_returned && reported(&value).is_none() {
-                    resp::answer(lua, &value, reply)?;
+                    // This allocates nothing in Lua but the names of fields.
+                    converting(lua, 0, || resp::answer(lua, &value, reply))?;
                 }
                 Ok((has_returned, value))
             })
@@ -165,7 +178,7 @@ impl Interpreter {
             Ok((false, error)) => error,
             Err(error) => Value::Error(error.into()),
         };
-        let error = caught(lua, error).unwrap_or_default();
+        let error: Value = self.caught.call(error).unwrap_or_default();
         let message = reported(&error).unwrap_or_else(|| format!("ERR {}", text_of(&error)));
         let place = Run::with(lua, |run| run.line).map(|line| format!(", on {SOURCE}:{line}."));
         Err(format!("{message} script: {}{}", script.hash, place.unwrap_or_default()).into())
@@ -193,25 +206,31 @@ impl Interpreter {
 }
 
 /// Executes the command of a `redis.call`.
-fn command(lua: &Lua, args: MultiValue, host: Host<'_>) -> mlua::Result<Value> {
+fn command(lua: &Lua, args: &MultiValue, host: Host<'_>) -> mlua::Result<Value> {
     if args.is_empty() {
         return Err(Refusal::of("ERR Please specify at least one argument for this redis lib call"));
     }
-    let word = |value: Value| match (run::number(&value), value) {
-        (Some(number), _) => Ok(lua.create_string(run::format(number, 17))?.as_bytes()),
-        (None, Value::String(text)) => Ok(text.as_bytes()),
+    let word = |value: &Value| match (run::number(value), value) {
+        (Some(number), _) => Ok(Either::Left(run::format(number, 17))),
+        (None, Value::String(text)) => Ok(Either::Right(text.as_bytes())),
         _ => Err(Refusal::of("ERR Lua redis lib command arguments must be strings or integers")),
     };
-    let words = args.into_iter().map(word).collect::<mlua::Result<Vec<_>>>()?;
+    let words = args.iter().map(word).collect::<mlua::Result<Vec<_>>>()?;
+    let words: Vec<&[u8]> =
+        words.iter().map(|word| word.as_ref().either(String::as_bytes, |text| &**text)).collect();
     let mut reply = Reply { is_resp3: Run::with(lua, |run| run.is_resp3), ..Reply::default() };
-    host(&words.iter().map(|word| &**word).collect::<Vec<_>>(), &mut reply)
-        .map_err(|message| Refusal::of(&message))?;
-    resp::value(lua, &mut &reply.bytes[..])
+    host(&words, &mut reply).map_err(|message| Refusal::of(&message))?;
+    converting(lua, reply.bytes.len(), || resp::value(lua, &mut &reply.bytes[..]))
 }
 
 /// Returns an error as a script sees it in Redis: that of a command as a table, and others as texts.
-fn caught(lua: &Lua, error: Value) -> mlua::Result<Value> {
+fn caught(lua: &Lua, error: Value, garbage: &Cell<usize>) -> mlua::Result<Value> {
     let Value::Error(error) = error else { return Ok(error) };
+    garbage.update(|bytes| bytes + error.to_string().len());
+    if garbage.get() > MAX_ERROR_GARBAGE_BYTES {
+        garbage.set(0);
+        lua.gc_collect()?;
+    }
     match cause_of(&error).downcast_ref() {
         Some(Refusal(message)) => resp::tagged(lua, "err", message.as_str()),
         None => lua.create_string(message_of(&error)).map(Value::String),

@@ -1,7 +1,5 @@
 //! The library `redis`, apart from `call` and `pcall`; and random numbers that belong to one script.
 
-use std::fmt::Write as _;
-
 use mlua::{Lua, LuaString, MultiValue, Result, Value, Variadic};
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
@@ -25,9 +23,9 @@ const CONSTANTS: [(&str, i32); 10] = [
 
 /// Returns the SHA1 of some bytes, in hexadecimal.
 pub(in crate::api::redis) fn sha1(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(40);
-    digest(&SHA1_FOR_LEGACY_USE_ONLY, bytes).as_ref().iter().for_each(|byte| _ = write!(text, "{byte:02x}"));
-    text
+    let hash = digest(&SHA1_FOR_LEGACY_USE_ONLY, bytes);
+    let digits = hash.as_ref().iter().flat_map(|byte| [byte >> 4, byte & 15]);
+    digits.map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])).collect()
 }
 
 pub(super) fn open(lua: &Lua) -> Result<()> {

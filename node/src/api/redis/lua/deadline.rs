@@ -13,6 +13,9 @@ const MAX_PERIODS: u32 = 10;
 /// The growth of the heap after which a script gets no further one. All its writes stay in memory until it ends.
 const MAX_GROWTH_BYTES: u64 = 512 << 20;
 
+/// The time after which the CPU time begins to count. Most scripts end earlier, and need no system call.
+const UNCOUNTED: Duration = Duration::from_millis(1);
+
 /// The interpreter and the commands of a script share it.
 #[derive(Clone)]
 pub(crate) struct Deadline(Arc<Mutex<Period>>);
@@ -20,8 +23,8 @@ pub(crate) struct Deadline(Arc<Mutex<Period>>);
 struct Period {
     number: u32,
     timeout: Duration,
-    /// The CPU time of the thread at which the period ends.
-    end: Duration,
+    /// The CPU time of the thread at which the period ends, once it counts.
+    end: Option<Duration>,
     /// The earliest moment of that. Reading the CPU time takes a system call.
     earliest: Instant,
     has_written: bool,
@@ -31,12 +34,11 @@ struct Period {
 
 impl Deadline {
     pub(crate) fn after(timeout: Duration) -> Self {
-        let (end, earliest, max_bytes) =
-            (thread_time() + timeout, Instant::now() + timeout, allocated() + MAX_GROWTH_BYTES);
+        let (earliest, max_bytes) = (Instant::now() + UNCOUNTED, allocated() + MAX_GROWTH_BYTES);
         Deadline(Arc::new(Mutex::new(Period {
             number: 1,
             timeout,
-            end,
+            end: None,
             earliest,
             has_written: false,
             max_bytes,
@@ -52,12 +54,13 @@ impl Deadline {
         if now < period.earliest {
             return false;
         }
-        let left = period.end.saturating_sub(thread_time());
+        let (spent, timeout) = (thread_time(), period.timeout);
+        let left = period.end.get_or_insert(spent + timeout).saturating_sub(spent);
         if !left.is_zero() {
             period.earliest = now + left;
         } else if period.has_written && period.number < MAX_PERIODS && allocated() < period.max_bytes {
             (period.number, period.has_written) = (period.number + 1, false);
-            (period.end, period.earliest) = (thread_time() + period.timeout, now + period.timeout);
+            (period.end, period.earliest) = (Some(spent + timeout), now + timeout);
         }
         period.earliest <= now
     }

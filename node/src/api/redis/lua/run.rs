@@ -11,6 +11,10 @@ pub(super) const MAX_DEPTH: usize = 1_000;
 /// The maximum number of results of a function, as in Lua.
 pub(super) const MAX_RESULTS: usize = 8_000;
 
+pub(super) const MAX_ERROR_BYTES: usize = 16 << 10;
+/// The most memory in Lua for a byte of RESP. An empty status takes 3 bytes, and becomes a table.
+const MAX_BYTES_PER_BYTE: usize = 64;
+
 /// Everything that a script can change apart from keys. The next script begins with a new one.
 #[derive(Default)]
 pub(super) struct Run {
@@ -43,6 +47,18 @@ impl Run {
     }
 }
 
+/// Converts between Lua and `resp_bytes` of RESP. Under a memory limit, `mlua` wraps each allocation in a protected
+/// call, which takes longer than most commands. So the limit is lifted if the result certainly fits.
+pub(super) fn converting<R>(lua: &Lua, resp_bytes: usize, work: impl FnOnce() -> Result<R>) -> Result<R> {
+    let limit = lua.set_memory_limit(0)?;
+    if resp_bytes > limit.saturating_sub(lua.used_memory()) / MAX_BYTES_PER_BYTE {
+        lua.set_memory_limit(limit)?;
+    }
+    let result = work();
+    lua.set_memory_limit(limit)?;
+    result
+}
+
 /// An error with a code, which reaches the client as it is.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
@@ -50,7 +66,8 @@ pub(super) struct Refusal(pub(super) String);
 
 impl Refusal {
     pub(super) fn of(message: &str) -> Error {
-        Error::external(Refusal(message.into()))
+        let kept = &message.as_bytes()[..message.len().min(MAX_ERROR_BYTES)];
+        Error::external(Refusal(String::from_utf8_lossy(kept).into()))
     }
 }
 
@@ -133,7 +150,7 @@ pub(super) fn format(number: f64, digits: usize) -> String {
     }
     // Most numbers are small and whole.
     if number.fract() == 0.0 && number.abs() < 10_u64.pow(digits as u32) as f64 {
-        return format!("{number:.0}");
+        return if number == 0.0 { number.to_string() } else { (number as i64).to_string() };
     }
     let trimmed = |text: &str| {
         if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text }.to_owned()

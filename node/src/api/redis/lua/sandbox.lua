@@ -1,9 +1,9 @@
 -- Removes the globals that a script must not have, and makes the others read-only.
 
-local caught = ...
+local caught, protected = ...
 local freeze, raw_pcall, resume, collect = freeze, pcall, coroutine.resume, collectgarbage
 
--- Each function that catches errors makes a call before it returns. After the deadline, the hook
+-- Each function that catches errors calls `caught` before it returns. After the deadline, the hook
 -- fails that call, so a script cannot catch its own stop.
 local function finish(ok, ...)
   if ok then return true, ... end
@@ -46,6 +46,9 @@ function collectgarbage(option, size)
   return 0
 end
 
+-- After this first argument, `redis.call` returns the error of its command.
+function redis.pcall(...) return redis.call(protected, ...) end
+
 function cjson.new()
   local copy = {}
   for name, value in pairs(cjson) do copy[name] = value end
@@ -70,16 +73,12 @@ setmetatable(_G, {
   end,
 })
 for _, value in pairs(_G) do
-  if type(value) == "table" then freeze(value, true) end
+  if type(value) == "table" then freeze(true, value) end
 end
-freeze(getmetatable(_G), true)
-freeze(getmetatable(""), true)
+freeze(true, getmetatable(_G), getmetatable(""))
 
-return function(keys, args, call, protected_call)
-  freeze(_G, false)
-  KEYS, ARGV = keys, args
-  freeze(_G, true)
-  freeze(redis, false)
-  redis.call, redis.pcall = call, protected_call
-  freeze(redis, true)
+return function(keys, args, call)
+  freeze(false, _G, redis)
+  KEYS, ARGV, redis.call = keys, args, call
+  freeze(true, _G, redis)
 end
