@@ -373,6 +373,11 @@ impl Connections {
             {
                 break;
             }
+            if let Some(request) = session.unbatched.pop_front() {
+                Call { db, clients: &mut self.clients, session, reply, args: &borrowed(&request) }
+                    .begin_strong();
+                continue;
+            }
             let args = match reader.request(!session.is_authenticated) {
                 Ok(Some(args)) => args,
                 Ok(None) => {

@@ -7,6 +7,9 @@ use crate::cluster::wire::Message;
 use crate::keyspace::entry::Blob;
 use crate::keyspace::events::Notification;
 
+/// The maximum size of the effects and the answers in an entry. A request that exceeds it is not done.
+pub(crate) const MAX_ENTRY_BYTES: u64 = 64 << 20;
+
 /// A random number for each start of a node, and a counter.
 pub(crate) type RequestId = (u64, u64);
 

@@ -573,6 +573,17 @@ fn a_pipeline_is_executed_although_its_client_closes_without_reading() {
 }
 
 #[test]
+fn a_pipeline_that_is_too_large_for_one_entry_is_executed_in_order() {
+    let store = Store::new("unbatched", 1);
+    let mut client = store.client(0);
+    let pipeline = "GETEX large\r\n".repeat(8) + "INCR n\r\n";
+    client.ask("SETRANGE large 9000000 x");
+    std::io::Write::write_all(client.0.get_mut(), (pipeline + "GET n\r\n").as_bytes()).unwrap();
+    assert_eq!([(); 10].map(|()| client.answer().len())[..8], [9_000_001; 8]);
+    expect(&mut client, "GET n -> 1");
+}
+
+#[test]
 fn a_client_that_has_left_before_its_turn_takes_no_item() {
     let store = Store::new("left", 1);
     let (mut client, mut other) = (store.client(0), store.client(0));

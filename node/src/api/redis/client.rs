@@ -1,6 +1,7 @@
 //! The clients, and the state of each connection.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Instant;
 
@@ -97,6 +98,8 @@ pub(super) struct Session {
     pub(super) multi_shard: Option<Box<MultiShard>>,
     /// On the strong port: the writes that travel with the present one.
     pub(super) batch: Vec<Vec<Vec<u8>>>,
+    /// The writes of a batch that was too large for the log. They travel one by one, before further requests.
+    pub(super) unbatched: VecDeque<Vec<Vec<u8>>>,
     /// True if no bytes have been read since the last read quorum began, or a request was sent to the leader.
     pub(super) is_current: bool,
     /// The answers in the reply whose writes [wait for a quorum](super::quorum). Nothing is sent meanwhile.

@@ -9,7 +9,7 @@ use super::error::ErrorReply;
 use super::parser::{Reader, borrowed, owned};
 use super::reply::Reply;
 use crate::db::Db;
-use crate::db::proposal::{Answer, Protocol, Write, decode, encode};
+use crate::db::proposal::{Answer, MAX_ENTRY_BYTES, Protocol, Write, decode, encode};
 use crate::error::Error;
 use crate::keyspace::database::Database;
 use crate::keyspace::entry::Blob;
@@ -171,6 +171,11 @@ impl Call<'_> {
                 Some(executed) => self.finish(executed),
                 None => self.refuse(&Error::OtherVersion.into()),
             },
+            // Nothing was done, and each write may fit alone.
+            Ok(Answer::TooLarge) if !self.session.batch.is_empty() => {
+                self.session.unbatched = std::mem::take(&mut self.session.batch).into();
+                self.begin_strong();
+            }
             Ok(Answer::TooLarge) => self.refuse(&Error::EntryTooLarge.into()),
             Err(error) => self.refuse(&error.into()),
         }
@@ -255,6 +260,10 @@ impl Executor {
         } else {
             for request in requests {
                 commands::run(&mut Call { db, clients, session, reply, args: &slices(request) });
+                // The batch will be refused, and each further answer would only take memory.
+                if reply.bytes.len() as u64 > MAX_ENTRY_BYTES {
+                    break;
+                }
             }
         }
         match session.unblock(db) {

@@ -8,14 +8,15 @@ use tokio::sync::mpsc::UnboundedSender;
 
 use super::{Role, settle};
 use crate::db::Db;
-use crate::db::proposal::{Answer, Head, Protocol, Record, Request, Turn, Watch, Write, encode};
+use crate::db::proposal::{
+    Answer, Head, MAX_ENTRY_BYTES, Protocol, Record, Request, Turn, Watch, Write, encode,
+};
 use crate::keyspace::entry::Blob;
 use crate::keyspace::expiry::Permit;
 
 /// The size of its effects, in bytes, and the time after which a turn takes no further request.
 const TURN_BYTES: u64 = 1 << 20;
 const TURN_TIME: Duration = Duration::from_millis(10);
-const MAX_ENTRY_BYTES: u64 = 64 << 20;
 /// The maximum number of entries that are not applied yet. Meanwhile requests gather for the next one.
 const MAX_OPEN_TURNS: u64 = 3;
 /// The size of the queue, in bytes, from which on other nodes must wait.
