@@ -157,16 +157,17 @@ impl Connections {
             // Without this, small answers could wait for the acknowledgement of earlier ones.
             _ = stream.set_nodelay(true);
             _ = SockRef::from(&stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE));
+            let local_address = stream.local_addr().ok();
             let Ok(stream) = Stream::new(stream, self.tls.redis()) else {
                 self.clients.free(slot);
                 continue;
             };
-            let now = db.keys.now();
             let session = Session {
                 id: self.next_id,
                 slot,
                 address: address.to_string(),
-                times: [now; 2],
+                local_address,
+                times: [db.cluster.uptime(); 2],
                 is_authenticated: db.node.password.is_none(),
                 level: db.node.consistency,
                 max_wait: db.default_timeout(),
@@ -187,12 +188,19 @@ impl Connections {
         self.has_backlog = true;
     }
 
-    /// Disconnects the clients that have not sent the password in time, and those that keep memory
+    /// Disconnects the clients that have not sent the password in time or exceed `timeout`, and those that keep memory
     /// from the others by not reading. Aborts the idle transactions that do so. The other stalled clients are served again.
-    pub(crate) fn expel_idle(&mut self, now: u64) {
+    pub(crate) fn expel_idle(&mut self, db: &Db) {
+        let now = db.cluster.uptime();
         self.unfinished.append(&mut self.stalled);
         while let Some((slot, id, _)) = self.strangers.pop_if(|(.., at)| at.elapsed() > strangers::TIMEOUT) {
             self.expel(slot, id);
+        }
+        if self.clients.idle_timeout > 0 {
+            let since = now.saturating_sub(self.clients.idle_timeout);
+            self.expel_all(|client| {
+                client.is_idle(since) && !db.pubsub.monitors.contains(&client.session.slot)
+            });
         }
         if budget::is_scarce() {
             let since = now.saturating_sub(STALL_TIMEOUT.as_millis() as u64);
@@ -211,9 +219,9 @@ impl Connections {
         }
     }
 
-    fn expel_subscribers(&mut self) {
+    fn expel_all(&mut self, must_go: impl Fn(&Client) -> bool) {
         let mut slots = Vec::new();
-        for client in self.clients.iter_mut().filter(|client| client.session.is_subscribed()) {
+        for client in self.clients.iter_mut().filter(|client| must_go(client)) {
             client.is_broken = true;
             slots.push(client.session.slot);
         }
@@ -301,7 +309,7 @@ impl Connections {
             self.read(&mut client);
             client.session.is_over |= is_waiting && client.reader.input.len() > MAX_BACKLOG_BYTES;
         }
-        client.session.times[1] = db.keys.now();
+        client.session.times[1] = db.cluster.uptime();
         client.has_request = self.execute(&mut client, db);
         client.session.is_abandoned |= client.has_left;
         // The wait of a blocked client may have no timeout, and ends with the connection.
@@ -442,7 +450,7 @@ impl Connections {
             // A subscription that has waited for the log must not get the messages of earlier entries.
             commands::deliver(db, &mut self.clients, None);
             if std::mem::take(&mut db.pubsub.has_gap) {
-                self.expel_subscribers();
+                self.expel_all(|client| client.session.is_subscribed());
             }
         }
         self.resume_steps(db);
@@ -518,6 +526,9 @@ impl Connections {
             let unsent = client.unsent();
             let is_stalled = !client.send(self.clients.spare_bytes());
             self.clients.statistics.output_bytes += (unsent - client.unsent()) as u64;
+            if client.unsent() < unsent {
+                client.session.times[1] = db.cluster.uptime();
+            }
             client.answered = client.reply.bytes.len();
             client.reply.lease.set(client.answered);
             // Answers stop by themselves when they are not read, and messages do not.
@@ -584,6 +595,15 @@ impl Client {
     /// Returns true until a client with TLS has sent the password. So far anybody can cause it costly work.
     fn is_in_handshake(&self) -> bool {
         self.stream.is_handshaking() || self.stream.has_tls() && !self.session.is_authenticated
+    }
+
+    /// Returns true if nothing was read or sent since a time. As in Redis, a client that waits is not idle.
+    fn is_idle(&self, since: u64) -> bool {
+        let session = &self.session;
+        let waits = session.must_wait() || session.is_subscribed() || !session.unconfirmed.is_empty();
+        // A long wait or a slow request may have ended in this iteration.
+        let is_served = self.has_request || self.answered < self.reply.bytes.len();
+        session.times[1] < since && !waits && !is_served
     }
 
     fn unsent(&self) -> usize {

@@ -279,7 +279,7 @@ impl EventLoop {
             self.settle_at = begun + begun.elapsed() * 50;
         }
         if let Some(clients) = &mut self.clients {
-            clients.expel_idle(self.db.keys.now());
+            clients.expel_idle(&self.db);
             // Accepting fails while too many files are open. The clients that wait then cause no
             // other event.
             clients.accept(self.poll.registry(), &mut self.db);

@@ -19,6 +19,30 @@ fn large(command: &str) -> String {
 }
 
 #[test]
+fn the_timeout_disconnects_only_idle_clients() {
+    let (data, [port, redis]) = (Data::new("blocking-timeout"), free_ports());
+    let (_node, mut other) = with_redis(&data, port, redis, &[]);
+    let [mut blocked, mut subscriber, mut idle] = [(); 3].map(|()| Redis::connect(redis));
+    blocked.send("BLPOP k 0");
+    subscriber.ask("SUBSCRIBE news");
+    idle.ask("CLIENT SETNAME unused");
+    await_blocked(&mut other);
+    assert_eq!(other.ask("CONFIG SET timeout 2"), "+OK");
+    while other.ask("CLIENT LIST").contains("name=unused") {}
+    // The script is slow, so a tick follows between the end of the wait and its answer.
+    let push = "EVAL redis.call('rpush','k','x')for\ti=1,5e6\tdo\tend\treturn(1) 0";
+    assert_eq!(["PUBLISH news a", push].map(|command| other.ask(command)), [":1"; 2]);
+    assert_eq!(blocked.answer(), "[k x]");
+    // The answer has begun a new period.
+    std::thread::sleep(std::time::Duration::from_millis(300));
+    assert_eq!(blocked.ask("CONFIG GET port"), format!("[port {redis}]"));
+    assert_eq!(blocked.ask("CLIENT KILL LADDR 127.0.0.1:1"), ":0");
+    let info = blocked.ask("CLIENT INFO");
+    let local = info.split(' ').find_map(|field| field.strip_prefix("laddr=")).unwrap();
+    assert_eq!(blocked.ask(&format!("CLIENT KILL LADDR {local} TYPE pubsub")), ":1");
+}
+
+#[test]
 fn client_reply_suppresses_the_end_of_a_wait() {
     let (data, [port, redis]) = (Data::new("blocking-silence"), free_ports());
     let ((_node, mut other), mut client) = (with_redis(&data, port, redis, &[]), Redis::connect(redis));

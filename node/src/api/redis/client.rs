@@ -62,10 +62,12 @@ pub(super) struct Session {
     /// The index of the client in [`Clients`].
     pub(super) slot: usize,
     pub(super) address: String,
+    /// The address to which the client has connected.
+    pub(super) local_address: Option<SocketAddr>,
     pub(super) name: String,
     /// The library that the client uses, and its version.
     pub(super) library: [String; 2],
-    /// The time of the connection, and the time of the last request.
+    /// The monotonic time of the connection, and that of the last request or answer.
     pub(super) times: [u64; 2],
     /// The last command.
     pub(super) command: Option<&'static Command>,
@@ -294,7 +296,7 @@ impl Session {
         }
     }
 
-    /// Aborts a large transaction and frees its requests, if the client has sent nothing since a time.
+    /// Aborts a large transaction and frees its requests, if the client has been idle since a time.
     pub(super) fn abort_if_idle(&mut self, since: u64) {
         let is_idle = self.times[1] < since && !self.must_wait();
         if let Some(transaction) =
@@ -368,6 +370,8 @@ pub(super) struct Clients {
     pub(super) replied: Vec<usize>,
     /// The values of `CONFIG SET`.
     pub(super) settings: BTreeMap<&'static str, String>,
+    /// The setting `timeout`: the milliseconds after which an idle client is disconnected, or 0.
+    pub(super) idle_timeout: u64,
     pub(super) cursors: Cursors,
     pub(super) scripts: Scripts,
     pub(super) statistics: Statistics,

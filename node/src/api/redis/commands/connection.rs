@@ -66,12 +66,13 @@ fn reset(call: &mut Call<'_>) -> Outcome {
     // As in Redis, the client has to send the password again.
     let is_authenticated = call.db.node.password.is_none();
     // Earlier answers of this iteration may confirm writes, and still need the fsync.
-    let Session { id, slot, address, times, has_written, .. } = std::mem::take(call.session);
+    let Session { id, slot, address, local_address, times, has_written, .. } = std::mem::take(call.session);
     let (level, max_wait) = (call.db.node.consistency, call.db.default_timeout());
     *call.session = Session {
         id,
         slot,
         address,
+        local_address,
         times,
         is_authenticated,
         level,
@@ -234,7 +235,7 @@ fn client(call: &mut Call<'_>) -> Outcome {
             }
         }
         ("info", []) => {
-            let line = describe(call.session, &Vec::new(), call.reply, call.db.keys.now());
+            let line = describe(call.session, &Vec::new(), call.reply, call.db.cluster.uptime());
             call.reply.text(&line);
         }
         ("list", options) => list(call, options)?,
@@ -259,10 +260,11 @@ fn describe(session: &Session, input: &Vec<u8>, reply: &Reply, now: u64) -> Stri
     };
     _ = writeln!(
         line,
-        "id={} addr={} name={} age={} idle={} flags={flags} db={} sub={} psub={} ssub={} multi={transaction} \
+        "id={} addr={} laddr={} name={} age={} idle={} flags={flags} db={} sub={} psub={} ssub={} multi={transaction} \
          qbuf={} qbuf-free={} argv-mem=0 obl={} oll=0 omem=0 tot-mem={} cmd={} user=default resp={} lib-name={} lib-ver={}",
         session.id,
         session.address,
+        local_address(session),
         session.name,
         now.saturating_sub(session.times[0]) / 1_000,
         now.saturating_sub(session.times[1]) / 1_000,
@@ -282,11 +284,16 @@ fn describe(session: &Session, input: &Vec<u8>, reply: &Reply, now: u64) -> Stri
     line
 }
 
+fn local_address(session: &Session) -> String {
+    session.local_address.map(|address| address.to_string()).unwrap_or_default()
+}
+
 /// The clients that `CLIENT LIST` and `CLIENT KILL` select.
 #[derive(Default)]
 struct Filter<'a> {
     ids: Option<BTreeSet<i64>>,
     address: Option<&'a [u8]>,
+    local_address: Option<&'a [u8]>,
     kind: Option<&'static str>,
 }
 
@@ -296,6 +303,7 @@ impl Filter<'_> {
             if session.subscriptions() + session.shard_channels.len() > 0 { "pubsub" } else { "normal" };
         self.ids.as_ref().is_none_or(|ids| ids.contains(&session.id.cast_signed()))
             && self.address.is_none_or(|address| session.address.as_bytes() == address)
+            && self.local_address.is_none_or(|address| local_address(session).as_bytes() == address)
             && self.kind.is_none_or(|wanted| wanted == kind)
     }
 }
@@ -322,7 +330,9 @@ fn list(call: &mut Call<'_>, options: &[&[u8]]) -> Outcome {
         .chain([(&*call.session, &no_input, &*call.reply)])
         .filter(|(session, ..)| filter.matches(session));
     let mut lines: Vec<_> = all
-        .map(|(session, input, reply)| (session.id, describe(session, input, reply, call.db.keys.now())))
+        .map(|(session, input, reply)| {
+            (session.id, describe(session, input, reply, call.db.cluster.uptime()))
+        })
         .collect();
     lines.sort_unstable();
     call.reply.text(&lines.into_iter().map(|(_, line)| line).collect::<String>());
@@ -343,6 +353,7 @@ fn kill(call: &mut Call<'_>, options: &[&[u8]]) -> Outcome {
                     filter.ids = Some([id.ok_or("ERR client-id should be greater than 0")?].into());
                 }
                 b"addr" => filter.address = Some(value),
+                b"laddr" => filter.local_address = Some(value),
                 b"type" => filter.kind = Some(client_type(value)?),
                 b"user" if *value == b"default" => {}
                 b"user" => {

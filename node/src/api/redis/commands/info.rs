@@ -69,6 +69,7 @@ const SETTINGS: &[(&str, &str, bool)] = &[
     ("maxmemory-policy", "noeviction", true),
     ("maxmemory-samples", "5", false),
     ("notify-keyspace-events", "", true),
+    ("port", "", false),
     ("proto-max-bulk-len", "67108864", false),
     ("save", "", true),
     ("set-max-intset-entries", "512", true),
@@ -77,7 +78,7 @@ const SETTINGS: &[(&str, &str, bool)] = &[
     ("stream-node-max-bytes", "4096", true),
     ("stream-node-max-entries", "100", true),
     ("tcp-keepalive", "300", false),
-    ("timeout", "0", false),
+    ("timeout", "0", true),
     ("zset-max-listpack-entries", "128", true),
     ("zset-max-listpack-value", "64", true),
 ];
@@ -88,6 +89,7 @@ fn setting(call: &Call<'_>, name: &str, default: &str) -> String {
         "maxmemory" => call.db.memory.limit().unwrap_or_default().to_string(),
         "maxmemory-policy" => call.db.keys.policy().name(),
         "notify-keyspace-events" => EventClasses(call.db.keys.notified_classes().into()).to_string(),
+        "port" => call.session.local_address.map_or(0, |address| address.port()).to_string(),
         _ => call.clients.settings.get(name).map_or(default, String::as_str).to_owned(),
     }
 }
@@ -133,7 +135,7 @@ fn config(call: &mut Call<'_>) -> Outcome {
                     )
                     .into());
                 };
-                if !can_change && pair[1] != default.as_bytes()
+                if !can_change && pair[1] != setting(call, name, default).as_bytes()
                     || name.starts_with("maxmemory") && call.db.is_strong()
                 {
                     return Err(format!("ERR CONFIG SET failed (possibly related to argument '{given}') - can't set immutable config").into());
@@ -163,6 +165,11 @@ fn config(call: &mut Call<'_>) -> Outcome {
                         let max = positive(value.as_bytes())?;
                         call.db.stats.slow.bound(max);
                         value = max.to_string();
+                    }
+                    "timeout" => {
+                        let seconds = positive(value.as_bytes())?;
+                        call.clients.idle_timeout = (seconds as u64).saturating_mul(1_000);
+                        value = seconds.to_string();
                     }
                     "maxmemory-policy" => set_policy(call.db, &value)?,
                     _ => {}
