@@ -52,6 +52,7 @@ const ROWS: &[(&str, [&str; 2], &str, &str)] = &[
         "XGROUP CREATE s g 0; XREADGROUP GROUP g y STREAMS s >",
         "s 1-0 f a",
     ),
+    (UNREAD, ["XGROUP DESTROY s g; XGROUP CREATE s g 1", READ_X], "XPENDING s g", "1 1-0 1-0 x 1"),
     (UNREAD, ["XGROUP DESTROY s g", "XGROUP SETID s g 0"], "XINFO GROUPS s", ""),
     (
         "XGROUP CREATE s g 0 MKSTREAM; XADD s 5 f a",
