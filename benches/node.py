@@ -391,6 +391,23 @@ def types():
             contest.benchmark(name, command, 32_000 // share, 16, 1.5, count)
 
 
+SCRIPTS = {
+    "release a lock": "if redis.call('get',KEYS[1])==ARGV[1] then return redis.call('del',KEYS[1]) end return 0",
+    "count a request": "local n=redis.call('incr',KEYS[1]) if n==1 then redis.call('expire',KEYS[1],60) end return n",
+    "add a job": """local id=redis.call('incr','id') redis.call('hset','job:'..id,'data',ARGV[1],'tries',0)
+        redis.call('lpush','waiting',id) return id""",
+}
+
+
+def scripts():
+    with Contest("scripts") as contest:
+        for at, (name, source) in enumerate(SCRIPTS.items()):
+            contest.load(encode("SCRIPT", "LOAD", source))
+            command = f"EVALSHA {hashlib.sha1(source.encode()).hexdigest()} 1 key{at}:# {TEXT}"
+            contest.benchmark(name, command, 4_000, 1, 1.0, 1_000)
+            contest.benchmark(name, command, 32_000, 16, 1.25, 1_000)
+
+
 def memory():
     count = KEYS // 5
     for name, templates, goal in (
@@ -815,4 +832,4 @@ def main(parts, draw):
 
 
 if __name__ == "__main__":
-    main([rates, shapes, types, memory, disk, three, http, eviction, storage, counter, large, replication, consistency], pictures)
+    main([rates, shapes, types, scripts, memory, disk, three, http, eviction, storage, counter, large, replication, consistency], pictures)
