@@ -152,7 +152,7 @@ pub(crate) fn cluster(names: &[&str]) -> Result {
 }
 
 pub(crate) fn chaos(_: &[&str]) -> Result {
-    campaign("chaos", &[("REJOIN_RUNS", "200"), ("REJOIN_JOBS", "8"), ("REJOIN_MIN_RATE", "1000")])
+    campaign("chaos", &[("REJOIN_RUNS", "200"), ("REJOIN_JOBS", "4"), ("REJOIN_MIN_RATE", "1000")])
 }
 
 pub(crate) fn linearizable(_: &[&str]) -> Result {

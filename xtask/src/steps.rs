@@ -82,7 +82,7 @@ pub(crate) const STEPS: &[Step] = &[
     step(Manual, "worlds", "4 min", library::worlds, "200 simulated networks with faults, in each configuration"),
     step(Manual, "unit", "3 min", library::unit, "the library's unit tests once more, without serde"),
     step(Manual, "exponents [NAME]", "6 min", benches::exponents, "no operation grows faster than n log n"),
-    step(Manual, "chaos", "15 min", node::chaos, "200 clusters with random faults; needs root"),
+    step(Manual, "chaos", "30 min", node::chaos, "200 clusters with random faults; needs root"),
     step(Manual, "linearizable", "25 min", node::linearizable, "porcupine on a million strong requests, with the same faults; needs root"),
     step(Manual, "kills [N]", "10 min", s3::kills, "1,000 or N kills during puts, copies and deletions of objects"),
     step(Manual, "spread [NAME]...", "3 min", frameworks::on_three_nodes, "the programs of `frameworks`, spread over three nodes"),

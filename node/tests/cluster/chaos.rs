@@ -271,7 +271,8 @@ fn restore(cluster: &mut Cluster, rng: &mut Rng) {
         2 => ("disk lost", String::new(), String::new()),
         _ => (
             "backup restored",
-            format!("'{rejoin}' backup {data} /run/backup"),
+            // The node may have stopped between the manifest of an object and its chunks.
+            format!("'{rejoin}' backup {data} /run/backup || mv /run/backup.incomplete /run/backup"),
             format!("'{rejoin}' restore /run/backup {data}"),
         ),
     };
