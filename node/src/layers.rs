@@ -25,6 +25,7 @@ const LAYERS: &[&str] = &[
     "error",
     "system",
     "ticket",
+    "hex",
 ];
 
 /// The files that are compiled only for tests, which may use any layer.

@@ -16,6 +16,7 @@ mod config;
 mod db;
 mod documents;
 mod error;
+mod hex;
 #[cfg_attr(not(feature = "nats"), allow(dead_code, reason = "no other engine uses these parts"))]
 mod jetstream;
 mod keyspace;

@@ -31,7 +31,7 @@ use utoipa::ToSchema;
 use super::key_info::{KeyInfo, Sibling};
 use super::keys::{INERT, SIBLINGS, page};
 use super::openapi::Paging;
-use super::request_parts::{RequestParts, hex, unhex};
+use super::request_parts::RequestParts;
 use super::session_token::TOKEN;
 use super::values::{quoted_len, to_json};
 use super::watch::events;
@@ -39,6 +39,7 @@ use super::{Answer, ApiError, Node, json};
 use crate::config::Address;
 use crate::db::Db;
 use crate::db::budget::Lease;
+use crate::hex::{hex, unhex};
 use crate::keyspace::entry::{Blob, Entry, View};
 use crate::objects::ObjectStatus;
 

@@ -16,6 +16,7 @@ use super::{ApiError, Node, is_stopping};
 use crate::cluster::quorum::Consistency;
 use crate::db::strong;
 use crate::error::Error;
+use crate::hex::{hex, unhex};
 use crate::keyspace::entry::Blob;
 
 /// The longest timeout that a client can set for other nodes, and the default.
@@ -117,17 +118,6 @@ pub(super) fn tag(token: &Version) -> HeaderValue {
     // hexadecimal digits.
     let tag = HeaderValue::try_from(["\"", &hex(&token.encode()), "\""].concat());
     tag.unwrap_or_else(|_| HeaderValue::from_static(""))
-}
-
-pub(super) fn hex(bytes: &[u8]) -> String {
-    let digit = |half: u8| char::from(b"0123456789abcdef"[usize::from(half)]);
-    let mut digits = String::with_capacity(2 * bytes.len());
-    bytes.iter().for_each(|byte| digits.extend([digit(byte >> 4), digit(byte & 15)]));
-    digits
-}
-
-pub(super) fn unhex(digits: &[u8]) -> Option<Vec<u8>> {
-    digits.chunks(2).map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok()).collect()
 }
 
 fn token_of(headers: &HeaderMap) -> Result<Option<Version>, ApiError> {

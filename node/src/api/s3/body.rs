@@ -14,9 +14,10 @@ use s3s::dto::{CopySource, StreamingBlob};
 use s3s::{S3ErrorCode, S3Request, S3Result, s3_error};
 
 use super::checksum::{self, ALGORITHMS};
-use super::headers::{check_conditions, hex, length, text};
+use super::headers::{check_conditions, length, text};
 use super::limits::Intake;
 use super::service::{Service, decode};
+use crate::hex::hex;
 use crate::keyspace::objects::ObjectVersion;
 use crate::keyspace::objects::manifest::{Content, Head, MAX_OBJECT_BYTES, Manifest};
 use crate::objects::Hold;

@@ -17,7 +17,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::checksum::{self, ALGORITHMS};
-use super::headers::{hex, length, text};
+use super::headers::{length, text};
+use crate::hex::hex;
 use crate::peers::strangers::ConnectionPermit;
 
 /// The largest XML body, and the largest chunk of an `aws-chunked` one.

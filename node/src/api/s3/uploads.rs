@@ -16,6 +16,7 @@ use super::checksum::{self, COMPOSITE, FULL_OBJECT, fields};
 use super::headers;
 use super::lists::page_size;
 use super::service::{Answer, Effect, Service, decode, owner, timestamp};
+use crate::hex::hex;
 use crate::keyspace::Keyspace;
 use crate::keyspace::objects::manifest::{Content, Head, Manifest};
 use crate::keyspace::objects::{ObjectVersion, Path};
@@ -254,7 +255,7 @@ fn etag_of<'a>(parts: impl ExactSizeIterator<Item = &'a str>) -> String {
     for digits in parts.flat_map(|etag| etag.as_bytes().chunks(2)) {
         md5.update(&[u8::from_str_radix(&String::from_utf8_lossy(digits), 16).unwrap_or_default()]);
     }
-    format!("{}-{count}", headers::hex(&md5.finalize()))
+    format!("{}-{count}", hex(&md5.finalize()))
 }
 
 /// Fails unless an object has the size and the checksum that the client expects.

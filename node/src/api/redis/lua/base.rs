@@ -5,6 +5,7 @@ use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
 use super::resp::tagged;
 use super::run::{Library, Refusal, Run, fail};
+use crate::hex::hex;
 
 const MAX_LOGGED_BYTES: usize = 1 << 10;
 
@@ -23,9 +24,7 @@ const CONSTANTS: [(&str, i32); 10] = [
 
 /// Returns the SHA1 of some bytes, in hexadecimal.
 pub(in crate::api::redis) fn sha1(bytes: &[u8]) -> String {
-    let hash = digest(&SHA1_FOR_LEGACY_USE_ONLY, bytes);
-    let digits = hash.as_ref().iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    digits.map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])).collect()
+    hex(digest(&SHA1_FOR_LEGACY_USE_ONLY, bytes).as_ref())
 }
 
 pub(super) fn open(lua: &Lua) -> Result<()> {
