@@ -100,9 +100,16 @@ pub(crate) const BLOCK: usize = 1 << 10;
 /// A short-lived list, which needs no heap for a delta of one change.
 type Few<T> = SmallVec<[T; 2]>;
 
-pub(crate) fn few<T>(items: impl ExactSizeIterator<Item = T>) -> Few<T> {
+#[doc(hidden)]
+#[inline]
+pub fn few<T>(items: impl ExactSizeIterator<Item = T>) -> Few<T> {
     // A vector is faster to fill.
-    if items.len() > 2 { Few::from_vec(items.collect()) } else { items.collect() }
+    if items.len() > 2 {
+        return Few::from_vec(items.collect());
+    }
+    let mut few = Few::new();
+    items.for_each(|item| few.push(item));
+    few
 }
 
 /// The kind of an encoded value.

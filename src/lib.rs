@@ -170,7 +170,6 @@ pub use types::{
 #[doc(hidden)]
 pub mod __private {
     pub use alloc::borrow::Cow;
-    pub use alloc::vec::Vec;
     #[cfg(feature = "serde")]
     pub use serde;
 

@@ -30,9 +30,9 @@ impl<'a, 'o> FactWriter<'a, 'o> {
     ) -> Self {
         // A replica that is not in the table has no facts here, so its index is never used.
         let place = |id: &ReplicaId| table.binary_search(id).map_or(u32::MAX, place);
-        let places = names.ids().iter().map(place).collect();
+        let places = few(names.ids().iter().map(place));
         // The first dot of each replica is written relative to its first event.
-        let last = table.iter().map(|id| events.of(*id).first() - 1).collect();
+        let last = few(table.iter().map(|id| events.of(*id).first() - 1));
         FactWriter { out, table, last, places, names, sorted: None }
     }
 

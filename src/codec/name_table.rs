@@ -46,6 +46,14 @@ enum Name {
     Field(Box<(Box<str>, Shape)>),
 }
 
+/// The addresses of the name of a declared field, and of the function that describes its type. Equal
+/// addresses mean equal fields, which saves describing and comparing the type in each delta.
+type Address = (usize, usize, usize);
+
+fn address(name: &'static str, shape: fn(&mut Shape)) -> Address {
+    (name.as_ptr().addr(), name.len(), shape as usize)
+}
+
 /// The writer's side: the numbers of names, and the base of times in milliseconds.
 #[derive(Debug, Default)]
 pub(crate) struct NameTable {
@@ -57,6 +65,8 @@ pub(crate) struct NameTable {
     last: Option<(ReplicaId, u32)>,
     /// The numbers of the fields, sorted by name and type.
     fields: Vec<u32>,
+    /// The numbers of the declared fields among them, sorted by address.
+    declared: Vec<(Address, u32)>,
     base: Option<u64>,
 }
 
@@ -76,6 +86,7 @@ impl NameTable {
         // The last replica may be one whose number is removed.
         self.last = None;
         self.fields.retain(|number| *number as usize <= len);
+        self.declared.retain(|(_, number)| *number as usize <= len);
         for name in self.names.drain(len..) {
             if let Name::Replica(id) = name {
                 self.replicas.remove(&id);
@@ -122,6 +133,18 @@ impl NameTable {
         shape.codes(codes);
         let number = self.give(|| Name::Field(Box::new((name.into(), shape))))?;
         self.fields.insert(at, number);
+        Some(number)
+    }
+
+    /// Returns the number of a field that `record!` has declared.
+    fn declared_field(&mut self, name: &'static str, shape: fn(&mut Shape)) -> Option<u32> {
+        let address = address(name, shape);
+        let at = match self.declared.binary_search_by_key(&address, |(address, _)| *address) {
+            Ok(at) => return Some(self.declared[at].1),
+            Err(at) => at,
+        };
+        let number = self.field(name, Shape::of(shape).bytes())?;
+        self.declared.insert(at, (address, number));
         Some(number)
     }
 
@@ -185,6 +208,8 @@ pub(crate) struct Directory {
     fields: usize,
     /// The fields that were read without their Rust types. All records that they occur in share them.
     described: BTreeMap<u32, Field>,
+    /// The declared fields that numbers were found to mean, sorted.
+    declared: Vec<(u32, Address)>,
     base: Option<u64>,
 }
 
@@ -205,6 +230,31 @@ impl Directory {
             self.fields += 1;
         }
         (1..=MAX_NAMES).contains(&(number as usize)) && self.names.insert(number, name).is_none()
+    }
+
+    /// Returns the index of the field that a number means.
+    fn declared_field(
+        &mut self,
+        number: u32,
+        fields: impl Iterator<Item = (&'static str, fn(&mut Shape))> + Clone,
+    ) -> Result<usize, DecodeErrorKind> {
+        let first = self.declared.partition_point(|(other, _)| *other < number);
+        // Several types of records may have the same field.
+        let mut known = self.declared[first..].iter().take_while(|(other, _)| *other == number);
+        let addresses = fields.clone().map(|(name, shape)| address(name, shape));
+        if let Some(at) = known.find_map(|(_, known)| addresses.clone().position(|it| it == *known)) {
+            return Ok(at);
+        }
+        let Some(Name::Field(field)) = self.names.get(&number) else { return Err(DecodeErrorKind::Name) };
+        let (name, defined) = &**field;
+        // The peer has defined the name for a field that this code may not have.
+        let found = fields.enumerate().find(|(_, (known, _))| *known == &**name);
+        let (at, (name, shape)) = found.ok_or_else(|| unknown_field(name))?;
+        if Shape::of(shape) != *defined {
+            return Err(DecodeErrorKind::Type);
+        }
+        self.declared.insert(first, (number, address(name, shape)));
+        Ok(at)
     }
 }
 
@@ -275,6 +325,14 @@ impl<'a> Output<'a> {
         if !number.is_some_and(|number| self.name(number)) {
             write_text(name, self);
             Types::write(codes, self);
+        }
+    }
+
+    /// Does the same for a field that `record!` has declared.
+    pub(crate) fn declared_field(&mut self, name: &'static str, shape: fn(&mut Shape)) {
+        match self.name_table.as_mut().and_then(|name_table| name_table.declared_field(name, shape)) {
+            Some(number) => _ = self.name(Some(number)),
+            None => self.field(name, Shape::of(shape).bytes()),
         }
     }
 }
@@ -375,34 +433,21 @@ impl<'a> Input<'a> {
         field.map_err(|kind| self.error(kind))
     }
 
-    /// Reads which of these fields of a record comes next.
+    /// Reads which of these fields of a record comes next. Returns its index.
     pub(super) fn field(
         &mut self,
-        mut fields: impl Iterator<Item = (&'static str, fn(&mut Shape))>,
-    ) -> Result<&'static str, DecodeError> {
-        match self.name()? {
-            // The field has no number, or these bytes are not part of a conversation.
-            None => {
-                let name = read_text(self)?;
-                let Some((name, shape)) = fields.find(|(known, _)| *known == name) else {
-                    return Err(self.error(unknown_field(&name)));
-                };
-                Shape::of(shape).check(self)?;
-                Ok(name)
-            }
-            Some(Name::Replica(_)) => Err(self.error(DecodeErrorKind::Name)),
-            Some(Name::Field(field)) => {
-                let (name, defined) = &**field;
-                // The peer has defined the name for a field that this code may not have.
-                let Some((name, shape)) = fields.find(|(known, _)| *known == &**name) else {
-                    let unknown = unknown_field(name);
-                    return Err(self.error(unknown));
-                };
-                let is_same = Shape::of(shape) == *defined;
-                self.check(is_same, DecodeErrorKind::Type)?;
-                Ok(name)
-            }
+        fields: impl Iterator<Item = (&'static str, fn(&mut Shape))> + Clone,
+    ) -> Result<usize, DecodeError> {
+        let number: u32 = if self.directory.is_some() { self.number()? } else { 0 };
+        if let Some(directory) = self.directory.as_mut().filter(|_| number > 0) {
+            return directory.declared_field(number, fields).map_err(|kind| self.error(kind));
         }
+        // The field has no number, or these bytes are not part of a conversation.
+        let name = read_text(self)?;
+        let Some((at, (_, shape))) = fields.enumerate().find(|(_, (known, _))| *known == name) else {
+            return Err(self.error(unknown_field(&name)));
+        };
+        Shape::of(shape).check(self).map(|()| at)
     }
 }
 

@@ -12,6 +12,9 @@ const MAX_ALWAYS_DENSE: usize = 32;
 /// depth, would cost a step for each record.
 const MAX_RECORDS_PER_USER: usize = 8;
 
+/// The name of a field, and the function that describes its type.
+pub type Declared = (&'static str, fn(&mut Shape));
+
 /// A field of a record, or of a record's change. `record!` creates one for each.
 #[allow(missing_debug_implementations, reason = "never seen but by what `record!` writes")]
 pub struct Field<T> {
@@ -137,25 +140,25 @@ pub fn shape(shape: &mut Shape) {
 
 /// Writes the name and the type of the next field.
 pub fn write_field(name: &'static str, shape: fn(&mut Shape), out: &mut Output<'_>) {
-    out.field(name, Shape::of(shape).bytes());
+    out.declared_field(name, shape);
 }
 
-/// Reads which of these fields comes next.
+/// Reads which of these fields comes next. Returns its name.
 #[allow(clippy::missing_errors_doc, reason = "never called but by what `record!` writes")]
-pub fn read_field(
-    fields: impl Iterator<Item = (&'static str, fn(&mut Shape))>,
-    input: &mut Input<'_>,
-) -> Result<&'static str, DecodeError> {
-    input.field(fields)
+pub fn read_field(fields: &[Declared], input: &mut Input<'_>) -> Result<&'static str, DecodeError> {
+    input.field(fields.iter().copied()).map(|at| fields[at].0)
 }
 
 #[allow(clippy::missing_panics_doc, reason = "never called but by what `record!` writes")]
 pub fn write<T>(records: &[&T], fields: &[Field<T>], writer: &mut FactWriter<'_, '_>) {
     // An empty field is left out, so a new field does not change the bytes of earlier records.
-    let is_used = |(_, field): &(usize, &Field<T>)| !records.iter().all(|record| (field.is_empty)(record));
+    let mut used = Few::new();
+    for (at, field) in fields.iter().enumerate() {
+        if !records.iter().all(|record| (field.is_empty)(record)) {
+            used.push((field.name, at));
+        }
+    }
     writer.out.enter();
-    let mut used: Vec<_> =
-        fields.iter().enumerate().filter(is_used).map(|(at, field)| (field.name, at)).collect();
     // The order of names does not change when fields are declared in another order.
     used.sort_unstable();
     writer.out.count(used.len());
@@ -176,20 +179,33 @@ pub fn read<T: Default>(
     // A record can contain itself, by way of a map.
     reader.input.enter()?;
     reader.input.room::<T>(n)?;
-    let mut records: Vec<T> = (0..n).map(|_| T::default()).collect();
-    let used = reader.input.count()?;
-    let mut previous = None;
-    for _ in 0..used {
-        let name = read_field(fields.iter().map(|field| (field.name, field.shape)), reader.input)?;
-        reader.input.check(previous < Some(name), DecodeErrorKind::Order)?;
-        previous = Some(name);
-        // `read_field` only returns names of these fields.
-        let Some(field) = fields.iter().find(|field| field.name == name) else { continue };
-        field.read_column(&mut records, reader)?;
+    // Most deltas have one record at each level, which needs no vector.
+    if n == 1 {
+        let mut record = T::default();
+        read_fields(core::slice::from_mut(&mut record), fields, reader)?;
+        take(record);
+    } else {
+        let mut records: Vec<T> = (0..n).map(|_| T::default()).collect();
+        read_fields(&mut records, fields, reader)?;
+        records.into_iter().for_each(take);
     }
     reader.input.leave();
     reader.input.release::<T>(n);
-    records.into_iter().for_each(take);
+    Ok(())
+}
+
+fn read_fields<T>(
+    records: &mut [T],
+    fields: &[Field<T>],
+    reader: &mut FactReader<'_, '_>,
+) -> Result<(), DecodeError> {
+    let mut previous = None;
+    for _ in 0..reader.input.count()? {
+        let field = &fields[reader.input.field(fields.iter().map(|field| (field.name, field.shape)))?];
+        reader.input.check(previous < Some(field.name), DecodeErrorKind::Order)?;
+        previous = Some(field.name);
+        field.read_column(records, reader)?;
+    }
     Ok(())
 }
 

@@ -11,7 +11,7 @@ use super::store::{Store, StoreChange};
 use super::{Document, DocumentChange};
 use crate::causality::Dot;
 use crate::codec::described::Field;
-use crate::codec::record::{Field as Known, is_dense, read_rows, with_rows, write_rows};
+use crate::codec::record::{Declared, Field as Known, is_dense, read_rows, with_rows, write_rows};
 use crate::codec::{Columns, DecodeError, DecodeErrorKind, FactReader, FactWriter, Input, Output, Shape};
 
 type Result<T = ()> = core::result::Result<T, DecodeError>;
@@ -217,13 +217,13 @@ pub fn write_event(unknown: &DocumentChange, out: &mut Output<'_>) {
 /// Reads the field of a single event. Returns its name if it is known; otherwise it reads the change
 /// into `unknown`.
 pub fn read_event(
-    mut known: impl Iterator<Item = (&'static str, fn(&mut Shape))>,
+    known: &[Declared],
     unknown: &mut DocumentChange,
     dot: Dot,
     input: &mut Input<'_>,
 ) -> Result<Option<&'static str>> {
     let field = input.any_field()?;
-    if let Some((name, _)) = known.find(|(name, shape)| is_field(&field, name, *shape)) {
+    if let Some((name, _)) = known.iter().find(|(name, shape)| is_field(&field, name, *shape)) {
         return Ok(Some(name));
     }
     let outer = enter_field(&field, input)?;

@@ -340,6 +340,34 @@ fn fields_are_named_once() {
 }
 
 #[test]
+fn a_field_that_was_read_is_checked_again_for_another_record() {
+    let mut writer = Replica::<Article>::with_id(id(1));
+    let mut name_table = NameTable::default();
+    let title = writer.edit(|article| article.title.set("A book".to_string())).delta;
+    let tags = writer.edit(|article| article.tags.insert(3)).delta;
+    let [title_bytes, tags_bytes] = [&title, &tags].map(|delta| write(delta, &mut name_table).0);
+    let directory = &mut name_table.directory(&[1, 2, 3]);
+    for _ in 0..2 {
+        assert_eq!(read(&title_bytes, directory).as_ref(), Ok(&title));
+        assert_eq!(read::<Delta<Other>>(&title_bytes, directory), Err(DecodeErrorKind::Type));
+        assert_eq!(read(&tags_bytes, directory).as_ref(), Ok(&tags));
+        assert!(read::<Delta<Other>>(&tags_bytes, directory).is_ok());
+    }
+    assert!(directory.declared.len() <= 3, "equal fields may share an address");
+}
+
+#[test]
+fn a_field_loses_the_number_that_was_given_for_discarded_bytes() {
+    let mut writer = Replica::<Article>::with_id(id(1));
+    let mut name_table = NameTable::default();
+    let title = writer.edit(|article| article.title.set("A book".to_string())).delta;
+    write(&title, &mut name_table);
+    name_table.truncate(1);
+    travels(&writer.edit(|article| article.tags.insert(3)).delta, &mut name_table);
+    travels(&title, &mut name_table);
+}
+
+#[test]
 fn a_full_name_table_writes_fields_in_full() {
     let mut name_table = NameTable::default();
     let names: Vec<&'static str> = (0..=512).map(|n| &*Box::leak(format!("{n}").into_boxed_str())).collect();

@@ -28,14 +28,13 @@ macro_rules! __record_codec {
         $name:ident [$($param:ident),*] [$($bounded:tt)*] [$($must:tt)*]
     ) => {
         // All records are written field by field, so that values of one type are together.
-        fn state_fields<R: __Fit<'static>>() -> $crate::__private::Vec<$crate::codec::record::Field<R>> {
-            $crate::__private::Vec::from([$($crate::codec::record::Field::<R> {
+        fn state_fields<'fields, R: __Fit<'static>>() -> &'fields [$crate::codec::record::Field<R>] {
+            const { &[$($crate::codec::record::Field::<R> {
                 name: $crate::__record! { @name $field $c },
                 shape: <<R as __Fields<'static>>::$field as $crate::codec::Columns>::shape,
                 is_empty: |record| $crate::kernel::DotStore::is_empty(record.__fields().$field),
                 write: |records, writer| {
-                    let column: $crate::__private::Vec<_> =
-                        records.iter().map(|record| record.__fields().$field).collect();
+                    let column = $crate::codec::few(records.iter().map(|record| record.__fields().$field));
                     <<R as __Fields<'static>>::$field as $crate::codec::Columns>::write_column(&column, writer);
                 },
                 read: |records, reader| {
@@ -44,16 +43,16 @@ macro_rules! __record_codec {
                         *records.next().expect("a field for each record").__fields_mut().$field = field;
                     })
                 },
-            }),*])
+            }),*] }
         }
 
-        fn change_fields<R: __Fit<'static>>() -> $crate::__private::Vec<$crate::codec::record::Field<__RecordChange<R>>> {
-            $crate::__private::Vec::from([$($crate::codec::record::Field::<__RecordChange<R>> {
+        fn change_fields<'fields, R: __Fit<'static>>() -> &'fields [$crate::codec::record::Field<__RecordChange<R>>] {
+            const { &[$($crate::codec::record::Field::<__RecordChange<R>> {
                 name: $crate::__record! { @name $field $c },
                 shape: <<R as __Fields<'static>>::$field as $crate::codec::Columns>::shape,
                 is_empty: |record| $crate::kernel::Change::is_empty(&record.$field),
                 write: |records, writer| {
-                    let column: $crate::__private::Vec<_> = records.iter().map(|record| &record.$field).collect();
+                    let column = $crate::codec::few(records.iter().map(|record| &record.$field));
                     <<R as __Fields<'static>>::$field as $crate::codec::Columns>::write_changes(&column, writer);
                 },
                 read: |records, reader| {
@@ -62,7 +61,7 @@ macro_rules! __record_codec {
                         records.next().expect("a field for each record").$field = field;
                     })
                 },
-            }),*])
+            }),*] }
         }
 
         impl<$($bounded)*> $crate::codec::Columns for $name<$($param),*>
@@ -74,7 +73,7 @@ macro_rules! __record_codec {
 
             fn write_column(records: &[&Self], writer: &mut $crate::codec::FactWriter<'_, '_>) {
                 $crate::__record_codec!(
-                    @write [$($hidden)?] records &state_fields(), writer |record| record.__unknown.get()
+                    @write [$($hidden)?] records state_fields(), writer |record| record.__unknown.get()
                 );
             }
 
@@ -84,13 +83,13 @@ macro_rules! __record_codec {
                 take: &mut dyn ::core::ops::FnMut(Self),
             ) -> ::core::result::Result<(), $crate::codec::DecodeError> {
                 $crate::__record_codec!(
-                    @read [$($hidden)?] n &state_fields(), reader take |record, fields| record.__unknown.set(fields)
+                    @read [$($hidden)?] n state_fields(), reader take |record, fields| record.__unknown.set(fields)
                 )
             }
 
             fn write_changes(records: &[&Self::Change], writer: &mut $crate::codec::FactWriter<'_, '_>) {
                 $crate::__record_codec!(
-                    @write [$($hidden)?] records &change_fields(), writer
+                    @write [$($hidden)?] records change_fields(), writer
                     |change| ::core::option::Option::Some(&change.__unknown)
                 );
             }
@@ -101,7 +100,7 @@ macro_rules! __record_codec {
                 take: &mut dyn ::core::ops::FnMut(Self::Change),
             ) -> ::core::result::Result<(), $crate::codec::DecodeError> {
                 $crate::__record_codec!(
-                    @read [$($hidden)?] n &change_fields(), reader take |change, fields| change.__unknown = fields
+                    @read [$($hidden)?] n change_fields(), reader take |change, fields| change.__unknown = fields
                 )
             }
 
@@ -131,11 +130,11 @@ macro_rules! __record_codec {
                 let mut change = <Self::Change as ::core::default::Default>::default();
                 let name = $crate::__record_codec!(
                     @read_field [$($hidden)?]
-                    [$((
+                    &[$((
                         $crate::__record! { @name $field $c },
                         <<Self as __Fields<'static>>::$field as $crate::codec::Columns>::shape
                             as fn(&mut $crate::codec::Shape),
-                    )),*].into_iter(),
+                    )),*],
                     change dot input
                 );
                 $(
