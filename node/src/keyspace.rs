@@ -411,13 +411,16 @@ impl Keyspace {
 
     /// Returns an entry of a shard, whether it is visible or not. It stays unpacked for a while.
     pub(crate) fn entry(&self, shard: usize, key: &[u8]) -> Option<&Entry> {
-        // Short keys are compared faster than slices.
-        let entry =
-            Blob::short(key).map_or_else(|| self.all[shard].get(key), |key| self.all[shard].get(&key))?;
+        let entry = self.find(shard, key)?;
         if entry.is_packed() {
             self.pack_later(key, entry.get().view().began());
         }
         Some(entry.get())
+    }
+
+    fn find(&self, shard: usize, key: &[u8]) -> Option<&Packed<Entry>> {
+        // Short keys are compared faster than slices.
+        Blob::short(key).map_or_else(|| self.all[shard].get(key), |key| self.all[shard].get(&key))
     }
 
     fn record_use(&self, key: &[u8]) {
@@ -692,12 +695,15 @@ impl Keyspace {
 
     /// Updates the index for a key. Returns its former deadline there.
     fn index(&mut self, shard: usize, key: &[u8]) -> Option<u64> {
-        let view = self.view(key);
-        // The value may have shrunk.
-        view.iter()
-            .filter(|view| view.is_small_collection())
-            .for_each(|view| self.pack_later(key, view.began()));
-        let deadline = view.and_then(deadline_of);
+        let deadline = self.find(shard, key).and_then(|entry| {
+            // A packed value stays so, which saves the search for packing it again.
+            let content = entry.peek();
+            // The value may have shrunk.
+            if !entry.is_packed() && content.view().is_small_collection() {
+                self.pack_later(key, content.view().began());
+            }
+            deadline_of(content.view())
+        });
         self.indexes[shard].set(key, deadline)
     }
 
