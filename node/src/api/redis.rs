@@ -334,10 +334,12 @@ impl Connections {
     }
 
     fn read(&mut self, client: &mut Client) {
-        let (mut count, max_bytes) = (0, client.session.limit(MAX_INPUT_BYTES));
-        let len = self.buffer.len().min(max_bytes);
+        let max_bytes = client.session.limit(MAX_INPUT_BYTES);
+        // The rest of a pipeline counts, or its buffer would grow to twice the limit.
+        let mut count = client.reader.input.len() % max_bytes;
         let begun = client.is_in_handshake().then(Instant::now);
         while count < max_bytes && client.has_input {
+            let len = self.buffer.len().min(max_bytes - count);
             let (n, next) = client.stream.read(&mut self.buffer[..len]);
             client.reader.input.extend_from_slice(&self.buffer[..n]);
             count += n;
