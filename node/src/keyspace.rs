@@ -25,6 +25,7 @@ pub(crate) mod objects;
 mod packing;
 mod purge;
 pub(crate) mod ranks;
+mod rewrites;
 mod scan;
 pub(crate) mod sharding;
 pub(crate) mod slices;
@@ -60,6 +61,7 @@ use crate::keyspace::expiry::{Index, TOMBSTONE, deadline_of};
 use crate::keyspace::lazy_free::{Deferral, Flush, Removal};
 use crate::keyspace::objects::ChangedObjects;
 use crate::keyspace::packing::Packing;
+use crate::keyspace::rewrites::Rewrites;
 use crate::keyspace::sharding::{CLUSTER, Roots, Sharding};
 use crate::keyspace::slices::Merging;
 use crate::keyspace::trim::Trim;
@@ -129,6 +131,7 @@ pub(crate) struct Keyspace {
     merging: Option<Merging>,
     /// The shards to which the present request has written, with the positions of their logs before.
     written: SmallVec<[(usize, u64); 2]>,
+    rewrites: Option<Rewrites>,
 }
 
 /// The additional work of eviction and of the purge in this iteration. With fixed steps, clients would outrun them.
@@ -192,6 +195,7 @@ impl Keyspace {
             indexes: sharding.all().map(|_| Index::default()).collect(),
             merging: None,
             written: SmallVec::new(),
+            rewrites: None,
         }
     }
 
@@ -330,6 +334,7 @@ impl Keyspace {
 
     /// Ends a request. Other nodes see all of its writes to a shard, or none.
     pub(crate) fn end_request(&mut self) {
+        self.compact_rewrites();
         if self.written.len() > 1 {
             let shards = self.written.iter().map(|(shard, _)| *shard);
             self.coupled.extend(shards.filter(|shard| self.unstored.contains(*shard)));

@@ -78,6 +78,10 @@ pub trait Change: Default + Clone {
     /// These places are undone by event.
     fn keep_lost(&mut self);
 
+    /// May drop the facts that these events add, because others in the same delta kill them. The
+    /// events and their kills stay.
+    fn drop_facts(&mut self, _dead: &Version) {}
+
     /// True if changes of this type never contain a record's.
     const IS_FLAT: bool;
 
@@ -274,6 +278,10 @@ impl<V: Clone> Change for DotsChange<V> {
         }
     }
 
+    fn drop_facts(&mut self, dead: &Version) {
+        self.events.for_each_mut(|event| _ = event.add.take_if(|_| dead.contains(event.dot)));
+    }
+
     const IS_FLAT: bool = true;
 
     const IS_LEAF: bool = true;
@@ -381,6 +389,10 @@ impl<K: Ord + Clone, C: Change> Change for DotMapChange<K, C> {
             change.keep_lost();
             !change.is_empty()
         });
+    }
+
+    fn drop_facts(&mut self, dead: &Version) {
+        self.keys.for_each_value(|change| change.drop_facts(dead));
     }
 
     const IS_FLAT: bool = C::IS_FLAT;

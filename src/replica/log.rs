@@ -9,7 +9,8 @@ use super::PortableDelta;
 use super::budget::{LogBudget, Share};
 use crate::causality::{Dot, Version};
 use crate::codec::name_table::{NameTable, Numbers};
-use crate::codec::{Input, Kind, Limits, Output};
+use crate::codec::{Columns, Input, Kind, Limits, Output};
+use crate::kernel::{Change, Delta};
 
 /// The latest deltas of a replica, in the order in which it has applied them, to send to peers that
 /// lack them.
@@ -55,6 +56,9 @@ type Encode<D> = fn(&mut Log<D>, &D) -> (Entry, u32);
 
 /// The maximum capacity of the buffer, in bytes, that is kept for the next delta.
 const MAX_SPARE: usize = 1 << 14;
+
+/// The maximum size of a delta that compaction decodes, since that takes as much memory again.
+const MAX_COMPACTED_BYTES: usize = 1 << 20;
 
 /// An encoded delta.
 #[derive(Debug)]
@@ -198,6 +202,32 @@ impl<D: PortableDelta> Log<D> {
             new_events.join(if seen.intersects(&entry.events) { delta.without(seen) } else { delta });
         }
         new_events
+    }
+}
+
+impl<S: Columns> Log<Delta<S>> {
+    /// Drops the values of the entries from a number on that later ones have killed. They must be
+    /// combined. Each keeps its events and its kills, so peers converge however much they have already.
+    pub(crate) fn compact_from(&mut self, number: u64) {
+        let first = usize::try_from(number.saturating_sub(self.first)).unwrap_or(usize::MAX);
+        let mut killed = Version::new();
+        for at in (first..self.entries.len()).rev() {
+            let entry = &self.entries[at];
+            if entry.bytes.len() > MAX_COMPACTED_BYTES {
+                continue;
+            }
+            let (mut delta, len, is_combined) = (self.read(entry), entry.bytes.len(), entry.is_combined);
+            if killed.intersects(&delta.events) {
+                delta.change.drop_facts(&killed);
+                killed.subtract(&delta.events);
+                let (entry, _) = self.prepare(&delta);
+                self.bytes = self.bytes + entry.bytes.len() as u64 - len as u64;
+                self.appended_bytes = self.appended_bytes + entry.bytes.len() as u64 - len as u64;
+                self.entries[at] = Entry { is_combined, ..entry };
+            }
+            delta.change.visit(&mut |step| killed.extend(step.kills.iter().copied()));
+        }
+        self.trim();
     }
 }
 

@@ -5,8 +5,9 @@ use alloc::vec::Vec;
 
 use super::{LogBounds, LogBudget, Replica, Replicated};
 use crate::causality::Version;
+use crate::codec::Columns;
 use crate::codec::name_table::NameTable;
-use crate::kernel::DeltaOf;
+use crate::kernel::{Causal, Data, DeltaOf};
 
 impl<D: Replicated> Replica<D> {
     /// Keeps the latest deltas in a log from now on, within the given bounds. Links do this too,
@@ -79,7 +80,8 @@ impl<D: Replicated> Replica<D> {
         self.log.span().1
     }
 
-    /// Returns the number of bytes of these deltas, as [`LogBounds`] counts them.
+    /// Returns the number of bytes of these deltas, as [`LogBounds`] counts them. It falls when they
+    /// are [compacted](Self::compact_since).
     pub fn logged_bytes(&self) -> u64 {
         self.log.appended_bytes()
     }
@@ -132,5 +134,35 @@ impl<D: Replicated> Replica<D> {
 
     pub(crate) fn name_table(&mut self) -> &mut NameTable {
         self.log.name_table()
+    }
+}
+
+impl<S: Columns + 'static> Replica<S>
+where
+    S: Data<State = Causal<S>>,
+{
+    /// [Combines](Self::combine_since) the deltas since a position of the log, and drops the values
+    /// that later ones among them have replaced or removed. No peer could have read those, and
+    /// they are neither stored nor sent. `O(bytes)`.
+    ///
+    /// Values in sequences and trees stay, and so do those in a delta of more than 1 MiB.
+    ///
+    /// ```
+    /// use rejoin::replica::LogBounds;
+    /// use rejoin::{LwwRegister, Replica};
+    ///
+    /// let mut draft = Replica::<LwwRegister<String>>::new();
+    /// draft.keep_log(LogBounds::default());
+    /// let start = draft.log_position();
+    /// for len in 1_000..1_100 {
+    ///     draft.edit(|text| text.set("a".repeat(len)));
+    /// }
+    /// assert!(draft.logged_bytes() > 100_000);
+    /// draft.compact_since(start);
+    /// assert!(draft.logged_bytes() < 2_000);
+    /// ```
+    pub fn compact_since(&mut self, position: u64) {
+        self.combine_since(position);
+        self.log.compact_from(position);
     }
 }

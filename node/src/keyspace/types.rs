@@ -106,6 +106,7 @@ impl Keyspace {
     }
 
     fn put_copy(&mut self, key: &[u8], from: &Entry) {
+        self.begin_rewrite(key);
         self.replace(key, |entry| copy(entry, from));
         self.signal_ready(key);
     }

@@ -173,6 +173,10 @@ macro_rules! __record_store {
                     $($crate::kernel::Change::keep_lost(&mut self.$field);)*
                 }
 
+                fn drop_facts(&mut self, _dead: &$crate::Version) {
+                    $($crate::kernel::Change::drop_facts(&mut self.$field, _dead);)*
+                }
+
                 // A record may contain itself, so the depth of its changes must be counted.
                 const IS_FLAT: bool = false;
 

@@ -153,7 +153,11 @@ impl World {
             events.union(commit.events());
             self.deltas.push(commit.delta);
         }
-        self.nodes[at].replica.combine_since(start);
+        if start % 2 == 0 {
+            self.nodes[at].replica.combine_since(start);
+        } else {
+            self.nodes[at].replica.compact_since(start);
+        }
         self.batches.push(events);
     }
 

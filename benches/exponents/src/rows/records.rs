@@ -75,7 +75,7 @@ pub const ROWS: &[Row] = &[
         },
     ),
     row(
-        "Replica::use_slices snapshot next_slice log_position combine_since, Snapshot::is_done, Causal::from_slices",
+        "Replica::use_slices snapshot next_slice log_position combine_since compact_since, Snapshot::is_done, Causal::from_slices",
         "n keys, each replaced during the snapshot",
         |order| {
             let mut replica = sliced(0, order);
@@ -88,6 +88,7 @@ pub const ROWS: &[Row] = &[
             measured(|| {
                 (
                     replica.combine_since(start),
+                    replica.compact_since(start),
                     slices.extend(std::iter::from_fn(|| replica.next_slice(&mut snapshot))),
                 )
             });

@@ -84,12 +84,14 @@ impl Keyspace {
 
     /// Writes bytes into a string, or into a new one. The caller has checked its type and its new length.
     pub(crate) fn patch_string(&mut self, key: &[u8], patches: &[Patch<'_>], event: &'static str) {
+        self.begin_rewrite(key);
         self.write(key, |entry| patch(entry, patches));
         self.notify(b'$', event, key);
     }
 
     /// Replaces a string by one that was made from it. The expiry stays.
     pub(crate) fn rewrite_string(&mut self, key: &[u8], bytes: Vec<u8>, event: &'static str) {
+        self.begin_rewrite(key);
         self.overwrite(key, bytes, rewrite, |entry, bytes| {
             let expires_at = view(entry).expires_at();
             set_over_members(entry, StringValue::new(bytes, expires_at));
