@@ -349,6 +349,8 @@ fn slow_requests_are_kept() {
     assert!(second.contains("[AUTH (redacted)]"), "{entries}");
     assert_eq!(client.ask("SLOWLOG LEN"), ":3");
     client.ask("CONFIG SET slowlog-max-len 1");
+    // One wrong value leaves all settings as they were.
+    assert!(client.ask("CONFIG SET slowlog-max-len 0 maxmemory x").starts_with("-ERR CONFIG SET failed"));
     assert_eq!([client.ask("SLOWLOG LEN"), client.ask("SLOWLOG RESET")], [":1", "+OK"]);
     assert_eq!(client.ask("SLOWLOG GET -1"), "[]");
     assert!(client.ask("SLOWLOG GET -2").starts_with("-ERR count should be"));

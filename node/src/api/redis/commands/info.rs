@@ -1,31 +1,27 @@
 //! Commands about the server: its state, its settings, and the list of commands.
 
+mod config;
 mod sections;
 
 use std::collections::BTreeMap;
-use std::ops::Range;
-use std::time::Duration;
 
 use rejoin::Version;
 
 use super::{
-    Args, COMMANDS as ALL_COMMANDS, Call, Command, Flags, Kind, NONE, Outcome, SYNTAX, find, matches,
+    COMMANDS as ALL_COMMANDS, Call, Command, Flags, Kind, NONE, Outcome, SYNTAX, find, matches,
     no_subcommand, other, positive, read, subcommands, whole,
 };
 use crate::api::redis::client::Step;
-use crate::api::redis::statistics::Statistics;
 use crate::cluster::quorum::{Consistency, Wanted};
-use crate::config::{EventClasses, Policy};
-use crate::db::Db;
 use crate::db::budget::size_from_samples;
 
 pub(super) const COMMANDS: &[Command] = &[
     other("info", -1, sections::info),
     other("command", -1, command).subcommands(subcommands::COMMAND),
-    other("config", -2, config)
+    other("config", -2, config::config)
         .subcommands(subcommands::CONFIG)
         .with(Flags::ADMIN)
-        .secrets(secrets_of_config),
+        .secrets(config::secrets),
     other("time", 1, time),
     other("role", 1, role),
     other("lastsave", 1, |call| {
@@ -53,172 +49,6 @@ pub(super) const COMMANDS: &[Command] = &[
     }),
 ];
 
-/// The settings that clients can read, with their defaults. `true` marks those that they can
-/// change.
-const SETTINGS: &[(&str, &str, bool)] = &[
-    ("appendonly", "yes", false),
-    ("cluster-enabled", "no", false),
-    ("databases", "16", false),
-    ("hash-max-listpack-entries", "512", true),
-    ("hash-max-listpack-value", "64", true),
-    ("hll-sparse-max-bytes", "3000", true),
-    ("list-compress-depth", "0", true),
-    ("list-max-listpack-size", "-2", true),
-    ("maxclients", "10000", false),
-    ("maxmemory", "0", true),
-    ("maxmemory-policy", "noeviction", true),
-    ("maxmemory-samples", "5", false),
-    ("notify-keyspace-events", "", true),
-    ("port", "", false),
-    ("proto-max-bulk-len", "67108864", false),
-    ("save", "", true),
-    ("set-max-intset-entries", "512", true),
-    ("slowlog-log-slower-than", "10000", true),
-    ("slowlog-max-len", "128", true),
-    ("stream-node-max-bytes", "4096", true),
-    ("stream-node-max-entries", "100", true),
-    ("tcp-keepalive", "300", false),
-    ("timeout", "0", true),
-    ("zset-max-listpack-entries", "128", true),
-    ("zset-max-listpack-value", "64", true),
-];
-
-fn setting(call: &Call<'_>, name: &str, default: &str) -> String {
-    match name {
-        // `--memory` sets the limit as well, so the node has the present value.
-        "maxmemory" => call.db.memory.limit().unwrap_or_default().to_string(),
-        "maxmemory-policy" => call.db.keys.policy().name(),
-        "notify-keyspace-events" => EventClasses(call.db.keys.notified_classes().into()).to_string(),
-        "port" => call.session.local_address.map_or(0, |address| address.port()).to_string(),
-        _ => call.clients.settings.get(name).map_or(default, String::as_str).to_owned(),
-    }
-}
-
-/// Finds the values of passwords. A node refuses these settings, but a tool for Redis may still send them.
-fn secrets_of_config(args: Args<'_>) -> Range<usize> {
-    let is_secret =
-        |name: &&[u8]| [&b"requirepass"[..], b"masterauth"].contains(&&*name.to_ascii_lowercase());
-    args.iter().position(is_secret).map_or(0..0, |name| name + 1..args.len())
-}
-
-fn config(call: &mut Call<'_>) -> Outcome {
-    match (call.word(1).as_str(), &call.args[2..]) {
-        ("get", patterns @ [_, ..]) => {
-            let mut found = Vec::new();
-            for (name, default, _) in SETTINGS {
-                // In older versions of Redis, these names contain `ziplist`.
-                let older = name.replace("listpack", "ziplist");
-                for known in [(*name).to_owned()].into_iter().chain((older != *name).then_some(older)) {
-                    if patterns.iter().any(|pattern| matches(&pattern.to_ascii_lowercase(), known.as_bytes()))
-                    {
-                        found.push((known, setting(call, name, default)));
-                    }
-                }
-            }
-            call.reply.map(found.len());
-            for (name, value) in found {
-                call.reply.bulk(name.as_bytes());
-                call.reply.bulk(value.as_bytes());
-            }
-        }
-        ("set", pairs @ [_, _, ..]) if pairs.len().is_multiple_of(2) => {
-            // All names are checked before anything changes.
-            let mut changes = Vec::new();
-            for pair in pairs.chunks(2) {
-                let given = String::from_utf8_lossy(pair[0]).to_lowercase();
-                let name = given.replace("ziplist", "listpack");
-                // Redis refuses unknown names, too.
-                let found = SETTINGS.iter().find(|(known, ..)| *known == name);
-                let Some((name, default, can_change)) = found else {
-                    return Err(format!(
-                        "ERR Unknown option or number of arguments for CONFIG SET - '{given}'"
-                    )
-                    .into());
-                };
-                if !can_change && pair[1] != setting(call, name, default).as_bytes()
-                    || name.starts_with("maxmemory") && call.db.is_strong()
-                {
-                    return Err(format!("ERR CONFIG SET failed (possibly related to argument '{given}') - can't set immutable config").into());
-                }
-                changes.push((*name, String::from_utf8_lossy(pair[1]).into_owned()));
-            }
-            for (name, mut value) in changes {
-                match name {
-                    "notify-keyspace-events" => {
-                        let failed = |error| {
-                            format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {error}")
-                        };
-                        call.db.keys.set_notified_classes(value.parse::<EventClasses>().map_err(failed)?.0);
-                    }
-                    "maxmemory" => {
-                        let limit = memory_value(&value)
-                            .ok_or("ERR CONFIG SET failed - argument must be a memory value")?;
-                        call.db.limit_memory(Some(limit).filter(|limit| *limit > 0));
-                        value = limit.to_string();
-                    }
-                    "slowlog-log-slower-than" => {
-                        let micros = whole(value.as_bytes())?;
-                        call.db.stats.slow.limit = u64::try_from(micros).ok().map(Duration::from_micros);
-                        value = micros.to_string();
-                    }
-                    "slowlog-max-len" => {
-                        let max = positive(value.as_bytes())?;
-                        call.db.stats.slow.bound(max);
-                        value = max.to_string();
-                    }
-                    "timeout" => {
-                        let seconds = positive(value.as_bytes())?;
-                        call.clients.idle_timeout = (seconds as u64).saturating_mul(1_000);
-                        value = seconds.to_string();
-                    }
-                    "maxmemory-policy" => set_policy(call.db, &value)?,
-                    _ => {}
-                }
-                call.clients.settings.insert(name, value);
-            }
-            call.reply.ok();
-        }
-        ("resetstat", []) => {
-            (call.db.stats.commands, call.db.stats.connections) = (0, 0);
-            call.db.keys.reset_stats();
-            call.clients.statistics = Statistics::default();
-            call.reply.ok();
-        }
-        ("rewrite", []) => return Err("ERR The server is running without a config file".into()),
-        _ => return no_subcommand(call),
-    }
-    Ok(())
-}
-
-/// Reads a number of bytes. As in Redis, `1k` is 1,000 and `1kb` is 1,024.
-fn memory_value(text: &str) -> Option<u64> {
-    let (digits, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
-    let factor = match &*unit.to_ascii_lowercase() {
-        "" | "b" => 1,
-        "k" => 1_000,
-        "m" => 1_000_000,
-        "g" => 1_000_000_000,
-        "kb" => 1 << 10,
-        "mb" => 1 << 20,
-        "gb" => 1 << 30,
-        _ => return None,
-    };
-    digits.parse::<u64>().ok()?.checked_mul(factor)
-}
-
-fn set_policy(db: &mut Db, name: &str) -> Outcome {
-    const FAILED: &str = "ERR CONFIG SET failed (possibly related to argument 'maxmemory-policy')";
-
-    match Policy::named(name) {
-        None => return Err(format!("{FAILED} - argument(s) must be one of Redis's eight policies").into()),
-        Some(policy) if policy != Policy::Noeviction && db.cache.is_some() => {
-            return Err(format!("{FAILED} - with --nats, no key is evicted").into());
-        }
-        Some(policy) => db.keys.set_policy(policy),
-    }
-    Ok(())
-}
-
 fn command(call: &mut Call<'_>) -> Outcome {
     let named =
         |args: &[&[u8]]| -> Vec<Option<&'static Command>> { args.iter().map(|name| find(name)).collect() };
@@ -230,6 +60,12 @@ fn command(call: &mut Call<'_>) -> Outcome {
     match (call.word(1).as_str(), call.args.get(2..).unwrap_or_default()) {
         ("count", []) => call.reply.number(ALL_COMMANDS.len()),
         ("list", []) => call.reply.bulks(&all().iter().map(|command| command.name).collect::<Vec<_>>()),
+        ("list", [filter, kind, pattern])
+            if filter.eq_ignore_ascii_case(b"filterby") && kind.eq_ignore_ascii_case(b"pattern") =>
+        {
+            let (pattern, known) = (pattern.to_ascii_lowercase(), all().into_iter().map(|it| it.name));
+            call.reply.bulks(&known.filter(|name| matches(&pattern, name.as_bytes())).collect::<Vec<_>>());
+        }
         // `redis-cli` requests this at its start.
         ("docs", wanted) => {
             let found = if wanted.is_empty() { all() } else { named(wanted).into_iter().flatten().collect() };

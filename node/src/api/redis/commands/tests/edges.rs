@@ -29,6 +29,7 @@ fn edge_cases_are_answered_as_in_redis() {
         ("ZADD k -0 a; ZSCORE k a", "0"),
         ("CONFIG SET maxmemory 9g; CONFIG GET maxmemory", "maxmemory 9000000000"),
         ("CONFIG SET maxmemory 9GB; CONFIG GET maxmemory", "maxmemory 9663676416"),
+        ("COMMAND LIST FILTERBY PATTERN ZRANG*", "zrange zrangebylex zrangebyscore zrangestore"),
         ("ZINCRBY k 1e-18 a", "1e-18"),
         ("ZINCRBY k 0.012345678901234567 a; RENAME k z; ZSCORE z a", "0.012345678901234567"),
         ("ZADD k 1e-300 a; ZINCRBY k 0.5 a; ZINCRBY k -0.5 a", "1e-300"),
