@@ -131,7 +131,7 @@ pub(crate) struct Keyspace {
     merging: Option<Merging>,
     /// The shards to which the present request has written, with the positions of their logs before.
     written: SmallVec<[(usize, u64); 2]>,
-    rewrites: Option<Rewrites>,
+    rewrites: BTreeMap<usize, Rewrites>,
 }
 
 /// The additional work of eviction and of the purge in this iteration. With fixed steps, clients would outrun them.
@@ -195,7 +195,7 @@ impl Keyspace {
             indexes: sharding.all().map(|_| Index::default()).collect(),
             merging: None,
             written: SmallVec::new(),
-            rewrites: None,
+            rewrites: BTreeMap::new(),
         }
     }
 

@@ -2,47 +2,72 @@
 //! A transaction or a script often repeats them on one key, as for a Bloom filter. Other nodes see only its
 //! result, so the values in between are dropped from the log.
 
+use std::collections::BTreeSet;
+
+use rejoin::Replica;
+
 use super::Keyspace;
+use super::entry::{Blob, Keys};
 
 /// The logged bytes after which a request's writes are compacted although it goes on.
 const MAX_BYTES: u64 = 4 << 20;
-/// The least number of rewrites, and their least average size, for which decoding them is worth its time.
-const MIN_COUNT: u64 = 8;
-const MIN_AVERAGE_BYTES: u64 = 256;
+/// Compaction decodes each delta. That is worth its time only for this many bytes, in all and for each
+/// delta, and if enough of the deltas rewrite a key again.
+const MIN_BYTES: u64 = 32 << 10;
+const MIN_BYTES_PER_DELTA: u64 = 256;
+const MAX_DELTAS_PER_REPEAT: u64 = 8;
 
-/// The rewrites of the present request that are not compacted yet.
-#[derive(Clone, Copy)]
+/// The rewrites of the present request in one shard that are not compacted yet.
 pub(super) struct Rewrites {
-    shard: usize,
-    count: u64,
+    keys: BTreeSet<Blob>,
+    /// The number of rewrites whose key was rewritten before.
+    repeats: u64,
     /// The position and the bytes of the shard's log before the first one.
     position: u64,
     logged: u64,
 }
 
+impl Rewrites {
+    fn new(shard: &Replica<Keys>) -> Self {
+        let (position, logged) = (shard.log_position(), shard.logged_bytes());
+        Rewrites { keys: BTreeSet::new(), repeats: 0, position, logged }
+    }
+
+    fn bytes(&self, shard: &Replica<Keys>) -> u64 {
+        shard.logged_bytes().saturating_sub(self.logged)
+    }
+
+    fn compact(&self, shard: &mut Replica<Keys>) {
+        let deltas = shard.log_position().saturating_sub(self.position);
+        if self.bytes(shard) >= MIN_BYTES.max(deltas * MIN_BYTES_PER_DELTA)
+            && deltas <= self.repeats * MAX_DELTAS_PER_REPEAT
+        {
+            shard.compact_since(self.position);
+        }
+    }
+}
+
 impl Keyspace {
     /// Counts a rewrite of a key, before it is written.
     pub(super) fn begin_rewrite(&mut self, key: &[u8]) {
-        let shard = self.of(key);
-        if self.rewrites.is_some_and(|it| it.shard != shard || self.logged_since(it) > MAX_BYTES) {
-            self.compact_rewrites();
+        if self.logs.is_none() {
+            return;
         }
-        let (position, logged) = (self.all[shard].log_position(), self.all[shard].logged_bytes());
-        self.rewrites.get_or_insert(Rewrites { shard, count: 0, position, logged }).count += 1;
+        let at = self.of(key);
+        let shard = &mut self.all[at];
+        let rewrites = self.rewrites.entry(at).or_insert_with(|| Rewrites::new(shard));
+        if rewrites.bytes(shard) > MAX_BYTES {
+            rewrites.compact(shard);
+            *rewrites = Rewrites::new(shard);
+        }
+        rewrites.repeats += u64::from(!rewrites.keys.insert(key.into()));
     }
 
     #[inline]
     pub(super) fn compact_rewrites(&mut self) {
-        if let Some(rewrites @ Rewrites { shard, count, position, .. }) = self.rewrites.take()
-            && count >= MIN_COUNT
-            && self.logged_since(rewrites) >= count * MIN_AVERAGE_BYTES
-        {
-            self.all[shard].compact_since(position);
+        while let Some((shard, rewrites)) = self.rewrites.pop_first() {
+            rewrites.compact(&mut self.all[shard]);
         }
-    }
-
-    fn logged_since(&self, rewrites: Rewrites) -> u64 {
-        self.all[rewrites.shard].logged_bytes().saturating_sub(rewrites.logged)
     }
 }
 
@@ -51,28 +76,47 @@ mod tests {
     use rejoin::{Codec, Version};
 
     use super::*;
+    use crate::keyspace::entry::{NEVER, StringValue};
     use crate::keyspace::sharding::Sharding;
 
+    /// Returns the bytes that a request logs, after checking that they give another node the same keys.
+    fn logged(sharding: Sharding, request: impl FnOnce(&mut Keyspace)) -> u64 {
+        let mut keys = Keyspace::new(sharding);
+        keys.keep_logs();
+        request(&mut keys);
+        keys.end_request();
+        for shard in &keys.all {
+            let mut other = Replica::<Keys>::new();
+            other.apply(shard.since(&Version::new()).unwrap());
+            assert_eq!(other.state().encode(), shard.state().encode());
+        }
+        keys.all.iter().map(Replica::logged_bytes).sum()
+    }
+
+    fn set_bits(keys: &mut Keyspace, len: usize, count: usize) {
+        let mut random = fastrand::Rng::with_seed(1);
+        for key in [b"a", b"b", b"c"].into_iter().cycle().take(count) {
+            keys.patch_string(key, &[(random.usize(..len), &[random.u8(..)])], "setbit");
+        }
+    }
+
     #[test]
-    fn a_request_logs_only_the_last_form_of_a_value() {
+    fn a_request_logs_few_bytes_for_each_bit() {
         // A short string is rewritten as a whole, and a long one by pages.
         for len in [2_000, 9_000] {
-            let [mut keys, mut other] = [(); 2].map(|()| Keyspace::new(Sharding::default()));
-            keys.keep_logs();
-            let mut random = fastrand::Rng::with_seed(1);
-            for _ in 0..20_000 {
-                keys.patch_string(b"filter", &[(random.usize(..len), &[random.u8(..)])], "setbit");
-            }
-            for _ in 0..100 {
-                keys.copy(b"filter", b"copy");
-                keys.delete(b"copy");
-            }
-            keys.end_request();
-            let logged = keys.all[0].logged_bytes();
-            assert!(logged < 20_000 * 50, "{logged} bytes");
-
-            other.all[0].apply(keys.all[0].since(&Version::new()).unwrap());
-            assert_eq!(other.all[0].state().encode(), keys.all[0].state().encode());
+            let bytes = logged(Sharding::default(), |keys| set_bits(keys, len, 20_000));
+            assert!(bytes < 20_000 * 50, "{bytes}");
         }
+        let bytes = logged(Sharding::SIXTEEN, |keys| set_bits(keys, 9_000, 2_000));
+        assert!(bytes < 2_000 * 50, "{bytes}");
+    }
+
+    #[test]
+    fn a_request_logs_few_of_its_replaced_copies() {
+        let bytes = logged(Sharding::default(), |keys| {
+            keys.set_string(b"a", StringValue::new(vec![7; 700_000], NEVER));
+            (0..40).for_each(|_| keys.copy(b"a", b"b"));
+        });
+        assert!(bytes < 10 * 700_000, "{bytes}");
     }
 }
