@@ -132,6 +132,18 @@ impl Disk {
         Ok((disk, keys))
     }
 
+    /// Lets recovered keys use slices, and appends them before clients are served. Otherwise a client would wait
+    /// for a whole snapshot: the first append writes one after a torn tail or many starts, and also
+    /// if the log became full before the folder knew of the slices.
+    pub(crate) fn store_recovered(&mut self, keys: &mut Keyspace) {
+        keys.use_slices();
+        if keys.uses_slices() && !keys.replica(0).is_empty() {
+            keys.store_later(0);
+            // The first commit tries again, and reports the error.
+            _ = self.store(keys, 0);
+        }
+    }
+
     /// Returns the shards that the disk has.
     pub(crate) fn shards(&self) -> impl Iterator<Item = usize> {
         self.folder.iter().flat_map(Folder::roots).filter_map(|name| name.strip_prefix("keys-")?.parse().ok())
@@ -317,6 +329,8 @@ pub(crate) fn name(root: usize) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use rejoin::sim::SimulatedDisk;
 
     use super::*;
@@ -354,6 +368,39 @@ mod tests {
             keys.store_later(shard);
             log.store(&mut keys, 0).unwrap();
             assert_eq!(log.timeout(), Some(MAX_SYNC_DELAY));
+        }
+    }
+
+    #[test]
+    fn no_write_after_a_crash_waits_for_a_whole_snapshot() {
+        let open = |disk: &SimulatedDisk, min_log_bytes| {
+            let ((mut log, mut keys), count) = (open(disk), Arc::new(AtomicU64::new(0)));
+            let (folder, snapshots) = (log.folder.as_mut().unwrap(), count.clone());
+            folder.set_min_log_bytes(min_log_bytes);
+            folder.on_snapshot(move |root, _| _ = snapshots.fetch_add((root == name(0)).into(), Relaxed));
+            log.store_recovered(&mut keys);
+            (log, keys, move || count.swap(0, Relaxed))
+        };
+        let write =
+            |keys: &mut Keyspace, key| keys.set_string(&[key], StringValue::new(vec![key; 20_000], NEVER));
+        for is_torn in [false, true] {
+            let disk = SimulatedDisk::default();
+            let (mut log, mut keys, _) = open(&disk, u64::MAX);
+            for key in 0..200 {
+                write(&mut keys, key);
+                log.store(&mut keys, 0).unwrap();
+            }
+            write(&mut keys, 0);
+            keys.set_awaited(false);
+            log.store(&mut keys, 0).unwrap();
+
+            let (mut log, mut keys, snapshots) = open(&disk.crash(|len| len / 2 * usize::from(is_torn)), 1);
+            assert_eq!(snapshots(), u64::from(is_torn));
+            keys.edit_cluster(b"members", |entry| entry.text.clear());
+            log.store(&mut keys, 0).unwrap();
+            write(&mut keys, 1);
+            log.store(&mut keys, 0).unwrap();
+            assert_eq!((snapshots(), log.is_saving()), (0, !is_torn));
         }
     }
 
