@@ -40,6 +40,7 @@ mod boxed;
 mod causality;
 pub(crate) mod collection;
 mod columns;
+mod copy;
 #[doc(hidden)]
 pub mod declared;
 pub(crate) mod described;
@@ -80,6 +81,8 @@ use smallvec::SmallVec;
 use crate::kernel::MAX_DEPTH;
 
 pub use columns::Columns;
+#[doc(hidden)]
+pub use copy::append;
 pub use element::Element;
 pub use error::{DecodeError, DecodeErrorKind};
 #[doc(hidden)]

@@ -590,7 +590,7 @@ impl<S: AsyncWrite + Unpin> Half<S> {
             keys.write_message(self.count, frame, &mut bytes[at..]).map_err(io::Error::other)?;
             self.count += 1;
         } else {
-            bytes.extend_from_slice(frame);
+            rejoin::codec::append(bytes, frame);
         }
         Ok(())
     }

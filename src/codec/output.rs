@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use super::name_table::{NameTable, Numbers};
-use super::number;
+use super::{append, number};
 
 /// The output of a writer.
 ///
@@ -55,11 +55,16 @@ impl<'a> Output<'a> {
 
     /// Writes bytes as they are.
     pub fn put(&mut self, bytes: &[u8]) {
+        // A long value is passed on without a copy.
+        if bytes.len() >= ENOUGH && self.drain.is_some() {
+            self.drain_from(1);
+            return self.drain.iter_mut().for_each(|drain| bytes.chunks(ENOUGH).for_each(&mut drain.0));
+        }
         if bytes.len() > self.bytes.capacity() - self.bytes.len() {
             // Without some spare room, the few bytes after a long value would move all of it.
             self.bytes.reserve(bytes.len() + bytes.len() / 64);
         }
-        self.bytes.extend_from_slice(bytes);
+        append(&mut self.bytes, bytes);
         self.drain_from(ENOUGH);
     }
 
@@ -138,6 +143,20 @@ impl<'a> Output<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_value_is_passed_on_in_order_without_a_copy() {
+        let (value, mut passed, mut uncopied) = (alloc::vec![7; 3 * ENOUGH + 1], Vec::new(), 0);
+        let mut pass = |bytes: &[u8]| {
+            uncopied += if value.as_ptr_range().contains(&bytes.as_ptr()) { bytes.len() } else { 0 };
+            passed.extend_from_slice(bytes);
+        };
+        let mut drain = Drain(&mut pass);
+        let mut out = Output::draining(&mut drain);
+        [&[1][..], &value, &[2]].into_iter().for_each(|bytes| out.put(bytes));
+        out.finish();
+        assert!(passed == [&[1][..], &value, &[2]].concat() && uncopied == value.len());
+    }
 
     #[test]
     fn nested_levels_do_not_add_up_across_values() {

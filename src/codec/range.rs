@@ -13,6 +13,7 @@
 use alloc::vec::Vec;
 use core::ops::Bound;
 
+use super::output::Drain;
 use super::{Codec, Columns, Element, Output};
 use crate::blocks::{Blocks, Few};
 use crate::causality::{Dot, Names, Tag};
@@ -98,10 +99,12 @@ impl<'a> Copying<'a> {
     fn charge<T: Element>(&mut self, element: &T) {
         // An element without a destructor has no bytes beside its own.
         if core::mem::needs_drop::<T>() {
-            let mut out = Output::after(core::mem::take(&mut self.scratch));
+            let mut count = |bytes: &[u8]| self.cost += bytes.len();
+            let mut drain = Drain(&mut count);
+            let mut out = Output::draining(&mut drain);
+            out.bytes = core::mem::take(&mut self.scratch);
             element.write(&mut out);
             self.scratch = out.finish();
-            self.cost += self.scratch.drain(..).len();
         }
     }
 }

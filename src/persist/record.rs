@@ -19,7 +19,7 @@
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use crate::codec::{Codec, Element, Output};
+use crate::codec::{Codec, Element, Output, append};
 use crate::replica::durability::{Series, Unlogged};
 use crate::replica::{Mark, Portable, Replica, Replicated};
 use crate::sync::message;
@@ -139,7 +139,7 @@ impl<D: Replicated> Replica<D> {
                 Unlogged::Slice => SLICE,
                 Unlogged::Join => JOIN,
             });
-            bytes.extend_from_slice(&completion.bytes);
+            append(&mut bytes, &completion.bytes);
             // The reader does not continue from the events before a completion either.
             series.last = None;
             from = completion.deltas;

@@ -19,7 +19,7 @@ use super::shared::transfers;
 use crate::causality::{Dot, Version};
 use crate::codec::digest::Digest;
 use crate::codec::name_table::NameTable;
-use crate::codec::{Codec, DecodeError, DecodeErrorKind, Element, Input, Kind, Output, Shape};
+use crate::codec::{Codec, DecodeError, DecodeErrorKind, Element, Input, Kind, Output, Shape, append};
 use crate::kernel::{DeltaOf, Events};
 use crate::lattice::Lattice;
 use crate::replica::{PortableDelta, Replicated};
@@ -215,7 +215,7 @@ pub(super) fn put_beyond(out: &mut Vec<u8>) {
 pub(super) fn put_events(bytes: &[u8], out: &mut Vec<u8>) {
     out.reserve(1 + bytes.len());
     out.push(EVENTS);
-    out.extend_from_slice(bytes);
+    append(out, bytes);
 }
 
 /// Writes an event as a message, from its encoded `change`.
@@ -233,7 +233,7 @@ pub(super) fn put_next(change: &[u8], out: &mut Vec<u8>) {
     out.reserve(1 + change.len());
     // The reader knows the dot: it is the one after the previous event.
     out.push(NEXT);
-    out.extend_from_slice(change);
+    append(out, change);
 }
 
 /// Returns a hash of the type of the state.

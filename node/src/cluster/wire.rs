@@ -111,7 +111,12 @@ element! {
 
 impl<'a> Frame<'a> {
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let tagged = |tag: u8, content: &[u8]| [&[tag], content].concat();
+        let tagged = |tag: u8, content: &[u8]| {
+            let mut frame = Vec::with_capacity(1 + content.len());
+            frame.push(tag);
+            rejoin::codec::append(&mut frame, content);
+            frame
+        };
         let fields = |question: &Question| (question.number, question.shard as u16, question.version.clone());
         match self {
             Frame::Link(link, bytes) => tagged(*link, bytes),

@@ -17,7 +17,7 @@ use smallvec::SmallVec;
 
 use super::checksum::checksum;
 use super::disk::Disk;
-use crate::codec::{Input, Limits, Output};
+use crate::codec::{Input, Limits, Output, append};
 
 const SIGNATURE: &[u8; 6] = b"rejoin";
 const FORMAT: u8 = 3;
@@ -86,7 +86,7 @@ impl Writer {
         out.reserve(length.len() + CHECK + len(&parts[..count]));
         out.extend_from_slice(&length);
         out.extend_from_slice(&check(self.key, self.len, parts));
-        parts[..count].iter().for_each(|part| out.extend_from_slice(part));
+        parts[..count].iter().for_each(|part| append(out, part));
         self.len += (length.len() + CHECK + len(parts)) as u64;
     }
 }

@@ -177,9 +177,10 @@ impl Push {
         link_state: &mut LinkState,
     ) {
         let (mut batch, end) = (Batch::default(), replica.log.sendable_end_holding(self.held));
+        batch.bytes = core::mem::take(bytes);
         while self.cursor < end
             && let Some((entry, name_table)) = replica.log.get_with_name_table(self.cursor)
-            && entry.fits(bytes.len() + batch.bytes.len(), link_state.config.max_frame)
+            && entry.fits(batch.bytes.len(), link_state.config.max_frame)
         {
             let lacking = known.lacking(&entry.events);
             if lacking == entry.events {
@@ -194,7 +195,7 @@ impl Push {
             self.cursor += 1;
         }
         known.sends(&batch.events);
-        bytes.extend_from_slice(&batch.bytes);
+        *bytes = batch.bytes;
         names.uses(&batch.names);
         link_state.stats.deltas += batch.deltas;
         link_state.stats.events += batch.count;

@@ -20,7 +20,7 @@
 
 use alloc::vec::Vec;
 
-use crate::codec::{DecodeError, DecodeErrorKind, Input, Limits, Output};
+use crate::codec::{DecodeError, DecodeErrorKind, Input, Limits, Output, append};
 use crate::sync::hash::{high, mix};
 
 const MAGIC: u8 = b'r';
@@ -149,7 +149,7 @@ impl Call {
 pub(super) fn whole(message: &[u8]) -> Vec<u8> {
     let mut frame = Vec::with_capacity(1 + message.len());
     frame.push(DATA | FRAGMENT | END);
-    frame.extend_from_slice(message);
+    append(&mut frame, message);
     frame
 }
 
@@ -216,7 +216,7 @@ impl<'a> Data<'a> {
             }
             frame = out.finish();
         }
-        frame.extend_from_slice(fragment);
+        append(&mut frame, fragment);
         if let Some((sender, receiver)) = sessions {
             let check = check(sender, receiver, kind, &frame[5..]);
             frame[1..5].copy_from_slice(&check.to_le_bytes());

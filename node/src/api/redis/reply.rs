@@ -54,7 +54,7 @@ impl Reply {
             }
             // The line break after a large value must not double the buffer.
             self.bytes.reserve(bytes.len() + 2);
-            self.bytes.extend_from_slice(bytes);
+            rejoin::codec::append(&mut self.bytes, bytes);
         }
     }
 
