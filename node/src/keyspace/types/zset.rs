@@ -82,8 +82,11 @@ impl Keyspace {
             let old = all.get(member).map(Field::score);
             old == Some(score) || !condition.allows(old, score)
         };
-        let old = self.sorted(key)?.filter(|_| self.is_sequential);
-        if old.is_some_and(|old| pairs.iter().all(|pair| is_unchanged(old, pair))) {
+        // Without the key, a write would clear an expired value, create nothing, and be rolled back.
+        let has_no_effect = self.sorted(key)?.map_or(condition.only_old, |old| {
+            self.is_sequential && pairs.iter().all(|pair| is_unchanged(old, pair))
+        });
+        if has_no_effect {
             return Ok((0, 0));
         }
         let (new, changed) = self.write_scores(key, pairs, condition);

@@ -134,6 +134,9 @@ fn move_(call: &mut Call<'_>) -> Outcome {
     Ok(())
 }
 
+/// The number of lookups that take as long as collecting one member for a difference.
+pub(super) const READ_COST: usize = 4;
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Combined {
     Union,
@@ -163,9 +166,14 @@ fn combined(call: &Call<'_>, keys: &[&[u8]], how: Combined, max: usize) -> Outco
             common.take(max).cloned().collect()
         }
         Combined::Difference => {
-            let Some((first, others)) = sets.split_first() else { return Ok(Vec::new()) };
-            let is_left = |member: &&Blob| !others.iter().flatten().any(|set| set.contains(&***member));
-            first.iter().flat_map(|set| set.iter()).filter(is_left).cloned().collect()
+            let [Some(first), others @ ..] = &sets[..] else { return Ok(Vec::new()) };
+            // A lookup in each of many small sets would take longer than reading them.
+            let (small, large): (Vec<&OrSet<Blob>>, _) =
+                others.iter().flatten().partition(|set| set.len() * READ_COST < first.len());
+            let gone: BTreeSet<&Blob> = small.into_iter().flat_map(OrSet::iter).collect();
+            let is_left =
+                |member: &&Blob| !gone.contains(member) && !large.iter().any(|set| set.contains(&***member));
+            first.iter().filter(is_left).cloned().collect()
         }
     })
 }

@@ -4,8 +4,7 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::ops::Range;
 
-use rejoin::OrSet;
-use rejoin::kernel::DotMap;
+use rejoin::kernel::Newtype;
 
 use super::{Args, Call, Command, Growth, ONE, Outcome, Resets, SYNTAX, read, whole, write};
 use crate::db::budget::{ELEMENT_BYTES, Lease};
@@ -75,6 +74,14 @@ impl<'a> Options<'a> {
         }
         Ok(options)
     }
+
+    /// Returns the indices that `LIMIT` selects from `len` members.
+    fn window(&self, len: usize) -> Range<usize> {
+        // A negative offset counts as 0, and a negative count as all.
+        let (offset, count) = self.limit.unwrap_or((0, -1));
+        let start = usize::try_from(offset).unwrap_or_default().min(len);
+        start..start + usize::try_from(count).unwrap_or(usize::MAX).min(len - start)
+    }
 }
 
 /// Returns the value that a pattern names for a member: the text of a key, or a field if the
@@ -126,27 +133,42 @@ pub(super) fn stored_size(call: &mut Call<'_>, args: &[&[u8]]) -> usize {
     rows.map_or(0, |(_, lease)| lease.added())
 }
 
+/// Returns the members of a key in its own order, as `DESC` and `LIMIT` select them. The others are not visited.
+fn members(call: &Call<'_>, key: &[u8], options: &Options<'_>) -> Outcome<Vec<Blob>> {
+    let Some(view) = call.view(key) else { return Ok(Vec::new()) };
+    // The members of a set have no order to reverse.
+    let is_reversed = options.is_descending && view.set().is_none();
+    let window = |len: usize| {
+        let Range { start, end } = options.window(len);
+        if is_reversed { len - end..len - start } else { start..end }
+    };
+    let mut members: Vec<Blob> = if let Some(set) = view.set() {
+        let window = window(set.len());
+        set.inner().iter().skip(window.start).take(window.len()).map(|(member, _)| member.clone()).collect()
+    } else if let Some(list) = view.list() {
+        let window = window(list.len());
+        list.iter()
+            .skip(window.start)
+            .take(window.len())
+            .filter_map(|(_, item)| item.get().cloned())
+            .collect()
+    } else {
+        let ranks = view.ranked().ok_or(Error::WrongType)?.ranks();
+        ranks.rows(window(ranks.len())).map(|(_, member)| member.clone()).collect()
+    };
+    if is_reversed {
+        members.reverse();
+    }
+    Ok(members)
+}
+
 /// Returns the result, with the lease for it.
 fn rows(call: &mut Call<'_>, key: &[u8], options: &Options<'_>) -> Outcome<(Vec<Option<Vec<u8>>>, Lease)> {
     let database = Database::of(key);
     // A pattern without a star names the same key for all members. Redis then keeps their order.
     let is_sorted = options.by.is_none_or(|by| by.contains(&b'*'));
-    let is_ranked = call.view(key).is_some_and(|view| view.sorted().is_some());
-    let members: Vec<Blob> = if is_ranked {
-        let ranks = call.db.keys.ranks(key);
-        ranks.map_or_else(Vec::new, |ranks| {
-            ranks.rows(0..ranks.len()).map(|(_, member)| member.clone()).collect()
-        })
-    } else if let Some(view) = call.view(key) {
-        let items = view.list().into_iter().flat_map(DotMap::iter).filter_map(|(_, item)| item.get());
-        let members = view.set().into_iter().flat_map(OrSet::iter);
-        if view.list().is_none() && view.set().is_none() {
-            return Err(Error::WrongType.into());
-        }
-        items.chain(members).cloned().collect()
-    } else {
-        Vec::new()
-    };
+    let members =
+        if is_sorted { members(call, key, &Options::default()) } else { members(call, key, options) }?;
     let mut order: Vec<usize> = (0..members.len()).collect();
     if is_sorted {
         let (mut weights, mut copies) = (Vec::with_capacity(members.len()), Lease::default());
@@ -176,17 +198,10 @@ fn rows(call: &mut Call<'_>, key: &[u8], options: &Options<'_>) -> Outcome<(Vec<
             // As in Redis, members with equal weights are ordered by themselves.
             by_weight.then_with(|| members[*a].cmp(&members[*b]))
         });
-    }
-    let is_list = matches!(call.db.keys.list(key), Ok(Some(_)));
-    // The members of a set that is not sorted have no order to reverse.
-    if options.is_descending && (is_sorted || is_ranked || is_list) {
-        order.reverse();
-    }
-    if let Some((offset, count)) = options.limit {
-        // A negative offset counts as 0, and a negative count as all.
-        let offset = usize::try_from(offset).unwrap_or_default().min(order.len());
-        order.drain(..offset);
-        order.truncate(usize::try_from(count).unwrap_or(usize::MAX));
+        if options.is_descending {
+            order.reverse();
+        }
+        order = order[options.window(order.len())].to_vec();
     }
     let get: &[&[u8]] = if options.get.is_empty() { &[b"#"] } else { &options.get };
     let found =

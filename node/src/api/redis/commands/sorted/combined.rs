@@ -8,7 +8,7 @@ use rejoin::{OrSet, Total};
 
 use super::answer;
 use super::ranges::replace;
-use crate::api::redis::commands::sets::Combined;
+use crate::api::redis::commands::sets::{Combined, READ_COST};
 use crate::api::redis::commands::{Args, Call, Outcome, SYNTAX, limit_option, whole};
 use crate::api::redis::lua::STOPPED;
 use crate::error::Error;
@@ -144,8 +144,16 @@ fn combine(call: &Call<'_>, at: usize, how: Combined) -> Outcome<(Vec<Row>, bool
         }
         Combined::Intersection => common(&sets, aggregate, in_time).map(row).collect(),
         Combined::Difference => {
-            let is_left =
-                |(member, _): &(&Blob, f64)| sets[1..].iter().all(|set| set.score(member).is_none());
+            // A lookup in each of many small sets would take longer than reading them.
+            let (small, large): (Vec<_>, Vec<_>) =
+                sets[1..].iter().partition(|set| set.len() * READ_COST < sets[0].len());
+            let mut gone = BTreeSet::new();
+            gone.extend(
+                small.into_iter().flat_map(Source::iter).take_while(in_time).map(|(member, _)| member),
+            );
+            let is_left = |(member, _): &(&Blob, f64)| {
+                !gone.contains(member) && large.iter().all(|set| set.score(member).is_none())
+            };
             sets[0].iter().take_while(in_time).filter(is_left).map(row).collect()
         }
     };

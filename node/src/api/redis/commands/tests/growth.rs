@@ -61,6 +61,8 @@ const FLAT: &str = "\
     LTRIM capped 0 n|LTRIM capped -n -1|LPUSH list x|RPUSH list x|LPUSHX list x|RPUSHX list x|LPOP list|\
     RPOP list 2|BLPOP list 0|BRPOP list 0|LMPOP 1 list LEFT|BLMPOP 0 1 list RIGHT|RPOPLPUSH list list|\
     BRPOPLPUSH list list 0|LMOVE list list LEFT RIGHT|BLMOVE list list LEFT RIGHT 0|LPOS list # RANK -1|\
+    SORT list BY nosort LIMIT half 5 GET key:*|SORT_RO sorted BY nosort DESC LIMIT 0 5|\
+    SORT set BY nosort LIMIT half 5 STORE new|\
     LREM list -1 #|SADD set x|SREM set m#|SCARD set|SISMEMBER set m1|SMISMEMBER set m1 x|SRANDMEMBER set|\
     SRANDMEMBER set 5|SRANDMEMBER set -5|SPOP set|SPOP set 2|SMOVE set moved m#|SSCAN set 0|SINTER set few|\
     SINTERCARD 2 set few|SINTERSTORE new set few|SDIFF few set|HSET hash m1 x|HMSET hash m1 x|\
@@ -196,6 +198,28 @@ fn each_command_that_uses_keys_has_a_row() {
         COMMANDS.values().filter(|command| command.uses_data()).map(|command| command.name.to_uppercase());
     let missing: BTreeSet<String> = all.filter(|name| !named.contains(&**name)).collect();
     assert!(missing.is_empty(), "{missing:?}");
+}
+
+#[test]
+fn a_difference_does_not_search_many_small_sets_for_each_member() {
+    let mut node = Node::new();
+    node.run(&repeated("SADD set", "m#", 16 * N));
+    (0..N).for_each(|n| _ = node.run(&format!("SADD few{n} m{n} x")));
+    for command in ["SDIFFSTORE new set".into(), format!("ZDIFFSTORE new {} set", N + 1)] {
+        let commands = repeated(&command, "few#", N);
+        let [visits, ..] = work_of(&mut node, |_| {}, &commands);
+        assert!(visits < (16 * N * N / 2) as u64, "{command}: {visits}");
+        assert_eq!(node.ask(&commands), (15 * N).to_string());
+    }
+}
+
+#[test]
+fn a_write_without_effect_does_not_visit_an_expired_value() {
+    let mut node = Node::new();
+    node.run(&(repeated("ZADD sorted", "# m#", 16 * N) + "; PEXPIRE sorted 10"));
+    node.db.keys.set_now(node.db.keys.now() + 20);
+    let [visits, allocated, _] = work_of(&mut node, |_| {}, "MULTI; ZADD sorted XX 1 m1; EXEC");
+    assert!(visits < N as u64 && allocated < 10_000, "{visits} visits, {allocated} bytes");
 }
 
 #[test]
