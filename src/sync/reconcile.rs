@@ -13,7 +13,7 @@
 //!   More                                  ->
 //!        <-  Cells    of another table
 //!
-//! instead of Answer, where a whole state takes fewer bytes:
+//! instead of Answer, where a whole state takes fewer bytes, or is large and nearly all new:
 //!        <-  the server's state, or         if the server has fewer facts to compare
 //!        <-  Whole                          if the asker has fewer: it sends its state,
 //!                                           and the server sends Solved

@@ -54,6 +54,10 @@ impl<D: PortableDelta> Reconciling<D> {
         let lacking =
             scan.seen.difference(peer_version).dot_count() + peer_version.difference(&scan.seen).dot_count();
         let estimator = Estimator::new(&common, &scan.facts, Estimator::worth(lacking));
+        // The peer then pulls this state in its turn.
+        if scan.is_mostly_new(estimator.facts()) {
+            return Step::Incomparable;
+        }
         let ask = Ask { salt, ahead: scan.ahead.clone(), horizon: scan.settled.clone(), estimator };
         let new_facts = scan.new_facts(state, peer_version);
         Step::Go(Reconciling::Asking(Asking { scan, salt, new_facts }), Message::Ask(ask))

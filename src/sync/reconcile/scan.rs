@@ -6,6 +6,10 @@ use crate::counts::moved;
 use crate::kernel::Rest;
 use crate::replica::Portable;
 
+/// The number of new facts from which on a state is [mostly new](Scan::is_mostly_new), and their ratio to the others.
+const MIN_NEW_FACTS: u64 = 20_000;
+const NEW_FACTS_PER_OTHER: u64 = 8;
+
 /// The live facts of a state and its versions, collected in one walk and shared by all
 /// reconciliations of that state.
 ///
@@ -80,6 +84,13 @@ impl Scan {
     /// Returns the missing part of a state that has nothing which this one lacks.
     pub(super) fn rest<D: Default>(&self) -> Rest<D> {
         Rest { base: self.seen.clone(), horizon: self.horizon.clone(), ..Rest::default() }
+    }
+
+    /// Returns true if the state is large, and so few of its facts are `common` with a peer that it is sent
+    /// as a whole. As a delta, the others would take about as many bytes, and several times its memory.
+    pub(super) fn is_mostly_new(&self, common: u64) -> bool {
+        let new = (self.facts.facts.len() as u64).saturating_sub(common);
+        new >= MIN_NEW_FACTS && new / NEW_FACTS_PER_OTHER >= common + self.facts.elements
     }
 
     /// Returns the live facts that a peer at version `peer_version` does not know.

@@ -61,6 +61,9 @@ impl<D: PortableDelta> Reconciling<D> {
             return Step::Again(scan.settled.clone());
         }
         let mine = Estimator::new(&common, &scan.facts, estimator.len());
+        if scan.is_mostly_new(mine.facts()) {
+            return Shown { scan, salt, seen: peer_version.clone(), ahead }.give();
+        }
         // A whole state also repeats the common elements of sequences, at about a byte for each.
         let max_cells = worth_of_state(mine.facts().min(estimator.facts()), fact_bytes, common.width())
             .saturating_add(worth_of_state(scan.facts.elements.min(common.total()), 1, common.width()));

@@ -231,6 +231,22 @@ fn converse<T: Portable + PartialEq + Debug>(
     course
 }
 
+#[test]
+fn a_large_state_that_is_nearly_all_new_is_not_copied_into_a_delta() {
+    for (known, states_sent) in [(100, 1), (5_000, 0)] {
+        let (mut old, mut new) = (writer::<OrSet<u32>>(1), writer::<OrSet<u32>>(2));
+        old.edit_at(1, |set| set.extend(0..known));
+        new.join_ref(old.state());
+        old.edit_at(1, |set| set.extend(known..30_000));
+        new.edit_at(1, |set| (set.remove(&0), set.insert(30_000)));
+        let asked = Reconciling::ask(scan_of(old.state()), old.state(), new.version(), 1);
+        assert_eq!(matches!(asked, Step::Incomparable), states_sent == 1);
+        let mut states = [new.into_state(), old.into_state()];
+        assert_eq!(converse(&mut states, 1, FACT_BYTES, |_| {}).states, states_sent);
+        assert!(states[0] == states[1] && states[0].iter().copied().eq(1..=30_000));
+    }
+}
+
 fn joined(states: &[State; 2]) -> State {
     let mut all = states[0].clone();
     all.join_ref(&states[1]);
