@@ -10,6 +10,8 @@ use super::blob::Blob;
 
 /// The most members of a set that has no ranks until they are read. Sorting them takes microseconds.
 pub(super) const MAX_UNRANKED: usize = 64;
+/// The most rows that the event loop frees itself: about a millisecond of work.
+const MAX_FREED_ROWS: usize = 20_000;
 
 /// A score and a member. Members with equal scores are in the order of their bytes.
 pub(crate) type Row = (Total<f64>, Blob);
@@ -27,8 +29,6 @@ pub(crate) struct Ranks {
 struct Rebuild {
     /// The last member that has a row.
     last: Option<Blob>,
-    /// The former rows. Freeing millions of them takes steps too.
-    stale: Vec<SortedMap<Row, ()>>,
 }
 
 impl Ranks {
@@ -49,37 +49,26 @@ impl Ranks {
         self.rebuild.as_ref().map_or(!self.rows.is_empty(), |rebuild| Some(member) <= rebuild.last.as_ref())
     }
 
-    /// Gives up all rows. `O(1)`.
+    /// Gives up all rows. Another thread frees many of them, since millions take a tenth of a second.
     pub(super) fn invalidate(&mut self) {
-        let rows = std::mem::take(&mut self.rows);
-        if rows.len() > MAX_UNRANKED {
-            self.rebuild.get_or_insert_default().stale.push(rows);
+        let Ranks { rows, .. } = std::mem::take(self);
+        if rows.len() > MAX_FREED_ROWS {
+            _ = std::thread::Builder::new().name("lazy-free".into()).spawn(move || drop(rows));
         }
-        self.rebuild.iter_mut().for_each(|rebuild| rebuild.last = None);
     }
 
-    /// Adds `count` of the rows that `after` returns for a member, and frees as many former ones. Returns true
-    /// if that was the last step.
+    /// Adds `count` of the rows that `after` returns for a member. Returns true if that was the last step.
     pub(super) fn rebuild_some<I>(&mut self, count: usize, after: impl FnOnce(Option<&Blob>) -> I) -> bool
     where
         I: Iterator<Item = Row>,
     {
-        let Rebuild { last, stale } = &mut **self.rebuild.get_or_insert_default();
+        let Rebuild { last } = &mut **self.rebuild.get_or_insert_default();
         let mut rows = after(last.as_ref());
-        for _ in 0..count {
-            if let Some(row) = rows.next() {
-                *last = Some(row.1.clone());
-                self.rows.insert(row, ());
-            }
-            if let Some(former) = stale.last_mut() {
-                let row = former.iter().next_back().map(|(row, ())| row.clone());
-                if row.and_then(|row| former.remove(&row)).is_none() {
-                    stale.pop();
-                }
-            }
+        for row in rows.by_ref().take(count) {
+            *last = Some(row.1.clone());
+            self.rows.insert(row, ());
         }
-        let is_done = stale.is_empty() && rows.next().is_none();
-        self.rebuild.take_if(|_| is_done).is_some()
+        self.rebuild.take_if(|_| rows.next().is_none()).is_some()
     }
 
     /// Moves a member from one score to another, if the ranks [cover](Self::covers) it.

@@ -31,7 +31,7 @@ impl Sorted {
         ranks
     }
 
-    /// Returns true if the next reader may have to sort or free more than `max` rows.
+    /// Returns true if the next reader may have to sort more than `max` rows.
     pub(crate) fn needs_ranks(&self, max: usize) -> bool {
         let ranks = self.kept();
         ranks.is_rebuilding() || !ranks.is_complete() && self.scores.len() > max
