@@ -166,6 +166,8 @@ pub(crate) struct Memory {
     /// True while the process takes more than the limit.
     is_full: bool,
     measured: u64,
+    /// The part of it that has been beyond the limit since that was set. Eviction frees it only for reuse.
+    inherited: u64,
     /// The claims since then. Their copies may not exist before the end of the iteration.
     claimed: u64,
     /// The bytes that the running transaction has claimed ahead, and not yet written.
@@ -212,6 +214,7 @@ impl Memory {
 
     fn measure(&mut self) {
         (self.measured, self.allocated) = self.limit.map_or((0, 0), |_| (resident(), allocated()));
+        self.inherited = self.inherited.min(self.measured.saturating_sub(self.limit.unwrap_or(0)));
         self.limit.inspect(|limit| self.heap.follow(*limit, self.measured, self.allocated));
     }
 }
@@ -220,7 +223,7 @@ impl Db {
     /// Sets the limit for memory. Beyond it, keys are evicted, or writes that need more are refused.
     pub(crate) fn limit_memory(&mut self, limit: Option<u64>) {
         if std::mem::replace(&mut self.memory.limit, limit) != limit {
-            self.memory.heap = HeapBudget::default();
+            (self.memory.heap, self.memory.inherited) = (HeapBudget::default(), u64::MAX);
         }
         if !self.is_strong() {
             let evicts = self.keys.policy() != Policy::Noeviction;
@@ -251,7 +254,8 @@ impl Db {
         let ahead = bytes.min(self.memory.ahead);
         let added = (bytes - ahead) as u64;
         let bytes = added.saturating_mul(COPIES);
-        let ceiling = limit.saturating_add(limit / 2).saturating_add(self.reserve());
+        let reusable = if self.can_evict() { self.memory.inherited } else { 0 };
+        let ceiling = limit.saturating_add(limit / 2).saturating_add(self.reserve() + reusable);
         if bytes > ceiling.saturating_sub(self.memory.measured + self.memory.claimed) {
             return Err(Error::WriteTooLarge);
         }

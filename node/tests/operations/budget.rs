@@ -415,6 +415,19 @@ fn a_cache_stays_near_its_limit_when_its_values_grow() {
 }
 
 #[test]
+fn a_cache_takes_writes_after_its_limit_was_lowered() {
+    let (data, [port, redis]) = (Data::new("lowered"), free_ports());
+    let _node = start(&data, port, &["--durability", "none", "--redis", &redis.to_string()]);
+    let (mut client, page) = (Redis::connect(redis), "x".repeat(20_000));
+    let set = |client: &mut Redis, n: usize| assert_eq!(client.ask(&format!("SET {n} {page}")), "+OK");
+    (0..8_000).for_each(|n| set(&mut client, n));
+    assert_eq!(client.ask("CONFIG SET maxmemory-policy allkeys-lru maxmemory 100mb"), "+OK");
+    (8_000..9_000).for_each(|n| set(&mut client, n));
+    let keys: usize = client.ask("DBSIZE")[1..].parse().unwrap();
+    assert!((100..5_000).contains(&keys), "{keys} keys");
+}
+
+#[test]
 fn idle_clients_keep_no_large_buffers() {
     let data = Data::new("idle");
     let (node, port, mut client) = limited(&data);
