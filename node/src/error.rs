@@ -46,11 +46,11 @@ pub(crate) enum Error {
     Retired,
     #[error("this node was retired, and is catching up")]
     Returning,
-    /// The write would reset a counter.
+    /// The write would reset a counter, or an expired value.
     #[error(
-        "nothing was done: this node has started from a copy, a backup or an empty directory, and cannot \
-         reset a counter until it has caught up with all members: start or retire the missing ones, or ask \
-         another node"
+        "nothing was done: until this node has caught up, it cannot reset an expired value, or a counter \
+         after a start from a copy, a backup or an empty directory: start or retire any missing members, or \
+         ask another node"
     )]
     Behind,
     #[error("nothing was done: this node has just started or resumed, and waits for the other members")]

@@ -3,6 +3,8 @@
 //! **After a restart**, a key may look expired that the others have prolonged, and a write would replace
 //! it. So a node with expiring keys holds its clients until a majority has answered a
 //! [round](super::expiry::rounds), and has confirmed its time. It does the same after a pause of its process.
+//! The missed writes may take longer than that hold, and a partition has none. So while a peer is ahead, writes that
+//! would begin a new value in such a key wait.
 //!
 //! **An older copy** of a directory, a backup or an empty directory lacks increments that the node has
 //! reported before. The others may have combined them with earlier ones since, and a reset that names only
@@ -38,12 +40,17 @@ pub(super) struct CatchUp {
     roll_call: RollCall,
     /// True once all members have answered the roll call.
     is_done: bool,
+    /// The time of the keys since which a peer may have writes that this node has missed.
+    behind_since: Option<u64>,
 }
 
 /// The effect of a write on the increments under its key.
 pub(crate) enum Effect<'a> {
     /// A visible value keeps its increments.
     Add,
+    /// A value is written whatever the key has, as by `SET`.
+    Overwrite,
+    /// Any other write.
     Replace,
     Delete,
     SetMembers(Vec<&'a [u8]>),
@@ -123,6 +130,7 @@ impl Cluster {
 
     /// Ends the waits that are over.
     pub(super) fn update_catch_up(&mut self, keys: &mut Keyspace, streams: Option<&dyn Streams>) {
+        self.update_behind(keys);
         if self.catch_up.is_starting {
             let (rounds, mut shards) = (&self.expiry.rounds, keys.sharding().all());
             let with_majority = shards.all(|at| {
@@ -140,6 +148,21 @@ impl Cluster {
         self.record_writers(keys);
         let connected = self.links.all.values().filter(|open| open.has_list).map(|open| open.peer.id);
         self.catch_up.is_done = self.call_the_roll(keys, &connected.collect());
+    }
+
+    /// Notes whether a peer may have writes that this node has missed. That begins with a connection, a pause or a
+    /// transfer, and ends once this node covers the peer's last report.
+    pub(super) fn update_behind(&mut self, keys: &Keyspace) {
+        let is_late = self.catch_up.is_starting || keys.has_transfer(true);
+        for open in self.links.all.values_mut().filter(|open| open.ahead_since.is_some() || is_late) {
+            let is_ahead = keys.sharding().all().zip(&open.links).any(|(shard, link)| {
+                keys.loaded().contains(shard)
+                    && !(link.has_peer_version() && keys.replica(shard).has(link.peer_version()))
+            });
+            open.ahead_since = is_ahead.then(|| open.ahead_since.unwrap_or(keys.now()));
+        }
+        let answering = self.links.all.values().filter(|open| open.answers(&self.liveness));
+        self.catch_up.behind_since = answering.filter_map(|open| open.ahead_since).max();
     }
 
     fn record_members(&mut self, keys: &Keyspace) {
@@ -181,9 +204,20 @@ impl Cluster {
         keys.signal_all_ready();
     }
 
-    /// Returns true if a write must wait, because it would reset increments that others may have
-    /// combined.
+    /// Returns true if some writes [would reset](Self::would_reset) their keys, and must wait.
+    pub(crate) fn holds_resets(&self, keys: &Keyspace) -> bool {
+        self.catch_up.behind_since.is_some() || self.own_writers(keys).is_some()
+    }
+
+    /// Returns true if a write must wait, because it would reset a value that others may have prolonged, or
+    /// increments that they may have combined.
     pub(crate) fn would_reset(&self, keys: &Keyspace, key: &[u8], effect: &Effect<'_>) -> bool {
+        let may_begin_value = matches!(effect, Effect::Add | Effect::Replace | Effect::SetMembers(_));
+        if may_begin_value
+            && self.catch_up.behind_since.is_some_and(|since| keys.has_expired_value(key, since))
+        {
+            return true;
+        }
         let Some(own) = self.own_writers(keys) else { return false };
         match (effect, keys.has(key)) {
             (Effect::Add, true) | (Effect::Delete | Effect::RemoveMembers(_), false) => false,

@@ -48,6 +48,11 @@ impl Cluster {
         self.has_started() && self.readiness.targets.is_empty() && !self.readiness.is_resuming
     }
 
+    /// Returns true while this node lacks most of the data of a store that it joins.
+    pub(crate) fn is_joining(&self) -> bool {
+        self.readiness.is_joining && !self.is_ready()
+    }
+
     /// Returns true until this node has the writes that it has missed, as long as a peer can send them. A transfer
     /// may be given up for another one meanwhile.
     pub(crate) fn lacks_old_writes(&mut self, keys: &Keyspace, is_receiving: bool) -> bool {
@@ -87,7 +92,8 @@ impl Cluster {
         // A peer that has less does not end a join that is under way.
         self.readiness.is_joining =
             is_join || self.readiness.is_joining && !self.readiness.targets.is_empty();
-        if lacks > 0 && (is_join || !self.is_ready()) {
+        let lacks_counters = versions.last().is_some_and(|theirs| !keys.cluster().has(theirs));
+        if (lacks > 0 || lacks_counters) && (is_join || !self.is_ready()) {
             if self.readiness.targets.is_empty() {
                 info!(%peer, events = lacks, "catching up");
                 self.readiness.has_reached_one = false;

@@ -133,6 +133,8 @@ pub(super) struct Open {
     pub(super) has_list: bool,
     /// True once the peer has reported its version of each shard.
     pub(super) has_reported: bool,
+    /// The time of the keys since which this node is [catching up](super::catch_up) with the peer.
+    pub(super) ahead_since: Option<u64>,
     /// The time since the last frame.
     pub(super) silence: Duration,
     relays: Relays,
@@ -175,6 +177,7 @@ impl Open {
             first_unsent: 0,
             has_list: false,
             has_reported: false,
+            ahead_since: Some(keys.now()),
             silence: Duration::ZERO,
             relays: Relays::default(),
         }
@@ -191,7 +194,7 @@ impl Open {
         self.links[0].is_deferring() || !self.held.is_empty()
     }
 
-    fn answers(&self, liveness: &Liveness) -> bool {
+    pub(super) fn answers(&self, liveness: &Liveness) -> bool {
         // The verdict of SWIM may come from a node that is cut off, so a recent frame overrules it.
         self.silence < GRACE || liveness.answers(self.peer.id)
     }
@@ -232,6 +235,7 @@ impl Cluster {
         self.links.last += 1;
         all.insert(self.links.last, Open::new(peer, keys));
         self.links.is_surveyed = false;
+        self.update_behind(keys);
         Ok(Some(self.links.last))
     }
 

@@ -13,6 +13,8 @@ use crate::system::allocated;
 const MAX_BATCH_KEYS: u64 = 64;
 /// The keys and members that one iteration evicts beyond those that it has written: some milliseconds of work.
 const MAX_EVICTED: usize = 4_000;
+/// The least that a key counts as, unless it makes room for a write. It is the worst of several random ones.
+const KEY_COST: usize = 10;
 
 impl Db {
     /// Returns true if eviction makes room for writes.
@@ -29,11 +31,7 @@ impl Db {
             return self.keys.hold_writers(false);
         };
         // The slices of an incoming transfer become keys, so old keys make room for them.
-        let has_transfer = |is_incoming| {
-            self.keys.uses_slices()
-                && self.keys.replica(0).transfers().any(|it| it.is_incoming == is_incoming)
-        };
-        let (is_sending, is_receiving) = (has_transfer(false), has_transfer(true));
+        let (is_sending, is_receiving) = (self.keys.has_transfer(false), self.keys.has_transfer(true));
         // The other nodes may have removed an expiry that this one still sees.
         let has_old_expiries =
             self.keys.policy().is_volatile() && self.cluster.lacks_old_writes(&self.keys, is_receiving);
@@ -55,7 +53,7 @@ impl Db {
         let mut excess =
             allocated().saturating_sub(heap.bytes()).min(if heap.is_copying() { written } else { u64::MAX });
         let (mut room, mut visits) = (MAX_EVICTED + self.keys.pace().written, MAX_EVICTED);
-        let is_over = excess > 0;
+        let (is_over, mut unpaid) = (excess > 0, written);
         if is_over {
             // Removals are freeing memory already.
             let sizes =
@@ -69,7 +67,7 @@ impl Db {
             let may_go = |key: &Blob| {
                 keys.is_merged(key)
                     && !keys.is_removing_key(key)
-                    && !cluster.would_reset(keys, key, &Effect::Replace)
+                    && !cluster.would_reset(keys, key, &Effect::Overwrite)
             };
             let victims = match (has_old_expiries, is_receiving) {
                 (false, _) => keys.victims(n, may_go),
@@ -90,7 +88,8 @@ impl Db {
                     self.keys.evict(&key);
                     excess = excess.saturating_sub((key.len() + bytes) as u64);
                     excess = excess.min(allocated().saturating_sub(self.memory.heap.bytes()));
-                    room = room.saturating_sub(1 + members);
+                    room = room.saturating_sub(members + if unpaid > 0 { 1 } else { KEY_COST });
+                    unpaid = unpaid.saturating_sub((key.len() + bytes) as u64);
                 }
             }
             self.memory.heap.keys = self.keys.stored();

@@ -36,7 +36,7 @@ pub(crate) type ShardList = SmallVec<[usize; 4]>;
 
 /// The part of a request that its protocol supplies.
 pub(crate) trait Operation {
-    /// Returns true if the operation [would reset](Db::would_reset) a counter.
+    /// Returns true if the operation [would reset](Db::would_reset) a counter or an expired value.
     fn would_reset(&self, db: &Db) -> bool;
 
     /// Returns true if this node has the events that the client has seen on other nodes.
@@ -128,7 +128,7 @@ impl Db {
         level == Consistency::One
             && !self.is_lazy()
             && !self.cluster.is_starting()
-            && self.may_reset_all()
+            && !self.holds_resets()
             && !self.keys.may_delay()
     }
 
@@ -274,12 +274,17 @@ impl Db {
         if self.is_committed() { Err(Error::NotLeader) } else { self.cluster.may_write(&self.keys) }
     }
 
+    /// Returns true if some writes [would reset](Self::would_reset) their keys, and must wait.
+    pub(crate) fn holds_resets(&self) -> bool {
+        self.cluster.holds_resets(&self.keys)
+    }
+
     /// Returns true if no write [would reset](Self::would_reset) a counter.
     pub(crate) fn may_reset_all(&self) -> bool {
         self.cluster.own_writers(&self.keys).is_none()
     }
 
-    /// Returns true if a write would reset a counter before the node has
+    /// Returns true if a write would reset a counter or an expired value before the node has
     /// [caught up](crate::cluster::catch_up).
     pub(crate) fn would_reset(&self, key: &[u8], effect: &Effect<'_>) -> bool {
         self.cluster.would_reset(&self.keys, key, effect)

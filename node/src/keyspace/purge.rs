@@ -22,6 +22,13 @@ impl Keyspace {
         value.into_iter().chain(tombstone).min()
     }
 
+    /// Returns true if a key has a value that began before a time, has expired, and is not purged yet.
+    pub(crate) fn has_expired_value(&self, key: &[u8], began_before: u64) -> bool {
+        let deadline = self.indexes[self.of(key)].deadline(key);
+        deadline.is_some_and(|deadline| deadline != TOMBSTONE && deadline <= self.now)
+            && self.view(key).is_some_and(|view| view.began() < began_before)
+    }
+
     /// Purges the next entries after `last` that a permit covers. Returns the position to
     /// continue at. With `own`, the counters of other writers stay.
     pub(crate) fn purge(

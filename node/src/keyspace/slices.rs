@@ -71,6 +71,10 @@ impl Keyspace {
         self.all[0].has_work() || self.unranked().is_some()
     }
 
+    pub(crate) fn has_transfer(&self, is_incoming: bool) -> bool {
+        self.uses_slices() && self.all[0].transfers().any(|transfer| transfer.is_incoming == is_incoming)
+    }
+
     pub(crate) fn is_merging(&self) -> bool {
         self.all[0].is_merging()
     }
@@ -204,6 +208,16 @@ impl Keyspace {
         if self.must_await_removal(Some(key), false) {
             self.finish_removal(key);
         }
+    }
+
+    /// Does the same for all keys, however long that takes. `uptime` is the monotonic time.
+    pub(crate) fn make_all_readable(&mut self, uptime: u64) {
+        while self.is_merging() {
+            self.work(uptime, false);
+        }
+        let removed = self.hidden.keys().chain(&self.overwritten).chain(self.trims.keys());
+        let removed: Vec<Blob> = removed.cloned().collect();
+        removed.iter().for_each(|key| self.make_readable(key));
     }
 
     fn merge_slice_of(&mut self, key: &[u8]) {

@@ -157,12 +157,6 @@ impl Keyspace {
         }
     }
 
-    pub(crate) fn finish_all_trims(&mut self) {
-        while let Some(key) = self.trims.keys().next().cloned() {
-            self.finish_trim(&key);
-        }
-    }
-
     /// Removes the next part of a key that is merged. It may have expired meanwhile, and be prolonged by another node.
     pub(super) fn trim_some(&mut self, key: &[u8]) {
         let Some((key, Trim { rest, seen })) = self.trims.remove_entry(key) else { return };

@@ -120,6 +120,21 @@ fn a_backup_of_a_running_node_begins_a_new_store() {
 }
 
 #[test]
+fn a_nearly_empty_backup_keeps_the_former_one() {
+    let (place, [port]) = (Data::new("shrunk"), free_ports());
+    let [file, previous] = ["a.backup", "a.backup.previous"].map(|name| place.at(name));
+    let node = Node::start_in(&place.at("old"), port, &[], &[]);
+    (0..300).for_each(|n| node.put(&format!("key-{n}"), &fastrand::u64(..).to_string()));
+    (0..2).for_each(|_| _ = run(&["backup", &url(port), &file]));
+    assert!(!fs::exists(&previous).unwrap());
+    let good = fs::read(&file).unwrap();
+    drop(node);
+    let _wiped = Node::start_in(&place.at("new"), port, &[], &[]);
+    (0..2).for_each(|_| _ = run(&["backup", &url(port), &file]));
+    assert!(fs::read(&previous).unwrap() == good && fs::read(&file).unwrap() != good);
+}
+
+#[test]
 fn a_restored_node_does_not_bring_back_what_others_have_removed() {
     let (place, [one, two]) = (Data::new("zombie"), free_ports());
     let file = place.at("old.backup");

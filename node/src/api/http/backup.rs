@@ -42,6 +42,7 @@ const CHUNK_BYTES: usize = 1 << 16;
 pub(super) async fn send(State(node): State<Node>) -> Answer {
     let handle = node.handle();
     let (sharding, documents) = (handle.sharding, node.peers().documents);
+    refuse_while_joining(&node).await?;
     if let Some(documents) = &documents {
         documents.check_complete().await?;
     }
@@ -87,6 +88,16 @@ pub(super) async fn send(State(node): State<Node>) -> Answer {
         .chain(documents);
     // An error cuts the answer off, and the reader notices that the end is missing.
     Ok(([(CONTENT_TYPE, "application/octet-stream")], Body::from_stream(chunks)).into_response())
+}
+
+/// Fails until a new node has the data of its store. Its nearly empty backup would replace a good one.
+async fn refuse_while_joining(node: &Node) -> Result<(), ApiError> {
+    super::status::await_start(node).await?;
+    if !node.admin().run(|db| db.cluster.is_joining()).await? {
+        return Ok(());
+    }
+    let message = "this node is still receiving the data of its store";
+    Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "behind", message, "try again, or ask another node"))
 }
 
 /// Fails if the store has objects. A backup of a node without chunks would lack their contents.

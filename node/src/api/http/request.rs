@@ -337,9 +337,9 @@ impl Request {
         Request { key: key.into(), part: Vec::new(), act }
     }
 
-    /// Returns true if the request would reset a counter before the node has caught up.
+    /// Returns true if the request would reset a counter or an expired value before the node has caught up.
     pub(super) fn would_reset(&self, db: &Db) -> bool {
-        if db.may_reset_all() || !self.act.is_write() {
+        if !db.holds_resets() || !self.act.is_write() {
             return false;
         }
         let effect = match &self.act {
@@ -347,6 +347,7 @@ impl Request {
             Act::SetField(_) | Act::SetScore(_) => Effect::SetMembers(vec![&self.part]),
             Act::Remove(Kind::Hash | Kind::Sorted) => Effect::RemoveMembers(vec![&self.part]),
             Act::Delete(_) | Act::Remove(_) | Act::Pop(_) => Effect::Delete,
+            Act::Put(..) => Effect::Overwrite,
             _ => Effect::Replace,
         };
         db.would_reset(&self.key, &effect)

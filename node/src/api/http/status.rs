@@ -238,13 +238,7 @@ pub(super) async fn live() -> &'static str {
 /// and answers reads.
 #[utoipa::path(get, path = "/health/ready", responses((status = 200, description = "It does.")))]
 pub(super) async fn ready(State(node): State<Node>) -> Result<&'static str, ApiError> {
-    // Right after the start, it takes some ticks to find that no other node is running.
-    for _ in 0..MAX_START_TICKS {
-        if node.admin().run(|db| db.cluster.has_started()).await? {
-            break;
-        }
-        tokio::time::sleep(TICK).await;
-    }
+    await_start(&node).await?;
     // This also fails if the event loop has ended.
     let check = |db: &mut Db| {
         if db.is_stopping { Err(Error::Stopping) } else { db.may_write().map(|()| db.cluster.is_ready()) }
@@ -254,6 +248,17 @@ pub(super) async fn ready(State(node): State<Node>) -> Result<&'static str, ApiE
     }
     let message = "this node is catching up with the others";
     Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "behind", message, "try again, or ask another node"))
+}
+
+/// Waits for the first reports of the peers. It takes some ticks to find that no other node is running.
+pub(super) async fn await_start(node: &Node) -> Result<(), Error> {
+    for _ in 0..MAX_START_TICKS {
+        if node.admin().run(|db| db.cluster.has_started()).await? {
+            break;
+        }
+        tokio::time::sleep(TICK).await;
+    }
+    Ok(())
 }
 
 /// Read metrics for Prometheus

@@ -45,8 +45,8 @@ use std::fmt::Write as _;
 use std::sync::LazyLock;
 
 use self::table::{
-    ADDS, ALL, COUNTED, COUNTED_AFTER_ONE, DELETES, Growth, Kind, NONE, ONE, REMOVES_MEMBERS, Resets, TWO,
-    control, other, read, write,
+    ADDS, ALL, COUNTED, COUNTED_AFTER_ONE, DELETES, Growth, Kind, NONE, ONE, OVERWRITES, REMOVES_MEMBERS,
+    Resets, TWO, control, other, read, write,
 };
 use super::client::{Clients, Pending, Session, Silence, Step};
 use super::lua::Deadline;
@@ -82,6 +82,8 @@ pub(super) struct Call<'a> {
     pub(super) args: &'a [&'a [u8]],
 }
 
+const BEHIND: &str = "ERR this command would reset a key before this node has caught up, and was not \
+    executed: the other writes of its transaction or script remain";
 const EXECUTED: &str = "ERR the transaction was executed, but its answer is too long";
 
 /// All commands by name.
@@ -237,7 +239,7 @@ fn execute(call: &mut Call<'_>, command: &Command) -> Outcome {
 fn execute_admitted(call: &mut Call<'_>, command: &Command) -> Outcome {
     // An earlier request of the same transaction may have changed what this one resets.
     if call.session.is_in_transaction && would_reset(call.db, call.args) {
-        return Err(Error::Behind.into());
+        return Err(call.behind());
     }
     if call.db.memory.limit().is_some() && command.adds_data() {
         call.db.claim(|_| size_of_all(call.args))?;
@@ -287,9 +289,9 @@ fn may_run(db: &Db, command: &Command) -> Result<(), Error> {
     if command.kind == Kind::Write { db.admit_write(command.adds_data()) } else { Ok(()) }
 }
 
-/// Returns true if a request would reset a counter before the node has caught up.
+/// Returns true if a request would reset a counter or an expired value before the node has caught up.
 pub(crate) fn would_reset(db: &Db, args: &[&[u8]]) -> bool {
-    !db.may_reset_all() && find(args[0]).is_some_and(|command| command.would_reset(db, args, false))
+    db.holds_resets() && find(args[0]).is_some_and(|command| command.would_reset(db, args, false))
 }
 
 /// Returns true if one of the requests of a transaction would.
@@ -297,7 +299,7 @@ pub(super) fn would_any_reset(db: &Db, requests: &[Vec<Vec<u8>>]) -> bool {
     let resets = |request: &Vec<Vec<u8>>| {
         find(&request[0]).is_some_and(|command| command.would_reset(db, &borrowed(request), true))
     };
-    !db.may_reset_all() && requests.iter().any(resets)
+    db.holds_resets() && requests.iter().any(resets)
 }
 
 fn unknown(args: &[&[u8]]) -> ErrorReply {
@@ -359,6 +361,12 @@ impl Call<'_> {
 
     fn view(&self, key: &[u8]) -> Option<View<'_>> {
         self.db.keys.get(key).map(|entry| entry.view())
+    }
+
+    /// Returns the error for a write that would reset a key too early. `TRYAGAIN` would make a client repeat the
+    /// other writes of its transaction or script.
+    fn behind(&self) -> ErrorReply {
+        if self.session.is_in_transaction { BEHIND.into() } else { Error::Behind.into() }
     }
 
     /// Returns true if a script calls this command, and its time is over. Matching many keys takes long.

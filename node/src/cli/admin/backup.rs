@@ -30,7 +30,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Write all data of a node into a file
 ///
 /// The node can keep running. A backup of one node is enough, since all nodes have the same data.
-/// FILE is replaced only after the new backup is complete and checked. It is not encrypted.
+/// FILE is replaced only after the new backup is complete and checked. If that has less than half the
+/// size, the former one is kept as FILE.previous. A backup is not encrypted.
 ///
 /// If you lose a node while others are left, you need no backup: start it with an empty directory.
 /// A backup helps if all nodes are lost, or if values were deleted or overwritten by mistake: see
@@ -66,7 +67,7 @@ fn source(path: PathBuf) -> Result<Source, InvalidValue> {
 
 pub(super) fn run(Backup { from, file, files }: &Backup) -> Result<ExitCode, String> {
     let failed = |error: std::io::Error| format!("{}: {error}", file.display());
-    let [part, incomplete] = [".part", ".incomplete"].map(|suffix| {
+    let [part, incomplete, previous] = [".part", ".incomplete", ".previous"].map(|suffix| {
         let mut name = file.clone().into_os_string();
         name.push(suffix);
         PathBuf::from(name)
@@ -82,11 +83,23 @@ pub(super) fn run(Backup { from, file, files }: &Backup) -> Result<ExitCode, Str
         // The content must be on the disk before it replaces an older backup.
         output.sync_all().map_err(failed)?;
         let file = if lost > 0 { &incomplete } else { file };
+        // A node that has lost its disk, and cannot reach its peers, looks like an empty store.
+        let size = output.metadata().map_err(failed)?.len();
+        let has_shrunk = fs::metadata(file).is_ok_and(|old| old.is_file() && old.len() / 2 > size);
+        if has_shrunk {
+            fs::rename(file, &previous).map_err(failed)?;
+        }
         fs::rename(&part, file).map_err(failed)?;
-        Ok((file, output.metadata().map_err(failed)?.len(), lost))
+        Ok((file, size, lost, has_shrunk))
     });
-    let (file, size, lost) = written.inspect_err(|_| drop(fs::remove_file(&part)))?;
+    let (file, size, lost, has_shrunk) = written.inspect_err(|_| drop(fs::remove_file(&part)))?;
     line(&format!("{}: {}", file.display(), bytes(size)));
+    if has_shrunk {
+        line(&format!(
+            "The former backup was more than twice as large, and is kept as {}.",
+            previous.display()
+        ));
+    }
     if lost > 0 {
         line(&format!(
             "It lacks {lost} chunks of objects, which the node could not get. Back up another node."

@@ -1,5 +1,7 @@
 //! Nodes without sockets and clocks: each iteration is a tick, and passes the frames on by hand.
 
+mod returning;
+
 use super::*;
 use crate::cluster::Settings;
 use crate::cluster::breaker::State;
@@ -629,9 +631,9 @@ fn nothing_is_logged_for_a_member_that_needs_a_transfer_anyway() {
 fn a_node_lacks_old_writes_also_between_two_transfers() {
     let (mut sides, ends) = transferring();
     let lacks = |side: &mut Side, is_receiving| side.db.cluster.lacks_old_writes(&side.db.keys, is_receiving);
-    assert!(lacks(&mut sides[1], true) && lacks(&mut sides[1], false));
+    assert!(lacks(&mut sides[1], true) && lacks(&mut sides[1], false) && sides[1].db.cluster.is_joining());
     (0..3).for_each(|_| exchange(&mut sides, &ends));
-    assert!(!lacks(&mut sides[1], false));
+    assert!(!lacks(&mut sides[1], false) && !sides[1].db.cluster.is_joining());
 
     let ([_, mut new], ends) = transferring();
     assert!(lacks(&mut new, true));

@@ -11,7 +11,6 @@ use crate::api::redis::client::Step;
 use crate::cluster::catch_up::Effect;
 use crate::db::budget::size_of_value;
 use crate::db::request::ShardList;
-use crate::error::Error;
 use crate::keyspace::database::{Database, name_of};
 use crate::keyspace::sharding::Sharding;
 
@@ -24,7 +23,7 @@ pub(super) const COMMANDS: &[Command] = &[
         .shards(|sharding, args| shards(sharding, args[1], args[2], &args[3..]))
         .resets(Resets::Others)
         .grows(Growth::Copy),
-    write("swapdb", 3, NONE, swap).shards(|sharding, _| sharding.all().collect()).resets(Resets::Everything),
+    write("swapdb", 3, NONE, swap).shards(|sharding, _| sharding.all().collect()).resets(Resets::Databases),
     write("flushdb", -1, NONE, |call| flush(call, &[call.session.database]))
         .with(Flags::FREES)
         .global(Split::Flush)
@@ -68,7 +67,7 @@ impl Call<'_> {
         let key = database.key(name_of(key));
         // The pipeline has checked only the keys among the arguments.
         if self.db.would_reset(&key, &Effect::Replace) {
-            return Err(Error::Behind.into());
+            return Err(self.behind());
         }
         self.db.keys.finish_removal(&key);
         Ok(key.into())

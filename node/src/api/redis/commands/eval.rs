@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use super::{
-    Args, COUNTED_AFTER_ONE, Call, Command, DELETES, Flags, Kind, Outcome, execute_admitted, find,
-    no_subcommand, other, read, subcommands, whole, with_keys, write,
+    Args, COUNTED_AFTER_ONE, Call, Command, Flags, Kind, Outcome, execute_admitted, find, no_subcommand,
+    other, read, subcommands, whole, with_keys, write,
 };
 use crate::api::redis::lua::{Deadline, STOPPED};
 use crate::api::redis::reply::Reply;
@@ -24,12 +24,10 @@ pub(super) const COMMANDS: &[Command] = &[
     // A full node refuses the commands of a script, and not the script, which may release a lock.
     write("eval", -3, COUNTED_AFTER_ONE, |call| eval(call, Given::Source, false))
         .with(Flags::SCRIPT)
-        .with(Flags::FREES)
-        .resets(DELETES),
+        .with(Flags::FREES),
     write("evalsha", -3, COUNTED_AFTER_ONE, |call| eval(call, Given::Hash, false))
         .with(Flags::SCRIPT)
-        .with(Flags::FREES)
-        .resets(DELETES),
+        .with(Flags::FREES),
     read("eval_ro", -3, COUNTED_AFTER_ONE, |call| eval(call, Given::Source, true)).with(Flags::SCRIPT),
     read("evalsha_ro", -3, COUNTED_AFTER_ONE, |call| eval(call, Given::Hash, true)).with(Flags::SCRIPT),
     other("script", -2, script).subcommands(subcommands::SCRIPT).with(Flags::SCRIPT),
@@ -251,15 +249,10 @@ impl<'a, 'b> Host<'a, 'b> {
                 pass the key in KEYS, or give it the {tag} of one of them"
                 .into());
         }
-        if let Some(keys) = command.all_keys_of(args) {
-            keys.iter().for_each(|key| db.keys.make_readable(key));
-            return Ok(());
-        }
-        db.keys.finish_all_trims();
-        if db.keys.is_merging() || db.keys.must_await_removal(None, command.is_write()) {
-            return Err(
-                "TRYAGAIN Script attempted to access all keys while some are merged or removed".into()
-            );
+        match command.all_keys_of(args) {
+            Some(keys) => keys.iter().for_each(|key| db.keys.make_readable(key)),
+            // An error would leave the script half done.
+            None => db.keys.make_all_readable(db.cluster.uptime()),
         }
         Ok(())
     }

@@ -136,8 +136,9 @@ pub(super) fn stored_size(call: &mut Call<'_>, args: &[&[u8]]) -> usize {
 /// Returns the members of a key in its own order, as `DESC` and `LIMIT` select them. The others are not visited.
 fn members(call: &Call<'_>, key: &[u8], options: &Options<'_>) -> Outcome<Vec<Blob>> {
     let Some(view) = call.view(key) else { return Ok(Vec::new()) };
-    // The members of a set have no order to reverse.
-    let is_reversed = options.is_descending && view.set().is_none();
+    // In Redis, a set has an order only if the result must be reproducible.
+    let has_order = view.set().is_none() || options.store.is_some() || call.session.script_deadline.is_some();
+    let is_reversed = options.is_descending && has_order;
     let window = |len: usize| {
         let Range { start, end } = options.window(len);
         if is_reversed { len - end..len - start } else { start..end }

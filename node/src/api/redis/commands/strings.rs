@@ -2,8 +2,8 @@
 
 use super::expiry::{Unit, deadline, getex_has_passed, options};
 use super::{
-    ADDS, ALL, Args, Call, Command, DELETES, Flags, Growth, ONE, Outcome, Resets, SYNTAX, Split, TWO,
-    is_backwards, positive, read, string_range, whole, write, wrong_number,
+    ADDS, ALL, Args, Call, Command, DELETES, Flags, Growth, ONE, OVERWRITES, Outcome, Resets, SYNTAX, Split,
+    TWO, is_backwards, positive, read, string_range, whole, write, wrong_number,
 };
 use crate::cluster::catch_up::Effect;
 use crate::db::budget::Lease;
@@ -15,14 +15,14 @@ pub(super) const COMMANDS: &[Command] = &[
     read("get", 2, ONE, get).with(Flags::QUICK),
     write("set", -3, ONE, set_).with(Flags::QUICK).resets(Resets::Keys(effect_of_set)),
     write("setnx", 3, ONE, set_new).resets(ADDS),
-    write("setex", 4, ONE, |call| set_for(call, Unit::Seconds)),
-    write("psetex", 4, ONE, |call| set_for(call, Unit::Millis)),
-    write("getset", 3, ONE, get_set),
+    write("setex", 4, ONE, |call| set_for(call, Unit::Seconds)).resets(OVERWRITES),
+    write("psetex", 4, ONE, |call| set_for(call, Unit::Millis)).resets(OVERWRITES),
+    write("getset", 3, ONE, get_set).resets(OVERWRITES),
     write("getdel", 2, ONE, get_delete).with(Flags::FREES).resets(DELETES),
     write("getex", -2, ONE, get_and_expire).resets(Resets::Deadline(getex_has_passed)),
     write("delifeq", 3, ONE, delete_if_equal),
     read("mget", -2, ALL, get_many).splits(Split::Values),
-    write("mset", -3, (1, -1, 2), set_many).splits(Split::Pairs).grows(Growth::Pairs),
+    write("mset", -3, (1, -1, 2), set_many).resets(OVERWRITES).splits(Split::Pairs).grows(Growth::Pairs),
     write("msetnx", -3, (1, -1, 2), set_many_new).resets(ADDS).grows(Growth::Pairs),
     write("append", 3, ONE, append).grows(Growth::Append),
     read("strlen", 2, ONE, len),
@@ -34,7 +34,12 @@ pub(super) const COMMANDS: &[Command] = &[
 ];
 
 fn effect_of_set(args: Args<'_>) -> Effect<'_> {
-    if args[3..].iter().any(|word| word.eq_ignore_ascii_case(b"nx")) { Effect::Add } else { Effect::Replace }
+    let has = |option: &[u8]| args[3..].iter().any(|word| word.eq_ignore_ascii_case(option));
+    match () {
+        () if has(b"nx") => Effect::Add,
+        () if has(b"keepttl") => Effect::Replace,
+        () => Effect::Overwrite,
+    }
 }
 
 const TOO_LONG: &str = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";

@@ -101,12 +101,15 @@ pub(super) enum Resets {
     /// Those in the other keys. It only reads the first.
     Others,
     Everything,
+    /// The same for a command that keeps the visible values, and would lose those that look expired.
+    Databases,
     /// None, since it adds nothing but a deadline to a visible key. The function returns true if that
     /// deadline has passed at a time.
     Deadline(fn(Args<'_>, u64) -> bool),
 }
 
 pub(super) const ADDS: Resets = Resets::Keys(|_| Effect::Add);
+pub(super) const OVERWRITES: Resets = Resets::Keys(|_| Effect::Overwrite);
 pub(super) const DELETES: Resets = Resets::Keys(|_| Effect::Delete);
 pub(super) const REMOVES_MEMBERS: Resets = Resets::Keys(|args| Effect::RemoveMembers(args[2..].to_vec()));
 
@@ -312,14 +315,16 @@ impl Command {
     /// removal: the next write would replace the key.
     pub(super) fn would_reset(&self, db: &Db, args: Args<'_>, is_queued: bool) -> bool {
         let keys = self.keys_of(args);
+        let resets_any = |effect| {
+            let mut all = db.keys.shards().iter().flat_map(|shard| shard.iter());
+            all.any(|(key, _)| db.would_reset(key, &effect))
+        };
         let (targets, effect) = match self.resets {
             Resets::Keys(effect) => (&keys[..], effect(args)),
             Resets::First => (&keys[..1], Effect::Replace),
             Resets::Others => (&keys[1..], Effect::Replace),
-            Resets::Everything => {
-                let mut all = db.keys.shards().iter().flat_map(|shard| shard.iter());
-                return all.any(|(key, _)| db.would_reset(key, &Effect::Replace));
-            }
+            Resets::Everything => return !db.may_reset_all() && resets_any(Effect::Overwrite),
+            Resets::Databases => return resets_any(Effect::Replace),
             Resets::Deadline(has_passed) if is_queued && has_passed(args, db.keys.now()) => {
                 (&keys[..], Effect::Delete)
             }

@@ -130,3 +130,11 @@ fn a_write_that_cannot_wait_finds_the_trim_complete() {
     node.begin("LTRIM k 0 0");
     assert_eq!([node.ask("EVAL return(redis.call('copy','k','c')) 0"), node.ask("LLEN c")], ["1", "1"]);
 }
+
+#[test]
+fn a_script_is_not_left_half_done_by_the_removal_of_another_client() {
+    let mut node = filled(LIST);
+    node.begin("SET k x");
+    let script = "redis.call('decr','from')redis.call('keys','*')return(redis.call('incr','to'))";
+    assert_eq!([node.ask(&format!("EVAL {script} 0")), node.ask("MGET from to k")], ["1", "-1 1 x"]);
+}
