@@ -17,6 +17,8 @@ const WRITES: &[(&str, &str)] = &[
     ("list", "RPUSH list #"),
     ("capped", "LPUSH capped #"),
     ("set", "SADD set m#"),
+    // `SPOP` may have taken the common members at one size, and not at the other.
+    ("few", "SADD set m1 m2"),
     ("hash", "HSET hash m# #"),
     ("sorted", "ZADD sorted # m#"),
     ("names", "ZADD names 0 m#"),
