@@ -13,7 +13,7 @@ use crate::system::allocated;
 const MAX_BATCH_KEYS: u64 = 64;
 /// The keys and members that one iteration evicts beyond those that it has written: some milliseconds of work.
 const MAX_EVICTED: usize = 4_000;
-/// The least that a key counts as, unless it makes room for a write. It is the worst of several random ones.
+/// The members that take as long as the choice of a key. A key that makes room for a write counts as one.
 const KEY_COST: usize = 10;
 
 impl Db {
