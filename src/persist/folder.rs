@@ -102,8 +102,9 @@ use crate::replica::{LogBounds, Mark, Replica, Replicated};
 /// The write-ahead log is at most as large as the snapshots of the replicas in memory, or
 /// [4 MiB](Self::set_min_log_bytes).
 /// Beyond that, each replica's next call of [`append`](Self::append) writes a snapshot, which takes
-/// as long as encoding the state. So everything is written about twice. The records of idle
-/// replicas are copied into a later log.
+/// as long as encoding the state. So everything is written about twice. If many are appended for one
+/// [`sync`](Self::sync), their snapshots are spread over several. The records of idle replicas are copied
+/// into a later log.
 ///
 /// The snapshot of a replica that [uses slices](Replica::use_slices) is spread over many calls: see
 /// [`is_saving`](Self::is_saving).
@@ -117,6 +118,8 @@ pub struct Folder {
     names: u64,
     /// The number of bytes in the logs since snapshots were last called for.
     grown: u64,
+    /// The bytes by which the snapshots since the last [`sync`](Self::sync) exceed twice those of the records.
+    ahead: u64,
     roots: BTreeMap<String, Root>,
     /// The number of bytes in the log that idle replicas have there.
     carried: u64,
@@ -184,6 +187,7 @@ struct Log {
 }
 
 /// A replica in the folder.
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 #[derive(Default)]
 struct Root {
     /// The name of its snapshot, the log that was written to when it was taken, and its size.
@@ -199,12 +203,17 @@ struct Root {
     has_lost: bool,
     /// True if the next write must be a snapshot.
     must_save: bool,
-    /// True if the replica uses slices. A full log then only makes its snapshot due.
+    /// True if a full log calls for a snapshot, which may wait for those of other replicas.
+    is_due: bool,
+    /// True if the replica uses slices. Its due snapshot is then in [`Folder::due`].
     uses_slices: bool,
 }
 
 /// The default of [`Folder::least`].
 const SMALL: u64 = 4 << 20;
+
+/// The value of [`Folder::ahead`] from which on due snapshots wait.
+const MAX_AHEAD_BYTES: u64 = 512 << 10;
 
 /// The file that exists while a folder is open under [`Durability::OnClose`]. If the next start
 /// finds it, the folder was not closed, and writes may be missing.
@@ -314,7 +323,7 @@ impl Folder {
     /// # Errors
     ///
     /// [`FolderError::InUse`] if the replica was not [recovered](Self::recover) from here. After an
-    /// error of the disk, call it again: it then writes a snapshot.
+    /// error of the disk, call it again: it then writes a snapshot, unless [`repair`](Self::repair) has done so.
     pub fn append<D: Replicated>(
         &mut self,
         name: &str,
@@ -325,7 +334,8 @@ impl Folder {
         self.rotate(name)?;
         let grown = self.grown;
         let has_changes = replica.has_changes_since(before);
-        let must_save = !has_changes || self.roots.get(name).is_some_and(|root| root.must_save);
+        let is_next = |root: &Root| root.must_save || root.is_due && self.ahead < MAX_AHEAD_BYTES;
+        let must_save = !has_changes || self.roots.get(name).is_some_and(is_next);
         let mut mark = before;
         // The history has each change as a record, also those right before a snapshot.
         if (!must_save || has_changes && self.past.is_some())
@@ -389,6 +399,11 @@ impl Folder {
         let is_full = self.grown > (self.snapshots + self.carried).max(self.least) && !self.is_saving();
         if self.has_failed || is_full {
             let has_failed = self.has_failed;
+            // Unfinished snapshots belong to the last log, and a full disk needs their room.
+            self.due
+                .values_mut()
+                .filter_map(Option::take)
+                .for_each(|saving| _ = self.disk.remove(&saving.file));
             self.begin_log()?;
             if is_full {
                 self.carry_over(name)?;
@@ -399,10 +414,9 @@ impl Folder {
             // A log stays until no replica has records in it that no snapshot has.
             for name in self.logs.values().flat_map(|log| &log.roots) {
                 match self.roots.get_mut(name) {
-                    Some(root) if root.uses_slices && !has_failed => {
-                        _ = self.due.entry(name.clone()).or_default()
-                    }
-                    root => root.into_iter().for_each(|root| root.must_save = true),
+                    Some(root) if has_failed => root.must_save = true,
+                    Some(root) if root.uses_slices => _ = self.due.entry(name.clone()).or_default(),
+                    root => root.into_iter().for_each(|root| root.is_due = true),
                 }
             }
         }
@@ -440,6 +454,7 @@ impl Folder {
     /// [`append`](Self::append) of each replica writes a snapshot.
     pub fn sync(&mut self) -> Result<(), FolderError> {
         let is_always = self.durability == Durability::Always;
+        self.ahead = 0;
         // Callers still hold marks of the dropped records, and would confirm them to their
         // replicas.
         let must_report = self.has_failed || is_always && self.has_dropped;

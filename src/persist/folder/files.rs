@@ -62,8 +62,9 @@ impl Folder {
     /// the present log. The old logs would have to stay for them. The replica `but` is about to be
     /// saved.
     pub(super) fn carry_over(&mut self, but: &str) -> Result<(), FolderError> {
-        let is_idle =
-            |name: &&String| *name != but && self.roots.get(*name).is_some_and(|root| root.must_save);
+        let is_idle = |name: &&String| {
+            *name != but && self.roots.get(*name).is_some_and(|root| root.must_save || root.is_due)
+        };
         let roots = self.logs.values().flat_map(|log| &log.roots);
         let mut idle: BTreeSet<String> = roots.filter(is_idle).cloned().collect();
         self.carried = 0;
@@ -123,7 +124,8 @@ impl Folder {
         let mut bytes = Vec::new();
         self.put_time(&mut bytes);
         let rest = self.put_record(name, &record.bytes, &mut bytes);
-        self.grown += (bytes.len() + rest.len()) as u64;
+        let len = (bytes.len() + rest.len()) as u64;
+        (self.grown, self.ahead) = (self.grown + len, self.ahead.saturating_sub(2 * len));
         self.is_dirty = true;
         self.disk.append(&bytes)?;
         if rest.is_empty() { Ok(()) } else { self.disk.append(rest) }
@@ -213,7 +215,8 @@ impl Folder {
             call(name, len);
         }
         let Some(root) = self.roots.get_mut(name) else { return Ok(()) };
-        root.has_lost = false;
+        (root.has_lost, root.is_due) = (false, false);
+        self.ahead += len;
         if let Some(unfinished) = self.due.remove(name) {
             unfinished.into_iter().for_each(|unfinished| _ = self.disk.remove(&unfinished.file));
             self.carried = 0;

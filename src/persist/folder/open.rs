@@ -103,6 +103,7 @@ impl Folder {
             // This is more than any limit, so the next write takes snapshots. Half of the range
             // leaves room for the bytes that are added until then.
             grown: if has_many { u64::MAX >> 1 } else { grown },
+            ahead: 0,
             roots,
             carried: 0,
             snapshots: 0,

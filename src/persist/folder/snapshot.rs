@@ -62,6 +62,63 @@ impl Folder {
         self.due.values().any(Option::is_some)
     }
 
+    /// Writes a slice of the snapshot that a replica needs after an error of the disk. Returns true once it needs
+    /// none, or if it does not [use slices](Replica::use_slices). Until then, call this and
+    /// [`work`](Replica::work) instead of [`append`](Self::append), which would write all slices at once.
+    ///
+    /// The replica gives up its transfers and its other snapshots.
+    ///
+    /// # Errors
+    ///
+    /// As [`append`](Self::append). The next call begins again.
+    pub fn repair<D: Replicated>(
+        &mut self,
+        name: &str,
+        replica: &mut Replica<D>,
+    ) -> Result<bool, FolderError> {
+        let mark = self.mark_of(name, replica)?;
+        self.rotate(name)?;
+        let must_save = self.roots.get(name).is_some_and(|root| root.must_save);
+        let Some(slicer) = replica.slicer.as_ref().filter(|_| must_save) else { return Ok(true) };
+        if !slicer.is_finished() {
+            return Ok(false);
+        }
+        // Each error begins another log, so a snapshot of the present one comes from an earlier call.
+        let saving = match self.due.get_mut(name).and_then(Option::take) {
+            Some(saving) if saving.claim.is_valid() && saving.log == self.last_log() => Ok(saving),
+            stale => {
+                stale.into_iter().for_each(|saving| _ = self.disk.remove(&saving.file));
+                self.begin_repair(name, replica, mark)
+            }
+        };
+        let written = saving.and_then(|saving| Ok(self.write_slices(name, replica, saving, 0)?));
+        let is_done = written.is_ok() && !self.due.contains_key(name);
+        self.roots.get_mut(name).into_iter().for_each(|root| root.must_save = !is_done);
+        self.has_failed |= written.is_err();
+        written.map(|()| is_done)
+    }
+
+    fn begin_repair<D: Replicated>(
+        &mut self,
+        name: &str,
+        replica: &mut Replica<D>,
+        mut mark: Mark,
+    ) -> Result<Saving, FolderError> {
+        // The history has each change as a record.
+        if self.past.is_some()
+            && replica.has_changes_since(mark)
+            && let Some(record) = replica.record_since(mark)
+        {
+            mark = self.write(name, &record)?;
+        }
+        replica.interrupt_slices();
+        let claim = capture(replica).ok_or(FolderError::InUse)?;
+        let record = replica.empty_record(mark.series.records);
+        // A part of the snapshot may reach the disk, so its number is taken.
+        self.roots.get_mut(name).into_iter().for_each(|root| root.mark = Some(record.mark));
+        Ok(self.begin_saving(name, claim, record)?)
+    }
+
     /// Begins a snapshot that is due, if the replica is ready, and writes slices with at least
     /// `min_bytes`, in this call or in the next ones. Returns the mark up to which the replica is written.
     pub(super) fn save_some<D: Replicated>(
@@ -77,12 +134,8 @@ impl Folder {
             Some(saving) => return Ok(self.disk.remove(&saving.file).map(|()| mark)?),
             None => {
                 // A snapshot makes the earlier records void, also those with staged slices.
-                let slicer = replica.slicer.as_mut().filter(|slicer| !slicer.is_staging());
-                let Some(claim) =
-                    slicer.and_then(|slicer| slicer.capture(replica.writer.state(), &Base::default()))
-                else {
-                    return Ok(mark);
-                };
+                let is_staging = replica.slicer.as_ref().is_some_and(|slicer| slicer.is_staging());
+                let Some(claim) = (!is_staging).then(|| capture(replica)).flatten() else { return Ok(mark) };
                 let record = replica.empty_record(mark.series.records);
                 mark = self.write(name, &record)?;
                 self.begin_saving(name, claim, record)?
@@ -103,11 +156,7 @@ impl Folder {
             _ = self.disk.remove(&saving.file);
         }
         replica.interrupt_slices();
-        let Some(claim) = replica
-            .slicer
-            .as_mut()
-            .and_then(|slicer| slicer.capture(replica.writer.state(), &Base::default()))
-        else {
+        let Some(claim) = capture(replica) else {
             return self.write(name, &replica.whole_record(mark.series.records));
         };
         let record = replica.empty_record(mark.series.records);
@@ -188,6 +237,11 @@ impl Folder {
         saving.owed = saving.owed.saturating_sub(done);
         Ok(false)
     }
+}
+
+/// Begins a capture of the whole state, if the replica uses slices and has no other work.
+fn capture<D: Replicated>(replica: &mut Replica<D>) -> Option<Claim> {
+    replica.slicer.as_mut()?.capture(replica.writer.state(), &Base::default())
 }
 
 /// Returns the record of a snapshot with the facts of its slices; `None` if one is malformed.

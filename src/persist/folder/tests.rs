@@ -237,6 +237,29 @@ fn batches_cause_no_more_snapshots_than_single_records() {
 
 /// Otherwise the disk would fill, and each start would take longer.
 #[test]
+fn the_snapshots_of_many_replicas_are_spread_over_several_commits() {
+    use core::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+    let (disk, count) = (SimulatedDisk::default(), alloc::sync::Arc::new(AtomicUsize::new(0)));
+    let (mut folder, snapshots) = (open(&disk, Durability::Always), count.clone());
+    folder.on_snapshot(move |_, _| _ = snapshots.fetch_add(1, Relaxed));
+    let names = ["a", "b", "c", "d", "e", "f", "g", "h"];
+    let mut all = names.map(|name| folder.recover::<crate::OrSet<String>>(name).unwrap());
+    let commits = (0..12).map(|n| {
+        for (name, replica) in names.iter().zip(&mut all) {
+            replica.edit_at(0, |set| set.insert(format!("{n}").repeat(if n == 1 { 520_000 } else { 2_000 })));
+            folder.append(name, replica).unwrap();
+        }
+        folder.sync().unwrap();
+        count.swap(0, Relaxed)
+    });
+    let later: Vec<usize> = commits.skip(1).collect();
+    assert!(later.iter().all(|count| *count <= 2) && later.iter().sum::<usize>() == 8, "{later:?}");
+    let mut again = open(&disk.crash(|_| 0), Durability::Always);
+    assert!(names.iter().all(|name| again.recover::<crate::OrSet<String>>(name).unwrap().len() == 12));
+}
+
+#[test]
 fn the_log_is_at_most_as_large_as_the_snapshots() {
     let (mut shop, mut dice) = (Shop::new(1, 500), Dice(1));
     for _ in 0..2_000 {

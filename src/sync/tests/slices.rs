@@ -175,7 +175,10 @@ impl World {
     fn store(&mut self, at: usize) -> bool {
         let Node { replica, folder, .. } = &mut self.nodes[at];
         self.saves += usize::from(folder.is_saving());
-        folder.store("keys", replica).is_ok()
+        // At times a repair is left to `store`, also one that has begun.
+        let is_ready =
+            self.now.is_multiple_of(100) || folder.repair("keys", replica).is_ok_and(|is_done| is_done);
+        is_ready && folder.store("keys", replica).is_ok()
     }
 
     fn cut(&mut self, a: usize, b: usize) {
@@ -435,6 +438,24 @@ fn a_snapshot_takes_short_steps_after_a_huge_record_and_large_values_are_transfe
     while world.nodes[1].replica.state() != world.nodes[0].replica.state() {
         world.turn();
     }
+}
+
+#[test]
+fn the_snapshot_after_a_failure_takes_short_steps_and_keeps_the_writes_meanwhile() {
+    let mut world = World::with_keys(1_000);
+    let Node { replica, folder, disk, .. } = &mut world.nodes[0];
+    replica.edit_at(2, |keys| keys.remove(&0));
+    disk.fail_in(0);
+    assert!(folder.store("keys", replica).is_err());
+    let mut steps = 0;
+    while !folder.repair("keys", replica).unwrap() {
+        steps += 1;
+        replica.edit_at(3, |keys| keys.entry(999 - steps).text.set("later".into()));
+    }
+    folder.on_snapshot(|_, _| panic!("a second snapshot"));
+    folder.store("keys", replica).unwrap();
+    let (state, disk) = (replica.state().clone(), disk.crash(|_| 0));
+    assert!(steps > 20 && *world.open(disk).replica.state() == state, "{steps}");
 }
 
 #[test]

@@ -144,7 +144,7 @@ pub const ROWS: &[Row] = &[
     }),
     row(
         "Folder::open open_with open_slot recover recover_with_ids append sync store compact release remove renew_ids roots \
-         verify salvage on_progress on_snapshot set_min_log_bytes check close keep_history history read_history is_saving fmt",
+         verify salvage on_progress on_snapshot set_min_log_bytes check close keep_history history read_history is_saving repair fmt",
         "n writes",
         |order| {
             let path = std::env::temp_dir().join(format!("rejoin-exponents-{}", std::process::id()));
@@ -159,7 +159,7 @@ pub const ROWS: &[Row] = &[
             measured(|| {
                 folder.sync().expect("a disk");
                 folder.store("books", &mut books).expect("a disk");
-                assert!(!folder.is_saving());
+                assert!(!folder.is_saving() && folder.repair("books", &mut books).expect("a disk"));
                 folder.close().expect("a disk");
                 let mut folder = Folder::open(&path).expect("a folder");
                 folder.on_progress(|_| ());
