@@ -130,6 +130,8 @@ pub struct Stats {
     pub clients: usize,
     /// The number of linked hubs.
     pub peers: usize,
+    /// The number of those whose documents this hub is still fetching, since their link began.
+    pub peers_ahead: usize,
     /// The bytes of all messages that were sent to linked hubs.
     pub peer_bytes: u64,
     /// The number of refusals.
@@ -327,14 +329,15 @@ impl Hub {
     /// Returns the figures of the hub.
     pub fn stats(&self) -> Stats {
         let hub = &self.0;
-        let (open_documents, peers) = (lock(&hub.rooms).len(), hub.peers().len());
+        let (open_documents, peers) = (lock(&hub.rooms).len(), hub.peers());
         let Summary { documents, digest } = hub.store.summary();
         Stats {
             documents,
             digest,
             open_documents,
             clients: hub.clients.load(Relaxed),
-            peers,
+            peers: peers.len(),
+            peers_ahead: peers.iter().filter(|peer| !peer.has_caught_up.load(Relaxed)).count(),
             peer_bytes: hub.peer_bytes.load(Relaxed),
             refusals: hub.refusals.load(Relaxed),
             splits: hub.splits.load(Relaxed),

@@ -69,7 +69,7 @@ pub enum Message<'a> {
     Refused(u32, Refusal),
     /// A heartbeat.
     Ping,
-    /// Encoded entries of a hub's catalogue, for a linked hub.
+    /// Encoded entries of a hub's catalogue, for a linked hub. A page without entries ends the first listing.
     Catalogue(&'a [u8]),
 }
 

@@ -44,6 +44,8 @@ pub(super) struct Connection {
     pub(super) buffered: AtomicUsize,
     /// True while the connection has access to a document.
     pub(super) is_trusted: AtomicBool,
+    /// True once this hub has fetched what the first catalogue of a linked one has shown.
+    pub(super) has_caught_up: AtomicBool,
     pub(super) aborted: Notify,
 }
 
@@ -70,6 +72,7 @@ impl Connection {
             limiter: OnceLock::new(),
             buffered: AtomicUsize::new(0),
             is_trusted: AtomicBool::new(false),
+            has_caught_up: AtomicBool::new(false),
             aborted: Notify::new(),
         })
     }

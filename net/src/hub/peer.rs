@@ -1,6 +1,6 @@
 //! The connection with a linked hub: anti-entropy over the catalogue of documents.
 //!
-//! Each side sends its whole catalogue once, and then each entry that changes while the document has no
+//! Each side sends its whole catalogue once, up to an empty page, and then each entry that changes while the document has no
 //! channel to the other. A side that finds another version opens a channel. So does a room when a client
 //! arrives, so that edits and presence pass at once. Either side closes it when it releases the document.
 
@@ -24,7 +24,7 @@ use crate::runtime::lock;
 /// The number of entries in a message. With the longest names, they take 24 kB.
 const PAGE: usize = 100;
 /// The maximum number of documents that catch up with one hub at a time.
-const MAX_CATCHING_UP: usize = 128;
+const MAX_CATCHING_UP: u8 = 128;
 
 type Page = Vec<(String, Entry)>;
 
@@ -84,19 +84,20 @@ impl Peer<'_> {
         let mut after = String::new();
         loop {
             let page = self.hub.read(move |store| store.page(&after, PAGE)).await.ok()?;
-            let Some((last, _)) = page.last() else { return std::future::pending().await };
-            after = last.clone();
             while self.connection.is_full() {
                 self.connection.drained.notified().await;
             }
             send_entries(&self.connection, &page);
+            let Some((last, _)) = page.last() else { return std::future::pending().await };
+            after = last.into();
         }
     }
 
     /// Acts on each entry of the other hub that differs from the stored one.
     async fn compare(&self, mut pages: mpsc::UnboundedReceiver<Page>) -> Option<()> {
-        let (turns, mut batch) = (Arc::new(Semaphore::new(MAX_CATCHING_UP)), Vec::new());
+        let (mut turns, mut batch) = (Arc::new(Semaphore::new(MAX_CATCHING_UP.into())), Vec::new());
         while pages.recv_many(&mut batch, PAGE).await > 0 {
+            let has_end = batch.iter().any(Vec::is_empty);
             let theirs: Page = batch.drain(..).flatten().filter(|(name, _)| is_name(name)).collect();
             for (name, remote, local) in self.hub.read(move |store| store.beside(theirs)).await.ok()? {
                 match (remote, local) {
@@ -118,6 +119,15 @@ impl Peer<'_> {
                         self.hub.send(&name, Input::CatchUp(self.connection.clone(), turn), None);
                     }
                 }
+            }
+            if has_end && !self.connection.has_caught_up.load(Relaxed) {
+                // Later entries get other turns, so they do not wait for the last of these.
+                let first = std::mem::replace(&mut turns, Arc::new(Semaphore::new(MAX_CATCHING_UP.into())));
+                let connection = self.connection.clone();
+                self.hub.runtime.spawn(async move {
+                    _ = first.acquire_many(MAX_CATCHING_UP.into()).await;
+                    connection.has_caught_up.store(true, Relaxed);
+                });
             }
         }
         None

@@ -77,6 +77,8 @@ async fn a_new_hub_receives_all_documents_and_then_both_are_silent() {
     writers.join_all().await;
     let _link = link(&a, &b);
     let stats = || [a.hub.stats(), b.hub.stats()];
+    until(|| matches!(b.hub.stats(), stats if stats.peers == 1 && stats.peers_ahead == 0)).await;
+    assert_eq!(b.hub.stats().documents, 300);
     until(|| stats().iter().all(|stats| stats.documents == 300 && stats.open_documents == 0)).await;
     tokio::time::sleep(Duration::from_millis(300)).await;
     let before = stats();
