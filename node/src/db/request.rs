@@ -182,6 +182,7 @@ impl Db {
                 return self.await_context(ticket, request);
             }
             if !request.shards.is_empty() && self.must_wait_for_keys(ticket, operation)? {
+                request.pin = self.pin(&request.shards);
                 return Ok(Progress::Waiting);
             }
             // The hold may have timed out, and the read quorum may have brought further increments.

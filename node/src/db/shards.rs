@@ -1,5 +1,6 @@
 //! Shards that are loaded when a request needs them. Without JetStream, all of them are in memory.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::Db;
@@ -24,10 +25,10 @@ impl Db {
         self.keys.sharding().all().filter(is_new).collect()
     }
 
-    /// Returns true if a request should take its shards one by one, if it can.
+    /// Returns true if a request should take its shards one by one, if it can. The list may repeat a shard.
     pub(crate) fn should_split(&self, shards: &[usize]) -> bool {
-        let closed = shards.iter().filter(|shard| !self.has_open(**shard)).count();
-        closed > MAX_REQUEST_SHARDS[usize::from(self.memory.limit().is_none())]
+        let closed: BTreeSet<_> = shards.iter().filter(|shard| !self.has_open(**shard)).collect();
+        closed.len() > MAX_REQUEST_SHARDS[usize::from(self.memory.limit().is_none())]
     }
 
     /// Keeps shards open that are open now.
