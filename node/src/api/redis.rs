@@ -44,6 +44,7 @@ use self::reply::Reply;
 use self::request::Execution;
 use self::stream::{Next, Stream, is_reset};
 pub(crate) use self::strong::Executor;
+use crate::cluster::quorum::Consistency;
 use crate::db::Db;
 use crate::db::budget;
 use crate::error::Error;
@@ -53,6 +54,9 @@ use crate::tls::Tls;
 
 /// The maximum number of bytes that are read from a client in one iteration.
 const MAX_INPUT_BYTES: usize = 1 << 20;
+/// Short requests are read in smaller parts, which stay in the processor's cache: about this many, and these bytes at least.
+const REQUESTS_PER_READ: usize = 2_048;
+const MIN_INPUT_BYTES: usize = 64 << 10;
 /// The maximum number of bytes of one read. After each read, the input of a client may move as it grows.
 const BUFFER_BYTES: usize = 1 << 18;
 /// The size of an unsent reply, in bytes, from which on the client's next requests wait.
@@ -303,7 +307,7 @@ impl Connections {
         // would not be noticed.
         let is_waiting = client.session.blocked.is_some();
         // Further bytes would need a new quorum, and the requests that have arrived would wait for it.
-        let max_bytes = if client.session.is_current { 1 } else { client.session.limit(MAX_INPUT_BYTES) };
+        let max_bytes = if client.session.is_current { 1 } else { client.max_input() };
         // A single request may be larger, and is complete only if reading continues.
         if client.reader.input.len() < max_bytes || !client.has_request || is_waiting {
             self.read(&mut client);
@@ -334,7 +338,7 @@ impl Connections {
     }
 
     fn read(&mut self, client: &mut Client) {
-        let max_bytes = client.session.limit(MAX_INPUT_BYTES);
+        let max_bytes = client.max_input();
         // The rest of a pipeline counts, or its buffer would grow to twice the limit.
         let mut count = client.reader.input.len() % max_bytes;
         let begun = client.is_in_handshake().then(Instant::now);
@@ -434,7 +438,10 @@ impl Connections {
             client.unanswered.get_or_insert((*self.begun.get_or_insert(begun), 0)).1 += requests;
         }
         // This moves the rest of the input, so it is done once for all requests of the iteration.
+        let before = reader.input.len();
         reader.forget(self.clients.spare_bytes());
+        // Without a whole request, the input is the beginning of a long one.
+        client.request_bytes = (before - reader.input.len()).checked_div(requests as usize).unwrap_or(before);
         if !has_more && !session.is_authenticated && reader.input.len() > strangers::MAX_BYTES {
             reply.error("ERR Protocol error: unauthenticated request length");
             session.is_over = true;
@@ -591,6 +598,7 @@ impl Client {
             is_broken: false,
             stalled_at: None,
             unanswered: None,
+            request_bytes: 0,
         }
     }
 
@@ -606,6 +614,13 @@ impl Client {
         // A long wait or a slow request may have ended in this iteration.
         let is_served = self.has_request || self.answered < self.reply.bytes.len();
         session.times[1] < since && !waits && !is_served
+    }
+
+    /// Returns the number of bytes that are read in one iteration. Each part of a pipeline needs its own quorum.
+    fn max_input(&self) -> usize {
+        let requests = if self.session.level == Consistency::One { REQUESTS_PER_READ } else { usize::MAX };
+        self.session
+            .limit(self.request_bytes.max(1).saturating_mul(requests).clamp(MIN_INPUT_BYTES, MAX_INPUT_BYTES))
     }
 
     fn unsent(&self) -> usize {

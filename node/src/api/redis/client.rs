@@ -51,6 +51,8 @@ pub(super) struct Client {
     /// The beginning of the iteration with the first request that has no reply, and the number of
     /// such requests.
     pub(super) unanswered: Option<(Instant, u64)>,
+    /// The mean length of the last requests.
+    pub(super) request_bytes: usize,
 }
 
 /// The state of a conversation with a client.
