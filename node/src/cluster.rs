@@ -33,7 +33,7 @@ pub(crate) mod expiry;
 pub(crate) mod membership;
 pub(crate) mod messages;
 pub(crate) mod quorum;
-mod readiness;
+pub(crate) mod readiness;
 mod relays;
 pub(crate) mod replication;
 mod stability;
@@ -65,14 +65,12 @@ use self::wire::{Frame, Message};
 use crate::error::Error;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::{NEVER, StringValue, set};
-use crate::keyspace::members::NodeId;
+use crate::keyspace::members::{HAS_JETSTREAM, NodeId};
 use crate::storage::identity::Identity;
 use crate::ticket::Ticket;
 
 /// The time between two calls of [`Cluster::tick`].
 pub(crate) const TICK: Duration = Duration::from_millis(100);
-/// The key in the cluster's replica that marks a store with JetStream.
-const HAS_JETSTREAM: &[u8] = b"engine";
 
 pub(crate) struct Cluster {
     /// The address under which the other nodes know this one.
@@ -228,6 +226,11 @@ impl Cluster {
         &self.peers
     }
 
+    /// Returns the addresses of the connected nodes that answer.
+    pub(crate) fn answering(&self) -> Vec<String> {
+        self.peers.iter().filter(|peer| peer.answers).map(|peer| peer.name.clone()).collect()
+    }
+
     /// Returns true if a node answers this one or, without a connection, one that this one reaches.
     pub(crate) fn answers(&self, id: NodeId) -> bool {
         let peer = self.peers.iter().find(|peer| peer.id == id);
@@ -258,6 +261,7 @@ impl Cluster {
         system_clock: u64,
         before: u64,
     ) {
+        self.links.is_surveyed &= !keys.work_on_cluster(self.uptime, true);
         self.survey(keys);
         // Nodes that only have links learn in this way that the store has JetStream.
         if self.mode == Mode::Both && keys.cluster().get(HAS_JETSTREAM).is_none() {
@@ -276,8 +280,10 @@ impl Cluster {
 
     /// Continues the work that earlier iterations have begun.
     pub(crate) fn resume(&mut self, keys: &mut Keyspace) {
+        self.links.is_surveyed &= !keys.work_on_cluster(self.uptime, false);
         self.survey(keys);
         self.handle_held(keys);
+        self.update_targets(keys);
         self.release_messages(keys);
         self.end_quorum_waits(keys);
         if !keys.is_merging() && !keys.is_cleanup_paused() {

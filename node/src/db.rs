@@ -35,6 +35,7 @@ mod simulation;
 mod slowlog;
 pub(crate) mod strong;
 pub(crate) mod waits;
+mod watchers;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -178,7 +179,7 @@ impl Db {
             self.cluster.tick(&mut self.keys, streams, system_clock, before);
         }
         let now = self.keys.now();
-        self.keys.changes_mut().rest(now, self.pubsub.changed.receiver_count() > 0);
+        self.keys.changes_mut().rest(now, self.pubsub.watchers.prune());
         self.limit_memory(self.memory.limit());
         self.keys.bound_buffers(self.memory.limit());
         self.keys.work(after, true);
@@ -212,18 +213,18 @@ impl Db {
     /// [`Keyspace::disk_error`] says whether they may be confirmed.
     pub(crate) fn commit(&mut self) {
         self.keys.end_request();
-        // One notification stands for all changes of the iteration. Their shard may be stored and closed already.
-        if self.keys.changes_mut().take_has_new() {
-            self.pubsub.changed.send_replace(());
-        }
+        // The shard of a change may be stored and closed already.
+        self.pubsub.watchers.wake(self.keys.changes_mut());
         if !self.waits.behind.is_empty() && self.waits.update_received(self.keys.foreign_events()) {
             self.waits.wake_behind();
         }
         self.cache.iter_mut().for_each(|cache| cache.wake(&self.keys));
-        if self.disk.is_pausing(self.cluster.uptime()) {
-            return;
-        }
-        let stored = self.disk.store(&mut self.keys, self.cluster.uptime());
+        let (now, has_failed) = (self.cluster.uptime(), self.keys.disk_error().is_some());
+        let stored = match has_failed.then(|| self.disk.repair(&mut self.keys, now)) {
+            Some(Ok(false)) => return,
+            Some(Err(error)) => Err(error),
+            Some(Ok(true)) | None => self.disk.store(&mut self.keys, now),
+        };
         match (self.keys.disk_error(), &stored) {
             (None, Err(error)) => error!("writes are refused: {error}"),
             (Some(_), Ok(())) => info!("the disk works again, and writes are accepted"),
@@ -289,8 +290,8 @@ impl Db {
     }
 
     /// Returns the state of a [bounded counter](crate::cluster::escrow).
-    pub(crate) fn stock(&self, key: &[u8]) -> Stock {
-        self.cluster.stock(&self.keys, key)
+    pub(crate) fn stock(&mut self, key: &[u8]) -> Stock {
+        self.cluster.stock(&mut self.keys, key)
     }
 
     pub(crate) fn put(&mut self, key: &[u8], n: u64) -> Result<Stock, Error> {

@@ -10,6 +10,7 @@ pub(crate) mod token;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use rejoin_net::protocol::is_name;
@@ -19,6 +20,7 @@ use tokio::sync::Semaphore;
 
 use self::engine::Engine;
 use self::token::AccessKey;
+use crate::cluster::readiness::CatchUp;
 use crate::config::{Durability, Origin, Serve};
 use crate::error::Error;
 use crate::storage::files::DOCUMENTS;
@@ -56,6 +58,8 @@ pub(crate) struct Documents {
     pub(crate) origins: Vec<Origin>,
     max_clients: usize,
     readings: Arc<Semaphore>,
+    /// The number of the last [catch-up](Self::has_caught_up) that is complete, plus one.
+    caught_up: AtomicU64,
 }
 
 impl Documents {
@@ -98,6 +102,7 @@ impl Documents {
             origins: options.hub_origins.clone(),
             max_clients,
             readings: Arc::new(Semaphore::new(MAX_READINGS)),
+            caught_up: AtomicU64::new(0),
         };
         #[cfg(feature = "nats")]
         if let Some((engine, queues)) = documents.engine.clone().zip(queues) {
@@ -114,6 +119,15 @@ impl Documents {
             Some(engine) if !engine.has_all().await => Err(Error::Behind),
             _ => Ok(()),
         }
+    }
+
+    /// Returns true once the hub has had the documents of all linked ones after a catch-up of the keys.
+    pub(crate) fn has_caught_up(&self, CatchUp { number, new_peers }: CatchUp) -> bool {
+        let stats = self.hub.stats();
+        if stats.peers_ahead == 0 && stats.peers >= new_peers {
+            self.caught_up.fetch_max(number + 1, Relaxed);
+        }
+        self.caught_up.load(Relaxed) > number
     }
 
     /// Returns true if no further client may connect.

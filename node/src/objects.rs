@@ -26,10 +26,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::{StreamExt, stream};
 use serde::{Deserialize, Serialize};
 use tokio::runtime::{self, Builder, Runtime};
 use tokio::sync::{Mutex, Semaphore};
-use tokio::task::JoinSet;
+use tokio::task::{JoinError, JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 use utoipa::ToSchema;
 
@@ -49,8 +50,10 @@ use crate::system::clock;
 
 /// The name of the threads.
 pub(crate) const THREAD: &str = "objects";
-/// The maximum number of files that are read or written at a time.
-const MAX_BLOCKING_THREADS: usize = 12;
+/// The maximum number of files that are written at a time, and the further threads. Writers wait for each other while
+/// keys are written, so reads need threads that they cannot take.
+const MAX_STORES: usize = 12;
+const READ_THREADS: usize = 8;
 /// The number of missing chunks that are fetched at a time, in the background and for one request.
 const FETCHERS: usize = 4;
 /// The pause of a fetcher after a second failure, and that between two searches for abandoned uploads.
@@ -61,7 +64,7 @@ const SCRUB_PERIOD: u64 = 30 * 24 * 3_600_000;
 const SCRUB_PAUSE: Duration = Duration::from_millis(10);
 /// The file with the number of the next of the 256 steps of a scrub, counted from the Unix epoch.
 const SCRUB_FILE: &str = "objects/scrub";
-/// The longest time for which the status waits until the manifests are counted.
+/// The longest time for which the status waits until the manifests are counted, and a health check for chunks.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
@@ -105,8 +108,12 @@ pub(crate) struct Inner {
     /// The same for those that uploads are writing to the disk, and for the unsent pieces of downloads.
     writings: Arc<Semaphore>,
     pieces: Arc<Semaphore>,
+    /// The threads that may write files.
+    stores: Semaphore,
     /// Each running backup has a clone.
     backups: Arc<()>,
+    /// The number of the last [catch-up](Objects::has_caught_up) whose chunks were fetched.
+    caught_up: Arc<Mutex<Option<u64>>>,
 }
 
 impl Deref for Objects {
@@ -128,7 +135,7 @@ impl Objects {
     /// Finds the chunks in a data directory, which the node has locked, and starts the background work.
     pub(crate) fn start(data: &Path, peers: Peers, tasks: &mut JoinSet<()>) -> io::Result<Self> {
         let mut builder = Builder::new_multi_thread();
-        builder.thread_name(THREAD).max_blocking_threads(MAX_BLOCKING_THREADS).enable_all();
+        builder.thread_name(THREAD).max_blocking_threads(MAX_STORES + READ_THREADS).enable_all();
         // Hashing takes all cores, and the event loop must not wait for one. Only Linux has a priority for
         // each thread.
         #[cfg(target_os = "linux")]
@@ -144,7 +151,9 @@ impl Objects {
             readings: Semaphore::new(content::MAX_READINGS),
             writings: Arc::new(Semaphore::new(content::MAX_WRITINGS)),
             pieces: Arc::new(Semaphore::new(content::MAX_PIECES)),
+            stores: Semaphore::new(MAX_STORES),
             backups: Arc::default(),
+            caught_up: Arc::default(),
         }));
         let [starter, collector, sweeper] = [(); 3].map(|()| objects.clone());
         tasks.spawn_on(async move { _ = starter.release_found(found).await }, &objects.runtime);
@@ -190,6 +199,38 @@ impl Objects {
         ObjectStatus { count, chunks, bytes, missing, damaged, is_counting }
     }
 
+    /// Returns true once the peers were asked for each chunk that was missing after a catch-up with their manifests.
+    /// Until then, this node does not make up for the loss of another one.
+    pub(crate) async fn has_caught_up(&self, number: u64) -> bool {
+        let catch_up = async {
+            let (mut last, objects) = (self.caught_up.clone().lock_owned().await, self.clone());
+            // The task outlives the timeout.
+            let task = self.runtime.spawn(async move {
+                if *last < Some(number) {
+                    objects.try_missing().await.ok()?;
+                    *last = Some(number);
+                }
+                Some(())
+            });
+            task.await.ok()?
+        };
+        matches!(timeout(STATUS_TIMEOUT, catch_up).await, Ok(Some(())))
+    }
+
+    /// Tries to fetch each missing chunk, and again if the peers change meanwhile.
+    async fn try_missing(&self) -> Result<(), Error> {
+        self.count().await?;
+        let mut peers = self.exchange.watch_peers();
+        loop {
+            peers.mark_unchanged();
+            let missing = stream::iter(self.chunks.missing());
+            missing.for_each_concurrent(FETCHERS, |id| self.try_fetch(id)).await;
+            if !peers.has_changed().unwrap_or(false) {
+                return Ok(());
+            }
+        }
+    }
+
     /// Takes holds for all manifests that were written before this call. Returns the number of objects.
     async fn count(&self) -> Result<usize, Error> {
         let objects = self.clone();
@@ -200,7 +241,9 @@ impl Objects {
     async fn read_reports(&self) -> Result<usize, Error> {
         let mut named = self.named.lock().await;
         loop {
-            let take = |db: &mut Db| (answering(db), db.keys.take_changed_objects(), db.keys.object_count());
+            let take = |db: &mut Db| {
+                (db.cluster.answering(), db.keys.take_changed_objects(), db.keys.object_count())
+            };
             let (peers, report, count) = self.handle.run(take).await?;
             self.set_peers(peers);
             let Some(report) = report else {
@@ -231,12 +274,13 @@ impl Objects {
         }
     }
 
-    /// Drops the hold on the chunks that were found at the start, once this node has caught up with all members. If
-    /// it has lost keys, as by a salvage, it gets their manifests again, and may have the only copy of their chunks.
+    /// Holds the chunks without a manifest that were found at the start, until this node has caught up with all members.
+    /// If it has lost keys, as by a salvage, it gets their manifests again, and may have the only copy of their chunks.
     async fn release_found(&self, found: Hold) -> Result<(), Error> {
-        while !found.ids().is_empty()
-            && !self.handle.run(|db| db.cluster.is_ready() && db.may_reset_all()).await?
-        {
+        let named = self.named_chunks().await?;
+        let unnamed = self.hold(found.ids().iter().copied().filter(|id| !named.contains(id)).collect());
+        drop((found, named));
+        while !unnamed.ids().is_empty() && !self.handle.run(|db| has_all_manifests(db)).await? {
             sleep(TICK).await;
         }
         Ok(())
@@ -263,13 +307,17 @@ impl Objects {
                 sleep(TICK).await;
                 continue;
             };
-            if self.chunks.check_writable().is_ok() {
-                _ = self.fetch(id, None).await;
-            }
+            self.try_fetch(id).await;
             if !self.chunks.is_stored(id) {
                 self.chunks.retry_later(id);
                 sleep(if is_retry { RETRY_PAUSE } else { Duration::ZERO }).await;
             }
+        }
+    }
+
+    async fn try_fetch(&self, id: ChunkId) {
+        if self.chunks.is_missing(id) && self.chunks.check_writable().is_ok() {
+            _ = self.fetch(id, None).await;
         }
     }
 
@@ -278,7 +326,7 @@ impl Objects {
         loop {
             sleep(if position.is_none() { SWEEP_PAUSE } else { TICK }).await;
             let sweep = move |db: &mut Db| {
-                let may_sweep = db.may_write().is_ok() && db.cluster.is_ready() && !db.keys.is_merging();
+                let may_sweep = db.may_write().is_ok() && has_all_manifests(db) && !db.keys.is_merging();
                 let next = may_sweep
                     .then(|| db.keys.sweep_uploads(position, db.cluster.has_checked_time()))
                     .flatten();
@@ -321,19 +369,32 @@ impl Objects {
         work: F,
     ) -> impl Future<Output = R> + use<R, F> {
         let objects = self.clone();
-        let task = self.runtime.spawn_blocking(move || work(&objects.chunks));
-        async {
-            match task.await.map_err(tokio::task::JoinError::try_into_panic) {
-                Ok(result) => result,
-                Err(Ok(panic)) => std::panic::resume_unwind(panic),
-                // The node is stopping.
-                Err(Err(_)) => std::future::pending().await,
-            }
-        }
+        result_of(self.runtime.spawn_blocking(move || work(&objects.chunks)))
+    }
+
+    /// Does the same for work that stores a chunk.
+    fn storing<R: Send + 'static, F: FnOnce(&Chunks) -> R + Send + 'static>(
+        &self,
+        work: F,
+    ) -> impl Future<Output = R> + use<R, F> {
+        let objects = self.clone();
+        result_of(self.runtime.spawn(async move {
+            let _thread = objects.stores.acquire().await;
+            objects.blocking(work).await
+        }))
     }
 }
 
-/// Returns the addresses of the connected nodes that answer.
-fn answering(db: &Db) -> Vec<String> {
-    db.cluster.peers().iter().filter(|peer| peer.answers).map(|peer| peer.name.clone()).collect()
+async fn result_of<R>(task: JoinHandle<R>) -> R {
+    match task.await.map_err(JoinError::try_into_panic) {
+        Ok(result) => result,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // The node is stopping.
+        Err(Err(_)) => std::future::pending().await,
+    }
+}
+
+/// Returns false while the node may lack manifests that it has had, or that its other ones depend on.
+fn has_all_manifests(db: &Db) -> bool {
+    db.cluster.is_ready() && db.may_reset_all()
 }

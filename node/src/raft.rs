@@ -58,6 +58,8 @@ const PAUSE: Duration = Duration::from_millis(20);
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
 /// The longest waits for a leader: of a node that starts before it is ready, and of a leader that stops.
 const START_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time without a call from the group after which a node no longer expects to become a voter.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The size of the requests for the leader after which the others follow in another call, in bytes.
 const BATCH_BYTES: usize = 1 << 20;
@@ -102,6 +104,10 @@ pub(crate) struct Inner {
     task: Mutex<Option<JoinHandle<()>>>,
     /// True from the start until the files are read, and a leader is found or has failed to appear.
     is_starting: AtomicBool,
+    /// The time of the start, or of the last call from the group.
+    called_at: Mutex<Instant>,
+    /// True once the node [was ready](Group::is_ready).
+    was_ready: AtomicBool,
 }
 
 /// The state of the strong keyspace on a node.
@@ -166,6 +172,8 @@ impl Group {
             peers.handle.takes_links() && voter.as_ref().is_some_and(|voter| voter.group.is_some());
         let group = Group(Arc::new(Inner {
             is_starting: is_starting.into(),
+            called_at: Mutex::new(Instant::now()),
+            was_ready: AtomicBool::new(false),
             handle,
             id: voter.as_ref().map_or_else(random_id, |voter| voter.next_id(&directory)),
             group: watch::Sender::new(voter.and_then(|voter| voter.group)),
@@ -187,8 +195,25 @@ impl Group {
         group
     }
 
-    pub(crate) fn is_starting(&self) -> bool {
-        self.is_starting.load(Relaxed)
+    /// Returns true once the node has read its files, and has become a voter if it is to be one. Until then, it does
+    /// not make up for the loss of another one.
+    pub(crate) async fn is_ready(&self) -> bool {
+        if !self.was_ready.load(Relaxed) && !self.is_starting.load(Relaxed) && !self.is_becoming_voter().await
+        {
+            self.was_ready.store(true, Relaxed);
+        }
+        self.was_ready.load(Relaxed)
+    }
+
+    async fn is_becoming_voter(&self) -> bool {
+        // Without a leader that reaches it, the node still serves the eventual keys.
+        if self.damage.is_some() || lock(&self.called_at).elapsed() > JOIN_TIMEOUT {
+            return false;
+        }
+        match self.status().await {
+            Some(status) => !["leader", "voter"].contains(&&*status.role) && status.voters.len() < MAX_VOTERS,
+            None => self.has_group_elsewhere().await,
+        }
     }
 
     /// Transfers the leadership, if this node has it. The others would notice its end only after a second.

@@ -209,6 +209,13 @@ impl Cluster {
         self.catch_up.behind_since.is_some() || self.own_writers(keys).is_some()
     }
 
+    /// Returns true if a script must wait, because it may reach an expired value without declaring its key, and would
+    /// end half done. Few scripts do, so the others are served again before their hold times out.
+    pub(crate) fn holds_scripts(&self, keys: &Keyspace) -> bool {
+        self.catch_up.behind_since.is_some_and(|since| keys.now() < since + CALL_TIMEOUT)
+            && keys.has_expired_values()
+    }
+
     /// Returns true if a write must wait, because it would reset a value that others may have prolonged, or
     /// increments that they may have combined.
     pub(crate) fn would_reset(&self, keys: &Keyspace, key: &[u8], effect: &Effect<'_>) -> bool {

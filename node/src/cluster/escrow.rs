@@ -78,6 +78,10 @@ impl Keyspace {
         transfers.fold(0, |sum: u64, (_, total)| sum.saturating_add_signed(total))
     }
 
+    pub(crate) fn has_counters(&self) -> bool {
+        self.cluster().iter().next().is_some_and(|(name, _)| name.starts_with(&place(b"")))
+    }
+
     /// Returns the events that a reader of a counter sees.
     pub(crate) fn token_of_counter(&self, key: &[u8]) -> Version {
         self.cluster().token(|keys| keys.get(&*place(key)))
@@ -102,7 +106,8 @@ impl Keyspace {
 }
 
 impl Cluster {
-    pub(crate) fn stock(&self, keys: &Keyspace, key: &[u8]) -> Stock {
+    pub(crate) fn stock(&self, keys: &mut Keyspace, key: &[u8]) -> Stock {
+        keys.merge_cluster_key(&place(key));
         let (own, mut count, mut here) = (self.own_holders(keys), 0, 0);
         for ([from, to], total) in keys.accounts(key) {
             let total = i128::from(total);
@@ -120,6 +125,7 @@ impl Cluster {
     /// right.
     fn book(&mut self, keys: &mut Keyspace, key: &[u8], to: ReplicaId, n: u64) -> Result<(), Error> {
         let holders = [self.begin_booking(keys), to];
+        keys.merge_cluster_key(&place(key));
         let before = keys.accounts(key).get(&holders).copied().unwrap_or(0);
         let total = i64::try_from(n).ok().and_then(|n| before.checked_add(n));
         keys.set_total(key, &account(holders), total.ok_or(Error::Overflow)?);
@@ -157,6 +163,7 @@ impl Cluster {
     /// Transfers a part of this node's rights to another one.
     pub(super) fn grant(&mut self, keys: &mut Keyspace, request: RightsRequest) {
         let RightsRequest { key, missing, holder: to, received, node, address } = request;
+        keys.merge_cluster_key(&place(&key));
         // Each request of a burst asks, before the first transfer has arrived.
         let missing = missing.saturating_sub(keys.received(&key, to).saturating_sub(received));
         let holder = self.holder(keys);
@@ -256,12 +263,12 @@ mod tests {
                     }
                     _ => send(&mut nodes, at, other),
                 }
-                let rights: i128 = nodes.iter().map(|db| db.stock(b"tea").here).sum();
+                let rights: i128 = nodes.iter_mut().map(|db| db.stock(b"tea").here).sum();
                 assert!(rights <= left, "seed {seed}: {rights} rights for {left} units");
             }
             retire(&mut nodes[0], &lost);
             meet(&mut nodes);
-            let rights: i128 = nodes.iter().map(|db| db.stock(b"tea").here).sum();
+            let rights: i128 = nodes.iter_mut().map(|db| db.stock(b"tea").here).sum();
             assert_eq!((rights, nodes[0].stock(b"tea").count), (left, left), "seed {seed}");
         }
     }
@@ -281,7 +288,7 @@ mod tests {
         restored.cluster.seeds.push("0".into());
         tick(restored);
         meet(&mut nodes);
-        assert_eq!(nodes.map(|db| db.stock(b"tea")), [6, 0].map(|here| Stock { count: 6, here }));
+        assert_eq!(nodes.map(|mut db| db.stock(b"tea")), [6, 0].map(|here| Stock { count: 6, here }));
     }
 
     #[test]

@@ -20,7 +20,7 @@ use rejoin::Version;
 use tracing::{info, warn};
 
 use self::clock::{Clock, Reading};
-use self::rounds::{Periods, Rounds};
+use self::rounds::{Periods, Rounds, Turnout};
 use super::membership::MemberState;
 use super::wire::Question;
 use super::{Cluster, Streams};
@@ -165,12 +165,27 @@ impl Cluster {
         self.poll_streams(keys, streams);
         // Any number of nodes may write to the shards of JetStream, and no list has all of them.
         let (members, knows_all, me) = (&self.members, !self.store_has_jetstream(keys), self.id());
+        let peers = self.links.all.values().filter(|open| open.reports[0].is_none()).map(|open| open.peer.id);
+        let copies: Vec<NodeId> = peers.chain(self.is_older_copy(keys).then_some(me)).collect();
         let judge = |answered: &BTreeSet<NodeId>| {
             if streams.is_some() {
-                return (answered.contains(&JETSTREAM), false);
+                return if answered.contains(&JETSTREAM) { Turnout::Majority } else { Turnout::Minority };
             }
-            let count = members.keys().filter(|id| answered.contains(id)).count();
-            (count >= members.len().div_ceil(2), knows_all && count == members.len())
+            let is_present = |id: &NodeId| *id == me || answered.contains(id) && members.contains_key(id);
+            let count = 1 + members.keys().filter(|id| is_present(id)).count();
+            let is_majority = |count: usize| 2 * count > members.len() + 1;
+            if knows_all && count > members.len() {
+                Turnout::All
+            } else if !is_majority(count) {
+                Turnout::Minority
+            } else if is_majority(count - copies.iter().filter(|id| is_present(id)).count())
+                // A member that has never registered has no prolongation.
+                || keys.listed().all(|id| is_present(&id))
+            {
+                Turnout::Majority
+            } else {
+                Turnout::DoubtfulMajority
+            }
         };
         let rank = members.keys().filter(|id| **id < me).count();
         for (&shard, rounds) in &mut self.expiry.rounds {

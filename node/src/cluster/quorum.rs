@@ -169,7 +169,8 @@ impl Cluster {
         match wanted {
             // JetStream answers for a majority of its servers.
             Wanted::Level(Consistency::Quorum) if self.has_jetstream() => 1,
-            Wanted::Level(level) => level.others(self.members.len() + 1),
+            // A salvage may have lost the list.
+            Wanted::Level(level) => level.others(self.members.len().max(self.awaits_member().into()) + 1),
             Wanted::Nodes(nodes) => nodes,
         }
     }

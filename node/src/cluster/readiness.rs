@@ -2,7 +2,7 @@
 //!
 //! A starting node tries each other node once, and fetches the events that those report which
 //! answer. Later it becomes unready only if it lacks more events than it has: it has then joined
-//! another store. A restart does not end a join: the node then waits for a member.
+//! another store. A restart does not end a join: the node then waits for a member. So does one that was salvaged.
 
 use std::collections::BTreeMap;
 
@@ -10,21 +10,38 @@ use rejoin::Version;
 use rejoin::sync::Link;
 use tracing::info;
 
-use crate::cluster::{Cluster, Streams};
+use crate::cluster::{Cluster, Event, Streams};
 use crate::keyspace::Keyspace;
 use crate::keyspace::members::NodeId;
 use crate::keyspace::sharding::CLUSTER;
+
+/// The time within which the hub of a peer is linked too, if it has one, in milliseconds.
+const HUB_TIMEOUT: u64 = 2_000;
+/// The events of the cluster's replica that a store without data may have.
+const LIST_EVENTS: u128 = 1_000;
+
+/// A catch-up of the keys that is complete. The objects and the documents may still be on their way.
+#[derive(Clone, Copy)]
+pub(crate) struct CatchUp {
+    pub(crate) number: u64,
+    /// The number of peers, or 0 if they have had the time to link their hubs.
+    pub(crate) new_peers: usize,
+}
 
 #[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 #[derive(Default)]
 pub(super) struct Readiness {
     has_started: bool,
     targets: BTreeMap<NodeId, Target>,
+    /// A number that grows whenever this node begins to catch up.
+    catch_ups: u64,
+    /// The monotonic time of the last first report of a peer.
+    reported_at: u64,
     /// True once this node has all events of one of the targets.
     has_reached_one: bool,
     /// True until this node has had the data of a peer. The identity remembers it.
     pub(super) is_joining: bool,
-    /// True while a join continues that an earlier run has begun.
+    /// True while a join continues that an earlier run or a salvage has begun, or whose source is unknown.
     is_resuming: bool,
     /// The events that this node still lacks of those that its peers had at its start, or at that of a transfer.
     missed: Version,
@@ -48,6 +65,18 @@ impl Cluster {
         self.has_started() && self.readiness.targets.is_empty() && !self.readiness.is_resuming
     }
 
+    /// Returns the last catch-up, if the node is ready.
+    pub(crate) fn last_catch_up(&self) -> Option<CatchUp> {
+        let new_peers =
+            if self.uptime < self.readiness.reported_at + HUB_TIMEOUT { self.peers.len() } else { 0 };
+        self.is_ready().then_some(CatchUp { number: self.readiness.catch_ups, new_peers })
+    }
+
+    /// Returns true while the node knows that it lacks data, and waits for a member that has them.
+    pub(super) fn awaits_member(&self) -> bool {
+        self.readiness.is_resuming
+    }
+
     /// Returns true while this node lacks most of the data of a store that it joins.
     pub(crate) fn is_joining(&self) -> bool {
         self.readiness.is_joining && !self.is_ready()
@@ -67,19 +96,18 @@ impl Cluster {
         if !missed.is_empty() && !versions.any(|version| version.intersects(missed)) {
             *missed = Version::new();
         }
-        is_starting || is_receiving || !missed.is_empty()
+        is_starting || is_receiving || !missed.is_empty() || self.readiness.is_resuming
     }
 
     /// Continues a join that was interrupted.
     pub(super) fn resume_joining(&mut self, keys: &Keyspace) {
         self.readiness.is_joining = self.identity.is_joining;
-        // A node with JetStream finds the data there.
-        self.readiness.is_resuming =
-            self.readiness.is_joining && !self.has_jetstream() && self.knows_members(keys);
+        self.readiness.is_resuming = self.lacks_data_of_members(keys);
     }
 
-    fn knows_members(&self, keys: &Keyspace) -> bool {
-        keys.listed().any(|id| id != self.id())
+    fn lacks_data_of_members(&self, keys: &Keyspace) -> bool {
+        // A node with JetStream finds the data there.
+        self.readiness.is_joining && !self.has_jetstream() && self.identity.knows_members(keys)
     }
 
     /// Handles the first versions that a peer has reported on a connection.
@@ -87,16 +115,29 @@ impl Cluster {
         let shards = || keys.shards().iter().map(|shard| shard.version());
         let lacks: u128 =
             versions.iter().zip(shards()).map(|(theirs, ours)| theirs.difference(ours).dot_count()).sum();
-        let is_join =
-            lacks > if self.readiness.is_resuming { 0 } else { shards().map(Version::dot_count).sum() };
+        let cluster = keys.cluster().version();
+        let lacks_of_cluster = versions.last().map_or(0, |theirs| theirs.difference(cluster).dot_count());
+        let is_join = if self.readiness.is_resuming {
+            lacks + lacks_of_cluster > 0
+        } else {
+            lacks > shards().map(Version::dot_count).sum()
+                || lacks_of_cluster > cluster.dot_count() + LIST_EVENTS
+        };
+        // The list of members comes behind the bounded counters, and the connection may end before it.
+        if is_join && !std::mem::replace(&mut self.identity.has_had_members, true) {
+            self.events.push_back(Event::IdentityChanged);
+        }
+        self.readiness.reported_at = self.uptime;
+        // A few events may have arrived together with this report.
+        self.readiness.catch_ups += u64::from(self.readiness.is_joining);
         // A peer that has less does not end a join that is under way.
         self.readiness.is_joining =
             is_join || self.readiness.is_joining && !self.readiness.targets.is_empty();
-        let lacks_counters = versions.last().is_some_and(|theirs| !keys.cluster().has(theirs));
-        if (lacks > 0 || lacks_counters) && (is_join || !self.is_ready()) {
+        if lacks + lacks_of_cluster > 0 && (is_join || !self.is_ready()) {
             if self.readiness.targets.is_empty() {
                 info!(%peer, events = lacks, "catching up");
                 self.readiness.has_reached_one = false;
+                self.readiness.catch_ups += 1;
             }
             let is_join = is_join || self.readiness.targets.get(&peer).is_some_and(|target| target.is_join);
             self.readiness.targets.insert(peer, Target { versions, is_join });
@@ -105,8 +146,22 @@ impl Cluster {
         }
     }
 
-    /// Takes the first reports of peers, and drops the targets that are reached.
+    /// Ends the start once all attempts to connect are over. It is called at each tick.
     pub(super) fn update_readiness(&mut self, keys: &Keyspace, streams: Option<&dyn Streams>) {
+        self.update_targets(keys);
+        self.readiness.is_resuming =
+            (self.readiness.is_resuming || self.members.is_empty()) && self.lacks_data_of_members(keys);
+        if !self.readiness.has_started {
+            let has_reports = self.links.all.values().all(|open| open.has_reported);
+            let is_reading = streams.is_some_and(Streams::is_reading_all);
+            let is_connecting = self.breakers.values().any(|breaker| breaker.is_untried());
+            self.readiness.has_started = has_reports && !is_connecting && !is_reading;
+        }
+    }
+
+    /// Takes the first reports of peers, and drops the targets that are reached. It is called in each iteration, so that
+    /// the beginning and the end of a join are stored with its data.
+    pub(super) fn update_targets(&mut self, keys: &Keyspace) {
         let mut reports = Vec::new();
         for open in self.links.all.values_mut().filter(|open| !open.has_reported) {
             open.has_reported = open.links.iter().all(Link::has_peer_version);
@@ -118,15 +173,7 @@ impl Cluster {
             }
         }
         reports.into_iter().for_each(|(peer, versions)| self.handle_first_report(keys, peer, versions));
-        self.readiness.is_resuming =
-            self.readiness.is_resuming && self.readiness.is_joining && self.knows_members(keys);
         let Cluster { readiness, peers, members, .. } = self;
-        if !readiness.has_started {
-            let has_reports = self.links.all.values().all(|open| open.has_reported);
-            let is_reading = streams.is_some_and(Streams::is_reading_all);
-            let is_connecting = self.breakers.values().any(|breaker| breaker.is_untried());
-            readiness.has_started = has_reports && !is_connecting && !is_reading;
-        }
         let was_behind = !readiness.targets.is_empty();
         let Readiness { targets, has_reached_one, is_joining, .. } = readiness;
         targets.retain(|id, target| {

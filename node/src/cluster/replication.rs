@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rejoin::Version;
 use rejoin::causality::Ticks;
-use rejoin::sync::{Config, Link, PeerName, Transport};
+use rejoin::sync::{Config, Link, PeerName, Transfer, Transport};
 
 use super::breaker::GRACE;
 use super::expiry::clock::Reading;
@@ -40,6 +40,8 @@ const MAX_QUESTIONS: usize = 10_000;
 const MAX_HELD_FRAMES: usize = 1_024;
 /// The time between two lines in the log about a transfer, in milliseconds.
 const PROGRESS_INTERVAL: u64 = 5_000;
+/// The number of bounded counters beyond which their transfer is shown.
+const MIN_SHOWN_COUNTERS: u64 = 1_000;
 /// The time for which a transfer can resume after a cut, in milliseconds.
 const RESUME_TIMEOUT: u64 = 30_000;
 
@@ -123,8 +125,9 @@ pub(super) struct Open {
     /// here.
     owed: Vec<Question>,
     owed_rounds: Vec<Question>,
-    /// The frames for the keys that have arrived while a delta waited for a merge.
-    held: VecDeque<Vec<u8>>,
+    /// The frames that have arrived while a delta waited for a merge, for the keys and for the cluster. A store
+    /// with further links uses no slices.
+    held: [VecDeque<Vec<u8>>; 2],
     /// The shard with which the next iteration begins.
     next: usize,
     /// The number of the first request whose questions were not sent yet.
@@ -156,6 +159,9 @@ impl Open {
         config.transport = Transport::Ordered;
         // A whole shard is one message, and the peer has authenticated itself.
         config.limits.bytes = u64::MAX;
+        // Comparing a shard may take about half of the time. With the default, which is for strangers, a write that is
+        // too large for the log could wait for minutes.
+        config.max_work_rate = 1 << 23;
         if keys.uses_slices() {
             // One link carries all writes, and no request of the peer makes it visit all keys at once.
             (config.window, config.max_work_rate) = (1 << 20, 1 << 40);
@@ -164,7 +170,7 @@ impl Open {
         Open {
             links: (0..=shards).map(link).collect(),
             peer,
-            held: VecDeque::new(),
+            held: Default::default(),
             reports: vec![None; shards],
             has_sent_reports: false,
             urgent: VecDeque::new(),
@@ -190,8 +196,9 @@ impl Open {
         }
     }
 
-    fn is_holding(&self) -> bool {
-        self.links[0].is_deferring() || !self.held.is_empty()
+    /// Returns the links whose frames are held back.
+    fn holding(&self) -> impl Iterator<Item = usize> {
+        (0..self.held.len()).filter(|link| self.links[*link].is_deferring() || !self.held[*link].is_empty())
     }
 
     pub(super) fn answers(&self, liveness: &Liveness) -> bool {
@@ -256,8 +263,13 @@ impl Cluster {
         let Some(frame) = Frame::decode(frame, keys.shards().len()) else { return };
         let Handshake { id, name, .. } = &open.peer;
         match frame {
-            Frame::Link(0, _) if open.held.len() >= MAX_HELD_FRAMES => self.disconnect(connection),
-            Frame::Link(0, bytes) if open.is_holding() => open.held.push_back(bytes.into()),
+            Frame::Link(link, bytes) if open.holding().any(|holding| holding == usize::from(link)) => {
+                let held = &mut open.held[usize::from(link)];
+                held.push_back(bytes.into());
+                if held.len() > MAX_HELD_FRAMES {
+                    self.disconnect(connection);
+                }
+            }
             Frame::Link(link, bytes) => self.handle_link_frame(keys, connection, link.into(), Some(bytes)),
             Frame::Meshed(is_meshed) => {
                 open.relays.handle_meshed(&mut open.links[0], keys.replica(0).log_position(), is_meshed)
@@ -306,11 +318,13 @@ impl Cluster {
     /// Resumes each link that waits for a merge, or else handles its next frame that was held back. So it
     /// can send between two frames.
     pub(super) fn handle_held(&mut self, keys: &mut Keyspace) {
-        let next = |open: &mut Open| if open.links[0].is_deferring() { None } else { open.held.pop_front() };
-        let all = self.links.all.iter_mut().filter(|(_, open)| open.is_holding());
-        let held: Vec<_> = all.map(|(connection, open)| (*connection, next(open))).collect();
-        for (connection, frame) in held {
-            self.handle_link_frame(keys, connection, 0, frame.as_deref());
+        let all = self.links.all.iter();
+        let holding: Vec<_> =
+            all.flat_map(|(number, open)| open.holding().map(|link| (*number, link))).collect();
+        for (connection, link) in holding {
+            let open = self.links.all.get_mut(&connection).filter(|open| !open.links[link].is_deferring());
+            let frame = open.and_then(|open| open.held[link].pop_front());
+            self.handle_link_frame(keys, connection, link, frame.as_deref());
         }
     }
 
@@ -433,7 +447,15 @@ impl Cluster {
     /// Returns the running transfers of the keys.
     pub(crate) fn transfers(&self, keys: &Keyspace) -> Vec<Progress> {
         let names = || self.peers.iter().map(|peer| &peer.name).chain(self.members.values());
-        let progress = keys.replica(0).transfers().filter_map(|transfer| {
+        // The bounded counters are shown if they take longer than the keys.
+        let is_shown = |counters: &Transfer| {
+            let mut others = keys.replica(0).transfers();
+            counters.total_keys > MIN_SHOWN_COUNTERS
+                && others
+                    .all(|other| (other.peer, other.is_incoming) != (counters.peer, counters.is_incoming))
+        };
+        let all = keys.replica(0).transfers().chain(keys.cluster().transfers().filter(is_shown));
+        let progress = all.filter_map(|transfer| {
             let node = names().find(|name| peer_name(name) == transfer.peer)?.clone();
             // Keys that were written since the start count too.
             let percent = (100 * transfer.keys / transfer.total_keys.max(1)).min(99);
@@ -460,7 +482,8 @@ impl Cluster {
 
     /// Returns the monotonic time at which there is work, if nothing happens before.
     pub(crate) fn poll_timeout(&self, outbox: &impl Outbox) -> Option<u64> {
-        if self.links.is_late || self.expiry.is_purging() || self.links.all.values().any(Open::is_holding) {
+        let is_holding = self.links.all.values().any(|open| open.holding().next().is_some());
+        if self.links.is_late || self.expiry.is_purging() || is_holding {
             return Some(0);
         }
         // A connection without room wakes the event loop itself when it has written its frames.

@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use tokio::sync::watch;
-
+use super::watchers::Watchers;
 use super::{Db, Role};
 pub(crate) use crate::cluster::wire::Message;
 use crate::keyspace::database::{Database, name_of};
@@ -23,8 +22,7 @@ pub(crate) struct PubSub {
     pub(crate) monitors: BTreeSet<usize>,
     /// The requests for them: the database and the client of each, and its words.
     pub(crate) observed: VecDeque<(String, Vec<Blob>)>,
-    /// Notifies watchers that a key has changed, here or on another node.
-    pub(crate) changed: watch::Sender<()>,
+    pub(crate) watchers: Watchers,
 }
 
 impl Db {

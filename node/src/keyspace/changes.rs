@@ -146,9 +146,10 @@ impl Changes {
         self.numbers.clear();
     }
 
-    /// Returns true if there were changes since the last call.
-    pub(crate) fn take_has_new(&mut self) -> bool {
-        std::mem::replace(&mut self.announced, self.last) != self.last
+    /// Returns the number of the latest change at the last call, and the keys since then; `None` if they are not known.
+    pub(crate) fn take_new(&mut self) -> (u64, Option<impl Iterator<Item = &Blob>>) {
+        let before = std::mem::replace(&mut self.announced, self.last);
+        (before, (before >= self.known).then(|| self.keys.range(before + 1..).map(|(_, key)| key)))
     }
 
     /// Returns true if changes are recorded.

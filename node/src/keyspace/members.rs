@@ -19,7 +19,12 @@ use serde::{Deserialize, Serialize};
 use super::Keyspace;
 use super::blob::Blob;
 
-const KEY: &[u8] = b"members";
+pub(super) const MEMBERS: &[u8] = b"members";
+pub(crate) const HAS_JETSTREAM: &[u8] = b"engine";
+
+pub(crate) fn checkpoints_key(writer: ReplicaId) -> Vec<u8> {
+    [&b"~"[..], &writer.as_u128().to_be_bytes()].concat()
+}
 
 record! {
     #[derive(Clone, Debug, Codec, Observe)]
@@ -89,13 +94,13 @@ impl std::fmt::Display for NodeId {
 impl Keyspace {
     pub(crate) fn members(&self) -> &Members {
         static EMPTY: LazyLock<Members> = LazyLock::new(Members::default);
-        let rare = self.cluster.get(KEY).and_then(|entry| entry.get().view().rare());
+        let rare = self.cluster.get(MEMBERS).and_then(|entry| entry.get().view().rare());
         rare.and_then(|rare| rare.members.get()?.get(&())).unwrap_or(&EMPTY)
     }
 
     /// Writes to the record. Each call causes an fsync, so periodic work first checks that it is needed.
     pub(crate) fn edit_members(&mut self, write: &dyn Fn(&mut Handle<'_, Members>)) {
-        self.edit_cluster(KEY, |entry| {
+        self.edit_cluster(MEMBERS, |entry| {
             entry.more.edit(|more| {
                 more.rare.edit(|rare| rare.entry(()).members.edit(|only| write(&mut only.entry(()))))
             })

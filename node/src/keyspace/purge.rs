@@ -29,6 +29,12 @@ impl Keyspace {
             && self.view(key).is_some_and(|view| view.began() < began_before)
     }
 
+    /// Returns true if any value has expired, and is not purged yet.
+    pub(crate) fn has_expired_values(&self) -> bool {
+        let first = (TOMBSTONE + 1, Blob::EMPTY);
+        self.indexes.iter().any(|index| index.due(Bound::Included(&first), self.now).next().is_some())
+    }
+
     /// Purges the next entries after `last` that a permit covers. Returns the position to
     /// continue at. With `own`, the counters of other writers stay.
     pub(crate) fn purge(

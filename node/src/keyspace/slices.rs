@@ -3,6 +3,9 @@
 //!
 //! After a join, the keys of the other node are merged in the background. A request waits until its own
 //! keys are merged and have their ranks, and these come first.
+//!
+//! The cluster's replica uses slices too, since it may have millions of bounded counters. Its other keys
+//! are merged with the join, and a counter when it is used.
 
 use std::collections::BTreeSet;
 
@@ -11,6 +14,8 @@ use rejoin::replica::LogBounds;
 
 use super::Keyspace;
 use super::entry::{Blob, Sorted, View};
+use super::members::{HAS_JETSTREAM, MEMBERS, checkpoints_key};
+use super::sharding::CLUSTER;
 use crate::config::Policy;
 
 /// The size of a slice, in bytes: a few milliseconds of work with small keys.
@@ -58,6 +63,7 @@ impl Keyspace {
     pub(crate) fn use_slices(&mut self) {
         if let [keys] = &mut self.all[..] {
             keys.use_slices(SLICE_BYTES);
+            self.cluster.use_slices(SLICE_BYTES);
             self.merging =
                 Some(Merging { slice_bytes: SLICE_BYTES, log_bytes: MAX_LOG_BYTES, ..Merging::default() });
         }
@@ -68,7 +74,7 @@ impl Keyspace {
     }
 
     pub(crate) fn has_work(&self) -> bool {
-        self.all[0].has_work() || self.unranked().is_some()
+        self.all[0].has_work() || self.cluster.has_work() || self.unranked().is_some()
     }
 
     pub(crate) fn has_transfer(&self, is_incoming: bool) -> bool {
@@ -180,6 +186,31 @@ impl Keyspace {
                 return;
             }
         }
+    }
+
+    /// Does a step for the cluster's replica. Returns true if it has joined the state of a peer.
+    pub(crate) fn work_on_cluster(&mut self, uptime: u64, is_tick: bool) -> bool {
+        let (has_work, was_merging) = (self.cluster.has_work(), self.cluster.is_merging());
+        if !(is_tick || has_work && self.disk_error.is_none()) {
+            return false;
+        }
+        self.cluster.work(uptime);
+        let has_joined = !was_merging && self.cluster.is_merging();
+        if has_joined {
+            self.changed(CLUSTER);
+            let checkpoints = self.cluster.version().replicas().map(checkpoints_key);
+            let names: Vec<_> = checkpoints.chain([MEMBERS, HAS_JETSTREAM].map(Vec::from)).collect();
+            names.iter().for_each(|name| self.merge_cluster_key(name));
+        } else if has_work {
+            self.store_later(CLUSTER);
+        }
+        self.cluster.take_merged_keys();
+        has_joined
+    }
+
+    /// Merges a key of the cluster's replica. Each is small.
+    pub(crate) fn merge_cluster_key(&mut self, name: &[u8]) {
+        while self.cluster.is_merging() && !self.cluster.merge_key(&name.into()) {}
     }
 
     /// Merges a key as far as this iteration allows. Returns true if it [is usable](Self::is_usable).

@@ -155,6 +155,16 @@ impl Chunks {
         matches!(lock(&self.table).state(id), State::Stored(_))
     }
 
+    pub(super) fn is_missing(&self, id: ChunkId) -> bool {
+        lock(&self.table).state(id) == State::Missing
+    }
+
+    pub(super) fn missing(&self) -> Vec<ChunkId> {
+        let table = lock(&self.table);
+        let missing = table.all.iter().filter(|(_, entry)| entry.state == State::Missing);
+        missing.map(|(id, _)| *id).take(table.counts.missing).collect()
+    }
+
     pub(super) fn counts(&self) -> Counts {
         lock(&self.table).counts
     }

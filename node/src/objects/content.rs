@@ -78,7 +78,7 @@ impl Writer {
         let room = self.objects.writings.clone().acquire_owned().await;
         let chunk = std::mem::take(&mut self.buffer);
         self.lengths.push(chunk.len());
-        self.writes.push_back(Box::pin(self.objects.blocking(move |all| {
+        self.writes.push_back(Box::pin(self.objects.storing(move |all| {
             let _room = room;
             let id = ChunkId::of(&chunk);
             let is_new = !all.is_stored(id);

@@ -133,6 +133,10 @@ impl Exchange {
         })
     }
 
+    pub(super) fn watch_peers(&self) -> watch::Receiver<Vec<String>> {
+        self.answering.subscribe()
+    }
+
     pub(super) fn begin_put(&self) -> Put {
         let put = Put { writer: self.peers.name.to_string(), number: fastrand::u64(..) };
         lock(&self.running).insert(put.clone());
@@ -329,7 +333,7 @@ impl Objects {
                 content
             })
         };
-        self.blocking(keep).await
+        self.storing(keep).await
     }
 
     /// Keeps a connection on offer to each peer, once this node has chunks.

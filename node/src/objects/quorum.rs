@@ -46,8 +46,9 @@ impl Objects {
         if level == Consistency::One || hold.ids().is_empty() {
             return Ok(None);
         }
-        let look =
-            |db: &mut Db| (db.cluster.members().values().cloned().collect::<Vec<_>>(), super::answering(db));
+        let look = |db: &mut Db| {
+            (db.cluster.members().values().cloned().collect::<Vec<_>>(), db.cluster.answering())
+        };
         let (members, answering) = self.handle.run(look).await?;
         self.set_peers(answering);
         let ((staged, mut have_staged), (confirm, confirmed)) =

@@ -110,6 +110,7 @@ impl Group {
 
     /// Joins a group, unless the node has one. Returns the one that it has now.
     pub(super) async fn join(&self, group: u64) -> u64 {
+        *lock(&self.called_at) = Instant::now();
         if let Some(own) = *self.group.borrow() {
             return own;
         }
@@ -124,6 +125,14 @@ impl Group {
             self.group.send_replace(Some(group));
             group
         })
+    }
+
+    /// Returns true if a connected node has a group.
+    pub(super) async fn has_group_elsewhere(&self) -> bool {
+        let answering =
+            self.peers.handle.of(Class::Admin).run(|db| db.cluster.answering()).await.unwrap_or_default();
+        let answers = join_all(answering.iter().map(|address| self.ask(address, None))).await;
+        answers.into_iter().flatten().any(|hello| hello.group.is_some())
     }
 
     async fn list(&self) -> Result<List, Error> {
@@ -230,7 +239,7 @@ impl Group {
             return Err(Error::StrongDamaged);
         }
         if self.group.borrow().is_none() && !self.directory.join(RESTORED).exists() {
-            return Ok(false);
+            return if self.has_group_elsewhere().await { Err(Error::NoStrongKeys) } else { Ok(false) };
         }
         _ = self.handle.decide(None, HELLO_TIMEOUT).await;
         if Capture::begin(&self.handle).await?.next_index > 0 { Ok(true) } else { Err(Error::NoStrongKeys) }

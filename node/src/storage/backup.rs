@@ -24,12 +24,14 @@ use rejoin::Replica;
 use super::StorageError;
 use super::disk::{Disk, Options};
 use super::files::{self, DOCUMENTS, UNFINISHED};
+use super::identity::Identity;
 use super::parts::{part, read_part, read_state, write_state};
 use super::strong::{self, NewFile};
 use crate::config::Durability;
 use crate::keyspace::Keyspace;
 use crate::keyspace::database::Database;
 use crate::keyspace::entry::Keys;
+use crate::keyspace::members::HAS_JETSTREAM;
 use crate::keyspace::objects::named_chunks;
 use crate::keyspace::sharding::{CLUSTER, Sharding};
 
@@ -119,6 +121,16 @@ pub(crate) fn copy(input: impl Read, output: &mut impl Write) -> Result<usize, S
         section += usize::from(content.is_empty());
     }
     Ok(lost)
+}
+
+/// Returns true if a stopped node was waiting for the data of its store, after a join or a salvage.
+pub(crate) fn was_joining(data: &Path) -> Result<bool, StorageError> {
+    // A damaged identity must not keep anybody from the data.
+    let Some(identity) = Identity::read(data).ok().flatten().filter(|it| it.is_joining) else {
+        return Ok(false);
+    };
+    let (_, keys) = Disk::open(data, None, Durability::Always, Options::default(), true)?;
+    Ok(identity.knows_members(&keys) && keys.cluster().get(HAS_JETSTREAM).is_none())
 }
 
 /// Writes a backup from the data directory of a stopped node, with the head and the keys of its strong keyspace.
@@ -249,6 +261,7 @@ mod tests {
 
     use super::*;
     use crate::keyspace::entry::{NEVER, StringValue};
+    use crate::keyspace::members::NodeId;
 
     fn backup() -> Vec<u8> {
         let mut keys = Keyspace::new(Sharding::SIXTEEN);
@@ -283,6 +296,23 @@ mod tests {
         );
         let (_, keys) = open(None).unwrap();
         assert!(keys.len() == 100 && (0..100_u32).all(|n| keys.has(&n.to_le_bytes())));
+        std::fs::remove_dir_all(data).unwrap();
+    }
+
+    #[test]
+    fn the_directory_of_a_node_that_was_still_joining_is_recognised() {
+        let data = std::env::temp_dir().join(format!("rejoin-joining-{}", std::process::id()));
+        let open = || Disk::open(&data, None, Durability::Always, Options::default(), false).unwrap();
+        let mut identity =
+            open().0.close().map(|()| Identity::open(&data, "new", |_| false)).unwrap().unwrap();
+        assert!(!was_joining(&data).unwrap());
+        let (mut disk, mut keys) = open();
+        keys.edit_members(&|members| _ = members.addresses.insert((NodeId(1), "old".into())));
+        disk.store(&mut keys, 0).and(disk.close()).unwrap();
+        assert!(was_joining(&data).unwrap());
+        identity.is_joining = false;
+        identity.save().unwrap();
+        assert!(!was_joining(&data).unwrap());
         std::fs::remove_dir_all(data).unwrap();
     }
 

@@ -37,7 +37,7 @@ pub(crate) fn salvage(data: &Path, sharding: Option<Sharding>) -> Result<Vec<Str
     let salvage = || {
         // The node must count as a copy before the damage stops keeping it from starting.
         if !own.contains(&identity::FILE) {
-            Identity::mark_as_copy(data)?;
+            Identity::mark_as_salvaged(data)?;
         }
         Folder::salvage(data)?;
         Folder::open(data)?.renew_ids()?;

@@ -25,6 +25,9 @@ const PAUSE: u64 = 1_000;
 /// The size of the log below which a single shard gets no snapshot, as with the append-only file of Redis.
 pub(super) const MIN_LOG_BYTES: u64 = 64 << 20;
 
+/// The replicas that use slices in a store with one shard.
+const SLICED: [usize; 2] = [0, CLUSTER];
+
 /// The times of the last two fsyncs of the log, in milliseconds since the Unix epoch.
 static SYNCED_AT: [AtomicU64; 2] = [const { AtomicU64::new(0) }; 2];
 
@@ -49,8 +52,8 @@ pub(crate) struct Disk {
     marks: BTreeMap<usize, Mark>,
     /// The monotonic time of the next fsync, if anything was appended.
     sync_at: Option<u64>,
-    /// The monotonic time at which the cluster's replica is next given the chance of a snapshot.
-    cluster_at: u64,
+    /// The monotonic time at which an idle replica is next given the chance of a snapshot.
+    idle_at: u64,
     /// The earliest monotonic time for the next retry.
     retry_at: u64,
     /// For each shard, the replica id under which this node has last written.
@@ -137,8 +140,12 @@ impl Disk {
     /// if the log became full before the folder knew of the slices.
     pub(crate) fn store_recovered(&mut self, keys: &mut Keyspace) {
         keys.use_slices();
-        if keys.uses_slices() && !keys.replica(0).is_empty() {
-            keys.store_later(0);
+        if keys.uses_slices() {
+            for root in SLICED {
+                if !keys.replica(root).is_empty() {
+                    keys.store_later(root);
+                }
+            }
             // The first commit tries again, and reports the error.
             _ = self.store(keys, 0);
         }
@@ -184,7 +191,7 @@ impl Disk {
             durability,
             marks: BTreeMap::new(),
             sync_at: None,
-            cluster_at: 0,
+            idle_at: 0,
             retry_at: 0,
             ids: BTreeMap::new(),
         }
@@ -207,13 +214,28 @@ impl Disk {
         self.folder.is_some()
     }
 
-    /// Returns true for a while after a retry has failed. Each one writes a whole snapshot.
-    pub(crate) fn is_pausing(&self, now: u64) -> bool {
-        now < self.retry_at
+    /// Writes a slice of the snapshots that a failure has made necessary. Returns true once the next
+    /// [`store`](Self::store) has no long work, and false also for a while after a retry has failed.
+    pub(crate) fn repair(&mut self, keys: &mut Keyspace, now: u64) -> Result<bool, FolderError> {
+        let Some(folder) = self.folder.as_mut().filter(|_| keys.uses_slices() && now >= self.retry_at) else {
+            return Ok(now >= self.retry_at);
+        };
+        for root in SLICED {
+            let is_done = folder.repair(&name(root), keys.replica_mut(root));
+            self.retry_at = if is_done.is_ok() { now } else { now + PAUSE };
+            self.sync_at = Some(self.retry_at);
+            if !is_done? {
+                // A merge or a settling must end first.
+                keys.work(now, true);
+                keys.work_on_cluster(now, true);
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     fn try_store(&mut self, keys: &mut Keyspace, now: u64) -> Result<(), FolderError> {
-        let is_idle = !keys.unstored().contains(&0);
+        let is_idle = SLICED.map(|root| !keys.unstored().contains(&root));
         if let Some(folder) = &mut self.folder
             && let Err(error) = append_coupled(folder, keys)
         {
@@ -239,17 +261,13 @@ impl Disk {
             self.folder.as_mut().filter(|_| keys.uses_slices() && keys.disk_error().is_none())
         {
             // Without changes these calls write only snapshots, which nothing waits for.
-            if is_idle && folder.is_saving() {
-                folder
-                    .append(&name(0), keys.replica_mut(0))
-                    .inspect_err(|_| self.sync_at = Some(now + PAUSE))?;
-            }
-            // Otherwise a large log would be read for the records of this idle replica.
-            if !is_idle && now >= self.cluster_at {
-                self.cluster_at = now + MAX_SYNC_DELAY;
-                folder
-                    .append(&name(CLUSTER), keys.replica_mut(CLUSTER))
-                    .inspect_err(|_| self.sync_at = Some(now + PAUSE))?;
+            // A replica that is idle begins its snapshot here, or the old logs would stay for it.
+            if folder.is_saving() || is_idle != [true; 2] && now >= self.idle_at {
+                self.idle_at = now + MAX_SYNC_DELAY;
+                for (root, _) in SLICED.into_iter().zip(is_idle).filter(|(_, is_idle)| *is_idle) {
+                    let mark = folder.append(&name(root), keys.replica_mut(root));
+                    mark.inspect_err(|_| self.sync_at = Some(now + PAUSE))?;
+                }
             }
         }
         // Links send only durable events, so writers that wait for a peer also wait for this fsync.
@@ -334,7 +352,7 @@ mod tests {
     use rejoin::sim::SimulatedDisk;
 
     use super::*;
-    use crate::keyspace::entry::{NEVER, StringValue};
+    use crate::keyspace::entry::{NEVER, StringValue, set};
 
     fn open(disk: &SimulatedDisk) -> (Disk, Keyspace) {
         Disk::over(
@@ -402,6 +420,28 @@ mod tests {
             log.store(&mut keys, 0).unwrap();
             assert_eq!((snapshots(), log.is_saving()), (0, !is_torn));
         }
+    }
+
+    #[test]
+    fn a_disk_that_works_again_gets_its_snapshots_in_slices() {
+        let disk = SimulatedDisk::default();
+        let (mut log, mut keys) = open(&disk);
+        log.store_recovered(&mut keys);
+        for key in 0..100 {
+            let text = || StringValue::new(format!("{key:01000}").into_bytes(), NEVER);
+            keys.set_string(&[key], text());
+            keys.edit_cluster(&[key], |entry| set(entry, text()));
+        }
+        log.store(&mut keys, 0).unwrap();
+        keys.set_string(&[0], StringValue::new(&b"7"[..], NEVER));
+        disk.fail_in(0);
+        assert!(log.store(&mut keys, 0).is_err());
+        let steps = (0..1_000).position(|_| log.repair(&mut keys, 0).unwrap());
+        assert!(steps > Some(50), "{steps:?}");
+        log.folder.as_mut().unwrap().on_snapshot(|root, _| panic!("a second snapshot of {root}"));
+        log.store(&mut keys, 0).unwrap();
+        let (_, again) = open(&disk.crash(|_| 0));
+        assert_eq!((read(&again, 0), read(&again, 99), again.cluster().len()), (7, 99, 100));
     }
 
     #[test]

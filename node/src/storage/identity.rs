@@ -21,6 +21,7 @@ use tracing::info;
 
 use super::StorageError;
 use super::files::{self, SHARDS_FILE};
+use crate::keyspace::Keyspace;
 use crate::keyspace::members::NodeId;
 
 pub(crate) const FILE: &str = "identity";
@@ -36,9 +37,9 @@ pub(crate) struct Identity {
     /// The replica ids under which the node has written since it has started from a copy or from nothing;
     /// `None` once it has [caught up](crate::cluster::catch_up) with all members.
     pub(crate) copy_writers: Option<BTreeSet<u128>>,
-    /// True once the list has had another member. Damage may destroy that entry.
+    /// True once the list has had another member, or a join has begun. Damage may destroy that entry.
     pub(crate) has_had_members: bool,
-    /// True until the node has had the data of a peer: see `cluster::readiness`.
+    /// True until the node has had the data of a peer, also after a salvage: see `cluster::readiness`.
     pub(crate) is_joining: bool,
     /// The data directory, if there is one.
     #[serde(skip)]
@@ -132,13 +133,25 @@ impl Identity {
         self.directory.as_deref().map_or(Ok(()), |data| self.store(data))
     }
 
-    /// Makes the next start treat a directory as a copy.
-    pub(crate) fn mark_as_copy(data: &Path) -> Result<(), FolderError> {
-        let copy = Identity::read(data)?.map(|identity| Identity { place: String::new(), ..identity });
+    /// Makes the next start treat a directory as a copy that lacks data.
+    pub(crate) fn mark_as_salvaged(data: &Path) -> Result<(), FolderError> {
+        let copy = Identity::read(data)?.map(|identity| Identity {
+            place: String::new(),
+            is_joining: true,
+            ..identity
+        });
         Ok(copy.map_or(Ok(()), |copy| copy.store(data))?)
     }
 
-    fn read(data: &Path) -> Result<Option<Self>, FolderError> {
+    /// Returns true if the store has other members, also if their list was lost or has not arrived.
+    pub(crate) fn knows_members(&self, keys: &Keyspace) -> bool {
+        let has_retired = keys.members().terms.keys().any(|id| keys.is_retired(*id));
+        // A backup has no list, and is complete without one.
+        keys.listed().any(|id| id != self.id)
+            || self.has_had_members && !has_retired && !keys.is_from_shared_store()
+    }
+
+    pub(super) fn read(data: &Path) -> Result<Option<Self>, FolderError> {
         let parse = |line: String| serde_json::from_str(&line).map_err(|_| FolderError::OtherFormat);
         files::read(data, FILE)?.map(parse).transpose()
     }

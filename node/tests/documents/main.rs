@@ -15,6 +15,7 @@ use std::time::Duration;
 use common::{Data, Node, Redis, free_ports, url};
 use rejoin::{OrSet, record};
 use rejoin_net::{Client, Doc, Error, Refusal, Status};
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
@@ -185,6 +186,20 @@ async fn a_node_without_a_key_has_no_hub_and_is_asked_once() {
     assert!(two.get("/metrics").contains("{status=\"4xx\"} 1\n"));
     assert!(two.get("/sync").contains("--access-key"));
     assert!(matches!(add(&place.list("ben", &[q]).await, "tea").await, Err(Error::Rejected(_))));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_node_is_ready_only_with_all_documents() {
+    let (place, [p, q]) = (Place::new("ready"), free_ports());
+    let (_old, client, mut writers) = (place.node(p, &[], ""), place.client("ada", &[p]), JoinSet::new());
+    for n in 0..300 {
+        let client = client.clone();
+        writers.spawn(async move { add(&client.document(&format!("lists/{n}")).await?, "tea").await });
+    }
+    assert!(writers.join_all().await.iter().all(Result::is_ok));
+    let new = place.node(q, &[p], "");
+    new.expect("/health/ready", "ok");
+    assert!(new.get("/v1/status").contains(r#""documents": 300"#));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -354,6 +354,40 @@ fn a_node_that_has_lost_its_keys_keeps_its_chunks_for_the_manifests_of_others() 
 }
 
 #[test]
+fn a_replaced_node_is_ready_only_with_its_chunks_and_frees_them_while_a_member_is_away() {
+    let place = Data::new("objects-replaced");
+    let [mut one, mut two, mut away] = hosts(&place);
+    connect(&mut one, &mut away, "one");
+    away.node = None;
+    one.ok("PUT /shop", b"");
+    one.ok("PUT /shop/a", &content(1, 40 * MIB));
+    two.start(&[one.ports[0]], "one");
+    two.node.as_ref().unwrap().expect("/health/ready", "ok");
+    assert_eq!(chunk_files(&two.data).len(), 40);
+
+    two.start(&[one.ports[0]], "one");
+    agree(&one, &two);
+    two.ok("DELETE /shop/a", b"");
+    two.expect_chunks(0);
+}
+
+#[test]
+fn a_bucket_that_is_created_again_survives_a_concurrent_deletion() {
+    let place = Data::new("objects-recreated");
+    let [mut one, mut two] = hosts(&place);
+    connect(&mut one, &mut two, "all");
+    one.ok("PUT /shop", b"");
+    (one.node, two.node) = (None, None);
+    for (host, request) in [(&mut one, "DELETE /shop"), (&mut two, "PUT /shop")] {
+        host.start(&[], "one");
+        host.ok(request, b"");
+        host.node = None;
+    }
+    connect(&mut one, &mut two, "one");
+    one.ok("GET /shop", b"");
+}
+
+#[test]
 fn a_deletion_of_several_objects_checks_its_body() {
     let place = Data::new("objects-xml");
     let host = alone(&place);

@@ -306,6 +306,8 @@ fn a_new_disk_gets_a_snapshot_and_the_voters_follow_the_members() {
     store.nodes[lost] = None;
     fs::remove_dir_all(store.directory(lost)).unwrap();
     store.start(lost);
+    store.node(lost).expect("/health/ready", "ok");
+    assert_eq!(store.status(lost)["role"], "voter");
     store.settle();
     assert_eq!(store.client(lost).ask("GET key9"), value);
 

@@ -32,6 +32,8 @@ use crate::storage::parts::{head, part};
 
 /// The maximum number of bytes that are passed to the connection at a time.
 const CHUNK_BYTES: usize = 1 << 16;
+/// The longest wait for the end of a join.
+const MAX_JOIN_TICKS: usize = 30;
 
 /// Read all data of the node, for `rejoin restore`
 #[utoipa::path(get, path = "/v1/backup", responses((
@@ -93,8 +95,15 @@ pub(super) async fn send(State(node): State<Node>) -> Answer {
 /// Fails until a new node has the data of its store. Its nearly empty backup would replace a good one.
 async fn refuse_while_joining(node: &Node) -> Result<(), ApiError> {
     super::status::await_start(node).await?;
-    if !node.admin().run(|db| db.cluster.is_joining()).await? {
-        return Ok(());
+    for _ in 0..MAX_JOIN_TICKS {
+        let (is_joining, last) =
+            node.admin().run(|db| (db.cluster.is_joining(), db.cluster.last_catch_up())).await?;
+        let has_documents =
+            |documents: Arc<Documents>| last.is_some_and(|last| documents.has_caught_up(last));
+        if !is_joining && node.peers().documents.is_none_or(has_documents) {
+            return Ok(());
+        }
+        sleep(TICK).await;
     }
     let message = "this node is still receiving the data of its store";
     Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "behind", message, "try again, or ask another node"))
@@ -204,9 +213,8 @@ fn next_part(db: &mut Db, shard: usize, cursor: &mut Cursor) -> Result<Option<Ve
     if budget::is_scarce() {
         return Ok(None);
     }
-    let uses_slices = shard == 0 && db.keys.uses_slices();
     match cursor {
-        Cursor::Start if uses_slices => {
+        Cursor::Start if db.keys.uses_slices() => {
             db.keys.keep_logs();
             let Some(snapshot) = db.keys.replica_mut(shard).snapshot() else { return Ok(None) };
             *cursor = Cursor::Within(snapshot);

@@ -27,6 +27,7 @@ use rejoin::{Codec, ReplicaId, Version};
 use super::ApiError;
 use crate::db::Db;
 use crate::keyspace::entry::set_field;
+use crate::keyspace::members::checkpoints_key;
 use crate::keyspace::sharding::CLUSTER;
 
 pub(super) const TOKEN: HeaderName = HeaderName::from_static("rejoin-token");
@@ -146,7 +147,7 @@ impl SessionToken {
         for shard in open {
             let version = db.keys.replica(shard).version().clone();
             if checkpoint(db, me, shard).as_ref() != Some(&version) {
-                db.keys.edit_cluster(&place(me), |entry| {
+                db.keys.edit_cluster(&checkpoints_key(me), |entry| {
                     entry.more.edit(|more| set_field(&mut more.hash, &field(shard), version.encode()));
                 });
             }
@@ -168,12 +169,8 @@ fn find(version: &Version, (writer, last): (&u32, &u64)) -> Option<ReplicaId> {
 }
 
 fn checkpoint(db: &Db, writer: ReplicaId, shard: usize) -> Option<Version> {
-    let hash = db.keys.cluster().get(&*place(writer))?.get().view().hash()?;
+    let hash = db.keys.cluster().get(&*checkpoints_key(writer))?.get().view().hash()?;
     Version::decode(&hash.get(&field(shard)[..])?.read()).ok()
-}
-
-fn place(writer: ReplicaId) -> Vec<u8> {
-    [&b"~"[..], &writer.as_u128().to_be_bytes()].concat()
 }
 
 fn field(shard: usize) -> [u8; 2] {

@@ -6,6 +6,7 @@ use axum::extract::State;
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use futures_util::future::OptionFuture;
 use rejoin::{Codec, Replica};
 use rejoin_net::hub::Stats;
 use serde::{Deserialize, Serialize};
@@ -203,7 +204,9 @@ fn status_of(db: &Db, hub: Option<HubStatus>) -> NodeStatus {
 
 /// Returns a digest of the versions of all shards. Nodes with equal digests have the same data.
 fn state(db: &Db) -> u128 {
-    let each = db.keys.shards().iter().flat_map(|shard| shard.version().digest().to_le_bytes());
+    // Without bounded counters, the cluster's replica has no data of clients.
+    let replicas = db.keys.shards().iter().chain(db.keys.has_counters().then(|| db.keys.cluster()));
+    let each = replicas.flat_map(|replica| replica.version().digest().to_le_bytes());
     // A node that is still merging has no digest that others have.
     each.chain(db.keys.is_merging().then(|| db.cluster.id().0.to_le_bytes()).into_iter().flatten())
         .collect::<Vec<u8>>()
@@ -234,16 +237,25 @@ pub(super) async fn live() -> &'static str {
 
 /// Check that the node takes writes
 ///
-/// It must have caught up with the others. A node whose memory is full is ready: it can remove keys,
-/// and answers reads.
+/// It must have caught up with the others, also with objects, documents and strong keys. A node whose memory is full is ready: it
+/// can remove keys, and answers reads.
 #[utoipa::path(get, path = "/health/ready", responses((status = 200, description = "It does.")))]
 pub(super) async fn ready(State(node): State<Node>) -> Result<&'static str, ApiError> {
     await_start(&node).await?;
     // This also fails if the event loop has ended.
     let check = |db: &mut Db| {
-        if db.is_stopping { Err(Error::Stopping) } else { db.may_write().map(|()| db.cluster.is_ready()) }
+        if db.is_stopping {
+            Err(Error::Stopping)
+        } else {
+            db.may_write().map(|()| db.cluster.last_catch_up())
+        }
     };
-    if node.admin().run(check).await?? && !node.group().is_starting() {
+    if let Some(catch_up) = node.admin().run(check).await??
+        && node.peers().documents.is_none_or(|documents| documents.has_caught_up(catch_up))
+        && node.group().is_ready().await
+        && OptionFuture::from(node.objects.as_ref().map(|it| it.has_caught_up(catch_up.number))).await
+            != Some(false)
+    {
         return Ok("ok\n");
     }
     let message = "this node is catching up with the others";

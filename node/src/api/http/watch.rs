@@ -9,7 +9,7 @@ use axum::http::HeaderMap;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt, TryStreamExt, stream};
-use tokio::sync::watch::Receiver;
+use tokio::sync::oneshot::Receiver;
 
 use super::accept::stopping;
 use super::key_info::KeyInfo;
@@ -36,7 +36,8 @@ struct Watcher {
     /// before the first event.
     known: Option<(u64, u64)>,
     prefix: Vec<u8>,
-    changed: Option<Receiver<()>>,
+    /// The end of the wait for a change, if the client has had all so far.
+    changed: Option<Receiver<u64>>,
     /// The events that are still to be sent.
     events: VecDeque<Event>,
     lease: Lease,
@@ -91,22 +92,28 @@ impl Watcher {
         while self.events.is_empty() {
             self.lease = Lease::default();
             let _pin = self.node.handle().open(closed.as_slice(), None).await.ok()?;
-            if let Some(changed) = self.changed.as_mut().filter(|_| closed.is_none()) {
+            if let Some(changed) = self.changed.take() {
                 // The sender is dropped when the node stops, and the stream ends.
-                changed.changed().await.ok()?;
+                let skipped = changed.await.ok()?;
+                self.known = self.known.map(|(run, number)| (run, number.max(skipped)));
             }
             let (known, prefix) = (self.known, self.prefix.clone());
-            let is_new = self.changed.is_none();
             let look = move |db: &mut Db| {
-                // The receiver is created in the same iteration as the first look, so no change is
-                // missed between them.
-                let changed = is_new.then(|| db.pubsub.changed.subscribe());
                 let mut lease = Lease::default();
                 let (events, known) = look(db, known, &prefix, &mut lease);
-                (events, lease, known, next_closed(db, known.1), changed)
+                // The wait begins in the same iteration as the look, so no change is missed between them.
+                let now = db.keys.now();
+                let is_current = db.keys.changes_mut().now(now) == known.1;
+                (
+                    events,
+                    lease,
+                    known,
+                    next_closed(db, known.1),
+                    is_current.then(|| db.pubsub.watchers.add(prefix)),
+                )
             };
             let (events, lease, known, shard, changed) = self.node.handle().run(look).await.ok()?;
-            self.changed = changed.or(self.changed);
+            self.changed = changed;
             (self.events, self.lease, self.known, closed) = (events, lease, Some(known), shard);
         }
         let event = self.events.pop_front()?;
@@ -163,11 +170,6 @@ fn look(
     }
     // The buffer of an event grows to twice its size.
     lease.set(lease.added() + 2 * size);
-    let has_more = changes.len() == MAX_CHANGES || changes.last().is_some_and(|end| *end != last);
-    // There may be more changes. This notification makes the next look follow at once.
-    if has_more {
-        db.pubsub.changed.send_replace(());
-    }
     (events, (run, last))
 }
 

@@ -185,7 +185,7 @@ fn try_run(call: &mut Call<'_>) -> Outcome {
     }
     if !command.has(Flags::UNQUEUED) && call.session.queue(call.args) {
         // The leader of the strong keyspace checks its writes at `EXEC`.
-        if let Err(problem) = may_run(call.db, command)
+        if let Err(problem) = may_run(call.db, command, call.args.get(1))
             && !call.db.is_strong()
         {
             call.session.abort_transaction();
@@ -231,7 +231,7 @@ fn write_key(call: &mut Call<'_>, command: &Command) -> Outcome {
 
 /// Runs a command that was looked up and checked.
 fn execute(call: &mut Call<'_>, command: &Command) -> Outcome {
-    may_run(call.db, command)?;
+    may_run(call.db, command, call.args.get(1))?;
     execute_admitted(call, command)
 }
 
@@ -285,8 +285,10 @@ fn count_reads(call: &mut Call<'_>, command: &Command) {
 }
 
 /// Fails for a write if the disk has failed, or if the memory is full.
-fn may_run(db: &Db, command: &Command) -> Result<(), Error> {
-    if command.kind == Kind::Write { db.admit_write(command.adds_data()) } else { Ok(()) }
+fn may_run(db: &Db, command: &Command, subcommand: Option<&impl AsRef<[u8]>>) -> Result<(), Error> {
+    let is_get =
+        command.has(Flags::GETS) && subcommand.is_some_and(|it| it.as_ref().eq_ignore_ascii_case(b"get"));
+    if command.kind == Kind::Write && !is_get { db.admit_write(command.adds_data()) } else { Ok(()) }
 }
 
 /// Returns true if a request would reset a counter or an expired value before the node has caught up.

@@ -33,12 +33,12 @@ pub(super) async fn create(
         return Err(s3_error!(InvalidLocationConstraint));
     }
     let create = move |keys: &mut Keyspace| {
-        if keys.versions(&path).is_empty() {
-            if keys.bucket_count() >= MAX_BUCKETS {
-                return Err(s3_error!(TooManyBuckets));
-            }
-            keys.put_manifest(&path, &region.as_bytes().into());
+        let marker = keys.versions(&path).first().map(|version| version.bytes.clone());
+        if marker.is_none() && keys.bucket_count() >= MAX_BUCKETS {
+            return Err(s3_error!(TooManyBuckets));
         }
+        // The marker is written again, so that the bucket survives a concurrent deletion.
+        keys.put_manifest(&path, &marker.unwrap_or_else(|| region.as_bytes().into()));
         Ok(())
     };
     service.run(Effect::Add(MAX_LOCATION_BYTES), create).await?;

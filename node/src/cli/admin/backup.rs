@@ -1,7 +1,7 @@
 //! `rejoin backup`: writes the data of a node into a file.
 
 use std::fs::{self, File};
-use std::io::{BufWriter, Write};
+use std::io::{BufWriter, Seek, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -37,8 +37,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// A backup helps if all nodes are lost, or if values were deleted or overwritten by mistake: see
 /// `rejoin restore --help`.
 ///
-/// Exit status: 0 if the backup is complete, 2 if none was written. With 1, it lacks chunks of objects,
-/// and is in FILE.incomplete.
+/// Exit status: 0 if the backup is complete, 2 if none was written. With 1, it lacks chunks of objects, or
+/// comes from the directory of a node that was still joining, and is in FILE.incomplete.
 #[derive(Debug, PartialEq, Args)]
 #[command(after_help = EXAMPLE)]
 pub(crate) struct Backup {
@@ -78,11 +78,18 @@ pub(super) fn run(Backup { from, file, files }: &Backup) -> Result<ExitCode, Str
     _ = fs::remove_file(&part);
     let mut output = BufWriter::new(File::create_new(&part).map_err(failed)?);
     // If anything fails, the partial file is removed below.
-    let written = write(from, files, &mut output).and_then(|lost| {
+    let mut written = write(from, files, &mut output);
+    // An object may have been deleted before the node had fetched its chunks.
+    if matches!((from, &written), (Source::Node(_), Ok(1..))) {
+        let emptied = output.rewind().and_then(|()| output.get_ref().set_len(0));
+        written = emptied.map_err(failed).and_then(|()| write(from, files, &mut output));
+    }
+    let written = written.and_then(|lost| {
         let output = output.into_inner().map_err(|error| failed(error.into_error()))?;
         // The content must be on the disk before it replaces an older backup.
         output.sync_all().map_err(failed)?;
-        let file = if lost > 0 { &incomplete } else { file };
+        let gap = gap(from, lost)?;
+        let file = if gap.is_some() { &incomplete } else { file };
         // A node that has lost its disk, and cannot reach its peers, looks like an empty store.
         let size = output.metadata().map_err(failed)?.len();
         let has_shrunk = fs::metadata(file).is_ok_and(|old| old.is_file() && old.len() / 2 > size);
@@ -90,9 +97,9 @@ pub(super) fn run(Backup { from, file, files }: &Backup) -> Result<ExitCode, Str
             fs::rename(file, &previous).map_err(failed)?;
         }
         fs::rename(&part, file).map_err(failed)?;
-        Ok((file, size, lost, has_shrunk))
+        Ok((file, size, gap, has_shrunk))
     });
-    let (file, size, lost, has_shrunk) = written.inspect_err(|_| drop(fs::remove_file(&part)))?;
+    let (file, size, gap, has_shrunk) = written.inspect_err(|_| drop(fs::remove_file(&part)))?;
     line(&format!("{}: {}", file.display(), bytes(size)));
     if has_shrunk {
         line(&format!(
@@ -100,12 +107,19 @@ pub(super) fn run(Backup { from, file, files }: &Backup) -> Result<ExitCode, Str
             previous.display()
         ));
     }
-    if lost > 0 {
-        line(&format!(
-            "It lacks {lost} chunks of objects, which the node could not get. Back up another node."
-        ));
-    }
-    Ok(ExitCode::from(u8::from(lost > 0)))
+    gap.iter().for_each(|gap| line(&format!("It lacks {gap}. Back up another node.")));
+    Ok(ExitCode::from(u8::from(gap.is_some())))
+}
+
+/// Describes what a backup lacks, if it is incomplete.
+fn gap(from: &Source, lost_chunks: usize) -> Result<Option<String>, String> {
+    Ok(match from {
+        Source::Directory(data) if backup::was_joining(data)? => {
+            Some("the data that the node was still to receive from its store".into())
+        }
+        _ => (lost_chunks > 0)
+            .then(|| format!("{lost_chunks} chunks of objects, which the node could not get")),
+    })
 }
 
 /// Returns the number of chunks that the backup lacks.

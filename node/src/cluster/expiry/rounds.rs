@@ -11,7 +11,7 @@
 //! | answered by | permits to purge |
 //! |---|---|
 //! | all members | expired entries and tombstones |
-//! | a majority, and majorities have kept answering for the grace | expired values |
+//! | a majority that has forgotten nothing, and majorities have kept answering for the grace | expired values |
 //! | a majority, and majorities have kept answering for the retention | expired entries and tombstones |
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -38,6 +38,16 @@ pub(crate) struct Periods {
     pub(crate) delay: u64,
 }
 
+/// The nodes that have answered a round.
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
+pub(crate) enum Turnout {
+    Minority,
+    /// It is one only with older copies, which may have forgotten a prolongation that an absent member has.
+    DoubtfulMajority,
+    Majority,
+    All,
+}
+
 struct Round {
     number: u64,
     version: Version,
@@ -54,6 +64,8 @@ pub(crate) struct Rounds {
     /// The numbers of the latest rounds that a majority, and that all members have answered; 0 if none.
     pub(crate) last_with_majority: u64,
     last_with_all: u64,
+    /// The same for the last round that has begun a grace.
+    last_with_grace: u64,
     /// The monotonic time at which a majority has last answered.
     majority_at: u64,
     /// The permits that wait, each since a monotonic time.
@@ -111,14 +123,13 @@ impl Rounds {
         }
     }
 
-    /// Counts the answers that `version` covers, and returns the permits that are due. `judge` returns
-    /// whether the nodes that have answered are a majority, and whether they are all.
+    /// Counts the answers that `version` covers, and returns the permits that are due.
     pub(crate) fn poll(
         &mut self,
         now: u64,
         version: &Version,
         periods: Periods,
-        judge: impl Fn(&BTreeSet<NodeId>) -> (bool, bool),
+        judge: impl Fn(&BTreeSet<NodeId>) -> Turnout,
     ) -> Vec<Permit> {
         let Periods { grace, retention, delay } = periods;
         if self.majority_at + MAX_GAP < now {
@@ -131,13 +142,16 @@ impl Rounds {
                 round.answered.extend(is_here.then_some(*member));
                 !is_here
             });
-            let (is_majority, is_all) = judge(&round.answered);
-            if is_majority && round.number > self.last_with_majority {
-                (self.last_with_majority, self.majority_at, has_majority) = (round.number, now, true);
+            let turnout = judge(&round.answered);
+            if turnout >= Turnout::Majority && round.number > self.last_with_grace {
+                self.last_with_grace = round.number;
                 self.in_grace.push(now, grace, round, true);
+            }
+            if turnout >= Turnout::DoubtfulMajority && round.number > self.last_with_majority {
+                (self.last_with_majority, self.majority_at, has_majority) = (round.number, now, true);
                 self.in_retention.push(now, retention, round, false);
             }
-            if is_all && round.number > self.last_with_all {
+            if turnout == Turnout::All && round.number > self.last_with_all {
                 self.last_with_all = round.number;
                 self.complete.push(now, delay, round, false);
             }

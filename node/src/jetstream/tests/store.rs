@@ -13,16 +13,18 @@ use tokio::time::{Instant, sleep};
 use crate::cluster::Settings;
 use crate::cluster::expiry::rounds::Periods;
 use crate::cluster::membership::MemberState;
-use crate::cluster::quorum::MAX_WAITING;
+use crate::cluster::quorum::{Consistency, MAX_WAITING};
 use crate::config::{Durability, Serve};
 use crate::db::Db;
 use crate::db::handle::Handle;
+use crate::db::request::{self, Progress, Request};
+use crate::db::waits::Wake;
 use crate::jetstream::ShardCache;
 use crate::jetstream::opening::MAX_OPENING;
 use crate::jetstream::shard_cache::Phase;
 use crate::jetstream::simulated::{Connection, DELAY, Operation, Servers};
 use crate::keyspace::Keyspace;
-use crate::keyspace::entry::{Keys, NEVER, StringValue, set};
+use crate::keyspace::entry::{Blob, Keys, NEVER, StringValue, set};
 use crate::keyspace::sharding::{CLUSTER, Sharding};
 use crate::peers::jetstream::Thread;
 use crate::server::event_loop;
@@ -182,6 +184,61 @@ async fn rule_13_a_shard_is_closed_only_when_the_stream_has_its_writes() {
 
 #[tokio::test]
 #[cfg_attr(not(target_os = "linux"), ignore = "memory is only measured on Linux")]
+async fn a_request_that_waits_for_a_removal_keeps_its_shards_open() {
+    struct Write([u8; 4]);
+
+    impl request::Operation for Write {
+        fn would_reset(&self, _: &Db) -> bool {
+            false
+        }
+
+        fn keys(&self) -> Option<Vec<Blob>> {
+            Some(vec![self.0[..].into()])
+        }
+
+        fn run(&mut self, _: &mut Db, _: &[usize]) -> bool {
+            panic!("the key is still being removed")
+        }
+    }
+
+    let node = Node::start(true, None);
+    let (pin, key) = (node.handle.open(&[0], None).await.unwrap(), node.key());
+    until(async || !node.run(|db| db.cluster.is_starting()).await).await;
+    let waiting = node.run(move |db| {
+        let members: Vec<_> = (0..5_000_u16).map(u16::to_be_bytes).collect();
+        db.keys.add_members(&key, &members.iter().map(|member| &member[..]).collect::<Vec<_>>()).unwrap();
+        db.keys.allow_parts();
+        assert!(db.keys.delete_lazily(&key) && !db.keys.take_unfinished().is_empty());
+        let (ticket, mut request) = (db.task_ticket(), Request::new([0][..].into(), Consistency::One, 0));
+        assert_eq!(
+            db.advance(ticket, &mut request, Wake::Retry, &mut Write(key)).unwrap(),
+            Progress::Waiting
+        );
+        request
+    });
+    let waiting = waiting.await;
+    drop(pin);
+    tokio::join!(node.close(), async {
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(node.phase().await, Some(Phase::Open));
+        drop(waiting);
+    });
+    node.handle.stop().await;
+}
+
+#[tokio::test]
+async fn a_request_is_split_by_the_number_of_its_closed_shards_and_not_of_its_keys() {
+    let node = Node::start(true, None);
+    let splits = node.run(|db| {
+        db.limit_memory(Some(u64::MAX >> 8));
+        [db.should_split(&[1, 2, 1, 2, 1, 2]), db.should_split(&[1, 2, 3, 4, 5])]
+    });
+    assert_eq!(splits.await, [false, true]);
+    node.handle.stop().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "memory is only measured on Linux")]
 async fn a_shard_stays_in_memory_if_the_disk_fails_when_it_is_closed() {
     for operations in 0..6 {
         let node = Node::start(true, None);
@@ -230,12 +287,12 @@ async fn watchers_are_woken_for_a_shard_that_is_closed_right_after_a_change() {
     let merge_and_close = move |db: &mut Db| {
         db.keys.changes_mut().now(0);
         db.commit();
-        let changed = db.pubsub.changed.subscribe();
+        let mut changed = db.pubsub.watchers.add(Vec::new());
         db.cache.as_mut().unwrap().merge(&mut db.keys, 0, |replica| replica.apply(delta)).unwrap();
         db.limit_memory(Some(1));
         db.tick(clock(), [db.cluster.uptime(); 2]);
         db.commit();
-        (db.cache.as_ref().unwrap().phase(0), changed.has_changed().unwrap())
+        (db.cache.as_ref().unwrap().phase(0), changed.try_recv().is_ok())
     };
     assert_eq!(node.run(merge_and_close).await, (None, true));
     node.handle.stop().await;

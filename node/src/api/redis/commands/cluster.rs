@@ -1,13 +1,14 @@
 //! Commands about all nodes. Redis does not have them.
 
-use super::{Call, Command, Outcome, Resets, no_subcommand, whole, write};
+use super::{Call, Command, Flags, Outcome, Resets, no_subcommand, whole, write};
 use crate::db::request::ShardList;
 use crate::error::Error;
 
 // Bounded counters are in no shard.
 pub(super) const COMMANDS: &[Command] = &[write("rejoin.bounded", -3, (2, 2, 1), bounded)
     .shards(|_, _| ShardList::new())
-    .resets(Resets::Nothing)];
+    .resets(Resets::Nothing)
+    .with(Flags::GETS)];
 
 /// Reads or changes a counter that never falls below zero.
 fn bounded(call: &mut Call<'_>) -> Outcome {

@@ -87,6 +87,8 @@ impl Flags {
     pub(crate) const AWAITS_LIST: Flags = Flags(1 << 12);
     /// Publishes a message.
     pub(crate) const PUBLISH: Flags = Flags(1 << 11);
+    /// A write whose subcommand `GET` only reads.
+    pub(super) const GETS: Flags = Flags(1 << 14);
     /// Selects the database of the following requests.
     pub(super) const SELECT: Flags = Flags(1 << 10);
 }
@@ -314,6 +316,12 @@ impl Command {
     /// transaction are checked before the first one runs, so there a deadline that has passed counts as a
     /// removal: the next write would replace the key.
     pub(super) fn would_reset(&self, db: &Db, args: Args<'_>, is_queued: bool) -> bool {
+        if self.has(Flags::SCRIPT)
+            && !matches!(self.resets, Resets::Nothing)
+            && db.cluster.holds_scripts(&db.keys)
+        {
+            return true;
+        }
         let keys = self.keys_of(args);
         let resets_any = |effect| {
             let mut all = db.keys.shards().iter().flat_map(|shard| shard.iter());

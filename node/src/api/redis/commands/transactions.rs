@@ -59,8 +59,8 @@ fn exec(call: &mut Call<'_>) -> Outcome {
     // If one write is refused now, none of them is executed.
     let abort =
         |error: Error| format!("EXECABORT Transaction discarded because of: {}", &*ErrorReply::from(error));
-    for command in transaction.requests.iter().filter_map(|request| find(&request[0])) {
-        may_run(call.db, command).map_err(abort)?;
+    for (command, request) in transaction.requests.iter().filter_map(|it| Some((find(&it[0])?, it))) {
+        may_run(call.db, command, request.get(1)).map_err(abort)?;
     }
     // An empty answer tells the client that a watched key has changed.
     if !watched.is_unchanged(&call.db.keys) {

@@ -1,5 +1,7 @@
 //! A node that has missed writes, and gets them from a peer.
 
+use std::collections::BTreeSet;
+
 use super::*;
 use crate::api::redis::would_reset;
 
@@ -37,22 +39,37 @@ fn no_write_begins_a_new_value_in_a_key_that_a_peer_may_have_prolonged() {
         "SET expired x NX",
         "HSET expired f v",
         "EVAL return 1 prolonged",
+        "EVAL return 0",
         "SWAPDB 0 1",
     ];
-    let served = ["SET prolonged x", "MSET expired x", "DEL prolonged", "SADD other new", "FLUSHALL"];
+    let served = [
+        "SET prolonged x",
+        "MSET expired x",
+        "DEL prolonged",
+        "SADD other new",
+        "FLUSHALL",
+        "EVAL_RO return 0",
+    ];
     // A few writes come from the log, and many by a transfer.
     for writes in [1, 1_000] {
         let (mut sides, ends) = behind(writes);
         while !sides[1].db.keys.has(b"prolonged") && !sides[1].db.keys.is_merging() {
-            assert_eq!(held.map(|request| must_wait(&sides[1], request)), [true; 5]);
-            assert_eq!(served.map(|request| must_wait(&sides[1], request)), [false; 5]);
+            assert_eq!(held.map(|request| must_wait(&sides[1], request)), [true; 6]);
+            assert_eq!(served.map(|request| must_wait(&sides[1], request)), [false; 6]);
             assert!(!sides[1].db.runs_inline(Consistency::One));
             turn(&mut sides, &ends);
         }
         (0..3).for_each(|_| exchange(&mut sides, &ends));
         assert!(sides[1].db.keys.has(b"prolonged") && sides[1].db.runs_inline(Consistency::One));
-        assert_eq!(held.map(|request| must_wait(&sides[1], request)), [false; 5]);
+        assert_eq!(held.map(|request| must_wait(&sides[1], request)), [false; 6]);
     }
+}
+
+#[test]
+fn a_long_absence_holds_only_the_scripts_that_declare_an_expired_key() {
+    let ([_, mut side], _) = behind(1_000);
+    side.db.keys.set_now(side.db.keys.now() + 5_000);
+    assert_eq!(["EVAL return 0", "EVAL return 1 expired"].map(|it| must_wait(&side, it)), [false, true]);
 }
 
 #[test]
@@ -64,13 +81,80 @@ fn a_node_that_is_cut_off_again_takes_all_writes() {
 }
 
 #[test]
+fn a_salvaged_node_that_has_lost_its_list_is_neither_ready_nor_its_own_quorum() {
+    let mut identity = Identity::new("salvaged");
+    (identity.has_had_members, identity.is_joining) = (true, true);
+    let settings = Settings { name: "salvaged".into(), identity, ..Settings::default() };
+    let db = Box::new(Db::in_memory(Keyspace::new(Sharding::default()), settings));
+    let mut sides = [Side::new("a", &["salvaged"]), Side { db, sent: Queues::default() }];
+    let mut quorum = sides[1].ask(QUORUM);
+    (0..50).for_each(|_| sides[1].iterate());
+    let Db { cluster, keys, .. } = &mut *sides[1].db;
+    assert!(cluster.is_joining() && cluster.lacks_old_writes(keys, false));
+    assert!(quorum.outcome().unwrap().shortfall.is_some());
+    let ends = ends(&mut sides);
+    exchange(&mut sides, &ends);
+    assert!(sides[1].db.cluster.is_ready());
+}
+
+#[test]
+fn an_older_copy_is_no_part_of_the_majority_that_purges_after_the_grace() {
+    for is_copy in [false, true] {
+        let (mut sides, ends) = pair();
+        let keys = &mut sides[0].db.keys;
+        keys.edit_members(&|members| _ = members.addresses.insert((NodeId(7), "away".into())));
+        keys.set_string(b"session", StringValue::new(&b"x"[..], keys.now() + 1));
+        sides[1].db.cluster.identity.copy_writers = is_copy.then(BTreeSet::new);
+        sides[0]
+            .db
+            .cluster
+            .links
+            .all
+            .values_mut()
+            .filter(|_| is_copy)
+            .for_each(|open| open.reports.fill(None));
+        sides.iter_mut().for_each(|side| side.db.cluster.periods.retention = 3_600_000);
+        (0..14).for_each(|_| exchange(&mut sides, &ends));
+        assert_eq!(sides.map(|side| side.db.keys.has_expired_values()), [is_copy; 2]);
+    }
+}
+
+#[test]
+fn a_node_whose_join_is_cut_before_the_list_of_members_does_not_act_alone() {
+    let mut sides = [Side::new("a", &["new"]), Side::new("new", &[])];
+    (0..2_000_u16).for_each(|n| _ = sides[0].db.put(&n.to_be_bytes(), 10).unwrap());
+    let ends = ends(&mut sides);
+    (0..8).for_each(|_| turn(&mut sides, &ends));
+    let [old, new] = &mut sides;
+    assert_eq!(new.db.cluster.transfers(&new.db.keys).len(), 1);
+    assert!(new.db.keys.listed().all(|id| id != old.db.cluster.id()));
+    new.db.cluster.disconnect(ends[1]);
+    (0..2).for_each(|_| new.iterate());
+    let mut quorum = new.ask(QUORUM);
+    new.iterate();
+    assert!(new.db.cluster.is_joining() && new.db.cluster.may_have_members(0));
+    assert!(quorum.outcome().unwrap().shortfall.is_some());
+}
+
+#[test]
 fn a_new_node_is_ready_only_with_the_bounded_counters() {
     let mut sides = [Side::new("a", &["new"]), Side::new("new", &["a"])];
-    (0..5_000_u16).for_each(|n| _ = sides[0].db.put(&n.to_be_bytes(), 10).unwrap());
+    (0..2_000_u16).for_each(|n| _ = sides[0].db.put(&n.to_be_bytes(), 10).unwrap());
     let ends = ends(&mut sides);
-    for _ in 0..150 {
+    assert!((0..1_000).any(|_| {
         turn(&mut sides, &ends);
-        assert!(!sides[1].db.cluster.is_ready() || sides[1].db.stock(&4_999_u16.to_be_bytes()).count == 10);
-    }
-    assert!(sides[1].db.cluster.is_ready());
+        sides[1].db.cluster.is_ready()
+    }));
+    // The counters are merged in steps. The list, and each counter that is used, comes first.
+    let [old, new] = &mut sides;
+    assert!(new.db.keys.listed().any(|id| id == old.db.cluster.id()));
+    assert_eq!(new.db.stock(&1_999_u16.to_be_bytes()).count, 10);
+    assert_eq!(new.db.put(&1_500_u16.to_be_bytes(), 1).unwrap().count, 11);
+    (0..2_000_u16).step_by(100).for_each(|n| _ = old.db.take(&n.to_be_bytes(), 3).unwrap());
+    (0..2).for_each(|_| turn(&mut sides, &ends));
+    assert!(sides[1].db.keys.cluster().is_merging());
+    (0..10).for_each(|_| exchange(&mut sides, &ends));
+    let [old, new] = &mut sides;
+    assert!(old.db.keys.cluster().state() == new.db.keys.cluster().state());
+    assert_eq!(old.db.stock(&1_500_u16.to_be_bytes()).count, 8);
 }
