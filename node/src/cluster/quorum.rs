@@ -233,7 +233,8 @@ impl Cluster {
                 if self.has_jetstream() {
                     return Shortfall::EngineTimeout;
                 }
-                let missing = self.nodes().difference(&answered).cloned().collect();
+                let unknown = self.members.is_empty().then(|| "the members, whose list is not here".into());
+                let missing = self.nodes().difference(&answered).cloned().chain(unknown).collect();
                 Shortfall::Nodes { answered: answered.len() + 1, missing }
             });
             self.end_wait(number, answered.len(), shortfall);
