@@ -56,6 +56,8 @@ const MAX_STORES: usize = 12;
 const READ_THREADS: usize = 8;
 /// The number of missing chunks that are fetched at a time, in the background and for one request.
 const FETCHERS: usize = 4;
+/// The time without a new chunk after which a starting node is ready although it lacks some.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause of a fetcher after a second failure, and that between two searches for abandoned uploads.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 const SWEEP_PAUSE: Duration = Duration::from_secs(2);
@@ -223,10 +225,24 @@ impl Objects {
         let mut peers = self.exchange.watch_peers();
         loop {
             peers.mark_unchanged();
-            let missing = stream::iter(self.chunks.missing());
-            missing.for_each_concurrent(FETCHERS, |id| self.try_fetch(id)).await;
+            tokio::select! {
+                () = stream::iter(self.chunks.missing()).for_each_concurrent(FETCHERS, |id| self.try_fetch(id)) => {}
+                // A peer that cannot be reached takes its time for each chunk that no other one has.
+                () = self.stalled() => return Ok(()),
+            }
             if !peers.has_changed().unwrap_or(false) {
                 return Ok(());
+            }
+        }
+    }
+
+    /// Returns when no chunk was stored for [`STALL_TIMEOUT`].
+    async fn stalled(&self) {
+        loop {
+            let before = self.chunks.counts().stored;
+            sleep(STALL_TIMEOUT).await;
+            if self.chunks.counts().stored == before {
+                return;
             }
         }
     }

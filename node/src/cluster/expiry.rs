@@ -166,7 +166,13 @@ impl Cluster {
         // Any number of nodes may write to the shards of JetStream, and no list has all of them.
         let (members, knows_all, me) = (&self.members, !self.store_has_jetstream(keys), self.id());
         let peers = self.links.all.values().filter(|open| open.reports[0].is_none()).map(|open| open.peer.id);
-        let copies: Vec<NodeId> = peers.chain(self.is_older_copy(keys).then_some(me)).collect();
+        // A node that was only added has nothing that it could have forgotten.
+        let is_successor = |id: &NodeId| {
+            let address = members.get(id).unwrap_or(&self.name);
+            self.retired.values().any(|former| former == address)
+        };
+        let copies: Vec<NodeId> =
+            peers.chain(self.is_older_copy(keys).then_some(me)).filter(is_successor).collect();
         let judge = |answered: &BTreeSet<NodeId>| {
             if streams.is_some() {
                 return if answered.contains(&JETSTREAM) { Turnout::Majority } else { Turnout::Minority };

@@ -73,7 +73,7 @@ impl Cluster {
     }
 
     /// Returns true while the node knows that it lacks data, and waits for a member that has them.
-    pub(super) fn awaits_member(&self) -> bool {
+    pub(crate) fn awaits_member(&self) -> bool {
         self.readiness.is_resuming
     }
 

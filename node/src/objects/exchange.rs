@@ -47,6 +47,8 @@ pub(crate) const PROTOCOL: &str = "rejoin-chunks";
 
 /// The timeout for each frame, and for an idle connection. A call ends earlier if its peer stops answering.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
+/// The timeout for opening a connection. Another peer may have the chunk.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time for which a peer waits for a manifest that it is to confirm, in milliseconds.
 const MANIFEST_TIMEOUT: u64 = 10_000;
 /// The time for which a node that cannot connect to a peer waits for its offer, and the pause after a failed offer.
@@ -160,7 +162,8 @@ impl Exchange {
     /// Makes a call on any connection with a peer. Returns that connection, and the reply.
     pub(super) async fn call(&self, peer: &str, call: &Call) -> Option<(Connection, Buffer)> {
         let open = async {
-            let opened = timeout(TIMEOUT, self.peers.open_calls(&peer.parse().ok()?, PROTOCOL)).await.ok()?;
+            let opened =
+                timeout(CONNECT_TIMEOUT, self.peers.open_calls(&peer.parse().ok()?, PROTOCOL)).await.ok()?;
             if let Err(error) = &opened {
                 let text = format!("node {peer} gives no chunks: {error}");
                 sleep(OFFER_PAUSE).await;

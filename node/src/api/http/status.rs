@@ -63,6 +63,8 @@ pub(crate) struct NodeStatus {
     pub(crate) transfers: Vec<TransferStatus>,
     /// True while the keys of a transfer are being merged. A request then waits for its own keys.
     pub(crate) is_merging: bool,
+    /// True while the node lacks data after a salvage or an interrupted join, and has no peer.
+    pub(crate) awaits_member: bool,
     /// The retired nodes.
     pub(crate) former: Vec<RetiredNode>,
     /// The other members.
@@ -197,6 +199,7 @@ fn status_of(db: &Db, hub: Option<HubStatus>) -> NodeStatus {
         differs: db.cluster.differing().map(Into::into).collect(),
         transfers: db.cluster.transfers(&db.keys).into_iter().map(transfer).collect(),
         is_merging: db.keys.is_merging(),
+        awaits_member: db.cluster.awaits_member() && db.cluster.peers().is_empty(),
         former: db.cluster.retired().iter().map(retired).collect(),
         peers: db.cluster.members().iter().map(member).collect(),
     }

@@ -87,6 +87,9 @@ impl NodeStatus {
                 "has other data than {} at equal versions: see \"Nodes that differ\" in docs/operations.md",
                 self.differs.join(" and ")
             ),
+            _ if self.awaits_member => {
+                "lacks data, and waits for a member: start one, or see `rejoin salvage --help`".into()
+            }
             (_, Some(problem), _) => format!("refuses writes: {problem}"),
             (.., Some(EngineStatus { problem: Some(problem), .. })) => {
                 format!("cannot use the engine: {problem}")

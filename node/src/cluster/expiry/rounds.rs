@@ -11,7 +11,7 @@
 //! | answered by | permits to purge |
 //! |---|---|
 //! | all members | expired entries and tombstones |
-//! | a majority that has forgotten nothing, and majorities have kept answering for the grace | expired values |
+//! | a majority without replaced disks, and majorities have kept answering for the grace | expired values |
 //! | a majority, and majorities have kept answering for the retention | expired entries and tombstones |
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -42,7 +42,7 @@ pub(crate) struct Periods {
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
 pub(crate) enum Turnout {
     Minority,
-    /// It is one only with older copies, which may have forgotten a prolongation that an absent member has.
+    /// It is one only with nodes whose disks were replaced, and which may have forgotten a prolongation that an absent member has.
     DoubtfulMajority,
     Majority,
     All,

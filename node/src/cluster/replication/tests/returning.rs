@@ -98,24 +98,22 @@ fn a_salvaged_node_that_has_lost_its_list_is_neither_ready_nor_its_own_quorum() 
 }
 
 #[test]
-fn an_older_copy_is_no_part_of_the_majority_that_purges_after_the_grace() {
-    for is_copy in [false, true] {
+fn a_replaced_node_is_no_part_of_the_majority_that_purges_after_the_grace() {
+    for is_replaced in [false, true] {
         let (mut sides, ends) = pair();
+        if is_replaced {
+            let Db { cluster, keys, .. } = &mut *sides[0].db;
+            keys.edit_members(&|members| _ = members.addresses.insert((NodeId(6), "b".into())));
+            cluster.set_member_state(keys, NodeId(6), MemberState::Retired);
+        }
         let keys = &mut sides[0].db.keys;
         keys.edit_members(&|members| _ = members.addresses.insert((NodeId(7), "away".into())));
         keys.set_string(b"session", StringValue::new(&b"x"[..], keys.now() + 1));
-        sides[1].db.cluster.identity.copy_writers = is_copy.then(BTreeSet::new);
-        sides[0]
-            .db
-            .cluster
-            .links
-            .all
-            .values_mut()
-            .filter(|_| is_copy)
-            .for_each(|open| open.reports.fill(None));
+        sides[1].db.cluster.identity.copy_writers = Some(BTreeSet::new());
+        sides[0].db.cluster.links.all.values_mut().for_each(|open| open.reports.fill(None));
         sides.iter_mut().for_each(|side| side.db.cluster.periods.retention = 3_600_000);
         (0..14).for_each(|_| exchange(&mut sides, &ends));
-        assert_eq!(sides.map(|side| side.db.keys.has_expired_values()), [is_copy; 2]);
+        assert_eq!(sides.map(|side| side.db.keys.has_expired_values()), [is_replaced; 2]);
     }
 }
 
