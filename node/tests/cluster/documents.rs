@@ -65,7 +65,8 @@ pub(crate) fn check(nodes: usize, confirmed: &Confirmed) -> Result<(), String> {
     for (name, confirmed) in confirmed {
         let read = |node| -> Result<BTreeSet<u32>, String> {
             let mut document = Client::new(node).get(&format!("/v1/documents/{name}"))?;
-            Ok(serde_json::from_value(document["items"].take()).unwrap())
+            // A new node has no such document while its stream has no leader.
+            Ok(serde_json::from_value::<Option<_>>(document["items"].take()).unwrap().unwrap_or_default())
         };
         let all = (0..nodes).map(read).collect::<Result<Vec<_>, _>>()?;
         for (node, items) in all.iter().enumerate() {
