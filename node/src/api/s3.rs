@@ -30,8 +30,8 @@ use async_trait::async_trait;
 use axum::Router;
 use axum::body::{Body, HttpBody};
 use axum::extract::{Extension, Request, State};
-use axum::http::StatusCode;
-use axum::http::header::{CONNECTION, CONTENT_RANGE};
+use axum::http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_RANGE, HOST};
+use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use s3s::auth::SimpleAuth;
 use s3s::config::{S3Config, StaticConfigProvider};
@@ -57,24 +57,30 @@ pub(crate) fn routes(
     max_connections: usize,
     is_stopping: fn() -> bool,
 ) -> Router {
-    let mut builder = S3ServiceBuilder::new(Service { handle, objects, level: options.s3_consistency });
-    let mut config = S3Config::default();
-    config.xml_max_body_size = MAX_BUFFERED_BYTES;
-    builder.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config))));
+    let service = Service { handle, objects, level: options.s3_consistency };
+    let [mut builder, trusting] = [service.clone(), service].map(|service| {
+        let (mut builder, mut config) = (S3ServiceBuilder::new(service), S3Config::default());
+        config.xml_max_body_size = MAX_BUFFERED_BYTES;
+        builder.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config))));
+        let own = options.advertise.iter().map(|address| address.host.to_ascii_lowercase());
+        builder.set_host(Domains(own.chain(["localhost".into()]).collect()));
+        builder
+    });
     builder.set_auth(SimpleAuth::from_single(key, secret));
-    let own = options.advertise.iter().map(|address| address.host.to_ascii_lowercase());
-    builder.set_host(Domains(own.chain(["localhost".into()]).collect()));
     let guests = Arc::new(Guests::new(max_connections));
     builder.set_access(Access {
         budgets: [(); 2].map(|()| Budget::new(options.memory)),
         guests: guests.clone(),
     });
-    Router::new().fallback(answer).with_state(Port { service: builder.build(), guests, is_stopping })
+    let (service, trusting) = (builder.build(), trusting.build());
+    Router::new().fallback(answer).with_state(Port { service, trusting, guests, is_stopping })
 }
 
 #[derive(Clone)]
 struct Port {
     service: S3Service,
+    /// The same without a check of signatures, for a body that was changed after that check.
+    trusting: S3Service,
     guests: Arc<Guests>,
     is_stopping: fn() -> bool,
 }
@@ -95,7 +101,7 @@ impl S3Host for Domains {
 }
 
 async fn answer(
-    State(Port { service, guests, is_stopping }): State<Port>,
+    State(Port { service, trusting, guests, is_stopping }): State<Port>,
     Extension(permit): Extension<ConnectionPermit>,
     Extension(visitor): Extension<Visitor>,
     request: Request,
@@ -110,7 +116,14 @@ async fn answer(
         Ok(()) => {
             head.extensions.insert(intake.clone());
             let body = intake.clone().limit(&head.headers, body);
-            let answer = service.call(Request::from_parts(head, body)).await.ok();
+            let target =
+                (head.method == Method::POST).then(|| (head.uri.clone(), head.headers.get(HOST).cloned()));
+            let mut answer = service.call(Request::from_parts(head, body)).await.ok();
+            if let (Some((uri, host)), Some(xml)) = (target, intake.take_resolved())
+                && answer.as_ref().is_some_and(|answer| answer.status() == StatusCode::BAD_REQUEST)
+            {
+                answer = delete_objects(&trusting, uri.path(), host, xml).await;
+            }
             intake.take_refusal().map_or(Ok(answer), Err)
         }
         Err(refusal) => Err(refusal),
@@ -118,8 +131,8 @@ async fn answer(
     let answer = answer.unwrap_or_else(|refusal| refusal.to_http_response().ok());
     let Some(answer) = answer else { return StatusCode::INTERNAL_SERVER_ERROR.into_response() };
     // `s3s` takes this status for an error, and adds a body.
-    let has_body = answer.status() != StatusCode::NOT_MODIFIED;
-    let mut answer = answer.map(|body| if has_body { escape_returns(body) } else { Body::empty() });
+    let (has_body, is_error) = (answer.status() != StatusCode::NOT_MODIFIED, !answer.status().is_success());
+    let mut answer = answer.map(|body| if has_body { correct_xml(body, is_error) } else { Body::empty() });
     // It also ignores the status that an operation has chosen.
     if answer.status() == StatusCode::OK && answer.headers().contains_key(CONTENT_RANGE) {
         *answer.status_mut() = StatusCode::PARTIAL_CONTENT;
@@ -135,11 +148,28 @@ async fn answer(
     answer
 }
 
-/// Escapes the carriage returns in XML, which a parser would turn into line feeds. Objects come as streams, and stay.
-fn escape_returns(body: s3s::Body) -> Body {
-    match body.bytes().filter(|xml| xml.contains(&b'\r')) {
-        Some(xml) => String::from_utf8_lossy(&xml).replace('\r', "&#13;").into(),
-        None => Body::new(body),
+async fn delete_objects(
+    service: &S3Service,
+    path: &str,
+    host: Option<HeaderValue>,
+    xml: String,
+) -> Option<s3s::HttpResponse> {
+    let mut request = Request::post(format!("{path}?delete")).header(CONTENT_LENGTH, xml.len());
+    request.headers_mut()?.extend(host.map(|host| (HOST, host)));
+    service.call(request.body(xml.into()).ok()?).await.ok()
+}
+
+/// Escapes the carriage returns in XML, which a parser would turn into line feeds, and gives each error a message,
+/// which some clients require. Objects come as streams, and stay.
+fn correct_xml(body: s3s::Body, is_error: bool) -> Body {
+    let Some(xml) = body.bytes().filter(|xml| is_error || xml.contains(&b'\r')) else {
+        return Body::new(body);
+    };
+    let xml = String::from_utf8_lossy(&xml).replace('\r', "&#13;");
+    let code = xml.split_once("<Code>").and_then(|(_, rest)| rest.split_once("</Code>"));
+    match code.filter(|_| is_error && !xml.contains("<Message>")) {
+        Some((code, _)) => xml.replace("</Code>", &format!("</Code><Message>{code}</Message>")).into(),
+        None => xml.into(),
     }
 }
 

@@ -405,6 +405,21 @@ fn a_deletion_of_several_objects_checks_its_body() {
 }
 
 #[test]
+fn a_deletion_names_an_emoji_by_a_reference() {
+    let place = Data::new("objects-emoji");
+    let host = alone(&place);
+    host.ok("PUT /shop/%F0%9F%98%80%C3%BC", b"photo");
+    let xml = b"<Delete><Object><Key>&#128512;&#xfc;</Key></Object></Delete>";
+    let forged = host.s3().sign("POST /shop?delete=", &[], xml.len()).replace("Signature=", "Signature=0");
+    assert!(host.s3().send(&forged, xml).unwrap().status >= 400);
+    host.ok("GET /shop/%F0%9F%98%80%C3%BC", b"");
+    let deleted = host.ask("POST /shop?delete=", &[("x-amz-content-sha256", &*sha256(xml))], xml);
+    assert_eq!(deleted.elements("Key"), ["😀ü"]);
+    assert_eq!(host.ask("GET /shop/%F0%9F%98%80%C3%BC", &[], b"").status, 404);
+    assert_eq!(host.ask("POST /shop?delete=", &[], b"<").elements("Message"), ["MalformedXML"]);
+}
+
+#[test]
 fn the_metadata_and_the_checksum_that_a_put_asks_for_are_returned() {
     let place = Data::new("objects-metadata");
     let host = alone(&place);

@@ -15,6 +15,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use s3s::access::{S3Access, S3AccessContext};
+use s3s::region::Region;
 use s3s::{S3Result, s3_error};
 
 use super::headers::{is_aws_chunked, length, text};
@@ -94,20 +95,25 @@ pub(super) fn parameters(uri: &Uri) -> Vec<(String, String)> {
 /// Refuses a request, or prepares it for `s3s`.
 pub(super) fn admit(head: &mut Parts) -> S3Result {
     let parameters = parameters(&head.uri);
+    check_browser(&head.method, &head.headers)?;
     check_signed(&head.headers, &parameters)?;
     move_to_headers(&parameters, &mut head.headers)?;
     if head.uri.path().contains("%00") {
         return Err(s3_error!(InvalidURI, "a key cannot contain the byte 0"));
     }
+    // A presigned URL may have set the content type.
+    check_browser(&head.method, &head.headers)?;
     check_supported(&head.method, &head.headers)
 }
 
-/// Returns the answer to a signature for the region `US`, with which s3cmd begins. It then uses the one named here.
+/// Returns the answer to a signature for a region that `s3s` cannot parse, such as `US`, with which s3cmd begins. Many
+/// clients then use the one named here.
 pub(super) fn correct_region(headers: &HeaderMap) -> Option<Response> {
-    let error = "<Error><Code>AuthorizationHeaderMalformed</Code><Message>the region US is wrong; expecting \
+    let error = "<Error><Code>AuthorizationHeaderMalformed</Code><Message>the region is wrong; expecting \
         us-east-1</Message><Region>us-east-1</Region></Error>";
     let answer = (StatusCode::BAD_REQUEST, [(CONTENT_TYPE, "application/xml"), (CONNECTION, "close")], error);
-    text(headers, "authorization")?.contains("/US/s3/").then(|| answer.into_response())
+    let (_, region) = text(headers, "authorization")?.split_once("/s3/aws4_request")?.0.rsplit_once('/')?;
+    (!region.is_empty() && region.parse::<Region>().is_err()).then(|| answer.into_response())
 }
 
 /// Fails unless the signature has version 4, and covers all headers that change the meaning of the request.
@@ -206,6 +212,14 @@ fn check_supported(method: &Method, headers: &HeaderMap) -> S3Result {
             InvalidRequest,
             "an aws-chunked body needs an x-amz-content-sha256 of STREAMING-…"
         ));
+    }
+    Ok(())
+}
+
+/// Refuses the requests of browsers that have no signature in the usual places.
+fn check_browser(method: &Method, headers: &HeaderMap) -> S3Result {
+    if method == Method::OPTIONS {
+        return Err(s3_error!(NotImplemented, "CORS is not implemented: add its headers in a proxy"));
     }
     let is_form = |kind: &str| kind.to_ascii_lowercase().contains("multipart/form-data");
     let kinds = headers.get_all(CONTENT_TYPE);

@@ -92,6 +92,8 @@ pub(super) struct Intake {
     refusal: Mutex<Option<S3Error>>,
     /// For an XML body, the operation and the headers of its request.
     xml: Mutex<Option<(String, HeaderMap)>>,
+    /// The authenticated body of a `DeleteObjects`, if `s3s` can parse it only in this form.
+    resolved: Mutex<Option<String>>,
 }
 
 impl Intake {
@@ -107,6 +109,10 @@ impl Intake {
 
     pub(super) fn take_refusal(&self) -> Option<S3Error> {
         self.refusal.lock().ok()?.take()
+    }
+
+    pub(super) fn take_resolved(&self) -> Option<String> {
+        self.resolved.lock().ok()?.take()
     }
 
     /// Returns a body that fails if it breaks a limit.
@@ -154,7 +160,11 @@ impl Frames {
         while let Some(bytes) = self.next_frame().await? {
             xml.extend_from_slice(&bytes);
         }
-        check_xml(&xml, &headers, &operation).map(|()| Some(xml.into()))
+        check_xml(&xml, &headers, &operation)?;
+        if operation == "DeleteObjects" {
+            _ = self.intake.resolved.lock().map(|mut resolved| *resolved = resolve_references(&xml));
+        }
+        Ok(Some(xml.into()))
     }
 
     async fn next_frame(&mut self) -> S3Result<Option<Bytes>> {
@@ -209,6 +219,20 @@ fn check_xml(xml: &[u8], headers: &HeaderMap, operation: &str) -> S3Result {
         return Err(s3_error!(BadDigest, "the body does not match its MD5 or its checksum"));
     }
     Ok(())
+}
+
+/// Replaces the references to characters beyond U+FFFF, such as `&#128512;`, if there are any. `s3s` refuses them.
+fn resolve_references(xml: &[u8]) -> Option<String> {
+    let resolve = |piece: &str| {
+        let (number, rest) = piece.split_once(';')?;
+        let code =
+            number.strip_prefix('x').map_or_else(|| number.parse(), |hex| u32::from_str_radix(hex, 16));
+        char::from_u32(code.ok().filter(|code| *code > 0xffff)?).map(|it| format!("{it}{rest}"))
+    };
+    let mut pieces = str::from_utf8(xml).ok()?.split("&#");
+    let mut resolved = pieces.next()?.to_owned();
+    resolved.extend(pieces.map(|piece| resolve(piece).unwrap_or_else(|| format!("&#{piece}"))));
+    (resolved.len() < xml.len()).then_some(resolved)
 }
 
 #[cfg(test)]

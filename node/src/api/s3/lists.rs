@@ -10,7 +10,7 @@ use s3s::dto::{
 };
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 
-use super::service::{Answer, Effect, Service, decode, owner, timestamp};
+use super::service::{Answer, Effect, Service, decode, initiator, owner, timestamp};
 use crate::keyspace::Keyspace;
 use crate::keyspace::objects::listing::{Listed, Query};
 use crate::keyspace::objects::{ObjectVersion, Path};
@@ -18,7 +18,7 @@ use crate::keyspace::objects::{ObjectVersion, Path};
 /// The maximum number of rows of a page.
 const MAX_ROWS: usize = 1_000;
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.').remove(b'~');
-const STORAGE_CLASS: &str = "STANDARD";
+pub(super) const STORAGE_CLASS: &str = "STANDARD";
 
 pub(super) fn page_size(wanted: Option<i32>) -> S3Result<usize> {
     let wanted = wanted.map_or(Ok(MAX_ROWS), usize::try_from);
@@ -294,6 +294,7 @@ pub(super) async fn uploads(
         let storage_class = Some(STORAGE_CLASS.to_owned().into());
         MultipartUpload {
             initiated,
+            initiator: Some(initiator()),
             key,
             owner: Some(owner()),
             storage_class,

@@ -3,7 +3,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use axum::http::StatusCode;
-use s3s::dto::{Owner, Timestamp};
+use s3s::dto::{Initiator, Owner, Timestamp};
 use s3s::{S3Error, S3ErrorCode, S3Response, S3Result, s3_error};
 use tokio::sync::oneshot;
 
@@ -22,6 +22,7 @@ const QUORUM_TIMEOUT: u64 = 10_000;
 
 pub(super) type Answer<T> = S3Result<S3Response<T>>;
 
+#[derive(Clone)]
 pub(super) struct Service {
     pub(super) handle: Handle,
     pub(super) objects: Objects,
@@ -169,6 +170,11 @@ pub(super) fn timestamp(millis: u64) -> Timestamp {
 /// Returns the owner of everything.
 pub(super) fn owner() -> Owner {
     Owner { display_name: Some("rejoin".into()), id: Some("rejoin".into()) }
+}
+
+pub(super) fn initiator() -> Initiator {
+    let Owner { display_name, id } = owner();
+    Initiator { display_name, id }
 }
 
 fn no_room(message: String) -> S3Error {

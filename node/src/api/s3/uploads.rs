@@ -14,8 +14,8 @@ use s3s::{S3Request, S3Response, S3Result, s3_error};
 use super::body::{Form, check_size, copy_source};
 use super::checksum::{self, COMPOSITE, FULL_OBJECT, fields};
 use super::headers;
-use super::lists::page_size;
-use super::service::{Answer, Effect, Service, decode, owner, timestamp};
+use super::lists::{STORAGE_CLASS, page_size};
+use super::service::{Answer, Effect, Service, decode, initiator, owner, timestamp};
 use crate::hex::hex;
 use crate::keyspace::Keyspace;
 use crate::keyspace::objects::manifest::{Content, Head, Manifest};
@@ -325,10 +325,12 @@ pub(super) async fn list_parts(
         checksum_algorithm: algorithm.map(|name| name.to_uppercase().into()),
         checksum_type: kind.map(Into::into),
         owner: Some(owner()),
+        initiator: Some(initiator()),
+        storage_class: Some(STORAGE_CLASS.to_owned().into()),
         max_parts: max.try_into().ok(),
-        part_number_marker,
+        part_number_marker: part_number_marker.or(Some(0)),
         is_truncated: Some(all.len() > max && max > 0),
-        next_part_number_marker: parts.last().and_then(|part| part.part_number),
+        next_part_number_marker: parts.last().and_then(|part| part.part_number).or(Some(0)),
         parts: Some(parts),
         ..ListPartsOutput::default()
     }))
