@@ -197,7 +197,11 @@ impl Folder {
 
     /// Removes a file that is no longer needed, or keeps it for the history.
     pub(super) fn retire(&mut self, file: &str) -> io::Result<()> {
-        let (keeps, now) = (self.keeps(file), self.disk.now());
+        let (mut keeps, now) = (self.keeps(file), self.disk.now());
+        // A failing disk begins a log with each attempt.
+        if keeps && file.ends_with(LOG) {
+            keeps = !self.disk.read_at(file, frames::EMPTY, 1).is_ok_and(|records| records.is_empty());
+        }
         match &mut self.past {
             Some(past) if keeps => self.disk.rename(file, &past.name(file, now)),
             _ => self.disk.remove(file),

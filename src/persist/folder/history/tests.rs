@@ -441,3 +441,12 @@ fn the_history_of_another_type_is_refused() {
     assert!(matches!(error, FolderError::Record { error: RecordError::OtherType, .. }), "{error}");
     assert!(folder.history::<Counter>("nothing").unwrap().changes().is_empty());
 }
+
+#[test]
+fn empty_logs_are_not_kept() {
+    let (disk, mut folder) = started(Keep::Everything);
+    folder.begin_log().unwrap();
+    let files = disk.list().unwrap().len();
+    (0..10).for_each(|_| folder.begin_log().unwrap());
+    assert_eq!(disk.list().unwrap().len(), files);
+}
