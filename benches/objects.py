@@ -15,7 +15,7 @@ import tempfile
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).parent.parent / "node/tests/s3"))
@@ -239,8 +239,10 @@ def join(store):
 
 
 def latency():
-    def p99(command):
-        line = f"redis-benchmark -p {node.redis} -t {command} -c 4 -n {60_000 if command == 'get' else 4_000} --csv"
+    """The control is a redis-server that has no part in the transfers, and only shares the cores and the disk."""
+
+    def p99(port, command):
+        line = f"redis-benchmark -p {port} -t {command} -c 4 -n {60_000 if command == 'get' else 4_000} --csv"
         return float(subprocess.run(line.split(), capture_output=True, text=True, check=True).stdout.split('","')[-2])
 
     def transfer():
@@ -250,14 +252,19 @@ def latency():
             put(Client(node.s3), "/bench/busy", GIB // 4)
             get(Client(node.s3), "/bench/busy", GIB // 4)
 
-    figures = {}
-    with Rejoin.start() as store:
+    figures, control = {}, free_port()
+    with Rejoin.start() as store, tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
         node = store.nodes[0]
-        for _, state in itertools.product(range(ROUNDS), ["meanwhile", "alone"]):
+        options = f"--port {control} --appendonly yes --appendfsync always --dir".split()
+        redis = stack.enter_context(subprocess.Popen(["redis-server", *options, directory], stdout=subprocess.DEVNULL))
+        stack.callback(redis.kill)
+        # A p99 varies more than a rate.
+        for _, state in itertools.product(range(3 * ROUNDS), ["meanwhile", "alone"]):
             done, thread = threading.Event(), threading.Thread(target=transfer if state == "meanwhile" else None)
             thread.start()
-            for command in "get", "set":
-                figures.setdefault(f"p99 of {command.upper()} in µs", {}).setdefault(state, []).append(p99(command) * 1_000)
+            for command, (server, port) in itertools.product(["get", "set"], [("rejoin", node.redis), ("control", control)]):
+                row = figures.setdefault(f"p99 of {command.upper()} in µs, {server}", {})
+                row.setdefault(state, []).append(p99(port, command) * 1_000)
             done.set()
             thread.join()
             time.sleep(2)

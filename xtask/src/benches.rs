@@ -49,7 +49,7 @@ pub(crate) fn run(args: &[&str]) -> Result {
         ["sync", "links", "keep"] => bin("sync").arg(docs).arg("links").run(),
         ["hub", ref part @ ..] if matches!(part, [] | ["latency"]) => hub(part),
         ["objects", ref parts @ ..] => {
-            require(&["garage", "redis-benchmark"])?;
+            require(&["garage", "redis-benchmark", "redis-server"])?;
             command("python3 -B benches/objects.py").args(parts).env("REJOIN", node::build("release")?).run()
         }
         [name @ ("node" | "cluster" | "strong"), ref rest @ ..] => {
