@@ -7,7 +7,7 @@
 //!                                      <-       101 Switching Protocols
 //! SPAKE2, then Noise                  <->       SPAKE2, then Noise             only with a secret
 //! version, shards, own address        <->       version, shards, own address
-//! own id                              <->       own id
+//! own id, fork                        <->       own id, fork
 //! own term, term of the other         <->       own term, term of the other    see `cluster`
 //! frames: length (4), content         <->       frames: length (4), content
 //! ```
@@ -55,7 +55,7 @@ use crate::db::Db;
 use crate::db::handle::{Class, Handle, Message};
 use crate::db::waits::Wake;
 use crate::documents::Documents;
-use crate::keyspace::members::NodeId;
+use crate::keyspace::members::{Fork, NodeId};
 use crate::peers::hubs::Callers;
 use crate::peers::strangers::Visitor;
 use crate::tls::{Stream, Tls};
@@ -67,7 +67,7 @@ pub(crate) const PROTOCOL: &str = "rejoin-link";
 pub(crate) const NEEDS_TLS: &str = "400 HTTPS Only";
 
 /// The version of the frames. It changes whenever older nodes could not read them any more.
-const VERSION: u8 = 10;
+const VERSION: u8 = 11;
 const NOISE: &str = "Noise_NNpsk0_25519_ChaChaPoly_BLAKE2s";
 
 /// The first byte from a node with a secret. Any other node begins with its version.
@@ -337,7 +337,8 @@ impl Peers {
         let (handle, known) = (self.handle.of(Class::Peers), name.clone());
         let introduced = timeout(TIMEOUT, self.introduce(known, &mut input, &mut output)).await;
         // The node has passed the handshake, so it is stopping or hangs.
-        let Ok(Some((id, terms))) = introduced else { return Ok(()) };
+        let Ok(Some(introduced)) = introduced else { return Ok(()) };
+        let (id, terms) = introduced?;
         match (id == self.id, address == self.name) {
             (true, false) => return Err(Refusal::SameIdentity("this node".into()).into()),
             (false, true) => {
@@ -413,19 +414,27 @@ impl Peers {
         address: String,
         input: &mut Half<impl AsyncRead + Unpin>,
         output: &mut Half<impl AsyncWrite + Unpin>,
-    ) -> Option<(NodeId, [Term; 2])> {
+    ) -> Option<Result<(NodeId, [Term; 2]), Refusal>> {
         let handle = self.handle.of(Class::Peers);
-        let original = handle.run(|db| db.cluster.identity().original.map(|id| id.0)).await.ok()?;
-        output.write(&(self.id.0, original).encode()).await.ok()?;
-        let (id, original) = <(u64, Option<u64>)>::decode(&input.read().await.ok()?).ok()?;
-        let id = NodeId(id);
+        let (original, fork) =
+            handle.run(|db| (db.cluster.identity().original, db.keys.fork())).await.ok()?;
+        output.write(&(self.id, original, fork).encode()).await.ok()?;
+        let (id, original, fork) =
+            <(NodeId, Option<NodeId>, Option<Fork>)>::decode(&input.read().await.ok()?).ok()?;
         let terms = move |db: &mut Db| {
-            db.cluster.check_newcomer(&mut db.keys, id, original.map(NodeId), &address);
-            (db.keys.term(db.cluster.id()).0, db.keys.term(id).0)
+            db.cluster.check_fork(&mut db.keys, fork).ok()?;
+            db.cluster.check_newcomer(&mut db.keys, id, original, &address);
+            Some((db.keys.term(db.cluster.id()).0, db.keys.term(id).0))
         };
-        output.write(&handle.run(terms).await.ok()?.encode()).await.ok()?;
-        let (theirs, ours) = <(u32, u32)>::decode(&input.read().await.ok()?).ok()?;
-        Some((id, [Term(theirs), Term(ours)]))
+        // A node that refuses the other one's store sends no terms.
+        let sent = handle.run(terms).await.ok()?;
+        output.write(&sent.encode()).await.ok()?;
+        let received = <Option<(u32, u32)>>::decode(&input.read().await.ok()?).ok()?;
+        Some(
+            sent.and(received)
+                .map(|(theirs, ours)| (id, [Term(theirs), Term(ours)]))
+                .ok_or(Refusal::OtherStore),
+        )
     }
 
     async fn secure<S: Stream>(&self, stream: S, is_incoming: bool) -> Result<Halves<S>, PeerError> {

@@ -30,6 +30,7 @@ use crate::documents::token::{AccessKey, KeyError};
 use crate::documents::{Documents, OpenError};
 use crate::error::{Error, RETIRED_ADVICE};
 use crate::jetstream::ShardCache;
+use crate::keyspace::Keyspace;
 use crate::keyspace::sharding::Sharding;
 use crate::objects::Objects;
 use crate::peers::Peers;
@@ -71,6 +72,11 @@ pub(crate) enum ServeError {
     S3Key(PathBuf),
     #[error("this node was retired: {RETIRED_ADVICE}")]
     Retired,
+    #[error(
+        "this directory has only a part of a store in NATS: add --nats. To leave the engine, take a backup of a \
+         running node, and restore it"
+    )]
+    NeedsNats,
     #[error("the event loop has failed")]
     Panicked,
     #[error(transparent)]
@@ -285,17 +291,15 @@ pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Resu
     }
     let seeds = others.iter().map(Address::to_string).collect();
     let address = name.to_string();
-    let identity = match durability {
+    let mut identity = match durability {
         Durability::None => Identity::new(&address),
         _ => Identity::open(&data, &address, |id| keys.is_retired(id))?,
     };
     let id = identity.id;
-    // Without links, nothing would refuse this node, and it would publish its unchecked data.
-    if is_lazy && keys.is_retired(id) {
-        return Err(ServeError::Retired);
-    }
-    if is_lazy && keys.listed().any(|member| member == id) && keys.listed().count() > 1 {
-        warn!("this node is a member, but takes no links and no votes now: add the address of another node");
+    if is_lazy {
+        begin_unlinked(&mut identity, &keys, &data)?;
+    } else if cache.is_none() && identity.needs_jetstream(&keys) {
+        return Err(ServeError::NeedsNats);
     }
     let [grace, retention] =
         [options.expiry_grace.get(), options.expiry_retention].map(|seconds| u64::from(seconds) * 1_000);
@@ -334,6 +338,19 @@ pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Resu
     let peers = Peers { handle, id, name, secret, tls, documents, callers, logged, sent };
     let group = start_group(stored, &peers, strong);
     Ok(Opened { peers, group, others, data, shutdown, stopped })
+}
+
+/// Prepares a node with JetStream and without links.
+fn begin_unlinked(identity: &mut Identity, keys: &Keyspace, data: &Path) -> Result<(), ServeError> {
+    // Nothing else would refuse this node, and it would publish its unchecked data.
+    if keys.is_retired(identity.id) {
+        return Err(ServeError::Retired);
+    }
+    if keys.listed().any(|member| member == identity.id) && keys.listed().count() > 1 {
+        warn!("this node is a member, but takes no links and no votes now: add the address of another node");
+    }
+    identity.was_unlinked = true;
+    Ok(identity.save().map_err(|error| StorageError::Unusable(data.into(), error))?)
 }
 
 fn start_group(stored: Stored, peers: &Peers, (handle, stopped): (Handle, Stopped)) -> Group {

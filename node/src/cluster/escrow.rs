@@ -321,6 +321,19 @@ mod tests {
     }
 
     #[test]
+    fn rights_in_a_cycle_of_heirs_are_inherited() {
+        let mut db = db(0, 1);
+        db.put(b"tea", 10).unwrap();
+        let (own, clone) = (db.keys.cluster().id(), ReplicaId::random());
+        db.keys.edit_members(&|members| {
+            members.holders.clear();
+            members.heirs.extend([(own, clone), (clone, own)]);
+        });
+        assert_eq!(db.take(b"tea", 3), Ok(Stock { count: 7, here: 7 }));
+        assert_eq!(db.keys.members().heirs.len(), 2);
+    }
+
+    #[test]
     fn nobody_is_asked_for_units_that_do_not_exist() {
         let mut db = db(0, 1);
         assert!(db.take(b"tea", 1).is_err() && db.cluster.broadcasts.is_empty());

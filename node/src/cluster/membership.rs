@@ -5,15 +5,17 @@
 //! members, and [settling](super::stability) waits for all of them.
 
 pub(crate) mod change;
+mod fork;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use rejoin::Highest;
 
 use crate::cluster::Cluster;
+use crate::cluster::replication::Handshake;
 use crate::error::RETIRED_ADVICE;
 use crate::keyspace::Keyspace;
-use crate::keyspace::members::NodeId;
+use crate::keyspace::members::{NodeId, Topic};
 use crate::keyspace::sharding::CLUSTER;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +70,15 @@ pub(crate) enum Refusal {
     SameIdentity(String),
     #[error("it has the address of {0}: give each its own --advertise")]
     SameAddress(&'static str),
+    #[error(
+        "it belongs to another store: one of the two was restored with --alone. To join that, start with an empty \
+         data directory"
+    )]
+    OtherStore,
+    #[error(
+        "it is no member, and calls this node retired. If it should be one, add its address to the options"
+    )]
+    Stranger,
 }
 
 impl Keyspace {
@@ -170,7 +181,12 @@ impl Cluster {
             keys.members().addresses.iter().filter(|(id, address)| (*id == me) != (*address == name));
         for (id, address) in outdated.cloned().collect::<Vec<_>>() {
             // A node that has moved here replaces no other one, which may have moved as well.
-            let is_obsolete = id == me || !self.identity.has_moved && !keys.is_retired(id);
+            // Nor is it replaced by a member that was here before it.
+            let is_later = || {
+                keys.notices::<Vec<NodeId>>(Topic::Moved)
+                    .any(|(node, first)| node == id && first.contains(&me))
+            };
+            let is_obsolete = id == me || !self.identity.has_moved && !keys.is_retired(id) && !is_later();
             // An entry that returns belongs to a running node. The two would remove each other forever.
             if !is_obsolete || !self.removed.insert((id, address.clone())) {
                 continue;
@@ -184,6 +200,14 @@ impl Cluster {
                     keys.release_address(&address);
                 }
             }
+        }
+        if self.identity.has_moved {
+            let first = self.members.iter().filter(|(_, address)| **address == name).map(|(id, _)| *id);
+            keys.post(
+                Topic::Moved,
+                me,
+                Some(first.collect::<Vec<_>>()).filter(|first| !first.is_empty()).as_ref(),
+            );
         }
         // This runs at each tick. Another insertion of the same entry would be another event.
         if !keys.members().addresses.contains(&(me, name.clone())) {
@@ -212,16 +236,18 @@ impl Cluster {
 
     /// Applies the terms that a peer has reported in the handshake: its own, and that of this node.
     /// Fails if one of the two is retired.
-    pub(crate) fn meet(
-        &mut self,
-        keys: &mut Keyspace,
-        id: NodeId,
-        [theirs, ours]: [Term; 2],
-    ) -> Result<(), Refusal> {
+    pub(crate) fn meet(&mut self, keys: &mut Keyspace, peer: &Handshake) -> Result<(), Refusal> {
+        let Handshake { id, terms: [theirs, ours], .. } = *peer;
         self.learn_term(keys, id, theirs);
         // This comes first. Two nodes that have retired each other would otherwise both stop.
         if keys.is_retired(id) {
             return Err(Refusal::PeerRetired);
+        }
+        // In a copy for a trial, somebody may have retired all nodes of the real store.
+        let is_known = self.members.iter().any(|(member, address)| *member == id || *address == peer.name);
+        let is_news = ours > keys.term(self.id()) && ours.member_state() == MemberState::Retired;
+        if is_news && peer.is_incoming && !is_known {
+            return Err(Refusal::Stranger);
         }
         self.learn_term(keys, self.id(), ours);
         if keys.is_retired(self.id()) {

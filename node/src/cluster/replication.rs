@@ -221,7 +221,7 @@ impl Cluster {
     pub(crate) fn connect(&mut self, keys: &mut Keyspace, peer: Handshake) -> Result<Option<u64>, Refusal> {
         // A node without peers keeps no log of recent writes. Its links need one from now on.
         keys.keep_logs();
-        self.meet(keys, peer.id, peer.terms)?;
+        self.meet(keys, &peer)?;
         let all = &mut self.links.all;
         if let Some(twin) = all.values().find(|open| open.peer.id == peer.id && open.peer.name != peer.name) {
             return Err(Refusal::SameIdentity(twin.peer.name.clone()));

@@ -38,6 +38,8 @@ record! {
         pub(crate) aliases: OrSet<String>,
         /// Enabled if the data was restored from a store with several members.
         pub(crate) is_from_shared_store: EwFlag,
+        /// One element if the data was restored with `--alone`.
+        pub(crate) fork: OrSet<Fork>,
         /// Each holder that may have rights to bounded counters, with the id and the address of its owner.
         pub(crate) holders: OrSet<(ReplicaId, NodeId, String)>,
         /// Each holder that was given up, with the one that has inherited its rights.
@@ -52,6 +54,13 @@ element! {
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
     pub(crate) struct NodeId(pub(crate) u64);
 
+    /// The id of a store that was restored with `--alone`, and a writer by which the original store is recognised.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+    pub(crate) struct Fork {
+        pub(crate) id: ReplicaId,
+        pub(crate) writer: ReplicaId,
+    }
+
     /// The subject of a notice.
     #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
     pub(crate) enum Topic {
@@ -61,6 +70,8 @@ element! {
         /// The version of a node that is about to inherit rights, and one that covers the claims so far.
         Claim = 2,
         Ack = 3,
+        /// The members that had the address of a node when it moved there.
+        Moved = 4,
     }
 }
 

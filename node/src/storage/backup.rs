@@ -123,14 +123,19 @@ pub(crate) fn copy(input: impl Read, output: &mut impl Write) -> Result<usize, S
     Ok(lost)
 }
 
-/// Returns true if a stopped node was waiting for the data of its store, after a join or a salvage.
-pub(crate) fn was_joining(data: &Path) -> Result<bool, StorageError> {
+/// Returns true if a stopped node lacks data of its store. It was waiting for them after a join or a salvage, or
+/// has left shards to the engine.
+pub(crate) fn lacks_data(data: &Path) -> Result<bool, StorageError> {
     // A damaged identity must not keep anybody from the data.
-    let Some(identity) = Identity::read(data).ok().flatten().filter(|it| it.is_joining) else {
+    let Some(identity) = Identity::read(data).ok().flatten().filter(|it| it.is_joining || it.was_unlinked)
+    else {
         return Ok(false);
     };
-    let (_, keys) = Disk::open(data, None, Durability::Always, Options::default(), true)?;
-    Ok(identity.knows_members(&keys) && keys.cluster().get(HAS_JETSTREAM).is_none())
+    let (disk, keys) = Disk::open(data, None, Durability::Always, Options::default(), true)?;
+    if identity.needs_jetstream(&keys) {
+        return Ok(disk.shards().count() < keys.sharding().count());
+    }
+    Ok(identity.is_joining && identity.knows_members(&keys) && keys.cluster().get(HAS_JETSTREAM).is_none())
 }
 
 /// Writes a backup from the data directory of a stopped node, with the head and the keys of its strong keyspace.
@@ -192,19 +197,21 @@ pub(crate) fn restore(
     files::write(data, UNFINISHED, "").map_err(|error| StorageError::At(data.into(), error.into()))?;
     let ((mut disk, mut keys), mut count) =
         (Disk::open(data, Some(sharding), Durability::Always, Options::default(), true)?, 0);
-    let mut wanted_chunks = BTreeSet::new();
+    let (mut wanted_chunks, mut writer) = (BTreeSet::new(), None);
     for old in 0..=found.count() {
         let mut state = read_state(&mut parts)?;
         if old == found.count() {
             let mut backup = Keyspace::new(Sharding::default());
             backup.replica_mut(CLUSTER).join(state);
             keys.restore_counters(&backup);
+            keys.restore_fork(&backup, is_alone, writer);
             if !is_alone {
                 keys.restore_origin(&backup);
             }
             disk.store(&mut keys, 0)?;
             break;
         }
+        writer = writer.or(state.version().replicas().next());
         for shard in sharding.all().skip(old).step_by(found.count()) {
             let mut replica = disk.recover(shard)?;
             let is_last = shard + found.count() >= sharding.count();
@@ -300,19 +307,26 @@ mod tests {
     }
 
     #[test]
-    fn the_directory_of_a_node_that_was_still_joining_is_recognised() {
+    fn the_directory_of_a_node_that_lacks_data_is_recognised() {
         let data = std::env::temp_dir().join(format!("rejoin-joining-{}", std::process::id()));
         let open = || Disk::open(&data, None, Durability::Always, Options::default(), false).unwrap();
         let mut identity =
             open().0.close().map(|()| Identity::open(&data, "new", |_| false)).unwrap().unwrap();
-        assert!(!was_joining(&data).unwrap());
+        assert!(!lacks_data(&data).unwrap());
         let (mut disk, mut keys) = open();
         keys.edit_members(&|members| _ = members.addresses.insert((NodeId(1), "old".into())));
         disk.store(&mut keys, 0).and(disk.close()).unwrap();
-        assert!(was_joining(&data).unwrap());
+        assert!(lacks_data(&data).unwrap());
         identity.is_joining = false;
         identity.save().unwrap();
-        assert!(!was_joining(&data).unwrap());
+        assert!(!lacks_data(&data).unwrap());
+        identity.was_unlinked = true;
+        identity.save().unwrap();
+        assert!(lacks_data(&data).unwrap(), "the disk has no shard");
+        let (mut disk, mut keys) = open();
+        keys.set_string(b"a", StringValue::new(&b"x"[..], NEVER));
+        disk.store(&mut keys, 0).and(disk.close()).unwrap();
+        assert!(!lacks_data(&data).unwrap());
         std::fs::remove_dir_all(data).unwrap();
     }
 

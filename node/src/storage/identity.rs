@@ -27,6 +27,7 @@ use crate::keyspace::members::NodeId;
 pub(crate) const FILE: &str = "identity";
 const LOCK: &str = "lock";
 
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Identity {
     pub(crate) id: NodeId,
@@ -41,6 +42,9 @@ pub(crate) struct Identity {
     pub(crate) has_had_members: bool,
     /// True until the node has had the data of a peer, also after a salvage: see `cluster::readiness`.
     pub(crate) is_joining: bool,
+    /// True once the node has run with JetStream and without links.
+    #[serde(default)]
+    pub(crate) was_unlinked: bool,
     /// The data directory, if there is one.
     #[serde(skip)]
     directory: Option<PathBuf>,
@@ -116,6 +120,7 @@ impl Identity {
             id,
             has_had_members,
             is_joining: stored.as_ref().is_none_or(|stored| stored.is_joining),
+            was_unlinked: stored.as_ref().is_some_and(|stored| stored.was_unlinked),
             original,
             has_moved,
             copy_writers,
@@ -149,6 +154,12 @@ impl Identity {
         // A backup has no list, and is complete without one.
         keys.listed().any(|id| id != self.id)
             || self.has_had_members && !has_retired && !keys.is_from_shared_store()
+    }
+
+    /// Returns true if the node knows the rest of its store only through JetStream. Without that, it would take
+    /// itself for the only node: it would sell the units of the others, and purge the keys that they have prolonged.
+    pub(crate) fn needs_jetstream(&self, keys: &Keyspace) -> bool {
+        self.was_unlinked && keys.listed().all(|id| id != self.id)
     }
 
     pub(super) fn read(data: &Path) -> Result<Option<Self>, FolderError> {

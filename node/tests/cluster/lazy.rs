@@ -339,3 +339,15 @@ fn rule_11_a_deleted_stream_returns_under_another_name() {
     assert_eq!(engine.request(&format!("STREAM.DELETE.{first}"))["success"], true);
     assert_ne!(name(), first);
 }
+
+#[test]
+fn a_directory_with_some_shards_is_no_store_without_the_engine() {
+    let engine = Engine::start("partial");
+    let (node, mut client) = engine.node();
+    assert_eq!(client.ask("SET a 1"), "+OK");
+    let (port, directory) = (node.port.to_string(), engine.data.at(&node.port.to_string()));
+    drop(node);
+    let refusal = rejoin(&["serve", &port, "--data", &directory]).stderr;
+    assert!(String::from_utf8_lossy(&refusal).contains("add --nats"));
+    assert_eq!(rejoin(&["backup", &directory, &engine.data.at("backup")]).status.code(), Some(1));
+}

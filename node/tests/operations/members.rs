@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 use serde_json::Value;
 
@@ -203,4 +204,38 @@ fn a_client_that_leaves_frees_its_place_among_the_waiting() {
     node.expect_that("/metrics", |metrics| metrics.contains("rejoin_waiting_requests 1\n"));
     drop(waiting);
     node.expect_that("/metrics", |metrics| metrics.contains("rejoin_waiting_requests 0\n"));
+}
+
+#[test]
+fn a_store_that_was_restored_alone_takes_new_nodes_and_none_of_the_original() {
+    let (data, [a, trial, new]) = (Data::new("fork"), free_ports());
+    let original = Node::start(&data, a, &[]);
+    original.write("user", "1");
+    run(&["backup", &url(a), &data.at("backup")]);
+    run(&["restore", &data.at("backup"), &data.at("trial"), "--alone"]);
+    let fork = Node::start_in(&data.at("trial"), trial, &[], &[]);
+    fork.write("user", "2");
+    let joined = Node::start(&data, new, &[trial]);
+    united(&[&fork, &joined]);
+    drop(joined);
+
+    let _joined = Node::start(&data, new, &[a]);
+    std::thread::sleep(Duration::from_secs(1));
+    assert_eq!(original.get("/v1/keys/user"), "1");
+    assert_eq!(parsed(&original.get("/v1/status"))["peers"], parsed("[]"));
+}
+
+#[test]
+fn a_node_that_has_used_the_address_of_an_absent_member_is_not_replaced_by_it() {
+    let (data, [a, b, c]) = (Data::new("reused-address"), free_ports());
+    let start = |name, port| Node::start_in(&data.at(name), port, &[c], &[]);
+    let (one, two, three) = (start("one", a), start("two", b), start("three", c));
+    united(&[&one, &two, &three]);
+    drop((one, two));
+    let (two, moved) = (start("two", a), format!(r#""node": "{}""#, url(b)));
+    three.expect_that("/v1/status", |status| !status.contains(&moved));
+    drop(two);
+    let one = start("one", a);
+    one.expect_that("/v1/status", |status| !status.contains(&moved));
+    united(&[&one, &start("two", b), &three]);
 }

@@ -114,8 +114,8 @@ pub(super) fn run(Backup { from, file, files }: &Backup) -> Result<ExitCode, Str
 /// Describes what a backup lacks, if it is incomplete.
 fn gap(from: &Source, lost_chunks: usize) -> Result<Option<String>, String> {
     Ok(match from {
-        Source::Directory(data) if backup::was_joining(data)? => {
-            Some("the data that the node was still to receive from its store".into())
+        Source::Directory(data) if backup::lacks_data(data)? => {
+            Some("the data that the node had not received from its store".into())
         }
         _ => (lost_chunks > 0)
             .then(|| format!("{lost_chunks} chunks of objects, which the node could not get")),

@@ -17,8 +17,8 @@ use crate::storage::backup;
 /// If all nodes are lost: restore the backup for one node, and start it. Start the others with
 /// empty directories. They get everything from the first one. Until another node connects, the
 /// first one frees no expired keys and resets no counters, since the old store may still be
-/// running. If it is to stay the only node, restore with --alone. It must then never join the old
-/// store.
+/// running. If it is to stay the only node, restore with --alone. It then refuses links with the
+/// old store.
 ///
 /// If one node is lost: restore nothing. Start the node with an empty directory. It gets everything
 /// from the others, including writes that are newer than the backup.
@@ -49,7 +49,7 @@ pub(crate) struct Restore {
     /// The number of shards of the new store: a multiple of the old number
     #[arg(long, value_name = "NUMBER")]
     pub(super) shards: Option<Sharding>,
-    /// The restored node stays the only one
+    /// Begin a store of its own, which the old nodes cannot join
     #[arg(long)]
     pub(super) alone: bool,
 }

@@ -14,7 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rejoin::{ReplicaId, Version};
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::cluster::{Cluster, Streams};
 use crate::keyspace::Keyspace;
@@ -44,6 +44,19 @@ impl Keyspace {
         })
     }
 
+    /// Returns a holder of each cycle of heirs. Clones of one node can inherit from each other.
+    fn holders_in_cycles(&self) -> Vec<ReplicaId> {
+        let (heirs, mut starts) = (self.heirs(), BTreeMap::new());
+        let cycle_from = |&start: &ReplicaId| {
+            let mut at = start;
+            while let Some(heir) = heirs.get(&at).filter(|_| !starts.contains_key(&at)) {
+                starts.insert(std::mem::replace(&mut at, *heir), start);
+            }
+            (starts.get(&at) == Some(&start)).then_some(at)
+        };
+        heirs.keys().filter_map(cycle_from).collect()
+    }
+
     /// Copies the holders and heirs of a backup.
     pub(super) fn restore_holders(&mut self, backup: &Keyspace) {
         let Members { holders, heirs, .. } = backup.members();
@@ -57,6 +70,9 @@ impl Keyspace {
 impl Cluster {
     /// Returns the holder under which this node writes from now on.
     pub(super) fn holder(&mut self, keys: &mut Keyspace) -> ReplicaId {
+        if keys.heirs().contains_key(&keys.cluster().id()) {
+            warn!("another node has inherited the rights of this one: does a copy of its directory run?");
+        }
         if self.has_lost_holder(keys) {
             keys.replica_mut(CLUSTER).renew_at_next_write();
         }
@@ -141,7 +157,7 @@ impl Cluster {
             if node == self.id() || self.is_given_up(keys, node) { &mut orphans } else { &mut kept }
                 .insert(holder);
         }
-        &orphans - &kept
+        orphans.difference(&kept).copied().chain(keys.holders_in_cycles()).collect()
     }
 
     fn inherit(keys: &mut Keyspace, orphans: &BTreeSet<ReplicaId>) {
@@ -149,6 +165,7 @@ impl Cluster {
         for orphan in orphans {
             info!(%orphan, %heir, "inherited the rights to bounded counters");
             keys.edit_members(&|members| {
+                members.heirs.retain(|(old, _)| old != orphan);
                 members.heirs.insert((*orphan, heir));
                 members.holders.retain(|(holder, ..)| holder != orphan);
             });

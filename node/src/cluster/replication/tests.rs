@@ -71,6 +71,11 @@ impl Side {
         self.db.cluster.connect(&mut self.db.keys, peer)
     }
 
+    fn meet(&mut self, name: &str, terms: [u32; 2]) -> Result<(), Refusal> {
+        let peer = Handshake { id: NodeId(1), terms: terms.map(Term), name: name.into(), is_incoming: true };
+        self.db.cluster.meet(&mut self.db.keys, &peer)
+    }
+
     fn iterate(&mut self) {
         // Links pause before they pass on the events of a third node.
         let uptime = self.db.cluster.uptime + 10;
@@ -315,19 +320,17 @@ fn reports_from_before_a_retirement_settle_nothing() {
 
 #[test]
 fn a_node_with_the_last_term_is_retired() {
-    let mut db = Side::new("a", &[]).db;
-    assert!(db.cluster.meet(&mut db.keys, NodeId(1), [Term(u32::MAX), Term(0)]).is_err());
+    assert!(Side::new("a", &[]).meet("b", [u32::MAX, 0]).is_err());
 }
 
 #[test]
 fn a_late_report_of_a_retirement_does_not_undo_an_admission() {
-    let mut db = Side::new("a", &["b"]).db;
-    let mut meet = |term| {
-        (db.cluster.meet(&mut db.keys, NodeId(1), [Term(0), Term(term)]).is_ok(), db.cluster.member_state())
-    };
+    let mut side = Side::new("a", &["b"]);
+    assert!(matches!(side.meet("stranger", [0, 1]), Err(Refusal::Stranger)) && side.db.may_write().is_ok());
+    let mut meet = |term| (side.meet("b", [0, term]).is_ok(), side.db.cluster.member_state());
     assert_eq!([meet(1), meet(0)], [(false, MemberState::Retired); 2]);
     assert_eq!([meet(2), meet(1)], [(true, MemberState::Returning); 2]);
-    assert!(db.may_write().is_err(), "the node has not caught up");
+    assert!(side.db.may_write().is_err(), "the node has not caught up");
 }
 
 fn increment(side: &mut Side, key: &[u8]) {
