@@ -57,6 +57,9 @@ type Encode<D> = fn(&mut Log<D>, &D) -> (Entry, u32);
 /// The maximum capacity of the buffer, in bytes, that is kept for the next delta.
 const MAX_SPARE: usize = 1 << 14;
 
+/// The number of entries for which room is kept after a long log has become short.
+const MIN_CAPACITY: usize = 1 << 10;
+
 /// The maximum size of a delta that compaction decodes, since that takes as much memory again.
 const MAX_COMPACTED_BYTES: usize = 1 << 20;
 
@@ -315,6 +318,10 @@ impl<D> Log<D> {
 
     /// Removes up to `max` of the oldest deltas, as long as all their events are in `known`.
     pub(crate) fn drop_known(&mut self, known: &Version, max: u64) {
+        // The length before the removal is the most that was needed since the last one.
+        if self.entries.capacity() / 4 > self.entries.len().max(MIN_CAPACITY) {
+            self.entries.shrink_to(2 * self.entries.len().max(MIN_CAPACITY));
+        }
         // The next record needs the deltas that are not stored.
         let end = self.stored.min(self.first.saturating_add(max));
         while self.first < end
@@ -442,6 +449,16 @@ mod tests {
         assert_eq!((all.len(), all.span()), (1, (4, 5)));
         all.set_bounds(LogBounds { entries: 0, bytes: 0 });
         assert_eq!((all.len(), all.span(), all.bytes()), (0, (5, 5), 0));
+    }
+
+    #[test]
+    fn a_log_that_stays_short_returns_its_memory() {
+        let (mut log, _) = log(LogBounds::default(), 20_000);
+        let capacities = [(); 2].map(|()| {
+            log.drop_known(&events(1, 20_000), u64::MAX);
+            log.entries.capacity()
+        });
+        assert!(capacities[0] >= 20_000 && capacities[1] <= 4 * MIN_CAPACITY, "{capacities:?}");
     }
 
     #[test]
