@@ -495,7 +495,11 @@ impl Keyspace {
         // The members of a sorted set also leave its ranks, and counters enter the index for settling.
         let is_costly = |view: View<'_>| {
             let field = view.hash().and_then(|fields| fields.iter().nth(first));
-            view.sorted().is_some() || field.is_some_and(|(_, field)| field.added.get().is_some())
+            // After the entries of a stream come the pending ones, with two facts each.
+            let is_pending = view.stream_parts().is_some_and(|stream| stream.len() <= first);
+            is_pending
+                || view.sorted().is_some()
+                || field.is_some_and(|(_, field)| field.added.get().is_some())
         };
         let max = MAX_REMOVED_MEMBERS / if self.view(key).is_some_and(is_costly) { 4 } else { 1 };
         let mut bytes = 0;

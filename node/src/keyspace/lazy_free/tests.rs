@@ -197,7 +197,7 @@ fn pending_entries_are_removed_in_parts() {
     keys.assign(KEY, b"group", b"consumer", &assignment);
     assert!(keys.hide(KEY));
     let sizes = std::iter::from_fn(|| (!keys.remove_some(&KEY.into())).then(|| keys.members_of(KEY)));
-    assert_eq!(sizes.collect::<Vec<_>>(), [MAX_REMOVED_MEMBERS + 2, 2]);
+    assert_eq!(sizes.collect::<Vec<_>>(), [7, 6, 5, 4, 3].map(|parts| parts * MAX_REMOVED_MEMBERS / 4 + 2));
     assert_eq!(keys.stored(), 0);
 }
 

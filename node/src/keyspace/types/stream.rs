@@ -16,13 +16,17 @@ use rejoin::kernel::Handle;
 use smallvec::SmallVec;
 
 use crate::error::Error;
-use crate::keyspace::Keyspace;
 use crate::keyspace::entry::stream::{
     Delivery, Fields, Group, Id, Mark, Part, Stream, add_pending, create, release, remove, remove_pending,
     restart, set_cursor,
 };
 use crate::keyspace::entry::{Blob, View, edit_stream};
 use crate::keyspace::members::NodeId;
+use crate::keyspace::{Keyspace, random};
+
+/// The number of groups that `XGROUP DESTROY` examines, and the size up to which it removes the remains of one.
+const DRAWN_GROUPS: usize = 4;
+const MAX_LEFT_PARTS: usize = 1_000;
 
 /// The entries that a consumer has read or claimed.
 #[derive(Default)]
@@ -112,7 +116,14 @@ impl Keyspace {
     }
 
     pub(crate) fn destroy_group(&mut self, key: &[u8], name: &[u8]) {
-        self.remove_parts(key, &[Part::Group(name.into())], "xgroup-destroy");
+        // Reads that were concurrent with the end of a group have left their state. Each end removes some of those.
+        let stream = self.stream(key).ok().flatten();
+        let drawn = std::iter::from_fn(|| random(&stream?.groups)).take(DRAWN_GROUPS);
+        let left =
+            drawn.filter(|(_, group)| group.creations.is_empty() && group.parts_len() <= MAX_LEFT_PARTS);
+        let parts: Vec<Part> =
+            left.map(|(name, _)| name.clone()).chain([name.into()]).map(Part::Group).collect();
+        self.remove_parts(key, &parts, "xgroup-destroy");
         // Its blocked readers get an error.
         self.signal_ready(key);
     }
@@ -171,5 +182,24 @@ impl Keyspace {
         write: impl FnOnce(&mut Handle<'_, Group>) -> R,
     ) -> R {
         self.update_stream(key, |stream| write(&mut stream.groups.entry(name.into())))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::keyspace::sharding::Sharding;
+
+    #[test]
+    fn the_remains_of_destroyed_groups_do_not_pile_up() {
+        let [mut oslo, mut lima] = [(); 2].map(|()| Keyspace::new(Sharding::default()));
+        for name in 0..100 {
+            oslo.create_group(b"jobs", NodeId(1), &[name], Mark::default());
+            lima.all[0].join_ref(oslo.all[0].state());
+            lima.assign(b"jobs", &[name], b"worker", &Assignment::default());
+            oslo.destroy_group(b"jobs", &[name]);
+            oslo.all[0].join_ref(lima.all[0].state());
+        }
+        assert!((1..10).contains(&oslo.stream(b"jobs").unwrap().unwrap().groups.len()));
     }
 }
