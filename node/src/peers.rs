@@ -47,9 +47,9 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use crate::cluster::TICK;
-use crate::cluster::membership::{MemberState, Refusal, Term};
+use crate::cluster::membership::{Handshake, MemberState, Refusal, Term};
 use crate::cluster::quorum::{Consistency, Wanted};
-use crate::cluster::replication::{Handshake, MAX_FRAMES};
+use crate::cluster::replication::MAX_FRAMES;
 use crate::config::{Address, InvalidValue, Sharding};
 use crate::db::Db;
 use crate::db::handle::{Class, Handle, Message};
@@ -335,10 +335,11 @@ impl Peers {
         let address: Address = String::from_utf8_lossy(theirs).parse()?;
         let called = std::mem::replace(name, address.to_string());
         let (handle, known) = (self.handle.of(Class::Peers), name.clone());
-        let introduced = timeout(TIMEOUT, self.introduce(known, &mut input, &mut output)).await;
+        let introduced = timeout(TIMEOUT, self.introduce(known, is_incoming, &mut input, &mut output)).await;
         // The node has passed the handshake, so it is stopping or hangs.
         let Ok(Some(introduced)) = introduced else { return Ok(()) };
-        let (id, terms) = introduced?;
+        let peer = introduced?;
+        let id = peer.id;
         match (id == self.id, address == self.name) {
             (true, false) => return Err(Refusal::SameIdentity("this node".into()).into()),
             (false, true) => {
@@ -347,7 +348,6 @@ impl Peers {
             _ => {}
         }
         let (frames, mut waiting) = mpsc::channel::<Vec<u8>>(MAX_FRAMES);
-        let peer = Handshake { id, terms, name: name.clone(), is_incoming };
         // The options may name this node itself, by another address.
         let connected = if id == self.id { None } else { handle.connected(peer, frames).await? };
         let hubs = self.link_hubs(id, called.parse().ok().filter(|_| !is_incoming));
@@ -408,21 +408,22 @@ impl Peers {
         Ok(())
     }
 
-    /// Exchanges ids and terms. Returns the peer's id, and the terms that it has sent.
+    /// Exchanges ids, forks and terms with the node that has an address.
     async fn introduce(
         &self,
-        address: String,
+        name: String,
+        is_incoming: bool,
         input: &mut Half<impl AsyncRead + Unpin>,
         output: &mut Half<impl AsyncWrite + Unpin>,
-    ) -> Option<Result<(NodeId, [Term; 2]), Refusal>> {
-        let handle = self.handle.of(Class::Peers);
-        let (original, fork) =
-            handle.run(|db| (db.cluster.identity().original, db.keys.fork())).await.ok()?;
-        output.write(&(self.id, original, fork).encode()).await.ok()?;
+    ) -> Option<Result<Handshake, Refusal>> {
+        let (handle, address) = (self.handle.of(Class::Peers), name.clone());
+        let own = handle.run(|db| db.cluster.identity().clone()).await.ok()?;
+        output.write(&(self.id, own.original, own.fork.clone()).encode()).await.ok()?;
         let (id, original, fork) =
             <(NodeId, Option<NodeId>, Option<Fork>)>::decode(&input.read().await.ok()?).ok()?;
+        let common = own.fork.or_else(|| fork.clone());
         let terms = move |db: &mut Db| {
-            db.cluster.check_fork(&mut db.keys, fork).ok()?;
+            db.cluster.check_fork(&db.keys, fork).ok()?;
             db.cluster.check_newcomer(&mut db.keys, id, original, &address);
             Some((db.keys.term(db.cluster.id()).0, db.keys.term(id).0))
         };
@@ -430,11 +431,8 @@ impl Peers {
         let sent = handle.run(terms).await.ok()?;
         output.write(&sent.encode()).await.ok()?;
         let received = <Option<(u32, u32)>>::decode(&input.read().await.ok()?).ok()?;
-        Some(
-            sent.and(received)
-                .map(|(theirs, ours)| (id, [Term(theirs), Term(ours)]))
-                .ok_or(Refusal::OtherStore),
-        )
+        let Some((theirs, ours)) = sent.and(received) else { return Some(Err(Refusal::OtherStore)) };
+        Some(Ok(Handshake { id, terms: [Term(theirs), Term(ours)], fork: common, name, is_incoming }))
     }
 
     async fn secure<S: Stream>(&self, stream: S, is_incoming: bool) -> Result<Halves<S>, PeerError> {

@@ -291,16 +291,12 @@ pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Resu
     }
     let seeds = others.iter().map(Address::to_string).collect();
     let address = name.to_string();
-    let mut identity = match durability {
+    let identity = match durability {
         Durability::None => Identity::new(&address),
         _ => Identity::open(&data, &address, |id| keys.is_retired(id))?,
     };
     let id = identity.id;
-    if is_lazy {
-        begin_unlinked(&mut identity, &keys, &data)?;
-    } else if cache.is_none() && identity.needs_jetstream(&keys) {
-        return Err(ServeError::NeedsNats);
-    }
+    check_mode(options, &identity, &keys, !others.is_empty())?;
     let [grace, retention] =
         [options.expiry_grace.get(), options.expiry_retention].map(|seconds| u64::from(seconds) * 1_000);
     let periods = Periods { grace, retention: retention.max(grace), delay: 0 };
@@ -340,17 +336,27 @@ pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Resu
     Ok(Opened { peers, group, others, data, shutdown, stopped })
 }
 
-/// Prepares a node with JetStream and without links.
-fn begin_unlinked(identity: &mut Identity, keys: &Keyspace, data: &Path) -> Result<(), ServeError> {
-    // Nothing else would refuse this node, and it would publish its unchecked data.
-    if keys.is_retired(identity.id) {
+/// Fails if the data must not be used with links or without them, as the options ask.
+fn check_mode(
+    options: &Serve,
+    identity: &Identity,
+    keys: &Keyspace,
+    has_seeds: bool,
+) -> Result<(), ServeError> {
+    let is_lazy = options.nats.is_some() && options.peers.is_empty();
+    let has_members = keys.listed().any(|member| member != identity.id);
+    // Without links, nothing would refuse this node, and it would publish its unchecked data.
+    if is_lazy && keys.is_retired(identity.id) {
         return Err(ServeError::Retired);
     }
-    if keys.listed().any(|member| member == identity.id) && keys.listed().count() > 1 {
+    if is_lazy && has_members && keys.listed().any(|member| member == identity.id) {
         warn!("this node is a member, but takes no links and no votes now: add the address of another node");
     }
-    identity.was_unlinked = true;
-    Ok(identity.save().map_err(|error| StorageError::Unusable(data.into(), error))?)
+    // It would take itself for the whole store: sell the units of other nodes, and purge keys that they have prolonged.
+    if identity.was_unlinked && options.nats.is_none() && !has_members && !has_seeds {
+        return Err(ServeError::NeedsNats);
+    }
+    Ok(())
 }
 
 fn start_group(stored: Stored, peers: &Peers, (handle, stopped): (Handle, Stopped)) -> Group {

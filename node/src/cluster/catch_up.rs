@@ -81,6 +81,7 @@ impl Cluster {
         }
         self.record_writers(keys);
         self.record_members(keys);
+        self.record_fork(keys);
         if self.may_have_members(0) {
             warn!(
                 "this data is from a store with other members, so no key is freed and no counter reset until one \
@@ -146,6 +147,8 @@ impl Cluster {
         }
         self.record_members(keys);
         self.record_writers(keys);
+        self.record_fork(keys);
+        self.record_mode(streams);
         let connected = self.links.all.values().filter(|open| open.has_list).map(|open| open.peer.id);
         self.catch_up.is_done = self.call_the_roll(keys, &connected.collect());
     }
@@ -170,6 +173,19 @@ impl Cluster {
             && (keys.is_from_shared_store() || keys.listed().any(|id| id != self.id()))
         {
             self.identity.has_had_members = true;
+            self.events.push_back(Event::IdentityChanged);
+        }
+    }
+
+    /// Notes that shards are left to JetStream, or that the node has all of them again.
+    fn record_mode(&mut self, streams: Option<&dyn Streams>) {
+        let is_settled = if self.is_unlinked() {
+            streams.is_some_and(Streams::has_time)
+        } else {
+            self.is_ready() && streams.map_or(!self.peers.is_empty(), Streams::has_read_all)
+        };
+        if is_settled && self.identity.was_unlinked != self.is_unlinked() {
+            self.identity.was_unlinked = self.is_unlinked();
             self.events.push_back(Event::IdentityChanged);
         }
     }

@@ -12,10 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use rejoin::Highest;
 
 use crate::cluster::Cluster;
-use crate::cluster::replication::Handshake;
 use crate::error::RETIRED_ADVICE;
 use crate::keyspace::Keyspace;
-use crate::keyspace::members::{NodeId, Topic};
+use crate::keyspace::members::{Fork, NodeId, Topic};
 use crate::keyspace::sharding::CLUSTER;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,6 +53,18 @@ impl Term {
     fn next(self, member_state: MemberState) -> Term {
         (self.0..=u32::MAX).map(Term).find(|term| term.member_state() == member_state).unwrap_or(self)
     }
+}
+
+/// Another node, as it has introduced itself on a connection.
+pub(crate) struct Handshake {
+    pub(crate) id: NodeId,
+    /// The terms of that node and of this one, as that node knows them.
+    pub(crate) terms: [Term; 2],
+    pub(crate) fork: Option<Fork>,
+    /// The address that the node advertises.
+    pub(crate) name: String,
+    /// True if that node has opened the connection.
+    pub(crate) is_incoming: bool,
 }
 
 /// The reason why a node may not connect.
@@ -238,6 +249,10 @@ impl Cluster {
     /// Fails if one of the two is retired.
     pub(crate) fn meet(&mut self, keys: &mut Keyspace, peer: &Handshake) -> Result<(), Refusal> {
         let Handshake { id, terms: [theirs, ours], .. } = *peer;
+        // This node may have joined a fork during the handshake.
+        if peer.fork != self.identity.fork {
+            return Err(Refusal::OtherStore);
+        }
         self.learn_term(keys, id, theirs);
         // This comes first. Two nodes that have retired each other would otherwise both stop.
         if keys.is_retired(id) {
@@ -246,7 +261,7 @@ impl Cluster {
         // In a copy for a trial, somebody may have retired all nodes of the real store.
         let is_known = self.members.iter().any(|(member, address)| *member == id || *address == peer.name);
         let is_news = ours > keys.term(self.id()) && ours.member_state() == MemberState::Retired;
-        if is_news && peer.is_incoming && !is_known {
+        if is_news && peer.is_incoming && !is_known && !self.members.is_empty() {
             return Err(Refusal::Stranger);
         }
         self.learn_term(keys, self.id(), ours);

@@ -12,7 +12,7 @@ use rejoin::sync::{Config, Link, PeerName, Transfer, Transport};
 use super::breaker::GRACE;
 use super::expiry::clock::Reading;
 use super::expiry::rounds::MAX_OPEN;
-use super::membership::{Refusal, Term};
+use super::membership::{Handshake, Refusal};
 use super::messages::Backlog;
 use super::relays::Relays;
 use super::swim::Liveness;
@@ -55,17 +55,6 @@ pub(crate) trait Outbox {
     /// Returns true if the work since the last call took so long that clients are served first. After
     /// a long absence of a node, a link compares all facts.
     fn must_yield(&mut self) -> bool;
-}
-
-/// Another node, as it has introduced itself on a connection.
-pub(crate) struct Handshake {
-    pub(crate) id: NodeId,
-    /// The terms of that node and of this one, as that node knows them.
-    pub(crate) terms: [Term; 2],
-    /// The address that the node advertises.
-    pub(crate) name: String,
-    /// True if that node has opened the connection.
-    pub(crate) is_incoming: bool,
 }
 
 /// A connected node.
@@ -205,6 +194,13 @@ impl Open {
         // The verdict of SWIM may come from a node that is cut off, so a recent frame overrules it.
         self.silence < GRACE || liveness.answers(self.peer.id)
     }
+}
+
+/// Leaves the events out of a question or an answer that the peer is known to have. It only checks that it covers
+/// the version, and a whole one grows with each writer that there ever was.
+fn abridge(links: &[Link<Keys>], mut question: Question) -> Question {
+    question.version.subtract(links[question.shard].peer_version());
+    question
 }
 
 /// Returns the number by which links identify a node: FNV-1a of its address, with 128 bits.
@@ -370,7 +366,7 @@ impl Cluster {
             let frames = broadcasts.iter().filter(|frame| matches!(frame, Frame::Published(_)) == is_message);
             frames.map(|frame| frame.encode().into()).collect()
         });
-        let rounds: Vec<_> = self.expiry.questions.drain(..).map(Frame::Round).collect();
+        let rounds: Vec<_> = self.expiry.questions.drain(..).collect();
         self.links.is_late = false;
         self.shorten_logs(keys);
         self.apply_backpressure(keys);
@@ -378,13 +374,16 @@ impl Cluster {
             // Without the list, a new node would take itself and this peer for all members, or for a
             // quorum.
             if open.has_list {
-                rounds.iter().for_each(|round| open.push(round));
+                for round in &rounds {
+                    open.push(&Frame::Round(abridge(&open.links, round.clone())));
+                }
                 // Questions are taken only when there is room, so none pile up for a node that hangs.
                 while asks_peers
                     && open.urgent.len() < MAX_FRAMES
                     && let Some((number, questions)) = self.quorum_waits.first_from(open.first_unsent)
                 {
-                    open.urgent.extend(questions.map(|question| Frame::Question(question).encode()));
+                    let frames = questions.map(|question| Frame::Question(abridge(&open.links, question)));
+                    open.urgent.extend(frames.map(|frame| frame.encode()));
                     open.first_unsent = number + 1;
                 }
             }
@@ -495,7 +494,7 @@ impl Cluster {
     pub(super) fn answer(&mut self, keys: &Keyspace) {
         // An older copy may have forgotten a reset that is still on its way to the peer.
         let may_report = !self.is_older_copy(keys);
-        for Open { urgent, owed, owed_rounds, has_sent_reports, .. } in self.links.all.values_mut() {
+        for Open { links, urgent, owed, owed_rounds, has_sent_reports, .. } in self.links.all.values_mut() {
             if may_report && !std::mem::replace(has_sent_reports, true) {
                 urgent.extend(keys.shards().iter().enumerate().map(|(shard, replica)| {
                     Frame::FirstReport(Question { number: 0, shard, version: replica.version().clone() })
@@ -507,7 +506,8 @@ impl Cluster {
                     let version = keys.replica(question.shard).version();
                     let is_due = urgent.len() < MAX_URGENT_FRAMES && version.covers(&question.version);
                     if is_due {
-                        urgent.push_back(frame(Question { version: version.clone(), ..*question }).encode());
+                        let answer = Question { version: version.clone(), ..*question };
+                        urgent.push_back(frame(abridge(links, answer)).encode());
                     }
                     !is_due
                 });

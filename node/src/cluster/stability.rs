@@ -1,16 +1,26 @@
 //! Settling: the increments of counters that every node has are combined. Before that, a concurrent
 //! deletion on another node may have seen some of them and not others, so each is kept. While a node
 //! is away, nothing is settled.
+//!
+//! Peers report their versions on their links. If no node is linked to all others, each also posts them as a
+//! notice in the list of members.
 
 use rejoin::Version;
 
 use super::Cluster;
 use super::replication::{Open, Report};
 use crate::keyspace::Keyspace;
-use crate::keyspace::members::NodeId;
+use crate::keyspace::members::{NodeId, Topic};
 
 /// The least number of new events for which a shard is settled.
 pub(super) const MIN_EVENTS: usize = 32;
+
+/// The number of unsettled events from which on a node posts its versions, and the milliseconds between two posts.
+const MIN_POSTED_EVENTS: u128 = 1_000;
+const POST_INTERVAL: u64 = 5_000;
+
+/// The sum of the terms that a member has known, and its version of each shard.
+type Posted = (u64, Vec<Version>);
 
 #[derive(Default)]
 pub(super) struct Stability {
@@ -20,6 +30,8 @@ pub(super) struct Stability {
     retired: (Vec<NodeId>, Version),
     /// True if peers may have reported their versions before they knew of a retirement.
     has_old_reports: bool,
+    /// The monotonic time of the next post.
+    post_at: u64,
 }
 
 impl Cluster {
@@ -30,17 +42,19 @@ impl Cluster {
         if self.store_has_jetstream(keys) || self.own_writers(keys).is_some() {
             return false;
         }
+        self.post_versions(keys);
+        let Some(posted) = self.posted_versions(keys) else { return false };
         let (links, shards) = (&mut self.links, keys.shards().len());
         // A peer that has not received a retirement may still apply events of the retired node.
         let is_informed = |open: &Open| {
             open.has_list && open.links[shards].peer_version().covers(&self.stability.retired.1)
         };
-        let is_ready = |id: &NodeId| links.all.values().any(|open| open.peer.id == *id && is_informed(open));
-        if !self.members.keys().all(is_ready) {
+        if !links.all.values().filter(|open| self.members.contains_key(&open.peer.id)).all(is_informed) {
             return false;
         }
         for shard in (self.stability.next..shards).chain(0..self.stability.next) {
             let all = keys.replica(shard).version().clone();
+            let all = posted.iter().fold(all, |all, versions| all.intersection(&versions[shard]));
             let mut stable = keys.removed_versions(shard).fold(all, |stable, seen| stable.intersection(seen));
             let (uses_slices, replica) = (keys.uses_slices(), keys.replica_mut(shard));
             for open in links.all.values_mut() {
@@ -76,6 +90,44 @@ impl Cluster {
         false
     }
 
+    fn unlinked_members(&self) -> impl Iterator<Item = NodeId> {
+        self.members.keys().copied().filter(|id| self.links.all.values().all(|open| open.peer.id != *id))
+    }
+
+    /// Posts the versions of this node, if a running member cannot get them on a link.
+    fn post_versions(&mut self, keys: &mut Keyspace) {
+        if self.uptime < self.stability.post_at || self.may_write(keys).is_err() {
+            return;
+        }
+        self.stability.post_at = self.uptime + POST_INTERVAL;
+        let unsettled = keys.shards().iter().map(|shard| shard.version().difference(shard.state().horizon()));
+        if self.unlinked_members().any(|id| self.liveness.answers(id))
+            && unsettled.map(|events| events.dot_count()).sum::<u128>() >= MIN_POSTED_EVENTS
+            // The links with a node that was just retired may not be closed yet.
+            && self.links.is_surveyed
+            && !self.is_older_copy(keys)
+        {
+            let versions = keys.shards().iter().map(|shard| shard.version().clone()).collect();
+            let posted: Posted = (sum_of_terms(keys), versions);
+            keys.withdraw(Topic::Report, |node| !self.members.contains_key(&node));
+            keys.post(Topic::Report, self.id(), Some(&posted));
+        }
+    }
+
+    /// Returns the versions of all members without a link. This node must cover them, as it must cover a report.
+    fn posted_versions(&self, keys: &Keyspace) -> Option<Vec<Vec<Version>>> {
+        let of = |member: NodeId| {
+            let (_, (terms, versions)) =
+                keys.notices::<Posted>(Topic::Report).find(|(node, _)| *node == member)?;
+            let is_covered = versions.len() == keys.shards().len()
+                && keys.shards().iter().zip(&versions).all(|(shard, theirs)| shard.version().covers(theirs));
+            // A member that calls the roll is an older copy, and the notice may be that of its predecessor.
+            let is_calling = keys.notices::<u64>(Topic::Call).any(|(node, _)| node == member);
+            (is_covered && !is_calling && terms == sum_of_terms(keys)).then_some(versions)
+        };
+        self.unlinked_members().map(of).collect()
+    }
+
     /// Notices changes of the retired nodes, after the list was read.
     pub(super) fn track_retirements(&mut self, keys: &Keyspace) {
         let stability = &mut self.stability;
@@ -84,4 +136,9 @@ impl Cluster {
             stability.retired = (self.retired.keys().copied().collect(), keys.cluster().version().clone());
         }
     }
+}
+
+/// Returns a number that grows with each retirement and admission.
+fn sum_of_terms(keys: &Keyspace) -> u64 {
+    keys.members().terms.keys().map(|id| u64::from(keys.term(*id).0)).sum()
 }

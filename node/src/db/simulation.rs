@@ -13,8 +13,8 @@ use tokio::sync::oneshot;
 use super::request::{Operation, Progress, Request};
 use super::waits::Wake;
 use super::{Db, Node};
+use crate::cluster::membership::Handshake;
 use crate::cluster::quorum::Consistency;
-use crate::cluster::replication::Handshake;
 use crate::cluster::replication::tests::Queues;
 use crate::cluster::{Settings, TICK};
 use crate::config::{Durability, Sharding};
@@ -174,8 +174,13 @@ impl World {
         let Some(&Pipe(connection, _)) = self.pipes.get(&[to, from]) else {
             for [here, there] in [[from, to], [to, from]] {
                 let (id, db) = (self.machines[there].identity.id, self.machines[here].db.as_mut().unwrap());
-                let peer =
-                    Handshake { id, terms: Default::default(), name: name(there), is_incoming: here == to };
+                let peer = Handshake {
+                    id,
+                    terms: Default::default(),
+                    fork: None,
+                    name: name(there),
+                    is_incoming: here == to,
+                };
                 let connection = db.cluster.connect(&mut db.keys, peer).unwrap().unwrap();
                 self.pipes.insert([there, here], Pipe(connection, VecDeque::new()));
             }

@@ -54,11 +54,12 @@ element! {
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
     pub(crate) struct NodeId(pub(crate) u64);
 
-    /// The id of a store that was restored with `--alone`, and a writer by which the original store is recognised.
-    #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+    /// The id of a store that was restored with `--alone`, and the writers by which its original is recognised.
+    #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
     pub(crate) struct Fork {
-        pub(crate) id: ReplicaId,
-        pub(crate) writer: ReplicaId,
+        pub(crate) id: u64,
+        /// The lower halves of their ids, in order.
+        pub(crate) writers: Vec<u64>,
     }
 
     /// The subject of a notice.
@@ -72,6 +73,8 @@ element! {
         Ack = 3,
         /// The members that had the address of a node when it moved there.
         Moved = 4,
+        /// The versions of a member, for those that are not linked to it.
+        Report = 5,
     }
 }
 

@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Seek, Write};
 use std::path::Path;
 
-use rejoin::Replica;
+use rejoin::{Replica, Version};
 
 use super::StorageError;
 use super::disk::{Disk, Options};
@@ -132,7 +132,7 @@ pub(crate) fn lacks_data(data: &Path) -> Result<bool, StorageError> {
         return Ok(false);
     };
     let (disk, keys) = Disk::open(data, None, Durability::Always, Options::default(), true)?;
-    if identity.needs_jetstream(&keys) {
+    if identity.was_unlinked {
         return Ok(disk.shards().count() < keys.sharding().count());
     }
     Ok(identity.is_joining && identity.knows_members(&keys) && keys.cluster().get(HAS_JETSTREAM).is_none())
@@ -197,21 +197,21 @@ pub(crate) fn restore(
     files::write(data, UNFINISHED, "").map_err(|error| StorageError::At(data.into(), error.into()))?;
     let ((mut disk, mut keys), mut count) =
         (Disk::open(data, Some(sharding), Durability::Always, Options::default(), true)?, 0);
-    let (mut wanted_chunks, mut writer) = (BTreeSet::new(), None);
+    let (mut wanted_chunks, mut written) = (BTreeSet::new(), Version::new());
     for old in 0..=found.count() {
         let mut state = read_state(&mut parts)?;
         if old == found.count() {
             let mut backup = Keyspace::new(Sharding::default());
             backup.replica_mut(CLUSTER).join(state);
             keys.restore_counters(&backup);
-            keys.restore_fork(&backup, is_alone, writer);
+            keys.restore_fork(&backup, is_alone, &written);
             if !is_alone {
                 keys.restore_origin(&backup);
             }
             disk.store(&mut keys, 0)?;
             break;
         }
-        writer = writer.or(state.version().replicas().next());
+        written.union(state.version());
         for shard in sharding.all().skip(old).step_by(found.count()) {
             let mut replica = disk.recover(shard)?;
             let is_last = shard + found.count() >= sharding.count();

@@ -22,7 +22,7 @@ use tracing::info;
 use super::StorageError;
 use super::files::{self, SHARDS_FILE};
 use crate::keyspace::Keyspace;
-use crate::keyspace::members::NodeId;
+use crate::keyspace::members::{Fork, NodeId};
 
 pub(crate) const FILE: &str = "identity";
 const LOCK: &str = "lock";
@@ -42,9 +42,10 @@ pub(crate) struct Identity {
     pub(crate) has_had_members: bool,
     /// True until the node has had the data of a peer, also after a salvage: see `cluster::readiness`.
     pub(crate) is_joining: bool,
-    /// True once the node has run with JetStream and without links.
+    /// True from the first use of JetStream without links until the node has all shards again.
     #[serde(default)]
     pub(crate) was_unlinked: bool,
+    pub(crate) fork: Option<Fork>,
     /// The data directory, if there is one.
     #[serde(skip)]
     directory: Option<PathBuf>,
@@ -121,6 +122,7 @@ impl Identity {
             has_had_members,
             is_joining: stored.as_ref().is_none_or(|stored| stored.is_joining),
             was_unlinked: stored.as_ref().is_some_and(|stored| stored.was_unlinked),
+            fork: stored.as_ref().and_then(|stored| stored.fork.clone()),
             original,
             has_moved,
             copy_writers,
@@ -154,12 +156,6 @@ impl Identity {
         // A backup has no list, and is complete without one.
         keys.listed().any(|id| id != self.id)
             || self.has_had_members && !has_retired && !keys.is_from_shared_store()
-    }
-
-    /// Returns true if the node knows the rest of its store only through JetStream. Without that, it would take
-    /// itself for the only node: it would sell the units of the others, and purge the keys that they have prolonged.
-    pub(crate) fn needs_jetstream(&self, keys: &Keyspace) -> bool {
-        self.was_unlinked && keys.listed().all(|id| id != self.id)
     }
 
     pub(super) fn read(data: &Path) -> Result<Option<Self>, FolderError> {

@@ -346,6 +346,8 @@ fn a_directory_with_some_shards_is_no_store_without_the_engine() {
     let (node, mut client) = engine.node();
     assert_eq!(client.ask("SET a 1"), "+OK");
     let (port, directory) = (node.port.to_string(), engine.data.at(&node.port.to_string()));
+    let identity = || std::fs::read_to_string(format!("{directory}/identity")).unwrap();
+    eventually(|| if identity().contains(r#""was_unlinked":true"#) { Ok(()) } else { Err(identity()) });
     drop(node);
     let refusal = rejoin(&["serve", &port, "--data", &directory]).stderr;
     assert!(String::from_utf8_lossy(&refusal).contains("add --nats"));

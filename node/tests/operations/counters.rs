@@ -98,3 +98,22 @@ fn a_bounded_counter_never_falls_below_zero() {
     }
     assert_eq!(sold, 100);
 }
+
+#[test]
+fn increments_are_combined_although_no_node_is_linked_to_all() {
+    let (data, ports, redis) = (Data::new("counters-chain"), free_ports::<4>(), free_ports::<4>());
+    let start = |at: usize| {
+        let options = ["--no-discovery", "--redis", &redis[at].to_string()].map(String::from);
+        (
+            Node::start_with(&data, ports[at], &ports[at.saturating_sub(1)..at], &options),
+            Redis::connect(redis[at]),
+        )
+    };
+    let mut nodes: Vec<_> = (0..4).map(start).collect();
+    count(&mut nodes, 1_000);
+    for (node, client) in &mut nodes {
+        node.expect("/v1/keys/visits", r#""4000""#);
+        expect(node, "the nodes form a chain", |count| count < 1_000);
+        assert_eq!(client.ask("GET visits"), "4000");
+    }
+}

@@ -223,6 +223,11 @@ fn a_store_that_was_restored_alone_takes_new_nodes_and_none_of_the_original() {
     std::thread::sleep(Duration::from_secs(1));
     assert_eq!(original.get("/v1/keys/user"), "1");
     assert_eq!(parsed(&original.get("/v1/status"))["peers"], parsed("[]"));
+
+    let between = Node::start(&data, free_ports::<1>()[0], &[a, trial]);
+    between.expect_that("/v1/keys/user", |value| ["1", "2"].contains(&value));
+    std::thread::sleep(Duration::from_secs(1));
+    assert_eq!([&original, &fork].map(|node| node.get("/v1/keys/user")), ["1", "2"]);
 }
 
 #[test]

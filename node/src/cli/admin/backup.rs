@@ -115,7 +115,7 @@ pub(super) fn run(Backup { from, file, files }: &Backup) -> Result<ExitCode, Str
 fn gap(from: &Source, lost_chunks: usize) -> Result<Option<String>, String> {
     Ok(match from {
         Source::Directory(data) if backup::lacks_data(data)? => {
-            Some("the data that the node had not received from its store".into())
+            Some("any data of the store that the node had not fetched".into())
         }
         _ => (lost_chunks > 0)
             .then(|| format!("{lost_chunks} chunks of objects, which the node could not get")),

@@ -6,7 +6,7 @@ use super::*;
 use crate::cluster::Settings;
 use crate::cluster::breaker::State;
 use crate::cluster::catch_up::roll_call::Reply;
-use crate::cluster::membership::MemberState;
+use crate::cluster::membership::{MemberState, Term};
 use crate::cluster::quorum::{Consistency, Outcome, Wanted};
 use crate::cluster::stability::MIN_EVENTS;
 use crate::cluster::wire::Message;
@@ -67,12 +67,18 @@ impl Side {
     }
 
     fn connect(&mut self, id: NodeId, name: &str, is_incoming: bool) -> Result<Option<End>, Refusal> {
-        let peer = Handshake { id, terms: Default::default(), name: name.into(), is_incoming };
+        let peer = Handshake { id, terms: Default::default(), fork: None, name: name.into(), is_incoming };
         self.db.cluster.connect(&mut self.db.keys, peer)
     }
 
     fn meet(&mut self, name: &str, terms: [u32; 2]) -> Result<(), Refusal> {
-        let peer = Handshake { id: NodeId(1), terms: terms.map(Term), name: name.into(), is_incoming: true };
+        let peer = Handshake {
+            id: NodeId(1),
+            terms: terms.map(Term),
+            fork: None,
+            name: name.into(),
+            is_incoming: true,
+        };
         self.db.cluster.meet(&mut self.db.keys, &peer)
     }
 
@@ -760,4 +766,26 @@ fn a_quorum_does_not_wait_for_the_end_of_a_merge() {
     (0..8).for_each(|_| turn(&mut sides, &ends));
     assert!(waiting.outcome().unwrap().shortfall.is_none());
     assert!(sides[1].db.keys.has(b"z") && sides[1].db.keys.is_merging());
+}
+
+#[test]
+fn the_frames_of_a_quorum_do_not_grow_with_former_writers() {
+    let (mut sides, ends) = pair();
+    for _ in 0..100 {
+        sides[0].db.keys.replica_mut(0).renew_at_next_write();
+        increment(&mut sides[0], b"a");
+    }
+    pass_seconds(&mut sides, &ends);
+    increment(&mut sides[0], b"a");
+    let (ticket, version) = (sides[0].db.task_ticket(), sides[0].db.keys.replica(0).version().clone());
+    sides[0].db.ask(ticket, [(0, version)].into(), QUORUM, u64::MAX);
+    let mut waiting = Waiting(sides[0].db.subscribe(ticket));
+    for at in [0, 1].repeat(10) {
+        sides[at].iterate();
+        for frame in sides[at].take_frames(ends[at]) {
+            assert!(frame.len() < 200, "{} bytes", frame.len());
+            sides[1 - at].handle(ends[1 - at], &frame);
+        }
+    }
+    assert!(waiting.outcome().is_some_and(|outcome| outcome.shortfall.is_none()));
 }

@@ -24,7 +24,7 @@ use crate::keyspace::sharding::Sharding;
 
 /// A node with one shard and one client.
 struct Node {
-    db: Db,
+    db: Box<Db>,
     clients: Clients,
     session: Session,
 }
@@ -41,7 +41,7 @@ impl Node {
         let mut db = Db::in_memory(Keyspace::new(Sharding::try_from(1).unwrap()), settings);
         db.keys.keep_logs();
         Node {
-            db,
+            db: Box::new(db),
             clients: Clients::default(),
             session: Session { is_authenticated: true, ..Session::default() },
         }
