@@ -172,7 +172,7 @@ fn doors_are_shut() {
         for method in methods.as_object().unwrap().keys().filter(|name| *name != "parameters") {
             let status = |head| node.ask(&method.to_uppercase(), &path.replace(['{', '}'], ""), head, "").0;
             // The hub checks tokens and origins itself, and this node has none.
-            let expected = if path == "/sync" { [404, 404] } else { [401, 403] };
+            let expected = if path == "/sync" { [404, 403] } else { [401, 403] };
             assert_eq!([status(""), status(&foreign)], expected, "{method} {path}");
         }
     }

@@ -72,15 +72,17 @@ pub(super) async fn sync(
     headers: HeaderMap,
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
 ) -> Answer {
-    let documents = node.documents()?;
-    // Only browsers send an origin.
+    let documents = node.documents();
+    // Only browsers send an origin. A node without a hub allows none.
+    let origins = documents.as_ref().map_or(&[][..], |documents| &documents.origins);
     let origin = headers.get(ORIGIN).map(|origin| origin.to_str().unwrap_or("?"));
-    if let Some(origin) = origin.filter(|origin| !documents.origins.iter().any(|own| own.covers(origin))) {
+    if let Some(origin) = origin.filter(|origin| !origins.iter().any(|own| own.covers(origin))) {
         // A browser does not show the answer to the page.
         node.peers().log_once(format!("a page is refused: {origin:.100} is not in --hub-origins"));
         let (message, help) = ("pages of this origin may not use the hub", "add it to --hub-origins");
         return Err(ApiError::new(StatusCode::FORBIDDEN, "forbidden", message, help));
     }
+    let documents = documents?;
     let upgrade = upgrade.map_err(|_| {
         let help = "connect a client of rejoin-net to ws://HOST:PORT/sync";
         ApiError::new(StatusCode::UPGRADE_REQUIRED, "only_websocket", "this address is a WebSocket", help)
