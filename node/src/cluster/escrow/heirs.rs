@@ -70,10 +70,10 @@ impl Keyspace {
 impl Cluster {
     /// Returns the holder under which this node writes from now on.
     pub(super) fn holder(&mut self, keys: &mut Keyspace) -> ReplicaId {
-        if keys.heirs().contains_key(&keys.cluster().id()) {
-            warn!("another node has inherited the rights of this one: does a copy of its directory run?");
-        }
         if self.has_lost_holder(keys) {
+            if keys.heirs().contains_key(&keys.cluster().id()) {
+                warn!("another node has inherited the rights of this one: does a copy of its directory run?");
+            }
             keys.replica_mut(CLUSTER).renew_at_next_write();
         }
         keys.replica_mut(CLUSTER).renew_identity();
