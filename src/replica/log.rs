@@ -59,6 +59,8 @@ const MAX_SPARE: usize = 1 << 14;
 
 /// The number of entries for which room is kept after a long log has become short.
 const MIN_CAPACITY: usize = 1 << 10;
+/// The length up to which a log is moved for that. Moving tens of thousands of entries is a pause.
+const MAX_MOVED: usize = 1 << 12;
 
 /// The maximum size of a delta that compaction decodes, since that takes as much memory again.
 const MAX_COMPACTED_BYTES: usize = 1 << 20;
@@ -319,8 +321,9 @@ impl<D> Log<D> {
     /// Removes up to `max` of the oldest deltas, as long as all their events are in `known`.
     pub(crate) fn drop_known(&mut self, known: &Version, max: u64) {
         // The length before the removal is the most that was needed since the last one.
-        if self.entries.capacity() / 4 > self.entries.len().max(MIN_CAPACITY) {
-            self.entries.shrink_to(2 * self.entries.len().max(MIN_CAPACITY));
+        let needed = self.entries.len().max(MIN_CAPACITY);
+        if needed <= MAX_MOVED && self.entries.capacity() / 4 > needed {
+            self.entries.shrink_to(2 * needed);
         }
         // The next record needs the deltas that are not stored.
         let end = self.stored.min(self.first.saturating_add(max));
