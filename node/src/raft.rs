@@ -129,6 +129,17 @@ pub(crate) struct StrongStatus {
     pub(crate) problem: Option<String>,
 }
 
+impl StrongStatus {
+    /// Returns false for a voter, and for a learner that will stay one. `address` is that of the node.
+    fn is_becoming_voter(&self, address: &str) -> bool {
+        // The voters may be those of an old snapshot, or include the predecessor of this node.
+        let has_no_seat = self.leader.is_some()
+            && self.voters.len() >= MAX_VOTERS
+            && self.voters.iter().all(|at| at != address);
+        self.role == "joining" || self.role == "learner" && !has_no_seat
+    }
+}
+
 /// The content of a data directory, as far as the start needs it.
 pub(crate) struct Stored {
     directory: PathBuf,
@@ -211,7 +222,7 @@ impl Group {
             return false;
         }
         match self.status().await {
-            Some(status) => !["leader", "voter"].contains(&&*status.role) && status.voters.len() < MAX_VOTERS,
+            Some(status) => status.is_becoming_voter(&self.peers.name.to_string()),
             None => self.has_group_elsewhere().await,
         }
     }
@@ -274,14 +285,18 @@ impl Group {
             let Err(error) = self.run(group, &mut is_stored).await;
             self.is_starting.store(false, Relaxed);
             self.stop_raft().await;
-            if lock(&self.problem).replace(error.to_string()) != Some(error.to_string()) {
-                error!("this node has stopped serving the strong keyspace: {error}");
-            }
+            self.report(&error);
             // The entry would fail again.
             if self.handle.run(|db| db.is_dormant()).await.unwrap_or(true) && is_stored {
                 return;
             }
             sleep(RESTART_PAUSE).await;
+        }
+    }
+
+    fn report(&self, problem: &io::Error) {
+        if lock(&self.problem).replace(problem.to_string()) != Some(problem.to_string()) {
+            error!("this node has stopped serving the strong keyspace: {problem}");
         }
     }
 
@@ -493,6 +508,8 @@ fn config() -> Config {
         enable_leader_restore: Some(false),
         // A leader that reaches no majority must not keep the others from electing one.
         quorum_loss_probe_interval: Some(3 * ELECTION_TIMEOUT[1]),
+        // A follower whose disk was reset gets the entries again. Otherwise the leader would retry without a pause.
+        allow_log_reversion: Some(true),
         // The followers write an entry while the leader does.
         broadcast_submitted_on_append: Some(true),
         // The state machine asks for snapshots, by the bytes of the entries.

@@ -18,11 +18,11 @@ use openraft::raft::{
 use openraft::type_config::alias::VoteOf;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, Semaphore};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use super::machine::{self, Snapshot};
-use super::{Group, Member, Types, blocking, lock};
+use super::{Group, Member, RESTART_PAUSE, Types, blocking, lock};
 use crate::db::handle::Class;
 use crate::db::proposal::{Request, decode, encode};
 use crate::keyspace::entry::Blob;
@@ -343,8 +343,20 @@ impl Group {
                 raft.handle_transfer_leader(request).await.map(Reply::Transferred).map_err(io::Error::other)
             }
             Call::Chunk(chunk) => {
-                let mut new = snapshot.take().map_or_else(|| NewFile::create(&self.directory), Ok)?;
-                *snapshot = Some(blocking(move || new.output().write_all(&chunk).map(|()| new)).await?);
+                let (begun, directory) = (snapshot.take(), self.directory.clone());
+                let write = move || {
+                    let mut new = begun.map_or_else(|| NewFile::create(&directory), Ok)?;
+                    new.output().write_all(&chunk).map(|()| new)
+                };
+                match blocking(write).await {
+                    Ok(new) => *snapshot = Some(new),
+                    Err(error) => {
+                        self.report(&error);
+                        // The leader begins anew at once.
+                        sleep(RESTART_PAUSE).await;
+                        return Err(error);
+                    }
+                }
                 Ok(Reply::Received(true))
             }
             Call::Install(vote) => {

@@ -135,3 +135,15 @@ fn a_copy_of_a_directory_gets_a_new_id() {
         std::fs::rename(path.join("copy"), path.join(LOG)).unwrap();
     }));
 }
+
+#[test]
+fn a_new_node_waits_for_its_seat_although_it_sees_five_voters() {
+    let waits = |role: &str, has_leader: bool, address| {
+        let (voters, leader) =
+            (["a", "b", "c", "d", "e"].map(String::from).into(), has_leader.then(|| "a".into()));
+        super::StrongStatus { role: role.into(), leader, voters, ..Default::default() }
+            .is_becoming_voter(address)
+    };
+    assert!(waits("joining", true, "f") && waits("learner", false, "f") && waits("learner", true, "e"));
+    assert!(!waits("learner", true, "f") && !waits("voter", false, "e"));
+}
