@@ -122,7 +122,7 @@ impl Documents {
     }
 
     /// Returns true once the hub has had the documents of all linked ones after a catch-up of the keys.
-    pub(crate) fn has_caught_up(&self, CatchUp { number, new_peers }: CatchUp) -> bool {
+    pub(crate) fn has_caught_up(&self, CatchUp { number, new_peers, .. }: CatchUp) -> bool {
         let stats = self.hub.stats();
         if stats.peers_ahead == 0 && stats.peers >= new_peers {
             self.caught_up.fetch_max(number + 1, Relaxed);

@@ -4,6 +4,7 @@
 //! ```text
 //! chunks     the reference counts, and the states of the files
 //! exchange   the calls between nodes: fetching chunks, and staging them
+//! missing    fetching the missing chunks in the background, and before the node is ready
 //! quorum     the chunks of a write that waits for other nodes
 //! content    reading and writing whole contents, a chunk at a time
 //! ```
@@ -17,6 +18,7 @@
 mod chunks;
 pub(crate) mod content;
 mod exchange;
+mod missing;
 mod quorum;
 
 use std::collections::{BTreeSet, HashMap};
@@ -26,7 +28,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
 use serde::{Deserialize, Serialize};
 use tokio::runtime::{self, Builder, Runtime};
 use tokio::sync::{Mutex, Semaphore};
@@ -43,7 +44,7 @@ use crate::db::Db;
 use crate::db::handle::{Class, Handle};
 use crate::error::Error;
 use crate::keyspace::entry::Blob;
-use crate::keyspace::objects::manifest::{ChunkId, Manifest};
+use crate::keyspace::objects::manifest::{ChunkId, Extent, Manifest};
 use crate::peers::Peers;
 use crate::storage::files;
 use crate::system::clock;
@@ -56,10 +57,7 @@ const MAX_STORES: usize = 12;
 const READ_THREADS: usize = 8;
 /// The number of missing chunks that are fetched at a time, in the background and for one request.
 const FETCHERS: usize = 4;
-/// The time without a new chunk after which a starting node is ready although it lacks some.
-const STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// The pause of a fetcher after a second failure, and that between two searches for abandoned uploads.
-const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// The pause between two searches for abandoned uploads.
 const SWEEP_PAUSE: Duration = Duration::from_secs(2);
 /// The time in which all chunks are checked once (scrubbing), in milliseconds, and the pause after each.
 const SCRUB_PERIOD: u64 = 30 * 24 * 3_600_000;
@@ -87,6 +85,9 @@ pub(crate) struct ObjectStatus {
     pub(crate) bytes: u64,
     /// The chunks that manifests name, and that this node lacks.
     pub(crate) missing: usize,
+    /// The number of times since the start that a chunk was found missing, and how many of the first ones are over.
+    pub(crate) wanted: u64,
+    pub(crate) fetched: u64,
     /// The chunks that were found damaged since the start.
     pub(crate) damaged: u64,
     /// True if `missing` does not cover all manifests yet.
@@ -163,6 +164,7 @@ impl Objects {
         tasks.spawn_on(async move { _ = sweeper.sweep_uploads().await }, &objects.runtime);
         tasks.spawn_on(objects.clone().scrub(), &objects.runtime);
         tasks.spawn_on(objects.clone().keep_offering(), &objects.runtime);
+        tasks.spawn_on(objects.clone().log_missing(), &objects.runtime);
         for _ in 0..FETCHERS {
             tasks.spawn_on(objects.clone().fetch_missing(), &objects.runtime);
         }
@@ -196,55 +198,9 @@ impl Objects {
 
     pub(crate) async fn status(&self) -> ObjectStatus {
         let count = timeout(STATUS_TIMEOUT, self.count()).await.ok().and_then(Result::ok);
-        let Counts { stored: chunks, bytes, missing, damaged } = self.chunks.counts();
+        let Counts { stored: chunks, bytes, missing, wanted, fetched, damaged } = self.chunks.counts();
         let (count, is_counting) = (count.unwrap_or_default(), count.is_none());
-        ObjectStatus { count, chunks, bytes, missing, damaged, is_counting }
-    }
-
-    /// Returns true once the peers were asked for each chunk that was missing after a catch-up with their manifests.
-    /// Until then, this node does not make up for the loss of another one.
-    pub(crate) async fn has_caught_up(&self, number: u64) -> bool {
-        let catch_up = async {
-            let (mut last, objects) = (self.caught_up.clone().lock_owned().await, self.clone());
-            // The task outlives the timeout.
-            let task = self.runtime.spawn(async move {
-                if *last < Some(number) {
-                    objects.try_missing().await.ok()?;
-                    *last = Some(number);
-                }
-                Some(())
-            });
-            task.await.ok()?
-        };
-        matches!(timeout(STATUS_TIMEOUT, catch_up).await, Ok(Some(())))
-    }
-
-    /// Tries to fetch each missing chunk, and again if the peers change meanwhile.
-    async fn try_missing(&self) -> Result<(), Error> {
-        self.count().await?;
-        let mut peers = self.exchange.watch_peers();
-        loop {
-            peers.mark_unchanged();
-            tokio::select! {
-                () = stream::iter(self.chunks.missing()).for_each_concurrent(FETCHERS, |id| self.try_fetch(id)) => {}
-                // A peer that cannot be reached takes its time for each chunk that no other one has.
-                () = self.stalled() => return Ok(()),
-            }
-            if !peers.has_changed().unwrap_or(false) {
-                return Ok(());
-            }
-        }
-    }
-
-    /// Returns when no chunk was stored for [`STALL_TIMEOUT`].
-    async fn stalled(&self) {
-        loop {
-            let before = self.chunks.counts().stored;
-            sleep(STALL_TIMEOUT).await;
-            if self.chunks.counts().stored == before {
-                return;
-            }
-        }
+        ObjectStatus { count, chunks, bytes, missing, wanted, fetched, damaged, is_counting }
     }
 
     /// Takes holds for all manifests that were written before this call. Returns the number of objects.
@@ -271,11 +227,11 @@ impl Objects {
             }
             for (key, manifests) in report.registers {
                 // Every concurrent version keeps its chunks: it is read once the others are deleted.
-                let ids: Vec<ChunkId> = manifests.iter().flat_map(Manifest::chunks_of).collect();
-                _ = if ids.is_empty() {
+                let chunks: Vec<Extent> = manifests.iter().flat_map(Manifest::chunks_of).collect();
+                _ = if chunks.is_empty() {
                     named.remove(&key)
                 } else {
-                    named.insert(key, self.chunks.want(ids))
+                    named.insert(key, self.chunks.want(&chunks))
                 };
             }
             if report.is_complete {
@@ -314,26 +270,6 @@ impl Objects {
                 self.blocking(move |chunks| chunks.release(ids)).await;
             }
             sleep(TICK).await;
-        }
-    }
-
-    async fn fetch_missing(self) {
-        loop {
-            let Some((id, is_retry)) = self.chunks.next_missing() else {
-                sleep(TICK).await;
-                continue;
-            };
-            self.try_fetch(id).await;
-            if !self.chunks.is_stored(id) {
-                self.chunks.retry_later(id);
-                sleep(if is_retry { RETRY_PAUSE } else { Duration::ZERO }).await;
-            }
-        }
-    }
-
-    async fn try_fetch(&self, id: ChunkId) {
-        if self.chunks.is_missing(id) && self.chunks.check_writable().is_ok() {
-            _ = self.fetch(id, None).await;
         }
     }
 

@@ -26,6 +26,8 @@ pub(crate) struct CatchUp {
     pub(crate) number: u64,
     /// The number of peers, or 0 if they have had the time to link their hubs.
     pub(crate) new_peers: usize,
+    /// True if the node has joined a store since its start.
+    pub(crate) has_joined: bool,
 }
 
 #[allow(clippy::struct_excessive_bools, reason = "they are independent")]
@@ -41,6 +43,7 @@ pub(super) struct Readiness {
     has_reached_one: bool,
     /// True until this node has had the data of a peer. The identity remembers it.
     pub(super) is_joining: bool,
+    has_joined: bool,
     /// True while a join continues that an earlier run or a salvage has begun, or whose source is unknown.
     is_resuming: bool,
     /// The events that this node still lacks of those that its peers had at its start, or at that of a transfer.
@@ -69,7 +72,8 @@ impl Cluster {
     pub(crate) fn last_catch_up(&self) -> Option<CatchUp> {
         let new_peers =
             if self.uptime < self.readiness.reported_at + HUB_TIMEOUT { self.peers.len() } else { 0 };
-        self.is_ready().then_some(CatchUp { number: self.readiness.catch_ups, new_peers })
+        let Readiness { catch_ups: number, has_joined, .. } = self.readiness;
+        self.is_ready().then_some(CatchUp { number, new_peers, has_joined })
     }
 
     /// Returns true while the node knows that it lacks data, and waits for a member that has them.
@@ -128,6 +132,7 @@ impl Cluster {
             self.events.push_back(Event::IdentityChanged);
         }
         self.readiness.reported_at = self.uptime;
+        self.readiness.has_joined |= is_join;
         // A few events may have arrived together with this report.
         self.readiness.catch_ups += u64::from(self.readiness.is_joining);
         // A peer that has less does not end a join that is under way.

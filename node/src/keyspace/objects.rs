@@ -16,6 +16,7 @@
 //! | puts `a` | puts `b` | the later one, by clock; the other one is a version |
 //! | puts `a` | deletes the object | `a` |
 //! | puts `a` | deletes the bucket | `a`, in that bucket |
+//! | begins an upload | deletes the bucket | no such upload |
 //! | uploads a part | aborts or completes the upload | no such part |
 
 mod changes;
@@ -73,6 +74,14 @@ impl Path {
         Path([PREFIX, &[kind], self.0.get(PREFIX.len() + 1..).unwrap_or_default()].concat())
     }
 
+    /// Returns the bucket and the key of an object, an upload or a part.
+    pub(crate) fn names(register: &[u8]) -> Option<(&str, &str)> {
+        let (kind, names) = register.strip_prefix(PREFIX)?.split_first()?;
+        // The id of an upload follows its key, and may be followed by any two bytes.
+        let names = if *kind == b'o' { names } else { names.split(|byte| *byte == 0).next()? };
+        str::from_utf8(names).ok()?.split_once('/')
+    }
+
     /// Returns a bound after all paths that begin with this one. The byte 255 occurs neither in UTF-8 nor
     /// first in the number of a part.
     fn end(&self) -> Vec<u8> {
@@ -115,7 +124,7 @@ fn manifests(entry: &Packed<Entry>) -> impl Iterator<Item = &Blob> {
 /// Returns the chunks that the manifests of a shard name. `O(n)`.
 pub(crate) fn named_chunks(shard: &Keys) -> BTreeSet<ChunkId> {
     let all = Database::OBJECTS.entries(shard, None).flat_map(|(_, entry)| manifests(entry));
-    all.flat_map(Manifest::chunks_of).collect()
+    all.flat_map(Manifest::chunks_of).map(|(id, _)| id).collect()
 }
 
 impl Keyspace {
@@ -183,7 +192,7 @@ impl Keyspace {
         self.under(&Path::new(b'o', &[])).len()
     }
 
-    /// Removes some uploads that have expired, and some parts without an upload. Returns the position for
+    /// Removes some uploads that have expired or have no bucket, and some parts without an upload. Returns the position for
     /// the next call; `None` at the end. With a wrong clock, all would seem to have expired, so the time must be checked.
     ///
     /// The writer of a part has seen its upload, and links deliver in causal order. So a part without an
@@ -199,6 +208,7 @@ impl Keyspace {
             let begun = self.versions(&path.with_kind(b'u')).first().map(|version| version.time);
             if begun
                 .is_some_and(|begun| !has_checked_time || self.now.saturating_sub(begun) < UPLOAD_LIFETIME)
+                && Path::names(&key).is_some_and(|(bucket, _)| self.has_bucket(bucket))
             {
                 (position, room) = (Path(path.end()), room - 1);
             } else {

@@ -13,7 +13,7 @@ use std::{fs, io};
 
 use tracing::warn;
 
-use crate::keyspace::objects::manifest::ChunkId;
+use crate::keyspace::objects::manifest::{ChunkId, Extent};
 use crate::storage::chunks::{Buffer, ChunkFiles};
 
 /// The time for which the disk counts as failing after a chunk could not be stored.
@@ -32,7 +32,9 @@ pub(super) struct Chunks {
 #[derive(Default)]
 struct Table {
     all: BTreeMap<ChunkId, Entry>,
-    /// The missing chunks that no peer was asked for yet, and those that none has had.
+    /// The missing chunks, numbered in the order in which they were found missing.
+    missing: BTreeMap<u64, ChunkId>,
+    /// Those that no peer was asked for yet, and those that none has had.
     wanted: VecDeque<ChunkId>,
     retries: VecDeque<ChunkId>,
     counts: Counts,
@@ -51,7 +53,8 @@ enum State {
     /// Only requests hold it, and they store or fetch it themselves.
     #[default]
     Pending,
-    Missing,
+    /// Its number in [`Table::missing`].
+    Missing(u64),
     /// Its length.
     Stored(u64),
 }
@@ -61,6 +64,9 @@ pub(crate) struct Counts {
     pub(crate) stored: usize,
     pub(crate) bytes: u64,
     pub(crate) missing: usize,
+    /// The number of the next chunk that is found missing, and that of the first one that still is.
+    pub(crate) wanted: u64,
+    pub(crate) fetched: u64,
     /// The chunks that were found damaged since the start.
     pub(crate) damaged: u64,
 }
@@ -94,19 +100,30 @@ impl Table {
         self.all.get(&id).map_or(State::Pending, |entry| entry.state)
     }
 
+    fn is_missing(&self, id: ChunkId) -> bool {
+        matches!(self.state(id), State::Missing(_))
+    }
+
+    fn set_missing(&mut self, id: ChunkId) {
+        if !self.is_missing(id) {
+            self.set(id, State::Missing(self.counts.wanted));
+            self.counts.wanted += 1;
+        }
+    }
+
     /// Changes the state of a chunk that is held.
     fn set(&mut self, id: ChunkId, state: State) {
         let Some(entry) = self.all.get_mut(&id).filter(|entry| entry.state != state) else { return };
         let counts = &mut self.counts;
         match std::mem::replace(&mut entry.state, state) {
             State::Pending => {}
-            State::Missing => counts.missing -= 1,
+            State::Missing(number) => _ = self.missing.remove(&number),
             State::Stored(len) => (counts.stored, counts.bytes) = (counts.stored - 1, counts.bytes - len),
         }
         match state {
             State::Pending => {}
-            State::Missing => {
-                counts.missing += 1;
+            State::Missing(number) => {
+                self.missing.insert(number, id);
                 self.wanted.push_back(id);
             }
             State::Stored(len) => (counts.stored, counts.bytes) = (counts.stored + 1, counts.bytes + len),
@@ -141,12 +158,16 @@ impl Chunks {
     }
 
     /// Holds the chunks of a manifest, and queues those that must be fetched.
-    pub(super) fn want(&self, ids: Vec<ChunkId>) -> Hold {
-        let (hold, mut table) = (self.hold(ids), lock(&self.table));
-        for id in &hold.ids {
-            if table.state(*id) == State::Pending {
-                table.set(*id, State::Missing);
+    pub(super) fn want(&self, chunks: &[Extent]) -> Hold {
+        let (hold, mut table) = (self.hold(chunks.iter().map(|(id, _)| *id).collect()), lock(&self.table));
+        for (id, bytes) in chunks {
+            match table.state(*id) {
+                State::Stored(len) if len >= bytes.end as u64 => continue,
+                // A copy of the directory that has failed leaves short files.
+                State::Stored(_) => table.counts.damaged += 1,
+                State::Pending | State::Missing(_) => {}
             }
+            table.set_missing(*id);
         }
         hold
     }
@@ -156,17 +177,17 @@ impl Chunks {
     }
 
     pub(super) fn is_missing(&self, id: ChunkId) -> bool {
-        lock(&self.table).state(id) == State::Missing
+        lock(&self.table).is_missing(id)
     }
 
     pub(super) fn missing(&self) -> Vec<ChunkId> {
-        let table = lock(&self.table);
-        let missing = table.all.iter().filter(|(_, entry)| entry.state == State::Missing);
-        missing.map(|(id, _)| *id).take(table.counts.missing).collect()
+        lock(&self.table).missing.values().copied().collect()
     }
 
     pub(super) fn counts(&self) -> Counts {
-        lock(&self.table).counts
+        let Table { counts, missing, .. } = &*lock(&self.table);
+        let fetched = missing.keys().next().copied().unwrap_or(counts.wanted);
+        Counts { missing: missing.len(), fetched, ..*counts }
     }
 
     pub(super) fn set_unsent(&self, id: ChunkId, is_unsent: bool) {
@@ -194,7 +215,7 @@ impl Chunks {
         loop {
             let is_retry = table.wanted.is_empty();
             let id = if is_retry { table.retries.pop_front() } else { table.wanted.pop_front() }?;
-            if table.state(id) == State::Missing {
+            if table.is_missing(id) {
                 return Some((id, is_retry));
             }
         }
@@ -225,7 +246,7 @@ impl Chunks {
             }
             warn!(file = %self.files.path(id).display(), "a chunk is damaged, and is fetched again: {error}");
             let mut table = lock(&self.table);
-            table.set(id, State::Missing);
+            table.set_missing(id);
             table.counts.damaged += 1;
         })
         .ok()
@@ -300,7 +321,7 @@ mod tests {
     fn a_chunk_is_deleted_with_its_last_hold() {
         with_chunks("holds", |data, chunks| {
             let id = ChunkId::of(b"a");
-            let (upload, manifest) = (chunks.store(id, b"a").unwrap(), chunks.want(vec![id]));
+            let (upload, manifest) = (chunks.store(id, b"a").unwrap(), chunks.want(&[(id, 0..1)]));
             drop(upload);
             chunks.release(chunks.take_dropped());
             assert_eq!((chunks.read(id).unwrap().len(), chunks.counts().missing), (1, 0));
@@ -331,10 +352,24 @@ mod tests {
     }
 
     #[test]
+    fn a_short_file_counts_as_missing_without_being_read() {
+        with_chunks("short", |data, chunks| {
+            let id = ChunkId::of(b"ab");
+            std::mem::forget(chunks.store(id, b"ab").unwrap());
+            fs::write(chunks.files.path(id), b"a").unwrap();
+            let (chunks, _found) = Chunks::open(data).unwrap();
+            let _hold = chunks.want(&[(id, 0..2)]);
+            assert_eq!(chunks.counts(), Counts { missing: 1, wanted: 1, damaged: 1, ..Counts::default() });
+            chunks.store(id, b"ab").unwrap();
+            assert_eq!((chunks.counts().missing, chunks.counts().fetched), (0, 1));
+        });
+    }
+
+    #[test]
     fn attempts_to_get_a_chunk_do_not_keep_it_missing() {
         with_chunks("missing", |_, chunks| {
             let id = ChunkId::of(b"a");
-            drop(chunks.want(vec![id]));
+            drop(chunks.want(&[(id, 0..1)]));
             let (dropped, _fetching) = (chunks.take_dropped(), chunks.next_missing().unwrap());
             assert!(chunks.read(id).is_none());
             chunks.retry_later(id);

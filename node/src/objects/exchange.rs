@@ -139,6 +139,10 @@ impl Exchange {
         self.answering.subscribe()
     }
 
+    pub(super) fn has_failed_since(&self, time: Instant) -> bool {
+        lock(&self.failed_at).values().any(|at| *at >= time)
+    }
+
     pub(super) fn begin_put(&self) -> Put {
         let put = Put { writer: self.peers.name.to_string(), number: fastrand::u64(..) };
         lock(&self.running).insert(put.clone());

@@ -158,7 +158,7 @@ impl Identity {
             || self.has_had_members && !has_retired && !keys.is_from_shared_store()
     }
 
-    pub(super) fn read(data: &Path) -> Result<Option<Self>, FolderError> {
+    pub(crate) fn read(data: &Path) -> Result<Option<Self>, FolderError> {
         let parse = |line: String| serde_json::from_str(&line).map_err(|_| FolderError::OtherFormat);
         files::read(data, FILE)?.map(parse).transpose()
     }

@@ -372,6 +372,28 @@ fn a_replaced_node_is_ready_only_with_its_chunks_and_frees_them_while_a_member_i
 }
 
 #[test]
+fn a_new_node_that_cannot_store_its_chunks_is_not_ready() {
+    let place = Data::new("objects-unready");
+    let [mut one, mut two] = hosts(&place);
+    one.start(&[], "one");
+    one.ok("PUT /shop", b"");
+    one.ok("PUT /shop/a", &content(1, MIB));
+    two.start(&[], "one");
+    // No chunk can be stored while this is a file.
+    let objects = format!("{}/objects", two.data);
+    fs::write(&objects, b"").unwrap();
+    one.start(&[two.ports[0]], "one");
+    let node = two.node.as_ref().unwrap();
+    while !node.get("/metrics").contains("rejoin_missing_chunks 1\n") {
+        sleep(Duration::from_millis(20));
+    }
+    assert!(node.get("/health/ready").contains("behind"));
+    fs::remove_file(objects).unwrap();
+    node.expect("/health/ready", "ok");
+    assert_eq!(chunk_files(&two.data).len(), 1);
+}
+
+#[test]
 fn a_bucket_that_is_created_again_survives_a_concurrent_deletion() {
     let place = Data::new("objects-recreated");
     let [mut one, mut two] = hosts(&place);
@@ -457,6 +479,10 @@ fn a_damaged_chunk_is_never_served_and_is_fetched_again() {
     (one.node, two.node) = (None, None);
     assert!(run(&["check", &one.data]).contains("1 chunks   intact"));
     let file = chunk_files(&one.data).remove(0);
+    let (objects, aside) = (format!("{}/objects", one.data), place.at("aside"));
+    fs::rename(&objects, &aside).unwrap();
+    assert_eq!(rejoin(&["check", &one.data]).0, 1);
+    fs::rename(&aside, &objects).unwrap();
     fs::write(&file, content(2, 100_000)).unwrap();
     let (status, printed) = rejoin(&["check", &one.data]);
     assert!(status == 1 && printed.contains(&format!("{} DAMAGED", chunk_name(&bytes))), "{printed}");

@@ -256,8 +256,7 @@ pub(super) async fn ready(State(node): State<Node>) -> Result<&'static str, ApiE
     if let Some(catch_up) = node.admin().run(check).await??
         && node.peers().documents.is_none_or(|documents| documents.has_caught_up(catch_up))
         && node.group().is_ready().await
-        && OptionFuture::from(node.objects.as_ref().map(|it| it.has_caught_up(catch_up.number))).await
-            != Some(false)
+        && OptionFuture::from(node.objects.as_ref().map(|it| it.has_caught_up(catch_up))).await != Some(false)
     {
         return Ok("ok\n");
     }

@@ -11,6 +11,7 @@ use rejoin_net::Hub;
 use crate::cli::output::line;
 use crate::raft::offline;
 use crate::storage::chunks::{self, ChunkFiles};
+use crate::storage::identity::Identity;
 use crate::storage::{damage, files, strong};
 
 /// Look for damage in the data directory of a node
@@ -73,8 +74,12 @@ fn check_strong(data: &Path) -> bool {
 /// Reports on the chunks of objects, if there are any. Returns false if one is damaged or missing.
 fn check_chunks(data: &Path) -> bool {
     let name = chunks::DIRECTORY;
-    match data.join(name).exists().then(|| ChunkFiles::new(data).check()) {
+    // A node without links keeps no chunks.
+    let is_unlinked = Identity::read(data).ok().flatten().is_some_and(|identity| identity.was_unlinked);
+    let exists = data.join(name).exists();
+    match (exists || !is_unlinked).then(|| ChunkFiles::new(data).check()) {
         None => return true,
+        Some(Ok((0, _))) if !exists => return true,
         Some(Ok((count, damaged))) if damaged.is_empty() => {
             line(&format!("{name:<24} {count:>9} chunks   intact"));
             return true;

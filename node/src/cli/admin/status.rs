@@ -96,9 +96,6 @@ impl NodeStatus {
             }
             (.., Some(EngineStatus { unpublished: 1.., .. })) => "has writes that the engine lacks".into(),
             _ => match (&self.hub, self.objects) {
-                (_, Some(ObjectStatus { missing: missing @ 1.., .. })) => {
-                    format!("lacks {missing} chunks of objects")
-                }
                 (_, Some(ObjectStatus { is_counting: true, .. })) => "has not counted its chunks yet".into(),
                 (Some(HubStatus { behind: true, .. }), _) => {
                     "has not compared its documents with the engine yet".into()
@@ -115,10 +112,13 @@ type Found = BTreeMap<String, Result<NodeStatus, String>>;
 pub(super) fn run(status: &Status) -> Result<ExitCode, String> {
     let client = status.files.read()?;
     let deadline = Instant::now() + Duration::from_secs_f64(status.wait.unwrap_or_default());
-    let mut awaited = None;
+    let (mut awaited, mut wanted) = (None, BTreeMap::new());
     loop {
         let found = ask(&status.nodes, &client);
-        let mut verdict = verdict(&found);
+        // A node that restarts counts anew.
+        wanted.retain(|node, _| found.get(node).is_some_and(Result::is_ok));
+        let mut verdict =
+            verdict(&found).and_then(|summary| have_chunks(&found, &mut wanted).map(|()| summary));
         if status.wait.is_some() {
             verdict = verdict.and_then(|summary| have_applied(&found, &mut awaited).map(|()| summary));
         }
@@ -205,6 +205,20 @@ fn verdict(found: &Found) -> Result<String, String> {
         1 => Ok("It is not connected with other nodes.".into()),
         _ => Ok(format!("All {all} nodes have the same data.")),
     }
+}
+
+/// Fails until all nodes have the chunks that they lacked at the first call, at which they had the same manifests.
+/// Later ones do not count, or a store with uploads would never pass.
+fn have_chunks(found: &Found, wanted: &mut BTreeMap<String, u64>) -> Result<(), String> {
+    let all = found.iter().filter_map(|(node, report)| Some((node, report.as_ref().ok()?.objects?)));
+    let lacking: Vec<_> = all
+        .filter(|(node, chunks)| {
+            chunks.fetched < chunks.wanted.min(*wanted.entry((*node).clone()).or_insert(chunks.wanted))
+        })
+        .collect();
+    lacking.first().map_or(Ok(()), |(node, ObjectStatus { missing, .. })| {
+        Err(format!("{node} lacks {missing} chunks of objects. If that lasts, its log names the objects."))
+    })
 }
 
 /// Fails until all nodes have applied the last strong entry that one of them had at the first call. Later entries
@@ -410,6 +424,18 @@ mod tests {
         let mut awaited = None;
         let ends = [(10, 9), (20, 9), (30, 10)]
             .map(|(a, b)| have_applied(&[("a", a), ("b", b)].map(report).into(), &mut awaited).is_ok());
+        assert_eq!(ends, [false, false, true]);
+    }
+
+    #[test]
+    fn a_wait_ends_once_all_nodes_have_the_chunks_of_its_beginning() {
+        let report = |(wanted, fetched)| {
+            let objects = Some(ObjectStatus { wanted, fetched, ..ObjectStatus::default() });
+            Found::from([("a".into(), Ok(NodeStatus { objects, ..NodeStatus::default() }))])
+        };
+        let mut wanted = BTreeMap::new();
+        let ends =
+            [(10, 5), (20, 9), (30, 10)].map(|counts| have_chunks(&report(counts), &mut wanted).is_ok());
         assert_eq!(ends, [false, false, true]);
     }
 

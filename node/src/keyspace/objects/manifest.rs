@@ -136,8 +136,8 @@ impl Manifest {
     }
 
     /// Returns the chunks that an encoded manifest names.
-    pub(crate) fn chunks_of(bytes: &Blob) -> Vec<ChunkId> {
-        Manifest::decode(bytes).map(|manifest| manifest.content.chunks()).unwrap_or_default()
+    pub(crate) fn chunks_of(bytes: &Blob) -> Vec<Extent> {
+        Manifest::decode(bytes).map(|manifest| manifest.content.extents(0..u64::MAX)).unwrap_or_default()
     }
 }
 

@@ -90,7 +90,10 @@ fn many_buckets_are_listed_and_many_uploads_are_removed_in_steps() {
 fn uploads_expire_and_parts_without_an_upload_are_removed() {
     let mut nodes = [(); 2].map(|()| node(Sharding::default()));
     let [aborted, open] = ["1", "2"].map(|id| Path::upload("shop", "a", id));
-    for path in [&aborted, &open, &open.part(1)] {
+    let without_bucket = Path::upload("deleted", "a", "3");
+    for path in
+        [&Path::bucket("shop"), &aborted, &open, &open.part(1), &without_bucket, &without_bucket.part(1)]
+    {
         put(&mut nodes[0], path, "");
     }
     exchange(&mut nodes);
@@ -102,13 +105,13 @@ fn uploads_expire_and_parts_without_an_upload_are_removed() {
             .count()
     };
     let keys = &mut nodes[0];
-    assert_eq!((sweep(keys), keys.replica(0).len()), (1, 2));
+    assert_eq!((sweep(keys), keys.replica(0).len()), (1, 3));
     assert!(keys.part_numbers(&open).eq([1]));
     keys.now += UPLOAD_LIFETIME;
     keys.sweep_uploads(None, false);
     assert!(keys.part_numbers(&open).eq([1]), "the clock may be wrong");
     sweep(keys);
-    assert!(keys.replica(0).is_empty());
+    assert_eq!(keys.replica(0).len(), 1);
 }
 
 #[test]
