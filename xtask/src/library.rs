@@ -33,7 +33,7 @@ pub(crate) fn clippy(_: &[&str]) -> Result {
     [
         "--all-features --all-targets",
         "--all-features --test cluster",
-        "--package rejoin --all-targets",
+        "--package rejoin",
         "--package rejoin --no-default-features",
         "--package rejoin-net --no-default-features --features client",
         "--package rejoin-node",
@@ -76,6 +76,10 @@ pub(crate) fn examples(_: &[&str]) -> Result {
         let output = program(target("debug/examples").join(name)).read()?;
         println!("{}: {}", name.display(), output.lines().last().unwrap_or_default());
     }
+    Ok(())
+}
+
+pub(crate) fn stores(_: &[&str]) -> Result {
     command("cargo test --quiet --package rejoin-sqlite --package rejoin-redb").run()
 }
 
