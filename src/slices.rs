@@ -67,6 +67,15 @@ impl Slice {
         let (end, omitted, len) = (Option::read(input)?, Option::read(input)?, input.number()?);
         Ok(Slice { facts: input.bytes(len)?, end, omitted })
     }
+
+    /// Decodes a slice of a [`Snapshot`](crate::sync::Snapshot).
+    #[cfg(feature = "sync")]
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let mut input = Input::of(bytes, &Limits::default());
+        let slice = Slice::read(&mut input)?;
+        let is_whole = input.is_at_end();
+        input.check(is_whole, DecodeErrorKind::Value("one slice")).map(|()| slice)
+    }
 }
 
 /// The facts that slices leave out, because their receiver has seen them.

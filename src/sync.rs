@@ -6,7 +6,7 @@
 //! | [`Link`] | one side of a conversation with one peer |
 //! | [`Swarm`] | links to many peers, and [gossip](Gossip) |
 //! | [`Group`] | replicas that know each other, and therefore settle what all of them have seen |
-//! | [`Transfer`], [`Snapshot`] | large states, [in slices](crate::Replica::use_slices) |
+//! | [`Transfer`], [`Snapshot`], [`PendingJoin`] | large states, [in slices](crate::Replica::use_slices) |
 //!
 //! [The guide](crate::guide::replicas) has examples for sockets, message buses and shared folders.
 
@@ -31,7 +31,7 @@ pub use group::membership::Membership;
 pub use group::{Group, Unchanged};
 pub use link::{Link, Stats};
 pub use shared::id_quota::PeerName;
-pub use slices::{Snapshot, Transfer};
+pub use slices::{PendingJoin, Snapshot, Transfer};
 #[cfg(feature = "sim")]
 pub(crate) use swarm::choose;
 pub use swarm::{Gossip, Swarm};

@@ -114,8 +114,9 @@ impl Db {
             Some(cache) if cache.holds_all => Mode::Both,
             Some(_) => Mode::JetStream,
         };
-        if mode == Mode::Links {
-            keys.use_slices();
+        keys.use_slices();
+        if mode != Mode::Links {
+            keys.use_jetstream();
         }
         let mut cluster = Cluster::new(&keys, settings, mode);
         cluster.begin_catching_up(&mut keys);

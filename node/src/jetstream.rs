@@ -19,6 +19,7 @@
 //!   simulated    the same in memory, with faults
 //! breaker      finds a stream, and notices when it fails or was replaced
 //! shard_sync   a task that keeps one open shard in step with its stream
+//! snapshots    snapshots that are written and joined in slices
 //! fragments    deltas that take several messages
 //! shard_cache  the state of each shard, in the event loop
 //! opening      opens and closes shards, within the limit for memory
@@ -33,6 +34,7 @@ pub(crate) mod shard_cache;
 pub(crate) mod shard_sync;
 #[cfg(any(test, feature = "demo"))]
 pub(crate) mod simulated;
+pub(crate) mod snapshots;
 pub(crate) mod stream;
 #[cfg(test)]
 mod tests;

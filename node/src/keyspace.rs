@@ -1,4 +1,4 @@
-//! The keys of a node. Linked nodes have them in one replica, which is sent and stored in [`slices`].
+//! The keys of a node, which are sent and stored in [`slices`]. Linked nodes have them in one replica.
 //! With JetStream they are in shards, each a replica of its own that can leave the memory.
 //!
 //! ```text
@@ -67,10 +67,6 @@ use crate::keyspace::slices::Merging;
 use crate::keyspace::trim::Trim;
 use crate::system::clock;
 
-/// The size of the logs of recent writes of several shards, in bytes. In memory they take about four times
-/// as much. A node that has missed more than they hold is brought up to date by a comparison of all facts.
-const LOG: usize = 3 << 20;
-
 pub(crate) struct Keyspace {
     sharding: Sharding,
     all: Vec<Replica<Keys>>,
@@ -116,6 +112,8 @@ pub(crate) struct Keyspace {
     /// The shards that have events of an earlier run, and whose version no other node has reported
     /// yet.
     unconfirmed: Roots,
+    /// The shards that are being opened for the first time. Their events are old, so clients get no notifications.
+    muted: Roots,
     policy: Policy,
     /// The uses of keys, if the policy needs them.
     accesses: Option<Accesses>,
@@ -184,6 +182,7 @@ impl Keyspace {
             deferral: Deferral::Refused,
             unfinished: None,
             unconfirmed: Roots::default(),
+            muted: Roots::default(),
             policy: Policy::default(),
             accesses: None,
             events: Events::default(),
@@ -342,6 +341,7 @@ impl Keyspace {
         while let Some((shard, position)) = self.written.pop() {
             self.unannounced.insert(shard);
             self.all[shard].combine_since(position);
+            self.review_backlog(shard);
         }
         self.pack_batch();
     }
@@ -357,24 +357,12 @@ impl Keyspace {
         writes
     }
 
-    /// Keeps recent writes in a log from now on. The links and the disk need it; a node without
-    /// either does not.
-    pub(crate) fn keep_logs(&mut self) {
-        if self.logs.is_none() {
-            // The shards share the budget, so a busy one can use what the others leave.
-            // A single one has bounds of its own.
-            let budget = self.logs.insert(LogBudget::new(if self.all.len() == 1 { usize::MAX } else { LOG }));
-            for root in self.loaded.members() {
-                self.all.get_mut(*root).unwrap_or(&mut self.cluster).share_log(budget);
-            }
-        }
-    }
-
     /// Puts a replica into memory.
     pub(crate) fn load(&mut self, root: usize, mut replica: Replica<Keys>) {
         self.logs.iter().for_each(|budget| replica.share_log(budget));
         *self.replica_mut(root) = replica;
         if root != CLUSTER {
+            self.use_slices_in(root);
             self.reindex(root);
             self.prepare_ranks(root);
         }
@@ -656,7 +644,7 @@ impl Keyspace {
         // With slices, the replica has noted the keys, so the log need not be decoded.
         let mut noted = self.all[shard].take_merged_keys();
         self.pack_batch();
-        if self.uses_slices() && self.all[shard].reaches(before) {
+        if self.merging.is_some() && self.all[shard].reaches(before) {
             noted.sort_unstable();
             noted.dedup();
             return Some(noted.into_iter().map(|key| self.touch(shard, key, before)).collect());

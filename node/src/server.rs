@@ -266,12 +266,9 @@ pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Resu
     let of_disk =
         disk::Options { history: options.keep_history, memory: memory.filter(|_| options.nats.is_none()) };
     let (own_thread, path) = (LoopThread::spawn("event-loop")?, data.clone());
-    let uses_slices = thread.is_none();
     let (disk, mut keys) = own_thread.run(move || {
         let (mut disk, mut keys) = Disk::open(&path, sharding, durability, of_disk, is_lazy)?;
-        if uses_slices {
-            disk.store_recovered(&mut keys);
-        }
+        disk.store_recovered(&mut keys);
         Ok::<_, ServeError>((disk, keys))
     })??;
     let (shards, millis) = (keys.sharding().count(), begun.elapsed().as_millis() as u64);

@@ -130,8 +130,11 @@ pub struct Folder {
     least: u64,
     /// The bounds of the in-memory logs of the replicas that are recovered.
     log_bounds: LogBounds,
-    /// The replicas with slices whose snapshots are due, each with its snapshot once that has begun.
-    due: BTreeMap<String, Option<Saving>>,
+    /// The replicas with slices whose snapshots are due, and the one of these snapshots that has begun.
+    due: BTreeSet<String>,
+    saving: Option<Saving>,
+    /// The bytes of these snapshots that are to be written because the log has grown.
+    owed: u64,
     /// True if records were written since the last fsync.
     is_dirty: bool,
     /// True after an error, until a new log has begun.
@@ -195,6 +198,8 @@ struct Root {
     /// The records that were found, until the replica is recovered: the numbers of their logs, and
     /// their frames there.
     found: Vec<(u64, Range<u64>)>,
+    /// The bytes of its snapshot and its later records, once it is recovered.
+    bytes: u64,
     /// The number in the present log, once it has one.
     number: Option<u64>,
     /// The moment up to which it is written; `None` until it is recovered.
@@ -385,6 +390,7 @@ impl Folder {
         for (name, record) in &records {
             let root = self.roots.entry((*name).to_owned()).or_default();
             (root.mark, root.must_save) = (Some(record.mark), root.must_save || written.is_err());
+            root.bytes += record.bytes.len() as u64;
         }
         self.has_failed |= written.is_err();
         written?;
@@ -400,10 +406,7 @@ impl Folder {
         if self.has_failed || is_full {
             let has_failed = self.has_failed;
             // Unfinished snapshots belong to the last log, and a full disk needs their room.
-            self.due
-                .values_mut()
-                .filter_map(Option::take)
-                .for_each(|saving| _ = self.disk.remove(&saving.file));
+            self.abandon_saving(|_| true);
             self.begin_log()?;
             if is_full {
                 self.carry_over(name)?;
@@ -415,7 +418,7 @@ impl Folder {
             for name in self.logs.values().flat_map(|log| &log.roots) {
                 match self.roots.get_mut(name) {
                     Some(root) if has_failed => root.must_save = true,
-                    Some(root) if root.uses_slices => _ = self.due.entry(name.clone()).or_default(),
+                    Some(root) if root.uses_slices => _ = self.due.insert(name.clone()),
                     root => root.into_iter().for_each(|root| root.is_due = true),
                 }
             }
@@ -425,6 +428,7 @@ impl Folder {
 
     /// Writes a record, and returns its mark.
     fn write(&mut self, name: &str, record: &Record) -> Result<Mark, FolderError> {
+        self.roots.get_mut(name).into_iter().for_each(|root| root.bytes += record.bytes.len() as u64);
         let written = if record.is_whole { self.save(name, record) } else { self.log(name, record) };
         self.note_written(name, record.mark, written)
     }

@@ -154,6 +154,10 @@ impl<K: Element + Ord + Clone, S: Columns> Slices<K, S> {
         self.staged.as_ref().is_some_and(|(_, staged)| staged.is_complete())
     }
 
+    pub(crate) fn is_staging_for(&self, claim: &Claim) -> bool {
+        self.staged.as_ref().is_some_and(|(own, _)| own.as_ptr() == Arc::as_ptr(&claim.0))
+    }
+
     /// Returns true if work that was given up still takes memory.
     pub(crate) fn is_freeing(&self) -> bool {
         !self.abandoned.is_empty() || !self.abandoned_captures.is_empty()

@@ -68,6 +68,11 @@ impl<S: Columns> Staged<S> {
         self.is_complete
     }
 
+    /// Returns the sender's version, once all slices have arrived.
+    pub(crate) fn version(&self) -> Option<&Version> {
+        self.theirs.as_ref().filter(|_| self.is_complete).map(Causal::version)
+    }
+
     /// Returns the start of the next range.
     pub(crate) fn cursor(&self) -> &Path {
         &self.cursor
@@ -102,14 +107,17 @@ impl<S: Columns> Staged<S> {
 
     /// Adds the next slice. Its facts are decoded now, because nothing may fail after the join.
     pub(crate) fn add(&mut self, slice: Slice, is_equal: bool) -> Result<(), DecodeError> {
-        if self.is_complete || self.theirs.is_none() && (slice.end.is_some() || slice.facts.is_empty()) {
+        if self.is_complete || self.theirs.is_none() && slice.facts.is_empty() {
             return Err(DecodeError { at: 0, kind: DecodeErrorKind::Value("the next slice") });
         }
         let decoded =
             (!slice.facts.is_empty()).then(|| decode(&slice.facts, self.theirs.as_ref())).transpose()?;
         self.is_complete = slice.is_last();
         match (slice.end, &mut self.theirs) {
-            (Some(to), _) => {
+            (Some(to), theirs) => {
+                if theirs.is_none() {
+                    *theirs = decoded.as_ref().map(|first| first.with_store(S::default()));
+                }
                 let from = core::mem::replace(&mut self.cursor, to.clone());
                 let budget = slice.facts.len() / MIN_DECODED_RATIO;
                 let few = decoded

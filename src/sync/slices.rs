@@ -6,12 +6,13 @@ use core::any::Any;
 
 use super::PeerName;
 use super::shared::transfers::{Incoming, Source, Stage};
-use crate::codec::{Columns, DecodeError, DecodeErrorKind, Element};
+use crate::causality::Version;
+use crate::codec::{Columns, DecodeError, DecodeErrorKind, Element, Output};
 use crate::kernel::{Causal, DotMap};
 use crate::replica::Replica;
 use crate::replica::durability::Unlogged;
 use crate::replica::slicer::{Claim, Slicer, Slices};
-use crate::slices::{self, Base, Comparison, MAX_RECORDS};
+use crate::slices::{self, Base, Comparison, MAX_RECORDS, Slice};
 
 /// The progress of a transfer in [slices](Replica::use_slices).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,8 +36,8 @@ pub struct Transfer {
 pub struct Snapshot {
     claim: Claim,
     is_done: bool,
-    /// The first slice, which has no facts.
-    empty: Vec<u8>,
+    /// The state without its facts, until the first slice is read.
+    context: Vec<u8>,
 }
 
 impl Snapshot {
@@ -46,19 +47,47 @@ impl Snapshot {
     }
 }
 
+/// The join of another replica's [`Snapshot`], whose slices are [added](Replica::join_slice) one by one.
+/// Dropping it before it [is over](Self::is_over) gives the join up.
+#[derive(Debug)]
+pub struct PendingJoin {
+    claim: Claim,
+    staged: u64,
+    version: Option<Version>,
+}
+
+impl PendingJoin {
+    /// Returns the version of the snapshot, once its last slice was added.
+    pub fn version(&self) -> Option<&Version> {
+        self.version.as_ref()
+    }
+
+    /// Returns true once the replica has joined the snapshot, or has given that up, as it does to join or
+    /// save a state in one step. [`Replica::has`] tells which.
+    pub fn is_over(&self) -> bool {
+        !self.claim.is_valid()
+    }
+}
+
 impl<S: Columns> Causal<S> {
     /// Decodes a state from all slices of a [`Snapshot`], in their order.
     ///
     /// # Errors
     ///
-    /// [`DecodeError`] if a slice is malformed, or belongs to another state. A missing one is not
-    /// noticed, and its facts count as removed: store the slices with their number or an end mark.
+    /// [`DecodeError`] if a slice is malformed or belongs to another state, or if the last one is missing.
+    /// The facts of any other missing slice count as removed.
     pub fn from_slices<B: AsRef<[u8]>>(slices: impl IntoIterator<Item = B>) -> Result<Self, DecodeError> {
-        let mut slices = slices.into_iter();
-        let first = slices.next().ok_or(DecodeError { at: 0, kind: DecodeErrorKind::Truncated })?;
-        let mut state = slices::decode(first.as_ref(), None)?;
-        slices.try_for_each(|slice| slices::add_slice(&mut state, slice.as_ref()))?;
-        Ok(state)
+        let (mut state, mut is_complete) = (None, false);
+        for slice in slices {
+            let slice = Slice::decode(slice.as_ref())?;
+            match &mut state {
+                None => state = Some(slices::decode(&slice.facts, None)?),
+                Some(_) if slice.facts.is_empty() => {}
+                Some(state) => slices::add_slice(state, &slice.facts)?,
+            }
+            is_complete = slice.is_last();
+        }
+        state.filter(|_| is_complete).ok_or(DecodeError { at: 0, kind: DecodeErrorKind::Truncated })
     }
 }
 
@@ -272,20 +301,91 @@ where
     pub fn snapshot(&mut self) -> Option<Snapshot> {
         // Captures follow the deltas on their way into the log.
         self.need_log();
-        let claim = self.slicer.as_mut()?.capture(self.writer.state(), &Base::default())?;
-        Some(Snapshot { claim, is_done: false, empty: Vec::new() })
+        let (slicer, state) = (self.slicer.as_mut()?, self.writer.state());
+        let claim = slicer.capture(state, &Base::default())?;
+        let context = slicer.next_slice(state, &claim)?.slice.facts;
+        Some(Snapshot { claim, is_done: false, context })
     }
 
-    /// Returns the next slice of a snapshot, for [`Causal::from_slices`]. Returns `None` if the snapshot
-    /// [is done](Snapshot::is_done), or was given up: see [`work`](Self::work).
+    /// Returns the next slice of a snapshot, for [`Causal::from_slices`] or [`join_slice`](Self::join_slice).
+    /// Returns `None` if the snapshot [is done](Snapshot::is_done), or was given up: see [`work`](Self::work).
     pub fn next_slice(&mut self, snapshot: &mut Snapshot) -> Option<Vec<u8>> {
-        let slice = self.slicer.as_mut()?.next_slice(self.writer.state(), &snapshot.claim)?.slice;
+        let mut slice = self.slicer.as_mut()?.next_slice(self.writer.state(), &snapshot.claim)?.slice;
         snapshot.is_done = slice.is_last();
-        if snapshot.empty.is_empty() {
-            snapshot.empty.clone_from(&slice.facts);
+        // The first slice must have the context, also if it has no facts.
+        let context = core::mem::take(&mut snapshot.context);
+        if slice.facts.is_empty() {
+            slice.facts = context;
         }
-        // A range has no facts of the snapshot if all of its keys are newer.
-        Some(if slice.facts.is_empty() { snapshot.empty.clone() } else { slice.facts })
+        let mut out = Output::default();
+        slice.write(&mut out);
+        Some(out.finish())
+    }
+
+    /// Begins to join a snapshot that has not come by a link, and gives up an incomplete transfer from a peer. Returns
+    /// `None` if the replica does not [use slices](Self::use_slices), joins another snapshot, or must do its
+    /// [work](Self::work) first.
+    ///
+    /// ```
+    /// use rejoin::kernel::DotMap;
+    /// use rejoin::{Counter, Replica};
+    ///
+    /// let [mut old, mut new] = [(); 2].map(|()| Replica::<DotMap<u32, Counter>>::new());
+    /// old.use_slices(1_000);
+    /// new.use_slices(1_000);
+    /// old.edit(|visits| (0..100).for_each(|page| visits.entry(page).add(1)));
+    ///
+    /// let (mut snapshot, mut join) = (old.snapshot().unwrap(), new.begin_join().unwrap());
+    /// while let Some(slice) = old.next_slice(&mut snapshot) {
+    ///     new.join_slice(&mut join, &slice)?;
+    /// }
+    /// while new.has_work() {
+    ///     new.work(0);
+    /// }
+    /// assert!(join.is_over() && new.len() == 100);
+    /// # Ok::<(), rejoin::codec::DecodeError>(())
+    /// ```
+    pub fn begin_join(&mut self) -> Option<PendingJoin> {
+        // Deltas that arrive during the merge pass the slicer on their way into the log.
+        self.need_log();
+        // The peer may be gone. Its link asks again afterwards, if it has further events.
+        self.shared.transfers.incoming.take_if(|incoming| !incoming.is_complete);
+        let claim = self.slicer.as_mut()?.stage(&Base::default())?;
+        Some(PendingJoin { claim, staged: 0, version: None })
+    }
+
+    /// Adds the next slice of a snapshot. Readers see nothing of them until [`work`](Self::work) joins all,
+    /// after the last one. Does nothing if the join [is over](PendingJoin::is_over). Store the replica from
+    /// time to time: its records have the slices.
+    ///
+    /// # Errors
+    ///
+    /// As [`Causal::from_slices`]. Drop the join then. The memory for a slice has no limit, so it must
+    /// come from a trusted source.
+    pub fn join_slice(&mut self, join: &mut PendingJoin, slice: &[u8]) -> Result<(), DecodeError> {
+        if !self.slices().is_some_and(|slices| slices.is_staging_for(&join.claim)) {
+            return Ok(());
+        }
+        let slice = Slice::decode(slice)?;
+        join.staged += 1;
+        self.stage(&Base::default(), join.staged, slice, false)?;
+        join.version = self.slices().and_then(|slices| slices.staged.as_ref()?.1.version().cloned());
+        Ok(())
+    }
+
+    /// Stages the slice with a number, and keeps it for the next record.
+    fn stage(&mut self, base: &Base, number: u64, slice: Slice, is_equal: bool) -> Result<(), DecodeError> {
+        if number == 1 {
+            let parts = [&base.version, &base.horizon];
+            self.record_step(Unlogged::Base, |out| parts.iter().for_each(|part| part.write(out)));
+        }
+        // A recovery reads the slices only if they are joined, so a malformed one does no harm.
+        self.record_step(Unlogged::Slice, |out| {
+            out.number(number);
+            slice.write(out);
+        });
+        let staged = concrete::<K, S>(&mut self.slicer).and_then(|slices| slices.staged.as_mut());
+        staged.map_or(Ok(()), |(_, staged)| staged.add(slice, is_equal))
     }
 
     fn slices(&self) -> Option<&Slices<K, S>> {
@@ -301,18 +401,7 @@ where
             (incoming.staged, incoming.bytes) =
                 (incoming.staged + 1, incoming.bytes + slice.facts.len() as u64);
             (incoming.is_complete, incoming.progress_at) = (slice.is_last(), now);
-            if incoming.staged == 1 {
-                let Base { version, horizon } = &incoming.base;
-                self.record_step(Unlogged::Base, |out| {
-                    [version, horizon].iter().for_each(|part| part.write(out))
-                });
-            }
-            // A recovery reads the slices only if they are joined, so a malformed one does no harm.
-            self.record_step(Unlogged::Slice, |out| {
-                out.number(incoming.staged);
-                slice.write(out);
-            });
-            return concrete::<K, S>(&mut self.slicer)?.staged.as_mut()?.1.add(slice, is_equal).ok();
+            return self.stage(&incoming.base, incoming.staged, slice, is_equal).ok();
         }
         let Some(arrived) = incoming.inbox.iter_mut().find(|at| at.stage == Stage::Uncompared) else {
             return Some(());

@@ -18,11 +18,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use rejoin::Version;
+use rejoin::sync::Link;
 
 use super::Cluster;
 use super::wire::Frame;
 use crate::config::Policy;
 use crate::keyspace::Keyspace;
+use crate::keyspace::entry::Keys;
 use crate::keyspace::members::NodeId;
 
 /// The time without progress after which a peer's backlog is given up, in milliseconds.
@@ -43,9 +45,9 @@ pub(super) struct Backpressure {
 
 /// The writes that a peer lacks.
 struct Backlog {
-    /// The versions of this node, each with its [position in the log](Keyspace::log_weight). The backlog
+    /// The versions of all shards, each time with the [position in the logs](Keyspace::log_weight). The backlog
     /// begins at the first one.
-    checkpoints: VecDeque<(Version, u64)>,
+    checkpoints: VecDeque<(Vec<Version>, u64)>,
     steps: u64,
     credit: u64,
     /// The weight of the writes in it whose nodes get no reports.
@@ -90,9 +92,12 @@ impl Backlog {
     }
 
     /// Drops the writes that the peer has confirmed, from a log that ends at `end`.
-    fn shorten(&mut self, peer_version: &Version, end: u64, now: u64) {
+    fn shorten(&mut self, links: &[Link<Keys>], end: u64, now: u64) {
         let before = self.start();
-        while self.checkpoints.get(1).is_some_and(|(version, _)| peer_version.covers(version)) {
+        let is_confirmed = |versions: &[Version]| {
+            links.iter().zip(versions).all(|(link, version)| link.peer_version().covers(version))
+        };
+        while self.checkpoints.get(1).is_some_and(|(versions, _)| is_confirmed(versions)) {
             self.checkpoints.pop_front();
         }
         self.unthrottled = self.unthrottled.saturating_sub(self.start() - before);
@@ -113,15 +118,17 @@ impl Cluster {
 
     /// Reports the steps of an incoming transfer, and limits the writers for those of the peers.
     pub(super) fn apply_backpressure(&mut self, keys: &mut Keyspace) {
+        // A node with JetStream finds the later writes there.
+        let steps = if self.has_jetstream() { 0 } else { keys.received_steps() };
         let (Backpressure { backlogs, reported, next_at }, now) = (&mut self.backpressure, self.uptime);
-        let (steps, is_due) = (keys.received_steps(), now >= *next_at);
+        let is_due = now >= *next_at;
         if is_due {
             *next_at = now + MIN_INTERVAL;
             if std::mem::replace(reported, steps) != steps && steps > 0 {
                 self.links.all.values_mut().for_each(|open| open.push(&Frame::Steps(steps)));
             }
         }
-        if keys.policy() != Policy::Noeviction && keys.uses_slices() {
+        if keys.policy() != Policy::Noeviction && keys.has_one_log() {
             for open in self.links.all.values() {
                 backlogs.entry(open.peer.id).or_insert_with(|| Backlog::new(keys, now));
             }
@@ -137,7 +144,7 @@ impl Cluster {
             }
             let open = self.links.all.values().find(|open| open.peer.id == *peer);
             if let Some(open) = open.filter(|open| backlog.steps > 0 || open.silence < MAX_SILENCE) {
-                backlog.shorten(open.links[0].peer_version(), end, now);
+                backlog.shorten(&open.links, end, now);
                 limit = limit.min((backlog.start() + backlog.unthrottled).saturating_add(backlog.credit));
             }
         }
@@ -145,6 +152,6 @@ impl Cluster {
     }
 }
 
-fn checkpoint(keys: &Keyspace) -> (Version, u64) {
-    (keys.replica(0).version().clone(), keys.log_weight())
+fn checkpoint(keys: &Keyspace) -> (Vec<Version>, u64) {
+    (keys.shards().iter().map(|shard| shard.version().clone()).collect(), keys.log_weight())
 }

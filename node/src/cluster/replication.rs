@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rejoin::Version;
 use rejoin::causality::Ticks;
 use rejoin::sync::{Config, Link, PeerName, Transfer, Transport};
+use rejoin::{Replica, Version};
 
 use super::breaker::GRACE;
 use super::expiry::clock::Reading;
@@ -114,9 +114,8 @@ pub(super) struct Open {
     /// here.
     owed: Vec<Question>,
     owed_rounds: Vec<Question>,
-    /// The frames that have arrived while a delta waited for a merge, for the keys and for the cluster. A store
-    /// with further links uses no slices.
-    held: [VecDeque<Vec<u8>>; 2],
+    /// For each link, the frames that have arrived while a delta waited for a merge. Only those links are here.
+    held: BTreeMap<usize, VecDeque<Vec<u8>>>,
     /// The shard with which the next iteration begins.
     next: usize,
     /// The number of the first request whose questions were not sent yet.
@@ -146,20 +145,17 @@ impl Open {
         let (mut config, shards) = (Config::default(), keys.shards().len());
         // TCP loses nothing, so links need no retransmission while the connection lasts.
         config.transport = Transport::Ordered;
-        // A whole shard is one message, and the peer has authenticated itself.
+        // A transaction is one message, and the peer has authenticated itself.
         config.limits.bytes = u64::MAX;
-        // Comparing a shard may take about half of the time. With the default, which is for strangers, a write that is
-        // too large for the log could wait for minutes.
-        config.max_work_rate = 1 << 23;
-        if keys.uses_slices() {
-            // One link carries all writes, and no request of the peer makes it visit all keys at once.
-            (config.window, config.max_work_rate) = (1 << 20, 1 << 40);
-        }
+        // With slices, no request of the peer makes this node visit all keys at once.
+        config.max_work_rate = 1 << 40;
+        // A single link may have to carry all writes.
+        config.window = 1 << 20;
         let link = |_| Link::new(fastrand::u32(..), config.clone()).authenticated_as(peer_name(&peer.name));
         Open {
             links: (0..=shards).map(link).collect(),
             peer,
-            held: Default::default(),
+            held: BTreeMap::new(),
             reports: vec![None; shards],
             has_sent_reports: false,
             urgent: VecDeque::new(),
@@ -183,11 +179,6 @@ impl Open {
         if self.urgent.len() < MAX_URGENT_FRAMES {
             self.urgent.push_back(frame.encode());
         }
-    }
-
-    /// Returns the links whose frames are held back.
-    fn holding(&self) -> impl Iterator<Item = usize> {
-        (0..self.held.len()).filter(|link| self.links[*link].is_deferring() || !self.held[*link].is_empty())
     }
 
     pub(super) fn answers(&self, liveness: &Liveness) -> bool {
@@ -259,14 +250,11 @@ impl Cluster {
         let Some(frame) = Frame::decode(frame, keys.shards().len()) else { return };
         let Handshake { id, name, .. } = &open.peer;
         match frame {
-            Frame::Link(link, bytes) if open.holding().any(|holding| holding == usize::from(link)) => {
-                let held = &mut open.held[usize::from(link)];
-                held.push_back(bytes.into());
-                if held.len() > MAX_HELD_FRAMES {
-                    self.disconnect(connection);
-                }
-            }
-            Frame::Link(link, bytes) => self.handle_link_frame(keys, connection, link.into(), Some(bytes)),
+            Frame::Link(link, bytes) => match open.held.get_mut(&link.into()) {
+                Some(held) if held.len() < MAX_HELD_FRAMES => held.push_back(bytes.into()),
+                Some(_) => self.disconnect(connection),
+                None => self.handle_link_frame(keys, connection, link.into(), Some(bytes)),
+            },
             Frame::Meshed(is_meshed) => {
                 open.relays.handle_meshed(&mut open.links[0], keys.replica(0).log_position(), is_meshed)
             }
@@ -316,20 +304,26 @@ impl Cluster {
     pub(super) fn handle_held(&mut self, keys: &mut Keyspace) {
         let all = self.links.all.iter();
         let holding: Vec<_> =
-            all.flat_map(|(number, open)| open.holding().map(|link| (*number, link))).collect();
+            all.flat_map(|(number, open)| open.held.keys().map(|link| (*number, *link))).collect();
         for (connection, link) in holding {
             let open = self.links.all.get_mut(&connection).filter(|open| !open.links[link].is_deferring());
-            let frame = open.and_then(|open| open.held[link].pop_front());
+            let frame = open.and_then(|open| open.held.get_mut(&link)?.pop_front());
             self.handle_link_frame(keys, connection, link, frame.as_deref());
         }
     }
 
     /// Without a frame, the link is resumed. While the disk fails, the connection is closed instead: the
     /// events could not be stored.
-    fn handle_link_frame(&mut self, keys: &mut Keyspace, connection: u64, link: usize, frame: Option<&[u8]>) {
+    fn handle_link_frame(
+        &mut self,
+        keys: &mut Keyspace,
+        connection: u64,
+        number: usize,
+        frame: Option<&[u8]>,
+    ) {
         let Some(open) = self.links.all.get_mut(&connection) else { return };
-        let root = if link < keys.shards().len() { link } else { CLUSTER };
-        let Some(link) = open.links.get_mut(link).filter(|_| keys.disk_error().is_none()) else {
+        let root = if number < keys.shards().len() { number } else { CLUSTER };
+        let Some(link) = open.links.get_mut(number).filter(|_| keys.disk_error().is_none()) else {
             return self.disconnect(connection);
         };
         self.links.is_surveyed &= root != CLUSTER;
@@ -343,6 +337,12 @@ impl Cluster {
         if !link.peer_version().is_empty() || link.is_idle(replica) {
             keys.record_peer_version(root);
         }
+        if link.is_deferring() {
+            open.held.entry(number).or_default();
+        } else if open.held.get(&number).is_some_and(VecDeque::is_empty) {
+            open.held.remove(&number);
+        }
+        keys.review(root);
         if root != CLUSTER && *keys.replica(root).version() != before {
             keys.merged(root, &before);
             if !open.relays.is_peer_meshed() {
@@ -422,7 +422,7 @@ impl Cluster {
             (&mut self.links, keys.replica(0));
         let is_alone = all.is_empty() && self.members.is_empty();
         // A report that is delayed until the fsync would arrive late, and the peer would send events twice.
-        if !keys.uses_slices() || !is_alone && (self.uptime < *report_at || !replica.is_stored()) {
+        if !keys.has_one_log() || !is_alone && (self.uptime < *report_at || !replica.is_stored()) {
             return;
         }
         *report_at = self.uptime + TICK.as_millis() as u64;
@@ -446,19 +446,21 @@ impl Cluster {
     /// Returns the running transfers of the keys.
     pub(crate) fn transfers(&self, keys: &Keyspace) -> Vec<Progress> {
         let names = || self.peers.iter().map(|peer| &peer.name).chain(self.members.values());
+        let mut all: BTreeMap<(PeerName, bool), Vec<Transfer>> = BTreeMap::new();
+        for shard in keys.busy().flat_map(Replica::transfers) {
+            all.entry((shard.peer, shard.is_incoming)).or_default().push(shard);
+        }
         // The bounded counters are shown if they take longer than the keys.
-        let is_shown = |counters: &Transfer| {
-            let mut others = keys.replica(0).transfers();
-            counters.total_keys > MIN_SHOWN_COUNTERS
-                && others
-                    .all(|other| (other.peer, other.is_incoming) != (counters.peer, counters.is_incoming))
-        };
-        let all = keys.replica(0).transfers().chain(keys.cluster().transfers().filter(is_shown));
-        let progress = all.filter_map(|transfer| {
-            let node = names().find(|name| peer_name(name) == transfer.peer)?.clone();
+        for counters in keys.cluster().transfers().filter(|counters| counters.total_keys > MIN_SHOWN_COUNTERS)
+        {
+            all.entry((counters.peer, counters.is_incoming)).or_insert(vec![counters]);
+        }
+        let progress = all.into_iter().filter_map(|((peer, is_incoming), shards)| {
+            let node = names().find(|name| peer_name(name) == peer)?.clone();
+            let sum = |figure: fn(&Transfer) -> u64| shards.iter().map(figure).sum::<u64>();
             // Keys that were written since the start count too.
-            let percent = (100 * transfer.keys / transfer.total_keys.max(1)).min(99);
-            Some(Progress { node, is_incoming: transfer.is_incoming, percent, bytes: transfer.bytes })
+            let percent = (100 * sum(|shard| shard.keys) / sum(|shard| shard.total_keys).max(1)).min(99);
+            Some(Progress { node, is_incoming, percent, bytes: sum(|shard| shard.bytes) })
         });
         progress.collect()
     }
@@ -481,7 +483,7 @@ impl Cluster {
 
     /// Returns the monotonic time at which there is work, if nothing happens before.
     pub(crate) fn poll_timeout(&self, outbox: &impl Outbox) -> Option<u64> {
-        let is_holding = self.links.all.values().any(|open| open.holding().next().is_some());
+        let is_holding = self.links.all.values().any(|open| !open.held.is_empty());
         if self.links.is_late || self.expiry.is_purging() || is_holding {
             return Some(0);
         }
@@ -548,7 +550,7 @@ impl Cluster {
     fn tick_relays(&mut self, keys: &Keyspace) {
         let is_direct = |id: &NodeId| self.peers.iter().any(|peer| peer.id == *id && peer.answers);
         // With one peer, a relayed write has no other way.
-        let is_meshed = keys.uses_slices() && self.peers.len() > 1 && self.members.keys().all(is_direct);
+        let is_meshed = keys.has_one_log() && self.peers.len() > 1 && self.members.keys().all(is_direct);
         for open in self.links.all.values_mut() {
             let message = open.relays.tick(&mut open.links[0], keys.replica(0).log_position(), is_meshed);
             open.urgent.extend(message.map(|frame| frame.encode()));

@@ -35,8 +35,7 @@ pub(super) struct Stability {
 }
 
 impl Cluster {
-    /// Settles at most one shard, which may take tens of milliseconds, or begins to settle in slices.
-    /// Returns true if it has.
+    /// Begins to settle at most one shard. Returns true if it has.
     pub(crate) fn settle(&mut self, keys: &mut Keyspace) -> bool {
         // Any number of nodes may write to the shards in JetStream, and no list has all of them.
         if self.store_has_jetstream(keys) || self.own_writers(keys).is_some() {
@@ -56,7 +55,7 @@ impl Cluster {
             let all = keys.replica(shard).version().clone();
             let all = posted.iter().fold(all, |all, versions| all.intersection(&versions[shard]));
             let mut stable = keys.removed_versions(shard).fold(all, |stable, seen| stable.intersection(seen));
-            let (uses_slices, replica) = (keys.uses_slices(), keys.replica_mut(shard));
+            let replica = keys.replica_mut(shard);
             for open in links.all.values_mut() {
                 // This node covers the report now. So every event that is still to arrive was
                 // written by a node that already had the events of the report.
@@ -67,11 +66,7 @@ impl Cluster {
                 let missing = stable.difference(met);
                 stable.subtract(&missing);
             }
-            // Settling visits the whole shard, which is worth it once there are as many new events as
-            // keys. In slices it visits only the counters that have changed.
-            let changed = stable.difference(replica.state().horizon()).dot_count();
-            let min_events = if uses_slices { 0 } else { replica.len() };
-            if changed >= min_events.max(MIN_EVENTS) as u128 {
+            if stable.difference(replica.state().horizon()).dot_count() >= MIN_EVENTS as u128 {
                 // A peer may have received a deletion from the retired node after its report. New
                 // connections begin with new reports.
                 if std::mem::take(&mut self.stability.has_old_reports) {
@@ -80,9 +75,10 @@ impl Cluster {
                     return false;
                 }
                 if !replica.settle(&stable) {
-                    return false;
+                    continue;
                 }
                 keys.changed(shard);
+                keys.review(shard);
                 self.stability.next = (shard + 1) % shards;
                 return true;
             }

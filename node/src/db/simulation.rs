@@ -306,7 +306,8 @@ impl World {
             let all: Vec<_> =
                 self.machines.iter().filter_map(|machine| Some(&machine.db.as_ref()?.keys)).collect();
             let is_done = |keys: &&Keyspace| {
-                !keys.has_work() && keys.replica(0).version() == all[0].replica(0).version()
+                let mut shards = keys.shards().iter().zip(all[0].shards());
+                !keys.has_work() && shards.all(|(shard, first)| shard.version() == first.version())
             };
             if step >= 3_000 / STEP && all.iter().all(is_done) {
                 break;
@@ -357,8 +358,7 @@ fn run(seed: u64, durability: Durability, read_level: Consistency) -> World {
         pipes,
         side: 0,
         now: 1_000 * HOUR,
-        // One shard is sent in slices, and two are sent whole.
-        sharding: Sharding::try_from(1 + u32::from(seed % 3 == 2)).unwrap(),
+        sharding: Sharding::try_from(1 + seed as u32 % 3).unwrap(),
         durability,
         read_level,
         confirmed,

@@ -348,6 +348,7 @@ fn settle(keys: &mut Keyspace, number: u64, uptime: u64) {
     if number.is_multiple_of(16) {
         let all = keys.replica(0).version().clone();
         keys.replica_mut(0).settle(&all);
+        keys.review(0);
         while keys.has_work() {
             keys.work(uptime, false);
         }

@@ -249,6 +249,7 @@ impl Memory<'_> {
             let is_stuck = loaded.problem.is_some() && !self.is_clean(*shard, loaded);
             is_free
                 && !is_stuck
+                && !self.keys.is_busy(*shard)
                 && self.keys.disk_error().is_none()
                 && !matches!(loaded.phase, Phase::Opening { .. })
         };

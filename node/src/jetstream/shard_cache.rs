@@ -401,9 +401,16 @@ impl ShardCache {
         }
         let (before, is_lazy) = (keys.replica(root).version().clone(), !self.holds_all);
         let result = merge(keys.replica_mut(root));
-        let Some(loaded) = self.loaded(root).filter(|_| *keys.replica(root).version() != before) else {
+        keys.review(root);
+        keys.mute(root, !self.cached(root).was_open);
+        let Some(loaded) = self.loaded(root) else { return Ok(result) };
+        if *keys.replica(root).version() == before {
+            // Staged slices are in memory twice until they are stored.
+            if !keys.replica(root).is_stored() && !loaded.is_unstored {
+                keys.store_later(root);
+            }
             return Ok(result);
-        };
+        }
         // The sync task reports it later. A shard that others keep writing would never look clean.
         if let Some(held) = &mut loaded.held {
             held.union(&keys.replica(root).version().difference(&before));
@@ -415,11 +422,8 @@ impl ShardCache {
             _ if is_lazy => keys.store_later(root),
             _ => keys.changed(root),
         }
-        // At the first opening, the events are old ones, of which clients need no notification.
-        if root != CLUSTER && self.was_open(root) {
+        if root != CLUSTER {
             keys.merged(root, &before);
-        } else if root != CLUSTER {
-            keys.touched(root, &before);
         }
         Ok(result)
     }

@@ -39,6 +39,8 @@ pub(crate) const MIN_TAIL_BYTES: u64 = 256 << 10;
 const MESSAGE: u64 = 1 << 10;
 /// The maximum number of messages that are applied together.
 const MAX_BATCH_MESSAGES: usize = 128;
+/// The size from which on deltas are applied without waiting for further ones, in bytes.
+const MAX_BATCH_BYTES: usize = 128 << 10;
 /// The maximum number of parts of a snapshot that are requested together.
 const MAX_PARTS: usize = 4;
 /// The time within which all servers know of a new subscription.
@@ -56,15 +58,49 @@ pub(crate) trait Content: Columns<Change: Send> + Send + 'static {
     fn limits() -> Limits {
         Limits::default()
     }
+
+    fn parse_snapshot(bytes: &[u8]) -> Option<Causal<Self>> {
+        Self::parse(bytes)
+    }
+
+    /// Takes a snapshot of a copy, of which the stream has a version.
+    async fn snapshot(local: &impl Local<Data = Self>, held: Version) -> Result<Snapshot<Self>> {
+        let read = local.stored(move |replica| Snapshot {
+            bytes: replica.state().encode(),
+            version: replica.version().clone(),
+            delta: replica.since(&held),
+        });
+        read.await
+    }
+
+    /// Joins a snapshot. Returns false if it is damaged, or has another version.
+    async fn join(local: &impl Local<Data = Self>, bytes: Vec<u8>, version: &Version) -> Result<bool> {
+        join_at_once(local, &bytes, version).await
+    }
 }
 
-impl Content for Keys {}
+pub(crate) struct Snapshot<D: Content> {
+    pub(super) bytes: Vec<u8>,
+    pub(super) version: Version,
+    /// Its events that the stream lacks, if the log has them.
+    pub(super) delta: Option<Delta<D>>,
+}
+
+/// Joins a snapshot in one step. Decoding takes some milliseconds, so it is not left to the event loop.
+pub(super) async fn join_at_once<L: Local>(local: &L, bytes: &[u8], version: &Version) -> Result<bool> {
+    match L::Data::parse_snapshot(bytes) {
+        Some(state) if state.version() == version => {
+            local.merge(|replica| replica.try_join(Cow::Owned(state)).is_ok()).await
+        }
+        _ => Ok(false),
+    }
+}
 
 /// The copy of a shard on a node.
 pub(crate) trait Local {
     type Data: Content;
 
-    /// Lets a closure add events of other nodes.
+    /// Lets a closure add events of other nodes. It runs once an earlier join is merged.
     async fn merge<R: Send + 'static>(
         &self,
         merge: impl FnOnce(&mut Replica<Self::Data>) -> R + Send + 'static,
@@ -224,7 +260,7 @@ pub(crate) async fn is_intact<D: Content>(
     pointer: &Pointer,
 ) -> Result<bool> {
     Ok(match pointer.parts() as usize {
-        0 => D::parse::<Causal<D>>(&pointer.inline).is_some_and(|state| *state.version() == pointer.version),
+        0 => D::parse_snapshot(&pointer.inline).is_some_and(|state| *state.version() == pointer.version),
         parts => stream.count_parts(shard, pointer.snapshot).await? == parts,
     })
 }
@@ -444,7 +480,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
     /// Applies the next deltas, each with its sequence number. Returns the number of those that it
     /// has skipped.
     async fn apply(&mut self, messages: impl IntoIterator<Item = (u64, Vec<u8>)>) -> Result<usize> {
-        let mut deltas = Vec::new();
+        let (mut deltas, mut bytes, mut skipped) = (Vec::new(), 0, 0);
         for (sequence, payload) in messages {
             self.cursor = sequence;
             self.tail += MESSAGE + payload.len() as u64;
@@ -454,10 +490,23 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
                 match L::Data::parse::<Delta<L::Data>>(&payload) {
                     // An audit finds little else, and need not burden the event loop.
                     Some(delta) if self.known.covers(delta.events()) => _ = self.held.union(delta.events()),
-                    delta => deltas.push(delta),
+                    delta => {
+                        deltas.push(delta);
+                        bytes += payload.len();
+                    }
                 }
             }
+            // A long tail would pause the clients.
+            if bytes >= MAX_BATCH_BYTES {
+                skipped += self.apply_batch(std::mem::take(&mut deltas)).await?;
+                bytes = 0;
+            }
         }
+        Ok(skipped + self.apply_batch(deltas).await?)
+    }
+
+    /// Applies deltas in one step. Returns the number of those that are malformed, or were refused.
+    async fn apply_batch(&mut self, deltas: Vec<Option<Delta<L::Data>>>) -> Result<usize> {
         let count = deltas.len();
         if count == 0 {
             return Ok(0);
@@ -518,13 +567,7 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
             let Some(part) = part? else { return Ok(false) };
             bytes.extend(part);
         }
-        // Decoding takes some milliseconds, so it is not left to the event loop.
-        match L::Data::parse::<Causal<L::Data>>(&bytes) {
-            Some(state) if *state.version() == pointer.version => {
-                self.local.merge(|replica| replica.try_join(Cow::Owned(state)).is_ok()).await
-            }
-            _ => Ok(false),
-        }
+        L::Data::join(self.local, bytes, &pointer.version).await
     }
 
     /// Publishes all events that the stream lacks as one delta (rule 1), also those of other nodes
@@ -566,11 +609,8 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
     /// Writes a snapshot. Only an audit may do so (rule 6).
     async fn save(&mut self) -> Result {
         let (stream, shard, snapshot) = (&self.session.stream, self.shard, fastrand::u64(..));
-        let published = self.held.clone();
-        let read = self.local.stored(move |replica| {
-            (replica.state().encode(), replica.version().clone(), replica.since(&published))
-        });
-        let (state, version, delta) = read.await?;
+        let Snapshot { bytes: state, version, delta } =
+            L::Data::snapshot(self.local, self.held.clone()).await?;
         // With a single event that no delta has, all followers would have to read the snapshot.
         self.append(delta).await?;
         let earlier = self.pointer.as_ref().map(|pointer| pointer.earlier.clone()).unwrap_or_default();

@@ -64,6 +64,8 @@ pub(crate) enum StreamError {
     Rewound,
     #[error("a snapshot was written among the fragments of a delta")]
     VoidDelta,
+    #[error("the work on a snapshot was given up")]
+    Interrupted,
     #[error("the snapshot of shard {0} is damaged: start a node that has a copy")]
     DamagedSnapshot(usize),
     #[error("the stream does not keep the snapshot of shard {0}")]

@@ -13,7 +13,7 @@ use super::breaker::Times;
 use super::fragments::split;
 use super::simulated::{DELAY, Node, Operation, Servers, Shard, Traffic, run};
 use super::stream::{MAX_INLINE_BYTES, MAX_MESSAGE_BYTES, Pointer, Subject};
-use crate::keyspace::entry::Keys;
+use crate::keyspace::entry::{Blob, Keys};
 use crate::keyspace::sharding::Sharding;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -71,10 +71,16 @@ fn subjects(servers: &Servers) -> Vec<Subject> {
     servers.state().shards[&0].iter().map(|(subject, _)| *subject).collect()
 }
 
+fn snapshot_of(mut replica: Replica<Keys>) -> Vec<u8> {
+    replica.use_slices(100);
+    let mut snapshot = replica.snapshot().unwrap();
+    std::iter::from_fn(|| replica.next_slice(&mut snapshot)).map(Blob::from).collect::<Vec<_>>().encode()
+}
+
 /// Returns a valid pointer to a copy, which covers no message.
 fn pointer_to(shard: &Shard) -> Pointer {
     let replica = shard.replica.borrow();
-    let (version, inline) = (replica.version().clone(), replica.state().encode());
+    let (version, inline) = (replica.version().clone(), snapshot_of(replica.fork()));
     Pointer { version, size: inline.len() as u64, inline, ..Pointer::default() }
 }
 
@@ -430,7 +436,7 @@ fn garbage_among_the_deltas_is_skipped_and_repeated_ones_change_nothing() {
 #[test]
 fn a_node_with_a_copy_replaces_a_false_pointer() {
     fn empty() -> Vec<u8> {
-        Replica::<Keys>::new().state().encode()
+        snapshot_of(Replica::new())
     }
     type Lie = fn(Pointer) -> Vec<u8>;
     let lies: [(&str, Lie); 8] = [

@@ -134,13 +134,21 @@ impl Keyspace {
         }
     }
 
+    /// Turns the notifications for the writes of other nodes to a shard off, or on again.
+    pub(crate) fn mute(&mut self, shard: usize, is_muted: bool) {
+        if is_muted { self.muted.insert(shard) } else { _ = self.muted.remove(shard) }
+    }
+
     /// Updates the indexes after other nodes have written since `before`, and records notifications.
     pub(crate) fn merged(&mut self, shard: usize, before: &Version) {
+        if self.muted.contains(shard) {
+            return drop(self.touched(shard, before));
+        }
         // If the events came as a state, any key may have changed.
         let touched = self.touched(shard, before).unwrap_or_else(|| {
             self.signal_all_ready();
-            // With JetStream that is usual for a large write, and the shard is small enough to be searched.
-            let is_searched = !self.uses_slices() && !self.events.classes.is_empty();
+            // A large write may leave a short log at once, and a shard is small enough to be searched.
+            let is_searched = !self.has_one_log() && !self.events.classes.is_empty();
             let written = is_searched.then(|| self.written_since(shard, before));
             written.into_iter().flatten().filter(|key| self.has(key)).map(|key| (key, None)).collect()
         });

@@ -99,17 +99,19 @@ impl Keyspace {
         visits: &mut usize,
     ) -> Vec<(&Blob, Cow<'_, Entry>)> {
         let is_victim = |key: &Blob, entry: &Packed<Entry>| {
-            let has_expiry = self.indexes[0].deadline(key).is_some();
+            let has_expiry = self.indexes[self.of(key)].deadline(key).is_some();
             if has_expiry && !entry.peek().view().is_large() {
-                self.all[0].sender_lacks(key)
+                self.all[self.of(key)].sender_lacks(key)
             } else {
                 Some(false)
             }
         };
         let start = last.clone();
-        let in_order = after(&self.all[0], Some(&start)).map_while(|(key, entry)| {
-            is_victim(key, entry).inspect(|_| last.clone_from(key)).map(|is| (is, key, entry))
-        });
+        let receiving = self.busy().find(|keys| keys.transfers().any(|transfer| transfer.is_incoming));
+        let in_order =
+            receiving.into_iter().flat_map(|keys| after(keys, Some(&start))).map_while(|(key, entry)| {
+                is_victim(key, entry).inspect(|_| last.clone_from(key)).map(|is| (is, key, entry))
+            });
         let drawn = std::iter::from_fn(|| self.draw(selectable)).take(SAMPLES * n);
         let drawn = drawn.map(|(key, entry)| (is_victim(key, entry) == Some(true), key, entry));
         let visited = in_order.chain(drawn).take(*visits).inspect(|_| *visits -= 1);

@@ -1,5 +1,5 @@
-//! The keys as one replica that is sent, stored, joined and settled in slices, a few in each iteration of
-//! the event loop: see [`Replica::use_slices`](rejoin::Replica::use_slices).
+//! The keys are sent, stored, joined and settled in slices, a few in each iteration of the event loop: see
+//! [`Replica::use_slices`](rejoin::Replica::use_slices). The shards that have such work take turns.
 //!
 //! After a join, the keys of the other node are merged in the background. A request waits until its own
 //! keys are merged and have their ranks, and these come first.
@@ -7,23 +7,24 @@
 //! The cluster's replica uses slices too, since it may have millions of bounded counters. Its other keys
 //! are merged with the join, and a counter when it is used.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use rejoin::Version;
-use rejoin::replica::LogBounds;
+use rejoin::replica::{LogBounds, LogBudget};
+use rejoin::{Replica, Version};
 
 use super::Keyspace;
-use super::entry::{Blob, Sorted, View};
+use super::entry::{Blob, Keys, Sorted, View};
 use super::members::{HAS_JETSTREAM, MEMBERS, checkpoints_key};
 use super::sharding::CLUSTER;
 use crate::config::Policy;
 
 /// The size of a slice, in bytes: a few milliseconds of work with small keys.
 const SLICE_BYTES: usize = if cfg!(test) { 1 << 10 } else { 128 << 10 };
-/// A cache has this many slices in its limit, but none below a minimum. Transfers and snapshots keep up to 160
+/// The same with several shards. They are transferred side by side, each with a window of its own.
+pub(crate) const SHARD_SLICE_BYTES: usize = SLICE_BYTES / 4;
+/// A cache has this many slices in its limit, but none below an eighth of the usual size. Transfers and snapshots keep up to 160
 /// of them in memory, and eviction cannot make room for those.
 const CACHE_SLICES: u64 = 4_096;
-const MIN_SLICE_BYTES: usize = SLICE_BYTES / 8;
 /// The number of writes that one tick drops from the log: a few milliseconds of work, and more than arrive meanwhile.
 const MAX_FORGOTTEN: u64 = 50_000;
 /// The number of steps in an iteration, in the background and for waiting requests.
@@ -34,15 +35,27 @@ const RANKS_PER_STEP: usize = SLICE_BYTES / 128;
 /// The maximum size of the log of the writes that a member lacks, in bytes. It has room for the largest
 /// value. A node that has missed more is brought up to date by a transfer.
 const MAX_LOG_BYTES: u64 = 80 << 20;
+/// The size of the logs of several shards together, in bytes. In memory they take about four times as much.
+const SHARED_LOG_BYTES: u64 = 3 << 20;
 /// The bytes of that size for which the log may have one write. A small write takes half as much memory.
 /// Tests have short logs, so that they cause transfers.
 const BYTES_PER_ENTRY: u64 = if cfg!(test) { 4 << 20 } else { 320 };
 
+/// The number of shards without work that are visited in a millisecond, on average. They give up stalled
+/// transfers and snapshots then.
+const VISITS_PER_MILLI: u64 = 16;
+
 #[derive(Default)]
 pub(super) struct Merging {
     slice_bytes: usize,
-    /// The version before the last join.
-    before: Version,
+    has_jetstream: bool,
+    /// The shards with work, a transfer or a backlog. A request examines only these.
+    busy: BTreeSet<usize>,
+    /// Those that have joined a state, each with its version before, until all merged keys are in the indexes.
+    joined: BTreeMap<usize, Version>,
+    /// The shard whose turn is next, and the monotonic time of the next visit of all.
+    next: usize,
+    visit_at: u64,
     /// The remaining budget of merge steps for requests in this iteration.
     steps: usize,
     /// The number of steps of the present incoming transfer, and of its merge.
@@ -59,34 +72,81 @@ pub(super) struct Merging {
 }
 
 impl Keyspace {
-    /// Uses slices from now on, if there is one shard.
+    /// Uses slices from now on, also in the shards that are loaded later.
     pub(crate) fn use_slices(&mut self) {
-        if let [keys] = &mut self.all[..] {
-            keys.use_slices(SLICE_BYTES);
-            self.cluster.use_slices(SLICE_BYTES);
-            self.merging =
-                Some(Merging { slice_bytes: SLICE_BYTES, log_bytes: MAX_LOG_BYTES, ..Merging::default() });
+        let (slice_bytes, log_bytes) = (self.max_slice_bytes(), self.max_log_bytes());
+        self.merging = Some(Merging { slice_bytes, log_bytes, ..Merging::default() });
+        self.cluster.use_slices(SLICE_BYTES);
+        self.use_slices_in_all();
+    }
+
+    fn max_slice_bytes(&self) -> usize {
+        if self.all.len() == 1 { SLICE_BYTES } else { SHARD_SLICE_BYTES }
+    }
+
+    fn use_slices_in_all(&mut self) {
+        self.loaded.members().to_vec().into_iter().for_each(|root| self.use_slices_in(root));
+    }
+
+    pub(super) fn use_slices_in(&mut self, root: usize) {
+        if let Some((merging, keys)) = self.merging.as_ref().zip(self.all.get_mut(root)) {
+            keys.use_slices(merging.slice_bytes);
         }
     }
 
-    pub(crate) fn uses_slices(&self) -> bool {
-        self.merging.is_some()
+    /// Records that the node has JetStream.
+    pub(crate) fn use_jetstream(&mut self) {
+        self.merging.iter_mut().for_each(|merging| merging.has_jetstream = true);
+    }
+
+    /// Returns true if the node has one shard and no JetStream. Then one log has all writes in their order, and
+    /// keeps them until all members have them.
+    pub(crate) fn has_one_log(&self) -> bool {
+        self.all.len() == 1 && self.merging.as_ref().is_some_and(|merging| !merging.has_jetstream)
+    }
+
+    /// Notes that a shard may have work now, a transfer or a backlog.
+    #[inline]
+    pub(crate) fn review(&mut self, shard: usize) {
+        if let Some((merging, keys)) = self.merging.as_mut().zip(self.all.get(shard))
+            && !merging.busy.contains(&shard)
+            && is_busy(keys)
+        {
+            merging.busy.insert(shard);
+        }
+    }
+
+    /// Does the same after writes, which can only cause a backlog.
+    #[inline]
+    pub(super) fn review_backlog(&mut self, shard: usize) {
+        if self.all[shard].is_backlogged() {
+            self.review(shard);
+        }
+    }
+
+    pub(crate) fn is_busy(&self, shard: usize) -> bool {
+        is_busy(&self.all[shard])
+    }
+
+    /// Returns the shards that may have work, a transfer or a backlog. No other one has any.
+    pub(crate) fn busy(&self) -> impl Iterator<Item = &Replica<Keys>> {
+        self.merging.iter().flat_map(|merging| &merging.busy).map(|shard| &self.all[*shard])
     }
 
     pub(crate) fn has_work(&self) -> bool {
-        self.all[0].has_work() || self.cluster.has_work() || self.unranked().is_some()
+        self.busy().any(Replica::has_work) || self.cluster.has_work() || self.unranked().is_some()
     }
 
     pub(crate) fn has_transfer(&self, is_incoming: bool) -> bool {
-        self.uses_slices() && self.all[0].transfers().any(|transfer| transfer.is_incoming == is_incoming)
+        self.busy().flat_map(Replica::transfers).any(|transfer| transfer.is_incoming == is_incoming)
     }
 
     pub(crate) fn is_merging(&self) -> bool {
-        self.all[0].is_merging()
+        self.busy().any(Replica::is_merging)
     }
 
     pub(crate) fn is_merged(&self, key: &[u8]) -> bool {
-        !self.is_merging() || self.all[0].is_merged(&key.into())
+        !self.is_merging() || self.all[self.of(key)].is_merged(&key.into())
     }
 
     /// Returns true if a key is merged, and has its ranks.
@@ -113,7 +173,7 @@ impl Keyspace {
         let must_wait = |merging: &Merging| {
             merging.holds_writers || merging.max_weight.is_some_and(|max| self.log_weight() > max)
         };
-        self.all[0].is_backlogged() || self.merging.as_ref().is_some_and(must_wait)
+        self.busy().any(Replica::is_backlogged) || self.merging.as_ref().is_some_and(must_wait)
     }
 
     pub(crate) fn hold_writers(&mut self, must_wait: bool) {
@@ -126,7 +186,7 @@ impl Keyspace {
 
     /// Returns the size of all writes that were ever logged. It counts against both bounds of the log.
     pub(crate) fn log_weight(&self) -> u64 {
-        self.all[0].logged_bytes() + self.all[0].log_position() * BYTES_PER_ENTRY
+        self.all.iter().map(|keys| keys.logged_bytes() + keys.log_position() * BYTES_PER_ENTRY).sum()
     }
 
     /// Returns the [weight](Self::log_weight) of the writes that a step of a peer's transfer permits. A slice takes
@@ -142,11 +202,11 @@ impl Keyspace {
     /// Lets writers wait once the weight exceeds `limit` by a fifth of the log, and lengthens the log. The
     /// rest is room for the largest value, and for the writes of other nodes that are on their way.
     pub(crate) fn limit_writers(&mut self, limit: u64, extra_log_bytes: u64) {
-        if let Some(merging) = &mut self.merging {
-            merging.max_weight = limit.checked_add(merging.log_bytes / 5);
-            merging.extra_log_bytes = extra_log_bytes;
+        let Some(merging) = &mut self.merging else { return };
+        merging.max_weight = limit.checked_add(merging.log_bytes / 5);
+        if std::mem::replace(&mut merging.extra_log_bytes, extra_log_bytes) != extra_log_bytes {
+            self.resize_logs();
         }
-        self.resize_log();
     }
 
     /// Does the work of an iteration at a monotonic time. At a tick, it also gives up stalled transfers.
@@ -155,36 +215,60 @@ impl Keyspace {
             self.merging.iter_mut().for_each(|merging| merging.steps = STEPS);
             self.rank_some(&key);
         }
+        // Storing a shard after a failure of the disk completes its merge.
+        let joined = self.merging.iter().flat_map(|merging| merging.joined.keys().copied());
+        let completed: Vec<usize> = joined.filter(|shard| !self.all[*shard].is_merging()).collect();
+        completed.into_iter().for_each(|shard| self.follow_merge(shard));
+        let Some(merging) = &mut self.merging else { return };
+        merging.busy.retain(|shard| is_busy(&self.all[*shard]));
+        if is_tick && uptime >= merging.visit_at {
+            merging.visit_at = uptime + self.loaded.members().len() as u64 / VISITS_PER_MILLI;
+            for shard in self.loaded.members().to_vec().into_iter().filter(|root| *root != CLUSTER) {
+                if !self.all[shard].has_work() {
+                    self.step(shard, uptime);
+                }
+                self.review(shard);
+            }
+        }
         // The slices that arrive must be stored.
         let steps =
             if is_tick { 1 } else { STEPS * usize::from(self.disk_error.is_none() || self.is_merging()) };
         for _ in 0..steps {
-            let (Some(merging), keys) = (&mut self.merging, &mut self.all[0]) else { return };
-            let (has_work, was_merging) = (keys.has_work(), keys.is_merging());
-            if !has_work && !is_tick {
-                return;
-            }
-            let is_receiving = was_merging || keys.transfers().any(|transfer| transfer.is_incoming);
-            merging.received_steps =
-                if is_receiving { merging.received_steps + u64::from(has_work) } else { 0 };
-            if !was_merging {
-                merging.before.clone_from(keys.version());
-            }
-            merging.steps = STEPS;
-            keys.work(uptime);
-            if has_work {
-                // A quorum may wait for the version after a join.
-                if !was_merging && self.is_merging() {
-                    self.changed(0)
-                } else {
-                    self.store_later(0)
-                }
-                self.follow_merge(was_merging);
-            }
+            let Some(shard) = self.take_turn() else { break };
+            let was_merging = self.all[shard].is_merging();
+            self.step(shard, uptime);
             // A step of a merge takes as long as several others.
             if was_merging {
-                return;
+                break;
             }
+        }
+        if self.received_steps() > 0 && !self.busy().any(is_receiving) {
+            self.merging.iter_mut().for_each(|merging| merging.received_steps = 0);
+        }
+    }
+
+    /// Returns the next shard that has work.
+    fn take_turn(&mut self) -> Option<usize> {
+        let Merging { busy, next, .. } = self.merging.as_mut()?;
+        let mut shards = busy.range(*next..).chain(busy.range(..*next)).copied();
+        shards.find(|shard| self.all[*shard].has_work()).inspect(|shard| *next = shard + 1)
+    }
+
+    fn step(&mut self, shard: usize, uptime: u64) {
+        let (Some(merging), keys) = (&mut self.merging, &mut self.all[shard]) else { return };
+        let (has_work, was_merging, before) = (keys.has_work(), keys.is_merging(), keys.version().clone());
+        merging.received_steps += u64::from(has_work && is_receiving(keys));
+        merging.steps = STEPS;
+        keys.work(uptime);
+        if !was_merging && keys.is_merging() {
+            merging.joined.insert(shard, before);
+            // A quorum may wait for the version after a join.
+            self.changed(shard);
+        } else if has_work {
+            self.store_later(shard);
+        }
+        if was_merging {
+            self.follow_merge(shard);
         }
     }
 
@@ -252,9 +336,10 @@ impl Keyspace {
     }
 
     fn merge_slice_of(&mut self, key: &[u8]) {
-        self.all[0].merge_key(&key.into());
-        self.store_later(0);
-        self.follow_merge(true);
+        let shard = self.of(key);
+        self.all[shard].merge_key(&key.into());
+        self.store_later(shard);
+        self.follow_merge(shard);
     }
 
     /// Returns the sorted set of a key, if building its ranks would take longer than a step.
@@ -277,44 +362,94 @@ impl Keyspace {
     }
 
     /// Updates the indexes for the keys that were merged, and notifies clients.
-    fn follow_merge(&mut self, was_merging: bool) {
-        let Some(before) =
-            self.merging.as_ref().filter(|_| was_merging).map(|merging| merging.before.clone())
-        else {
-            return;
-        };
-        let keys: Vec<Blob> = self.all[0].take_merged_keys();
+    fn follow_merge(&mut self, shard: usize) {
+        let Some(Merging { joined, .. }) = &mut self.merging else { return };
+        let before =
+            if self.all[shard].is_merging() { joined.get(&shard).cloned() } else { joined.remove(&shard) };
+        let Some(before) = before else { return };
+        let keys: Vec<Blob> = self.all[shard].take_merged_keys();
         let unranked: Vec<Blob> =
             keys.iter().filter(|key| self.without_ranks(key).is_some()).cloned().collect();
         self.merging.iter_mut().for_each(|merging| merging.unranked.extend(unranked.iter().cloned()));
-        let touched = keys.into_iter().map(|key| self.touch(0, key, &before)).collect();
-        self.notify_merged(touched);
+        let touched = keys.into_iter().map(|key| self.touch(shard, key, &before)).collect();
+        if !self.muted.contains(shard) {
+            self.notify_merged(touched);
+        }
         self.pack_batch();
         self.signal_usable();
     }
 
     /// Drops some writes from the log that all members have.
     pub(crate) fn forget(&mut self, known: &Version) {
-        if self.uses_slices() {
+        if self.has_one_log() {
             self.all[0].forget_at_most(known, MAX_FORGOTTEN);
         }
     }
 
-    /// Fits the log and the slices to a limit on the memory. The log takes an eighth of it at most.
-    pub(crate) fn bound_buffers(&mut self, memory: Option<u64>) {
-        let Some(merging) = &mut self.merging else { return };
-        merging.log_bytes = (memory.unwrap_or(u64::MAX) / 8).clamp(1 << 20, MAX_LOG_BYTES);
-        let of_cache = memory.filter(|_| self.policy != Policy::Noeviction).map(|limit| limit / CACHE_SLICES);
-        merging.slice_bytes = of_cache
-            .map_or(SLICE_BYTES, |bytes| bytes.clamp(MIN_SLICE_BYTES as u64, SLICE_BYTES as u64) as usize);
-        self.all[0].use_slices(merging.slice_bytes);
-        self.resize_log();
-    }
-
-    fn resize_log(&mut self) {
-        if let Some(merging) = self.merging.as_ref().filter(|_| self.logs.is_some()) {
-            let bytes = merging.log_bytes.saturating_add(merging.extra_log_bytes);
-            self.all[0].keep_log(LogBounds { entries: bytes.div_ceil(BYTES_PER_ENTRY) as usize, bytes });
+    /// Keeps recent writes in a log from now on. The links and the disk need it; a node without
+    /// either does not.
+    pub(crate) fn keep_logs(&mut self) {
+        if self.logs.is_none() {
+            self.share_logs(0);
         }
     }
+
+    /// Lets the logs share a budget, so that a busy shard can use what the others leave.
+    fn share_logs(&mut self, extra_bytes: u64) {
+        // A single shard has bounds of its own.
+        let bytes = if self.all.len() == 1 { u64::MAX } else { SHARED_LOG_BYTES.saturating_add(extra_bytes) };
+        let budget = self.logs.insert(LogBudget::new(bytes.try_into().unwrap_or(usize::MAX)));
+        for root in self.loaded.members() {
+            self.all.get_mut(*root).unwrap_or(&mut self.cluster).share_log(budget);
+        }
+    }
+
+    /// Returns the greatest [weight](Self::log_weight) of the logs. Only one log is long, since the others keep
+    /// the writes that all members have.
+    fn max_log_bytes(&self) -> u64 {
+        let has_jetstream = self.merging.as_ref().is_some_and(|merging| merging.has_jetstream);
+        if self.all.len() == 1 && !has_jetstream { MAX_LOG_BYTES } else { 4 * SHARED_LOG_BYTES }
+    }
+
+    /// Fits the log and the slices to a limit on the memory. The log takes an eighth of it at most.
+    pub(crate) fn bound_buffers(&mut self, memory: Option<u64>) {
+        let (max_log_bytes, max_slice_bytes) = (self.max_log_bytes(), self.max_slice_bytes());
+        let Some(merging) = &mut self.merging else { return };
+        merging.log_bytes = (memory.unwrap_or(u64::MAX) / 8).clamp(1 << 20, max_log_bytes);
+        let of_cache = memory.filter(|_| self.policy != Policy::Noeviction).map(|limit| limit / CACHE_SLICES);
+        let bytes = of_cache.map_or(max_slice_bytes, |bytes| {
+            (bytes as usize / self.all.len()).clamp(max_slice_bytes / 8, max_slice_bytes)
+        });
+        if std::mem::replace(&mut merging.slice_bytes, bytes) != bytes {
+            self.use_slices_in_all();
+        }
+        if self.has_one_log() {
+            self.resize_logs();
+        }
+    }
+
+    fn resize_logs(&mut self) {
+        let Some(merging) = self.merging.as_ref().filter(|_| self.logs.is_some()) else { return };
+        let extra = merging.extra_log_bytes;
+        let bounds = if self.has_one_log() {
+            let bytes = merging.log_bytes.saturating_add(extra);
+            LogBounds { entries: bytes.div_ceil(BYTES_PER_ENTRY) as usize, bytes }
+        } else {
+            self.share_logs(extra);
+            let LogBounds { entries, bytes } = LogBounds::default();
+            LogBounds {
+                entries: entries + (extra / BYTES_PER_ENTRY) as usize,
+                bytes: bytes.saturating_add(extra),
+            }
+        };
+        self.all.iter_mut().for_each(|keys| keys.keep_log(bounds));
+    }
+}
+
+fn is_busy(keys: &Replica<Keys>) -> bool {
+    keys.has_work() || keys.is_backlogged() || keys.transfers().next().is_some()
+}
+
+fn is_receiving(keys: &Replica<Keys>) -> bool {
+    keys.is_merging() || keys.transfers().any(|transfer| transfer.is_incoming)
 }

@@ -19,6 +19,7 @@ use crate::db::handle::Handle;
 use crate::jetstream::breaker::{Breaker, Session, Times, jittered};
 use crate::jetstream::shard_cache::{DiskCopy, Orders, ShardCache};
 use crate::jetstream::shard_sync::{Local, Report, is_held, keep};
+use crate::jetstream::snapshots::POLL_INTERVAL;
 use crate::jetstream::stream::{JetStream, SHARDS_IN_STREAM, Stream, StreamError, Subject, stream_of};
 use crate::keyspace::entry::Keys;
 use crate::keyspace::sharding::{CLUSTER, Sharding};
@@ -290,13 +291,22 @@ impl Local for InEventLoop {
 
     async fn merge<R: Send + 'static>(
         &self,
-        merge: impl FnOnce(&mut Replica<Keys>) -> R + Send + 'static,
+        mut merge: impl FnOnce(&mut Replica<Keys>) -> R + Send + 'static,
     ) -> Result<R, StreamError> {
-        self.handle
-            .run(self.while_open(|db, root| {
-                db.cache.as_mut().ok_or(StreamError::ShardClosed)?.merge(&mut db.keys, root, merge)
-            }))
-            .await??
+        loop {
+            let attempt = self.while_open(|db, root| {
+                // A delta would complete the merge in one step.
+                let unless_merging = |replica: &mut Replica<Keys>| {
+                    if replica.is_merging() { Err(merge) } else { Ok(merge(replica)) }
+                };
+                db.cache.as_mut().ok_or(StreamError::ShardClosed)?.merge(&mut db.keys, root, unless_merging)
+            });
+            merge = match self.handle.run(attempt).await??? {
+                Ok(result) => return Ok(result),
+                Err(merge) => merge,
+            };
+            sleep(POLL_INTERVAL).await;
+        }
     }
 
     async fn stored<R: Send + 'static>(

@@ -1,7 +1,7 @@
 //! Backups: the state of every shard, the bounded counters, the chunks and the documents, without the identity of the node.
 //!
 //! ```text
-//! rejoin backup 3 of 1 shards\n
+//! rejoin backup 4 of 1 shards\n
 //! for each shard, the parts of its state
 //! the same for the replica of the cluster, of which only the bounded counters are restored
 //! the head and the state of the strong keyspace, if the first line continues with "and strong keys"
@@ -35,7 +35,7 @@ use crate::keyspace::members::HAS_JETSTREAM;
 use crate::keyspace::objects::named_chunks;
 use crate::keyspace::sharding::{CLUSTER, Sharding};
 
-const HEAD: &str = "rejoin backup 3";
+const HEAD: &str = "rejoin backup 4";
 const AND_STRONG: &str = " and strong keys";
 const AND_CHUNKS: &str = " and chunks";
 const AND_DOCUMENTS: &str = " and documents";
@@ -264,8 +264,6 @@ fn restore_strong(
 mod tests {
     use std::io;
 
-    use rejoin::Codec;
-
     use super::*;
     use crate::keyspace::entry::{NEVER, StringValue};
     use crate::keyspace::members::NodeId;
@@ -282,10 +280,11 @@ mod tests {
             has_documents: false,
         }
         .line();
-        let states = keys.shards().iter().chain([keys.cluster()]);
-        line.bytes()
-            .chain(states.flat_map(|replica| [part(&replica.state().encode()), part(&[])].concat()))
-            .collect()
+        let mut backup = line.into_bytes();
+        for replica in keys.shards().iter().chain([keys.cluster()]) {
+            write_state(replica.fork(), &mut backup).unwrap();
+        }
+        backup
     }
 
     #[test]

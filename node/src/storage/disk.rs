@@ -27,8 +27,8 @@ pub(super) const MIN_LOG_BYTES: u64 = 64 << 20;
 /// It is less if the writes are so small that it would have more than this many, since a start replays each.
 const MIN_LOG_WRITES: u64 = 1_000_000;
 
-/// The replicas that use slices in a store with one shard.
-const SLICED: [usize; 2] = [0, CLUSTER];
+/// The maximum number of replicas that are asked at a time to begin their snapshots. Some may have other work.
+const MAX_TRIED: usize = 32;
 
 /// The times of the last two fsyncs of the log, in milliseconds since the Unix epoch.
 static SYNCED_AT: [AtomicU64; 2] = [const { AtomicU64::new(0) }; 2];
@@ -142,20 +142,18 @@ impl Disk {
     /// if the log became full before the folder knew of the slices.
     pub(crate) fn store_recovered(&mut self, keys: &mut Keyspace) {
         keys.use_slices();
-        if keys.uses_slices() {
-            for root in SLICED {
-                if !keys.replica(root).is_empty() {
-                    keys.store_later(root);
-                }
+        for root in keys.loaded().members().to_vec() {
+            if !keys.replica(root).is_empty() {
+                keys.store_later(root);
             }
-            // The first commit tries again, and reports the error.
-            _ = self.store(keys, 0);
         }
+        // The first commit tries again, and reports the error.
+        _ = self.store(keys, 0);
     }
 
     /// Returns the shards that the disk has.
     pub(crate) fn shards(&self) -> impl Iterator<Item = usize> {
-        self.folder.iter().flat_map(Folder::roots).filter_map(|name| name.strip_prefix("keys-")?.parse().ok())
+        self.folder.iter().flat_map(Folder::roots).filter_map(root_of).filter(|root| *root != CLUSTER)
     }
 
     /// Returns a shard as it was last stored, or an empty one.
@@ -219,10 +217,12 @@ impl Disk {
     /// Writes a slice of the snapshots that a failure has made necessary. Returns true once the next
     /// [`store`](Self::store) has no long work, and false also for a while after a retry has failed.
     pub(crate) fn repair(&mut self, keys: &mut Keyspace, now: u64) -> Result<bool, FolderError> {
-        let Some(folder) = self.folder.as_mut().filter(|_| keys.uses_slices() && now >= self.retry_at) else {
+        // Several shards are saved together, or a crash could keep one half of a `RENAME`.
+        let Some(folder) = self.folder.as_mut().filter(|_| keys.shards().len() == 1 && now >= self.retry_at)
+        else {
             return Ok(now >= self.retry_at);
         };
-        for root in SLICED {
+        for root in keys.loaded().members().to_vec() {
             let is_done = folder.repair(&name(root), keys.replica_mut(root));
             self.retry_at = if is_done.is_ok() { now } else { now + PAUSE };
             self.sync_at = Some(self.retry_at);
@@ -237,13 +237,15 @@ impl Disk {
     }
 
     fn try_store(&mut self, keys: &mut Keyspace, now: u64) -> Result<(), FolderError> {
-        let is_idle = SLICED.map(|root| !keys.unstored().contains(&root));
         if let Some(folder) = &mut self.folder
             && let Err(error) = append_coupled(folder, keys)
         {
             keys.set_awaited(true);
             self.sync_at = Some(now + PAUSE);
             return Err(error);
+        }
+        if keys.disk_error().is_none() {
+            self.save_idle(keys, now).inspect_err(|_| self.sync_at = Some(now + PAUSE))?;
         }
         while let Some(&root) = keys.unstored().last() {
             if let Some(folder) = &mut self.folder {
@@ -258,19 +260,6 @@ impl Disk {
                 }
             }
             keys.appended(root);
-        }
-        if let Some(folder) =
-            self.folder.as_mut().filter(|_| keys.uses_slices() && keys.disk_error().is_none())
-        {
-            // Without changes these calls write only snapshots, which nothing waits for.
-            // A replica that is idle begins its snapshot here, or the old logs would stay for it.
-            if folder.is_saving() || is_idle != [true; 2] && now >= self.idle_at {
-                self.idle_at = now + MAX_SYNC_DELAY;
-                for (root, _) in SLICED.into_iter().zip(is_idle).filter(|(_, is_idle)| *is_idle) {
-                    let mark = folder.append(&name(root), keys.replica_mut(root));
-                    mark.inspect_err(|_| self.sync_at = Some(now + PAUSE))?;
-                }
-            }
         }
         // Links send only durable events, so writers that wait for a peer also wait for this fsync.
         // The slices of a transfer are in memory twice until then, and a cache has no room for many.
@@ -301,6 +290,26 @@ impl Disk {
             }
         }
         keys.set_awaited(false);
+        Ok(())
+    }
+
+    /// Continues or begins the snapshot of a replica without changes. The old logs would stay for it.
+    fn save_idle(&mut self, keys: &mut Keyspace, now: u64) -> Result<(), FolderError> {
+        let Some(folder) = self.folder.as_mut().filter(|folder| folder.is_saving() || now >= self.idle_at)
+        else {
+            return Ok(());
+        };
+        let was_saving = folder.is_saving();
+        self.idle_at = now + if was_saving { 0 } else { MAX_SYNC_DELAY };
+        let due = folder.due_snapshots().filter_map(root_of).take(if was_saving { 1 } else { MAX_TRIED });
+        let idle = due.filter(|root| keys.loaded().contains(*root) && !keys.unstored().contains(root));
+        for root in idle.collect::<Vec<_>>() {
+            folder.append(&name(root), keys.replica_mut(root))?;
+            // The next snapshot waits for an fsync.
+            if !folder.is_saving() {
+                self.sync_at = Some(now);
+            }
+        }
         Ok(())
     }
 
@@ -351,6 +360,10 @@ impl Sharding {
 /// Returns the name of a shard in the folder, or of the replica with everything else.
 pub(crate) fn name(root: usize) -> String {
     if root == CLUSTER { "cluster".into() } else { format!("keys-{root}") }
+}
+
+fn root_of(name: &str) -> Option<usize> {
+    if name == "cluster" { Some(CLUSTER) } else { name.strip_prefix("keys-")?.parse().ok() }
 }
 
 #[cfg(test)]

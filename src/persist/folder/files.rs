@@ -214,12 +214,12 @@ impl Folder {
         if let Some(call) = &mut self.on_snapshot {
             call(name, len);
         }
+        self.abandon_saving(|saving| saving.root == name);
         let Some(root) = self.roots.get_mut(name) else { return Ok(()) };
-        (root.has_lost, root.is_due) = (false, false);
+        (root.has_lost, root.is_due, root.bytes) = (false, false, len);
         self.ahead += len;
-        if let Some(unfinished) = self.due.remove(name) {
-            unfinished.into_iter().for_each(|unfinished| _ = self.disk.remove(&unfinished.file));
-            self.carried = 0;
+        if self.due.remove(name) && self.due.is_empty() {
+            (self.carried, self.owed) = (0, 0);
         }
         // The new snapshot is durable before anything that it replaces is removed.
         let before = root.snapshot.replace((file.into(), log, len));

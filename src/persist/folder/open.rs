@@ -4,7 +4,7 @@ use std::io;
 
 use alloc::borrow::ToOwned;
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -109,7 +109,9 @@ impl Folder {
             snapshots: 0,
             least: SMALL,
             log_bounds: LogBounds::default(),
-            due: BTreeMap::new(),
+            due: BTreeSet::new(),
+            saving: None,
+            owed: 0,
             is_dirty: false,
             // No log is selected yet.
             has_failed: true,
@@ -248,7 +250,7 @@ impl Folder {
         if is_new {
             replica.number_records_after(first_number);
         }
-        root.found = Vec::new();
+        (root.found, root.bytes) = (Vec::new(), total);
         root.mark = replica.durable.mark();
         self.snapshots += len;
         Ok(replica)

@@ -6,7 +6,8 @@
 //! snapshot          42 (a state without facts)  time  slice  slice ..
 //! ```
 //!
-//! The empty record keeps the log complete in case the snapshot is never finished.
+//! The empty record keeps the log complete in case the snapshot is never finished. A folder writes one such
+//! snapshot at a time, so a round of appends to many replicas takes no longer than one step.
 
 use std::io;
 
@@ -16,7 +17,7 @@ use alloc::vec::Vec;
 
 use super::frames::{self, Kind, Writer};
 use super::names::escaped;
-use super::{Folder, FolderError, SNAPSHOT, TEMPORARY};
+use super::{Folder, FolderError, MAX_AHEAD_BYTES, SMALL, SNAPSHOT, TEMPORARY};
 use crate::codec::Codec;
 use crate::persist::record::WHOLE;
 use crate::persist::{Record, Recovery};
@@ -41,25 +42,48 @@ const STEPS_TO_CATCH_UP: u64 = 64;
 
 /// A snapshot that is being written.
 pub(super) struct Saving {
+    pub(super) root: String,
     claim: Claim,
     /// The log that was written to when it began.
     log: u64,
     /// The name of its temporary file.
-    pub(super) file: String,
+    file: String,
     writer: Writer,
     /// The record that begins it, until the first slice is written.
     record: Option<Vec<u8>>,
     /// The length of the file at its last fsync.
     synced: u64,
-    /// The number of bytes that are to be written because the log has grown.
-    owed: u64,
 }
 
 impl Folder {
     /// Returns true while a snapshot [in slices](Replica::use_slices) is being written. Each
     /// [`append`](Self::append) of its replica writes some of them, so call that even without changes.
     pub fn is_saving(&self) -> bool {
-        self.due.values().any(Option::is_some)
+        self.saving.is_some()
+    }
+
+    /// Returns the names of the replicas whose snapshots [in slices](Replica::use_slices) are due, beginning with
+    /// the one that [is being written](Self::is_saving). The next one begins with an [`append`](Self::append) of its
+    /// replica, at the latest after a [`sync`](Self::sync). Old logs stay until all are written.
+    pub fn due_snapshots(&self) -> impl Iterator<Item = &str> {
+        let running = self.saving.as_ref().map(|saving| saving.root.as_str());
+        running
+            .into_iter()
+            .chain(self.due.iter().map(String::as_str).filter(move |name| Some(*name) != running))
+    }
+
+    /// Gives up the running snapshot if it meets a condition. It stays due.
+    pub(super) fn abandon_saving(&mut self, condition: impl FnOnce(&mut Saving) -> bool) {
+        if let Some(saving) = self.saving.take_if(condition) {
+            _ = self.disk.remove(&saving.file);
+            self.owed = 0;
+        }
+    }
+
+    /// Does so if its replica has given it up, or another log has begun.
+    fn abandon_stale_saving(&mut self) {
+        let log = self.last_log();
+        self.abandon_saving(|saving| !saving.claim.is_valid() || saving.log != log);
     }
 
     /// Writes a slice of the snapshot that a replica needs after an error of the disk. Returns true once it needs
@@ -84,15 +108,16 @@ impl Folder {
             return Ok(false);
         }
         // Each error begins another log, so a snapshot of the present one comes from an earlier call.
-        let saving = match self.due.get_mut(name).and_then(Option::take) {
-            Some(saving) if saving.claim.is_valid() && saving.log == self.last_log() => Ok(saving),
-            stale => {
-                stale.into_iter().for_each(|saving| _ = self.disk.remove(&saving.file));
-                self.begin_repair(name, replica, mark)
+        self.abandon_stale_saving();
+        if let Some(other) = self.saving.as_ref().filter(|saving| saving.root != name) {
+            if self.roots.get(&other.root).is_some_and(|root| root.must_save) {
+                return Ok(false);
             }
-        };
-        let written = saving.and_then(|saving| Ok(self.write_slices(name, replica, saving, 0)?));
-        let is_done = written.is_ok() && !self.due.contains_key(name);
+            self.abandon_saving(|_| true);
+        }
+        let saving = self.saving.take().map_or_else(|| self.begin_repair(name, replica, mark), Ok);
+        let written = saving.and_then(|saving| Ok(self.write_slices(name, replica, saving, false)?));
+        let is_done = written.is_ok() && !self.is_saving();
         self.roots.get_mut(name).into_iter().for_each(|root| root.must_save = !is_done);
         self.has_failed |= written.is_err();
         written.map(|()| is_done)
@@ -128,42 +153,50 @@ impl Folder {
         mut mark: Mark,
         min_bytes: u64,
     ) -> Result<Mark, FolderError> {
-        let Some(saving) = self.due.get_mut(name).map(Option::take) else { return Ok(mark) };
-        let saving = match saving {
-            Some(saving) if saving.claim.is_valid() && saving.log == self.last_log() => saving,
-            Some(saving) => return Ok(self.disk.remove(&saving.file).map(|()| mark)?),
+        self.abandon_stale_saving();
+        // A snapshot may wait for a long transfer, and must not make up for that in long steps.
+        let max_owed = if self.is_saving() { u64::MAX } else { self.owed.max(MAX_STEP_BYTES) };
+        if !self.due.is_empty() {
+            self.owed = self.owed.saturating_add(min_bytes).min(max_owed);
+        }
+        if self.saving.as_ref().is_some_and(|saving| saving.root != name) {
+            return Ok(mark);
+        }
+        let saving = match self.saving.take() {
+            Some(saving) => saving,
+            None if !self.due.contains(name) || self.ahead >= MAX_AHEAD_BYTES => return Ok(mark),
             None => {
                 // A snapshot makes the earlier records void, also those with staged slices.
                 let is_staging = replica.slicer.as_ref().is_some_and(|slicer| slicer.is_staging());
                 let Some(claim) = (!is_staging).then(|| capture(replica)).flatten() else { return Ok(mark) };
                 let record = replica.empty_record(mark.series.records);
-                mark = self.write(name, &record)?;
+                (mark, self.owed) = (self.write(name, &record)?, self.owed.max(min_bytes));
                 self.begin_saving(name, claim, record)?
             }
         };
-        self.write_slices(name, replica, saving, min_bytes)?;
+        self.write_slices(name, replica, saving, false)?;
         Ok(mark)
     }
 
-    /// Writes a whole snapshot now, without a copy of the state in memory.
+    /// Writes a whole snapshot now. Slices take three times as long, but no copy of a large state in memory.
     pub(super) fn save_all<D: Replicated>(
         &mut self,
         name: &str,
         replica: &mut Replica<D>,
         mark: Mark,
     ) -> Result<Mark, FolderError> {
-        if let Some(saving) = self.due.get_mut(name).and_then(Option::take) {
-            _ = self.disk.remove(&saving.file);
-        }
+        self.abandon_saving(|saving| saving.root == name);
         replica.interrupt_slices();
-        let Some(claim) = capture(replica) else {
+        let is_large = !replica.has_changes_since(mark)
+            || self.roots.get(name).is_some_and(|root| root.bytes > self.least.min(SMALL));
+        let Some(claim) = is_large.then(|| capture(replica)).flatten() else {
             return self.write(name, &replica.whole_record(mark.series.records));
         };
         let record = replica.empty_record(mark.series.records);
         let mark = record.mark;
         let written = self
             .begin_saving(name, claim, record)
-            .and_then(|saving| self.write_slices(name, replica, saving, u64::MAX));
+            .and_then(|saving| self.write_slices(name, replica, saving, true));
         self.note_written(name, mark, written)
     }
 
@@ -171,19 +204,18 @@ impl Folder {
         let (log, writer) = (self.last_log(), Writer::new(Kind::Snapshot));
         let file = format!("{}.{log}{TEMPORARY}", escaped(name));
         self.disk.replace(&file, &writer.head())?;
-        Ok(Saving { claim, log, file, writer, record: Some(record.bytes), synced: 0, owed: 0 })
+        Ok(Saving { root: name.into(), claim, log, file, writer, record: Some(record.bytes), synced: 0 })
     }
 
-    /// Writes slices. After an error the temporary file is gone, and the snapshot is still due.
+    /// Writes some slices, or all. After an error the temporary file is gone, and the snapshot is still due.
     fn write_slices<D: Replicated>(
         &mut self,
         name: &str,
         replica: &mut Replica<D>,
         mut saving: Saving,
-        min_bytes: u64,
+        is_whole: bool,
     ) -> io::Result<()> {
-        let is_whole = min_bytes == u64::MAX;
-        match self.try_write_slices(replica, &mut saving, min_bytes) {
+        match self.try_write_slices(replica, &mut saving, is_whole) {
             Ok(true) => {
                 let file = format!("{}.{}{SNAPSHOT}", escaped(name), saving.log);
                 self.install(name, &file, saving.writer.len, is_whole, |disk| {
@@ -191,7 +223,8 @@ impl Folder {
                 })
             }
             Ok(false) => {
-                self.due.insert(name.into(), Some(saving));
+                self.due.insert(name.into());
+                self.saving = Some(saving);
                 Ok(())
             }
             Err(error) => {
@@ -207,11 +240,10 @@ impl Folder {
         &mut self,
         replica: &mut Replica<D>,
         saving: &mut Saving,
-        min_bytes: u64,
+        is_whole: bool,
     ) -> io::Result<bool> {
         let (mut done, Replica { slicer, writer, .. }) = (0, replica);
-        saving.owed = saving.owed.saturating_add(min_bytes);
-        let max_bytes = MAX_STEP_BYTES.max(saving.owed / STEPS_TO_CATCH_UP);
+        let max_bytes = MAX_STEP_BYTES.max(self.owed / STEPS_TO_CATCH_UP);
         while let Some(captured) =
             slicer.as_mut().and_then(|slicer| slicer.next_slice(writer.state(), &saving.claim))
         {
@@ -225,16 +257,17 @@ impl Folder {
             let syncs = saving.writer.len - saving.synced > SYNC_BYTES;
             self.disk.write_at(&saving.file, at, &bytes, syncs)?;
             saving.synced = if syncs { saving.writer.len } else { saving.synced };
+            let cost = if bytes.is_empty() { EMPTY_SLICE_BYTES } else { bytes.len() as u64 };
+            (done, self.owed) = (done + cost, self.owed.saturating_sub(cost));
             if captured.slice.is_last() {
                 return self.disk.write_at(&saving.file, 0, &saving.writer.head(), true).map(|()| true);
             }
-            done += if bytes.is_empty() { EMPTY_SLICE_BYTES } else { bytes.len() as u64 };
             // The first slice has no facts. A small state is written with the second.
-            if at > frames::EMPTY && (done >= max_bytes || done >= saving.owed && !captured.is_behind) {
+            if !is_whole && at > frames::EMPTY && (done >= max_bytes || self.owed == 0 && !captured.is_behind)
+            {
                 break;
             }
         }
-        saving.owed = saving.owed.saturating_sub(done);
         Ok(false)
     }
 }

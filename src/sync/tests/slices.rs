@@ -10,7 +10,7 @@ use crate::persist::folder::Keep;
 use crate::replica::LogBounds;
 use crate::sim::SimulatedDisk;
 use crate::sync::hash::mix;
-use crate::sync::{Config, Link, PeerName, Snapshot, Transport};
+use crate::sync::{Config, Link, PeerName, PendingJoin, Snapshot, Transport};
 use crate::{
     Causal, Counter, Crdt, Delta, EditError, Folder, LwwRegister, Map, OrSet, Replica, RwSet, Text, Version,
     record,
@@ -40,6 +40,8 @@ struct Node {
     folder: Folder,
     /// A snapshot that is being read, its slices so far, and the state at its start.
     snapshot: Option<(Snapshot, Vec<Vec<u8>>, Causal<Keys>)>,
+    /// The snapshot of another replica that is being joined, and its remaining slices.
+    join: Option<(PendingJoin, Frames)>,
 }
 
 struct World {
@@ -54,9 +56,10 @@ struct World {
     /// All deltas in the order of their writes, and the events of the combined ones.
     deltas: Vec<Delta<Keys>>,
     batches: Vec<Version>,
-    /// The number of reads during a merge, of snapshots in slices, and of the bytes of frames.
+    /// The number of reads during a merge, of snapshots in slices, of joined ones, and of the bytes of frames.
     merging_reads: usize,
     saves: usize,
+    joins: usize,
     bytes: usize,
 }
 
@@ -90,6 +93,7 @@ impl World {
             batches,
             merging_reads: 0,
             saves: 0,
+            joins: 0,
             bytes: 0,
         };
         world.keys = [3, 12, 40][world.draw(3)];
@@ -118,7 +122,7 @@ impl World {
         let mut replica: Replica<Keys> = folder.recover_with_ids("keys", ids).unwrap();
         replica.use_slices(self.slice_bytes);
         replica.keep_log(LogBounds { entries: self.log, ..LogBounds::default() });
-        Node { replica, disk, folder, snapshot: None }
+        Node { replica, disk, folder, snapshot: None, join: None }
     }
 
     fn oracle(&self, of: &Causal<Keys>) -> Causal<Keys> {
@@ -230,17 +234,39 @@ impl World {
 
     /// Reads the next slice of a snapshot, which must end as the state that it began with.
     fn back_up(&mut self, at: usize) {
+        let is_stored = self.store(at);
         let Node { replica, snapshot, .. } = &mut self.nodes[at];
         let Some((running, slices, state)) = snapshot else {
+            if !is_stored {
+                return;
+            }
             *snapshot = replica.snapshot().map(|new| (new, Vec::new(), replica.state().clone()));
             return;
         };
         match replica.next_slice(running) {
             Some(slice) => return slices.push(slice),
-            None if running.is_done() => assert_eq!(Causal::from_slices(slices).unwrap(), *state),
+            None if running.is_done() => {
+                assert_eq!(Causal::from_slices(&*slices).unwrap(), *state);
+                assert!(Causal::<Keys>::from_slices(&slices[..slices.len() - 1]).is_err());
+                let (slices, next) = (core::mem::take(slices), &mut self.nodes[(at + 1) % NODES]);
+                next.join = next.join.take().or_else(|| Some((next.replica.begin_join()?, slices.into())));
+            }
             None => {}
         }
-        *snapshot = None;
+        self.nodes[at].snapshot = None;
+    }
+
+    fn join_slice(&mut self, at: usize) {
+        let Node { replica, join, .. } = &mut self.nodes[at];
+        if let Some((pending, slices)) = join
+            && let Some(slice) = slices.pop_front()
+        {
+            replica.join_slice(pending, &slice).unwrap();
+        }
+        let ended = join.take_if(|(pending, _)| pending.is_over());
+        self.joins += usize::from(
+            ended.is_some_and(|(pending, _)| pending.version().is_some_and(|all| replica.has(all))),
+        );
     }
 
     fn step(&mut self, is_apart: bool) {
@@ -259,9 +285,12 @@ impl World {
                     self.read(other);
                 }
             }
-            550..920 => (0..=self.draw(8)).for_each(|_| self.nodes[at].replica.work(self.now)),
+            550..920 => (0..=self.draw(8)).for_each(|_| {
+                self.join_slice(at);
+                self.nodes[at].replica.work(self.now);
+            }),
             920..950 => self.settle(at),
-            950..990 if self.nodes[at].snapshot.is_some() || self.draw(20) == 0 => {
+            950..990 if self.nodes[at].snapshot.is_some() || self.draw(8) == 0 => {
                 (0..4).for_each(|_| self.back_up(at))
             }
             990..996 => self.cut(at, other),
@@ -276,7 +305,7 @@ impl World {
 
     /// Runs without faults until all replicas are equal and idle.
     fn converge(&mut self) {
-        self.nodes.iter_mut().for_each(|node| node.snapshot = None);
+        self.nodes.iter_mut().for_each(|node| (node.snapshot, node.join) = (None, None));
         for _ in 0..5_000 {
             self.now += 20;
             for at in 0..NODES {
@@ -329,7 +358,7 @@ impl World {
 #[test]
 fn transfers_snapshots_and_settlings_in_slices_equal_the_plain_ones() {
     let cases = std::env::var("REJOIN_CASES").map_or(4, |cases| cases.parse().unwrap());
-    let (mut merging_reads, mut saves) = (0, 0);
+    let (mut merging_reads, mut saves, mut joins) = (0, 0, 0);
     for seed in 0..cases {
         std::println!("seed {seed}");
         let mut world = World::new(seed);
@@ -342,10 +371,11 @@ fn transfers_snapshots_and_settlings_in_slices_equal_the_plain_ones() {
         world.converge();
         (0..NODES).for_each(|at| world.crash(at));
         (merging_reads, saves) = (merging_reads + world.merging_reads, saves + world.saves);
+        joins += world.joins;
     }
     assert!(
-        merging_reads > 0 && saves > 0,
-        "{merging_reads} reads during merges, {saves} steps of snapshots"
+        merging_reads > 0 && saves > 0 && joins > 0,
+        "{merging_reads} reads during merges, {saves} steps of snapshots, {joins} joined ones"
     );
 }
 
@@ -437,6 +467,73 @@ fn a_snapshot_takes_short_steps_after_a_huge_record_and_large_values_are_transfe
     assert!((8..16).contains(&steps), "{steps}");
     while world.nodes[1].replica.state() != world.nodes[0].replica.state() {
         world.turn();
+    }
+}
+
+#[test]
+fn the_snapshots_of_many_busy_replicas_keep_pace_with_the_log() {
+    let mut folder = Folder::open_simulated(&SimulatedDisk::default()).unwrap();
+    folder.set_min_log_bytes(1);
+    let names: Vec<String> = (0..16).map(|n| n.to_string()).collect();
+    let mut replicas: Vec<_> = names.iter().map(|name| folder.recover::<Keys>(name).unwrap()).collect();
+    let mut rounds_without_due = Vec::new();
+    for round in 0..100 {
+        for (name, replica) in names.iter().zip(&mut replicas) {
+            replica.use_slices(500);
+            replica.edit(|all| all.entry(round % 10).text.set("a".repeat(1_000)));
+            folder.append(name, replica).unwrap();
+        }
+        folder.sync().unwrap();
+        rounds_without_due.extend((folder.due_snapshots().count() == 0).then_some(round));
+    }
+    let gaps = rounds_without_due.windows(2).map(|pair| pair[1] - pair[0]);
+    assert!(gaps.max() < Some(20) && rounds_without_due.last() > Some(&80), "{rounds_without_due:?}");
+}
+
+#[test]
+fn a_snapshot_is_joined_in_the_place_of_a_transfer_whose_sender_is_gone() {
+    let mut world = World::with_keys(1_000);
+    while world.nodes[1].replica.transfers().count() == 0 {
+        world.turn();
+    }
+    let [sender, receiver, _] = &mut world.nodes[..] else { unreachable!() };
+    let (mut snapshot, mut join) = sender.replica.snapshot().zip(receiver.replica.begin_join()).unwrap();
+    assert!(receiver.replica.begin_join().is_none());
+    while let Some(slice) = sender.replica.next_slice(&mut snapshot) {
+        receiver.replica.join_slice(&mut join, &slice).unwrap();
+    }
+    while receiver.replica.has_work() {
+        receiver.replica.work(world.now);
+    }
+    assert!(join.is_over() && receiver.replica.state() == sender.replica.state());
+    world.converge();
+}
+
+#[test]
+fn the_snapshots_of_several_replicas_take_turns() {
+    let disk = SimulatedDisk::default();
+    let mut folder = Folder::open_simulated(&disk).unwrap();
+    let names = ["a", "b", "c"];
+    let mut replicas = names.map(|name| folder.recover::<Keys>(name).unwrap());
+    for (name, replica) in names.iter().zip(&mut replicas) {
+        replica.use_slices(4_000);
+        replica.edit(|all| (0..500).for_each(|key| all.entry(key).text.set(name.repeat(100))));
+        folder.store(name, replica).unwrap();
+    }
+    folder.set_min_log_bytes(1);
+    let mut turns = Vec::new();
+    while turns.is_empty() || folder.is_saving() {
+        for (name, replica) in names.iter().zip(&mut replicas) {
+            replica.edit(|all| all.entry(0).visits.add(1));
+            folder.store(name, replica).unwrap();
+            turns.extend(folder.due_snapshots().next().map(String::from));
+        }
+        folder.set_min_log_bytes(u64::MAX);
+    }
+    assert!(turns.len() > 30 && turns.is_sorted() && folder.due_snapshots().count() == 0, "{turns:?}");
+    let mut again = Folder::open_simulated(&disk.crash(|_| 0)).unwrap();
+    for (name, replica) in names.iter().zip(&replicas) {
+        assert_eq!(again.recover::<Keys>(name).unwrap().state(), replica.state());
     }
 }
 

@@ -96,6 +96,19 @@ pub const ROWS: &[Row] = &[
             assert!(snapshot.is_done() && state.len() == order.len());
         },
     ),
+    row("Replica::begin_join join_slice, PendingJoin::version is_over", "n keys, to a replica with others", |order| {
+        let [mut sender, mut receiver] = [sliced(0, order), sliced(1, &order[..order.len() / 2])];
+        let (mut snapshot, mut join) = sender.snapshot().zip(receiver.begin_join()).expect("both are idle");
+        measured(|| {
+            while let Some(slice) = sender.next_slice(&mut snapshot) {
+                receiver.join_slice(&mut join, &slice).expect("a slice");
+            }
+            while receiver.has_work() {
+                receiver.work(0);
+            }
+        });
+        assert!(join.is_over() && join.version() == Some(sender.version()) && receiver.len() == order.len());
+    }),
     row(
         "Replica::work has_work is_merging is_merged merge_key take_merged_keys is_backlogged transfers, Link::is_deferring resume",
         "n keys, to a peer with others",
@@ -144,7 +157,8 @@ pub const ROWS: &[Row] = &[
     }),
     row(
         "Folder::open open_with open_slot recover recover_with_ids append sync store compact release remove renew_ids roots \
-         verify salvage on_progress on_snapshot set_min_log_bytes check close keep_history history read_history is_saving repair fmt",
+         verify salvage on_progress on_snapshot set_min_log_bytes check close keep_history history read_history is_saving \
+         due_snapshots repair fmt",
         "n writes",
         |order| {
             let path = std::env::temp_dir().join(format!("rejoin-exponents-{}", std::process::id()));
@@ -160,6 +174,7 @@ pub const ROWS: &[Row] = &[
                 folder.sync().expect("a disk");
                 folder.store("books", &mut books).expect("a disk");
                 assert!(!folder.is_saving() && folder.repair("books", &mut books).expect("a disk"));
+                assert_eq!(folder.due_snapshots().count(), 0);
                 folder.close().expect("a disk");
                 let mut folder = Folder::open(&path).expect("a folder");
                 folder.on_progress(|_| ());

@@ -9,8 +9,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
-use futures_util::{Stream, StreamExt, TryFutureExt, TryStreamExt, stream};
-use rejoin::Codec;
+use futures_util::{FutureExt, Stream, StreamExt, TryFutureExt, TryStreamExt, stream};
 use rejoin::sync::Snapshot;
 use tokio::sync::{OnceCell, mpsc};
 use tokio::time::sleep;
@@ -58,11 +57,18 @@ pub(super) async fn send(State(node): State<Node>) -> Answer {
     let objects = node.objects.clone().map(|objects| (objects.hold_all(), objects));
     let line = Bytes::from(Contents { sharding, has_strong, has_chunks, has_documents }.line());
     let (named, counter) = (Named::default(), node.objects.clone());
-    let once_named = named.clone();
+    let (once_named, has_jetstream) = (named.clone(), handle.run(|db| db.cache.is_some()).await?);
     let parts = stream::iter(0..=sharding.count()).flat_map(move |shard| {
         let counter =
             counter.clone().filter(|_| shard == sharding.of_objects()).map(|it| (it, once_named.clone()));
-        parts_of(handle.clone(), shard).and_then(move |part| note_named(counter.clone()).map_ok(|()| part))
+        let parts = parts_of(handle.clone(), shard)
+            .and_then(move |part| note_named(counter.clone()).map_ok(|()| part));
+        // A snapshot of the stream is joined after the last slice. The writes of the shard must not wait for a slow client.
+        if has_jetstream {
+            parts.collect::<Vec<_>>().map(stream::iter).flatten_stream().left_stream()
+        } else {
+            parts.right_stream()
+        }
     });
     let chunks = parts.map_ok(|(head, state, lease)| {
         // The stream owns the lease, and is dropped when the part is sent or the client has left.
@@ -180,18 +186,17 @@ impl Write for Pipe {
 enum Cursor {
     Start,
     Within(Snapshot),
-    /// Only the empty part is still to be sent.
-    End,
 }
 
 /// Returns the head and the content of each part of a shard, with their lease. Each is encoded in an
 /// iteration of its own.
 fn parts_of(handle: Handle, shard: usize) -> impl Stream<Item = Result<(Vec<u8>, Bytes, Lease), Error>> {
-    stream::try_unfold((handle, Some(Cursor::Start)), move |(handle, cursor)| async move {
+    stream::try_unfold((handle, None, Some(Cursor::Start)), move |(handle, mut pin, cursor)| async move {
         let Some(mut cursor) = cursor else { return Ok(None) };
         // The replica of the cluster follows the shards, and is always open.
-        let is_open = shard == handle.sharding.count() || !matches!(cursor, Cursor::Start);
-        let _pin = if is_open { None } else { Some(handle.open_quietly(shard).await?) };
+        if pin.is_none() && shard < handle.sharding.count() {
+            pin = Some(handle.open_quietly(shard).await?);
+        }
         loop {
             let next = move |db: &mut Db| (next_part(db, shard, &mut cursor), cursor);
             let (content, after) = handle.run(next).await?;
@@ -199,7 +204,7 @@ fn parts_of(handle: Handle, shard: usize) -> impl Stream<Item = Result<(Vec<u8>,
                 let (content, mut lease) = (Blob::from(content), Lease::default());
                 lease.set(content.len());
                 let after = (!content.is_empty()).then_some(after);
-                return Ok(Some(((head(&content), Bytes::from_owner(content), lease), (handle, after))));
+                return Ok(Some(((head(&content), Bytes::from_owner(content), lease), (handle, pin, after))));
             }
             cursor = after;
             sleep(TICK).await;
@@ -210,19 +215,16 @@ fn parts_of(handle: Handle, shard: usize) -> impl Stream<Item = Result<(Vec<u8>,
 /// Returns the content of the next part; `None` if it must wait. A part may be larger than the whole
 /// [budget], so it only waits until that is not scarce.
 fn next_part(db: &mut Db, shard: usize, cursor: &mut Cursor) -> Result<Option<Vec<u8>>, Error> {
-    if budget::is_scarce() {
+    // With JetStream, the parts of a shard stay in memory until the last one is made.
+    if budget::is_scarce() && (db.cache.is_none() || matches!(cursor, Cursor::Start)) {
         return Ok(None);
     }
     match cursor {
-        Cursor::Start if db.keys.uses_slices() => {
+        Cursor::Start => {
             db.keys.keep_logs();
             let Some(snapshot) = db.keys.replica_mut(shard).snapshot() else { return Ok(None) };
             *cursor = Cursor::Within(snapshot);
             next_part(db, shard, cursor)
-        }
-        Cursor::Start => {
-            *cursor = Cursor::End;
-            Ok(Some(db.keys.replica(shard).state().encode()))
         }
         Cursor::Within(snapshot) => match db.keys.replica_mut(shard).next_slice(snapshot) {
             None if !snapshot.is_done() => {
@@ -231,6 +233,5 @@ fn next_part(db: &mut Db, shard: usize, cursor: &mut Cursor) -> Result<Option<Ve
             }
             slice => Ok(Some(slice.unwrap_or_default())),
         },
-        Cursor::End => Ok(Some(Vec::new())),
     }
 }

@@ -24,7 +24,7 @@ impl Session {
     /// Returns true if a request shares its quorums with its neighbours. Earlier answers must not wait for one that blocks.
     pub(super) fn shares_quorums(&self, db: &Db, args: Args<'_>) -> bool {
         self.level != Consistency::One
-            && db.keys.uses_slices()
+            && db.keys.has_one_log()
             && self.transaction.is_none()
             && self.silence == Silence::Off
             && args.first().and_then(|name| find(name)).is_some_and(|it| it.uses_keys() && !it.may_block())

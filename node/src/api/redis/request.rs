@@ -300,7 +300,7 @@ impl Call<'_> {
         // only shard.
         let session = &self.session;
         let is_whole = !session.is_in_transaction && session.multi_shard.is_none() && !self.db.is_strong();
-        (is_whole && (session.level == Consistency::One || self.db.keys.uses_slices()))
+        (is_whole && (session.level == Consistency::One || self.db.keys.has_one_log()))
             .then(|| session.ticket())
     }
 }

@@ -1,6 +1,7 @@
 //! Nodes without sockets and clocks: each iteration is a tick, and passes the frames on by hand.
 
 mod returning;
+mod shards;
 
 use super::*;
 use crate::cluster::Settings;
@@ -57,11 +58,15 @@ impl Waiting {
 
 impl Side {
     fn new(name: &str, seeds: &[&str]) -> Self {
+        Side::with_shards(name, seeds, Sharding::default())
+    }
+
+    fn with_shards(name: &str, seeds: &[&str], sharding: Sharding) -> Self {
         let seeds = seeds.iter().map(ToString::to_string).collect();
         let mut settings =
             Settings { name: name.into(), identity: Identity::new(name), seeds, ..Settings::default() };
         settings.identity.copy_writers = None;
-        let mut db = Db::in_memory(Keyspace::new(Sharding::default()), settings);
+        let mut db = Db::in_memory(Keyspace::new(sharding), settings);
         db.cluster.register(&mut db.keys);
         Side { db: Box::new(db), sent: Queues::default() }
     }

@@ -22,6 +22,7 @@ use crate::jetstream::shard_sync::{Local, Report, is_held, keep};
 use crate::jetstream::stream::{Result, SHARDS_IN_STREAM, stream_of};
 use crate::keyspace::entry::{Keys, NEVER, StringValue, set};
 use crate::keyspace::sharding::Sharding;
+use crate::keyspace::slices::SHARD_SLICE_BYTES;
 
 type Task = LocalBoxFuture<'static, ()>;
 
@@ -57,6 +58,7 @@ impl Node {
     pub(crate) fn open(&self, number: usize) -> Rc<Shard> {
         let mut replica = Replica::<Keys>::with_id(ReplicaId::from_u128(fastrand::u128(..)));
         replica.keep_log(LogBounds::default());
+        replica.use_slices(SHARD_SLICE_BYTES);
         let shard = Rc::new(Shard {
             number,
             servers: self.connection.servers.clone(),
@@ -169,7 +171,15 @@ impl Local for Shard {
     type Data = Keys;
 
     async fn merge<R>(&self, merge: impl FnOnce(&mut Replica<Keys>) -> R) -> Result<R> {
-        Ok(merge(&mut self.replica.borrow_mut()))
+        let replica = &mut *self.replica.borrow_mut();
+        let result = merge(replica);
+        // The first call drops the work that was given up.
+        replica.work(0);
+        while replica.has_work() {
+            replica.work(0);
+        }
+        replica.take_merged_keys();
+        Ok(result)
     }
 
     async fn stored<R>(&self, read: impl FnOnce(&mut Replica<Keys>) -> R) -> Result<R> {

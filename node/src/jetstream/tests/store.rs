@@ -23,6 +23,7 @@ use crate::jetstream::ShardCache;
 use crate::jetstream::opening::MAX_OPENING;
 use crate::jetstream::shard_cache::Phase;
 use crate::jetstream::simulated::{Connection, DELAY, Operation, Servers};
+use crate::jetstream::stream::Subject;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::{Blob, Keys, NEVER, StringValue, set};
 use crate::keyspace::sharding::{CLUSTER, Sharding};
@@ -254,6 +255,31 @@ async fn a_shard_stays_in_memory_if_the_disk_fails_when_it_is_closed() {
         until(async || node.handle.open(&[0], None).await.is_ok()).await;
         let _pin = node.handle.open(&[0], None).await.unwrap();
         assert!(node.run(move |db| db.keys.replica(0).has(&version)).await, "{operations}");
+        node.handle.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_large_shard_is_saved_and_opened_in_slices() {
+    let writer = Node::start(true, None);
+    let _pin = writer.handle.open(&[0], None).await.unwrap();
+    let key = writer.key();
+    let fill = move |db: &mut Db| {
+        (0..2_000_u16).for_each(|n| _ = db.keys.add_members(&key, &[&n.to_be_bytes()]));
+        db.keys.expire(&key, db.keys.now() + 3_600_000);
+    };
+    writer.run(fill).await;
+    // An idle shard gets a snapshot.
+    until(async || writer.servers.state().messages(0, Subject::Pointer).next().is_some()).await;
+
+    let reader = Node::start_at(writer.servers.clone(), true, None, Settings::default());
+    let _pin = reader.handle.open(&[0], None).await.unwrap();
+    let read = move |db: &mut Db| {
+        db.keys.assert_invariants();
+        (db.keys.set(&key).unwrap().map(|members| members.len()), db.keys.has_deadlines())
+    };
+    assert_eq!(reader.run(read).await, (Some(2_000), true));
+    for node in [writer, reader] {
         node.handle.stop().await;
     }
 }
