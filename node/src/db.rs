@@ -272,7 +272,8 @@ impl Db {
             || self.keys.is_removing()
             || self.memory.heap.is_behind
             || self.strong().is_some_and(Strong::has_work)
-            || self.keys.disk_error().is_none() && (self.keys.has_work() || self.disk.is_saving());
+            || self.keys.disk_error().is_none()
+                && (self.keys.has_work() || self.disk.is_saving() || self.disk.is_closing());
         if self.waits.has_work() || has_slices || self.waits.has_writers() && !self.keys.is_backlogged() {
             return Some(Duration::ZERO);
         }

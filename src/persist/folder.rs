@@ -40,6 +40,7 @@ pub use self::error::FolderError;
 use self::frames::{End, Writer};
 pub use self::history::Keep;
 use self::history::Past;
+pub use self::open::PartialRecovery;
 use self::snapshot::Saving;
 use crate::persist::Record;
 use crate::replica::{LogBounds, Mark, Replica, Replicated};
@@ -200,6 +201,8 @@ struct Root {
     found: Vec<(u64, Range<u64>)>,
     /// The bytes of its snapshot and its later records, once it is recovered.
     bytes: u64,
+    /// The number of times that it was recovered. Its snapshot changes only afterwards.
+    recoveries: u64,
     /// The number in the present log, once it has one.
     number: Option<u64>,
     /// The moment up to which it is written; `None` until it is recovered.
@@ -471,19 +474,23 @@ impl Folder {
 
     /// Stores a replica and drops it, so that it can be [recovered](Self::recover) again later: for
     /// programs that have only some of their replicas in memory. Writes a snapshot if there are
-    /// newer records.
+    /// newer records. Returns the state, since a large one is better freed on another thread.
     ///
     /// # Errors
     ///
     /// As [`append`](Self::append). The replica is gone then, and can be recovered as it was last
     /// stored once the folder is opened again. To keep it, call [`compact`](Self::compact) first.
-    pub fn release<D: Replicated>(&mut self, name: &str, mut replica: Replica<D>) -> Result<(), FolderError> {
+    pub fn release<D: Replicated>(
+        &mut self,
+        name: &str,
+        mut replica: Replica<D>,
+    ) -> Result<D::State, FolderError> {
         self.compact(name, &mut replica)?;
         if let Some(root) = self.roots.get_mut(name) {
             (root.mark, root.number, root.uses_slices) = (None, None, false);
             self.snapshots -= root.snapshot.as_ref().map_or(0, |(.., len)| *len);
         }
-        Ok(())
+        Ok(replica.into_state())
     }
 
     /// Stores a replica as a snapshot, unless the last one has everything. This takes as long as

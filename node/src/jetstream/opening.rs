@@ -96,6 +96,10 @@ impl ShardCache {
             }
         }
         if is_tick {
+            // A shard whose request has ended is read to its end, so that it can be closed again.
+            if let Some(shard) = memory.disk.opening().filter(|_| !memory.is_blocked) {
+                _ = memory.load(shard);
+            }
             memory.tidy();
         }
     }
@@ -181,10 +185,9 @@ impl Memory<'_> {
                 Some(loaded) if loaded.phase == Phase::Closing => loaded.phase = Phase::Open,
                 Some(_) => {}
                 None => {
-                    // Reading a shard from the disk stops all clients, so an iteration reads only
-                    // one.
+                    // An iteration reads only one shard from the disk, or a part of it.
                     self.is_blocked = true;
-                    if self.make_room()? {
+                    if self.disk.opening() == Some(shard) || self.make_room()? {
                         self.load(shard)?;
                     }
                     break;
@@ -207,6 +210,9 @@ impl Memory<'_> {
         }
         if !is_short {
             return Ok(true);
+        }
+        if self.disk.is_closing() {
+            return Ok(false);
         }
         if let Some(shard) = self.victim() {
             return self.close(shard);
@@ -267,20 +273,22 @@ impl Memory<'_> {
         loaded.owed.is_empty() && (loaded.is_held(version) || loaded.problem.is_some() && is_unwritten)
     }
 
-    /// Reads a shard from the disk. It continues under the id that it had (rule 12).
+    /// Reads a shard from the disk, or the next part of a large one. It continues under the id that it had (rule 12).
     fn load(&mut self, shard: usize) -> Result {
         let since = Instant::now();
-        let replica = self.disk.recover(shard).map_err(|error| OpenError::Read(shard, error))?;
+        let read = self.disk.recover_some(shard).map_err(|error| OpenError::Read(shard, error))?;
+        let Some(replica) = read else { return Ok(()) };
         self.cache.keep(shard, &replica, Phase::Opening { since });
         self.keys.load(shard, replica);
         Ok(())
     }
 
-    /// Closes a shard. Returns false if that must wait for the stream.
+    /// Closes a shard. Returns false if that must wait for the stream, or for the disk.
     fn close(&mut self, shard: usize) -> Result<bool> {
         let Some(loaded) = self.cache.all[shard].loaded.as_deref() else { return Ok(true) };
         let version = self.keys.replica(shard).version();
         let copy = match () {
+            () if self.disk.is_closing() => return Ok(false),
             () if !self.is_clean(shard, loaded) => {
                 self.cache.loaded(shard).into_iter().for_each(Loaded::begin_closing);
                 return Ok(false);
@@ -291,7 +299,7 @@ impl Memory<'_> {
         };
         // If the disk fails here, the shard is still in memory.
         let failed = |error| OpenError::Close(shard, error);
-        self.disk.compact(shard, self.keys.replica_mut(shard)).map_err(failed)?;
+        let is_stored = self.disk.compact_some(shard, self.keys.replica_mut(shard)).map_err(failed)?;
         // A shard that clients open for moments must not postpone its purge each time.
         let purge_at = &mut self.cache.all[shard].purge_at;
         *purge_at = self
@@ -301,7 +309,11 @@ impl Memory<'_> {
         let replica = self.keys.unload(shard);
         (self.cache.all[shard].loaded, self.cache.all[shard].copy) = (None, copy);
         self.cache.counts.closed += 1;
-        self.disk.release(shard, replica).map_err(failed)?;
+        if is_stored {
+            self.disk.release(shard, replica).map_err(failed)?;
+        } else {
+            self.disk.release_later(shard, replica);
+        }
         Ok(true)
     }
 }

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use rejoin::persist::folder::{Folder, FolderError, Keep};
+use rejoin::persist::folder::{Folder, FolderError, Keep, PartialRecovery};
 use rejoin::replica::{LogBounds, Mark};
 use rejoin::{Replica, ReplicaId};
 use tracing::info;
@@ -29,6 +30,9 @@ const MIN_LOG_WRITES: u64 = 1_000_000;
 
 /// The maximum number of replicas that are asked at a time to begin their snapshots. Some may have other work.
 const MAX_TRIED: usize = 32;
+
+/// The number of events beyond which a closed shard may take long to free.
+const MAX_FREED_EVENTS: u128 = 100_000;
 
 /// The times of the last two fsyncs of the log, in milliseconds since the Unix epoch.
 static SYNCED_AT: [AtomicU64; 2] = [const { AtomicU64::new(0) }; 2];
@@ -60,6 +64,9 @@ pub(crate) struct Disk {
     retry_at: u64,
     /// For each shard, the replica id under which this node has last written.
     ids: BTreeMap<usize, ReplicaId>,
+    /// The large shards that are being read, and being stored before they leave the memory.
+    opening: Option<(usize, Box<PartialRecovery<Keys>>)>,
+    closing: Option<(usize, Box<Replica<Keys>>)>,
 }
 
 impl Disk {
@@ -164,6 +171,32 @@ impl Disk {
         Ok(replica)
     }
 
+    /// Does the same in steps. Returns `None` until the last one. Another shard that was being read is given up.
+    pub(crate) fn recover_some(&mut self, shard: usize) -> Result<Option<Replica<Keys>>, FolderError> {
+        let Some(folder) = &mut self.folder else { return Ok(Some(Replica::new())) };
+        if self.closing.as_ref().is_some_and(|(closing, _)| *closing == shard) {
+            return Ok(None);
+        }
+        self.opening.take_if(|(opening, _)| *opening != shard).into_iter().for_each(free_aside);
+        let partial =
+            self.opening.take().map_or_else(|| folder.begin_recovery(&name(shard)), |(_, it)| Ok(*it))?;
+        match folder.recover_some(partial)? {
+            ControlFlow::Continue(partial) => {
+                self.opening = Some((shard, Box::new(partial)));
+                Ok(None)
+            }
+            ControlFlow::Break(replica) => {
+                self.remember_id(shard, &replica);
+                Ok(Some(replica))
+            }
+        }
+    }
+
+    /// Returns the shard that is partly read.
+    pub(crate) fn opening(&self) -> Option<usize> {
+        self.opening.as_ref().map(|(shard, _)| *shard)
+    }
+
     /// Records the id of a recovered replica, unless that has events and none under this id.
     fn remember_id(&mut self, root: usize, replica: &Replica<Keys>) {
         if replica.version().is_empty() || replica.version().last(replica.id()) > 0 {
@@ -171,18 +204,52 @@ impl Disk {
         }
     }
 
-    /// Writes a snapshot of a shard, after which [`release`](Self::release) has nothing to write.
-    pub(crate) fn compact(&mut self, shard: usize, replica: &mut Replica<Keys>) -> Result<(), FolderError> {
-        if let Some(folder) = &mut self.folder {
-            folder.compact(&name(shard), replica)?;
-        }
+    /// Stores a shard. Returns true if [`release`](Self::release) has nothing to write afterwards, and false
+    /// if the shard is too large for that.
+    pub(crate) fn compact_some(
+        &mut self,
+        shard: usize,
+        replica: &mut Replica<Keys>,
+    ) -> Result<bool, FolderError> {
+        let is_done =
+            self.folder.as_mut().map_or(Ok(true), |folder| folder.compact_some(&name(shard), replica))?;
         self.marks.remove(&shard);
-        Ok(())
+        Ok(is_done)
     }
 
     /// Drops a shard, so that it can be recovered again.
     pub(crate) fn release(&mut self, shard: usize, replica: Replica<Keys>) -> Result<(), FolderError> {
-        self.folder.as_mut().map_or(Ok(()), |folder| folder.release(&name(shard), replica))
+        let Some(folder) = &mut self.folder else { return Ok(()) };
+        let is_large = replica.version().dot_count() > MAX_FREED_EVENTS;
+        let state = folder.release(&name(shard), replica)?;
+        if is_large {
+            free_aside(state);
+        }
+        Ok(())
+    }
+
+    /// Releases a shard after the next calls of [`store`](Self::store) have written its snapshot. No other one may
+    /// [wait for that](Self::is_closing).
+    pub(crate) fn release_later(&mut self, shard: usize, replica: Replica<Keys>) {
+        debug_assert!(!self.is_closing());
+        self.closing = Some((shard, Box::new(replica)));
+    }
+
+    pub(crate) fn is_closing(&self) -> bool {
+        self.closing.is_some()
+    }
+
+    fn continue_closing(&mut self, now: u64) -> Result<(), FolderError> {
+        let Some((folder, (shard, replica))) = self.folder.as_mut().zip(self.closing.as_mut()) else {
+            return Ok(());
+        };
+        replica.work(now);
+        let is_done = folder.compact_some(&name(*shard), replica)?;
+        // The next snapshot waits for an fsync.
+        if !folder.is_saving() {
+            self.sync_at = Some(now);
+        }
+        self.closing.take_if(|_| is_done).map_or(Ok(()), |(shard, replica)| self.release(shard, *replica))
     }
 
     fn new(folder: Option<Folder>, durability: Durability) -> Self {
@@ -194,6 +261,8 @@ impl Disk {
             idle_at: 0,
             retry_at: 0,
             ids: BTreeMap::new(),
+            opening: None,
+            closing: None,
         }
     }
 
@@ -244,6 +313,7 @@ impl Disk {
             self.sync_at = Some(now + PAUSE);
             return Err(error);
         }
+        self.continue_closing(now).inspect_err(|_| self.sync_at = Some(now + PAUSE))?;
         if keys.disk_error().is_none() {
             self.save_idle(keys, now).inspect_err(|_| self.sync_at = Some(now + PAUSE))?;
         }
@@ -362,6 +432,12 @@ pub(crate) fn name(root: usize) -> String {
     if root == CLUSTER { "cluster".into() } else { format!("keys-{root}") }
 }
 
+/// Drops a large value on a thread of its own.
+fn free_aside(value: impl Send + 'static) {
+    // Without a thread, the closure is dropped here.
+    _ = std::thread::Builder::new().name("free".into()).spawn(move || drop(value));
+}
+
 fn root_of(name: &str) -> Option<usize> {
     if name == "cluster" { Some(CLUSTER) } else { name.strip_prefix("keys-")?.parse().ok() }
 }
@@ -463,6 +539,26 @@ mod tests {
         log.store(&mut keys, 0).unwrap();
         let (_, again) = open(&disk.crash(|_| 0));
         assert_eq!((read(&again, 0), read(&again, 99), again.cluster().len()), (7, 99, 100));
+    }
+
+    #[test]
+    fn a_large_shard_is_closed_and_opened_in_steps() {
+        let (mut log, mut keys) = open(&SimulatedDisk::default());
+        log.store_recovered(&mut keys);
+        (0..100).for_each(|key| keys.set_string(&[key], StringValue::new(vec![key; 20_000], NEVER)));
+        assert!(!log.compact_some(0, keys.replica_mut(0)).unwrap());
+        let replica = keys.unload(0);
+        let state = replica.state().clone();
+        log.release_later(0, replica);
+        let mut steps = [0; 2];
+        let replica = loop {
+            if let Some(replica) = log.recover_some(0).unwrap() {
+                break replica;
+            }
+            steps[usize::from(log.opening().is_some())] += 1;
+            log.store(&mut keys, 0).unwrap();
+        };
+        assert!(steps[0] > 20 && steps[1] > 2 && *replica.state() == state, "{steps:?}");
     }
 
     #[test]

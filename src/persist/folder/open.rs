@@ -8,16 +8,18 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::ops::Range;
+use core::fmt;
+use core::ops::{ControlFlow, Range};
 
 use super::damage::verify;
 use super::disk::Disk;
 use super::frames::{self, End, Kind, Reader, Writer};
 use super::history::{Past, SETTINGS, former};
 use super::names::{escaped, parse};
-use super::snapshot::{RECORD, TIME};
+use super::snapshot::{MAX_STEP_BYTES, RECORD, TIME};
 use super::{
-    Durability, Folder, FolderError, LOG, Log, MANIFEST, Progress, Root, SMALL, SNAPSHOT, TEMPORARY, UNSYNCED,
+    Durability, Folder, FolderError, LOG, Log, MANIFEST, OnProgress, Progress, Root, SMALL, SNAPSHOT,
+    TEMPORARY, UNSYNCED,
 };
 use crate::causality::ReplicaId;
 use crate::persist::Recovery;
@@ -185,11 +187,22 @@ impl Folder {
         name: &str,
         ids: impl Fn() -> ReplicaId + Send + Sync + 'static,
     ) -> Result<Replica<D>, FolderError> {
+        let mut partial = self.begin_recovery(name)?;
+        self.read_snapshot(&mut partial, u64::MAX)?;
+        self.finish_recovery(partial, ids)
+    }
+
+    /// Begins to [recover](Self::recover) a replica in steps. A program that opens large replicas on demand can do
+    /// other work between them.
+    ///
+    /// # Errors
+    ///
+    /// As [`recover`](Self::recover).
+    pub fn begin_recovery<D: Replicated>(&mut self, name: &str) -> Result<PartialRecovery<D>, FolderError> {
         if escaped(name).len() > MAX_NAME_BYTES {
             let error = "the name of the replica is too long for a file";
             return Err(io::Error::new(io::ErrorKind::InvalidInput, error).into());
         }
-        let first_number = self.first_number();
         let root = self.roots.entry(name.to_owned()).or_default();
         if root.mark.is_some() {
             return Err(FolderError::InUse);
@@ -199,34 +212,63 @@ impl Folder {
         recovery.settle_late();
         let len = root.snapshot.as_ref().map_or(0, |(_, _, len)| *len);
         let total = len + root.found.iter().map(|(_, frame)| frame.end - frame.start).sum::<u64>();
-        let (mut done, mut reported) = (0, 0);
-        let mut progress = |more: u64| {
-            done += more;
-            if let Some(call) = &mut self.on_progress
-                && (done == total || done - reported > 1 << 20)
-            {
-                reported = done;
-                call(Progress { root: name, done, total });
-            }
-        };
-        let refused = |error| FolderError::Record { root: name.to_owned(), error };
-        if let Some((file, ..)) = &root.snapshot {
-            let mut reader = Reader::open(&*self.disk, Kind::Snapshot, file)?;
-            progress(reader.at);
-            // The snapshot of a deleted replica has no frame.
-            for number in 0.. {
-                let Some((positions, frame)) = reader.next_frame()? else { break };
-                match number {
-                    RECORD => _ = recovery.replay(frame).map_err(refused)?,
-                    TIME => {}
-                    _ => recovery.add_slice(frame).map_err(refused)?,
-                }
-                progress(positions.end - positions.start);
-            }
-            if reader.end()? != End::Clean {
-                return Err(FolderError::Damaged { file: file.clone() });
-            }
+        let meter = Meter { root: name.to_owned(), done: 0, reported: 0, total };
+        Ok(PartialRecovery { recovery, meter, recoveries: root.recoveries, frames: 0 })
+    }
+
+    /// Reads the next slices of a snapshot that was written [in slices](Replica::use_slices), some hundred KiB. The last
+    /// step replays the later records, and yields the replica.
+    ///
+    /// # Errors
+    ///
+    /// As [`recover`](Self::recover), also if the replica was recovered or removed since the first step.
+    pub fn recover_some<D: Replicated>(
+        &mut self,
+        mut partial: PartialRecovery<D>,
+    ) -> Result<ControlFlow<Replica<D>, PartialRecovery<D>>, FolderError> {
+        if self.read_snapshot(&mut partial, MAX_STEP_BYTES)? {
+            return self.finish_recovery(partial, ReplicaId::random).map(ControlFlow::Break);
         }
+        Ok(ControlFlow::Continue(partial))
+    }
+
+    /// Reads frames until they have `max_bytes`. Returns true at the end of the snapshot.
+    fn read_snapshot<D: Replicated>(
+        &mut self,
+        PartialRecovery { recovery, meter, recoveries, frames }: &mut PartialRecovery<D>,
+        max_bytes: u64,
+    ) -> Result<bool, FolderError> {
+        let root = self.roots.get(&meter.root).filter(|root| root.recoveries == *recoveries);
+        let Some((file, ..)) = &root.ok_or(FolderError::InUse)?.snapshot else { return Ok(true) };
+        let mut reader = Reader::open(&*self.disk, Kind::Snapshot, file)?;
+        reader.at = reader.at.max(meter.done);
+        let end = reader.at.saturating_add(max_bytes);
+        // The snapshot of a deleted replica has no frame.
+        loop {
+            meter.advance(reader.at - meter.done, &mut self.on_progress);
+            if reader.at >= end {
+                return Ok(false);
+            }
+            let Some((_, frame)) = reader.next_frame()? else { break };
+            let read = match *frames {
+                RECORD => recovery.replay(frame).map(drop),
+                TIME => Ok(()),
+                _ => recovery.add_slice(frame),
+            };
+            read.map_err(|error| FolderError::Record { root: meter.root.clone(), error })?;
+            *frames += 1;
+        }
+        if reader.end()? == End::Clean { Ok(true) } else { Err(FolderError::Damaged { file: file.clone() }) }
+    }
+
+    fn finish_recovery<D: Replicated>(
+        &mut self,
+        PartialRecovery { mut recovery, mut meter, .. }: PartialRecovery<D>,
+        ids: impl Fn() -> ReplicaId + Send + Sync + 'static,
+    ) -> Result<Replica<D>, FolderError> {
+        let (first_number, name) = (self.first_number(), meter.root.clone());
+        let root = self.roots.entry(name.clone()).or_default();
+        let refused = |error| FolderError::Record { root: name.clone(), error };
         let mut has_gap = false;
         read_records(&*self.disk, &root.found, |record, len| {
             let (next, number) = (recovery.number() + 1, frames::split_number(record, 0..record.len()));
@@ -239,7 +281,7 @@ impl Folder {
             } else {
                 replayed.map_err(refused)?;
             }
-            progress(len);
+            meter.advance(len, &mut self.on_progress);
             Ok(())
         })?;
         root.has_lost |= has_gap;
@@ -250,10 +292,47 @@ impl Folder {
         if is_new {
             replica.number_records_after(first_number);
         }
-        (root.found, root.bytes) = (Vec::new(), total);
+        (root.found, root.bytes) = (Vec::new(), meter.total);
         root.mark = replica.durable.mark();
-        self.snapshots += len;
+        root.recoveries += 1;
+        self.snapshots += root.snapshot.as_ref().map_or(0, |(.., len)| *len);
         Ok(replica)
+    }
+}
+
+/// A replica that is being [recovered in steps](Folder::begin_recovery). Dropping it changes nothing in the folder.
+pub struct PartialRecovery<D: Replicated> {
+    recovery: Recovery<D>,
+    meter: Meter,
+    /// The value of [`Root::recoveries`] at the start.
+    recoveries: u64,
+    /// The number of frames of the snapshot that were read.
+    frames: usize,
+}
+
+impl<D: Replicated> fmt::Debug for PartialRecovery<D> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PartialRecovery").field("root", &self.meter.root).finish_non_exhaustive()
+    }
+}
+
+/// The bytes of a recovery: those that were read, those of the last report, and all.
+struct Meter {
+    root: String,
+    done: u64,
+    reported: u64,
+    total: u64,
+}
+
+impl Meter {
+    fn advance(&mut self, bytes: u64, on_progress: &mut Option<OnProgress>) {
+        self.done += bytes;
+        if let Some(call) = on_progress
+            && (self.done == self.total || self.done - self.reported > 1 << 20)
+        {
+            self.reported = self.done;
+            call(Progress { root: &self.root, done: self.done, total: self.total });
+        }
     }
 }
 

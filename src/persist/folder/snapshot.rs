@@ -17,7 +17,7 @@ use alloc::vec::Vec;
 
 use super::frames::{self, Kind, Writer};
 use super::names::escaped;
-use super::{Folder, FolderError, MAX_AHEAD_BYTES, SMALL, SNAPSHOT, TEMPORARY};
+use super::{Folder, FolderError, MAX_AHEAD_BYTES, Root, SMALL, SNAPSHOT, TEMPORARY};
 use crate::codec::Codec;
 use crate::persist::record::WHOLE;
 use crate::persist::{Record, Recovery};
@@ -37,13 +37,18 @@ const EMPTY_SLICE_BYTES: u64 = 256 << 10;
 
 /// The number of bytes that one call writes at most, or this part of those that the snapshot is behind the
 /// log. A huge record is made up for in many calls, and many of them still cannot outrun the snapshot.
-const MAX_STEP_BYTES: u64 = 512 << 10;
+pub(super) const MAX_STEP_BYTES: u64 = 512 << 10;
 const STEPS_TO_CATCH_UP: u64 = 64;
+
+/// The largest replica whose compaction is one step.
+const MAX_PLAIN_BYTES: u64 = 1 << 20;
 
 /// A snapshot that is being written.
 pub(super) struct Saving {
     pub(super) root: String,
     claim: Claim,
+    /// The mark of its record.
+    mark: Mark,
     /// The log that was written to when it began.
     log: u64,
     /// The name of its temporary file.
@@ -70,6 +75,29 @@ impl Folder {
         running
             .into_iter()
             .chain(self.due.iter().map(String::as_str).filter(move |name| Some(*name) != running))
+    }
+
+    /// Does what [`compact`](Self::compact) does, and returns true; or a step of it, if the replica is large and
+    /// [uses slices](Replica::use_slices). Then call this again, and [`sync`](Self::sync) and [`work`](Replica::work)
+    /// in between. It ends only if the replica does not change during a whole snapshot.
+    ///
+    /// # Errors
+    ///
+    /// As [`append`](Self::append).
+    pub fn compact_some<D: Replicated>(
+        &mut self,
+        name: &str,
+        replica: &mut Replica<D>,
+    ) -> Result<bool, FolderError> {
+        self.append(name, replica)?;
+        let is_large = |root: &Root| root.uses_slices && root.bytes > self.least.min(MAX_PLAIN_BYTES);
+        if self.roots.get(name).is_some_and(is_large)
+            && self.logs.values().any(|log| log.roots.contains(name))
+        {
+            self.due.insert(name.into());
+            return Ok(false);
+        }
+        self.compact(name, replica).map(|()| true)
     }
 
     /// Gives up the running snapshot if it meets a condition. It stays due.
@@ -204,7 +232,16 @@ impl Folder {
         let (log, writer) = (self.last_log(), Writer::new(Kind::Snapshot));
         let file = format!("{}.{log}{TEMPORARY}", escaped(name));
         self.disk.replace(&file, &writer.head())?;
-        Ok(Saving { root: name.into(), claim, log, file, writer, record: Some(record.bytes), synced: 0 })
+        Ok(Saving {
+            root: name.into(),
+            claim,
+            mark: record.mark,
+            log,
+            file,
+            writer,
+            record: Some(record.bytes),
+            synced: 0,
+        })
     }
 
     /// Writes some slices, or all. After an error the temporary file is gone, and the snapshot is still due.
@@ -218,7 +255,9 @@ impl Folder {
         match self.try_write_slices(replica, &mut saving, is_whole) {
             Ok(true) => {
                 let file = format!("{}.{}{SNAPSHOT}", escaped(name), saving.log);
-                self.install(name, &file, saving.writer.len, is_whole, |disk| {
+                let is_latest =
+                    is_whole || self.roots.get(name).is_some_and(|root| root.mark == Some(saving.mark));
+                self.install(name, &file, saving.writer.len, is_latest, |disk| {
                     disk.rename(&saving.file, &file)
                 })
             }

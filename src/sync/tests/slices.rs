@@ -4,6 +4,7 @@
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
+use core::ops::ControlFlow;
 
 use crate::kernel::{Boxed, DotMap};
 use crate::persist::folder::Keep;
@@ -507,6 +508,35 @@ fn a_snapshot_is_joined_in_the_place_of_a_transfer_whose_sender_is_gone() {
     }
     assert!(join.is_over() && receiver.replica.state() == sender.replica.state());
     world.converge();
+}
+
+#[test]
+fn a_large_replica_is_released_and_recovered_in_steps() {
+    let mut world = World::with_keys(0);
+    world.fill(0..40, &"a".repeat(1_000));
+    let Node { mut replica, mut folder, disk, .. } = world.nodes.remove(0);
+    let mut steps = 0;
+    while !folder.compact_some("keys", &mut replica).unwrap() {
+        folder.sync().unwrap();
+        steps += 1;
+        // This takes a second snapshot.
+        if steps == 5 {
+            replica.edit_at(2, |keys| keys.remove(&0));
+        }
+    }
+    assert!((50..100).contains(&steps), "{steps}");
+    folder.on_snapshot(|_, _| panic!("another snapshot"));
+    let (id, state) = (replica.id(), folder.release("keys", replica).unwrap());
+
+    let [late, first] = [(); 2].map(|()| folder.begin_recovery::<Keys>("keys").unwrap());
+    let (mut next, mut steps) = (ControlFlow::Continue(first), 0);
+    while let ControlFlow::Continue(partial) = next {
+        (next, steps) = (folder.recover_some(partial).unwrap(), steps + 1);
+    }
+    let replica = next.break_value().unwrap();
+    assert!(steps > 5 && replica.id() == id && *replica.state() == state, "{steps}");
+    assert!(folder.recover_some(late).is_err());
+    assert!(*world.open(disk.crash(|_| 0)).replica.state() == state);
 }
 
 #[test]

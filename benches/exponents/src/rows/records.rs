@@ -96,19 +96,26 @@ pub const ROWS: &[Row] = &[
             assert!(snapshot.is_done() && state.len() == order.len());
         },
     ),
-    row("Replica::begin_join join_slice, PendingJoin::version is_over", "n keys, to a replica with others", |order| {
-        let [mut sender, mut receiver] = [sliced(0, order), sliced(1, &order[..order.len() / 2])];
-        let (mut snapshot, mut join) = sender.snapshot().zip(receiver.begin_join()).expect("both are idle");
-        measured(|| {
-            while let Some(slice) = sender.next_slice(&mut snapshot) {
-                receiver.join_slice(&mut join, &slice).expect("a slice");
-            }
-            while receiver.has_work() {
-                receiver.work(0);
-            }
-        });
-        assert!(join.is_over() && join.version() == Some(sender.version()) && receiver.len() == order.len());
-    }),
+    row(
+        "Replica::begin_join join_slice, PendingJoin::version is_over",
+        "n keys, to a replica with others",
+        |order| {
+            let [mut sender, mut receiver] = [sliced(0, order), sliced(1, &order[..order.len() / 2])];
+            let (mut snapshot, mut join) =
+                sender.snapshot().zip(receiver.begin_join()).expect("both are idle");
+            measured(|| {
+                while let Some(slice) = sender.next_slice(&mut snapshot) {
+                    receiver.join_slice(&mut join, &slice).expect("a slice");
+                }
+                while receiver.has_work() {
+                    receiver.work(0);
+                }
+            });
+            assert!(
+                join.is_over() && join.version() == Some(sender.version()) && receiver.len() == order.len()
+            );
+        },
+    ),
     row(
         "Replica::work has_work is_merging is_merged merge_key take_merged_keys is_backlogged transfers, Link::is_deferring resume",
         "n keys, to a peer with others",
@@ -158,7 +165,7 @@ pub const ROWS: &[Row] = &[
     row(
         "Folder::open open_with open_slot recover recover_with_ids append sync store compact release remove renew_ids roots \
          verify salvage on_progress on_snapshot set_min_log_bytes check close keep_history history read_history is_saving \
-         due_snapshots repair fmt",
+         due_snapshots repair compact_some begin_recovery recover_some fmt",
         "n writes",
         |order| {
             let path = std::env::temp_dir().join(format!("rejoin-exponents-{}", std::process::id()));
@@ -183,8 +190,11 @@ pub const ROWS: &[Row] = &[
                 folder.verify().expect("a folder");
                 folder.renew_ids().expect("a disk");
                 folder.keep_history(Keep::Everything).expect("a disk");
-                let books = folder.recover::<Books>("books").expect("a replica");
+                let mut books = folder.recover::<Books>("books").expect("a replica");
+                assert!(folder.compact_some("books", &mut books).expect("a disk"));
                 folder.release("books", books).expect("a disk");
+                let partial = folder.begin_recovery::<Books>("books").expect("a replica");
+                assert!(!format!("{partial:?}").is_empty() && folder.recover_some(partial).is_ok());
                 assert_eq!((folder.roots().count(), format!("{folder:?}").is_empty()), (1, false));
                 let changes = folder.history::<Books>("books").expect("a history").changes().len();
                 folder.remove("books").expect("a disk");
