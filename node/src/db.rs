@@ -268,12 +268,13 @@ impl Db {
 
     /// Returns the time after which there is work, if nothing happens before.
     pub(crate) fn timeout(&self, outbox: &impl Outbox, uptime: u64) -> Option<Duration> {
+        let is_closing = self.disk.is_closing() && self.disk.failed_close().is_none();
         let has_slices = self.keys.is_merging()
             || self.keys.is_removing()
             || self.memory.heap.is_behind
             || self.strong().is_some_and(Strong::has_work)
             || self.keys.disk_error().is_none()
-                && (self.keys.has_work() || self.disk.is_saving() || self.disk.is_closing());
+                && (self.keys.has_work() || self.disk.is_saving() || is_closing);
         if self.waits.has_work() || has_slices || self.waits.has_writers() && !self.keys.is_backlogged() {
             return Some(Duration::ZERO);
         }

@@ -89,6 +89,9 @@ impl ShardCache {
     ) {
         let limit = limit.filter(|_| !self.holds_all);
         let mut memory = Memory { cache: self, keys, disk, limit, periods, is_blocked: false };
+        if let Some(shard) = memory.disk.failed_close() {
+            _ = memory.load(shard);
+        }
         for mut wait in std::mem::take(&mut memory.cache.waits) {
             match memory.serve(&mut wait).transpose() {
                 Some(pin) => memory.cache.opened.push((wait.ticket, pin)),

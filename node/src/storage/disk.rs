@@ -67,6 +67,9 @@ pub(crate) struct Disk {
     /// The large shards that are being read, and being stored before they leave the memory.
     opening: Option<(usize, Box<PartialRecovery<Keys>>)>,
     closing: Option<(usize, Box<Replica<Keys>>)>,
+    /// True from a failure of such a close until another one succeeds. Closing then takes one step, so that the shard
+    /// stays open if it fails again.
+    has_close_failed: bool,
 }
 
 impl Disk {
@@ -174,8 +177,8 @@ impl Disk {
     /// Does the same in steps. Returns `None` until the last one. Another shard that was being read is given up.
     pub(crate) fn recover_some(&mut self, shard: usize) -> Result<Option<Replica<Keys>>, FolderError> {
         let Some(folder) = &mut self.folder else { return Ok(Some(Replica::new())) };
-        if self.closing.as_ref().is_some_and(|(closing, _)| *closing == shard) {
-            return Ok(None);
+        if let Some((_, replica)) = self.closing.take_if(|(closing, _)| *closing == shard) {
+            return Ok(Some(*replica));
         }
         self.opening.take_if(|(opening, _)| *opening != shard).into_iter().for_each(free_aside);
         let partial =
@@ -211,8 +214,12 @@ impl Disk {
         shard: usize,
         replica: &mut Replica<Keys>,
     ) -> Result<bool, FolderError> {
-        let is_done =
-            self.folder.as_mut().map_or(Ok(true), |folder| folder.compact_some(&name(shard), replica))?;
+        let is_done = match &mut self.folder {
+            None => true,
+            Some(folder) if self.has_close_failed => folder.compact(&name(shard), replica).map(|()| true)?,
+            Some(folder) => folder.compact_some(&name(shard), replica)?,
+        };
+        self.has_close_failed = false;
         self.marks.remove(&shard);
         Ok(is_done)
     }
@@ -239,12 +246,17 @@ impl Disk {
         self.closing.is_some()
     }
 
+    /// Returns the shard whose snapshot has failed while it was closing. It must be [recovered](Self::recover_some).
+    pub(crate) fn failed_close(&self) -> Option<usize> {
+        self.closing.as_ref().filter(|_| self.has_close_failed).map(|(shard, _)| *shard)
+    }
+
     fn continue_closing(&mut self, now: u64) -> Result<(), FolderError> {
-        let Some((folder, (shard, replica))) = self.folder.as_mut().zip(self.closing.as_mut()) else {
-            return Ok(());
-        };
+        let closing = self.closing.as_mut().filter(|_| !self.has_close_failed);
+        let Some((folder, (shard, replica))) = self.folder.as_mut().zip(closing) else { return Ok(()) };
         replica.work(now);
-        let is_done = folder.compact_some(&name(*shard), replica)?;
+        let is_done =
+            folder.compact_some(&name(*shard), replica).inspect_err(|_| self.has_close_failed = true)?;
         // The next snapshot waits for an fsync.
         if !folder.is_saving() {
             self.sync_at = Some(now);
@@ -263,6 +275,7 @@ impl Disk {
             ids: BTreeMap::new(),
             opening: None,
             closing: None,
+            has_close_failed: false,
         }
     }
 
@@ -313,10 +326,8 @@ impl Disk {
             self.sync_at = Some(now + PAUSE);
             return Err(error);
         }
-        self.continue_closing(now).inspect_err(|_| self.sync_at = Some(now + PAUSE))?;
-        if keys.disk_error().is_none() {
-            self.save_idle(keys, now).inspect_err(|_| self.sync_at = Some(now + PAUSE))?;
-        }
+        let saved = self.continue_closing(now).and_then(|()| self.save_idle(keys, now));
+        saved.inspect_err(|_| (self.sync_at, self.idle_at) = (Some(now + PAUSE), now + PAUSE))?;
         while let Some(&root) = keys.unstored().last() {
             if let Some(folder) = &mut self.folder {
                 let mark = folder.append(&name(root), keys.replica_mut(root));
@@ -365,8 +376,8 @@ impl Disk {
 
     /// Continues or begins the snapshot of a replica without changes. The old logs would stay for it.
     fn save_idle(&mut self, keys: &mut Keyspace, now: u64) -> Result<(), FolderError> {
-        let Some(folder) = self.folder.as_mut().filter(|folder| folder.is_saving() || now >= self.idle_at)
-        else {
+        let is_due = |folder: &&mut Folder| folder.is_saving() || now >= self.idle_at;
+        let Some(folder) = self.folder.as_mut().filter(is_due).filter(|_| keys.disk_error().is_none()) else {
             return Ok(());
         };
         let was_saving = folder.is_saving();
@@ -541,24 +552,34 @@ mod tests {
         assert_eq!((read(&again, 0), read(&again, 99), again.cluster().len()), (7, 99, 100));
     }
 
-    #[test]
-    fn a_large_shard_is_closed_and_opened_in_steps() {
-        let (mut log, mut keys) = open(&SimulatedDisk::default());
+    /// Returns a disk that has begun to close a large shard with 100 keys.
+    fn closing(disk: &SimulatedDisk) -> (Disk, Keyspace) {
+        let (mut log, mut keys) = open(disk);
         log.store_recovered(&mut keys);
         (0..100).for_each(|key| keys.set_string(&[key], StringValue::new(vec![key; 20_000], NEVER)));
         assert!(!log.compact_some(0, keys.replica_mut(0)).unwrap());
-        let replica = keys.unload(0);
-        let state = replica.state().clone();
-        log.release_later(0, replica);
-        let mut steps = [0; 2];
-        let replica = loop {
-            if let Some(replica) = log.recover_some(0).unwrap() {
-                break replica;
-            }
-            steps[usize::from(log.opening().is_some())] += 1;
-            log.store(&mut keys, 0).unwrap();
-        };
-        assert!(steps[0] > 20 && steps[1] > 2 && *replica.state() == state, "{steps:?}");
+        log.release_later(0, keys.unload(0));
+        (log, keys)
+    }
+
+    #[test]
+    fn a_large_shard_is_closed_and_opened_in_steps() {
+        let (mut log, mut keys) = closing(&SimulatedDisk::default());
+        let steps = (0..1_000).position(|_| log.store(&mut keys, 0).is_ok() && !log.is_closing());
+        assert!(steps > Some(20), "{steps:?}");
+        let opened = (0..100).find_map(|step| Some((step, log.recover_some(0).unwrap()?.len())));
+        assert!(opened.is_some_and(|(steps, keys)| steps > 2 && keys == 100), "{opened:?}");
+    }
+
+    #[test]
+    fn a_shard_whose_snapshot_fails_is_open_again_at_once() {
+        let disk = SimulatedDisk::default();
+        let (mut log, mut keys) = closing(&disk);
+        log.store(&mut keys, 0).unwrap();
+        disk.fail_in(0);
+        assert!(log.store(&mut keys, 0).is_err() && log.failed_close() == Some(0));
+        let mut replica = log.recover_some(0).unwrap().unwrap();
+        assert!(replica.len() == 100 && !log.is_closing() && log.compact_some(0, &mut replica).unwrap());
     }
 
     #[test]
