@@ -39,7 +39,7 @@ pub(crate) const MIN_TAIL_BYTES: u64 = 256 << 10;
 const MESSAGE: u64 = 1 << 10;
 /// The maximum number of messages that are applied together.
 const MAX_BATCH_MESSAGES: usize = 128;
-/// The size from which on deltas are applied without waiting for further ones, in bytes.
+/// The size at which a batch of deltas is applied, in bytes.
 const MAX_BATCH_BYTES: usize = 128 << 10;
 /// The maximum number of parts of a snapshot that are requested together.
 const MAX_PARTS: usize = 4;

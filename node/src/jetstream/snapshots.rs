@@ -13,7 +13,7 @@ use crate::keyspace::entry::{Blob, Keys};
 
 /// The pause while a copy has other work.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// The largest snapshot that an empty copy takes in one step, in bytes. That opens a shard in half the time.
+/// The largest snapshot that an empty replica joins in one step, in bytes. Slices would be decoded in the event loop.
 const MAX_WHOLE_BYTES: usize = if cfg!(test) { 1 << 10 } else { 1 << 20 };
 
 impl Content for Keys {
