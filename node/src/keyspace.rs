@@ -17,6 +17,7 @@ pub(crate) mod entry;
 pub(crate) mod events;
 mod eviction;
 pub(crate) mod expiry;
+mod indexing;
 pub(crate) mod lazy_free;
 pub(crate) mod members;
 pub(crate) mod murmur;
@@ -125,6 +126,8 @@ pub(crate) struct Keyspace {
     changed_objects: ChangedObjects,
     /// An index for each shard. Every change of an entry updates it.
     indexes: Vec<Index>,
+    /// The shards whose [indexes are being built](indexing), each with the last key that was visited.
+    unindexed: BTreeMap<usize, Blob>,
     /// The state of the work on slices; `None` if the node does not use them.
     merging: Option<Merging>,
     /// The shards to which the present request has written, with the positions of their logs before.
@@ -192,6 +195,7 @@ impl Keyspace {
             changes: Changes::default(),
             changed_objects: ChangedObjects::ALL,
             indexes: sharding.all().map(|_| Index::default()).collect(),
+            unindexed: BTreeMap::new(),
             merging: None,
             written: SmallVec::new(),
             rewrites: BTreeMap::new(),
@@ -358,15 +362,22 @@ impl Keyspace {
     }
 
     /// Puts a replica into memory.
-    pub(crate) fn load(&mut self, root: usize, mut replica: Replica<Keys>) {
-        self.logs.iter().for_each(|budget| replica.share_log(budget));
-        *self.replica_mut(root) = replica;
+    pub(crate) fn load(&mut self, root: usize, replica: Replica<Keys>) {
+        self.put(root, replica);
         if root != CLUSTER {
-            self.use_slices_in(root);
             self.reindex(root);
             self.prepare_ranks(root);
         }
+    }
+
+    fn put(&mut self, root: usize, mut replica: Replica<Keys>) {
+        self.logs.iter().for_each(|budget| replica.share_log(budget));
+        *self.replica_mut(root) = replica;
+        self.use_slices_in(root);
         self.loaded.insert(root);
+        if root == self.sharding.of_objects() {
+            self.changed_objects = ChangedObjects::ALL;
+        }
     }
 
     /// Replaces the only shard. Any key may have changed then.
@@ -383,6 +394,7 @@ impl Keyspace {
     /// them when it is opened again.
     pub(crate) fn unload(&mut self, shard: usize) -> Replica<Keys> {
         self.indexes[shard] = Index::default();
+        self.unindexed.remove(&shard);
         self.loaded.remove(shard);
         self.appended(shard);
         std::mem::replace(&mut self.all[shard], Replica::new())

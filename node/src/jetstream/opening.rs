@@ -282,7 +282,7 @@ impl Memory<'_> {
         let read = self.disk.recover_some(shard).map_err(|error| OpenError::Read(shard, error))?;
         let Some(replica) = read else { return Ok(()) };
         self.cache.keep(shard, &replica, Phase::Opening { since });
-        self.keys.load(shard, replica);
+        self.keys.open(shard, replica);
         Ok(())
     }
 

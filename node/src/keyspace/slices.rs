@@ -125,7 +125,7 @@ impl Keyspace {
     }
 
     pub(crate) fn is_busy(&self, shard: usize) -> bool {
-        is_busy(&self.all[shard])
+        is_busy(&self.all[shard]) || self.unindexed.contains_key(&shard)
     }
 
     /// Returns the shards that may have work, a transfer or a backlog. No other one has any.
@@ -134,7 +134,7 @@ impl Keyspace {
     }
 
     pub(crate) fn has_work(&self) -> bool {
-        self.busy().any(Replica::has_work) || self.cluster.has_work() || self.unranked().is_some()
+        self.busy().any(Replica::has_work) || self.cluster.has_work() || !self.has_all_indexes()
     }
 
     pub(crate) fn has_transfer(&self, is_incoming: bool) -> bool {
@@ -149,13 +149,21 @@ impl Keyspace {
         !self.is_merging() || self.all[self.of(key)].is_merged(&key.into())
     }
 
-    /// Returns true if a key is merged, and has its ranks.
+    /// Returns true if a key is merged and indexed, and has its ranks.
     pub(crate) fn is_usable(&self, key: &[u8]) -> bool {
-        self.is_merged(key) && self.unranked().is_none_or(|keys| !keys.contains(key))
+        self.is_merged(key) && self.is_indexed(key) && self.unranked().is_none_or(|keys| !keys.contains(key))
+    }
+
+    fn is_indexed(&self, key: &[u8]) -> bool {
+        self.unindexed.is_empty() || !self.unindexed.contains_key(&self.of(key))
+    }
+
+    fn has_all_indexes(&self) -> bool {
+        self.unindexed.is_empty() && self.unranked().is_none()
     }
 
     pub(crate) fn are_all_usable(&self) -> bool {
-        !self.is_merging() && self.unranked().is_none()
+        !self.is_merging() && self.has_all_indexes()
     }
 
     /// Returns the sorted sets whose ranks are being built, if there are any.
@@ -211,6 +219,7 @@ impl Keyspace {
 
     /// Does the work of an iteration at a monotonic time. At a tick, it also gives up stalled transfers.
     pub(crate) fn work(&mut self, uptime: u64, is_tick: bool) {
+        self.index_some();
         if let Some(key) = self.unranked().and_then(BTreeSet::first).cloned() {
             self.merging.iter_mut().for_each(|merging| merging.steps = STEPS);
             self.rank_some(&key);
@@ -299,6 +308,9 @@ impl Keyspace {
 
     /// Merges a key as far as this iteration allows. Returns true if it [is usable](Self::is_usable).
     pub(crate) fn merge(&mut self, key: &[u8]) -> bool {
+        if !self.is_indexed(key) {
+            return false;
+        }
         while !self.is_usable(key) {
             let Some(merging) = self.merging.as_mut().filter(|merging| merging.steps > 0) else {
                 return false;
@@ -327,7 +339,7 @@ impl Keyspace {
 
     /// Does the same for all keys, however long that takes. `uptime` is the monotonic time.
     pub(crate) fn make_all_readable(&mut self, uptime: u64) {
-        while self.is_merging() {
+        while self.is_merging() || !self.unindexed.is_empty() {
             self.work(uptime, false);
         }
         let removed = self.hidden.keys().chain(&self.overwritten).chain(self.trims.keys());
@@ -347,6 +359,12 @@ impl Keyspace {
         self.view(key).and_then(View::ranked).filter(|sorted| sorted.needs_ranks(RANKS_PER_STEP))
     }
 
+    pub(super) fn rank_later(&mut self, keys: Vec<Blob>) {
+        if let Some(merging) = &mut self.merging {
+            merging.unranked.extend(keys);
+        }
+    }
+
     fn rank_some(&mut self, key: &[u8]) {
         if self.without_ranks(key).is_none_or(|sorted| sorted.rank_some(RANKS_PER_STEP)) {
             self.merging.iter_mut().for_each(|merging| _ = merging.unranked.remove(key));
@@ -355,7 +373,7 @@ impl Keyspace {
     }
 
     /// Blocked clients were passed over while one of their keys was not usable.
-    fn signal_usable(&mut self) {
+    pub(super) fn signal_usable(&mut self) {
         if self.are_all_usable() {
             self.signal_all_ready();
         }
@@ -368,9 +386,7 @@ impl Keyspace {
             if self.all[shard].is_merging() { joined.get(&shard).cloned() } else { joined.remove(&shard) };
         let Some(before) = before else { return };
         let keys: Vec<Blob> = self.all[shard].take_merged_keys();
-        let unranked: Vec<Blob> =
-            keys.iter().filter(|key| self.without_ranks(key).is_some()).cloned().collect();
-        self.merging.iter_mut().for_each(|merging| merging.unranked.extend(unranked.iter().cloned()));
+        self.rank_later(keys.iter().filter(|key| self.without_ranks(key).is_some()).cloned().collect());
         let touched = keys.into_iter().map(|key| self.touch(shard, key, &before)).collect();
         if !self.muted.contains(shard) {
             self.notify_merged(touched);

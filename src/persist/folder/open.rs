@@ -16,7 +16,7 @@ use super::disk::Disk;
 use super::frames::{self, End, Kind, Reader, Writer};
 use super::history::{Past, SETTINGS, former};
 use super::names::{escaped, parse};
-use super::snapshot::{MAX_STEP_BYTES, RECORD, TIME};
+use super::snapshot::{RECORD, TIME};
 use super::{
     Durability, Folder, FolderError, LOG, Log, MANIFEST, OnProgress, Progress, Root, SMALL, SNAPSHOT,
     TEMPORARY, UNSYNCED,
@@ -31,6 +31,9 @@ pub(super) const MAX_LOGS: usize = 16;
 
 /// The maximum number of bytes of a replica's name in the names of files, which have 255 at most.
 const MAX_NAME_BYTES: usize = 200;
+
+/// The number of bytes after which a step of a recovery ends: about ten milliseconds of work with small values.
+const MAX_STEP_BYTES: u64 = 192 << 10;
 
 impl Folder {
     /// Opens a folder on a disk.
@@ -188,8 +191,8 @@ impl Folder {
         ids: impl Fn() -> ReplicaId + Send + Sync + 'static,
     ) -> Result<Replica<D>, FolderError> {
         let mut partial = self.begin_recovery(name)?;
-        self.read_snapshot(&mut partial, u64::MAX)?;
-        self.finish_recovery(partial, ids)
+        self.read_some(&mut partial, u64::MAX)?;
+        Ok(self.finish_recovery(partial, ids))
     }
 
     /// Begins to [recover](Self::recover) a replica in steps. A program that opens large replicas on demand can do
@@ -213,11 +216,18 @@ impl Folder {
         let len = root.snapshot.as_ref().map_or(0, |(_, _, len)| *len);
         let total = len + root.found.iter().map(|(_, frame)| frame.end - frame.start).sum::<u64>();
         let meter = Meter { root: name.to_owned(), done: 0, reported: 0, total };
-        Ok(PartialRecovery { recovery, meter, recoveries: root.recoveries, frames: 0 })
+        Ok(PartialRecovery {
+            recovery,
+            meter,
+            recoveries: root.recoveries,
+            frames: 0,
+            records: 0,
+            has_gap: false,
+        })
     }
 
-    /// Reads the next slices of a snapshot that was written [in slices](Replica::use_slices), some hundred KiB. The last
-    /// step replays the later records, and yields the replica.
+    /// Reads about 200 KiB: the next [slices](Replica::use_slices) of the snapshot, or the next records after it. The
+    /// last step yields the replica.
     ///
     /// # Errors
     ///
@@ -226,64 +236,47 @@ impl Folder {
         &mut self,
         mut partial: PartialRecovery<D>,
     ) -> Result<ControlFlow<Replica<D>, PartialRecovery<D>>, FolderError> {
-        if self.read_snapshot(&mut partial, MAX_STEP_BYTES)? {
-            return self.finish_recovery(partial, ReplicaId::random).map(ControlFlow::Break);
+        if self.read_some(&mut partial, MAX_STEP_BYTES)? {
+            return Ok(ControlFlow::Break(self.finish_recovery(partial, ReplicaId::random)));
         }
         Ok(ControlFlow::Continue(partial))
     }
 
-    /// Reads frames until they have `max_bytes`. Returns true at the end of the snapshot.
-    fn read_snapshot<D: Replicated>(
+    /// Reads frames until they have `max_bytes`. Returns true after the last one.
+    fn read_some<D: Replicated>(
         &mut self,
-        PartialRecovery { recovery, meter, recoveries, frames }: &mut PartialRecovery<D>,
+        partial: &mut PartialRecovery<D>,
         max_bytes: u64,
     ) -> Result<bool, FolderError> {
-        let root = self.roots.get(&meter.root).filter(|root| root.recoveries == *recoveries);
-        let Some((file, ..)) = &root.ok_or(FolderError::InUse)?.snapshot else { return Ok(true) };
-        let mut reader = Reader::open(&*self.disk, Kind::Snapshot, file)?;
-        reader.at = reader.at.max(meter.done);
-        let end = reader.at.saturating_add(max_bytes);
-        // The snapshot of a deleted replica has no frame.
-        loop {
-            meter.advance(reader.at - meter.done, &mut self.on_progress);
-            if reader.at >= end {
-                return Ok(false);
-            }
-            let Some((_, frame)) = reader.next_frame()? else { break };
-            let read = match *frames {
-                RECORD => recovery.replay(frame).map(drop),
-                TIME => Ok(()),
-                _ => recovery.add_slice(frame),
-            };
-            read.map_err(|error| FolderError::Record { root: meter.root.clone(), error })?;
-            *frames += 1;
+        let root = self.roots.get(&partial.meter.root).filter(|root| root.recoveries == partial.recoveries);
+        let (root, end) = (root.ok_or(FolderError::InUse)?, partial.meter.done.saturating_add(max_bytes));
+        if let Some((file, ..)) = root.snapshot.as_ref().filter(|_| partial.records == 0)
+            && !partial.read_snapshot(&*self.disk, file, end, &mut self.on_progress)?
+        {
+            return Ok(false);
         }
-        if reader.end()? == End::Clean { Ok(true) } else { Err(FolderError::Damaged { file: file.clone() }) }
+        // Records that are carried over to another log keep their order.
+        let (rest, mut at) = (root.found.get(partial.records..).unwrap_or_default(), partial.meter.done);
+        let begins_in_time = |(_, frame): &&(u64, Range<u64>)| {
+            at += frame.end - frame.start;
+            at - (frame.end - frame.start) < end
+        };
+        let count = rest.iter().take_while(begins_in_time).count();
+        read_records(&*self.disk, &rest[..count], |record, len| {
+            partial.replay(record)?;
+            partial.meter.advance(len, &mut self.on_progress);
+            Ok(())
+        })?;
+        Ok(count == rest.len())
     }
 
     fn finish_recovery<D: Replicated>(
         &mut self,
-        PartialRecovery { mut recovery, mut meter, .. }: PartialRecovery<D>,
+        PartialRecovery { recovery, meter, has_gap, .. }: PartialRecovery<D>,
         ids: impl Fn() -> ReplicaId + Send + Sync + 'static,
-    ) -> Result<Replica<D>, FolderError> {
-        let (first_number, name) = (self.first_number(), meter.root.clone());
-        let root = self.roots.entry(name.clone()).or_default();
-        let refused = |error| FolderError::Record { root: name.clone(), error };
-        let mut has_gap = false;
-        read_records(&*self.disk, &root.found, |record, len| {
-            let (next, number) = (recovery.number() + 1, frames::split_number(record, 0..record.len()));
-            let replayed = recovery.replay(record);
-            if replayed.is_err() && (has_gap || number.is_some_and(|(number, _)| number > next)) {
-                // The folder was salvaged, or a failing disk has dropped unconfirmed records. The
-                // later ones are still worth having.
-                has_gap = true;
-                recovery.skip_to(record).map_err(refused)?;
-            } else {
-                replayed.map_err(refused)?;
-            }
-            meter.advance(len, &mut self.on_progress);
-            Ok(())
-        })?;
+    ) -> Replica<D> {
+        let first_number = self.first_number();
+        let root = self.roots.entry(meter.root).or_default();
         root.has_lost |= has_gap;
         root.must_save |= has_gap;
         let is_new = recovery.number() == 0;
@@ -296,7 +289,7 @@ impl Folder {
         root.mark = replica.durable.mark();
         root.recoveries += 1;
         self.snapshots += root.snapshot.as_ref().map_or(0, |(.., len)| *len);
-        Ok(replica)
+        replica
     }
 }
 
@@ -306,8 +299,55 @@ pub struct PartialRecovery<D: Replicated> {
     meter: Meter,
     /// The value of [`Root::recoveries`] at the start.
     recoveries: u64,
-    /// The number of frames of the snapshot that were read.
+    /// The number of frames of the snapshot that were read, and that of the records after it.
     frames: usize,
+    records: usize,
+    /// True if some of those records were missing.
+    has_gap: bool,
+}
+
+impl<D: Replicated> PartialRecovery<D> {
+    /// Reads the frames of the snapshot that begin before a position. Returns true at its end.
+    fn read_snapshot(
+        &mut self,
+        disk: &dyn Disk,
+        file: &str,
+        end: u64,
+        on_progress: &mut Option<OnProgress>,
+    ) -> Result<bool, FolderError> {
+        let PartialRecovery { recovery, meter, frames, .. } = self;
+        let mut reader = Reader::open(disk, Kind::Snapshot, file)?;
+        reader.at = reader.at.max(meter.done);
+        // The snapshot of a deleted replica has no frame.
+        loop {
+            meter.advance(reader.at - meter.done, on_progress);
+            if reader.at >= end {
+                return Ok(false);
+            }
+            let Some((_, frame)) = reader.next_frame()? else { break };
+            let read = match *frames {
+                RECORD => recovery.replay(frame).map(drop),
+                TIME => Ok(()),
+                _ => recovery.add_slice(frame),
+            };
+            read.map_err(|error| FolderError::Record { root: meter.root.clone(), error })?;
+            *frames += 1;
+        }
+        if reader.end()? == End::Clean { Ok(true) } else { Err(FolderError::Damaged { file: file.into() }) }
+    }
+
+    fn replay(&mut self, record: &[u8]) -> Result<(), FolderError> {
+        let (next, number) = (self.recovery.number() + 1, frames::split_number(record, 0..record.len()));
+        let mut replayed = self.recovery.replay(record).map(drop);
+        if replayed.is_err() && (self.has_gap || number.is_some_and(|(number, _)| number > next)) {
+            // The folder was salvaged, or a failing disk has dropped unconfirmed records. The
+            // later ones are still worth having.
+            self.has_gap = true;
+            replayed = self.recovery.skip_to(record).map(drop);
+        }
+        self.records += 1;
+        replayed.map_err(|error| FolderError::Record { root: self.meter.root.clone(), error })
+    }
 }
 
 impl<D: Replicated> fmt::Debug for PartialRecovery<D> {

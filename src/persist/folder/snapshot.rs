@@ -37,7 +37,7 @@ const EMPTY_SLICE_BYTES: u64 = 256 << 10;
 
 /// The number of bytes that one call writes at most, or this part of those that the snapshot is behind the
 /// log. A huge record is made up for in many calls, and many of them still cannot outrun the snapshot.
-pub(super) const MAX_STEP_BYTES: u64 = 512 << 10;
+const MAX_STEP_BYTES: u64 = 512 << 10;
 const STEPS_TO_CATCH_UP: u64 = 64;
 
 /// The largest replica whose compaction is one step.

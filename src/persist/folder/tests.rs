@@ -1,6 +1,9 @@
 //! Folders on a simulated disk that crashes and fails at any moment.
 
 use alloc::boxed::Box;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::ops::ControlFlow;
 use core::sync::atomic::{AtomicU64, Ordering};
 
 use super::damage::salvage;
@@ -695,4 +698,29 @@ fn a_recovery_reports_its_progress_up_to_the_end() {
     drop(folder);
     let (is_books, done, total) = peers.iter().last().expect("the recovery reports its progress");
     assert!(is_books && done == total && total > 0);
+}
+
+#[test]
+fn a_long_log_is_replayed_in_steps_while_it_is_carried_over() {
+    let disk = SimulatedDisk::default();
+    let mut folder = Folder::on(Box::new(disk.clone()), Durability::Always).unwrap();
+    folder.least = u64::MAX;
+    let mut pages = folder.recover::<LwwMap<u16, String>>("pages").unwrap();
+    for page in 0..100 {
+        pages.edit_at(1, |pages| pages.insert(page, "a".repeat(20_000)));
+        folder.store("pages", &mut pages).unwrap();
+    }
+    let (mut folder, _, mut visits) = start(&disk.crash(|_| 0), 1, 0);
+    let first = folder.begin_recovery::<LwwMap<u16, String>>("pages").unwrap();
+    let (mut next, mut logs) = (ControlFlow::Continue(first), Vec::new());
+    while let ControlFlow::Continue(partial) = next {
+        logs.push(folder.roots["pages"].found[0].0);
+        folder.grown = u64::MAX >> 2;
+        visits.edit_at(1, |visits| visits.add(1));
+        folder.store("visits", &mut visits).unwrap();
+        next = folder.recover_some(partial).unwrap();
+    }
+    assert!(logs.len() > 5 && logs[0] < logs[5], "{logs:?}");
+    let recovered = next.break_value().unwrap();
+    assert!(recovered.id() == pages.id() && recovered.state() == pages.state());
 }
