@@ -416,7 +416,7 @@ impl Connections {
                 let first = commands::with_keys(session.next_database(), &args, owned);
                 drop(args);
                 let args = &borrowed(&first);
-                session.gather(args, reply.is_resp3, reader);
+                session.gather(db, args, reply.is_resp3, reader);
                 Call { db, clients, session, reply, args }.begin_strong();
             } else {
                 commands::with_keys(session.next_database(), &args, |args| {

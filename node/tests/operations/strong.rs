@@ -586,6 +586,35 @@ fn a_pipeline_that_is_too_large_for_one_entry_is_executed_in_order() {
 }
 
 #[test]
+fn the_scripts_of_a_pipeline_or_a_transaction_travel_together() {
+    let store = Store::new("scripts", 1);
+    let mut client = store.client(0);
+    let applied = || store.status(0)["applied"].as_u64().unwrap();
+    let pipe = |client: &mut Redis, requests: String, count: usize| -> Vec<String> {
+        client.0.get_mut().write_all(requests.as_bytes()).unwrap();
+        (0..count).map(|_| client.answer()).collect()
+    };
+    // The script counts, and then waits for some microseconds.
+    let script = "local function now() local t = redis.call('time') return t[1] * 1e6 + t[2] end \
+        local later = now() + ARGV[1] repeat until now() >= later return redis.call('incr', 'n') --";
+    let hash = pipe(&mut client, format!("SCRIPT LOAD \"{script}{}\"\r\n", "x".repeat(40_000)), 1).remove(0);
+    let calls = |count, micros| format!("EVALSHA {hash} 0 {micros}\r\n").repeat(count);
+    let counted = |numbers: std::ops::Range<u32>| numbers.map(|n| format!(":{n}")).collect::<Vec<_>>();
+
+    let before = applied();
+    assert_eq!(pipe(&mut client, calls(500, 0), 500), counted(1..501));
+    assert!(applied() - before < 100);
+    // The leader serves others after each slow script, and the rest of the batch follows.
+    let (before, answers) =
+        (applied(), pipe(&mut client, calls(4, 60_000) + "EVALSHA tea 0\r\nINCR n\r\n", 6));
+    assert!(answers[..4] == counted(501..505) && answers[4].starts_with("-NOSCRIPT") && answers[5] == ":505");
+    assert!(applied() - before >= 5);
+    // The texts of these calls would exceed the limit for a request.
+    let answers = pipe(&mut client, format!("MULTI\r\n{}EXEC\r\n", calls(500, 0)), 502);
+    assert_eq!(answers[501], format!("[{}]", counted(506..1_006).join(" ")));
+}
+
+#[test]
 fn a_client_that_has_left_before_its_turn_takes_no_item() {
     let store = Store::new("left", 1);
     let (mut client, mut other) = (store.client(0), store.client(0));

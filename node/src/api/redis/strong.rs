@@ -20,6 +20,8 @@ const BATCH_BYTES: usize = 64 << 10;
 #[derive(Serialize, Deserialize)]
 struct Proposal {
     requests: Vec<Vec<Blob>>,
+    /// The texts of their scripts, which the leader may lack.
+    sources: Vec<Blob>,
     is_transaction: bool,
     database: u8,
     is_resp3: bool,
@@ -29,8 +31,8 @@ struct Proposal {
 
 #[derive(Serialize, Deserialize)]
 enum Executed {
-    /// With the database of the connection afterwards.
-    Replied(Blob, u8),
+    /// With the database of the connection afterwards, and the number of requests of a batch that are left.
+    Replied(Blob, u8, usize),
     /// With the request to repeat, its keys, and its timeout in milliseconds.
     Blocked(Vec<Blob>, Vec<Blob>, u64),
 }
@@ -59,24 +61,24 @@ fn subscribes(command: &Command) -> bool {
 }
 
 /// Returns true for a write or a message that needs nothing else of this node, and never waits.
-fn may_batch(args: Args<'_>) -> bool {
-    let is_plain =
-        |command: &Command| has_effect(command) && !command.has(Flags::SCRIPT) && !command.may_block();
+fn may_batch(db: &Db, args: Args<'_>) -> bool {
+    let is_enabled = |command: &Command| !command.has(Flags::SCRIPT) || db.node.script_timeout.is_some();
+    let is_plain = |command: &Command| has_effect(command) && is_enabled(command) && !command.may_block();
     args.first().and_then(|name| find(name)).is_some_and(|command| command.accepts(args) && is_plain(command))
 }
 
 impl Session {
     /// Takes the writes that follow another one in a pipeline. They would wait for each other's commits.
-    pub(super) fn gather(&mut self, first: Args<'_>, is_resp3: bool, reader: &mut Reader) {
+    pub(super) fn gather(&mut self, db: &Db, first: Args<'_>, is_resp3: bool, reader: &mut Reader) {
         let mut bytes: usize = first.iter().map(|argument| argument.len()).sum();
         let is_plain =
             self.transaction.is_none() && self.silence == Silence::Off && !self.only_listens(is_resp3);
-        if !self.is_authenticated || !is_plain || !may_batch(first) {
+        if !self.is_authenticated || !is_plain || !may_batch(db, first) {
             return;
         }
         while let Some(request) = reader.request_if(|args| {
             bytes += args.iter().map(|argument| size_of::<Blob>() + argument.len()).sum::<usize>();
-            bytes < BATCH_BYTES && may_batch(args)
+            bytes < BATCH_BYTES && may_batch(db, args)
         }) {
             self.batch.push(commands::with_keys(self.database, &borrowed(&request), owned));
         }
@@ -111,20 +113,31 @@ impl Call<'_> {
         if self.session.is_current && matches!(write, Ok(None)) {
             return commands::run(self);
         }
-        match write.and_then(|write| Ok(self.db.submit(self.session.ticket(), write, deadline)?)) {
-            Ok(()) => {
+        match write.map(|write| self.db.submit(self.session.ticket(), write, deadline)) {
+            Ok(Ok(())) => {
                 self.session.is_current = true;
                 self.session.step =
                     Some(Step::Strong(Box::new(Proposed { args: owned(self.args), deadline })));
             }
+            Ok(Err(Error::EntryTooLarge)) => self.split_batch(),
+            Ok(Err(error)) => self.refuse(&error.into()),
             Err(error) => self.refuse(&error),
         }
     }
 
+    /// Sends the writes of a batch that was too large one by one. Nothing was done, and each may fit alone.
+    fn split_batch(&mut self) {
+        if self.session.batch.is_empty() {
+            return self.refuse(&Error::EntryTooLarge.into());
+        }
+        self.session.unbatched = std::mem::take(&mut self.session.batch).into();
+        self.begin_strong();
+    }
+
     fn write(&mut self) -> Outcome<Write> {
-        let mut requests = vec![self.with_source(self.args)?];
+        let mut requests = vec![blobs(self.args)];
         requests.extend(self.session.batch.iter().map(|request| blobs(request)));
-        Ok(self.proposal(requests, false))
+        self.proposal(requests, false)
     }
 
     /// Returns the transaction, unless it only reads.
@@ -141,25 +154,14 @@ impl Call<'_> {
                 format!("EXECABORT '{name}' cannot be in a transaction that writes strong keys").into()
             );
         }
-        let requests = queued.iter().map(|request| self.with_source(&slices(request)));
-        let requests = requests.collect::<Outcome<_>>()?;
-        Ok(Some(Write { watch: self.db.watch(self.session.watched.keys()), ..self.proposal(requests, true) }))
+        Ok(Some(Write { watch: self.db.watch(self.session.watched.keys()), ..self.proposal(queued, true)? }))
     }
 
-    /// Returns a request with the text of its script, which the leader may lack.
-    fn with_source(&mut self, args: Args<'_>) -> Outcome<Vec<Blob>> {
-        let mut request = blobs(args);
-        if let Some((name, source)) = self.script_of(args)? {
-            (request[0], request[1]) = (name.as_bytes().into(), source);
-        }
-        Ok(request)
-    }
-
-    fn proposal(&self, requests: Vec<Vec<Blob>>, is_transaction: bool) -> Write {
+    fn proposal(&mut self, mut requests: Vec<Vec<Blob>>, is_transaction: bool) -> Outcome<Write> {
         let (database, has_waited) = (self.session.database.index() as u8, self.session.tried.is_some());
-        let proposal =
-            Proposal { requests, is_transaction, database, is_resp3: self.reply.is_resp3, has_waited };
-        Write { protocol: Protocol::Redis, content: encode(&proposal).into(), watch: None }
+        let (sources, is_resp3) = (self.sources_of(&mut requests)?, self.reply.is_resp3);
+        let proposal = Proposal { requests, sources, is_transaction, database, is_resp3, has_waited };
+        Ok(Write { protocol: Protocol::Redis, content: encode(&proposal).into(), watch: None })
     }
 
     /// Continues a request whose wait for the log has ended.
@@ -171,19 +173,16 @@ impl Call<'_> {
                 Some(executed) => self.finish(executed),
                 None => self.refuse(&Error::OtherVersion.into()),
             },
-            // Nothing was done, and each write may fit alone.
-            Ok(Answer::TooLarge) if !self.session.batch.is_empty() => {
-                self.session.unbatched = std::mem::take(&mut self.session.batch).into();
-                self.begin_strong();
-            }
-            Ok(Answer::TooLarge) => self.refuse(&Error::EntryTooLarge.into()),
+            Ok(Answer::TooLarge) => self.split_batch(),
             Err(error) => self.refuse(&error.into()),
         }
     }
 
     fn finish(&mut self, executed: Executed) {
+        let mut rest = Vec::new();
         match executed {
-            Executed::Replied(reply, number) => {
+            Executed::Replied(reply, number, left) => {
+                rest = self.session.batch.split_off(self.session.batch.len().saturating_sub(left));
                 self.count_executed();
                 self.session.database = database(number);
                 self.end_transaction();
@@ -199,7 +198,11 @@ impl Call<'_> {
                 keys.iter().for_each(|key| self.db.keys.signal_ready(key));
             }
         }
-        (self.session.tried, self.session.batch) = (None, Vec::new());
+        (self.session.tried, self.session.batch) = (None, rest);
+        if !self.session.batch.is_empty() {
+            let (first, Call { db, clients, session, reply, .. }) = (self.session.batch.remove(0), self);
+            Call { db, clients, session, reply, args: &borrowed(&first) }.begin_strong();
+        }
     }
 
     /// Shows the requests that the leader has executed to the statistics and the monitors of this node.
@@ -242,7 +245,7 @@ impl Executor {
     }
 
     fn run(&mut self, db: &mut Db, proposal: &Proposal) -> Executed {
-        let Proposal { requests, is_transaction, database: number, is_resp3, has_waited } = proposal;
+        let Proposal { requests, sources, is_transaction, database: number, is_resp3, has_waited } = proposal;
         let (clients, reply) = (&mut self.clients, &mut Reply::default());
         let session = &mut Session {
             is_authenticated: true,
@@ -250,18 +253,25 @@ impl Executor {
             tried: has_waited.then_some((0, 0)),
             ..Session::default()
         };
+        for source in sources {
+            let (reply, args) = (&mut Reply::default(), &[b"script", &b"load"[..], source]);
+            commands::run(&mut Call { db, clients, session, reply, args });
+        }
         reply.is_resp3 = *is_resp3;
         clients.scripts.begin_iteration();
+        let mut left = 0;
         if *is_transaction {
             let mut transaction = Transaction::default();
             transaction.requests = requests.iter().map(|request| owned(&slices(request))).collect();
             session.transaction = Some(transaction);
             commands::run(&mut Call { db, clients, session, reply, args: &[b"exec"] });
         } else {
+            left = requests.len();
             for request in requests {
                 commands::run(&mut Call { db, clients, session, reply, args: &slices(request) });
-                // The batch will be refused, and each further answer would only take memory.
-                if reply.bytes.len() as u64 > MAX_ENTRY_BYTES {
+                left -= 1;
+                // Other clients come first after slow scripts. Too long a reply is refused anyway.
+                if clients.scripts.must_yield() || reply.bytes.len() as u64 > MAX_ENTRY_BYTES {
                     break;
                 }
             }
@@ -270,9 +280,11 @@ impl Executor {
             Some(it) => {
                 Executed::Blocked(blobs(&it.args), it.keys, it.deadline.saturating_sub(db.cluster.uptime()))
             }
-            None => {
-                Executed::Replied(std::mem::take(&mut reply.bytes).into(), session.database.index() as u8)
-            }
+            None => Executed::Replied(
+                std::mem::take(&mut reply.bytes).into(),
+                session.database.index() as u8,
+                left,
+            ),
         }
     }
 }

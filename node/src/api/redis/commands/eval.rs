@@ -4,6 +4,7 @@
 //! prepared only the keys that it declares. A script cannot wait, so any other key is made ready at once,
 //! or its command fails.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{
@@ -90,24 +91,26 @@ fn eval(call: &mut Call<'_>, given: Given, is_read_only: bool) -> Outcome {
 }
 
 impl Call<'_> {
-    /// Returns the first two arguments with which another node can run a script. This one remembers a new script.
-    pub(in crate::api::redis) fn script_of(
-        &mut self,
-        args: Args<'_>,
-    ) -> Outcome<Option<(&'static str, Blob)>> {
-        let Some(command) = find(args[0]).filter(|command| command.has(Flags::SCRIPT)) else {
-            return Ok(None);
-        };
-        let (timeout, scripts) = (timeout(self)?, &mut self.clients.scripts);
-        let name = if command.is_write() { "eval" } else { "eval_ro" };
-        if command.name == name {
-            // The other node reports a wrong one.
-            _ = scripts.limited(timeout, false, |scripts, limits| scripts.add(args[1], false, limits));
-            return Ok(None);
+    /// Returns the texts of the scripts that some requests name by their hashes, for another node to run them. This
+    /// one remembers the new scripts.
+    pub(in crate::api::redis) fn sources_of(&mut self, requests: &mut [Vec<Blob>]) -> Outcome<Vec<Blob>> {
+        let mut sources = BTreeMap::new();
+        for args in requests {
+            let Some(command) = find(&args[0]).filter(|command| command.has(Flags::SCRIPT)) else { continue };
+            let (timeout, scripts) = (timeout(self)?, &mut self.clients.scripts);
+            if ["eval", "eval_ro"].contains(&command.name) {
+                // The other node reports a wrong one.
+                _ = scripts.limited(timeout, false, |scripts, limits| scripts.add(&args[1], false, limits));
+                continue;
+            }
+            let hash = String::from_utf8_lossy(&args[1]).to_lowercase();
+            match scripts.source(&hash) {
+                Some(source) => _ = sources.insert(hash, source),
+                // No script has an empty hash, so the answer is `NOSCRIPT` there too.
+                None => args[1] = Blob::EMPTY,
+            }
         }
-        let source = scripts.source(&String::from_utf8_lossy(args[1]).to_lowercase());
-        // No script has an empty hash, so the answer is `NOSCRIPT` there too.
-        Ok(Some(source.map_or((command.name, Blob::EMPTY), |source| (name, source))))
+        Ok(sources.into_values().collect())
     }
 }
 
