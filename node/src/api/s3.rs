@@ -132,7 +132,10 @@ async fn answer(
     let Some(answer) = answer else { return StatusCode::INTERNAL_SERVER_ERROR.into_response() };
     // `s3s` takes this status for an error, and adds a body.
     let (has_body, is_error) = (answer.status() != StatusCode::NOT_MODIFIED, !answer.status().is_success());
-    let mut answer = answer.map(|body| if has_body { correct_xml(body, is_error) } else { Body::empty() });
+    let range = headers::text(answer.headers(), "content-range");
+    let size = range.and_then(|range| range.strip_prefix("bytes */")?.parse().ok());
+    let mut answer =
+        answer.map(|body| if has_body { correct_xml(body, is_error, size) } else { Body::empty() });
     // It also ignores the status that an operation has chosen.
     if answer.status() == StatusCode::OK && answer.headers().contains_key(CONTENT_RANGE) {
         *answer.status_mut() = StatusCode::PARTIAL_CONTENT;
@@ -160,12 +163,16 @@ async fn delete_objects(
 }
 
 /// Escapes the carriage returns in XML, which a parser would turn into line feeds, and gives each error a message,
-/// which some clients require. Objects come as streams, and stay.
-fn correct_xml(body: s3s::Body, is_error: bool) -> Body {
+/// which some clients require. That of an unsatisfiable range also gets the size of the object, by which Amazon's
+/// CRT recognises an empty one. Objects come as streams, and stay.
+fn correct_xml(body: s3s::Body, is_error: bool, size: Option<u64>) -> Body {
     let Some(xml) = body.bytes().filter(|xml| is_error || xml.contains(&b'\r')) else {
         return Body::new(body);
     };
-    let xml = String::from_utf8_lossy(&xml).replace('\r', "&#13;");
+    let mut xml = String::from_utf8_lossy(&xml).replace('\r', "&#13;");
+    if let Some(size) = size {
+        xml = xml.replace("</Error>", &format!("<ActualObjectSize>{size}</ActualObjectSize></Error>"));
+    }
     let code = xml.split_once("<Code>").and_then(|(_, rest)| rest.split_once("</Code>"));
     match code.filter(|_| is_error && !xml.contains("<Message>")) {
         Some((code, _)) => xml.replace("</Code>", &format!("</Code><Message>{code}</Message>")).into(),

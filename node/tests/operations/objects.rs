@@ -697,3 +697,13 @@ fn options_that_cannot_work_are_refused() {
         assert!(status != 0 && printed.contains(says), "{printed}");
     }
 }
+
+#[test]
+fn the_requests_of_libcloud_bun_and_the_crt_are_understood() {
+    let place = Data::new("objects-dialects");
+    let host = alone(&place);
+    host.ok("PUT /shop/empty?response-content-type=text%2Fplain", b"");
+    assert_eq!(host.ok("GET /shop?Version=2006-03-01", b"").elements("Key"), ["empty"]);
+    let refused = host.ask("GET /shop/empty", &[("range", "bytes=0-8388607")], b"");
+    assert_eq!((refused.status, refused.elements("ActualObjectSize")), (416, vec!["0".into()]));
+}

@@ -61,10 +61,7 @@ fn parameters_of(operation: &str) -> Option<&'static str> {
         "ListBuckets" => "bucket-region continuation-token max-buckets prefix",
         "GetBucketLocation" => "location",
         "GetBucketVersioning" => "versioning",
-        "GetObject" | "HeadObject" => {
-            "partNumber versionId response-cache-control response-content-disposition response-content-encoding \
-             response-content-language response-content-type response-expires"
-        }
+        "GetObject" | "HeadObject" => "partNumber versionId",
         "DeleteObject" => "versionId",
         "DeleteObjects" => "delete",
         "GetObjectTagging" => "tagging versionId",
@@ -85,6 +82,16 @@ fn parameters_of(operation: &str) -> Option<&'static str> {
         "ListParts" => "max-parts part-number-marker uploadId",
         _ => return None,
     })
+}
+
+/// Returns true for a parameter that any operation accepts. Names with `x-` are headers, or only for logs. Libcloud
+/// sends the `Version` of the protocol, and Bun asks for the `response-` headers of a download also in an upload.
+fn is_common(name: &str) -> bool {
+    let lowercase = name.to_ascii_lowercase();
+    name == "Version"
+        || name.starts_with("response-")
+        || lowercase.starts_with("x-")
+        || lists(MOVED, &lowercase)
 }
 
 /// Returns the query parameters of a request, decoded as `s3s` does it.
@@ -254,9 +261,7 @@ impl S3Access for Access {
         let known = parameters_of(operation)
             .ok_or_else(|| s3_error!(NotImplemented, "this store does not implement {operation}"))?;
         for (name, _) in &parameters {
-            // Names with `x-` are headers, or only for logs.
-            let lowercase = name.to_ascii_lowercase();
-            if !(lists(known, name) || lowercase.starts_with("x-") || lists(MOVED, &lowercase)) {
+            if !(lists(known, name) || is_common(name)) {
                 return Err(s3_error!(
                     NotImplemented,
                     "this store does not implement the parameter {name:.40} here"

@@ -10,7 +10,7 @@ use s3s::dto::{
     GetObjectOutput, GetObjectTaggingInput, GetObjectTaggingOutput, HeadObjectInput, HeadObjectOutput,
     ObjectIdentifier, PutObjectInput, PutObjectOutput, StreamingBlob,
 };
-use s3s::{S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
+use s3s::{S3Error, S3ErrorCode, S3Request, S3Response, S3Result, s3_error};
 
 use tokio::time::sleep;
 
@@ -79,7 +79,7 @@ async fn select<T>(
         (Some(_), Some(_)) => {
             return Err(s3_error!(InvalidRequest, "a request has a range or a part, and not both"));
         }
-        (Some(range), None) => Some(range.check(head.size)?),
+        (Some(range), None) => Some(range.check(head.size).map_err(|_| unsatisfiable(head.size))?),
         (None, Some(number)) => Some(range_of_part(head, number, &mut headers)?),
         (None, None) => None,
     };
@@ -96,6 +96,13 @@ async fn select<T>(
         headers.extend(header_map([("x-amz-version-id", version.id())]));
     }
     Ok((manifest, range, S3Response::with_headers((), headers)))
+}
+
+fn unsatisfiable(size: u64) -> S3Error {
+    let mut error = s3_error!(InvalidRange, "the range begins after the end of the object");
+    let headers = [("content-range", format!("bytes */{size}")), ("content-type", "application/xml".into())];
+    error.set_headers(header_map(headers));
+    error
 }
 
 /// Returns the range of a part, and adds the number of parts to the headers.
