@@ -85,6 +85,8 @@ pub(crate) struct Node {
     pub(crate) password: Option<String>,
     /// The time after which a script is stopped; `None` if scripts are turned off.
     pub(crate) script_timeout: Option<Duration>,
+    /// True if it connects to all members, and not only to those in its options.
+    pub(crate) discovers: bool,
     /// The level of the clients that choose none.
     pub(crate) consistency: Consistency,
     /// The time of the start, in milliseconds since the Unix epoch.

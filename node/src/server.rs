@@ -305,6 +305,7 @@ pub(crate) fn open(options: &Serve, port: u16, password: Option<String>) -> Resu
         strong,
         password,
         script_timeout,
+        discovers: !options.no_discovery,
         consistency: options.consistency,
         begun: clock(),
         shutdown: Arc::default(),

@@ -65,6 +65,8 @@ pub(crate) struct NodeStatus {
     pub(crate) is_merging: bool,
     /// True while the node lacks data after a salvage or an interrupted join, and has no peer.
     pub(crate) awaits_member: bool,
+    /// False with `--no-discovery`.
+    pub(crate) discovers: bool,
     /// The retired nodes.
     pub(crate) former: Vec<RetiredNode>,
     /// The other members.
@@ -200,6 +202,7 @@ fn status_of(db: &Db, hub: Option<HubStatus>) -> NodeStatus {
         transfers: db.cluster.transfers(&db.keys).into_iter().map(transfer).collect(),
         is_merging: db.keys.is_merging(),
         awaits_member: db.cluster.awaits_member() && db.cluster.peers().is_empty(),
+        discovers: db.node.discovers,
         former: db.cluster.retired().iter().map(retired).collect(),
         peers: db.cluster.members().iter().map(member).collect(),
     }
@@ -306,6 +309,8 @@ pub(super) async fn metrics(State(node): State<Node>, headers: HeaderMap) -> Res
             "1 while a leader of the strong keyspace commits entries",
             strong.leader.is_some(),
         );
+        let help = "1 while this node does not serve the strong keyspace, as after an error of the disk";
+        all.gauge("strong_failed", help, strong.problem.is_some());
         all.gauge("strong_is_leader", "1 on that leader", strong.role == "leader");
         all.gauge("strong_voters", "The nodes that count for its majority", strong.voters.len());
         all.gauge("strong_keys", "The strong keys", strong.keys);

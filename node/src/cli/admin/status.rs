@@ -27,7 +27,7 @@ const MAX_STRONG_LAG: u64 = 64;
 ///
 /// A node that holds only some shards of an engine is not compared. It is in order if the engine
 /// answers and has all of its writes. Members with an engine that answers need no connection with
-/// each other.
+/// each other. Neither do those with `--no-discovery` that reach each other through other members.
 ///
 /// A node that lacks chunks of objects is not in order. Documents are compared among the nodes that have a hub.
 /// A strong keyspace is in order if all members
@@ -274,12 +274,15 @@ fn strong_verdict(found: &Found) -> Result<(), String> {
     })
 }
 
-/// Returns two running nodes that know each other, and have neither a connection nor an engine.
+/// Returns two running nodes that know each other, and lack a connection that they need.
 fn apart(found: &Found) -> Option<(&str, &str)> {
     found.values().flatten().find_map(|report| {
         let away = report.peers.iter().filter(|peer| peer.lacks.is_none());
-        let mut running = away.filter_map(|peer| found.get(&peer.node)?.as_ref().ok());
-        let other = running.find(|other| !(report.has_working_engine() && other.has_working_engine()))?;
+        let mut running = away.filter_map(|peer| Some((peer, found.get(&peer.node)?.as_ref().ok()?)));
+        let (_, other) = running.find(|(peer, other)| {
+            let is_relayed = peer.answers && !report.discovers && !other.discovers;
+            !(is_relayed || report.has_working_engine() && other.has_working_engine())
+        })?;
         Some((&*report.node, &*other.node))
     })
 }
@@ -411,6 +414,12 @@ mod tests {
         }
         assert_eq!(apart(&found), Some(("http://a:1", "http://b:1")));
         assert!(verdict(&found).unwrap_err().contains("not connected"));
+        for (discovers, is_ok) in [(false, true), (true, false)] {
+            if let Some(Ok(report)) = found.get_mut("http://a:1") {
+                (report.peers[0].answers, report.discovers) = (true, discovers);
+            }
+            assert_eq!(verdict(&found).is_ok(), is_ok);
+        }
         found.insert("http://c:1".into(), Err("no node is running there".into()));
         assert_eq!(verdict(&found).unwrap_err(), "1 of 3 nodes do not answer.");
     }
