@@ -49,6 +49,7 @@ jobs:
         with:
           node-version: 20
       - run: .ci/run seeds
+      - run: .ci/run proofs
       - run: .ci/run stores
       - run: .ci/run wasm
       - run: .ci/run package

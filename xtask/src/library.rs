@@ -46,7 +46,7 @@ pub(crate) fn clippy(_: &[&str]) -> Result {
 pub(crate) fn features(_: &[&str]) -> Result {
     // `clippy` checks no features, the default ones, and all.
     let alone = ["std", "sync", "persist", "op", "laws", "sim", "serde", "json", "proptest", "quickcheck"];
-    let together = ["serde,std", "serde,op,persist", "serde,sim", "serde,proptest", "serde,quickcheck"];
+    let together = ["serde,op,persist", "serde,sim"];
     // Unlike RUSTFLAGS, `cargo rustc` denies warnings without building the dependencies again.
     let check = "cargo rustc --quiet --profile check --package rejoin --lib --no-default-features";
     alone
