@@ -86,8 +86,8 @@ const MISTAKES: &[(&str, &str, &str, &str)] = &[
     (
         "rule 12: a shard takes a new id at each opening",
         "opening.rs",
-        "self.keys.load(shard, replica)",
-        "{ self.keys.load(shard, replica); self.keys.replica_mut(shard).renew_at_next_write() }",
+        "self.keys.open(shard, replica)",
+        "{ self.keys.open(shard, replica); self.keys.replica_mut(shard).renew_at_next_write() }",
     ),
     (
         "rule 13: a shard is closed with unpublished writes",

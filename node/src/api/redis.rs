@@ -387,7 +387,7 @@ impl Connections {
             {
                 break;
             }
-            if let Some(request) = session.unbatched.pop_front() {
+            if let Some(request) = session.regather() {
                 Call { db, clients: &mut self.clients, session, reply, args: &borrowed(&request) }
                     .begin_strong();
                 continue;

@@ -22,7 +22,7 @@ use rejoin::sync::Snapshot;
 use rejoin::{Causal, Codec, Delta, Replica};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use self::draft::Draft;
+use self::draft::{Draft, Execute};
 use self::requests::Requests;
 use super::proposal::{Answer, Batch, Head, Protocol, Record, Request, Turn, Watch, Write, decode, encode};
 use super::pubsub::Message;
@@ -272,11 +272,7 @@ impl Db {
     }
 
     /// Passes the requests of this iteration to the leader. There, it executes those of all nodes.
-    pub(crate) fn propose(
-        &mut self,
-        system_clock: fn() -> u64,
-        execute: &mut dyn FnMut(&mut Db, &Write) -> Vec<u8>,
-    ) {
+    pub(crate) fn propose(&mut self, system_clock: fn() -> u64, execute: &mut Execute<'_>) {
         let Role::Committed(strong) = &mut self.role else { return };
         let (now, Head { epoch, leader, number, .. }) = (self.cluster.uptime(), strong.head);
         if strong.has_leader(now) {

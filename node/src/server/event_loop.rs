@@ -165,8 +165,8 @@ impl EventLoop {
                 self.db.keys.take_notifications();
             }
             self.db.cluster.set_uptime(self.uptime());
-            self.db.propose(clock, &mut |draft, write| match write.protocol {
-                Protocol::Redis => self.executor.execute(draft, &write.content),
+            self.db.propose(clock, &mut |draft, write, share| match write.protocol {
+                Protocol::Redis => self.executor.execute(draft, &write.content, share),
                 Protocol::Http => http::strong::execute(draft, &write.content),
                 Protocol::Subscribers => unreachable!("the draft takes reports itself"),
             });

@@ -102,8 +102,10 @@ pub(super) struct Session {
     pub(super) multi_shard: Option<Box<MultiShard>>,
     /// On the strong port: the writes that travel with the present one.
     pub(super) batch: Vec<Vec<Vec<u8>>>,
-    /// The writes of a batch that was too large for the log. They travel one by one, before further requests.
+    /// The writes of a batch that was too large or too slow. They travel before further requests, each with at most
+    /// `max_batch` others.
     pub(super) unbatched: VecDeque<Vec<Vec<u8>>>,
+    pub(super) max_batch: usize,
     /// True if no bytes have been read since the last read quorum began, or a request was sent to the leader.
     pub(super) is_current: bool,
     /// The answers in the reply whose writes [wait for a quorum](super::quorum). Nothing is sent meanwhile.

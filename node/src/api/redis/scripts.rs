@@ -1,7 +1,7 @@
 //! The scripts that clients have sent, by their SHA1, and the time that scripts may take. The cache
 //! belongs to one node and is not stored: clients send a script again after `NOSCRIPT`.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
 use super::error::ErrorReply;
@@ -30,6 +30,8 @@ pub(super) struct Scripts {
     spent: Duration,
     /// The deadline of the last script.
     deadline: Option<Deadline>,
+    /// The texts that came with a request of another node, by their hashes.
+    pub(super) offered: BTreeMap<String, Blob>,
 }
 
 pub(super) struct Script {
@@ -69,6 +71,10 @@ impl Scripts {
     /// Returns true if the scripts of this iteration have had their time.
     pub(super) fn must_yield(&self) -> bool {
         self.spent > TIME_SLICE
+    }
+
+    pub(super) fn spent(&self) -> Duration {
+        self.spent
     }
 
     pub(super) fn begin_iteration(&mut self) {
@@ -127,6 +133,14 @@ impl Scripts {
             Script { compiled, source: source.into(), shebang, is_loaded, last_use: self.uses },
         );
         Ok(hash)
+    }
+
+    /// Compiles a script if it is unknown, and was offered. Returns its SHA1.
+    pub(super) fn add_offered(&mut self, hash: String, limits: Limits<'_>) -> Result<String, ErrorReply> {
+        match self.offered.get(&hash).filter(|_| !self.contains(&hash)).cloned() {
+            Some(source) => self.add(&source, false, limits),
+            None => Ok(hash),
+        }
     }
 
     /// Returns a script that is about to run.

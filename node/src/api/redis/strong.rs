@@ -1,6 +1,9 @@
 //! The requests on the port of the [strong keyspace](crate::db::strong). A write travels to the leader with all
 //! that it needs of its connection, and its answer returns through the log. Everything else runs here.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use super::client::{Clients, Proposed, Session, Silence, Step, Transaction};
@@ -20,8 +23,8 @@ const BATCH_BYTES: usize = 64 << 10;
 #[derive(Serialize, Deserialize)]
 struct Proposal {
     requests: Vec<Vec<Blob>>,
-    /// The texts of their scripts, which the leader may lack.
-    sources: Vec<Blob>,
+    /// The texts of their scripts by their hashes. The leader may lack them.
+    sources: BTreeMap<String, Blob>,
     is_transaction: bool,
     database: u8,
     is_resp3: bool,
@@ -83,6 +86,19 @@ impl Session {
             self.batch.push(commands::with_keys(self.database, &borrowed(&request), owned));
         }
     }
+
+    /// Takes the next of the writes that were put back, and those that travel with it.
+    pub(super) fn regather(&mut self) -> Option<Vec<Vec<u8>>> {
+        let first = self.unbatched.pop_front()?;
+        self.batch = self.unbatched.drain(..self.max_batch.min(self.unbatched.len())).collect();
+        Some(first)
+    }
+
+    /// Takes the last writes out of the batch, to send them again.
+    fn put_back(&mut self, count: usize) {
+        let rest = self.batch.drain(self.batch.len().saturating_sub(count)..);
+        rest.rev().for_each(|request| self.unbatched.push_front(request));
+    }
 }
 
 impl Call<'_> {
@@ -130,7 +146,8 @@ impl Call<'_> {
         if self.session.batch.is_empty() {
             return self.refuse(&Error::EntryTooLarge.into());
         }
-        self.session.unbatched = std::mem::take(&mut self.session.batch).into();
+        self.session.put_back(usize::MAX);
+        self.session.max_batch = 0;
         self.begin_strong();
     }
 
@@ -179,10 +196,13 @@ impl Call<'_> {
     }
 
     fn finish(&mut self, executed: Executed) {
-        let mut rest = Vec::new();
         match executed {
             Executed::Replied(reply, number, left) => {
-                rest = self.session.batch.split_off(self.session.batch.len().saturating_sub(left));
+                self.session.put_back(left);
+                // So few writes are sent in vain, and the batches grow again after a slow script.
+                if left > 0 || self.session.max_batch > 0 {
+                    self.session.max_batch = 2 * self.session.batch.len() + 1;
+                }
                 self.count_executed();
                 self.session.database = database(number);
                 self.end_transaction();
@@ -198,11 +218,7 @@ impl Call<'_> {
                 keys.iter().for_each(|key| self.db.keys.signal_ready(key));
             }
         }
-        (self.session.tried, self.session.batch) = (None, rest);
-        if !self.session.batch.is_empty() {
-            let (first, Call { db, clients, session, reply, .. }) = (self.session.batch.remove(0), self);
-            Call { db, clients, session, reply, args: &borrowed(&first) }.begin_strong();
-        }
+        (self.session.tried, self.session.batch) = (None, Vec::new());
     }
 
     /// Shows the requests that the leader has executed to the statistics and the monitors of this node.
@@ -238,44 +254,41 @@ pub(crate) struct Executor {
 
 impl Executor {
     /// Returns the encoded answer. It is `None` if the request is that of an unknown version.
-    pub(crate) fn execute(&mut self, draft: &mut Db, content: &[u8]) -> Vec<u8> {
+    pub(crate) fn execute(&mut self, draft: &mut Db, content: &[u8], share: Duration) -> Vec<u8> {
         let proposal =
             decode(content).ok().filter(|it: &Proposal| it.requests.iter().all(|args| !args.is_empty()));
-        encode(&proposal.map(|proposal| self.run(draft, &proposal)))
+        encode(&proposal.map(|proposal| self.run(draft, proposal, share)))
     }
 
-    fn run(&mut self, db: &mut Db, proposal: &Proposal) -> Executed {
+    fn run(&mut self, db: &mut Db, proposal: Proposal, share: Duration) -> Executed {
         let Proposal { requests, sources, is_transaction, database: number, is_resp3, has_waited } = proposal;
         let (clients, reply) = (&mut self.clients, &mut Reply::default());
         let session = &mut Session {
             is_authenticated: true,
-            database: database(*number),
+            database: database(number),
             tried: has_waited.then_some((0, 0)),
             ..Session::default()
         };
-        for source in sources {
-            let (reply, args) = (&mut Reply::default(), &[b"script", &b"load"[..], source]);
-            commands::run(&mut Call { db, clients, session, reply, args });
-        }
-        reply.is_resp3 = *is_resp3;
+        (reply.is_resp3, clients.scripts.offered) = (is_resp3, sources);
         clients.scripts.begin_iteration();
         let mut left = 0;
-        if *is_transaction {
+        if is_transaction {
             let mut transaction = Transaction::default();
             transaction.requests = requests.iter().map(|request| owned(&slices(request))).collect();
             session.transaction = Some(transaction);
             commands::run(&mut Call { db, clients, session, reply, args: &[b"exec"] });
         } else {
             left = requests.len();
-            for request in requests {
+            for request in &requests {
                 commands::run(&mut Call { db, clients, session, reply, args: &slices(request) });
                 left -= 1;
                 // Other clients come first after slow scripts. Too long a reply is refused anyway.
-                if clients.scripts.must_yield() || reply.bytes.len() as u64 > MAX_ENTRY_BYTES {
+                if clients.scripts.spent() > share || reply.bytes.len() as u64 > MAX_ENTRY_BYTES {
                     break;
                 }
             }
         }
+        clients.scripts.offered.clear();
         match session.unblock(db) {
             Some(it) => {
                 Executed::Blocked(blobs(&it.args), it.keys, it.deadline.saturating_sub(db.cluster.uptime()))

@@ -29,6 +29,9 @@ const MAX_JITTER: u64 = 20;
 /// The least time for which written keys are remembered, in milliseconds.
 const WATCH_WINDOW: u64 = 1_000;
 
+/// Executes a write on the draft, and returns its answer. A batch should end after its share of the turn's time.
+pub(crate) type Execute<'a> = dyn FnMut(&mut Db, &Write, Duration) -> Vec<u8> + 'a;
+
 pub(super) struct Draft {
     db: Db,
     head: Head,
@@ -114,7 +117,7 @@ impl Draft {
         applied: u64,
         uptime: u64,
         system_clock: u64,
-        execute: &mut dyn FnMut(&mut Db, &Write) -> Vec<u8>,
+        execute: &mut Execute<'_>,
     ) -> bool {
         let now = self.began[0] + (uptime - self.began[1]);
         if !(self.has_work(applied) || applied == self.head.number && now >= self.head.now + IDLE_INTERVAL) {
@@ -133,7 +136,7 @@ impl Draft {
 
     /// Returns false if a request was too large. The draft cannot take it back, so the turn has only that
     /// answer. The other requests are sent again in the next epoch.
-    fn fill(&mut self, turn: &mut Turn, execute: &mut dyn FnMut(&mut Db, &Write) -> Vec<u8>) -> bool {
+    fn fill(&mut self, turn: &mut Turn, execute: &mut Execute<'_>) -> bool {
         let replica = self.db.keys.replica(0);
         let (before, logged) = (replica.version().clone(), replica.logged_bytes());
         self.purge(&before);
@@ -156,7 +159,10 @@ impl Draft {
                 Some(write) if write.watch.as_ref().is_some_and(|it| !self.holds(it, &before)) => {
                     Answer::Stale
                 }
-                Some(write) => Answer::Done(execute(&mut self.db, write).into()),
+                Some(write) => {
+                    let share = TURN_TIME / (1 + self.queue.len() as u32);
+                    Answer::Done(execute(&mut self.db, write, share).into())
+                }
             };
             self.db.keys.end_request();
             let Role::Draft(messages) = &mut self.db.role else { unreachable!("this is a draft") };

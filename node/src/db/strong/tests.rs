@@ -24,7 +24,7 @@ struct Group {
 }
 
 /// Increments the key, sets it with an expiry of a second, adds members, or writes long names that expire.
-fn execute(draft: &mut Db, write: &Write) -> Vec<u8> {
+fn execute(draft: &mut Db, write: &Write, _: std::time::Duration) -> Vec<u8> {
     if *write.content == *b"lock" {
         draft.keys.set_string(KEY, StringValue::new(&b"1"[..], draft.keys.now() + 1_000));
         return Vec::new();

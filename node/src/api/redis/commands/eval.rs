@@ -71,7 +71,7 @@ fn eval(call: &mut Call<'_>, given: Given, is_read_only: bool) -> Outcome {
     let outcome = scripts.limited(timeout, was_in_transaction, |scripts, limits| {
         let hash = match given {
             Given::Source => scripts.add(args[1], false, limits)?,
-            Given::Hash => call.word(1),
+            Given::Hash => scripts.add_offered(call.word(1), limits)?,
         };
         let (interpreter, script) = scripts.get(&hash).ok_or(NO_SCRIPT)?;
         call.session.script_deadline = Some(limits.deadline.clone());
@@ -93,7 +93,10 @@ fn eval(call: &mut Call<'_>, given: Given, is_read_only: bool) -> Outcome {
 impl Call<'_> {
     /// Returns the texts of the scripts that some requests name by their hashes, for another node to run them. This
     /// one remembers the new scripts.
-    pub(in crate::api::redis) fn sources_of(&mut self, requests: &mut [Vec<Blob>]) -> Outcome<Vec<Blob>> {
+    pub(in crate::api::redis) fn sources_of(
+        &mut self,
+        requests: &mut [Vec<Blob>],
+    ) -> Outcome<BTreeMap<String, Blob>> {
         let mut sources = BTreeMap::new();
         for args in requests {
             let Some(command) = find(&args[0]).filter(|command| command.has(Flags::SCRIPT)) else { continue };
@@ -110,7 +113,7 @@ impl Call<'_> {
                 None => args[1] = Blob::EMPTY,
             }
         }
-        Ok(sources.into_values().collect())
+        Ok(sources)
     }
 }
 
