@@ -52,6 +52,7 @@ jobs:
       - run: .ci/run proofs
       - run: .ci/run stores
       - run: .ci/run wasm
+      - run: .ci/run web
       - run: .ci/run package
       - run: .ci/run msrv node
 
