@@ -199,7 +199,7 @@ impl Call<'_> {
         match executed {
             Executed::Replied(reply, number, left) => {
                 self.session.put_back(left);
-                // So few writes are sent in vain, and the batches grow again after a slow script.
+                // The next batch has twice the requests that were executed, so that few are sent in vain.
                 if left > 0 || self.session.max_batch > 0 {
                     self.session.max_batch = 2 * self.session.batch.len() + 1;
                 }
