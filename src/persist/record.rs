@@ -90,6 +90,8 @@ impl<D: Replicated> Replica<D> {
     /// # Ok::<(), rejoin::persist::RecordError>(())
     /// ```
     pub fn unstored(&mut self) -> Option<Record> {
+        // Without a log, every later record would have the whole state too.
+        self.need_log();
         match self.durable.mark() {
             Some(mark) if self.has_changes_since(mark) => self.record_since(mark),
             Some(mark) => Some(self.whole_record(mark.series.records)),

@@ -416,3 +416,16 @@ fn a_recovered_replica_has_the_deltas_of_its_records_in_its_log() {
     again.keep_log(LogBounds { entries: 1, ..LogBounds::default() });
     assert_eq!(again.log_len().0, 1);
 }
+
+#[test]
+fn a_replica_that_was_not_recovered_is_stored_whole_only_once() {
+    let (mut set, mut recovery) = (Replica::<OrSet<u8>>::new(), Recovery::<OrSet<u8>>::new());
+    for n in 0..10 {
+        set.edit(|set| set.insert(n));
+        let record = set.unstored().unwrap();
+        assert_eq!(record.is_whole, n == 0);
+        recovery.replay(&record.bytes).unwrap();
+        set.stored(record.mark);
+    }
+    assert_eq!(recovery.resume().state(), set.state());
+}
