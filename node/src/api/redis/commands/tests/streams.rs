@@ -24,6 +24,9 @@ const ROWS: &[(&str, [&str; 2], &str, &str)] = &[
     (UNREAD, ["XTRIM s MAXLEN 0", "XADD s 2 f b"], "XRANGE s - +", "2-0 f b"),
     (UNREAD, ["XADD s MAXLEN 1 2 f b", "XADD s MAXLEN 1 3 f c"], "XRANGE s - +", "2-0 f b 3-0 f c"),
     (UNREAD, ["XDEL s 1", "XTRIM s MAXLEN 0"], "TYPE s", "stream"),
+    (UNREAD, ["DEL s", "XTRIM s MAXLEN 0"], "EXISTS s", "0"),
+    (UNREAD, ["DEL s", "XDEL s 1"], "XADD s 1 f b", "1-0"),
+    (UNREAD, ["DEL s", "XADD s 2 f b"], "XDEL s 2; XADD s 2-* f c", "2-1"),
     (GROUP, LATE, "XREAD STREAMS s 3", "*-1"),
     (GROUP, LATE, READ_X, "s 2-0 f b"),
     (
@@ -131,6 +134,36 @@ fn generated_ids_differ_and_a_group_delivers_each_of_them() {
     second.join(first);
     assert_eq!(delivered, added);
     assert_eq!(first.ask("XINFO STREAM s FULL COUNT 0"), second.ask("XINFO STREAM s FULL COUNT 0"));
+}
+
+#[test]
+fn removals_on_any_node_keep_the_last_id_and_the_number_of_added_entries() {
+    for seed in 0..20 {
+        let (mut nodes, mut random) = ([(); 3].map(|()| member()), fastrand::Rng::with_seed(seed));
+        let mut added = 0;
+        for _ in 0..100 {
+            let [node, other] = two_of(&mut nodes, &mut random);
+            match random.u8(..7) {
+                0..3 => {
+                    added += 1;
+                    node.run(&format!("XADD s {added} f v"));
+                }
+                3 => _ = node.run(&format!("XTRIM s MAXLEN {}", random.u8(..4))),
+                4 => _ = node.run(&format!("XDEL s {} {added}", random.u64(..=added))),
+                _ => node.join(other),
+            }
+        }
+        let [first, others @ ..] = &mut nodes;
+        others.iter().for_each(|other| first.join(other));
+        for (command, key) in [("PING", b"s"), ("COPY s t", b"t"), ("DUMP s; RESTORE u 0 $", b"u")] {
+            first.run(command);
+            let summary = first.db.keys.stream(key).unwrap().unwrap().summary();
+            assert_eq!((summary.last.ms, summary.added), (added, added), "seed {seed}, {command}");
+        }
+        first.run("XSETID s 1000 ENTRIESADDED 500; XADD s 1001 f v; XTRIM s MAXLEN 0");
+        let summary = first.db.keys.stream(b"s").unwrap().unwrap().summary();
+        assert_eq!((summary.last.ms, summary.added), (1_001, 501), "seed {seed}");
+    }
 }
 
 #[test]

@@ -79,6 +79,9 @@ fn a_trim_in_parts_has_the_answer_the_result_and_the_notifications_of_one_step()
         let notified: Vec<_> = node.db.keys.take_notifications().into_iter().map(|it| it.event).collect();
         assert_eq!(notified.join(" "), events);
         assert!(node.ask(read) == control.ask(read), "{command}");
+        if read == ENTRIES {
+            assert_eq!(node.ask("XINFO STREAM k"), control.ask("XINFO STREAM k"), "{command}");
+        }
     }
 }
 
