@@ -499,14 +499,17 @@ def eviction():
         return cluster("relaxed", options) if count == 3 else [Server("rejoin", durability="relaxed", options=options)]
 
     def flood(servers, words, size):
+        counts = []
+
         def write(at, client):
             batch = max(1, 200_000 // size)
             for first in range(at * batch, 10 * limit // SCALE // size, batch * len(servers)):
                 client.pipe(b"".join(encode(*words(n)) for n in range(first, first + batch)))
+                counts.append(int(client.ask("DBSIZE")[1:]))
 
         with ThreadPoolExecutor() as pool:
             list(pool.map(write, itertools.count(), [Client(server.port) for server in servers]))
-        return max(server.peak() for server in servers)
+        return max(server.peak() for server in servers), min(counts[len(counts) // 2 :])
 
     def hit_rate(servers):
         weights = list(itertools.accumulate(1 / rank for rank in range(1, KEYS + 1)))
@@ -528,12 +531,13 @@ def eviction():
         "`SET` of 1 kB": (lambda n: ("SET", n, page), 1_000),
         "the same with `EX`": (lambda n: ("SET", n, page, "EX", 3_600), 1_000),
         "`HSET` of two fields": (lambda n: ("HSET", n, "a", page, "b", page), 2_000),
+        "`SADD` of 20 long members": (lambda n: ("SADD", n, *(page[at : at + 200] for at in range(20))), 4_000),
         "`SET` of 100 kB": (lambda n: ("SET", n, 100 * page), 100_000),
         "`SET` of 3 kB, then of 50 kB": (lambda n: ("SET", n, (3 if n < 40_000 else 50) * page), 20_000),
     }
     for count, (name, row) in itertools.product((1, 3), loads.items()):
-        peak = once(caches(count), lambda servers: flood(servers, *row))
-        say(f"{count} node(s), {name}: nothing refused, and at most {100 * peak / limit:.0f} % of the limit")
+        peak, keys = once(caches(count), lambda servers: flood(servers, *row))
+        say(f"{count} node(s), {name}: nothing refused, at most {100 * peak / limit:.0f} % of the limit, at least {keys} keys")
     options = ["--maxmemory", str(limit), "--maxmemory-policy", "allkeys-lru"]
     redis = once([Server("redis", durability="none", options=options)], hit_rate)
     one, three = (once(caches(count), hit_rate) for count in (1, 3))

@@ -61,6 +61,10 @@ impl Db {
             excess = excess.saturating_sub(sizes.map_or(u64::MAX, Iterator::sum));
         }
         while excess > 0 && room > 0 && self.may_write().is_ok() {
+            // Writers wait as well, and eviction goes on before them.
+            if self.keys.is_ahead_of_peers() && self.memory.heap.follows_peers(limit, allocated()) {
+                return;
+            }
             let average = allocated() / self.keys.stored().max(1) as u64;
             let n = excess.div_ceil(average.max(1)).min(MAX_BATCH_KEYS) as usize;
             let (keys, cluster) = (&self.keys, &self.cluster);
@@ -83,9 +87,11 @@ impl Db {
                 self.memory.heap.is_exhausted = allocated() > self.memory.heap.steady && !is_busy;
                 return;
             }
+            let (logged, mut freed) = (self.keys.logged_bytes(), 0);
             for (key, members, bytes) in victims {
                 if excess > 0 && room > 0 {
                     self.keys.evict(&key);
+                    freed += (key.len() + bytes) as u64;
                     excess = excess.saturating_sub((key.len() + bytes) as u64);
                     excess = excess.min(allocated().saturating_sub(self.memory.heap.bytes()));
                     room = room.saturating_sub(members + if unpaid > 0 { 1 } else { KEY_COST });
@@ -93,6 +99,7 @@ impl Db {
                 }
             }
             self.memory.heap.keys = self.keys.stored();
+            self.memory.heap.logged_percent = 100 * (self.keys.logged_bytes() - logged) / freed.max(1);
         }
         self.memory.heap.is_behind =
             (excess > 0 || is_over && self.keys.is_removing()) && self.may_write().is_ok();

@@ -24,12 +24,16 @@ const TARGET_PERCENT: u64 = 88;
 const ALARM_PERCENT: u64 = 92;
 /// The resident memory above which neither a snapshot nor many evictions explain a growth, in percent of the limit.
 const CRITICAL_PERCENT: u64 = 94;
+/// The alarm while evictions [log much](HeapBudget::logs_much). Their own buffers need new pages up to there.
+const LATE_ALARM_PERCENT: u64 = 98;
 /// The resident memory below which former peaks are forgotten, in percent of the limit.
 const LOW_PERCENT: u64 = 75;
 /// The bytes that are withheld for each byte of new fragmentation. A page becomes empty only after many evictions.
 const WITHHELD_PER_BYTE: u64 = 16;
 /// The bytes of a snapshot for each byte that is written meanwhile, above the alarm.
 const SAVED_PER_BYTE: u64 = 16;
+/// The logged share of the evicted bytes up to which eviction frees memory at once, although the log is copied.
+const MAX_LOGGED_PERCENT: u64 = 40;
 /// The room for the messages of peers, which arrive before anything is evicted for them.
 const PEER_BYTES: u64 = 4 << 20;
 
@@ -63,6 +67,8 @@ pub(super) struct HeapBudget {
     pub(super) written: u64,
     /// True if the last iteration has found no key to evict.
     pub(super) is_exhausted: bool,
+    /// The bytes that the last evictions have logged, in percent of those that they have freed.
+    pub(super) logged_percent: u64,
 }
 
 impl HeapBudget {
@@ -74,6 +80,18 @@ impl HeapBudget {
     /// Returns true while memory is taken for a while, and what is evicted is kept.
     pub(super) fn is_copying(&self) -> bool {
         self.is_transferring || self.debt.is_some()
+    }
+
+    /// Returns true if an eviction takes more memory than it frees, until the peers have it. A removal repeats the
+    /// names of the members, which may be most of a set. Evicting for that memory would empty the cache.
+    fn logs_much(&self) -> bool {
+        self.peers > 0 && self.logged_percent > MAX_LOGGED_PERCENT
+    }
+
+    /// Returns true if eviction waits for the peers, as writers do.
+    pub(super) fn follows_peers(&self, limit: u64, allocated: u64) -> bool {
+        // The log has an eighth of the limit at most, and cannot explain more.
+        self.logs_much() && !self.is_copying() && allocated < self.steady + limit / 8
     }
 
     /// Counts the writes of an iteration, and its bytes of a snapshot. Returns true if writers must wait for further ones.
@@ -108,6 +126,7 @@ impl HeapBudget {
             }
             self.peak = resident;
         }
+        let alarm = if self.logs_much() { limit / 100 * LATE_ALARM_PERCENT } else { alarm };
         let growth = resident.saturating_sub(self.recent_peak.max(alarm));
         let is_critical = resident > limit / 100 * CRITICAL_PERCENT;
         let fragmentation = self.fragmentation(growth, allocated, bytes, is_critical);
@@ -179,10 +198,25 @@ mod tests {
     }
 
     #[test]
+    fn the_buffers_of_evictions_that_log_much_are_no_fragmentation() {
+        let budget = &mut HeapBudget { peers: 2, logged_percent: 90, ..HeapBudget::default() };
+        let [_, early, late] = after(budget, [(618, 500), (970, 585), (985, 570)]);
+        assert_eq!((early, late), (585, 570 - 16 * 5));
+    }
+
+    #[test]
     fn near_the_limit_the_budget_falls_to_the_room_that_is_left() {
         let budget = &mut HeapBudget::default();
         after(budget, [(680, 500), (941, 500), (947, 400), (953, 300), (959, 200), (965, 100)]);
         assert_eq!(after(budget, [(975, 50), (985, 40)])[1], 31);
+    }
+
+    #[test]
+    fn eviction_waits_for_peers_only_if_its_own_log_explains_the_excess() {
+        for (logged_percent, allocated, waits) in [(90, 700, true), (90, 750, false), (5, 700, false)] {
+            let budget = HeapBudget { steady: 600, peers: 2, logged_percent, ..HeapBudget::default() };
+            assert_eq!(budget.follows_peers(1_000, allocated), waits);
+        }
     }
 
     #[test]

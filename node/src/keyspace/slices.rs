@@ -178,10 +178,22 @@ impl Keyspace {
 
     /// Returns true if writers must wait for transfers and snapshots.
     pub(crate) fn is_backlogged(&self) -> bool {
-        let must_wait = |merging: &Merging| {
-            merging.holds_writers || merging.max_weight.is_some_and(|max| self.log_weight() > max)
-        };
-        self.busy().any(Replica::is_backlogged) || self.merging.as_ref().is_some_and(must_wait)
+        self.busy().any(Replica::is_backlogged)
+            || self.merging.as_ref().is_some_and(|merging| merging.holds_writers)
+            || self.is_ahead_of_peers()
+    }
+
+    /// Returns true if they must wait because a peer lacks too many writes.
+    pub(crate) fn is_ahead_of_peers(&self) -> bool {
+        self.merging
+            .as_ref()
+            .and_then(|merging| merging.max_weight)
+            .is_some_and(|max| self.log_weight() > max)
+    }
+
+    /// Returns the bytes of all writes that were ever logged.
+    pub(crate) fn logged_bytes(&self) -> u64 {
+        self.all.iter().map(Replica::logged_bytes).sum()
     }
 
     pub(crate) fn hold_writers(&mut self, must_wait: bool) {
