@@ -70,17 +70,25 @@ pub(crate) fn resident() -> u64 {
 pub(crate) fn resident_and_peak() -> [u64; 2] {
     static STATUS: OnceLock<File> = OnceLock::new();
     // `/proc/self/statm` would be shorter, but counts pages, whose size differs between machines.
-    let about = about_process(&STATUS, "status");
-    ["VmRSS:", "VmHWM:"].map(|name| {
-        let size = about.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next());
-        size.and_then(|kilobytes| kilobytes.parse::<u64>().ok()).unwrap_or_default() * 1_024
-    })
+    let about = read_proc(&STATUS, "self/status");
+    ["VmRSS:", "VmHWM:"].map(|name| size_in(&about, name))
+}
+
+/// Returns the memory of the machine, in bytes; 0 on systems other than Linux.
+pub(crate) fn total_memory() -> u64 {
+    static TOTAL: OnceLock<u64> = OnceLock::new();
+    *TOTAL.get_or_init(|| size_in(&read_proc(&OnceLock::new(), "meminfo"), "MemTotal:"))
+}
+
+fn size_in(lines: &str, name: &str) -> u64 {
+    let size = lines.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next());
+    size.and_then(|kilobytes| kilobytes.parse::<u64>().ok()).unwrap_or_default() * 1_024
 }
 
 /// Returns the CPU time of the process in user mode and in the kernel; 0 on systems other than Linux.
 pub(crate) fn cpu_seconds() -> [f64; 2] {
     static STAT: OnceLock<File> = OnceLock::new();
-    let about = about_process(&STAT, "stat");
+    let about = read_proc(&STAT, "self/stat");
     // The name of the program may contain spaces. The times are in hundredths of a second.
     let mut times = about.rsplit(')').next().unwrap_or_default().split_whitespace().skip(11);
     [(); 2].map(|()| times.next().and_then(|time| time.parse::<f64>().ok()).unwrap_or_default() / 100.0)
@@ -97,9 +105,9 @@ pub(crate) fn thread_time() -> Duration {
     }
 }
 
-/// Returns a file in `/proc/self`. It stays open, so a reading takes one system call, and no further descriptor.
-fn about_process(file: &OnceLock<File>, name: &str) -> String {
-    let opened = || File::open(format!("/proc/self/{name}")).ok().map(|new| file.get_or_init(|| new));
+/// Returns a file in `/proc`. It stays open, so a reading takes one system call, and no further descriptor.
+fn read_proc(file: &OnceLock<File>, name: &str) -> String {
+    let opened = || File::open(format!("/proc/{name}")).ok().map(|new| file.get_or_init(|| new));
     let mut text = [0; 8_192];
     let len = file.get().or_else(opened).map_or(0, |file| read_start(file, &mut text));
     String::from_utf8_lossy(&text[..len]).into_owned()

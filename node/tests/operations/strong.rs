@@ -615,6 +615,19 @@ fn the_scripts_of_a_pipeline_or_a_transaction_travel_together() {
 }
 
 #[test]
+fn a_transaction_that_writes_can_load_a_script() {
+    let store = Store::new("loading", 3);
+    let [_, follower, _] = store.roles();
+    let (mut client, hash) = (store.client(follower), "e0e1f9fabfc9d4800c877a703b823ac0578ff8db");
+    for request in ["MULTI", "SET a b", "SCRIPT LOAD \"return 1\"", &format!("EVALSHA {hash} 0")] {
+        client.0.get_mut().write_all(format!("{request}\r\n").as_bytes()).unwrap();
+        assert!(client.answer().starts_with('+'));
+    }
+    assert_eq!(client.ask("EXEC"), format!("[+OK {hash} :1]"));
+    assert_eq!(client.ask(&format!("EVALSHA {hash} 0")), ":1");
+}
+
+#[test]
 fn a_client_that_has_left_before_its_turn_takes_no_item() {
     let store = Store::new("left", 1);
     let (mut client, mut other) = (store.client(0), store.client(0));

@@ -161,11 +161,11 @@ impl Call<'_> {
     fn transaction(&mut self) -> Outcome<Option<Write>> {
         let queued = self.session.transaction.iter().flat_map(|all| &all.requests);
         let queued: Vec<Vec<Blob>> = queued.map(|request| blobs(request)).collect();
-        let mut commands = queued.iter().filter_map(|request| find(&request[0]));
-        if !commands.clone().any(has_effect) {
+        let mut commands = queued.iter().filter_map(|request| Some((find(&request[0])?, request)));
+        if !commands.clone().any(|(command, _)| has_effect(command)) {
             return Ok(None);
         }
-        if let Some(command) = commands.find(|command| command.needs_connection()) {
+        if let Some((command, _)) = commands.find(|(command, request)| command.needs_connection(request)) {
             let name = command.name();
             return Err(
                 format!("EXECABORT '{name}' cannot be in a transaction that writes strong keys").into()

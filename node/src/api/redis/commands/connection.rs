@@ -246,7 +246,7 @@ fn client(call: &mut Call<'_>) -> Outcome {
     Ok(())
 }
 
-/// Returns the description of a client, as a line of fields. Libraries expect all those about buffers. Requests are
+/// Returns the description of a client, as a line of fields. Libraries expect all those of Redis. Requests are
 /// parsed in place, and a reply is one buffer, so `argv-mem`, `oll` and `omem` are 0.
 fn describe(session: &Session, input: &Vec<u8>, reply: &Reply, now: u64) -> String {
     let mut line = String::new();
@@ -260,8 +260,9 @@ fn describe(session: &Session, input: &Vec<u8>, reply: &Reply, now: u64) -> Stri
     };
     _ = writeln!(
         line,
-        "id={} addr={} laddr={} name={} age={} idle={} flags={flags} db={} sub={} psub={} ssub={} multi={transaction} \
-         qbuf={} qbuf-free={} argv-mem=0 obl={} oll=0 omem=0 tot-mem={} cmd={} user=default resp={} lib-name={} lib-ver={}",
+        "id={} addr={} laddr={} fd=-1 name={} age={} idle={} flags={flags} db={} sub={} psub={} ssub={} \
+         multi={transaction} qbuf={} qbuf-free={} argv-mem=0 obl={} oll=0 omem=0 tot-mem={} events=r cmd={} \
+         user=default redir=-1 resp={} lib-name={} lib-ver={}",
         session.id,
         session.address,
         local_address(session),

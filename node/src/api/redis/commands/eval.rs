@@ -101,9 +101,11 @@ impl Call<'_> {
         for args in requests {
             let Some(command) = find(&args[0]).filter(|command| command.has(Flags::SCRIPT)) else { continue };
             let (timeout, scripts) = (timeout(self)?, &mut self.clients.scripts);
-            if ["eval", "eval_ro"].contains(&command.name) {
+            let is_load = command.loads_script(args);
+            if is_load || ["eval", "eval_ro"].contains(&command.name) {
+                let source = &args[1 + usize::from(is_load)];
                 // The other node reports a wrong one.
-                _ = scripts.limited(timeout, false, |scripts, limits| scripts.add(&args[1], false, limits));
+                _ = scripts.limited(timeout, false, |scripts, limits| scripts.add(source, is_load, limits));
                 continue;
             }
             let hash = String::from_utf8_lossy(&args[1]).to_lowercase();
@@ -118,9 +120,14 @@ impl Call<'_> {
 }
 
 impl Command {
-    /// Returns true if the command concerns the connection or the node of its client.
-    pub(in crate::api::redis) fn needs_connection(&self) -> bool {
-        self.kind == Kind::Other && !ALLOWED.contains(&self.name) && !["unwatch", "wait"].contains(&self.name)
+    /// Returns true if a request concerns the connection or the node of its client.
+    pub(in crate::api::redis) fn needs_connection(&self, args: &[Blob]) -> bool {
+        let runs_anywhere = ALLOWED.contains(&self.name) || ["unwatch", "wait"].contains(&self.name);
+        self.kind == Kind::Other && !runs_anywhere && !self.loads_script(args)
+    }
+
+    fn loads_script(&self, args: &[Blob]) -> bool {
+        self.name == "script" && matches!(args, [_, word, _] if word.eq_ignore_ascii_case(b"load"))
     }
 }
 

@@ -94,6 +94,7 @@ fn memory(Call { db, clients, .. }: &Call<'_>, fields: &mut Fields) {
         "used_memory_peak_perc",
         format!("{:.2}%", 100.0 * resident as f64 / peak.max(resident).max(1) as f64),
     );
+    fields.add_bytes("total_system_memory", system::total_memory());
     fields.add_bytes("maxmemory", db.memory.limit().unwrap_or_default());
     fields.add("maxmemory_policy", db.keys.policy().name());
     fields.add("allocator_allocated", system::allocated());
