@@ -87,7 +87,7 @@ use crate::replica::{Replica, Replicated};
 ///
 /// # Phases
 ///
-/// The handshake compares fingerprints, so replicas that are equal need 81 bytes. Otherwise each
+/// The handshake compares fingerprints, so replicas that are equal need 108 bytes. Otherwise each
 /// side sends its version, and gets the events that it lacks if the peer's log reaches back far
 /// enough. If it does not, the two run anti-entropy: they reconcile their facts with invertible
 /// Bloom lookup tables (IBLTs), at a cost in proportion to the difference. If most facts differ, or
