@@ -9,8 +9,8 @@ use std::ops::{Range, RangeInclusive};
 use rejoin::{DotStore, Replica, Version};
 
 use super::Keyspace;
-use super::entry::stream::{Id, Part, prepare_removal};
-use super::entry::{Blob, Keys, ListPosition, View, delete, edit_stream, view};
+use super::entry::stream::{Id, Part};
+use super::entry::{Blob, Keys, ListPosition, View, delete, view};
 use super::lazy_free::{MAX_REMOVED_BYTES, MAX_REMOVED_MEMBERS, RemovedPart};
 use super::members::NodeId;
 use super::ranks::Row;
@@ -167,12 +167,7 @@ impl Keyspace {
         if let Some((part, rest)) = next {
             self.writer_of(shard).edit_at(now, |keys| {
                 let entry = &mut keys.entry(key.clone());
-                entry.more.edit(|more| {
-                    if !part.stream.is_empty() {
-                        edit_stream(more, |from| part.stream.iter().for_each(|it| prepare_removal(from, it)));
-                    }
-                    part.remove_from(more);
-                });
+                entry.more.edit(|more| part.remove_from(more));
                 if view(entry).kind().is_none() {
                     delete(entry);
                 }

@@ -17,7 +17,7 @@ use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use std::ops::RangeInclusive;
 
 use rejoin::kernel::{DotMap, Handle, Newtype};
-use rejoin::{EwFlag, Highest, MvRegister, OrSet, element, record};
+use rejoin::{Highest, MvRegister, OrSet, element, record};
 use smallvec::SmallVec;
 
 pub(crate) use self::fields::Fields;
@@ -28,19 +28,14 @@ use crate::keyspace::members::NodeId;
 /// The maximum length of the name of a group or a consumer. It is compared for each pending entry.
 pub(crate) const MAX_NAME_BYTES: usize = 4 << 10;
 
-type Log = DotMap<Id, MvRegister<Blob>>;
-
 record! {
     #[derive(Clone, Debug, Codec, Observe)]
     pub(crate) struct Stream {
-        /// The stream exists while it has this flag or an entry. Only a write that finds no flag sets it, so a
-        /// concurrent `DEL` wins over trims and over writes to groups.
-        pub(crate) is_created: EwFlag,
-        /// An id of each writer, and the number of entries that it has added up to there. All later ones are still
-        /// in its log. Removals advance it, so an `XADD` is a single event.
-        pub(crate) checkpoints: DotMap<NodeId, Highest<Mark>>,
+        /// The last id of each writer, and the number of entries that it has added. The stream exists as
+        /// long as there is one. Writes to groups leave them alone, so a concurrent `DEL` wins over these.
+        pub(crate) heads: DotMap<NodeId, Highest<Mark>>,
         /// The entries of each writer, with their [`Fields`].
-        pub(crate) logs: DotMap<NodeId, Log>,
+        pub(crate) logs: DotMap<NodeId, DotMap<Id, MvRegister<Blob>>>,
         /// The greatest id that `XDEL` has removed.
         pub(crate) max_deleted: Highest<Id>,
         pub(crate) groups: DotMap<Blob, Group>,
@@ -112,7 +107,7 @@ pub(crate) struct Summary {
 /// A whole stream as plain data.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Contents {
-    pub(crate) checkpoints: Vec<(NodeId, Mark)>,
+    pub(crate) heads: Vec<(NodeId, Mark)>,
     pub(crate) entries: Vec<(NodeId, Id, Blob)>,
     pub(crate) max_deleted: Id,
     pub(crate) groups: Vec<GroupContents>,
@@ -144,7 +139,7 @@ pub(crate) enum Part {
 // With `w` writers, finding an entry is `O(w log n)`, and each further one `O(w)`.
 impl Stream {
     pub(crate) fn exists(&self) -> bool {
-        self.is_created.is_enabled() || !self.logs.is_empty()
+        !self.heads.is_empty()
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -152,17 +147,12 @@ impl Stream {
     }
 
     pub(crate) fn last_id(&self) -> Id {
-        let in_logs = self.logs.iter().filter_map(|(_, log)| last_of(log));
-        marks(&self.checkpoints).map(|(_, mark)| mark.id).chain(in_logs).max().unwrap_or_default()
+        marks(&self.heads).map(|(_, head)| head.id).max().unwrap_or_default()
     }
 
     /// Returns the number of entries that were ever added.
     pub(crate) fn added(&self) -> u64 {
-        let later =
-            self.logs.iter().map(|(writer, log)| count_after(log, checkpoint(&self.checkpoints, *writer)));
-        let all = marks(&self.checkpoints).filter_map(|(_, mark)| mark.count).chain(later);
-        // A trim that was concurrent with the replacement of a stream leaves a checkpoint of the old one.
-        all.fold(0, u64::saturating_add).max(self.len() as u64)
+        marks(&self.heads).filter_map(|(_, head)| head.count).fold(0, u64::saturating_add)
     }
 
     pub(crate) fn summary(&self) -> Summary {
@@ -229,7 +219,7 @@ impl Stream {
     pub(crate) fn progress(&self, group: &Group) -> (Option<u64>, Option<i128>) {
         let (summary, Mark { id, count }) = (self.summary(), group.position());
         // Counting along works only if entries arrive in the order of their ids.
-        if self.has_several_writers() {
+        if self.heads.len() > 1 || self.logs.len() > 1 {
             let lag = self.undelivered_len(group) as u64;
             return (Some(summary.added.saturating_sub(lag)), Some(lag.into()));
         }
@@ -276,16 +266,11 @@ impl Stream {
                 .collect(),
         };
         Contents {
-            checkpoints: marks(&self.checkpoints).collect(),
+            heads: marks(&self.heads).collect(),
             entries: self.iter().map(|entry| (entry.writer, entry.id, entry.fields.0.into())).collect(),
             max_deleted: self.summary().max_deleted,
             groups: self.all_groups().map(group).collect(),
         }
-    }
-
-    fn has_several_writers(&self) -> bool {
-        let mut writers = self.checkpoints.iter().map(|it| it.0).chain(self.logs.iter().map(|it| it.0));
-        writers.next().is_some_and(|first| writers.any(|other| other != first))
     }
 
     /// Merges a range of each log. Equal ids, which clients have chosen, are in the order of their writers.
@@ -428,18 +413,6 @@ fn marks(all: &DotMap<NodeId, Highest<Mark>>) -> impl Iterator<Item = (NodeId, M
     all.iter().filter_map(|(writer, mark)| Some((*writer, *mark.get()?)))
 }
 
-fn checkpoint(all: &DotMap<NodeId, Highest<Mark>>, writer: NodeId) -> Mark {
-    all.get(&writer).and_then(Highest::get).copied().unwrap_or_default()
-}
-
-fn last_of(log: &Log) -> Option<Id> {
-    log.iter().next_back().map(|(id, _)| *id)
-}
-
-fn count_after(log: &Log, mark: Mark) -> u64 {
-    log.range::<Id>((Excluded(mark.id), Unbounded)).len() as u64
-}
-
 fn latest(deliveries: &MvRegister<Delivery>) -> Delivery {
     deliveries.values().max().copied().unwrap_or_default()
 }
@@ -452,33 +425,6 @@ fn bounds(ids: &RangeInclusive<Id>) -> (Bound<Id>, Bound<Id>) {
 fn owners_in(owners: &OrSet<(Id, Blob)>, ids: RangeInclusive<Id>) -> impl Iterator<Item = &(Id, Blob)> {
     let all = owners.inner().range::<(Id, Blob)>((*ids.start(), Blob::EMPTY)..).map(|(owner, _)| owner);
     all.take_while(move |(id, _)| id <= ids.end())
-}
-
-/// Makes a stream exist without entries too.
-pub(crate) fn mark_created(stream: &mut Handle<'_, Stream>) {
-    if !stream.is_created.is_enabled() {
-        stream.is_created.enable();
-    }
-}
-
-/// Keeps the stream, its last id and its number of added entries. Call it before a part is removed.
-pub(crate) fn prepare_removal(stream: &mut Handle<'_, Stream>, part: &Part) {
-    let &Part::Entry(writer, id) = part else { return };
-    mark_created(stream);
-    let old = checkpoint(&stream.checkpoints, writer);
-    let Some(log) = stream.logs.get(&writer).filter(|_| id > old.id) else { return };
-    let count = old.count.unwrap_or_default().saturating_add(count_after(log, old));
-    let new = Mark { id: last_of(log).unwrap_or(id), count: Some(count) };
-    stream.checkpoints.entry(writer).offer(new);
-}
-
-/// Sets the last id, which no entry exceeds, and the number of entries that were ever added.
-pub(crate) fn set_last(stream: &mut Handle<'_, Stream>, writer: NodeId, last: Mark) {
-    let others = stream.logs.iter().filter(|(other, _)| **other != writer);
-    let others = others.filter_map(|(other, log)| Some((*other, Mark { id: last_of(log)?, count: None })));
-    let all: Vec<_> = others.chain([(writer, last)]).collect();
-    stream.checkpoints.clear();
-    all.into_iter().for_each(|(writer, mark)| stream.checkpoints.entry(writer).offer(mark));
 }
 
 /// Makes an empty group exist.
@@ -532,8 +478,7 @@ pub(crate) fn remove(stream: &mut Handle<'_, Stream>, part: &Part) {
 
 /// Fills an empty stream.
 pub(crate) fn fill(stream: &mut Handle<'_, Stream>, contents: Contents) {
-    mark_created(stream);
-    contents.checkpoints.into_iter().for_each(|(writer, mark)| stream.checkpoints.entry(writer).offer(mark));
+    contents.heads.into_iter().for_each(|(writer, head)| stream.heads.entry(writer).offer(head));
     for (writer, id, fields) in contents.entries {
         stream.logs.entry(writer).entry(id).set(fields);
     }

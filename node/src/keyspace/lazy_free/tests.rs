@@ -193,7 +193,7 @@ fn pending_entries_are_removed_in_parts() {
     let (mut keys, mut assignment) = (keyspace(), Assignment::default());
     let ids = (0..2 * MAX_REMOVED_MEMBERS as u64).map(|seq| stream::Id { ms: 1, seq });
     assignment.pending.extend(ids.map(|id| (id, stream::Delivery::default())));
-    keys.create_group(KEY, b"group", stream::Mark::default());
+    keys.create_group(KEY, NodeId(1), b"group", stream::Mark::default());
     keys.assign(KEY, b"group", b"consumer", &assignment);
     assert!(keys.hide(KEY));
     let sizes = std::iter::from_fn(|| (!keys.remove_some(&KEY.into())).then(|| keys.members_of(KEY)));

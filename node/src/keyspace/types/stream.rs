@@ -5,7 +5,6 @@
 //! |---|---|---|
 //! | adds `a` | adds `b` | both entries, in the order of their ids |
 //! | adds `a` | trims or deletes the stream | `a` |
-//! | trims the stream | deletes it | no stream |
 //! | adds `a` | delivers a later entry to a group | the group delivers `a` next |
 //! | delivers `a` | delivers `a` | `a` is pending for both consumers |
 //! | delivers or claims `a` | acknowledges `a` | `a` is pending |
@@ -18,8 +17,8 @@ use smallvec::SmallVec;
 
 use crate::error::Error;
 use crate::keyspace::entry::stream::{
-    Delivery, Fields, Group, Id, Mark, Part, Stream, add_pending, create, mark_created, prepare_removal,
-    release, remove, remove_pending, restart, set_cursor, set_last,
+    Delivery, Fields, Group, Id, Mark, Part, Stream, add_pending, create, release, remove, remove_pending,
+    restart, set_cursor,
 };
 use crate::keyspace::entry::{Blob, View, edit_stream};
 use crate::keyspace::members::NodeId;
@@ -46,8 +45,10 @@ impl Keyspace {
     /// Adds an entry whose id is greater than the last one. Creates the stream if there is none.
     pub(crate) fn add_entry(&mut self, key: &[u8], writer: NodeId, id: Id, fields: &[&[u8]]) {
         self.update_stream(key, |stream| {
-            mark_created(stream);
             stream.logs.entry(writer).entry(id).set(Fields::pack(fields));
+            let mut head = stream.heads.entry(writer);
+            let added = head.get().and_then(|head| head.count).unwrap_or_default();
+            head.offer(Mark { id, count: Some(added.saturating_add(1)) });
         });
         self.notify(b't', "xadd", key);
         self.signal_ready(key);
@@ -59,9 +60,7 @@ impl Keyspace {
         let first: Vec<_> = stream.iter().take(count).map(|entry| (entry.writer, entry.id)).collect();
         self.update_stream(key, |stream| {
             for run in first.chunk_by(|a, b| a.0 == b.0) {
-                let (writer, last) = run[run.len() - 1];
-                prepare_removal(stream, &Part::Entry(writer, last));
-                let mut log = stream.logs.entry(writer);
+                let mut log = stream.logs.entry(run[0].0);
                 run.iter().for_each(|(_, id)| _ = log.remove(id));
             }
         });
@@ -76,10 +75,7 @@ impl Keyspace {
         let entries = ids.into_iter().flat_map(|id| stream.range(id..=id, false));
         let parts: Vec<Part> = entries.map(|entry| Part::Entry(entry.writer, entry.id)).collect();
         if let Some(&Part::Entry(_, greatest)) = parts.last() {
-            self.update_stream(key, |stream| {
-                stream.max_deleted.offer(greatest);
-                parts.iter().for_each(|part| prepare_removal(stream, part));
-            });
+            self.update_stream(key, |stream| stream.max_deleted.offer(greatest));
             self.remove_parts(key, &parts, "xdel");
         }
         Ok(parts.len())
@@ -88,7 +84,8 @@ impl Keyspace {
     /// Sets the last id, the number of entries that were ever added, and the greatest deleted id.
     pub(crate) fn set_head(&mut self, key: &[u8], writer: NodeId, head: Mark, max_deleted: Option<Id>) {
         self.update_stream(key, |stream| {
-            set_last(stream, writer, head);
+            stream.heads.clear();
+            stream.heads.entry(writer).offer(head);
             if let Some(id) = max_deleted {
                 stream.max_deleted.clear();
                 stream.max_deleted.offer(id);
@@ -98,9 +95,11 @@ impl Keyspace {
     }
 
     /// Creates a group that does not exist, and the stream if there is none.
-    pub(crate) fn create_group(&mut self, key: &[u8], name: &[u8], start: Mark) {
+    pub(crate) fn create_group(&mut self, key: &[u8], writer: NodeId, name: &[u8], start: Mark) {
         self.update_stream(key, |stream| {
-            mark_created(stream);
+            if stream.heads.is_empty() {
+                stream.heads.entry(writer).offer(Mark::default());
+            }
             // Reads that were concurrent with the end of a former group have left their state.
             stream.groups.remove(name);
             create(&mut stream.groups.entry(name.into()), start);
@@ -195,7 +194,7 @@ mod tests {
     fn the_remains_of_destroyed_groups_do_not_pile_up() {
         let [mut oslo, mut lima] = [(); 2].map(|()| Keyspace::new(Sharding::default()));
         for name in 0..100 {
-            oslo.create_group(b"jobs", &[name], Mark::default());
+            oslo.create_group(b"jobs", NodeId(1), &[name], Mark::default());
             lima.all[0].join_ref(oslo.all[0].state());
             lima.assign(b"jobs", &[name], b"worker", &Assignment::default());
             oslo.destroy_group(b"jobs", &[name]);

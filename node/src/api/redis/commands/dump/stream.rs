@@ -142,8 +142,8 @@ impl Input<'_> {
         let first = entries.first().map_or(Id::MIN, |entry| entry.1);
         let summary = Summary { len, added, first, last, max_deleted };
         let groups = (0..self.count()?).map(|_| self.group(kind, &summary, lease)).collect::<Option<_>>()?;
-        let checkpoints = vec![(writer, Mark { id: last, count: Some(added) })];
-        is_sound.then_some(Contents { checkpoints, entries, max_deleted, groups })
+        let heads = vec![(writer, Mark { id: last, count: Some(added) })];
+        is_sound.then_some(Contents { heads, entries, max_deleted, groups })
     }
 
     fn group(&mut self, kind: u8, summary: &Summary, lease: &mut Lease) -> Option<GroupContents> {

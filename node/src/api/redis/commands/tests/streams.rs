@@ -27,6 +27,8 @@ const ROWS: &[(&str, [&str; 2], &str, &str)] = &[
     (UNREAD, ["DEL s", "XTRIM s MAXLEN 0"], "EXISTS s", "0"),
     (UNREAD, ["DEL s", "XDEL s 1"], "XADD s 1 f b", "1-0"),
     (UNREAD, ["DEL s", "XADD s 2 f b"], "XDEL s 2; XADD s 2-* f c", "2-1"),
+    (UNREAD, ["DEL s", "XADD s 2 f b; XDEL s 2"], "XADD s 2-* f c", "2-1"),
+    ("XADD s 5 f a", ["DEL s; XADD s 1 f b", "XTRIM s MAXLEN 0"], "XADD s 2 f c", "2-0"),
     (GROUP, LATE, "XREAD STREAMS s 3", "*-1"),
     (GROUP, LATE, READ_X, "s 2-0 f b"),
     (
