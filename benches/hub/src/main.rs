@@ -68,6 +68,8 @@ impl Node {
         let mut command = rejoin();
         command.args(["serve", &port.to_string(), "--access-key", "key", "--hub-open-documents", "2000"]);
         command.args(["--data", &format!("data/{port}"), "--hub-linger", "2"]);
+        // All clients of the benchmark are one device.
+        command.args(["--hub-rate", "1G"]);
         command.args(others).stdout(Stdio::null()).stderr(Stdio::null());
         let mut node = Node { process: command.spawn().unwrap(), port };
         while node.metric("documents").is_none() {
