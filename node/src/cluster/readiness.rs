@@ -132,8 +132,8 @@ impl Cluster {
             self.events.push_back(Event::IdentityChanged);
         }
         self.readiness.reported_at = self.uptime;
-        self.readiness.has_joined |= is_join;
-        // A few events may have arrived together with this report.
+        // The events of a small store may have arrived together with this report, so that none is lacking.
+        self.readiness.has_joined |= is_join || self.readiness.is_joining;
         self.readiness.catch_ups += u64::from(self.readiness.is_joining);
         // A peer that has less does not end a join that is under way.
         self.readiness.is_joining =

@@ -384,9 +384,10 @@ fn a_new_node_that_cannot_store_its_chunks_is_not_ready() {
     fs::write(&objects, b"").unwrap();
     one.start(&[two.ports[0]], "one");
     let node = two.node.as_ref().unwrap();
-    while !node.get("/metrics").contains("rejoin_missing_chunks 1\n") {
-        sleep(Duration::from_millis(20));
-    }
+    node.expect_that("/metrics", |metrics| metrics.contains("rejoin_missing_chunks 1\n"));
+    // The manifest may arrive before the report that makes this a join.
+    node.expect_that("/health/ready", |answer| answer.contains("behind"));
+    sleep(Duration::from_millis(500));
     assert!(node.get("/health/ready").contains("behind"));
     fs::remove_file(objects).unwrap();
     node.expect("/health/ready", "ok");

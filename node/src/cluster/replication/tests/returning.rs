@@ -156,3 +156,18 @@ fn a_new_node_is_ready_only_with_the_bounded_counters() {
     assert!(old.db.keys.cluster().state() == new.db.keys.cluster().state());
     assert_eq!(old.db.stock(&1_500_u16.to_be_bytes()).count, 8);
 }
+
+#[test]
+fn a_new_node_has_joined_although_all_events_arrive_with_the_first_report() {
+    let mut sides = [Side::new("new", &[]), Side::new("a", &["new"])];
+    sides[0].db.cluster.readiness.is_joining = true;
+    sides[1].db.keys.set_string(b"key", StringValue::new(&b"old"[..], NEVER));
+    let ends = ends(&mut sides);
+    // The report is taken only when the events are there.
+    for has_reported in [true, false] {
+        sides[0].db.cluster.links.all.values_mut().for_each(|open| open.has_reported = has_reported);
+        exchange(&mut sides, &ends);
+        assert!(sides[0].db.keys.has(b"key"));
+    }
+    assert!(sides[0].db.cluster.last_catch_up().unwrap().has_joined);
+}
