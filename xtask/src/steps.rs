@@ -84,7 +84,7 @@ pub(crate) const STEPS: &[Step] = &[
     step(Manual, "unit", "3 min", library::unit, "the library's unit tests once more, without serde"),
     step(Manual, "exponents [NAME]", "6 min", benches::exponents, "no operation grows faster than n log n"),
     step(Manual, "chaos", "30 min", node::chaos, "200 clusters with random faults; needs root"),
-    step(Manual, "linearizable", "25 min", node::linearizable, "porcupine on a million strong requests, with the same faults; needs root"),
+    step(Manual, "linearizable", "25 min", node::linearizable, "porcupine on strong requests, with the same faults; needs root"),
     step(Manual, "kills [N]", "10 min", s3::kills, "1,000 or N kills during puts, copies and deletions of objects"),
     step(Manual, "spread [NAME]...", "3 min", frameworks::on_three_nodes, "the programs of `frameworks`, spread over three nodes"),
     step(Manual, "redis-py", "2 min", frameworks::redis_py, "redis-py's own tests, on a node and on redis-server"),
@@ -92,7 +92,7 @@ pub(crate) const STEPS: &[Step] = &[
     step(Manual, "planted [NAME]...", "30 min", planted::run, "breaks each rule for shards in JetStream; a test must fail"),
     step(Manual, "soak [MINUTES]", "1 h", soak::run, "three nodes under load; memory and disk must not grow"),
     step(Manual, "platforms [NAME]...", "10 min", platforms::run, "tests under qemu: powerpc (the default), s390x"),
-    step(Manual, "fuzz SECONDS [TARGET]", "", fuzz::run, "each of nine fuzz targets, or one, for this long"),
+    step(Manual, "fuzz SECONDS [TARGET]", "", fuzz::run, "each of ten fuzz targets, or one, for this long"),
     step(Manual, "instructions [update]", "2 min", benches::instructions, "the instructions of operations, against a baseline"),
     step(Manual, "bench NAME", "", benches::run, "benchmarks; without a name, lists them with their times"),
 ];
