@@ -22,7 +22,6 @@ use rejoin::sync::Link;
 
 use super::Cluster;
 use super::wire::Frame;
-use crate::config::Policy;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::Keys;
 use crate::keyspace::members::NodeId;
@@ -128,7 +127,7 @@ impl Cluster {
                 self.links.all.values_mut().for_each(|open| open.push(&Frame::Steps(steps)));
             }
         }
-        if keys.policy() != Policy::Noeviction && keys.has_one_log() {
+        if keys.is_cache() && keys.has_one_log() {
             for open in self.links.all.values() {
                 backlogs.entry(open.peer.id).or_insert_with(|| Backlog::new(keys, now));
             }

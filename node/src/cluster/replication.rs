@@ -81,7 +81,8 @@ pub(super) struct Links {
     ping_at: u64,
     /// The version that was last reported early, and the monotonic time of the next such report.
     reported: (Version, u64),
-    /// The members without a connection, each with the version of this node and the monotonic time when that began.
+    /// The members without a connection, each with the version of this node when that began, and the monotonic time
+    /// until which the log is kept in any case.
     absent: BTreeMap<NodeId, (Version, u64)>,
     /// The peers and directions of the running transfers, each with the time of its next line in the log.
     transfers: BTreeMap<(String, bool), u64>,
@@ -434,13 +435,19 @@ impl Cluster {
         absent.retain(|id, _| self.members.contains_key(id) && !is_connected(id));
         let mut needs_log = false;
         for id in self.members.keys().filter(|id| !is_connected(id)) {
-            let (version, at) = absent.entry(*id).or_insert_with(|| (reported.clone(), self.uptime));
-            needs_log |= self.uptime < *at + RESUME_TIMEOUT || replica.reaches(version);
+            let (version, until) =
+                absent.entry(*id).or_insert_with(|| (reported.clone(), self.uptime + RESUME_TIMEOUT));
+            needs_log |= self.uptime < *until || replica.reaches(version);
         }
         if !needs_log {
             let known = all.values().map(|open| open.links[0].peer_version());
             keys.forget(&known.fold(reported.clone(), |all, version| all.intersection(version)));
         }
+    }
+
+    /// Drops the writes that only the members without a connection lack. Those will need a transfer.
+    pub(crate) fn keep_no_log_for_absent(&mut self) {
+        self.links.absent.values_mut().for_each(|kept| *kept = (Version::new(), 0));
     }
 
     /// Returns the running transfers of the keys.

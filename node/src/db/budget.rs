@@ -13,7 +13,6 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 use super::Db;
 use super::heap::HeapBudget;
-use crate::config::Policy;
 use crate::error::Error;
 use crate::jetstream::ShardCache;
 use crate::keyspace::entry::stream::Stream;
@@ -204,6 +203,7 @@ impl Memory {
 
     /// Releases the claims. It is called when the writes of an iteration are stored and sent.
     pub(super) fn end_iteration(&mut self) {
+        self.heap.before_iteration = allocated();
         // The writes of other nodes claim nothing.
         let has_grown = || self.limit.is_some() && allocated() > self.allocated + MAX_UNMEASURED_BYTES;
         if self.claimed > MAX_UNMEASURED_BYTES || has_grown() {
@@ -226,7 +226,7 @@ impl Db {
             (self.memory.heap, self.memory.inherited) = (HeapBudget::default(), u64::MAX);
         }
         if !self.is_strong() {
-            let evicts = self.keys.policy() != Policy::Noeviction;
+            let evicts = self.keys.is_cache();
             if !EVICTS.swap(evicts, Relaxed) && evicts {
                 disable_huge_pages();
             }

@@ -5,7 +5,6 @@
 use super::Db;
 use super::budget::size_from_samples;
 use crate::cluster::catch_up::Effect;
-use crate::config::Policy;
 use crate::keyspace::entry::Blob;
 use crate::system::allocated;
 
@@ -19,7 +18,16 @@ const KEY_COST: usize = 10;
 impl Db {
     /// Returns true if eviction makes room for writes.
     pub(super) fn can_evict(&self) -> bool {
-        self.keys.policy() != Policy::Noeviction && !self.memory.heap.is_exhausted
+        self.keys.is_cache() && !self.memory.heap.is_exhausted
+    }
+
+    /// Gives up the log for the absent members once it has cost half of the keys that can be evicted.
+    fn bound_log_of_absent(&mut self, is_over: bool) {
+        let (evictable, heap) = (self.keys.evictable(), &mut self.memory.heap);
+        heap.most_evictable = if heap.absent > 0 { heap.most_evictable.max(evictable) } else { evictable };
+        if is_over && evictable <= heap.most_evictable / 2 {
+            self.cluster.keep_no_log_for_absent();
+        }
     }
 
     /// Evicts keys until the allocated bytes are within the budget. It runs between requests, so no key
@@ -27,7 +35,7 @@ impl Db {
     pub(super) fn evict(&mut self) {
         self.keys.reserve_accesses();
         (self.memory.heap.is_behind, self.memory.heap.is_exhausted) = (false, false);
-        let Some(limit) = self.memory.limit().filter(|_| self.keys.policy() != Policy::Noeviction) else {
+        let Some(limit) = self.memory.limit().filter(|_| self.keys.is_cache()) else {
             return self.keys.hold_writers(false);
         };
         // The slices of an incoming transfer become keys, so old keys make room for them.
@@ -44,6 +52,7 @@ impl Db {
         heap.absent = self.cluster.absent_members();
         let keys = self.keys.stored();
         heap.turnover += keys.abs_diff(std::mem::replace(&mut heap.keys, keys));
+        let log_end = self.keys.logged_bytes() + heap.max_logged(allocated());
         let written = std::mem::take(&mut heap.written);
         let is_ahead =
             heap.outruns_snapshot(limit, written, self.disk.is_saving().then(|| self.keys.slice_bytes()));
@@ -54,6 +63,7 @@ impl Db {
             allocated().saturating_sub(heap.bytes()).min(if heap.is_copying() { written } else { u64::MAX });
         let (mut room, mut visits) = (MAX_EVICTED + self.keys.pace().written, MAX_EVICTED);
         let (is_over, mut unpaid) = (excess > 0, written);
+        self.bound_log_of_absent(is_over);
         if is_over {
             // Removals are freeing memory already.
             let sizes =
@@ -95,6 +105,7 @@ impl Db {
                     excess = excess.saturating_sub((key.len() + bytes) as u64);
                     excess = excess.min(allocated().saturating_sub(self.memory.heap.bytes()));
                     room = room.saturating_sub(members + if unpaid > 0 { 1 } else { KEY_COST });
+                    room = if members > 1 && self.keys.logged_bytes() > log_end { 0 } else { room };
                     unpaid = unpaid.saturating_sub((key.len() + bytes) as u64);
                 }
             }

@@ -34,6 +34,8 @@ const WITHHELD_PER_BYTE: u64 = 16;
 const SAVED_PER_BYTE: u64 = 16;
 /// The logged share of the evicted bytes up to which eviction frees memory at once, although the log is copied.
 const MAX_LOGGED_PERCENT: u64 = 40;
+/// The bytes that the removals of an iteration may log beyond those that its writes have allocated.
+const MAX_LOGGED_BYTES: u64 = 128 << 10;
 /// The room for the messages of peers, which arrive before anything is evicted for them.
 const PEER_BYTES: u64 = 4 << 20;
 
@@ -57,6 +59,8 @@ pub(super) struct HeapBudget {
     pub(super) peers: usize,
     /// The number of absent members. With any, the log takes up to a quarter of the limit.
     pub(super) absent: usize,
+    /// The most keys that could be evicted since a member has been absent.
+    pub(super) most_evictable: usize,
     /// True if the last iteration has not evicted all that it could and should.
     pub(super) is_behind: bool,
     /// True during an outgoing transfer, or a merge.
@@ -65,6 +69,8 @@ pub(super) struct HeapBudget {
     debt: Option<u64>,
     /// The bytes that the writes of clients have added since the last eviction.
     pub(super) written: u64,
+    /// The allocated bytes at the end of the last iteration.
+    pub(super) before_iteration: u64,
     /// True if the last iteration has found no key to evict.
     pub(super) is_exhausted: bool,
     /// The bytes that the last evictions have logged, in percent of those that they have freed.
@@ -75,6 +81,11 @@ impl HeapBudget {
     /// Returns the bytes that may be allocated now.
     pub(super) fn bytes(&self) -> u64 {
         self.steady - self.withheld
+    }
+
+    /// Returns the bytes that the removals of this iteration may log.
+    pub(super) fn max_logged(&self, allocated: u64) -> u64 {
+        MAX_LOGGED_BYTES + allocated.saturating_sub(self.before_iteration)
     }
 
     /// Returns true while memory is taken for a while, and what is evicted is kept.

@@ -4,9 +4,9 @@
 
 use super::Db;
 use super::waits::Wake;
-use crate::config::Policy;
 use crate::keyspace::database::Database;
 use crate::keyspace::lazy_free::MAX_REMOVED_MEMBERS;
+use crate::system::allocated;
 use crate::ticket::Ticket;
 
 impl Db {
@@ -26,15 +26,19 @@ impl Db {
 
     /// Removes the next members: some milliseconds of work.
     pub(super) fn free_some(&mut self) {
-        let Db { keys, waits, cluster, .. } = self;
+        let Db { keys, waits, cluster, memory, .. } = self;
         if !waits.flushing.is_empty() && !keys.is_merging() && keys.flush_some() {
             std::mem::take(&mut waits.flushing)
                 .into_iter()
                 .for_each(|ticket| waits.wake(ticket, Wake::Removed));
         }
         // No client waits for the keys that are evicted.
-        let extra = if keys.policy() == Policy::Noeviction { 0 } else { keys.pace().written };
-        keys.remove_any(MAX_REMOVED_MEMBERS + extra);
+        let (extra, max_logged) = if keys.is_cache() {
+            (keys.pace().written, memory.heap.max_logged(allocated()))
+        } else {
+            (0, u64::MAX)
+        };
+        keys.remove_any(MAX_REMOVED_MEMBERS + extra, max_logged);
         waits
             .removing
             .iter_mut()

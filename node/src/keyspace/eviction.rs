@@ -11,7 +11,7 @@ use rejoin::codec::Packed;
 use super::accesses::Accesses;
 use super::database::selectable;
 use super::entry::{Blob, Entry, NEVER, View, clear, expire};
-use super::expiry::{Slot, TOMBSTONE, deadline_of};
+use super::expiry::{Index, Slot, TOMBSTONE, deadline_of};
 use super::{Keyspace, after};
 use crate::config::Policy;
 
@@ -24,6 +24,11 @@ const DRAWS: usize = 4;
 impl Keyspace {
     pub(crate) fn policy(&self) -> Policy {
         self.policy
+    }
+
+    /// Returns true if keys may be evicted.
+    pub(crate) fn is_cache(&self) -> bool {
+        self.policy != Policy::Noeviction
     }
 
     pub(crate) fn set_policy(&mut self, policy: Policy) {
@@ -46,6 +51,11 @@ impl Keyspace {
         if let Some(accesses) = &mut self.accesses {
             accesses.reserve(self.all.iter().map(|shard| shard.len()).sum());
         }
+    }
+
+    /// Returns the number of entries that the policy may evict.
+    pub(crate) fn evictable(&self) -> usize {
+        if self.policy.is_volatile() { self.indexes.iter().map(Index::len).sum() } else { self.stored() }
     }
 
     /// Returns at most `n` entries that may go and that the policy would evict, the worst one first.
@@ -124,16 +134,16 @@ impl Keyspace {
     /// removed a part at a time.
     pub(crate) fn evict(&mut self, key: &[u8]) {
         let (shard, now) = (self.of(key), self.now);
-        let deadline = if self.is_large(key) {
+        let deadline = if self.is_last_part(key, 0) {
+            self.writer_of(shard).edit_at(now, |keys| clear(&mut keys.entry(key.into())));
+            self.index(shard, key)
+        } else {
             // No client waits for the end of this removal. So other nodes, and this one after a crash, must
             // not take the remaining members for the value.
             self.writer_of(shard).edit_at(now, |keys| expire(&mut keys.entry(key.into()), now));
             self.index(shard, key);
             self.hidden.entry(key.into()).or_default();
             None
-        } else {
-            self.writer_of(shard).edit_at(now, |keys| clear(&mut keys.entry(key.into())));
-            self.index(shard, key)
         };
         self.changes.add(key);
         self.signal_ready(key);

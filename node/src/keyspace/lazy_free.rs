@@ -36,6 +36,8 @@ use super::{Keyspace, Position};
 pub(crate) const MAX_REMOVED_MEMBERS: usize = 4_000;
 /// The maximum size of their names, unless there is only one. A removal repeats them in its delta.
 pub(super) const MAX_REMOVED_BYTES: usize = 512 << 10;
+/// The same in a cache. The allocator keeps the buffers of larger deltas resident for a while, on each node.
+const MAX_CACHE_BYTES: usize = 64 << 10;
 /// The bytes of names that take as long as a member, and those that an unsettled increment counts for.
 const BYTES_PER_MEMBER: usize = 512;
 const INCREMENT_BYTES: usize = 24;
@@ -448,7 +450,7 @@ impl Keyspace {
         let last_left = left.unwrap_or(usize::MAX);
         let mut left = last_left;
         for _ in 0..MAX_PARTS {
-            if self.removal_cost(key, spared) <= MAX_REMOVED_MEMBERS {
+            if self.is_last_part(key, spared) {
                 self.reveal(key);
                 if self.hidden.contains_key(key) {
                     self.erase(key);
@@ -470,14 +472,17 @@ impl Keyspace {
     }
 
     /// Removes about a number of members of the hidden, overwritten and trimmed keys. They take turns, so a huge
-    /// one holds up no other.
-    pub(crate) fn remove_any(&mut self, mut room: usize) {
+    /// one holds up no other. It ends early once it has logged `max_logged` bytes.
+    pub(crate) fn remove_any(&mut self, mut room: usize, max_logged: u64) {
+        let before = if self.is_removing() { self.logged_bytes() } else { return };
         while room > 0
+            && self.logged_bytes() - before < max_logged
             && let Some(key) =
                 self.next_removal(Excluded(&self.last_removed)).or_else(|| self.next_removal(Unbounded))
         {
-            // A key of its own costs as much as several members.
-            room = room.saturating_sub(8 + self.removal_cost(&key, 0).min(MAX_REMOVED_MEMBERS));
+            // The costly members count four times, and a key of its own as several.
+            let most = if self.is_cache() { 4 * self.part_len(&key, 0) } else { usize::MAX };
+            room = room.saturating_sub(8 + self.removal_cost(&key, 0).min(MAX_REMOVED_MEMBERS).min(most));
             self.remove_some(&key);
             self.last_removed = key;
         }
@@ -502,10 +507,10 @@ impl Keyspace {
                 || field.is_some_and(|(_, field)| field.added.get().is_some())
         };
         let max = MAX_REMOVED_MEMBERS / if self.view(key).is_some_and(is_costly) { 4 } else { 1 };
-        let mut bytes = 0;
+        let (mut bytes, max_bytes) = (0, if self.is_cache() { MAX_CACHE_BYTES } else { MAX_REMOVED_BYTES });
         let overflow = self.removed_sizes(key, first).take(max).position(|size| {
             bytes += size;
-            bytes > MAX_REMOVED_BYTES
+            bytes > max_bytes
         });
         overflow.map_or(max, |len| len.max(1))
     }
@@ -518,6 +523,14 @@ impl Keyspace {
     /// Returns the [cost](View::removal_cost) of a key's members from an index on, whether it is visible or not.
     fn removal_cost(&self, key: &[u8], first: usize) -> usize {
         self.view(key).map_or(0, |view| view.removal_cost(first))
+    }
+
+    /// Returns true if a key's members from an index on are removed at once.
+    pub(super) fn is_last_part(&self, key: &[u8], first: usize) -> bool {
+        let cost = self.removal_cost(key, first);
+        let may_be_long = self.is_cache() && cost > MAX_CACHE_BYTES / BYTES_PER_MEMBER;
+        cost <= MAX_REMOVED_MEMBERS
+            && !(may_be_long && self.removed_sizes(key, first).sum::<usize>() > MAX_CACHE_BYTES)
     }
 
     pub(super) fn is_large(&self, key: &[u8]) -> bool {

@@ -16,7 +16,6 @@ use super::Keyspace;
 use super::entry::{Blob, Keys, Sorted, View};
 use super::members::{HAS_JETSTREAM, MEMBERS, checkpoints_key};
 use super::sharding::CLUSTER;
-use crate::config::Policy;
 
 /// The size of a slice, in bytes: a few milliseconds of work with small keys.
 const SLICE_BYTES: usize = if cfg!(test) { 1 << 10 } else { 128 << 10 };
@@ -442,9 +441,9 @@ impl Keyspace {
     /// Fits the log and the slices to a limit on the memory. The log takes an eighth of it at most.
     pub(crate) fn bound_buffers(&mut self, memory: Option<u64>) {
         let (max_log_bytes, max_slice_bytes) = (self.max_log_bytes(), self.max_slice_bytes());
+        let of_cache = memory.filter(|_| self.is_cache()).map(|limit| limit / CACHE_SLICES);
         let Some(merging) = &mut self.merging else { return };
         merging.log_bytes = (memory.unwrap_or(u64::MAX) / 8).clamp(1 << 20, max_log_bytes);
-        let of_cache = memory.filter(|_| self.policy != Policy::Noeviction).map(|limit| limit / CACHE_SLICES);
         let bytes = of_cache.map_or(max_slice_bytes, |bytes| {
             (bytes as usize / self.all.len()).clamp(max_slice_bytes / 8, max_slice_bytes)
         });

@@ -23,7 +23,7 @@ fn keys_do_not_count_while_a_flush_removes_them() {
     shards.touched(shard, &before);
     // `DBSIZE` waits until the old value of the key is gone.
     assert!(shards.must_await_removal(None, false));
-    shards.remove_any(usize::MAX);
+    shards.remove_any(usize::MAX, u64::MAX);
     while !shards.flush_some() {
         assert_eq!(shards.len(), 2);
     }

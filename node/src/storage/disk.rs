@@ -13,7 +13,7 @@ use tracing::info;
 
 use super::StorageError;
 use super::files::{self, SHARDS_FILE};
-use crate::config::{Durability, Policy};
+use crate::config::Durability;
 use crate::keyspace::Keyspace;
 use crate::keyspace::entry::Keys;
 use crate::keyspace::sharding::{CLUSTER, Sharding};
@@ -346,7 +346,7 @@ impl Disk {
         // The slices of a transfer are in memory twice until then, and a cache has no room for many.
         let is_urgent = self.durability == Durability::Always && keys.is_awaited()
             || keys.is_backlogged()
-            || keys.policy() != Policy::Noeviction && keys.received_steps() > 0;
+            || keys.is_cache() && keys.received_steps() > 0;
         let is_due = self.sync_at.is_some_and(|at| is_urgent || at <= now);
         if is_due && let Some(folder) = &mut self.folder {
             if let Err(error) = folder.sync() {

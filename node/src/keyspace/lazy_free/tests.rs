@@ -1,4 +1,5 @@
 use super::*;
+use crate::config::Policy;
 use crate::keyspace::entry::{NEVER, StringValue, expire};
 use crate::keyspace::expiry::Permit;
 use crate::keyspace::members::NodeId;
@@ -86,7 +87,7 @@ fn a_write_of_another_node_during_a_flush_brings_nothing_back() {
     write(&mut there, 1);
     merge(&mut here, &there);
     assert!(here.must_await_removal(Some(b"set"), false) && !here.has(b"set"));
-    here.remove_any(MAX_REMOVED_MEMBERS);
+    here.remove_any(MAX_REMOVED_MEMBERS, u64::MAX);
     assert!(!here.must_await_removal(None, false));
     while !here.flush_some() {}
     merge(&mut there, &here);
@@ -209,7 +210,7 @@ fn a_key_that_vanishes_during_a_flush_does_not_stay_hidden() {
     assert!(here.hide_all(Database::default()) && !here.flush_some() && there.delete(KEY));
     merge(&mut here, &there);
     while !here.flush_some() {}
-    here.remove_any(MAX_REMOVED_MEMBERS);
+    here.remove_any(MAX_REMOVED_MEMBERS, u64::MAX);
     assert!(!here.is_removing() && !here.must_await_removal(None, true));
 }
 
@@ -241,7 +242,7 @@ fn a_flush_ends_although_large_keys_are_written_meanwhile() {
         merge(&mut here, &there);
         let has_ended = (0..10).any(|_| {
             let has_ended = here.flush_some();
-            here.remove_any(MAX_REMOVED_MEMBERS);
+            here.remove_any(MAX_REMOVED_MEMBERS, u64::MAX);
             let visits = rejoin::sim::visits();
             assert!(here.has(KEY) != here.must_await_removal(Some(KEY), false));
             assert!(rejoin::sim::visits() - visits < 100);
@@ -276,7 +277,7 @@ fn removals_on_two_nodes_repeat_no_increment() {
     writer.increment_field(KEY, b"count", 5).unwrap();
     for keys in [&mut one, &mut other] {
         merge(keys, &writer);
-        keys.remove_any(usize::MAX);
+        keys.remove_any(usize::MAX, u64::MAX);
     }
     writer.increment_field(KEY, b"count", 1).unwrap();
     [one, other].iter().for_each(|keys| merge(&mut writer, keys));
@@ -328,7 +329,7 @@ fn hidden_keys_take_turns() {
             .for_each(|n| _ = keys.add_members(key, &[&n.to_be_bytes()]).unwrap());
         assert!(keys.hide(key));
     }
-    (0..4).for_each(|_| keys.remove_any(1));
+    (0..4).for_each(|_| keys.remove_any(1, u64::MAX));
     assert!(keys.is_removing_key(b"a") && !keys.is_removing_key(b"b"));
 }
 
@@ -346,6 +347,24 @@ fn few_members_with_long_names_or_many_increments_are_removed_in_parts() {
         assert_eq!(sizes.collect::<Vec<_>>(), [83, 66]);
         assert_eq!(keys.stored(), 0);
     }
+}
+
+#[test]
+fn a_cache_evicts_long_members_in_small_deltas() {
+    let mut keys = keyspace();
+    keys.keep_logs();
+    keys.set_policy(Policy::AllkeysLru);
+    (0..1_000).for_each(|n| _ = keys.add_members(KEY, &[format!("{n:<1000}").as_bytes()]).unwrap());
+    keys.evict(KEY);
+    assert!(!keys.has(KEY));
+    let iterations = std::iter::from_fn(|| {
+        let before = keys.is_removing().then(|| keys.logged_bytes())?;
+        keys.remove_any(MAX_REMOVED_MEMBERS, 100_000);
+        Some(keys.logged_bytes() - before)
+    });
+    let logged: Vec<u64> = iterations.collect();
+    assert!(logged.len() == 8 && logged.iter().all(|bytes| *bytes < 140_000), "{logged:?}");
+    assert_eq!(keys.stored(), 0);
 }
 
 #[test]

@@ -171,3 +171,22 @@ fn a_new_node_has_joined_although_all_events_arrive_with_the_first_report() {
     }
     assert!(sides[0].db.cluster.last_catch_up().unwrap().has_joined);
 }
+
+#[test]
+fn the_log_for_an_absent_member_can_be_given_up() {
+    let (mut sides, ends) = pair();
+    sides[0].db.keys.set_string(b"known", StringValue::new(&b"x"[..], NEVER));
+    exchange(&mut sides, &ends);
+    let [side, _] = &mut sides;
+    side.db.cluster.disconnect(ends[0]);
+    (0..20).for_each(|_| side.iterate());
+    side.db.keys.set_string(b"missed", StringValue::new(&b"x"[..], NEVER));
+    let mut log_len = |is_given_up| {
+        if is_given_up {
+            side.db.cluster.keep_no_log_for_absent();
+        }
+        (0..20).for_each(|_| side.iterate());
+        side.db.keys.replica(0).log_len().0
+    };
+    assert_eq!([false, true].map(|is_given_up| log_len(is_given_up) > 0), [true, false]);
+}

@@ -48,7 +48,7 @@ impl Node {
         while self.db.keys.is_removing() {
             assert!(self.db.keys.must_await_removal(Some(b"k"), false));
             let before = len(self);
-            self.db.keys.remove_any(1);
+            self.db.keys.remove_any(1, u64::MAX);
             assert!(before - len(self) <= MAX_REMOVED_MEMBERS + 10);
         }
         self.db.keys.assert_invariants();
@@ -102,7 +102,7 @@ fn a_trim_spares_what_another_node_writes_meanwhile() {
         let mut here = filled(read);
         let mut there = copy_of(&here);
         here.begin(trim);
-        here.db.keys.remove_any(1);
+        here.db.keys.remove_any(1, u64::MAX);
         there.run(write);
         here.receive(&there);
         here.finish();
