@@ -480,8 +480,9 @@ impl Keyspace {
             && let Some(key) =
                 self.next_removal(Excluded(&self.last_removed)).or_else(|| self.next_removal(Unbounded))
         {
-            // The costly members count four times, and a key of its own as several.
+            // A cache's part of long names is short. Any other has at least a quarter of the maximum.
             let most = if self.is_cache() { 4 * self.part_len(&key, 0) } else { usize::MAX };
+            // A key of its own costs as much as several members.
             room = room.saturating_sub(8 + self.removal_cost(&key, 0).min(MAX_REMOVED_MEMBERS).min(most));
             self.remove_some(&key);
             self.last_removed = key;

@@ -364,7 +364,7 @@ fn a_cache_evicts_long_members_in_small_deltas() {
     });
     let logged: Vec<u64> = iterations.collect();
     assert!(logged.len() == 8 && logged.iter().all(|bytes| *bytes < 140_000), "{logged:?}");
-    assert_eq!(keys.stored(), 0);
+    assert_eq!(keys.members_of(KEY), 0);
 }
 
 #[test]
