@@ -331,6 +331,10 @@ impl<'a, S: Stream, L: Local> ShardSync<'a, S, L> {
     async fn audit(&mut self, wake: &mut watch::Receiver<u64>) -> Result {
         let (question, mut before) = (*wake.borrow_and_update(), self.latest);
         self.answer(question).await?;
+        // A snapshot must cover the pointer before it, or an idle shard would keep both.
+        if self.cursor < self.latest {
+            self.catch_up(Pace::Quick).await?;
+        }
         // Rule 14: the rest of a delta may lie between the end of the tail and a pointer that was read later.
         while !self.fragments.is_empty() && std::mem::replace(&mut before, self.latest) != self.latest {
             self.catch_up(Pace::Quick).await?;
