@@ -57,12 +57,10 @@ impl Db {
         let is_ahead =
             heap.outruns_snapshot(limit, written, self.disk.is_saving().then(|| self.keys.slice_bytes()));
         self.keys.hold_writers(is_ahead && self.keys.disk_error().is_none());
-        // During a copy eviction may free nothing, and would go on until the cache is empty. So it only makes
-        // room for new writes.
-        let mut excess =
-            allocated().saturating_sub(heap.bytes()).min(if heap.is_copying() { written } else { u64::MAX });
+        heap.set_log(self.keys.log_bytes());
+        let (mut excess, allowance) = (heap.excess(allocated()), heap.allowance(written));
         let (mut room, mut visits) = (MAX_EVICTED + self.keys.pace().written, MAX_EVICTED);
-        let (is_over, mut unpaid) = (excess > 0, written);
+        let (is_over, mut unpaid) = (excess.min(allowance) > 0, written);
         self.bound_log_of_absent(is_over);
         if is_over {
             // Removals are freeing memory already.
@@ -70,6 +68,7 @@ impl Db {
                 self.keys.removed_values().map(|all| all.map(|view| size_from_samples(view, 5) as u64));
             excess = excess.saturating_sub(sizes.map_or(u64::MAX, Iterator::sum));
         }
+        excess = excess.min(allowance);
         while excess > 0 && room > 0 && self.may_write().is_ok() {
             // Writers wait as well, and eviction goes on before them.
             if self.keys.is_ahead_of_peers() && self.memory.heap.follows_peers(limit, allocated()) {
@@ -89,7 +88,9 @@ impl Db {
                 (true, false) => return,
             };
             let sizes = victims.into_iter().map(|(key, entry)| {
-                (key.clone(), entry.view().removal_cost(0), size_from_samples(entry.view(), 5))
+                let view = entry.view();
+                let sizes = [size_from_samples(view, 5), view.removal_bytes(5)];
+                (key.clone(), view.removal_cost(0), sizes.map(|bytes| (key.len() + bytes) as u64))
             });
             let victims: Vec<_> = sizes.filter(|(key, ..)| may_go(key)).collect();
             if victims.is_empty() {
@@ -97,22 +98,24 @@ impl Db {
                 self.memory.heap.is_exhausted = allocated() > self.memory.heap.steady && !is_busy;
                 return;
             }
-            let (logged, mut freed) = (self.keys.logged_bytes(), 0);
-            for (key, members, bytes) in victims {
+            for (key, members, [bytes, logged]) in victims {
                 if excess > 0 && room > 0 {
                     self.keys.evict(&key);
-                    freed += (key.len() + bytes) as u64;
-                    excess = excess.saturating_sub((key.len() + bytes) as u64);
-                    excess = excess.min(allocated().saturating_sub(self.memory.heap.bytes()));
+                    let heap = &mut self.memory.heap;
+                    heap.count_eviction(bytes, logged, excess);
+                    heap.set_log(self.keys.log_bytes());
+                    excess = excess.saturating_sub(bytes).min(heap.excess(allocated()));
                     room = room.saturating_sub(members + if unpaid > 0 { 1 } else { KEY_COST });
                     room = if members > 1 && self.keys.logged_bytes() > log_end { 0 } else { room };
-                    unpaid = unpaid.saturating_sub((key.len() + bytes) as u64);
+                    unpaid = unpaid.saturating_sub(bytes);
                 }
             }
             self.memory.heap.keys = self.keys.stored();
-            self.memory.heap.logged_percent = 100 * (self.keys.logged_bytes() - logged) / freed.max(1);
         }
         self.memory.heap.is_behind =
             (excess > 0 || is_over && self.keys.is_removing()) && self.may_write().is_ok();
+        if self.memory.heap.outruns_eviction(limit) {
+            self.keys.hold_writers(true);
+        }
     }
 }

@@ -17,6 +17,10 @@
 //! Fragmentation grows when the values change their size. The allocator has pages for each size, and reuses a page for
 //! another one only when it is empty. Until then, new values take new pages, however many old ones are evicted.
 //! A snapshot keeps the old ones until it ends, so above the alarm the writers must not outrun it.
+//!
+//! A removal repeats the names of the members, which may be most of a set. They stay in the log until the peers have
+//! them, and the log cannot use the holes that the members leave. So room is reserved for a full log, and released as
+//! evictions turn out to log little.
 
 /// The target for the resident memory, in percent of the limit. The rest is for one iteration's writes.
 const TARGET_PERCENT: u64 = 88;
@@ -36,7 +40,8 @@ const SAVED_PER_BYTE: u64 = 16;
 const MAX_LOGGED_PERCENT: u64 = 40;
 /// The bytes that the removals of an iteration may log beyond those that its writes have allocated.
 const MAX_LOGGED_BYTES: u64 = 128 << 10;
-/// The room for the messages of peers, which arrive before anything is evicted for them.
+/// The room for the messages of peers, which arrive before anything is evicted for them. Removals that log much take
+/// as much again.
 const PEER_BYTES: u64 = 4 << 20;
 
 #[derive(Default)]
@@ -73,14 +78,51 @@ pub(super) struct HeapBudget {
     pub(super) before_iteration: u64,
     /// True if the last iteration has found no key to evict.
     pub(super) is_exhausted: bool,
-    /// The bytes that the last evictions have logged, in percent of those that they have freed.
-    pub(super) logged_percent: u64,
+    /// The bytes in the log, and their maximum. Both are 0 without peers.
+    log: (u64, u64),
+    /// The part of that maximum for which no room is reserved.
+    released: u64,
+    /// The bytes that were evicted during a copy beyond those that were written. A large key makes room for many writes.
+    surplus: u64,
 }
 
 impl HeapBudget {
     /// Returns the bytes that may be allocated now.
-    pub(super) fn bytes(&self) -> u64 {
+    fn bytes(&self) -> u64 {
         self.steady - self.withheld
+    }
+
+    /// Returns the allocated bytes beyond the budget. The room for the log counts as allocated.
+    pub(super) fn excess(&self, allocated: u64) -> u64 {
+        (allocated + self.log_room()).saturating_sub(self.bytes())
+    }
+
+    pub(super) fn set_log(&mut self, (len, max): (u64, u64)) {
+        self.log = if self.peers > 0 { (len, max) } else { (0, 0) };
+    }
+
+    fn reserved_for_log(&self) -> u64 {
+        self.log.1.saturating_sub(self.released)
+    }
+
+    /// Returns the reserved bytes that the log does not use now.
+    fn log_room(&self) -> u64 {
+        self.reserved_for_log().saturating_sub(self.log.0)
+    }
+
+    /// Counts the writes of an iteration, and returns the bytes that it may evict. During a copy eviction may free
+    /// nothing, and would go on until the cache is empty. So it only makes room for new writes.
+    pub(super) fn allowance(&mut self, written: u64) -> u64 {
+        let allowed = written.saturating_sub(self.surplus);
+        self.surplus = if self.is_copying() { self.surplus.saturating_sub(written) } else { 0 };
+        if self.is_copying() { allowed } else { u64::MAX }
+    }
+
+    /// Counts an evicted key: its size, the bytes that its removal logs, and those that had to be freed.
+    pub(super) fn count_eviction(&mut self, bytes: u64, logged: u64, excess: u64) {
+        self.surplus += bytes.saturating_sub(excess);
+        self.released =
+            (self.released + bytes * MAX_LOGGED_PERCENT / 100).saturating_sub(logged).min(self.log.1);
     }
 
     /// Returns the bytes that the removals of this iteration may log.
@@ -89,14 +131,14 @@ impl HeapBudget {
     }
 
     /// Returns true while memory is taken for a while, and what is evicted is kept.
-    pub(super) fn is_copying(&self) -> bool {
+    fn is_copying(&self) -> bool {
         self.is_transferring || self.debt.is_some()
     }
 
-    /// Returns true if an eviction takes more memory than it frees, until the peers have it. A removal repeats the
-    /// names of the members, which may be most of a set. Evicting for that memory would empty the cache.
+    /// Returns true if an eviction may take more memory than it frees, until the peers have it. Evicting for that memory
+    /// would empty the cache.
     fn logs_much(&self) -> bool {
-        self.peers > 0 && self.logged_percent > MAX_LOGGED_PERCENT
+        self.released < self.log.1 / 2
     }
 
     /// Returns true if eviction waits for the peers, as writers do.
@@ -112,15 +154,24 @@ impl HeapBudget {
         self.debt > Some(limit / 16)
     }
 
+    /// Returns true if writers must wait for eviction: near the limit, their values would take new pages faster than
+    /// old ones become empty.
+    pub(super) fn outruns_eviction(&self, limit: u64) -> bool {
+        self.is_behind && self.withheld > 0 && self.last[0] > limit / 100 * CRITICAL_PERCENT
+    }
+
     /// Adjusts the budget after a measurement.
     pub(super) fn follow(&mut self, limit: u64, resident: u64, allocated: u64) {
-        let reserve = if self.peers > 0 { PEER_BYTES.min(limit / 16) } else { 0 };
+        let reserve = PEER_BYTES.min(limit / 16) * (u64::from(self.peers > 0) + u64::from(self.logs_much()));
         let [target, alarm] =
             [TARGET_PERCENT, ALARM_PERCENT].map(|share| (limit / 100 * share).saturating_sub(reserve));
         // Memory that is not in keys, or only for a moment, must not empty the cache.
-        let (floor, mut bytes) = (limit / 8 + if self.absent > 0 { limit / 4 } else { 0 }, self.bytes());
+        let floor = limit / 8 + if self.absent > 0 { limit / 4 } else { self.reserved_for_log() };
+        let (allocated, mut bytes) = (allocated + self.log_room(), self.bytes());
         if resident <= target {
-            bytes = bytes.max(allocated + (target - resident) / 2);
+            if resident + self.log_room() <= target || self.peak == 0 {
+                bytes = bytes.max(allocated + (target - resident).saturating_sub(self.log_room()) / 2);
+            }
             self.steady = self.steady.max(bytes);
             self.peak = if resident < limit / 100 * LOW_PERCENT { target } else { self.peak.max(target) };
         } else if resident > self.peak {
@@ -144,7 +195,7 @@ impl HeapBudget {
         if fragmentation > 0 {
             // The last old value goes when new ones fill the budget. Until then they need room below the limit.
             let room = limit.saturating_sub(resident).clamp(limit / 32, limit / 8);
-            let floor = if self.absent > 0 { floor } else { room };
+            let floor = if self.absent > 0 { floor } else { room + self.reserved_for_log() };
             bytes -= (WITHHELD_PER_BYTE * fragmentation).min(limit / 8).min(bytes.saturating_sub(floor));
         } else if resident <= self.last[0] {
             bytes += (self.steady - bytes).div_ceil(64);
@@ -210,9 +261,34 @@ mod tests {
 
     #[test]
     fn the_buffers_of_evictions_that_log_much_are_no_fragmentation() {
-        let budget = &mut HeapBudget { peers: 2, logged_percent: 90, ..HeapBudget::default() };
-        let [_, early, late] = after(budget, [(618, 500), (970, 585), (985, 570)]);
+        let budget = &mut HeapBudget { peers: 2, log: (125, 125), ..HeapBudget::default() };
+        let [_, early, late] = after(budget, [(556, 500), (970, 585), (985, 570)]);
         assert_eq!((early, late), (585, 570 - 16 * 5));
+    }
+
+    #[test]
+    fn room_is_reserved_for_the_log_until_evictions_log_little() {
+        let budget = &mut HeapBudget { peers: 2, ..HeapBudget::default() };
+        budget.set_log((25, 125));
+        assert_eq!(after(budget, [(556, 400), (700, 460)]), [550, 550], "the target is 756");
+        assert_eq!(budget.excess(460), 10);
+        budget.count_eviction(20, 20, 10);
+        budget.set_log((45, 125));
+        assert_eq!(budget.excess(460), 0, "the names are in the log now");
+        budget.count_eviction(400, 10, 400);
+        assert_eq!((budget.excess(550), budget.logs_much()), (0, false));
+        budget.count_eviction(200, 200, 200);
+        assert_eq!((budget.excess(550), budget.logs_much()), (75, true));
+    }
+
+    #[test]
+    fn during_a_copy_a_large_key_makes_room_for_many_writes() {
+        let budget = &mut HeapBudget { is_transferring: true, ..HeapBudget::default() };
+        assert_eq!(budget.allowance(10), 10);
+        budget.count_eviction(35, 0, 10);
+        assert_eq!([10; 4].map(|written| budget.allowance(written)), [0, 0, 5, 10]);
+        budget.is_transferring = false;
+        assert_eq!(budget.allowance(0), u64::MAX);
     }
 
     #[test]
@@ -224,9 +300,18 @@ mod tests {
 
     #[test]
     fn eviction_waits_for_peers_only_if_its_own_log_explains_the_excess() {
-        for (logged_percent, allocated, waits) in [(90, 700, true), (90, 750, false), (5, 700, false)] {
-            let budget = HeapBudget { steady: 600, peers: 2, logged_percent, ..HeapBudget::default() };
+        for (released, allocated, waits) in [(0, 700, true), (0, 750, false), (100, 700, false)] {
+            let budget = HeapBudget { steady: 600, log: (0, 125), released, ..HeapBudget::default() };
             assert_eq!(budget.follows_peers(1_000, allocated), waits);
+        }
+    }
+
+    #[test]
+    fn writers_wait_for_eviction_only_if_fragmentation_grows_near_the_limit() {
+        for (resident, withheld, waits) in [(950, 10, true), (930, 10, false), (2_000, 0, false)] {
+            let budget =
+                HeapBudget { last: [resident, 0], withheld, is_behind: true, ..HeapBudget::default() };
+            assert_eq!(budget.outruns_eviction(1_000), waits);
         }
     }
 

@@ -38,7 +38,9 @@ impl Db {
         } else {
             (0, u64::MAX)
         };
-        keys.remove_any(MAX_REMOVED_MEMBERS + extra, max_logged);
+        if !(keys.is_cache() && keys.is_far_ahead_of_peers()) {
+            keys.remove_any(MAX_REMOVED_MEMBERS + extra, max_logged);
+        }
         waits
             .removing
             .iter_mut()

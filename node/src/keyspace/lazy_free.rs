@@ -121,6 +121,11 @@ impl View<'_> {
         }
     }
 
+    /// Estimates the bytes that the removal of all members repeats, from the first ones.
+    pub(crate) fn removal_bytes(self, samples: usize) -> usize {
+        self.removed_sizes(0).take(samples).sum::<usize>() * self.len() / self.len().clamp(1, samples)
+    }
+
     /// Returns the bytes that the removal of each member from an index on repeats: its name and its increments.
     fn removed_sizes(self, first: usize) -> impl Iterator<Item = usize> {
         let members = self.set().into_iter().flat_map(move |set| set.inner().iter().skip(first));

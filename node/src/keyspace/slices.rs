@@ -184,10 +184,24 @@ impl Keyspace {
 
     /// Returns true if they must wait because a peer lacks too many writes.
     pub(crate) fn is_ahead_of_peers(&self) -> bool {
-        self.merging
-            .as_ref()
-            .and_then(|merging| merging.max_weight)
-            .is_some_and(|max| self.log_weight() > max)
+        self.exceeds_backlog_by(0)
+    }
+
+    /// Returns true if a peer lacks twice as many. Removals in a cache wait then, since a log that overflows causes a
+    /// transfer. Writers wait earlier, so they cannot starve the removals.
+    pub(crate) fn is_far_ahead_of_peers(&self) -> bool {
+        self.exceeds_backlog_by(self.log_bytes().1 / 5)
+    }
+
+    fn exceeds_backlog_by(&self, weight: u64) -> bool {
+        let max = self.merging.as_ref().and_then(|merging| merging.max_weight);
+        max.is_some_and(|max| self.log_weight() > max.saturating_add(weight))
+    }
+
+    /// Returns the bytes in the logs, and their maximum.
+    pub(crate) fn log_bytes(&self) -> (u64, u64) {
+        let max = self.merging.as_ref().map_or(0, |merging| merging.log_bytes);
+        (self.all.iter().map(|keys| keys.log_len().1).sum(), max)
     }
 
     /// Returns the bytes of all writes that were ever logged.

@@ -1,5 +1,6 @@
 //! Nodes without sockets and clocks: each iteration is a tick, and passes the frames on by hand.
 
+mod caches;
 mod returning;
 mod shards;
 
@@ -613,18 +614,6 @@ fn writers_are_slowed_so_that_one_transfer_is_enough() {
 }
 
 #[test]
-fn a_cache_slows_its_writers_for_a_peer_that_answers() {
-    let mut sides = [Side::new("a", &["b"]), Side::new("b", &["a"])];
-    sides[0].db.keys.set_policy(crate::config::Policy::AllkeysLru);
-    let ends = ends(&mut sides);
-    exchange(&mut sides, &ends);
-    assert!(flood(&mut sides[0]) < 40);
-    sides[0].db.cluster.links.all.values_mut().for_each(|open| open.silence = Duration::from_secs(1));
-    sides[0].iterate();
-    assert_eq!(flood(&mut sides[0]), 40, "the peer is silent");
-}
-
-#[test]
 fn nothing_is_logged_for_a_member_that_needs_a_transfer_anyway() {
     let ([mut a, _], ends) = pair();
     a.db.cluster.disconnect(ends[0]);
@@ -653,34 +642,6 @@ fn a_node_lacks_old_writes_also_between_two_transfers() {
     assert!(lacks(&mut new, true));
     new.db.cluster.disconnect(ends[1]);
     assert!(!lacks(&mut new, false), "no peer can send them");
-}
-
-#[test]
-fn a_node_that_returns_evicts_no_key_whose_expiry_the_others_have_removed() {
-    let (mut sides, old_ends) = pair();
-    let write = |side: &mut Side, keys: std::ops::Range<u16>| {
-        let text = StringValue::new(&b"page"[..], side.db.keys.now() + 1_000_000);
-        keys.for_each(|n| side.db.keys.set_string(&n.to_be_bytes(), text.clone()));
-    };
-    write(&mut sides[0], 0..400);
-    (0..3).for_each(|_| exchange(&mut sides, &old_ends));
-    (0..2).for_each(|at| sides[at].db.cluster.disconnect(old_ends[at]));
-    for n in (0..400_u16).step_by(2) {
-        sides[0].db.keys.expire(&n.to_be_bytes(), NEVER);
-        sides[0].db.keys.delete(&(n + 1).to_be_bytes());
-    }
-    write(&mut sides[0], 400..600);
-    let (ends, mut last, mut evicted) = (ends(&mut sides), crate::keyspace::entry::Blob::EMPTY, 0);
-    sides[1].db.keys.set_policy(crate::config::Policy::VolatileLru);
-    for _ in 0..300 {
-        turn(&mut sides, &ends);
-        let keys = &mut sides[1].db.keys;
-        let victims = keys.victims_for_transfer(64, &mut last, &mut 1_000);
-        let victims: Vec<_> = victims.into_iter().map(|(key, _)| key.clone()).collect();
-        evicted += victims.iter().map(|key| keys.evict(key)).count();
-    }
-    assert!(evicted > 100, "{evicted}");
-    assert_eq!(sides.map(|side| side.db.keys.len()), [400; 2]);
 }
 
 #[test]

@@ -1,0 +1,62 @@
+//! Nodes that evict keys.
+
+use super::*;
+use crate::config::Policy;
+use crate::keyspace::entry::Blob;
+
+#[test]
+fn a_cache_slows_its_writers_for_a_peer_that_answers() {
+    let mut sides = [Side::new("a", &["b"]), Side::new("b", &["a"])];
+    sides[0].db.keys.set_policy(Policy::AllkeysLru);
+    let ends = ends(&mut sides);
+    exchange(&mut sides, &ends);
+    assert!(flood(&mut sides[0]) < 40);
+    sides[0].db.cluster.links.all.values_mut().for_each(|open| open.silence = Duration::from_secs(1));
+    sides[0].iterate();
+    assert_eq!(flood(&mut sides[0]), 40, "the peer is silent");
+}
+
+#[test]
+fn the_eviction_of_a_large_key_does_not_overflow_the_log() {
+    let (mut sides, ends) = pair();
+    sides[0].db.keys.set_policy(Policy::AllkeysLru);
+    let members: Vec<String> = (0..500).map(|n| format!("{n:4000}")).collect();
+    sides[0].db.keys.add_members(b"large", &Vec::from_iter(members.iter().map(String::as_bytes))).unwrap();
+    (0..3).for_each(|_| exchange(&mut sides, &ends));
+    let before = sides[0].db.keys.replica(0).version().clone();
+    sides[0].db.keys.evict(b"large");
+    // After ten ticks the peer would count as silent.
+    (0..8).for_each(|_| sides[0].iterate());
+    assert!(sides[0].db.keys.is_removing() && sides[0].db.keys.replica(0).reaches(&before));
+    (0..10).for_each(|_| exchange(&mut sides, &ends));
+    assert!(!sides[0].db.keys.is_removing());
+    assert!(sides[0].db.keys.replica(0).state() == sides[1].db.keys.replica(0).state());
+}
+
+#[test]
+fn a_node_that_returns_evicts_no_key_whose_expiry_the_others_have_removed() {
+    let (mut sides, old_ends) = pair();
+    let write = |side: &mut Side, keys: std::ops::Range<u16>| {
+        let text = StringValue::new(&b"page"[..], side.db.keys.now() + 1_000_000);
+        keys.for_each(|n| side.db.keys.set_string(&n.to_be_bytes(), text.clone()));
+    };
+    write(&mut sides[0], 0..400);
+    (0..3).for_each(|_| exchange(&mut sides, &old_ends));
+    (0..2).for_each(|at| sides[at].db.cluster.disconnect(old_ends[at]));
+    for n in (0..400_u16).step_by(2) {
+        sides[0].db.keys.expire(&n.to_be_bytes(), NEVER);
+        sides[0].db.keys.delete(&(n + 1).to_be_bytes());
+    }
+    write(&mut sides[0], 400..600);
+    let (ends, mut last, mut evicted) = (ends(&mut sides), Blob::EMPTY, 0);
+    sides[1].db.keys.set_policy(Policy::VolatileLru);
+    for _ in 0..300 {
+        turn(&mut sides, &ends);
+        let keys = &mut sides[1].db.keys;
+        let victims = keys.victims_for_transfer(64, &mut last, &mut 1_000);
+        let victims: Vec<_> = victims.into_iter().map(|(key, _)| key.clone()).collect();
+        evicted += victims.iter().map(|key| keys.evict(key)).count();
+    }
+    assert!(evicted > 100, "{evicted}");
+    assert_eq!(sides.map(|side| side.db.keys.len()), [400; 2]);
+}
