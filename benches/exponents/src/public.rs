@@ -14,7 +14,7 @@ const EXEMPT: &[(&str, &str)] = &[
     ),
     ("Config Faults InboxLimits Limits LogBounds Options Shape", "settings, of one size"),
     (
-        "Draft Editable Element Mirror Newtype Plain Root DotStore Subject Workload",
+        "Draft Editable Element Mirror Newtype Pack Plain Root DotStore Subject Workload",
         "implemented by types, and called by the operations that have rows",
     ),
     ("Hand::now", "returns a number"),

@@ -1,11 +1,12 @@
 //! Replicas in records and folders.
 
+use rejoin::codec::{Pack, Packed};
 use rejoin::kernel::DotMap;
 use rejoin::persist::folder::{Durability, Folder, Keep};
 use rejoin::persist::{History, Recovery};
-use rejoin::replica::LogBudget;
+use rejoin::replica::{LogBounds, LogBudget};
 use rejoin::sync::{Config, Link, PeerName, Swarm};
-use rejoin::{Causal, Counter, OrSet, Replica};
+use rejoin::{Causal, Counter, OrSet, Replica, record};
 
 use super::{Row, id, row, times, writer};
 use crate::cost::measured;
@@ -36,7 +37,37 @@ fn sliced(writer_id: u64, order: &[u64]) -> Replica<Visits> {
     replica
 }
 
+record! {
+    #[derive(Debug, PartialEq, Codec)]
+    struct Shelf {
+        books: Books,
+    }
+}
+
+impl Pack for Shelf {
+    fn is_worth_packing(&self) -> bool {
+        true
+    }
+}
+
+/// Fills shelves with `place`, which returns the shelf of a book. Then packs and reads each.
+fn pack(order: &[u64], place: fn(u64) -> u64) {
+    let mut shelves = writer::<DotMap<u64, Packed<Shelf>>>(0);
+    shelves.edit_at(0, |shelves| order.iter().for_each(|n| _ = shelves.entry(place(*n)).books.insert(*n)));
+    let keys: Vec<u64> = shelves.iter().map(|(key, _)| *key).collect();
+    times(&keys, |key| {
+        shelves.pack(&key);
+        let shelf = shelves.get(&key).expect("a shelf");
+        assert!(shelf.is_packed() && shelf.clone() == *shelf);
+        (format!("{shelf:?}"), shelf.peek().books.len(), shelf.get().books.len())
+    });
+}
+
+const PACKED: &str = "Replica::pack, Packed::get peek is_packed clone eq fmt";
+
 pub const ROWS: &[Row] = &[
+    row(PACKED, "n small values", |order| pack(order, |n| n)),
+    row(PACKED, "a value with n members", |order| pack(order, |_| 0)),
     row(
         "Replica::unstored stored, Recovery::new trusting replay number state resume resume_with_ids renew renew_with_ids fmt",
         "n records",
@@ -117,13 +148,14 @@ pub const ROWS: &[Row] = &[
         },
     ),
     row(
-        "Replica::work has_work is_merging is_merged merge_key take_merged_keys is_backlogged transfers, Link::is_deferring resume",
+        "Replica::work has_work is_merging is_merged merge_key take_merged_keys is_backlogged transfers sender_lacks, \
+         Link::is_deferring resume",
         "n keys, to a peer with others",
         |order| {
             let mut replicas = [sliced(0, order), sliced(1, &order[..order.len() / 2])];
             let mut links = [1, 2]
                 .map(|n| Link::new(n, Config::default()).authenticated_as(PeerName::from_u128(n.into())));
-            let (mut now, mut merged) = (0, 0);
+            let (mut now, mut merged, mut is_compared) = (0, 0, false);
             measured(|| {
                 while merged < order.len() {
                     for at in 0..2 {
@@ -143,8 +175,10 @@ pub const ROWS: &[Row] = &[
                             && (!peer.is_merging() || peer.has_work())
                     );
                     merged += peer.take_merged_keys().len();
+                    is_compared |= peer.sender_lacks(&order[0]).is_some();
                 }
             });
+            assert!(is_compared);
         },
     ),
     row("Replica::save load mark", "n members", |order| {
@@ -165,7 +199,7 @@ pub const ROWS: &[Row] = &[
     row(
         "Folder::open open_with open_slot recover recover_with_ids append sync store compact release remove renew_ids roots \
          verify salvage on_progress on_snapshot set_min_log_bytes check close keep_history history read_history is_saving \
-         due_snapshots repair compact_some begin_recovery recover_some fmt",
+         due_snapshots repair compact_some begin_recovery recover_some set_log_bounds fmt, PartialRecovery::fmt",
         "n writes",
         |order| {
             let path = std::env::temp_dir().join(format!("rejoin-exponents-{}", std::process::id()));
@@ -187,6 +221,7 @@ pub const ROWS: &[Row] = &[
                 folder.on_progress(|_| ());
                 folder.on_snapshot(|_, _| ());
                 folder.set_min_log_bytes(4 << 20);
+                folder.set_log_bounds(LogBounds::default());
                 folder.verify().expect("a folder");
                 folder.renew_ids().expect("a disk");
                 folder.keep_history(Keep::Everything).expect("a disk");
@@ -208,6 +243,23 @@ pub const ROWS: &[Row] = &[
             std::fs::remove_dir_all(&path).expect("a folder");
         },
     ),
+    row("Folder::append_batch", "n writes to each of two replicas", |order| {
+        let path = std::env::temp_dir().join(format!("rejoin-exponents-{}", std::process::id()));
+        let mut folder = Folder::open_with(&path, Durability::OnClose).expect("a folder");
+        let [mut stock, mut sold] = [("stock", 0), ("sold", 1)]
+            .map(|(name, n)| folder.recover_with_ids::<Books>(name, move || id(n)).expect("a replica"));
+        times(order, |n| {
+            stock.edit_at(0, |set| set.insert(n));
+            sold.edit_at(0, |set| set.insert(n));
+            let marks = folder.append_batch(&mut [("stock", &mut stock), ("sold", &mut sold)]).expect("room");
+            [&mut stock, &mut sold]
+                .into_iter()
+                .zip(marks)
+                .for_each(|(replica, mark)| _ = replica.stored(mark));
+        });
+        folder.close().expect("a disk");
+        std::fs::remove_dir_all(&path).expect("a folder");
+    }),
     row("Link::outdated, Swarm::outdated", "n links", |order| {
         let mut swarm = Swarm::<Books, u64>::new(1, Config::default());
         order.iter().for_each(|n| swarm.keep(*n));

@@ -41,6 +41,12 @@ pub const REPLICAS: &[Row] = &[
         let mut replica = heard(order);
         times(order, |n| replica.forget(&[dot(n, 0)].into_iter().collect()));
     }),
+    row("Replica::forget_at_most", "n replicas, one delta at a time", |order| {
+        let mut replica = heard(order);
+        let known = replica.version().clone();
+        times(order, |_| replica.forget_at_most(&known, 1));
+        assert_eq!(replica.log_len().0, 0);
+    }),
     row("Replica::since reaches", "n deltas of a Counter by two writers", |order| {
         let mut replica = logged::<Counter>(9);
         increments(order.len(), 2, 3).into_iter().for_each(|delta| drop(replica.try_apply(delta)));
