@@ -134,6 +134,32 @@ const WALK: [Piece<'_, u64>; 3] = [
     }),
 ];
 
+/// Returns the nanoseconds of a search, in an order that differs from that of the insertions.
+fn searched<T>(keys: &[T], contains: impl Fn(&T) -> bool) -> f64 {
+    let some = keys.iter().rev().step_by(7);
+    timed(some.len(), || some.filter(|key| contains(key)).count())
+}
+
+fn search<T: Ord + Clone + 'static>() -> [Piece<'static, T>; 3] {
+    [
+        ("`BTreeSet`", |keys| {
+            let mut set = BTreeSet::new();
+            set.extend(keys.iter().cloned());
+            searched(keys, |key| set.contains(key))
+        }),
+        ("… with 16 bytes beside each: a fact", |keys| {
+            let mut map = BTreeMap::new();
+            map.extend(keys.iter().map(|key| (key.clone(), Member::default())));
+            searched(keys, |key| map.contains_key(key))
+        }),
+        ("`rejoin`", |keys| {
+            let mut set = Replica::<OrSet<T>>::new();
+            keys.iter().for_each(|key| drop(set.edit(|set| set.insert(key.clone()))));
+            searched(keys, |key| set.contains(key))
+        }),
+    ]
+}
+
 const DOCUMENT: [Piece<'_, (String, i64)>; 5] = [
     ("`BTreeMap<String, i64>`", |pairs| {
         // The pairs are copied before the clock starts, because each run consumes them.
@@ -191,6 +217,9 @@ fn main() {
     let sets: Vec<_> = sizes([10_000, 1_000_000]).into_iter().map(|n| elements(0, n)).collect();
     print("a set of u64, built", &sets, &SET);
     print("a set of u64, walked through", &sets, &WALK);
+    print("a set of u64, searched", &sets, &search());
+    let texts: Vec<Vec<String>> = sets.iter().map(|set| elements(0, set.len())).collect();
+    print("a set of texts, searched", &texts, &search());
     let documents: Vec<_> = sizes([10_000, 100_000]).into_iter().map(pairs).collect();
     print("a document, set", &documents, &DOCUMENT);
 }
