@@ -271,9 +271,9 @@ impl Db {
     /// Returns the time after which there is work, if nothing happens before.
     pub(crate) fn timeout(&self, outbox: &impl Outbox, uptime: u64) -> Option<Duration> {
         let is_closing = self.disk.is_closing() && self.disk.failed_close().is_none();
+        let has_steps = self.keys.is_removing() || self.memory.heap.is_behind || self.waits.need_steps();
         let has_slices = self.keys.is_merging()
-            || self.keys.is_removing()
-            || self.memory.heap.is_behind
+            || has_steps && !self.removals_wait()
             || self.strong().is_some_and(Strong::has_work)
             || self.keys.disk_error().is_none()
                 && (self.keys.has_work() || self.disk.is_saving() || is_closing);

@@ -5,7 +5,7 @@
 use super::Db;
 use super::budget::size_from_samples;
 use crate::cluster::catch_up::Effect;
-use crate::keyspace::entry::Blob;
+use crate::keyspace::entry::{Blob, View};
 use crate::system::allocated;
 
 /// The maximum number of keys that are chosen together.
@@ -14,6 +14,11 @@ const MAX_BATCH_KEYS: u64 = 64;
 const MAX_EVICTED: usize = 4_000;
 /// The members that take as long as the choice of a key. A key that makes room for a write counts as one.
 const KEY_COST: usize = 10;
+
+/// Estimates the bytes that the eviction of a key frees.
+fn size(key: &[u8], view: View<'_>) -> u64 {
+    (key.len() + size_from_samples(view, 5)) as u64
+}
 
 impl Db {
     /// Returns true if eviction makes room for writes.
@@ -57,7 +62,16 @@ impl Db {
         let is_ahead =
             heap.outruns_snapshot(limit, written, self.disk.is_saving().then(|| self.keys.slice_bytes()));
         self.keys.hold_writers(is_ahead && self.keys.disk_error().is_none());
-        heap.set_log(self.keys.log_bytes());
+        if heap.takes_sample(self.keys.logged_bytes()) {
+            let sample = self.keys.victims(1, |_| true);
+            for (key, entry) in sample {
+                heap.add_sample([
+                    size(key, entry.view()),
+                    (key.len() + entry.view().removal_bytes(5)) as u64,
+                ]);
+            }
+        }
+        heap.set_log(self.keys.log_bytes(), self.keys.evictable());
         let (mut excess, allowance) = (heap.excess(allocated()), heap.allowance(written));
         let (mut room, mut visits) = (MAX_EVICTED + self.keys.pace().written, MAX_EVICTED);
         let (is_over, mut unpaid) = (excess.min(allowance) > 0, written);
@@ -87,23 +101,20 @@ impl Db {
                 (true, true) => keys.victims_for_transfer(n, &mut self.memory.searched, &mut visits),
                 (true, false) => return,
             };
-            let sizes = victims.into_iter().map(|(key, entry)| {
-                let view = entry.view();
-                let sizes = [size_from_samples(view, 5), view.removal_bytes(5)];
-                (key.clone(), view.removal_cost(0), sizes.map(|bytes| (key.len() + bytes) as u64))
-            });
-            let victims: Vec<_> = sizes.filter(|(key, ..)| may_go(key)).collect();
+            let victims = victims.into_iter().filter(|(key, _)| may_go(key));
+            let victims: Vec<_> = victims
+                .map(|(key, entry)| (key.clone(), entry.view().removal_cost(0), size(key, entry.view())))
+                .collect();
             if victims.is_empty() {
                 let is_busy = self.keys.is_merging() || self.keys.is_removing() || is_receiving;
                 self.memory.heap.is_exhausted = allocated() > self.memory.heap.steady && !is_busy;
                 return;
             }
-            for (key, members, [bytes, logged]) in victims {
+            for (key, members, bytes) in victims {
                 if excess > 0 && room > 0 {
                     self.keys.evict(&key);
                     let heap = &mut self.memory.heap;
-                    heap.count_eviction(bytes, logged, excess);
-                    heap.set_log(self.keys.log_bytes());
+                    heap.surplus += bytes.saturating_sub(excess);
                     excess = excess.saturating_sub(bytes).min(heap.excess(allocated()));
                     room = room.saturating_sub(members + if unpaid > 0 { 1 } else { KEY_COST });
                     room = if members > 1 && self.keys.logged_bytes() > log_end { 0 } else { room };

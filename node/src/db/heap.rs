@@ -19,8 +19,8 @@
 //! A snapshot keeps the old ones until it ends, so above the alarm the writers must not outrun it.
 //!
 //! A removal repeats the names of the members, which may be most of a set. They stay in the log until the peers have
-//! them, and the log cannot use the holes that the members leave. So room is reserved for a full log, and released as
-//! evictions turn out to log little.
+//! them, and the log cannot use the holes that the members leave. So if samples of the keys have long names, the budget
+//! leaves room for a full log, and the log does not count against it. The reserve itself evicts nothing.
 
 /// The target for the resident memory, in percent of the limit. The rest is for one iteration's writes.
 const TARGET_PERCENT: u64 = 88;
@@ -40,6 +40,9 @@ const SAVED_PER_BYTE: u64 = 16;
 const MAX_LOGGED_PERCENT: u64 = 40;
 /// The bytes that the removals of an iteration may log beyond those that its writes have allocated.
 const MAX_LOGGED_BYTES: u64 = 128 << 10;
+/// The logged bytes after which another key is sampled, and the number of samples that the average reflects.
+const SAMPLE_BYTES: u64 = 256 << 10;
+const SAMPLES: i64 = 16;
 /// The room for the messages of peers, which arrive before anything is evicted for them. Removals that log much take
 /// as much again.
 const PEER_BYTES: u64 = 4 << 20;
@@ -78,12 +81,15 @@ pub(super) struct HeapBudget {
     pub(super) before_iteration: u64,
     /// True if the last iteration has found no key to evict.
     pub(super) is_exhausted: bool,
-    /// The bytes in the log, and their maximum. Both are 0 without peers.
-    log: (u64, u64),
-    /// The part of that maximum for which no room is reserved.
-    released: u64,
+    /// The bytes in the log, and those that are reserved for it.
+    log: u64,
+    log_reserve: u64,
+    /// The bytes that the removal of an average key logs beyond [its share](MAX_LOGGED_PERCENT).
+    logged_per_key: i64,
+    /// The position in the log at which the next key is sampled.
+    next_sample: u64,
     /// The bytes that were evicted during a copy beyond those that were written. A large key makes room for many writes.
-    surplus: u64,
+    pub(super) surplus: u64,
 }
 
 impl HeapBudget {
@@ -92,22 +98,34 @@ impl HeapBudget {
         self.steady - self.withheld
     }
 
-    /// Returns the allocated bytes beyond the budget. The room for the log counts as allocated.
+    /// Returns the allocated bytes that count against the budget.
+    fn counted(&self, allocated: u64) -> u64 {
+        allocated.saturating_sub(self.log.min(self.log_reserve))
+    }
+
     pub(super) fn excess(&self, allocated: u64) -> u64 {
-        (allocated + self.log_room()).saturating_sub(self.bytes())
+        self.counted(allocated).saturating_sub(self.bytes())
     }
 
-    pub(super) fn set_log(&mut self, (len, max): (u64, u64)) {
-        self.log = if self.peers > 0 { (len, max) } else { (0, 0) };
+    /// Returns true if a key should be sampled at a position in the log.
+    pub(super) fn takes_sample(&mut self, position: u64) -> bool {
+        let is_due = self.peers > 0 && position >= self.next_sample;
+        if is_due {
+            self.next_sample = position + SAMPLE_BYTES;
+        }
+        is_due
     }
 
-    fn reserved_for_log(&self) -> u64 {
-        self.log.1.saturating_sub(self.released)
+    /// Counts a sampled key: its size, and the bytes that its removal would log.
+    pub(super) fn add_sample(&mut self, [bytes, logged]: [u64; 2]) {
+        let beyond_share = logged.cast_signed() - (bytes * MAX_LOGGED_PERCENT / 100).cast_signed();
+        self.logged_per_key += (beyond_share - self.logged_per_key) / SAMPLES;
     }
 
-    /// Returns the reserved bytes that the log does not use now.
-    fn log_room(&self) -> u64 {
-        self.reserved_for_log().saturating_sub(self.log.0)
+    /// Sets the length of the log and its maximum. The reserve is what the removals of all evictable keys would log.
+    pub(super) fn set_log(&mut self, (len, max): (u64, u64), evictable: usize) {
+        let logged = u64::try_from(self.logged_per_key).unwrap_or(0).saturating_mul(evictable as u64);
+        (self.log, self.log_reserve) = (len, if self.peers > 0 { logged.min(max) } else { 0 });
     }
 
     /// Counts the writes of an iteration, and returns the bytes that it may evict. During a copy eviction may free
@@ -116,13 +134,6 @@ impl HeapBudget {
         let allowed = written.saturating_sub(self.surplus);
         self.surplus = if self.is_copying() { self.surplus.saturating_sub(written) } else { 0 };
         if self.is_copying() { allowed } else { u64::MAX }
-    }
-
-    /// Counts an evicted key: its size, the bytes that its removal logs, and those that had to be freed.
-    pub(super) fn count_eviction(&mut self, bytes: u64, logged: u64, excess: u64) {
-        self.surplus += bytes.saturating_sub(excess);
-        self.released =
-            (self.released + bytes * MAX_LOGGED_PERCENT / 100).saturating_sub(logged).min(self.log.1);
     }
 
     /// Returns the bytes that the removals of this iteration may log.
@@ -138,7 +149,7 @@ impl HeapBudget {
     /// Returns true if an eviction may take more memory than it frees, until the peers have it. Evicting for that memory
     /// would empty the cache.
     fn logs_much(&self) -> bool {
-        self.released < self.log.1 / 2
+        self.log_reserve > 0
     }
 
     /// Returns true if eviction waits for the peers, as writers do.
@@ -166,11 +177,12 @@ impl HeapBudget {
         let [target, alarm] =
             [TARGET_PERCENT, ALARM_PERCENT].map(|share| (limit / 100 * share).saturating_sub(reserve));
         // Memory that is not in keys, or only for a moment, must not empty the cache.
-        let floor = limit / 8 + if self.absent > 0 { limit / 4 } else { self.reserved_for_log() };
-        let (allocated, mut bytes) = (allocated + self.log_room(), self.bytes());
+        let floor = limit / 8 + if self.absent > 0 { limit / 4 } else { 0 };
+        let (allocated, mut bytes) = (self.counted(allocated), self.bytes());
         if resident <= target {
-            if resident + self.log_room() <= target || self.peak == 0 {
-                bytes = bytes.max(allocated + (target - resident).saturating_sub(self.log_room()) / 2);
+            let room = (target - resident).checked_sub(self.log_reserve.saturating_sub(self.log));
+            if room.is_some() || self.peak == 0 {
+                bytes = bytes.max(allocated + room.unwrap_or(0) / 2);
             }
             self.steady = self.steady.max(bytes);
             self.peak = if resident < limit / 100 * LOW_PERCENT { target } else { self.peak.max(target) };
@@ -195,7 +207,7 @@ impl HeapBudget {
         if fragmentation > 0 {
             // The last old value goes when new ones fill the budget. Until then they need room below the limit.
             let room = limit.saturating_sub(resident).clamp(limit / 32, limit / 8);
-            let floor = if self.absent > 0 { floor } else { room + self.reserved_for_log() };
+            let floor = if self.absent > 0 { floor } else { room };
             bytes -= (WITHHELD_PER_BYTE * fragmentation).min(limit / 8).min(bytes.saturating_sub(floor));
         } else if resident <= self.last[0] {
             bytes += (self.steady - bytes).div_ceil(64);
@@ -261,31 +273,37 @@ mod tests {
 
     #[test]
     fn the_buffers_of_evictions_that_log_much_are_no_fragmentation() {
-        let budget = &mut HeapBudget { peers: 2, log: (125, 125), ..HeapBudget::default() };
+        let budget = &mut HeapBudget { peers: 2, log_reserve: 1, ..HeapBudget::default() };
         let [_, early, late] = after(budget, [(556, 500), (970, 585), (985, 570)]);
         assert_eq!((early, late), (585, 570 - 16 * 5));
     }
 
     #[test]
-    fn room_is_reserved_for_the_log_until_evictions_log_little() {
+    fn room_is_reserved_for_the_log_only_if_keys_have_long_names() {
+        for (logged, evictable, bytes) in [(10, 100, 609), (1_000, 100, 500), (1_000, 1, 559)] {
+            let budget = &mut HeapBudget { peers: 2, ..HeapBudget::default() };
+            budget.add_sample([1_000, logged]);
+            budget.set_log((0, 200), evictable);
+            assert_eq!(after(budget, [(600, 500)]), [bytes]);
+        }
+    }
+
+    #[test]
+    fn the_reserve_evicts_nothing_and_the_log_does_not_count_within_it() {
         let budget = &mut HeapBudget { peers: 2, ..HeapBudget::default() };
-        budget.set_log((25, 125));
-        assert_eq!(after(budget, [(556, 400), (700, 460)]), [550, 550], "the target is 756");
-        assert_eq!(budget.excess(460), 10);
-        budget.count_eviction(20, 20, 10);
-        budget.set_log((45, 125));
-        assert_eq!(budget.excess(460), 0, "the names are in the log now");
-        budget.count_eviction(400, 10, 400);
-        assert_eq!((budget.excess(550), budget.logs_much()), (0, false));
-        budget.count_eviction(200, 200, 200);
-        assert_eq!((budget.excess(550), budget.logs_much()), (75, true));
+        assert_eq!(after(budget, [(718, 500)]), [550]);
+        budget.add_sample([1_000, 1_000]);
+        budget.set_log((0, 125), 100);
+        assert_eq!((after(budget, [(718, 550)]), budget.excess(550)), ([550], 0));
+        budget.set_log((150, 125), 100);
+        assert_eq!(budget.excess(700), 25);
     }
 
     #[test]
     fn during_a_copy_a_large_key_makes_room_for_many_writes() {
         let budget = &mut HeapBudget { is_transferring: true, ..HeapBudget::default() };
         assert_eq!(budget.allowance(10), 10);
-        budget.count_eviction(35, 0, 10);
+        budget.surplus += 25;
         assert_eq!([10; 4].map(|written| budget.allowance(written)), [0, 0, 5, 10]);
         budget.is_transferring = false;
         assert_eq!(budget.allowance(0), u64::MAX);
@@ -300,8 +318,8 @@ mod tests {
 
     #[test]
     fn eviction_waits_for_peers_only_if_its_own_log_explains_the_excess() {
-        for (released, allocated, waits) in [(0, 700, true), (0, 750, false), (100, 700, false)] {
-            let budget = HeapBudget { steady: 600, log: (0, 125), released, ..HeapBudget::default() };
+        for (log_reserve, allocated, waits) in [(100, 700, true), (100, 750, false), (0, 700, false)] {
+            let budget = HeapBudget { steady: 600, log_reserve, ..HeapBudget::default() };
             assert_eq!(budget.follows_peers(1_000, allocated), waits);
         }
     }

@@ -24,8 +24,14 @@ impl Db {
         is_large
     }
 
+    /// Returns true while the removals of a cache wait for a peer. A log that overflows would cause a transfer.
+    pub(super) fn removals_wait(&self) -> bool {
+        self.keys.is_cache() && !self.is_stopping && self.keys.is_far_ahead_of_peers()
+    }
+
     /// Removes the next members: some milliseconds of work.
     pub(super) fn free_some(&mut self) {
+        let must_wait = self.removals_wait();
         let Db { keys, waits, cluster, memory, .. } = self;
         if !waits.flushing.is_empty() && !keys.is_merging() && keys.flush_some() {
             std::mem::take(&mut waits.flushing)
@@ -38,7 +44,7 @@ impl Db {
         } else {
             (0, u64::MAX)
         };
-        if !(keys.is_cache() && keys.is_far_ahead_of_peers()) {
+        if !must_wait {
             keys.remove_any(MAX_REMOVED_MEMBERS + extra, max_logged);
         }
         waits

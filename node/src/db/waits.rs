@@ -101,9 +101,11 @@ impl Waits {
 
     pub(super) fn has_work(&self) -> bool {
         !self.woken.is_empty()
-            || !self.unready.is_empty()
-            || !self.removing.is_empty()
-            || !self.flushing.is_empty()
+    }
+
+    /// Returns true if requests wait for work that takes several iterations.
+    pub(super) fn need_steps(&self) -> bool {
+        !self.unready.is_empty() || !self.removing.is_empty() || !self.flushing.is_empty()
     }
 }
 

@@ -187,8 +187,7 @@ impl Keyspace {
         self.exceeds_backlog_by(0)
     }
 
-    /// Returns true if a peer lacks twice as many. Removals in a cache wait then, since a log that overflows causes a
-    /// transfer. Writers wait earlier, so they cannot starve the removals.
+    /// Returns true if a peer lacks twice as many. Removals wait for that, and writers earlier, so these cannot starve them.
     pub(crate) fn is_far_ahead_of_peers(&self) -> bool {
         self.exceeds_backlog_by(self.log_bytes().1 / 5)
     }

@@ -28,6 +28,7 @@ fn the_eviction_of_a_large_key_does_not_overflow_the_log() {
     // After ten ticks the peer would count as silent.
     (0..8).for_each(|_| sides[0].iterate());
     assert!(sides[0].db.keys.is_removing() && sides[0].db.keys.replica(0).reaches(&before));
+    assert_ne!(sides[0].db.timeout(&sides[0].sent, 0), Some(Duration::ZERO), "the event loop would spin");
     (0..10).for_each(|_| exchange(&mut sides, &ends));
     assert!(!sides[0].db.keys.is_removing());
     assert!(sides[0].db.keys.replica(0).state() == sides[1].db.keys.replica(0).state());
