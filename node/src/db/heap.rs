@@ -274,7 +274,7 @@ mod tests {
     #[test]
     fn the_buffers_of_evictions_that_log_much_are_no_fragmentation() {
         let budget = &mut HeapBudget { peers: 2, log_reserve: 1, ..HeapBudget::default() };
-        let [_, early, late] = after(budget, [(556, 500), (970, 585), (985, 570)]);
+        let [_, early, late] = after(budget, [(555, 500), (970, 585), (985, 570)]);
         assert_eq!((early, late), (585, 570 - 16 * 5));
     }
 
