@@ -21,7 +21,8 @@ fn the_eviction_of_a_large_key_does_not_overflow_the_log() {
     let (mut sides, ends) = pair();
     sides[0].db.keys.set_policy(Policy::AllkeysLru);
     let members: Vec<String> = (0..500).map(|n| format!("{n:4000}")).collect();
-    sides[0].db.keys.add_members(b"large", &Vec::from_iter(members.iter().map(String::as_bytes))).unwrap();
+    let members: Vec<&[u8]> = members.iter().map(String::as_bytes).collect();
+    sides[0].db.keys.add_members(b"large", &members).unwrap();
     (0..3).for_each(|_| exchange(&mut sides, &ends));
     let before = sides[0].db.keys.replica(0).version().clone();
     sides[0].db.keys.evict(b"large");
