@@ -384,3 +384,8 @@ proptest! {
         run(&steps)?;
     }
 }
+
+#[test]
+fn undoing_the_insertion_of_an_item_keeps_the_removals_of_others_in_it() {
+    run(&[[110, 61, 0, 150], [178, 0, 0, 0], [46, 87, 0, 195], [185, 0, 0, 0], [131, 0, 0, 0]]).unwrap();
+}

@@ -348,9 +348,12 @@ impl Rules for ListRules {
         })
     }
 
-    fn remove<S: DotStore>(edit: &mut Edit<'_, Arranged<Self, S>>, item: Place, _: Act, _: When) {
+    fn remove<S: DotStore>(edit: &mut Edit<'_, Arranged<Self, S>>, item: Place, act: Act, _: When) {
         let origin = edit.origin(&item);
-        edit.contents().remove(&item);
+        // An item that is withdrawn reads as empty, but may hold the removals of other users.
+        if act != Act::Withdraw {
+            edit.contents().remove(&item);
+        }
         // The index reads the content anew with the next fact, so the journal has the whole effect.
         if let Some(removal) = edit.end_lives(item, true) {
             edit.note(removal, Act::Withdraw, item, origin);
