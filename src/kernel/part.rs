@@ -22,6 +22,8 @@ pub struct Rest<D> {
     pub(crate) base: Version,
     /// Its horizon at that time.
     pub(crate) horizon: Version,
+    /// The union of both horizons, which the state must settle once it is completed.
+    pub(crate) settled: Version,
     /// The other state's version.
     pub(crate) seen: Version,
     /// The facts that the other state has killed before they arrived.

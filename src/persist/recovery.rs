@@ -440,7 +440,11 @@ pub(crate) fn complete<S: Portable>(state: &mut S, rest: Rest<S::Delta>) -> Resu
     }
     // The state had this horizon when it was compared.
     state.settle(&rest.horizon);
-    Ok(state.complete(rest)?)
+    let settled = rest.settled.clone();
+    state.complete(rest)?;
+    // It has lost the facts that the peer has settled, so it needs the peer's horizon at once.
+    state.settle(&settled);
+    Ok(())
 }
 
 /// Joins the slices of a peer's state, which must lead to a version.
@@ -461,6 +465,7 @@ fn read_rest<D: PortableDelta>(input: &mut Input<'_>) -> Result<Rest<D>, DecodeE
     Ok(Rest {
         base: Version::read(input)?,
         horizon: Version::read(input)?,
+        settled: Version::read(input)?,
         seen: Version::read(input)?,
         ahead: Version::read(input)?,
         gone: Version::read(input)?,

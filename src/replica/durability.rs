@@ -294,7 +294,7 @@ impl<D: Replicated> Replica<D> {
 }
 
 fn write_rest<D: PortableDelta>(rest: &Rest<D>, out: &mut Output<'_>) {
-    for version in [&rest.base, &rest.horizon, &rest.seen, &rest.ahead, &rest.gone] {
+    for version in [&rest.base, &rest.horizon, &rest.settled, &rest.seen, &rest.ahead, &rest.gone] {
         version.write(out);
     }
     rest.facts.write_part(out);

@@ -118,11 +118,6 @@ impl<D: PortableDelta> Outcome<D> {
         &self.scan.seen
     }
 
-    /// Returns the union of both horizons, which the state settles once it is completed.
-    pub(super) fn settled(&self) -> &Version {
-        &self.scan.settled
-    }
-
     /// Returns what [completes](Portable::complete) the state that was scanned, possibly with later
     /// events and settlings.
     pub(super) fn into_rest(self) -> Rest<D> {

@@ -205,7 +205,8 @@ impl<T: Replicated> Open<T> {
             self.known.sends(outcome.mine());
         }
         self.is_done(link_state);
-        let (horizon, rest) = (outcome.settled().clone(), outcome.into_rest());
+        let rest = outcome.into_rest();
+        let horizon = rest.settled.clone();
         let is_settled = || !horizon.is_empty();
         if link_state.peer.permissions.judge(replica.version(), &rest.seen, is_settled)? == Verdict::Ignore {
             return Ok(false);

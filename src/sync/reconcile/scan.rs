@@ -83,7 +83,8 @@ impl Scan {
 
     /// Returns the missing part of a state that has nothing which this one lacks.
     pub(super) fn rest<D: Default>(&self) -> Rest<D> {
-        Rest { base: self.seen.clone(), horizon: self.horizon.clone(), ..Rest::default() }
+        let [base, horizon, settled] = [&self.seen, &self.horizon, &self.settled].map(Version::clone);
+        Rest { base, horizon, settled, ..Rest::default() }
     }
 
     /// Returns true if the state is large, and so few of its facts are `common` with a peer that it is sent

@@ -216,8 +216,9 @@ fn converse<T: Portable + PartialEq + Debug>(
                 expected.try_join(Cow::Borrowed(&compared[1 - to])).expect("room");
                 assert_eq!(outcome.peer_version(), compared[1 - to].version());
                 assert_eq!(outcome.mine(), compared[to].version());
-                let horizon = outcome.settled().clone();
-                states[to].complete(outcome.into_rest()).expect("room");
+                let rest = outcome.into_rest();
+                let horizon = rest.settled.clone();
+                states[to].complete(rest).expect("room");
                 states[to].settle(&horizon);
                 assert_eq!(states[to], expected, "as by the whole state");
                 let Some(next) = next else { break };

@@ -296,7 +296,8 @@ impl World {
 fn a_state_of_the_past_has_the_events_of_its_version_and_no_others() {
     let cases = std::env::var("REJOIN_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(20);
     let mut found = 0;
-    for seed in 0..cases {
+    // In seed 570 a crash loses the horizon, and a reconciliation brings it back.
+    for seed in (0..cases).chain((cases <= 570).then_some(570)) {
         let mut dice = Dice(seed);
         let least = [100, 1_000, 1 << 20][usize::try_from(seed % 3).unwrap()];
         let mut world = World::new(least, seed % 2 == 0);
