@@ -85,6 +85,17 @@ impl<'a, K, V> Iterator for Entries<'a, K, V> {
     fn last(mut self) -> Option<Self::Item> {
         self.next_back()
     }
+
+    /// Passes each leaf in a loop of its own, which the compiler can unroll.
+    fn fold<B, F: FnMut(B, Self::Item) -> B>(mut self, mut folded: B, mut step: F) -> B {
+        while self.len() > 0 {
+            let leaf = core::mem::take(&mut self.front);
+            visited(leaf.len());
+            folded = leaf.iter().fold(folded, |folded, (key, value)| step(folded, (key, value)));
+            self.fill_front();
+        }
+        folded
+    }
 }
 
 impl<K, V> DoubleEndedIterator for Entries<'_, K, V> {
