@@ -42,6 +42,8 @@ const MAX_HELD_FRAMES: usize = 1_024;
 const PROGRESS_INTERVAL: u64 = 5_000;
 /// The number of bounded counters beyond which their transfer is shown.
 const MIN_SHOWN_COUNTERS: u64 = 1_000;
+/// The time between two reports of the version while the log of a cache is long, in milliseconds.
+const URGENT_REPORT_INTERVAL: u64 = 10;
 /// The time for which a transfer can resume after a cut, in milliseconds.
 const RESUME_TIMEOUT: u64 = 30_000;
 
@@ -79,7 +81,7 @@ pub(super) struct Links {
     pub(super) is_surveyed: bool,
     /// The monotonic time of the next requests for clocks.
     ping_at: u64,
-    /// The version that was last reported early, and the monotonic time of the next such report.
+    /// The version that was last reported early, and the monotonic time of that report.
     reported: (Version, u64),
     /// The members without a connection, each with the version of this node when that began, and the monotonic time
     /// until which the log is kept in any case.
@@ -419,29 +421,33 @@ impl Cluster {
     /// Drops the writes from the log that all members have, and lets the members do the same. A member that has
     /// missed more than the log holds needs a transfer anyway, so nothing is kept for it.
     fn shorten_logs(&mut self, keys: &mut Keyspace) {
-        let (Links { all, reported: (reported, report_at), absent, .. }, replica) =
+        let (Links { all, reported: (reported, reported_at), absent, .. }, replica) =
             (&mut self.links, keys.replica(0));
         let is_alone = all.is_empty() && self.members.is_empty();
+        let is_urgent = keys.log_displaces_keys();
+        let interval = if is_urgent { URGENT_REPORT_INTERVAL } else { TICK.as_millis() as u64 };
         // A report that is delayed until the fsync would arrive late, and the peer would send events twice.
-        if !keys.has_one_log() || !is_alone && (self.uptime < *report_at || !replica.is_stored()) {
+        let is_due = is_alone || self.uptime >= *reported_at + interval && replica.is_stored();
+        if !(keys.has_one_log() && (is_due || is_urgent)) {
             return;
         }
-        *report_at = self.uptime + TICK.as_millis() as u64;
-        if reported != replica.version() {
+        if is_due && reported != replica.version() {
             reported.clone_from(replica.version());
             all.values_mut().for_each(|open| open.links[0].report_version());
         }
+        *reported_at = if is_due { self.uptime } else { *reported_at };
         let is_connected = |id: &NodeId| all.values().any(|open| open.peer.id == *id);
         absent.retain(|id, _| self.members.contains_key(id) && !is_connected(id));
         let mut needs_log = false;
         for id in self.members.keys().filter(|id| !is_connected(id)) {
-            let (version, until) =
-                absent.entry(*id).or_insert_with(|| (reported.clone(), self.uptime + RESUME_TIMEOUT));
+            let (version, until) = absent
+                .entry(*id)
+                .or_insert_with(|| (replica.version().clone(), self.uptime + RESUME_TIMEOUT));
             needs_log |= self.uptime < *until || replica.reaches(version);
         }
         if !needs_log {
             let known = all.values().map(|open| open.links[0].peer_version());
-            keys.forget(&known.fold(reported.clone(), |all, version| all.intersection(version)));
+            keys.forget(&known.fold(replica.version().clone(), |all, version| all.intersection(version)));
         }
     }
 

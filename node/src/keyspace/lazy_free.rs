@@ -38,6 +38,9 @@ pub(crate) const MAX_REMOVED_MEMBERS: usize = 4_000;
 pub(super) const MAX_REMOVED_BYTES: usize = 512 << 10;
 /// The same in a cache. The allocator keeps the buffers of larger deltas resident for a while, on each node.
 const MAX_CACHE_BYTES: usize = 64 << 10;
+/// The length of a name from which on a cache removes each member in a delta of its own. That is about as large as the
+/// member, so the log reuses the memory that the members leave. A larger delta would take new pages.
+const MIN_LONG_NAME_BYTES: usize = 512;
 /// The bytes of names that take as long as a member, and those that an unsettled increment counts for.
 const BYTES_PER_MEMBER: usize = 512;
 const INCREMENT_BYTES: usize = 24;
@@ -76,6 +79,16 @@ pub(super) struct RemovedPart {
 }
 
 impl RemovedPart {
+    /// Takes out the members with long names, each as a part of its own.
+    fn split_off_long(&mut self) -> Vec<RemovedPart> {
+        let is_long = |name: &mut Blob| name.len() >= MIN_LONG_NAME_BYTES;
+        let empty = RemovedPart::default;
+        let set = self.set.extract_if(.., is_long).map(|name| RemovedPart { set: vec![name], ..empty() });
+        let hash = self.hash.extract_if(.., is_long).map(|name| RemovedPart { hash: vec![name], ..empty() });
+        let sorted = self.sorted.extract_if(.., is_long);
+        set.chain(hash).chain(sorted.map(|name| RemovedPart { sorted: vec![name], ..empty() })).collect()
+    }
+
     pub(super) fn remove_from(&self, more: &mut Handle<'_, Collections>) {
         self.set.iter().for_each(|member| _ = more.set.remove(member));
         self.hash.iter().for_each(|name| _ = more.hash.remove(name));
@@ -565,19 +578,23 @@ impl Keyspace {
                 .collect()
         };
         let stream = self.view(key).and_then(View::stream_parts).into_iter().flat_map(Stream::parts);
-        let part = RemovedPart {
+        let mut part = RemovedPart {
             set: more.set.inner().iter().skip(first).take(len).map(|(member, _)| member.clone()).collect(),
             hash: names(&more.hash),
             sorted: more.sorted.get().map(|sorted| names(sorted.inner())).unwrap_or_default(),
             list: more.list.iter().skip(first).take(len).map(|(place, _)| place.clone()).collect(),
             stream: stream.skip(first).take(len).collect(),
         };
-        let write =
-            |keys: &mut Handle<'_, Keys>| keys.entry(key.clone()).more.edit(|more| part.remove_from(more));
-        self.writer_of(at).edit_at(now, |keys| match seen {
-            Some(seen) => keys.replacing(seen, write),
-            None => write(keys),
-        });
+        let long_members = if self.is_cache() { part.split_off_long() } else { Vec::new() };
+        for part in long_members.iter().chain([&part]) {
+            let write = |keys: &mut Handle<'_, Keys>| {
+                keys.entry(key.clone()).more.edit(|more| part.remove_from(more))
+            };
+            self.writer_of(at).edit_at(now, |keys| match seen {
+                Some(seen) => keys.replacing(seen, write),
+                None => write(keys),
+            });
+        }
         self.index(at, key);
     }
 

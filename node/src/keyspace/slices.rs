@@ -203,6 +203,12 @@ impl Keyspace {
         (self.all.iter().map(|keys| keys.log_len().1).sum(), max)
     }
 
+    /// Returns true if the log of a cache is so long that it should not wait for the next tick to be shortened.
+    pub(crate) fn log_displaces_keys(&self) -> bool {
+        let (len, max) = if self.is_cache() && self.has_one_log() { self.log_bytes() } else { return false };
+        len > max / 8
+    }
+
     /// Returns the bytes of all writes that were ever logged.
     pub(crate) fn logged_bytes(&self) -> u64 {
         self.all.iter().map(Replica::logged_bytes).sum()

@@ -368,6 +368,21 @@ fn a_cache_evicts_long_members_in_small_deltas() {
 }
 
 #[test]
+fn a_cache_removes_each_long_member_of_a_part_in_a_delta_of_its_own() {
+    for (policy, name_len, deltas) in
+        [(Policy::AllkeysLru, 1_000, 10), (Policy::AllkeysLru, 100, 1), (Policy::Noeviction, 1_000, 1)]
+    {
+        let mut keys = keyspace();
+        keys.keep_logs();
+        keys.set_policy(policy);
+        (0..10).for_each(|n| _ = keys.add_members(KEY, &[format!("{n:<name_len$}").as_bytes()]).unwrap());
+        let before = keys.replica(0).log_position();
+        keys.remove_part(&KEY.into(), 0, None);
+        assert_eq!((keys.replica(0).log_position() - before, keys.members_of(KEY)), (deltas, 0));
+    }
+}
+
+#[test]
 fn a_flush_passes_the_keys_of_a_join_in_several_steps_and_counts_them() {
     let (mut keys, len) = (keyspace(), 12 * MAX_REMOVED_MEMBERS);
     let set =

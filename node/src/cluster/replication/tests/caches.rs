@@ -17,6 +17,20 @@ fn a_cache_slows_its_writers_for_a_peer_that_answers() {
 }
 
 #[test]
+fn a_cache_shortens_a_long_log_between_ticks() {
+    for (policy, is_shortened) in [(Policy::AllkeysLru, true), (Policy::Noeviction, false)] {
+        let (mut sides, ends) = pair();
+        sides[0].db.keys.set_policy(policy);
+        sides[0].db.keys.set_string(b"page", StringValue::new(&vec![0; 11 << 20][..], NEVER));
+        // No report is due for a long time.
+        sides[0].db.cluster.links.reported.1 = u64::MAX / 2;
+        (0..3).for_each(|_| exchange(&mut sides, &ends));
+        assert!(sides[1].db.keys.has(b"page"));
+        assert_eq!(sides[0].db.keys.log_bytes().0 == 0, is_shortened);
+    }
+}
+
+#[test]
 fn the_eviction_of_a_large_key_does_not_overflow_the_log() {
     let (mut sides, ends) = pair();
     sides[0].db.keys.set_policy(Policy::AllkeysLru);
