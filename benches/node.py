@@ -532,6 +532,7 @@ def eviction():
         "the same with `EX`": (lambda n: ("SET", n, page, "EX", 3_600), 1_000),
         "`HSET` of two fields": (lambda n: ("HSET", n, "a", page, "b", page), 2_000),
         "`SADD` of 20 long members": (lambda n: ("SADD", n, *(page[at : at + 200] for at in range(20))), 4_000),
+        "`SADD` of 2,000 long members": (lambda n: ("SADD", n, *(b"%d" % at + page[:600] for at in range(2_000))), 1_200_000),
         "`ZADD` of long members to 20 keys": (lambda n: ("ZADD", n % 20, n, b"%d" % n + 4 * page), 4_000),
         "`SET` of 100 kB": (lambda n: ("SET", n, 100 * page), 100_000),
         "`SET` of 3 kB, then of 50 kB": (lambda n: ("SET", n, (3 if n < 40_000 else 50) * page), 20_000),

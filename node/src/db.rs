@@ -184,7 +184,7 @@ impl Db {
         let now = self.keys.now();
         self.keys.changes_mut().rest(now, self.pubsub.watchers.prune());
         self.limit_memory(self.memory.limit());
-        self.keys.bound_buffers(self.memory.limit());
+        self.keys.bound_buffers(self.memory.limit(), self.memory.heap.largest_write);
         self.keys.work(after, true);
         self.keys.pack_some();
         self.waits.wake_held();

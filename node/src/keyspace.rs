@@ -385,7 +385,7 @@ impl Keyspace {
         self.keep_logs();
         self.load(0, replica);
         self.use_slices();
-        self.bound_buffers(None);
+        self.bound_buffers(None, 0);
         self.changes.end_all();
         self.signal_all_ready();
     }

@@ -254,14 +254,30 @@ impl Db {
         let ahead = bytes.min(self.memory.ahead);
         let added = (bytes - ahead) as u64;
         let bytes = added.saturating_mul(COPIES);
-        let reusable = if self.can_evict() { self.memory.inherited } else { 0 };
+        // A cache makes room for a write, whatever its allocator has kept of earlier ones.
+        let kept = self.memory.measured.saturating_sub(limit.max(self.memory.allocated));
+        let reusable = if self.can_evict() { self.memory.inherited.max(kept) } else { 0 };
         let ceiling = limit.saturating_add(limit / 2).saturating_add(self.reserve() + reusable);
         if bytes > ceiling.saturating_sub(self.memory.measured + self.memory.claimed) {
             return Err(Error::WriteTooLarge);
         }
         (self.memory.claimed, self.memory.ahead) = (self.memory.claimed + bytes, self.memory.ahead - ahead);
         self.memory.heap.written += added;
+        if self.memory.heap.note_write(limit, added) && self.can_evict() {
+            // The next eviction comes at once, and releases them.
+            self.keys.hold_writers(true);
+            self.memory.heap.is_behind = true;
+        }
         Ok(())
+    }
+
+    /// Handles a frame of another node. Its writes claim nothing, but a cache leaves room for large ones.
+    pub(crate) fn handle_frame(&mut self, connection: u64, frame: &[u8]) {
+        let before = allocated();
+        self.cluster.handle_frame(&mut self.keys, connection, frame);
+        if let Some(limit) = self.memory.limit {
+            self.memory.heap.note_write(limit, allocated().saturating_sub(before));
+        }
     }
 
     /// Returns the memory beyond the limit from which on writes are refused.

@@ -125,7 +125,9 @@ impl Db {
         }
         self.memory.heap.is_behind =
             (excess > 0 || is_over && self.keys.is_removing()) && self.may_write().is_ok();
-        if self.memory.heap.outruns_eviction(limit) {
+        let heap = &self.memory.heap;
+        let is_freeing = heap.is_behind || self.keys.is_removing() && self.may_write().is_ok();
+        if heap.outruns_eviction(limit) || is_freeing && heap.lacks_room_for_write(limit, allocated()) {
             self.keys.hold_writers(true);
         }
     }

@@ -21,6 +21,9 @@
 //! A removal repeats the names of the members, which may be most of a set. They stay in the log until the peers have
 //! them, and the log cannot use the holes that the members leave. So if samples of the keys have long names, the budget
 //! leaves room for a full log, and the log does not count against it. The reserve itself evicts nothing.
+//!
+//! A large write takes several times its size until it is stored. So the budget leaves room for the largest recent one,
+//! and further writers wait until keys were evicted for it.
 
 /// The target for the resident memory, in percent of the limit. The rest is for one iteration's writes.
 const TARGET_PERCENT: u64 = 88;
@@ -46,6 +49,11 @@ const SAMPLES: i64 = 16;
 /// The room for the messages of peers, which arrive before anything is evicted for them. Removals that log much take
 /// as much again.
 const PEER_BYTES: u64 = 4 << 20;
+/// The memory that a write takes until it is stored, as a multiple of its size.
+const WRITE_FACTOR: u64 = 5;
+/// Such memory needs no room of its own up to a fortieth of the limit, and gets a third at most.
+const SMALL_WRITE_SHARE: u64 = 40;
+const LARGE_WRITE_SHARE: u64 = 3;
 
 #[derive(Default)]
 pub(super) struct HeapBudget {
@@ -90,6 +98,8 @@ pub(super) struct HeapBudget {
     next_sample: u64,
     /// The bytes that were evicted during a copy beyond those that were written. A large key makes room for many writes.
     pub(super) surplus: u64,
+    /// The memory that the largest recent write has taken.
+    pub(super) largest_write: u64,
 }
 
 impl HeapBudget {
@@ -105,6 +115,16 @@ impl HeapBudget {
 
     pub(super) fn excess(&self, allocated: u64) -> u64 {
         self.counted(allocated).saturating_sub(self.bytes())
+    }
+
+    /// Counts a write of a client or a peer. Returns true if it is large.
+    pub(super) fn note_write(&mut self, limit: u64, bytes: u64) -> bool {
+        let memory = bytes.saturating_mul(WRITE_FACTOR);
+        let is_large = memory > limit / SMALL_WRITE_SHARE;
+        if is_large {
+            self.largest_write = self.largest_write.max(memory).min(limit / LARGE_WRITE_SHARE);
+        }
+        is_large
     }
 
     /// Returns true if a key should be sampled at a position in the log.
@@ -171,16 +191,23 @@ impl HeapBudget {
         self.is_behind && self.withheld > 0 && self.last[0] > limit / 100 * CRITICAL_PERCENT
     }
 
+    /// Returns true if large writes have exceeded the budget. The next one must wait while keys are removed.
+    pub(super) fn lacks_room_for_write(&self, limit: u64, allocated: u64) -> bool {
+        self.largest_write > limit / SMALL_WRITE_SHARE && self.excess(allocated) > 0
+    }
+
     /// Adjusts the budget after a measurement.
     pub(super) fn follow(&mut self, limit: u64, resident: u64, allocated: u64) {
         let reserve = PEER_BYTES.min(limit / 16) * (u64::from(self.peers > 0) + u64::from(self.logs_much()));
         let [target, alarm] =
             [TARGET_PERCENT, ALARM_PERCENT].map(|share| (limit / 100 * share).saturating_sub(reserve));
+        self.largest_write -= self.largest_write.div_ceil(1_024);
         // Memory that is not in keys, or only for a moment, must not empty the cache.
         let floor = limit / 8 + if self.absent > 0 { limit / 4 } else { 0 };
         let (allocated, mut bytes) = (self.counted(allocated), self.bytes());
         if resident <= target {
-            let room = (target - resident).checked_sub(self.log_reserve.saturating_sub(self.log));
+            let room = (target - resident)
+                .checked_sub(self.log_reserve.saturating_sub(self.log) + self.largest_write);
             if room.is_some() || self.peak == 0 {
                 bytes = bytes.max(allocated + room.unwrap_or(0) / 2);
             }
@@ -297,6 +324,16 @@ mod tests {
         assert_eq!((after(budget, [(718, 550)]), budget.excess(550)), ([550], 0));
         budget.set_log((150, 125), 100);
         assert_eq!(budget.excess(700), 25);
+    }
+
+    #[test]
+    fn a_large_write_gets_room_until_it_is_forgotten() {
+        let budget = &mut HeapBudget::default();
+        assert!(!budget.note_write(1_000, 5) && budget.note_write(1_000, 40));
+        assert_eq!(after(budget, [(480, 400), (800, 500)]), [500, 500]);
+        assert_eq!([500, 501].map(|allocated| budget.lacks_room_for_write(1_000, allocated)), [false, true]);
+        assert_eq!(after(budget, [(800, 500); 200])[199], 540);
+        assert!(!budget.lacks_room_for_write(1_000, 600));
     }
 
     #[test]

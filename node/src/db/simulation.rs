@@ -209,7 +209,7 @@ impl World {
             while let Some((arrival, frame)) = frames.front()
                 && *arrival <= self.now
             {
-                db.cluster.handle_frame(&mut db.keys, *connection, frame);
+                db.handle_frame(*connection, frame);
                 frames.pop_front();
             }
         }

@@ -457,12 +457,15 @@ impl Keyspace {
         if self.all.len() == 1 && !has_jetstream { MAX_LOG_BYTES } else { 4 * SHARED_LOG_BYTES }
     }
 
-    /// Fits the log and the slices to a limit on the memory. The log takes an eighth of it at most.
-    pub(crate) fn bound_buffers(&mut self, memory: Option<u64>) {
+    /// Fits the log and the slices to a limit on the memory. The log takes an eighth of it at most, or in a cache as much
+    /// as its largest write has taken: each node may have such a write on its way.
+    pub(crate) fn bound_buffers(&mut self, memory: Option<u64>, largest_write: u64) {
         let (max_log_bytes, max_slice_bytes) = (self.max_log_bytes(), self.max_slice_bytes());
         let of_cache = memory.filter(|_| self.is_cache()).map(|limit| limit / CACHE_SLICES);
         let Some(merging) = &mut self.merging else { return };
-        merging.log_bytes = (memory.unwrap_or(u64::MAX) / 8).clamp(1 << 20, max_log_bytes);
+        merging.log_bytes = (memory.unwrap_or(u64::MAX) / 8)
+            .max(of_cache.map_or(0, |_| largest_write))
+            .clamp(1 << 20, max_log_bytes);
         let bytes = of_cache.map_or(max_slice_bytes, |bytes| {
             (bytes as usize / self.all.len()).clamp(max_slice_bytes / 8, max_slice_bytes)
         });

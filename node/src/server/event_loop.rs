@@ -256,9 +256,7 @@ impl EventLoop {
                 }
                 _ = answer.send(number.map(|number| Some((number?, self.inbox.lane(NARROW_LANE)))));
             }
-            Message::Frame { connection, frame } => {
-                self.db.cluster.handle_frame(&mut self.db.keys, connection, &frame)
-            }
+            Message::Frame { connection, frame } => self.db.handle_frame(connection, &frame),
             Message::Written => {}
             Message::Closed { connection } => self.db.cluster.disconnect(connection),
             Message::Drain(task) => (self.db.is_stopping, self.drain) = (true, Some((task, Instant::now()))),

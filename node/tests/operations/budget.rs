@@ -415,6 +415,18 @@ fn a_cache_stays_near_its_limit_when_its_values_grow() {
 }
 
 #[test]
+fn a_cache_reuses_the_memory_of_values_that_came_over_http() {
+    let data = Data::new("both");
+    let (node, _, mut client) = limited(&data);
+    assert_eq!(client.ask("CONFIG SET maxmemory-policy allkeys-lru"), "+OK");
+    let (page, head) = ("x".repeat(50_000), "Content-Type: application/octet-stream\r\n");
+    (0..1_500).for_each(|n| assert!(node.ask("PUT", &format!("/v1/keys/{n}"), head, &page).0 < 300));
+    (1_500..3_000).for_each(|n| assert_eq!(client.ask(&format!("SET {n} {page}")), "+OK"));
+    let keys: usize = client.ask("DBSIZE")[1..].parse().unwrap();
+    assert!(peak(&node) <= 100 && keys > 200, "{} MiB, {keys} keys", peak(&node));
+}
+
+#[test]
 fn a_cache_takes_writes_after_its_limit_was_lowered() {
     let (data, [port, redis]) = (Data::new("lowered"), free_ports());
     let _node = start(&data, port, &["--durability", "none", "--redis", &redis.to_string()]);

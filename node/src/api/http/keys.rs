@@ -20,7 +20,7 @@ use super::openapi::{Paging, Quorum};
 use super::params::{Params, one_of};
 use super::request::{Request, check, execute};
 use super::request_parts::{RequestParts, read_tag, tag};
-use super::values::{Value, quoted, quoted_len, text_of, to_json};
+use super::values::{Value, quoted, quoted_len, text_of, to_json, to_store};
 use super::{Answer, ApiError, Node, json};
 use crate::db::Db;
 use crate::db::budget::Lease;
@@ -96,7 +96,7 @@ pub(super) async fn write(State(node): State<Node>, parts: RequestParts, body: J
         };
         if !old.is_some_and(is_equal) {
             db.claim(|_| key.len() + text.bytes.len())?;
-            db.keys.set_string(key.as_bytes(), text);
+            db.keys.set_string(key.as_bytes(), to_store(&db.keys, &text));
         }
         Ok(())
     };

@@ -21,7 +21,7 @@ use serde::de::IgnoredAny;
 use super::ApiError;
 use super::body::Content;
 use super::params::{self, Order, Params};
-use super::values::{self, array, fitting, json_of_collection, quoted, quoted_len, raw, text_of};
+use super::values::{self, array, fitting, json_of_collection, quoted, quoted_len, raw, text_of, to_store};
 use crate::cluster::catch_up::Effect;
 use crate::db::Db;
 use crate::db::budget::{Lease, size_of_all};
@@ -369,9 +369,9 @@ impl Request {
             keys.finish_removal(key);
         }
         match &self.act {
-            Act::Put(text, None) => keys.set_string(key, text.clone().counted_from(keys.now())),
+            Act::Put(text, None) => keys.set_string(key, to_store(keys, text).counted_from(keys.now())),
             Act::Put(text, Some(token)) => {
-                keys.set_string_over(key, text.clone().counted_from(keys.now()), token)?
+                keys.set_string_over(key, to_store(keys, text).counted_from(keys.now()), token)?
             }
             Act::Delete(None) if is_alone => _ = keys.delete_lazily(key),
             // Other nodes must see the removal together with the other writes of the batch.

@@ -11,6 +11,7 @@ use serde_json::value::RawValue;
 
 use super::ApiError;
 use crate::db::budget::Lease;
+use crate::keyspace::Keyspace;
 use crate::keyspace::entry::decimal;
 use crate::keyspace::entry::{Kind, StringValue, View};
 
@@ -23,6 +24,16 @@ pub(super) fn text_of(json: &RawValue, expires_at: u64) -> StringValue {
         // The JSON stays as it was written. A float could not hold every number.
         Err(_) => StringValue::new(json.get().as_bytes(), expires_at).json(),
     }
+}
+
+/// Returns a text for the keys, on the thread of the event loop. A cache gets a copy: after an eviction, only the thread
+/// that has allocated the bytes can reuse their memory.
+pub(super) fn to_store(keys: &Keyspace, text: &StringValue) -> StringValue {
+    let mut stored = text.clone();
+    if keys.is_cache() {
+        stored.bytes = text.bytes[..].into();
+    }
+    stored
 }
 
 /// A value as it leaves the event loop. Texts are converted to JSON later: for a long one, that

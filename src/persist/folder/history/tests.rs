@@ -262,7 +262,9 @@ impl World {
                 continue;
             };
             found += 1;
-            assert_eq!(*then, **state, "seed {seed}");
+            if !self.may_lack_stable_events() {
+                assert_eq!(*then, **state, "seed {seed}");
+            }
             self.check_alone(&then, seed);
         }
         // Versions that the replica never had are there too, if their events came one by one.
@@ -282,7 +284,16 @@ impl World {
         found
     }
 
+    /// Returns true if a version may read differently once it is settled: a replica that has lost a stable
+    /// removal can insert what that would have hidden.
+    fn may_lack_stable_events(&self) -> bool {
+        self.settles && self.is_damaged
+    }
+
     fn check_alone(&self, then: &Causal<Board>, seed: u64) {
+        if self.may_lack_stable_events() {
+            return;
+        }
         let mut alone = Causal::<Board>::default();
         alone.apply(self.all.only(then.version()));
         assert_eq!(**then, *alone, "seed {seed}");
@@ -294,7 +305,8 @@ impl World {
 
 #[test]
 fn a_state_of_the_past_has_the_events_of_its_version_and_no_others() {
-    let cases = std::env::var("REJOIN_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(20);
+    // These histories take much longer than those of the other tests.
+    let cases = std::env::var("REJOIN_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(200) / 10;
     let mut found = 0;
     // In seed 570 a crash loses the horizon, and a reconciliation brings it back.
     for seed in (0..cases).chain((cases <= 570).then_some(570)) {
