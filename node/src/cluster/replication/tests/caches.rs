@@ -34,7 +34,7 @@ fn a_cache_shortens_a_long_log_between_ticks() {
 fn the_eviction_of_a_large_key_does_not_overflow_the_log() {
     let (mut sides, ends) = pair();
     sides[0].db.keys.set_policy(Policy::AllkeysLru);
-    let members: Vec<String> = (0..500).map(|n| format!("{n:4000}")).collect();
+    let members: Vec<String> = (0..4_000).map(|n| format!("{n:500}")).collect();
     let members: Vec<&[u8]> = members.iter().map(String::as_bytes).collect();
     sides[0].db.keys.add_members(b"large", &members).unwrap();
     (0..3).for_each(|_| exchange(&mut sides, &ends));
