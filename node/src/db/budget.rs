@@ -264,7 +264,7 @@ impl Db {
         (self.memory.claimed, self.memory.ahead) = (self.memory.claimed + bytes, self.memory.ahead - ahead);
         self.memory.heap.written += added;
         if self.memory.heap.note_write(limit, added) && self.can_evict() {
-            // The next eviction comes at once, and releases them.
+            // Other writers wait for the next eviction, which comes at once.
             self.keys.hold_writers(true);
             self.memory.heap.is_behind = true;
         }
